@@ -319,12 +319,15 @@ func TestLinearizable(t *testing.T) {
 	check(t, c.Settled(t.Context(), c.Nodes[0], 3, settleTime))
 	then("settled")
 	for i := range c.Nodes {
-		clients[i].last(t.Context())
+		wg.Go(func() { clients[3*i+2].last(t.Context()) }) // the one that asks that node alone
 	}
+	wg.Wait()
+	then("last looks at the nodes")
 	for _, cl := range mounted {
-		cl.lastMounted(t)
+		wg.Go(func() { cl.lastMounted(t) })
 	}
-	then("last looks")
+	wg.Wait()
+	then("last looks at the mounts")
 	clients[0].everythingKept(t.Context())
 	then("all kept keys read")
 	all, unknown := run.h.Counts()
