@@ -16,17 +16,18 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sys/unix"
 )
 
 const piece = 4 << 20
 
-func slowWriteback(o *fs.Options) { o.WritebackDelay = time.Hour }
+func slowWriteback(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 30*time.Minute }
 
 // appendElsewhere appends as another mount does.
 func appendElsewhere(t testing.TB, fake *fstest.Fake, ino object.InodeID, s string) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -100,7 +101,7 @@ func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, di
 	out.SetAttrTimeout(f.o.CacheTTL)
 }
 
-// GetAttr is stat(2). A file with unflushed changes is flushed first, as NFS
+// GetAttr is stat(2). A new file with unflushed changes is flushed first, as NFS
 // does: the times that a program notes down (git does) are then those that
 // everybody sees from now on. A flush that fails is not stat's affair: close
 // and fsync report it.
@@ -149,7 +150,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 func (f *filesystem) getattr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
 	if fl := f.nodes.file(ino); fl != nil {
 		fl.mu.Lock()
-		dirty := fl.isDirty()
+		dirty := fl.isDirty() && !fl.withheld()
 		fl.mu.Unlock()
 		if dirty {
 			_ = f.flush(ctx, fl)

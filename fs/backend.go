@@ -37,6 +37,9 @@ type Backend interface {
 	Punch(ctx context.Context, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error)
 	Seek(ctx context.Context, ino object.InodeID, off int64, hole bool) (int64, error)
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
+	// Draft makes a file without a name whose content Publish lays over that of ino.
+	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)
+	Publish(ctx context.Context, ino object.InodeID, p api.Publish) (*object.Inode, error)
 
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
@@ -58,7 +61,7 @@ type Backend interface {
 	// memory: another one has to be told of them.
 	Endpoint() string
 
-	// Keep returns a context for one SetAttr or Write and its token, kept until
+	// Keep returns a context for one change of a file and its token, kept until
 	// Done, so that what came of a call that failed can be found out.
 	Keep(ctx context.Context) (context.Context, Kept)
 

@@ -240,7 +240,7 @@ func (l *layer) view(n *object.Inode) {
 		n.Mtime = *a.Mtime
 	}
 	n.Ctime = max(n.Ctime, l.ctime)
-	n.Blocks = max(n.Blocks, l.bytes)
+	n.Blocks = min(min(n.Blocks, l.cutAt())+l.bytes, n.Size) // at most: only the cluster knows where the holes are
 }
 
 // fill copies what this layer knows of the wanted spans into buf, whose first
@@ -312,27 +312,49 @@ func (l *layer) over(top *layer) *layer {
 	return m
 }
 
-// takeFull moves the extents that fill a whole piece into a layer of their own,
-// or returns nil when there are none. Cut and size go along only when nothing
-// is to be cut, so that no attribute is sent twice.
-func (l *layer) takeFull() *layer {
-	if l.cut >= 0 {
-		return nil
+// take moves the cut and extents, none of them appended, into a layer of their own:
+// all, or those that fill a whole piece where that is most of the bytes. The
+// attributes stay, for whoever sends the rest.
+func (l *layer) take(all bool) *layer {
+	whole := int64(0)
+	for _, e := range l.extents {
+		whole += int64(len(e.data)) / pieceSize * pieceSize
 	}
-	full := newLayer()
+	taken := &layer{cut: l.cut, grow: l.grow, end: max(l.cut, l.grow)}
 	var rest []extent
 	for _, e := range l.extents {
-		if len(e.data) == pieceSize && !e.tail {
-			full.extents = append(full.extents, e)
-			full.bytes += int64(len(e.data))
-			full.end = e.end()
+		if all || 2*whole < l.bytes || len(e.data) == pieceSize {
+			taken.extents = append(taken.extents, e)
+			taken.bytes += int64(len(e.data))
+			taken.end = max(taken.end, e.end())
 		} else {
 			rest = append(rest, e)
 		}
 	}
-	if len(full.extents) == 0 {
-		return nil
+	l.extents, l.bytes, l.cut, l.grow = rest, l.bytes-taken.bytes, -1, 0
+	return taken
+}
+
+// appends reports whether there are appended extents.
+func (l *layer) appends() bool { return len(l.extents) > 0 && l.extents[len(l.extents)-1].tail }
+
+// cutAt is the cut; math.MaxInt64 when there is none.
+func (l *layer) cutAt() int64 {
+	if l.cut < 0 {
+		return math.MaxInt64
 	}
-	l.extents, l.bytes = rest, l.bytes-full.bytes
-	return full
+	return l.cut
+}
+
+// endsByWrite reports whether the layer is one write that makes its cut in passing.
+func (l *layer) endsByWrite() bool {
+	return len(l.extents) == 1 && l.extents[0].off <= l.cut && l.extents[0].end() == l.end
+}
+
+// single reports whether one request makes all of the layer's changes.
+func (l *layer) single() bool {
+	if len(l.extents) == 0 {
+		return l.cut < 0 || l.end == l.cut
+	}
+	return l.endsByWrite() || len(l.extents) == 1 && l.cut < 0 && l.grow == 0
 }

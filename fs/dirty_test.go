@@ -63,11 +63,9 @@ func TestLayers(t *testing.T) {
 				l.truncate(int64(size), 1)
 				want.truncate(size)
 			},
-			"take full": func(t *rapid.T) {
-				if flying == nil {
-					if full := l.takeFull(); full != nil {
-						flying = full
-					}
+			"take": func(t *rapid.T) {
+				if flying == nil && !l.appends() {
+					flying = l.take(rapid.Bool().Draw(t, "all"))
 				}
 			},
 			"launch": func(t *rapid.T) {

@@ -60,3 +60,18 @@ func Told(s *Server) bool {
 	defer s.fs.notes.mu.Unlock()
 	return len(s.fs.notes.queue) == 0 && s.fs.notes.busy == nil
 }
+
+// Spill gets all dirty bytes out of memory, as when that is short, and waits until that was tried.
+func Spill(s *Server) {
+	for _, fl := range s.fs.nodes.files() {
+		fl.mu.Lock()
+		if fl.inFlight == nil && fl.dirty.bytes > 0 {
+			s.fs.spill(fl, true)
+		}
+		job := fl.inFlight
+		fl.mu.Unlock()
+		if job != nil {
+			<-job.done
+		}
+	}
+}

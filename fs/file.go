@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -27,6 +28,8 @@ type file struct {
 	dirtyAt  time.Time     // since when there is something dirty
 	flushing *layer        // on its way to the cluster; not changed meanwhile
 	inFlight *flushJob     // the job that sends it
+	draft    *draft        // under both: at the cluster, and not shown
+	spilled  int64         // bytes that went there and have not put off dirtyAt yet
 	unsure   *sender       // of the flushing layer, where what came of a truncation of it is to be found out first
 	settling chan struct{} // set while a change waits for appends to be sent, closed then: no more come
 	lost     error         // the last loss of appended bytes, which are not sent again
@@ -138,10 +141,13 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 		f.wmem.put(fl.rejoin(fl.unsure))
 		fl.flushing = nil
 	}
-	if !fl.dirty.empty() {
+	if !fl.dirty.empty() || fl.draft != nil {
 		lost = fl.dirty
 		f.wmem.put(lost.bytes)
 		fl.dirty = newLayer()
+		if fl.draft != nil {
+			lost.bytes += fl.draft.shape.bytes
+		}
 	}
 	if nd := f.nodes.m[fl.ino]; nd != nil && nd.file == fl {
 		nd.file, nd.told = nil, nil
@@ -166,6 +172,9 @@ func (fl *file) learn(n *object.Inode) {
 // changes it does not have yet. The lock is held.
 func (fl *file) look() *object.Inode {
 	n := *fl.base
+	if fl.draft != nil {
+		fl.draft.shape.view(&n)
+	}
 	if fl.flushing != nil {
 		fl.flushing.view(&n)
 	}
@@ -174,7 +183,7 @@ func (fl *file) look() *object.Inode {
 }
 
 // isDirty reports whether there is anything to send. The lock is held.
-func (fl *file) isDirty() bool { return fl.flushing != nil || !fl.dirty.empty() }
+func (fl *file) isDirty() bool { return fl.flushing != nil || fl.draft != nil || !fl.dirty.empty() }
 
 // seen is the record to show for n, which the cluster just gave: n itself,
 // under the changes of our own.

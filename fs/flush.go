@@ -5,9 +5,10 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sync/errgroup"
 )
 
 // maxSending bounds the write requests under way, over all files.
@@ -17,9 +18,11 @@ const maxSending = 8
 // ends the wait for one but never tears a write apart.
 type flushJob struct {
 	done   chan struct{}
-	err    error // read it after done
-	settle bool  // it only finds out what came of an earlier one; what is dirty is sent by the next
-	void   bool  // the session whose changes it sends is over: no request begins. Under leases.mu and the file's lock
+	err    error  // read it after done
+	settle bool   // it only finds out what came of an earlier one; what is dirty is sent by the next
+	spill  bool   // it only frees memory: the file is not to show what it sends
+	share  *share // with spill: to be copied behind that
+	void   bool   // the session whose changes it sends is over: no request begins. Under leases.mu and the file's lock
 }
 
 // flush sends everything that is dirty when it is called and returns when that
@@ -81,12 +84,12 @@ func (f *filesystem) launchAll(fl *file) *flushJob {
 	}
 	l := fl.dirty
 	fl.dirty = newLayer()
-	return f.launch(fl, l)
+	return f.launch(fl, l, &flushJob{})
 }
 
 // launch starts a flush of l, which is not part of the dirty layer any more.
-func (f *filesystem) launch(fl *file, l *layer) *flushJob {
-	job := &flushJob{done: make(chan struct{})}
+func (f *filesystem) launch(fl *file, l *layer, job *flushJob) *flushJob {
+	job.done = make(chan struct{})
 	fl.flushing, fl.inFlight = l, job
 	base := fl.base
 	go func() {
@@ -115,6 +118,11 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 		fl.flushing, fl.unsure = nil, nil
 		if s.unsure != nil {
 			s.unsure.kept.Done()
+		}
+	}
+	if job.spill && job.err == nil {
+		if fl.spilled += freed; fl.spilled >= pieceSize || job.share != nil { // its writer is in the middle of something
+			fl.spilled, fl.dirtyAt = 0, time.Now()
 		}
 	}
 	if s.lost != nil {
@@ -170,7 +178,7 @@ func (fl *file) void() (freed int64) {
 		return 0
 	}
 	freed = fl.dirty.bytes
-	fl.dirty = newLayer()
+	fl.dirty, fl.draft = newLayer(), nil
 	if fl.inFlight != nil {
 		fl.inFlight.void = true
 	} else if fl.unsure != nil {
@@ -196,7 +204,7 @@ func (f *filesystem) flushAll(ctx context.Context) error {
 // writeback sends what has been dirty for a while, so that a file that stays
 // open is not kept from the others for ever.
 func (f *filesystem) writeback() {
-	tick := time.NewTicker(max(f.o.WritebackDelay/4, 10*time.Millisecond))
+	tick := time.NewTicker(max(min(f.o.WritebackDelay, f.o.OverwriteDelay)/4, 10*time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {
@@ -205,7 +213,11 @@ func (f *filesystem) writeback() {
 		case now := <-tick.C:
 			for _, fl := range f.nodes.files() {
 				fl.mu.Lock()
-				if fl.inFlight == nil && fl.isDirty() && now.Sub(fl.dirtyAt) >= f.o.WritebackDelay {
+				delay := f.o.WritebackDelay
+				if fl.overwrites() {
+					delay = f.o.OverwriteDelay
+				}
+				if fl.inFlight == nil && fl.isDirty() && now.Sub(fl.dirtyAt) >= delay {
 					f.launchAll(fl)
 				}
 				fl.mu.Unlock()
@@ -214,9 +226,7 @@ func (f *filesystem) writeback() {
 	}
 }
 
-// sender sends one layer: first what cuts the file, then the extents, several
-// at a time, then the appended ones in order; the last of all carries the
-// attributes. base is the cluster's record as it is known.
+// sender sends one layer. base is the cluster's record as it is known.
 type sender struct {
 	f       *filesystem
 	fl      *file
@@ -238,7 +248,10 @@ type unsure struct {
 	done *bool // of the sender: what is true if it happened
 }
 
-func (s *sender) run() error {
+// direct sends the layer straight to the file: first what cuts it, then the extents,
+// several at a time, then the appended ones in order; the last of all carries the
+// attributes.
+func (s *sender) direct() error {
 	attr := s.l.pending()
 	if cut := s.l.cut; cut >= 0 && len(s.l.extents) == 0 && s.l.end == cut {
 		attr.Size = &cut
@@ -267,7 +280,7 @@ func (s *sender) run() error {
 	case len(plain) > 0 && !grow:
 		last, plain = plain[len(plain)-1], plain[:len(plain)-1]
 	}
-	if err := s.plain(plain); err != nil {
+	if err := sideBySide(plain, func(i int) error { return s.write(i, api.WriteOptions{}, false) }); err != nil {
 		return err
 	}
 	if grow && last < 0 {
@@ -290,6 +303,11 @@ func (s *sender) run() error {
 	case attr.IsZero():
 		return nil
 	}
+	return s.request(func(ctx context.Context) error { return s.setAttr(ctx, attr) })
+}
+
+// request sends one that may be made again when it fails.
+func (s *sender) request(send func(ctx context.Context) error) error {
 	ctx, done := s.f.begin(caller{})
 	defer done()
 	ctx, kept, err := s.keep(ctx)
@@ -297,7 +315,7 @@ func (s *sender) run() error {
 		return err
 	}
 	defer kept.Done()
-	return s.setAttr(ctx, attr)
+	return send(ctx)
 }
 
 // keep is the cluster's, but fails when the layer is not to be sent any more.
@@ -318,7 +336,7 @@ func (s *sender) cut() (whole bool, err error) {
 	if s.l.cut < 0 {
 		return false, nil
 	}
-	if es := s.l.extents; len(es) == 1 && es[0].off <= s.l.cut && es[0].end() == s.l.end {
+	if s.l.endsByWrite() {
 		return true, nil
 	}
 	size := s.l.cut
@@ -376,14 +394,31 @@ func (s *sender) settle() error {
 	return nil
 }
 
-// plain sends extents that have a place, several at a time.
-func (s *sender) plain(extents []int) error {
-	g := errgroup.Group{}
+// sideBySide sends extents that have a place, several at a time. After an error no
+// more are begun: each might wait for a timeout of its own.
+func sideBySide[E any](extents []E, send func(E) error) error {
+	g, failed := errgroup.WithContext(context.Background())
 	g.SetLimit(maxSending)
-	for _, i := range extents {
-		g.Go(func() error { return s.write(i, api.WriteOptions{}, false) })
+	for _, e := range extents {
+		g.Go(func() error {
+			if failed.Err() != nil {
+				return nil
+			}
+			return send(e)
+		})
 	}
 	return g.Wait()
+}
+
+// inTurn sends an extent as soon as few enough are under way over all files.
+func (s *sender) inTurn(send func() error) error {
+	select {
+	case s.f.sending <- struct{}{}:
+	case <-s.f.ctx.Done():
+		return errStopped
+	}
+	defer func() { <-s.f.sending }()
+	return send()
 }
 
 // tails sends appended extents, in order.
@@ -399,12 +434,10 @@ func (s *sender) tails(extents []int) error {
 // write sends one extent. alone says that it is the layer's only request: only
 // then can a condition prove that the kernel's pages are still right after it.
 func (s *sender) write(i int, o api.WriteOptions, alone bool) error {
-	select {
-	case s.f.sending <- struct{}{}:
-	case <-s.f.ctx.Done():
-		return errStopped
-	}
-	defer func() { <-s.f.sending }()
+	return s.inTurn(func() error { return s.writeNow(i, o, alone) })
+}
+
+func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	e := s.l.extents[i]
 	// One that ends the file has a place: where it begins was the end.
 	o.Size, o.Append = int64(len(e.data)), e.tail && !o.Truncate
@@ -477,6 +510,7 @@ func (s *sender) learned(n *object.Inode, from uint64) {
 	s.fl.mu.Lock()
 	before := s.fl.base.Version
 	s.fl.learn(n)
+	s.fl.draft = nil // while there is one, the only request that changes the file is the one that publishes it
 	if s.base.Change <= n.Change {
 		s.base = n
 	}

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const (
@@ -57,7 +58,15 @@ func (fl *file) now() *object.Inode {
 
 func (f *filesystem) read(ctx context.Context, h *handle, off int64, buf []byte) (int, error) {
 	for try := 1; ; try++ {
-		got, base, missing := h.f.fill(off, buf)
+		got, rest := h.f.fill(off, buf)
+		if len(rest.drafted) > 0 {
+			if over, err := f.readDraft(ctx, h.f, rest.draft, off, buf, rest.drafted); over {
+				continue
+			} else if err != nil {
+				return 0, err
+			}
+		}
+		base, missing := rest.base, rest.missing
 		if len(missing) == 0 {
 			return got, nil
 		}
@@ -83,36 +92,54 @@ func (f *filesystem) read(ctx context.Context, h *handle, off int64, buf []byte)
 // one answer of the cluster, which is of one version, whatever that is. It
 // returns how much of buf there is in the file then.
 func (f *filesystem) readAny(ctx context.Context, fl *file, off int64, buf []byte, missing []span) (int, error) {
-	from, last := missing[0].from, missing[len(missing)-1]
-	whole := make([]byte, last.to-from)
-	n, err := f.b.ReadRange(ctx, fl.ino, from, whole, 0)
+	reach, err := f.readSpans(ctx, fl.ino, off, buf, missing)
 	if err != nil {
 		return 0, err
 	}
-	for _, s := range missing { // whole is zero behind what came
-		copy(buf[s.from-off:s.to-off], whole[s.from-from:])
-	}
-	if last.to == off+int64(len(buf)) { // no change of our own is behind it
-		return int(max(from+int64(n), last.from) - off), nil
+	if last := missing[len(missing)-1]; last.to == off+int64(len(buf)) { // no change of our own is behind it
+		return int(max(reach, last.from) - off), nil
 	}
 	return len(buf), nil
 }
 
+// readSpans fills spans of buf by one request, and returns the offset at which its
+// answer ended: behind that they are zero.
+func (f *filesystem) readSpans(ctx context.Context, ino object.InodeID, off int64, buf []byte, spans []span) (reach int64, err error) {
+	from := spans[0].from
+	whole := make([]byte, spans[len(spans)-1].to-from)
+	n, err := f.b.ReadRange(ctx, ino, from, whole, 0)
+	for _, s := range spans {
+		copy(buf[s.from-off:s.to-off], whole[s.from-from:])
+	}
+	return from + int64(n), err
+}
+
+// unread is what a read needs of the cluster: drafted of the draft, missing of the
+// version that base is of.
+type unread struct {
+	draft            *draft
+	base             *object.Inode
+	drafted, missing []span
+}
+
 // fill puts what the layers know of [off, off+len(buf)) into buf. It returns
-// how many bytes there are before the end of the file, the cluster's record,
-// and the spans that must come from the cluster.
-func (fl *file) fill(off int64, buf []byte) (n int, base *object.Inode, missing []span) {
+// how many bytes there are before the end of the file, and which of them it lacks.
+func (fl *file) fill(off int64, buf []byte) (n int, rest unread) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	n = int(min(int64(len(buf)), max(0, fl.look().Size-off)))
 	if n == 0 {
-		return 0, fl.base, nil
+		return 0, rest
 	}
-	missing = fl.dirty.fill(off, buf[:n], []span{{off, off + int64(n)}})
+	missing := fl.dirty.fill(off, buf[:n], []span{{off, off + int64(n)}})
 	if fl.flushing != nil {
 		missing = fl.flushing.fill(off, buf[:n], missing)
 	}
-	return n, fl.base, clip(missing, fl.base.Size, off, buf)
+	if fl.draft != nil {
+		rest.drafted, missing = fl.draft.split(off, buf[:n], missing)
+	}
+	rest.draft, rest.base, rest.missing = fl.draft, fl.base, clip(missing, fl.base.Size, off, buf)
+	return n, rest
 }
 
 // clip zeroes what lies behind size, and leaves it out.
@@ -233,27 +260,19 @@ func (f *filesystem) put(fl *file, off int64, data []byte, tail bool) int64 {
 	fl.dirty.write(off, data, tail, now.UnixNano())
 	grown := fl.dirty.bytes - before
 	if fl.dirty.bytes >= streamAt && fl.inFlight == nil && fl.wanted.Load() == 0 {
-		var full *layer
-		if fl.unsure == nil {
-			full = fl.dirty.takeFull()
-		}
-		if full != nil {
-			f.launch(fl, full)
-		} else {
-			f.launchAll(fl)
-		}
+		f.spill(fl, false)
 	}
 	return grown
 }
 
-// makeRoom flushes everything dirty and waits for n bytes of memory.
+// makeRoom sends all dirty bytes and waits for n bytes of memory.
 func (f *filesystem) makeRoom(by caller, n int64) error {
 	ctx, done := f.begin(by)
 	defer done()
 	for _, fl := range f.nodes.files() {
 		fl.mu.Lock()
-		if fl.inFlight == nil && fl.isDirty() {
-			f.launchAll(fl)
+		if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
+			f.spill(fl, true)
 		}
 		fl.mu.Unlock()
 	}
@@ -286,6 +305,9 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	f.dropPriv(h.f, in.Caller)
+	if f.allocateHere(h.f, off, length, in.Mode&keep == 0) {
+		return fuse.OK
+	}
 	if err := f.flush(ctx, h.f); err != nil {
 		return statusOfInode(err)
 	}
@@ -298,6 +320,21 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	}
 	f.settled(h.f, n)
 	return fuse.OK
+}
+
+// allocateHere is Punch of what has no bytes, in a file whose size the next flush
+// sets anyhow: who writes one anew reserves room first, or skips its holes so.
+func (f *filesystem) allocateHere(fl *file, off, length int64, grow bool) bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	size := fl.look().Size
+	if _, cut := fl.unpublished(); cut > size || length > 0 && off < size {
+		return false
+	}
+	if grow && off+length > size {
+		f.changeLocked(fl, func(l *layer, now int64) { l.truncate(off+length, now) })
+	}
+	return true
 }
 
 // dropPriv takes setuid and setgid away from a file that somebody else than root
@@ -324,16 +361,21 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	f.dropPriv(dst.f, in.Caller)
-	for _, fl := range []*file{src.f, dst.f} {
-		if err := f.flush(ctx, fl); err != nil {
-			return 0, statusOfInode(err)
-		}
+	if err := f.flush(ctx, src.f); err != nil {
+		return 0, statusOfInode(err)
 	}
 	src.f.mu.Lock()
 	length := min(int64(min(in.Len, copyLimit)), src.f.look().Size-int64(in.OffIn))
 	src.f.mu.Unlock()
 	if length <= 0 {
 		return 0, fuse.OK
+	}
+	c := &share{src: src.f.ino, srcOff: int64(in.OffIn), off: int64(in.OffOut), length: length}
+	if copied, err := f.copyBehindCut(ctx, dst.f, c); copied > 0 || err != nil {
+		return uint32(copied), statusOfInode(err)
+	}
+	if err := f.flush(ctx, dst.f); err != nil {
+		return 0, statusOfInode(err)
 	}
 	n, copied, err := f.b.CopyRange(ctx, src.f.ino, int64(in.OffIn), dst.f.ino, int64(in.OffOut), length)
 	if err != nil {

@@ -2,6 +2,7 @@ package fs_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,14 +10,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/fs"
 	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/bucketdb/fs"
 )
 
 // TestFileModel runs random operations on one open file against a byte slice, with a cache
 // directory that has bytes of each version that was read.
 func TestFileModel(t *testing.T) {
-	dir, _, _ := mount(t, func(o *fs.Options) { o.WritebackDelay, o.CacheDir = 20*time.Millisecond, t.TempDir() })
+	dir, fake, s := mount(t, func(o *fs.Options) { o.WritebackDelay, o.CacheDir = 20*time.Millisecond, t.TempDir() })
 	file := atomic.Int64{}
 	rapid.Check(t, func(t *rapid.T) {
 		p := filepath.Join(dir, fmt.Sprint("m", file.Add(1)))
@@ -42,6 +44,13 @@ func TestFileModel(t *testing.T) {
 					want = append(want, make([]byte, size-len(want))...)
 				}
 				want = append([]byte(nil), want[:size]...)
+			},
+			"spill": func(*rapid.T) { fs.Spill(s) },
+			"failed flush": func(t *rapid.T) {
+				set := rapid.SampledFrom([]func(func(context.Context, string) error){fake.SetBefore, fake.SetAfter}).Draw(t, "when")
+				set(losing(rapid.SampledFrom([]string{"draft", "punch", "write", "publish"}).Draw(t, "op"), rapid.Int64Range(1, 2).Draw(t, "nth")))
+				_ = f.Sync()
+				set(nil)
 			},
 			"fsync": func(t *rapid.T) { must(t, f.Sync()) },
 			"reopen": func(t *rapid.T) {

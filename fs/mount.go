@@ -18,8 +18,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Defaults of Options.
@@ -28,15 +29,17 @@ const (
 	DefaultOpTimeout      = 30 * time.Second
 	DefaultMemoryBytes    = 256 << 20
 	DefaultWritebackDelay = 5 * time.Second
+	DefaultOverwriteDelay = 30 * time.Second
 	DefaultHoldRenew      = 10 * time.Second
 	DefaultCacheBytes     = 10 << 30
 
 	// Forever as Options.OpTimeout waits for the cluster until a signal ends the wait.
 	Forever = 100 * 365 * 24 * time.Hour
 
-	fuseName       = "bucketdb" // the subtype in mount tables
-	minMemoryBytes = 16 << 20
-	maxRequest     = 1 << 20 // bytes of one FUSE read or write
+	fuseName          = "bucketdb"       // the subtype in mount tables
+	maxOverwriteDelay = 30 * time.Minute // half of the time for which a cluster keeps a draft
+	minMemoryBytes    = 16 << 20
+	maxRequest        = 1 << 20 // bytes of one FUSE read or write
 )
 
 // Options say what is mounted where. Backend and Dir are needed; the rest has
@@ -76,9 +79,10 @@ type Options struct {
 	// OpTimeout bounds each request to the cluster; when it passes the program
 	// sees EIO.
 	OpTimeout time.Duration
-	// WritebackDelay is how long written bytes stay here at most while their
-	// file stays open.
-	WritebackDelay time.Duration
+	// WritebackDelay is after how long what was added to a file that stays open is
+	// flushed, OverwriteDelay what goes over its bytes or cuts them off: until then
+	// a crash leaves the version before. Both begin anew while megabytes are written.
+	WritebackDelay, OverwriteDelay time.Duration
 	// HoldRenew is how often open files are reported to the cluster, so that
 	// they live on when their last name goes. It must be well under the
 	// cluster's lease period.
@@ -98,6 +102,7 @@ func (o Options) complete() (Options, error) {
 	orElse(&o.CacheTTL, DefaultCacheTTL)
 	orElse(&o.OpTimeout, DefaultOpTimeout)
 	orElse(&o.WritebackDelay, DefaultWritebackDelay)
+	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
 	orElse(&o.HoldRenew, DefaultHoldRenew)
 	o.CacheTTL = max(o.CacheTTL, 0)
 	if o.MemoryBytes == 0 {
@@ -118,7 +123,9 @@ func (o Options) complete() (Options, error) {
 		return o, object.Errorf(object.KindInvalid, "prefix %q without a bucket; write BUCKET/%s", o.Prefix, o.Prefix)
 	case o.MemoryBytes < minMemoryBytes:
 		return o, object.Errorf(object.KindInvalid, "%d bytes of memory are too few; give at least %d", o.MemoryBytes, minMemoryBytes)
-	case o.OpTimeout < 0 || o.WritebackDelay < 0 || o.HoldRenew < 0:
+	case o.OverwriteDelay > maxOverwriteDelay:
+		return o, object.Errorf(object.KindInvalid, "an overwrite delay of %v is too long; give %v at most", o.OverwriteDelay, maxOverwriteDelay)
+	case o.OpTimeout < 0 || o.OverwriteDelay < 0 || o.WritebackDelay < 0 || o.HoldRenew < 0:
 		return o, object.Errorf(object.KindInvalid, "a timeout is negative; leave it out for the default")
 	}
 	return o, errors.Join(o.UIDs.validate("uid"), o.GIDs.validate("gid"))

@@ -62,10 +62,15 @@ func (f *filesystem) roomFor(ctx context.Context, fl *file) (left int64, full, e
 	if u.Quota {
 		full = syscall.EDQUOT
 	}
+	fl.hasRoom(left)
+	return left, full, nil
+}
+
+// hasRoom notes what the cluster has just told.
+func (fl *file) hasRoom(left int64) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	n := *fl.base
 	n.Room = &left
 	fl.base, fl.baseAt = &n, time.Now()
-	return left, full, nil
 }

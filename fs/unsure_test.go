@@ -67,6 +67,7 @@ func TestTruncationOfUnknownOutcomeIsMadeOnce(t *testing.T) {
 		for _, made := range []bool{true, false} {
 			t.Run(map[bool]string{true: "made: ", false: "not made: "}[made]+name, func(t *testing.T) {
 				dir, fake, s := mount(t, slowWriteback)
+				fake.WithoutDrafts() // with them: TestPublicationOfUnknownOutcome
 				f, ino := openLog(t, dir, fake, []byte("0123456789"), c.flags)
 				c.change(t, f)
 				if made {

@@ -197,6 +197,7 @@ func (n *Node) reclaimer(p *partition) {
 		}
 		r := p.led()
 		if r == nil {
+			clear(p.drafts)
 			continue // who leads does it
 		}
 		if wait := p.pins.Wait(); wait > 0 {
@@ -266,7 +267,7 @@ func (n *Node) reclaimList(p *partition, list []namespace.Garbage, seen uint64) 
 	}
 	cmd := &namespace.Reclaim{Seen: seen}
 	for i, g := range list {
-		if free[i] {
+		if free[i] && !p.drafts.spares(g, draftLeases*n.cfg.LeasePeriod) {
 			cmd.Items = append(cmd.Items, g)
 		} else if !some {
 			first, some = g.At, true

@@ -44,6 +44,14 @@ func (s *scatter) note(ino object.InodeID) bool {
 	return s.count[ino]%compactAfter == 0
 }
 
+// forget returns how many small writes of a file were counted, and counts anew.
+func (s *scatter) forget(ino object.InodeID) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer delete(s.count, ino)
+	return s.count[ino]
+}
+
 // take reserves a file for one compaction at a time.
 func (s *scatter) take(ino object.InodeID) bool {
 	s.mu.Lock()

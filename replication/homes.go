@@ -93,11 +93,17 @@ func errMovedMeanwhile() error {
 	return again{object.Errorf(object.KindConflict, "a directory was renamed meanwhile")}
 }
 
-// standsIn is nil if a file has a name in a directory.
+// standsIn is nil if a file has a name in a directory, or is the draft of one that has.
 func (n *Node) standsIn(ctx context.Context, ino object.InodeID, at object.Spot) error {
 	file, _, err := n.entry(ctx, at.Dir, at.Name)
 	if err != nil || file != nil && file.Inode == ino {
 		return err
+	}
+	switch i, err := n.GetAttr(ctx, ino); {
+	case err != nil:
+		return err
+	case i.DraftOf != 0:
+		return n.standsIn(ctx, i.DraftOf, at)
 	}
 	for cursor, seen := "", 0; seen < maxSought; {
 		entries, next, err := n.readPage(ctx, at.Dir, cursor, DefaultListLimit, false, false)

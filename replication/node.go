@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/group"
@@ -24,7 +26,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
-	"golang.org/x/sync/singleflight"
 )
 
 // Defaults of a Config.
@@ -370,7 +371,7 @@ func (n *Node) openMemory() error {
 		return err
 	}
 	for id := range n.ids(object.Control) {
-		n.parts = append(n.parts, &partition{id: id, pins: n.pins.Partition(id), dirty: make(chan struct{}, 1), noted: make(chan struct{}, 1), opening: make(chan struct{}, 1)})
+		n.parts = append(n.parts, &partition{drafts: drafts{}, id: id, pins: n.pins.Partition(id), dirty: make(chan struct{}, 1), noted: make(chan struct{}, 1), opening: make(chan struct{}, 1)})
 	}
 	return nil
 }

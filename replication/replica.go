@@ -24,6 +24,7 @@ type partition struct {
 	noted chan struct{} // a webhook may have to be told
 	// garbage is an index below which there is none: where the reclaimer begins.
 	garbage uint64
+	drafts  drafts // the reclaimer's, too
 	here    atomic.Pointer[replica]
 	// strayed: there may be strays, rewriting: there may be walks.
 	strayed, rewriting atomic.Bool

@@ -276,6 +276,47 @@ func (s *Server) copyRange(c *gin.Context) error {
 	return s.writeJSON(c, http.StatusOK, api.Written{Inode: s.shown(c, n), Offset: in.Offset, Length: copied})
 }
 
+// draft is POST /fs/inodes/:inode/draft.
+func (s *Server) draft(c *gin.Context) error {
+	ino, err := inodeParam(c)
+	if err != nil {
+		return err
+	}
+	ctx, err := unconditional(c)
+	if err != nil {
+		return err
+	}
+	n, err := s.node.Draft(ctx, ino)
+	if err != nil {
+		return object.WithOp(err, "draft", "", "")
+	}
+	if n != nil && n.DraftOf == ino { // a token that was used before is answered with anything
+		s.find(c, n)
+	}
+	return s.writeJSON(c, http.StatusCreated, s.shown(c, n))
+}
+
+// publish is POST /fs/inodes/:inode/publish.
+func (s *Server) publish(c *gin.Context) error {
+	ino, err := inodeParam(c)
+	if err != nil {
+		return err
+	}
+	ctx, in, err := request[api.Publish](c, s)
+	if err != nil {
+		return err
+	}
+	a, err := setAttrOf(in.Attr)
+	if err != nil {
+		return err
+	}
+	n, err := s.node.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+	if err != nil {
+		return object.WithOp(err, "publish", "", "")
+	}
+	return s.writeJSON(c, http.StatusOK, s.withRoom(c, n))
+}
+
 // setXattr is PUT /fs/inodes/:inode/xattr?name=.
 func (s *Server) setXattr(c *gin.Context) error {
 	ino, err := inodeParam(c)

@@ -348,6 +348,23 @@ paths:
       summary: Share bytes of another file with this one; no data moves
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CopyRange"}}}}
       responses: {"200": {$ref: "#/components/responses/Written"}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/inodes/{inode}/draft:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    post:
+      tags: [files]
+      operationId: draft
+      summary: Make a draft of this file, to gather changes that are to show together
+      description: A draft is an empty file without a name, written and read by its number. It counts in the quota, and goes with its file, or when nobody has written it for an hour.
+      responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/inodes/{inode}/publish:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    post:
+      tags: [files]
+      operationId: publish
+      summary: Lay what a draft holds over this file, and end the draft
+      description: The file is cut at `attr.size` before, if that is given, and stays as it is where the draft has a hole. It is one step where nothing of the file stays, or some hundred pieces change; else several, which go on though the client leaves.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Publish"}}}}
+      responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/dirs/{inode}/snap:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
@@ -1219,6 +1236,13 @@ components:
         source_offset: {type: integer, format: int64}
         offset: {type: integer, format: int64}
         length: {type: integer, format: int64}
+    Publish:
+      type: object
+      required: [draft]
+      properties:
+        draft: {$ref: "#/components/schemas/ID"}
+        min_size: {type: integer, format: int64, description: the file is at least so long afterwards}
+        attr: {$ref: "#/components/schemas/SetAttr"}
     DirPage:
       type: object
       required: [entries]

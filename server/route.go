@@ -61,6 +61,8 @@ func (s *Server) routes() {
 	s.handle("PUT", "/fs/inodes/:inode/content", counted, changing|judged, s.writeContent)
 	s.handle("DELETE", "/fs/inodes/:inode/content", counted, changing|judged, s.punch)
 	s.handle("POST", "/fs/inodes/:inode/copy", counted, changing|judged, s.copyRange)
+	s.handle("POST", "/fs/inodes/:inode/draft", counted, changing|judged, s.draft)
+	s.handle("POST", "/fs/inodes/:inode/publish", counted, changing|judged, s.publish)
 	s.handle("GET", "/fs/inodes/:inode/seek", counted, reading|judged, s.seek)
 	s.handle("PUT", "/fs/inodes/:inode/xattr", counted, changing|judged, s.setXattr)
 	s.handle("DELETE", "/fs/inodes/:inode/xattr", counted, changing|judged, s.removeXattr)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ import (
 // mountFlags are the settings of a mount.
 type mountFlags struct {
 	background, readOnly, noExec, allowOther, hard, localLocks, versions bool
-	cacheTTL, opTimeout                                                  time.Duration
+	cacheTTL, opTimeout, overwriteDelay                                  time.Duration
 	memory, cacheSize                                                    size
 	logFile, metrics, cacheDir                                           string
 	uids, gids                                                           []string
@@ -90,6 +91,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read only, as DIR/.versions/NAME/TIME-ID; no listing has .versions")
 	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` for which names and attributes are believed; 0 asks each time")
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation that gets no answer fails with EIO")
+	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` for which a file keeps its previous version while its writer dawdles without fsync or close")
 	f.BoolVar(&m.hard, "hard", false, "wait for the nodes however long it takes; a signal ends the wait")
 	f.Var(&m.memory, "memory", "bound of unflushed writes and prefetched reads")
 	f.StringVar(&m.cacheDir, "cache-dir", "", "keep what was read in this `DIR` of a local disk, for later mounts, too; several may share one")
@@ -101,7 +103,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
-		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, MemoryBytes: int64(m.memory), CacheBytes: int64(m.cacheSize)}
+		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: int64(m.memory), CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever
 	}

@@ -27,7 +27,8 @@ type Fake struct {
 	inodes  map[object.InodeID]*object.Inode
 	dirs    map[object.InodeID]map[string]object.InodeID // "name", or "name/" of a directory
 	content map[object.InodeID][]byte
-	holds   map[object.InodeID]time.Time // until when each file lives without a name
+	holds   map[object.InodeID]time.Time  // until when each file lives without a name
+	drafts  map[object.InodeID][][2]int64 // the ranges that each has
 	lease   time.Duration
 	calls   map[string]int
 	events  []api.Event
@@ -54,7 +55,7 @@ func NewFake(bucket string) *Fake {
 	f := &Fake{
 		inodes: map[object.InodeID]*object.Inode{}, dirs: map[object.InodeID]map[string]object.InodeID{},
 		content: map[object.InodeID][]byte{}, holds: map[object.InodeID]time.Time{}, lease: defaultLease, calls: map[string]int{},
-		grown: make(chan struct{}), broken: make(chan struct{}), locks: newFakeLocks(),
+		grown: make(chan struct{}), broken: make(chan struct{}), locks: newFakeLocks(), drafts: map[object.InodeID][][2]int64{},
 	}
 	f.fakeClient = newFakeClient(f)
 	now := time.Now().UnixNano()
@@ -243,7 +244,9 @@ func (f *Fake) changed(n *object.Inode, content bool) {
 		n.Size = int64(len(f.content[n.ID]))
 		n.Blocks = n.Size
 	}
-	f.emit(e)
+	if n.DraftOf == 0 {
+		f.emit(e)
+	}
 }
 
 // dropLink takes a name from an inode, and the inode with the last one unless
@@ -261,6 +264,7 @@ func (f *Fake) dropLink(n *object.Inode) {
 func (f *Fake) reap(ino object.InodeID) {
 	delete(f.inodes, ino)
 	delete(f.content, ino)
+	delete(f.drafts, ino)
 	delete(f.dirs, ino)
 }
 

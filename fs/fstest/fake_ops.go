@@ -336,6 +336,7 @@ func (f *Fake) write(n *object.Inode, off int64, data []byte, o api.WriteOptions
 		f.resize(n.ID, end)
 	}
 	copy(f.content[n.ID][off:], data)
+	f.filled(n, off, end)
 	f.changed(n, true)
 	apply(n, o.Attr)
 	return off, nil
@@ -352,6 +353,7 @@ func (f *Fake) Punch(ctx context.Context, ino object.InodeID, off, length int64,
 	if size := int64(len(c)); off < size {
 		clear(c[off:min(size, off+length)])
 	}
+	f.punched(n, off, off+length)
 	if grow && off+length > int64(len(c)) {
 		f.resize(ino, off+length)
 	}
@@ -411,6 +413,7 @@ func (f *Fake) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, 
 		f.resize(dst, end)
 	}
 	copy(f.content[dst][dstOff:], data)
+	f.filled(n, dstOff, dstOff+int64(len(data)))
 	f.changed(n, true)
 	return copyOf(n), int64(len(data)), nil
 }

@@ -105,6 +105,8 @@ func (s *change) apply(c *Command) *Result {
 		return s.setVersioning(c.SetVersioning)
 	case c.SetEncryption != nil:
 		return s.setEncryption(c.SetEncryption)
+	case c.RaiseFloor != nil:
+		return s.raiseFloor(c.RaiseFloor)
 	case c.SetWebhook != nil:
 		return s.setWebhook(c.SetWebhook)
 	}

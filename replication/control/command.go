@@ -45,6 +45,7 @@ type Command struct {
 	SetVersioning *SetVersioning `cbor:"70,keyasint,omitempty"`
 	SetEncryption *SetEncryption `cbor:"71,keyasint,omitempty"`
 	SetWebhook    *SetWebhook    `cbor:"72,keyasint,omitempty"`
+	RaiseFloor    *Floor         `cbor:"73,keyasint,omitempty"`
 }
 
 // DecodeCommand reads what Encode wrote; anything else is KindCorrupt, a later format KindVersion.

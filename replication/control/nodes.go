@@ -69,16 +69,7 @@ func (s *change) join(c *Join) *Result {
 	if bad := admissible(all, c); bad != nil {
 		return bad
 	}
-	if bad := s.knowsUsers(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsVersions(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsEncryption(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsWebhooks(c.Node, c.Versions); bad != nil {
+	if bad := s.knowsAll(c.Node, c.Versions); bad != nil {
 		return bad
 	}
 	old := s.node(c.Node)
@@ -185,16 +176,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	if bad := speaks(s.nodes(), c.Node, c.Versions); bad != nil {
 		return bad
 	}
-	if bad := s.knowsUsers(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsVersions(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsEncryption(c.Node, c.Versions); bad != nil {
-		return bad
-	}
-	if bad := s.knowsWebhooks(c.Node, c.Versions); bad != nil {
+	if bad := s.knowsAll(c.Node, c.Versions); bad != nil {
 		return bad
 	}
 	return s.renew(n, c)

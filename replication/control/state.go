@@ -64,6 +64,7 @@ type State struct {
 	Versioned  []*Versioning // likewise
 	Encrypted  []*Encryption // likewise
 	Webhooks   []*Webhook    // likewise
+	Floor      Floor
 }
 
 // Node returns the record of a node, or nil.
@@ -244,6 +245,9 @@ func (s *State) loadLists(r Reader, known *Layouts) error {
 		s.Encrypted = append(s.Encrypted, e)
 		return err
 	}); err != nil {
+		return err
+	}
+	if err := scan([]byte{keyFloor}, func(_, b []byte) error { return decode("floor", b, &s.Floor) }); err != nil {
 		return err
 	}
 	return scan([]byte{keyWebhook}, func(bucket, b []byte) error {

@@ -60,6 +60,9 @@ type Command struct {
 	Watch  *Watch  `cbor:"71,keyasint,omitempty"`
 	Settle *Settle `cbor:"72,keyasint,omitempty"`
 
+	Draft   *Draft   `cbor:"80,keyasint,omitempty"`
+	Publish *Publish `cbor:"81,keyasint,omitempty"`
+
 	Prepare  *Prepare  `cbor:"30,keyasint,omitempty"`
 	Decide   *Decide   `cbor:"31,keyasint,omitempty"`
 	RefuseTx *RefuseTx `cbor:"32,keyasint,omitempty"`
@@ -149,6 +152,8 @@ func (c *Command) Check() error {
 		sum = object.AttributeBytes(c.Put.Node.Xattrs, c.Put.Node.Meta)
 	case c.Decide != nil && c.Decide.Put != nil:
 		sum = object.AttributeBytes(c.Decide.Put.Node.Xattrs, c.Decide.Put.Node.Meta)
+	case c.Publish != nil:
+		sum = object.AttributeBytes(nil, c.Publish.Attr.Meta)
 	case c.NewUpload != nil:
 		sum = object.AttributeBytes(nil, c.NewUpload.Rec.Node.Meta)
 	}
@@ -174,7 +179,7 @@ func (c *Command) Repeatable() bool {
 // Grows reports whether the command is a client's that makes the metadata
 // grow; what ends, frees or settles something does not.
 func (c *Command) Grows() bool {
-	return c.Put != nil || c.Tmpfile != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
+	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
 		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows()
 }
 

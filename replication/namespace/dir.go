@@ -33,7 +33,9 @@ func (s *state) dropInode(r *inodeRec) {
 func (s *state) changed(r *inodeRec) {
 	r.I.Ctime, r.I.Change = s.now, s.index
 	s.storeInode(r)
-	s.event(Event{Inode: r.I.ID, Version: r.I.Version})
+	if r.I.DraftOf == 0 {
+		s.event(Event{Inode: r.I.ID, Version: r.I.Version})
+	}
 }
 
 // newID is the number of an inode that is born in this entry.

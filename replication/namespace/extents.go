@@ -157,19 +157,26 @@ func tooScattered(list []object.Extent) *Result {
 		Scattered: true, Pieces: len(Covered(list, 0)) > maxReplaced/2}
 }
 
-// cut takes [from, to) out of a content: extents that touch it are retired
-// under this entry's index, for readers that pinned an earlier one, and what
-// sticks out of the range is filed anew. It returns the bytes that are gone.
-func (s *state) cut(c object.ContentID, list []object.Extent, from, to int64) (gone int64) {
+// cut takes ranges, which are in order, out of a content: the extents that touch them
+// are retired under this entry's index, for readers that pinned an earlier one, and
+// what sticks out of the ranges is filed anew. It returns the bytes that are gone.
+func (s *state) cut(c object.ContentID, list []object.Extent, ranges ...Piece) (gone int64) {
 	for _, e := range list {
 		s.drop(extentKey(c, e.Offset))
 		s.store(retiredKey(c, s.index, e.Offset), &e)
-		gone += min(e.End(), to) - max(e.Offset, from)
-		if e.Offset < from {
-			s.refile(c, e.Piece(e.Offset, from))
+		at := e.Offset
+		for _, p := range ranges {
+			if p.To <= e.Offset || p.From >= e.End() {
+				continue
+			}
+			if at < p.From {
+				s.refile(c, e.Piece(at, p.From))
+			}
+			at = min(e.End(), p.To)
+			gone += at - max(e.Offset, p.From)
 		}
-		if e.End() > to {
-			s.refile(c, e.Piece(to, e.End()))
+		if at < e.End() {
+			s.refile(c, e.Piece(at, e.End()))
 		}
 	}
 	return gone

@@ -237,6 +237,10 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.accessed(c.Accessed)
 	case c.Tmpfile != nil:
 		return s.tmpfile(c.Tmpfile)
+	case c.Draft != nil:
+		return s.draft(c.Draft)
+	case c.Publish != nil:
+		return s.publish(c.Publish)
 	case c.SetXattr != nil:
 		return s.setXattr(c.SetXattr)
 	case c.Stage != nil:

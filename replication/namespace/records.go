@@ -39,6 +39,8 @@ type inodeRec struct {
 	// Counted: it is in its bucket's usage, for was as this entry found it.
 	Counted bool `cbor:"8,keyasint,omitempty"`
 	was     charge
+	// Published: of a draft whose Publish takes several entries.
+	Published *published `cbor:"9,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -71,7 +73,8 @@ type garbageRec struct {
 	Content object.ContentID `cbor:"2,keyasint"`
 	// What goes: the inode itself with its content, a whole content, or the
 	// extents of a content that were retired at the record's own index.
-	What garbageKind `cbor:"3,keyasint"`
+	What  garbageKind `cbor:"3,keyasint"`
+	Draft bool        `cbor:"4,keyasint,omitempty"` // the inode is one
 }
 
 type garbageKind uint8

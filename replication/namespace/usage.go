@@ -32,9 +32,9 @@ type charge struct {
 }
 
 // charge is what the inode counts for as it is now. Without a name, or the hope of one, it counts
-// for nothing: who removes a file has the room at once.
+// for nothing: who removes a file has the room at once. A draft counts.
 func (r *inodeRec) charge() charge {
-	if r.I.Bucket == 0 || r.I.Nlink == 0 && !r.Linkable {
+	if r.I.Bucket == 0 || r.I.Nlink == 0 && !r.Linkable && r.I.DraftOf == 0 {
 		return charge{}
 	}
 	return charge{r.I.Bucket, Usage{Bytes: r.I.Blocks, Inodes: 1}}

@@ -306,18 +306,29 @@ type Garbage struct {
 	Inode object.InodeID `cbor:"-"` // leases on it keep the garbage
 	// Whole: the inode itself goes, so that any lease on it keeps it.
 	Whole bool `cbor:"-"`
+	// Draft is the inode's Version, where it is a draft that may yet be published.
+	Draft uint64 `cbor:"-"`
 }
 
 // Garbage lists up to limit pieces from (at, ord) on, oldest first.
 func (v *View) Garbage(at uint64, ord uint8, limit int) (list []Garbage, err error) {
+	var drafts []int
 	err = v.snap.Ascend(garbageKey(at, ord), []byte{keyGarbage + 1}, func(k, b []byte) (bool, error) {
 		var g garbageRec
 		if err := codec.dec.Unmarshal(b, &g); err != nil {
 			return false, err
 		}
+		if g.Draft {
+			drafts = append(drafts, len(list))
+		}
 		list = append(list, Garbage{At: binary.BigEndian.Uint64(k[1:9]), Ord: k[9], Inode: g.Inode, Whole: g.What == garbageInode})
 		return len(list) < limit, nil
 	})
+	for _, i := range drafts {
+		if err == nil {
+			list[i].Draft, err = v.draftVersion(list[i].Inode)
+		}
+	}
 	return list, err
 }
 

@@ -81,9 +81,7 @@ func (s *state) splice(c *Splice) *Result {
 	if c.Attr != nil {
 		s.applyAttr(r, c.Attr)
 	}
-	if slices.ContainsFunc(c.Extents, func(e object.Extent) bool { return e.Data == nil && e.Scheme != r.I.Scheme }) {
-		s.stray(r.I.ID)
-	}
+	s.strayIfOther(r, c.Extents)
 	s.changed(r)
 	return &Result{Inode: &r.I, Offset: off, Length: c.Length}
 }
@@ -99,7 +97,7 @@ func (s *state) written(r *inodeRec) {
 // spliceInline serves files whose content is, and stays, inside the metadata.
 // A pinned reader holds those bytes itself, so nothing is retired.
 func (s *state) spliceInline(r *inodeRec, c *Splice, off, end int64) bool {
-	if !r.I.Content.IsZero() || len(c.Extents) > 0 {
+	if !r.I.Content.IsZero() || len(c.Extents) > 0 || r.I.DraftOf != 0 { // a draft's holes are not zeros
 		return false
 	}
 	if len(c.Data) > 0 && end > object.MaxInline {
@@ -158,7 +156,7 @@ func (s *state) spliceExtents(r *inodeRec, c *Splice, off, end int64) *Result {
 		s.exchangeContent(r, c.Over)
 	}
 	if len(list) > 0 {
-		r.I.Blocks -= s.cut(content, list, off, to)
+		r.I.Blocks -= s.cut(content, list, Piece{off, to})
 		s.trashed(garbageRec{Inode: r.I.ID, Content: content, What: garbageSplice})
 	}
 	if len(c.Data) > 0 {
@@ -250,7 +248,7 @@ func (s *state) compact(c *CompactExtents) *Result {
 	if !slices.Equal(Covered(list, 0), Covered(c.Extents, c.Offset)) {
 		return failf(object.KindPrecondition, "the content was changed meanwhile")
 	}
-	r.I.Blocks -= s.cut(c.Content, list, c.Offset, c.Offset+c.Length)
+	r.I.Blocks -= s.cut(c.Content, list, Piece{c.Offset, c.Offset + c.Length})
 	s.trashed(garbageRec{Inode: r.I.ID, Content: c.Content, What: garbageSplice})
 	r.I.Blocks += s.addExtents(c.Content, c.Extents, c.Offset, false)
 	r.I.Change = s.index

@@ -60,6 +60,23 @@ func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64
 	return out.Inode.Inode, out.Length, k.whole(err, out.Inode.Inode)
 }
 
+// Draft makes a draft of a regular file: an empty file without a name, to be written and read by its number, of which the file
+// shows nothing until Publish. One that is not written for an hour is gone. KindVersion, KindNotFound: a node is of a release without drafts.
+func (c *Client) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	return c.inode(ctx, inodeCall("draft", "POST", ino, "/draft", nil))
+}
+
+// Publish lays what a draft holds over its file, which stays as it is where the draft has a hole, ends the draft, and returns the
+// file's new record. KindStale: the file is gone, or has no such draft.
+func (c *Client) Publish(ctx context.Context, ino object.InodeID, p Publish) (*object.Inode, error) {
+	k, err := inodeCall("publish", "POST", ino, "/publish", nil).withJSON(p)
+	if err != nil {
+		return nil, err
+	}
+	k.slow = true
+	return c.inode(ctx, k)
+}
+
 // whole is err, or that of an answer that says success and has no record: its caller counts on one.
 func (k *call) whole(err error, n *object.Inode) error {
 	if err == nil && n == nil {

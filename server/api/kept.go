@@ -54,7 +54,7 @@ func (k *Kept) Done() {
 }
 
 // Settle decides what came of the mutation, which changed the file ino (by
-// SetAttr, Write, Append, Punch or CopyRange). happened: it was made, once, and n
+// SetAttr, Write, Append, Punch, CopyRange or Publish). happened: it was made, once, and n
 // and at are what its call would have returned. Otherwise it was not, and never
 // will be: whatever is still on its way is refused. With an error that is still
 // open; Settle again. It carries no content, so it works on a full disk.

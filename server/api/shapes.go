@@ -238,6 +238,15 @@ type CopyRange struct {
 	Length       int64 `json:"length"`
 }
 
+// Publish is the body of a request that has a file show its draft.
+type Publish struct {
+	Draft ID `json:"draft"`
+	// MinSize is how long the file is afterwards at least.
+	MinSize int64 `json:"min_size,omitempty"`
+	// Attr are set with it. Size is where the file is cut before.
+	Attr SetAttr `json:"attr"`
+}
+
 // DirEntry is one entry of a directory; Inode is there when it was asked for.
 type DirEntry struct {
 	Name  Name  `json:"name"`

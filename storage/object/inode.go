@@ -107,6 +107,8 @@ type Inode struct {
 	SSE *SSE `cbor:"32,keyasint,omitempty"`
 	// At is the name under which changes of the file's content are told to its bucket's webhook; nil: nobody is told.
 	At *Spot `cbor:"33,keyasint,omitempty"`
+	// DraftOf is the file whose changes this one gathers until they are published; 0: it is no draft.
+	DraftOf InodeID `cbor:"34,keyasint,omitempty"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
