@@ -31,7 +31,8 @@ test: go setup
 full: setup
 	@$(MAKE) --no-print-directory -k full-nemesis full-rest full-exercise
 
-FULL = BUCKETDB_FULL=1 BUCKETDB_REQUIRE_ALL=1 $(GO) test -race -timeout 6h
+# Without the race detector, under which `make test` runs the same tests: it makes these sizes many times slower. GOFLAGS=-race brings it.
+FULL = BUCKETDB_FULL=1 BUCKETDB_REQUIRE_ALL=1 $(GO) test -timeout 6h
 full-nemesis:
 	@$(FULL) -run '^TestLinearizable$$' ./integration
 full-rest:
