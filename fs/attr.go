@@ -95,7 +95,7 @@ func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, di
 	}
 	f.nodes.bare(n, asked, f.o.CacheTTL)
 	f.attr(&out.Attr, f.seen(n))
-	f.nodes.sawDir(n.ID, &out.Attr)
+	f.nodes.saw(n.ID, &out.Attr)
 	out.NodeId, out.Generation = f.node(n.ID), 1 // numbers are never reused
 	out.SetEntryTimeout(f.o.CacheTTL)
 	out.SetAttrTimeout(f.o.CacheTTL)
@@ -129,7 +129,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		ask = f.rootAttr
 	}
 	n, err := ask(ctx, ino)
-	if a, ok := f.nodes.removedDir(ino, err); ok {
+	if a, ok := f.nodes.removed(ino, err); ok {
 		out.Attr = a
 		out.SetTimeout(f.o.CacheTTL)
 		return fuse.OK
@@ -142,7 +142,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		return statusOfInode(err)
 	}
 	f.attr(&out.Attr, n)
-	f.nodes.sawDir(ino, &out.Attr)
+	f.nodes.saw(ino, &out.Attr)
 	out.SetTimeout(f.o.CacheTTL)
 	return fuse.OK
 }

@@ -16,6 +16,7 @@ import (
 type Backend interface {
 	Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
+	GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	// Open is GetAttr, and the content of a small file of another version than known.
 	Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte, err error)
 	SetAttr(ctx context.Context, ino object.InodeID, a api.SetAttr) (*object.Inode, error)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -143,6 +144,12 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bool) (*dirPage, error) {
 	if p := d.pages[number]; p != nil {
 		return p, nil
+	}
+	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
+		delete(d.pages, len(d.cursors)-1)
+		if _, err := f.page(ctx, d, len(d.cursors)-1, false); err != nil {
+			return nil, err
+		}
 	}
 	if d.last >= 0 && number > d.last || number >= len(d.cursors) {
 		return nil, nil

@@ -314,13 +314,13 @@ func (l *layer) over(top *layer) *layer {
 
 // take moves the cut and extents, none of them appended, into a layer of their own:
 // all, or those that fill a whole piece where that is most of the bytes. The
-// attributes stay, for whoever sends the rest.
+// attributes stay, for whoever sends the rest; the mode goes along, too: it may lack setuid.
 func (l *layer) take(all bool) *layer {
 	whole := int64(0)
 	for _, e := range l.extents {
 		whole += int64(len(e.data)) / pieceSize * pieceSize
 	}
-	taken := &layer{cut: l.cut, grow: l.grow, end: max(l.cut, l.grow)}
+	taken := &layer{cut: l.cut, grow: l.grow, end: max(l.cut, l.grow), attr: api.SetAttr{Mode: l.attr.Mode}}
 	var rest []extent
 	for _, e := range l.extents {
 		if all || 2*whole < l.bytes || len(e.data) == pieceSize {

@@ -138,8 +138,19 @@ func (f *filesystem) readDraft(ctx context.Context, fl *file, d *draft, off int6
 		now := fl.drafted()
 		return now == nil || now.id != d.id
 	}
-	if gone(err) && !ended() {
-		_ = f.flush(ctx, fl) // the answer to its publication is on its way, or was lost
+	if gone(err) && !ended() { // the answer to its publication is on its way, or was lost
+		fl.mu.Lock()
+		job := fl.inFlight
+		if job == nil && fl.unsure != nil {
+			job = f.launchAll(fl)
+		}
+		fl.mu.Unlock()
+		if job != nil {
+			select {
+			case <-job.done:
+			case <-ctx.Done():
+			}
+		}
 	}
 	return err != nil && ended(), err
 }
@@ -205,7 +216,7 @@ func (s *sender) run() error {
 // noDraft reports whether an error says that there is no room for two versions of a file, or that a node is of a release
 // without drafts.
 func noDraft(err error) bool {
-	return err != nil && slices.Contains([]object.Kind{object.KindNoSpace, object.KindQuota, object.KindVersion, object.KindNotFound}, object.KindOf(err))
+	return noRoom(err) || object.IsKind(err, object.KindVersion) || object.IsKind(err, object.KindNotFound)
 }
 
 // toDraft writes the layer to the file's draft, which it makes if need be. After an error all of the layer is still to be sent,
@@ -286,8 +297,10 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 	if d.shape.cut >= 0 {
 		a.Size = &d.shape.cut
 	}
+	p := api.Publish{Draft: api.ID(d.id), MinSize: d.shape.end, Attr: a}
+	p.Discard = d.shape.empty() && !s.cutDone // it has only pieces of a layer that did not get there
 	return s.once(done, func(ctx context.Context) error {
-		n, err := s.f.b.Publish(ctx, s.fl.ino, api.Publish{Draft: api.ID(d.id), MinSize: d.shape.end, Attr: a})
+		n, err := s.f.b.Publish(ctx, s.fl.ino, p)
 		if err == nil {
 			s.learned(n, 0)
 		}

@@ -3,10 +3,12 @@ package fs_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -103,4 +105,73 @@ func TestFlushEndsAtItsFirstError(t *testing.T) {
 		t.Errorf("%v after %d writes", err, tried)
 	}
 	fake.SetBefore(nil)
+}
+
+// A writer that waits for memory gets it when the cluster has recovered, not when the file's delay is over.
+func TestWriterAtTheBoundOutlivesAFailure(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.MemoryBytes = 16 << 20 })
+	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	var tries atomic.Int32
+	fake.SetBefore(func(ctx context.Context, op string) error {
+		if op == "draft" && tries.Add(1) <= 2 {
+			return failing(op, object.KindOverload)(ctx, op)
+		}
+		return nil
+	})
+	_, err := f.Write(make([]byte, 12<<20))
+	if got := content(t, fake, "log"); err != nil || got != "old" {
+		t.Errorf("%v; the file shows %d bytes", err, len(got))
+	}
+}
+
+// Who has lost his draft cannot go on with the rest; the file is as it was, and can be written anew.
+func TestLostDraft(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	line(t, f, "one ")
+	fs.Spill(s)
+	fake.SetBefore(failing("publish", object.KindStale))
+	lost := f.Sync()
+	if _, err := f.WriteString("two"); lost == nil || err == nil || content(t, fake, "log") != "old" {
+		t.Errorf("fsync says %v, the next write %v", lost, err)
+	}
+	ok(t, os.WriteFile(dir+"/log", []byte("new"), 0o600))
+}
+
+// A disk has the room of the version before a little later than a quota has.
+func TestRoomComesLate(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	line(t, f, "one ")
+	fs.Spill(s)
+	var tries atomic.Int32
+	fake.SetBefore(func(ctx context.Context, op string) error {
+		if op == "write" && tries.Add(1) <= 2 {
+			return failing(op, object.KindNoSpace)(ctx, op)
+		}
+		return nil
+	})
+	line(t, f, "two")
+	ok(t, f.Sync())
+}
+
+// Without any room a file stays untouched, and no draft is left; its log can be rotated, but replaces nothing.
+func TestNoRoomAtAll(t *testing.T) {
+	dir, fake, _ := mount(t, slowWriteback)
+	ok(t, os.WriteFile(dir+"/good", nil, 0o600))
+	f, ino := openLog(t, dir, fake, []byte("old"), 0)
+	before, err := fake.GetAttr(t.Context(), ino)
+	ok(t, err)
+	inodes := fake.Inodes()
+	writeAt(t, f, 0, "a")
+	writeAt(t, f, 2, "b")
+	fake.SetBefore(failing("write", object.KindQuota))
+	defer fake.SetBefore(nil)
+	if err := os.Rename(dir+"/log", dir+"/good"); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("a rename over another file: %v", err)
+	}
+	ok(t, os.Rename(dir+"/log", dir+"/log.1"))
+	if after, err := fake.GetAttr(t.Context(), ino); err != nil || after.Version != before.Version || fake.Inodes() != inodes {
+		t.Errorf("%+v, %v; %d inodes more", after, err, fake.Inodes()-inodes)
+	}
 }

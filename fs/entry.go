@@ -7,9 +7,10 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sys/unix"
 )
 
 // legalName reports whether a path can hold the name. Keys may have components
@@ -25,8 +26,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	dir := f.inode(in.NodeId)
-	if left := f.nodes.absent(dir, name); left > 0 && f.notes.live.Load() {
-		out.SetEntryTimeout(left)
+	if f.nodes.absent(dir, name) > 0 && f.notes.live.Load() {
 		return fuse.ENOENT
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
@@ -43,10 +43,6 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		out.NodeId, out.Generation = statsNode, 1
 		f.statsAttr(&out.Attr)
 		return fuse.OK
-	case errnoOf(object.KindOf(err)) == syscall.ENOENT && f.notes.live.Load():
-		// Cached too: the stream tells when the name appears.
-		out.SetEntryTimeout(f.o.CacheTTL)
-		return fuse.ENOENT
 	}
 	return status(err)
 }
@@ -130,10 +126,13 @@ func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte
 	return []byte(n.Target), fuse.OK
 }
 
-// Link gives a file another name.
+// Link gives a file another name, once the cluster has its content: that is how programs show a finished file.
 func (f *filesystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	if len(name) > object.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
+	}
+	if err := f.flushInode(caller{cancel, in.Pid}, f.inode(in.Oldnodeid)); err != nil {
+		return status(err)
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
@@ -165,6 +164,7 @@ func (f *filesystem) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name stri
 func (f *filesystem) unlink(ctx context.Context, dir object.InodeID, name string) error {
 	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
 	parent, err := f.b.Remove(ctx, dir, name)
+	f.freed()
 	f.nodes.void(false)
 	f.changedIn(parent, asked, until)
 	return err
@@ -194,7 +194,8 @@ func (f *filesystem) remove(ctx context.Context, verb func(context.Context, obje
 	return status(err)
 }
 
-// Rename moves a file or a directory, over what is there unless told otherwise.
+// Rename moves a file or a directory, over what is there unless told otherwise. A file's
+// content goes first, or a crash would leave neither the old one nor the new.
 func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
 	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
 		return fuse.EINVAL // no whiteouts
@@ -203,6 +204,9 @@ func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, new
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	flags := api.RenameFlags{NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0, Exchange: in.Flags&unix.RENAME_EXCHANGE != 0}
+	if err := f.flushRenamed(caller{cancel, in.Pid}, spot{f.inode(in.NodeId), name}, spot{f.inode(in.Newdir), newName}, flags.Exchange); err != nil {
+		return status(err)
+	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	if err := f.holds.settle(ctx); err != nil {

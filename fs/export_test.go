@@ -3,6 +3,8 @@ package fs
 import (
 	"context"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -75,3 +77,7 @@ func Spill(s *Server) {
 		}
 	}
 }
+
+// Prunes reports whether the kernel forgets inodes when it is asked to, and Inodes how many it knows.
+func Prunes(s *Server) bool { return s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) }
+func Inodes(s *Server) int  { return s.fs.nodes.count() }

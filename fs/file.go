@@ -24,6 +24,7 @@ type file struct {
 	baseAt   time.Time // when that was told
 	opens    int
 	writers  int
+	mapped   bool // it was written through a mapping
 	dirty    *layer
 	dirtyAt  time.Time     // since when there is something dirty
 	flushing *layer        // on its way to the cluster; not changed meanwhile
@@ -40,11 +41,12 @@ type file struct {
 
 // handle is one open of a file. It is what the kernel calls fh.
 type handle struct {
-	f     *file
-	write bool
-	told  uint64 // losses that an fsync of this open answered; under the file's lock
-	ahead *prefetch
-	locks handleLocks
+	f      *file
+	write  bool
+	direct bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
+	told   uint64 // losses that an fsync of this open answered; under the file's lock
+	ahead  *prefetch
+	locks  handleLocks
 }
 
 // handleTable gives open files and directories their numbers.
@@ -102,6 +104,7 @@ func (f *filesystem) openFile(n *object.Inode, write bool) *file {
 	nd := f.nodes.at(n.ID)
 	if nd.file == nil {
 		nd.file = &file{ino: n.ID, dirty: newLayer()}
+		f.nodes.open[n.ID] = nd.file
 	}
 	fl := nd.file
 	fl.mu.Lock()
@@ -151,6 +154,7 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 	}
 	if nd := f.nodes.m[fl.ino]; nd != nil && nd.file == fl {
 		nd.file, nd.told = nil, nil
+		delete(f.nodes.open, fl.ino)
 		if lost != nil {
 			nd.cached = 0 // the kernel's pages hold what was lost
 		}
@@ -228,6 +232,9 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 		}
 	}
 	h := f.newHandle(n, in.Flags)
+	if n.Room != nil {
+		h.f.hasRoom(*n.Room)
+	}
 	f.nodes.tell(n, asked, until)
 	h.ahead.give(content, n.Version)
 	if in.Flags&syscall.O_TRUNC != 0 {
@@ -248,13 +255,17 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 // name that it believes and that others took away, while somebody elsewhere keeps the file alive. On ESTALE it looks
 // the path up again. A lock orders names, too: SQLite would else play back a journal that was deleted under one.
 func (f *filesystem) nameless(n *object.Inode) bool {
-	return n.Nlink == 0 && !n.IsDir() && f.nodes.file(n.ID) == nil
+	return n.Nlink == 0 && !n.IsDir() && n.Type != object.TypeFIFO && f.nodes.file(n.ID) == nil
 }
 
 // revalidate asks for the record of a file that is being opened. With it comes the
 // content, where the file is small, will be read, and the kernel lacks its pages.
 func (f *filesystem) revalidate(ctx context.Context, ino object.InodeID, flags uint32) (*object.Inode, []byte, error) {
-	if flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0 || f.o.CacheTTL == 0 {
+	if flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0 {
+		n, err := f.b.GetRoom(ctx, ino)
+		return n, nil, err
+	}
+	if f.o.CacheTTL == 0 {
 		n, err := f.b.GetAttr(ctx, ino)
 		return n, nil, err
 	}
@@ -277,7 +288,7 @@ func (f *filesystem) newHandle(n *object.Inode, flags uint32) *handle {
 	// Who truncates changes the file, though he may only read then.
 	write := flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0
 	fl := f.openFile(n, write)
-	h := &handle{f: fl, write: write, ahead: newPrefetch(f, fl)}
+	h := &handle{f: fl, write: write, direct: f.bypass(flags) != 0, ahead: newPrefetch(f, fl)}
 	fl.mu.Lock()
 	h.told = fl.told // as errseq has it: a loss that nobody was told of yet is this open's, too
 	fl.mu.Unlock()
@@ -466,7 +477,7 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	f.handles.remove(in.Fh)
 	h.ahead.drop()
 	var err error
-	if h.write {
+	if h.write && h.f.leftBehind() {
 		err = f.flush(context.Background(), h.f)
 	}
 	leave()
@@ -479,6 +490,14 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		f.log.Error("unflushed changes of a closed file are lost; close(2) reported those before it: make them again", "inode", h.f.ino,
 			"bytes", lost.bytes, "attributes", !lost.attr.IsZero(), "error", err)
 	}
+}
+
+// leftBehind reports whether there are changes that may be those of a writer that is
+// being released. That is told after close(2) has returned: the next one may be at work.
+func (fl *file) leftBehind() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.isDirty() && (fl.writers == 1 || fl.mapped)
 }
 
 // newNode describes an inode that a program makes. The umask is left to us

@@ -3,6 +3,7 @@ package fs
 import (
 	"bytes"
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -31,7 +32,7 @@ type flushJob struct {
 func (f *filesystem) flush(ctx context.Context, fl *file) error {
 	fl.wanted.Add(1)
 	defer fl.wanted.Add(-1)
-	for {
+	for since := time.Now(); ; {
 		fl.mu.Lock()
 		job, ours := fl.inFlight, false
 		if job == nil {
@@ -44,6 +45,9 @@ func (f *filesystem) flush(ctx context.Context, fl *file) error {
 		fl.mu.Unlock()
 		select {
 		case <-job.done:
+			if ours && object.IsKind(job.err, object.KindNoSpace) && f.roomComes(ctx, since) {
+				continue
+			}
 			if ours && (job.err != nil || !job.settle) {
 				return job.err
 			}
@@ -95,6 +99,9 @@ func (f *filesystem) launch(fl *file, l *layer, job *flushJob) *flushJob {
 	go func() {
 		s := &sender{f: f, fl: fl, l: l, job: job, base: base, sent: make([]bool, len(l.extents))}
 		job.err = s.run()
+		if object.IsKind(job.err, object.KindStale) && job.share == nil && fl.drafted() != nil {
+			f.dropChanges(fl, job.err, func(h *handle) bool { return h.write }) // the rest of a change is no file
+		}
 		f.finish(fl, s, job)
 	}()
 	return job
@@ -170,10 +177,10 @@ func (fl *file) rejoin(s *sender) (freed int64) {
 	return before - fl.dirty.bytes
 }
 
-// void drops every change that was not sent: the session under which it was made is over,
-// with its locks (forsake). Who asks for durability hears of it. It returns how much smaller
+// void drops every change that was not sent: the locks under which it was made are
+// over, or its draft is gone. Who asks for durability hears of it. It returns how much smaller
 // the layers are. leases.mu and the file's lock are held.
-func (fl *file) void() (freed int64) {
+func (fl *file) void(why error) (freed int64) {
 	if !fl.isDirty() {
 		return 0
 	}
@@ -186,9 +193,69 @@ func (fl *file) void() (freed int64) {
 		fl.unsure.unsure.kept.Done()
 		fl.flushing, fl.unsure = nil, nil
 	}
-	fl.lost = errLocksLost
+	fl.lost = why
 	fl.losses++
 	return freed
+}
+
+// dropChanges drops the changes of a file that were not sent, and has those of its handles
+// fail from now on that counted on them; counted is called under the file's lock.
+func (f *filesystem) dropChanges(fl *file, why error, counted func(*handle) bool) {
+	handles := f.handles.files()
+	f.leases.mu.Lock()
+	fl.mu.Lock()
+	for _, h := range handles {
+		if h.f == fl && counted(h) {
+			h.locks.lost.Store(true)
+		}
+	}
+	f.wmem.put(fl.void(why))
+	fl.mu.Unlock()
+	f.leases.mu.Unlock()
+	f.nodes.cacheMoved(fl.ino, 0, 0)
+	f.notes.pages(fl.ino)
+	f.log.Error("what was written to a file since its last flush cannot be stored, and is dropped: open it, and write that again", "inode", fl.ino, "error", why)
+}
+
+// flushInode is flush for who need not have the file open.
+func (f *filesystem) flushInode(by caller, ino object.InodeID) error {
+	fl := f.nodes.file(ino)
+	if fl == nil {
+		return nil
+	}
+	ctx, stop := f.waiting(by)
+	defer stop()
+	return f.flush(ctx, fl)
+}
+
+// flushRenamed flushes the files that a rename is about to move. That costs a question while
+// any file has changes. Want of room keeps no file from a name that is free: a log is rotated then.
+func (f *filesystem) flushRenamed(by caller, from, to spot, exchange bool) error {
+	if !slices.ContainsFunc(f.nodes.files(), func(fl *file) bool {
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		return fl.isDirty()
+	}) {
+		return nil
+	}
+	find := func(at spot) (*object.Inode, error) {
+		ctx, done := f.begin(by)
+		defer done()
+		return f.b.Lookup(ctx, at.dir, at.name)
+	}
+	n, err := find(from)
+	if err == nil {
+		err = f.flushInode(by, n.ID)
+	}
+	switch {
+	case err == nil && exchange:
+		return f.flushRenamed(by, to, from, false)
+	case noRoom(err):
+		if _, there := find(to); gone(there) {
+			return nil
+		}
+	}
+	return err
 }
 
 // flushAll sends everything dirty of all files.
@@ -509,6 +576,9 @@ func (s *sender) learned(n *object.Inode, from uint64) {
 	s.f.notes.own(n)
 	s.fl.mu.Lock()
 	before := s.fl.base.Version
+	if n.Blocks < s.fl.base.Blocks || n.Version != before && s.fl.draft != nil && s.fl.overwrites() {
+		s.f.freed()
+	}
 	s.fl.learn(n)
 	s.fl.draft = nil // while there is one, the only request that changes the file is the one that publishes it
 	if s.base.Change <= n.Change {

@@ -35,6 +35,13 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	if h.direct {
+		if n := h.f.now(); int64(in.Offset)+int64(in.Size) > n.Size && !f.isCurrent(ctx, h.f, n) {
+			if err := f.catchUp(ctx, h.f, n.Version); err != nil {
+				return nil, statusOfInode(err)
+			}
+		}
+	}
 	n, err := f.read(ctx, h, int64(in.Offset), buf[:min(len(buf), int(in.Size))])
 	if err == nil {
 		err = f.intact(h) // now: the lock was in force while it was read
@@ -223,6 +230,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
 		h.f.killPriv(time.Now().UnixNano())
 	}
+	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
 	h.f.mu.Unlock()
 	f.wmem.put(unused)
@@ -232,6 +240,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		// afresh even if the queue of notes is full.
 		f.nodes.cacheMoved(h.f.ino, 0, 0)
 		f.notes.pages(h.f.ino)
+	}
+	if h.direct && in.Flags&syscall.O_DSYNC != 0 { // O_SYNC has that bit, too
+		return uint32(len(data)), f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)
 	}
 	return uint32(len(data)), fuse.OK
 }
@@ -269,14 +280,20 @@ func (f *filesystem) put(fl *file, off int64, data []byte, tail bool) int64 {
 func (f *filesystem) makeRoom(by caller, n int64) error {
 	ctx, done := f.begin(by)
 	defer done()
-	for _, fl := range f.nodes.files() {
-		fl.mu.Lock()
-		if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
-			f.spill(fl, true)
+	for {
+		for _, fl := range f.nodes.files() {
+			fl.mu.Lock()
+			if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
+				f.spill(fl, true)
+			}
+			fl.mu.Unlock()
 		}
-		fl.mu.Unlock()
+		while, stop := context.WithTimeout(ctx, roomAgain) // a job may fail, or be in the way and free little
+		err := f.wmem.wait(while, n)
+		if stop(); err == nil || ctx.Err() != nil {
+			return err
+		}
 	}
-	return f.wmem.wait(ctx, n)
 }
 
 // Fallocate punches holes, zeroes ranges (which are holes then) and makes files

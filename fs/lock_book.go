@@ -158,12 +158,11 @@ func (fl *file) settled(ctx context.Context, owner uint64) error {
 	}
 }
 
-// intact fails where a lock that was taken through the handle is lost.
+// intact fails where a lock that was taken through the handle is lost, or what it wrote (dropChanges).
 func (f *filesystem) intact(h *handle) error {
-	if !h.locks.used.Load() {
-		return nil
+	if h.locks.used.Load() {
+		f.leases.current() // which may be over by now
 	}
-	f.leases.current() // which may be over by now
 	if h.locks.lost.Load() {
 		return errLocksLost
 	}
@@ -197,7 +196,7 @@ func (f *filesystem) forsake() (locks int, changed []object.InodeID) {
 			changed = append(changed, fl.ino)
 		}
 		fl.locks.held = nil
-		freed := fl.void()
+		freed := fl.void(errLocksLost)
 		fl.mu.Unlock()
 		f.wmem.put(freed)
 	}

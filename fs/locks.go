@@ -2,10 +2,12 @@ package fs
 
 import (
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -101,7 +103,7 @@ func (f *filesystem) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) f
 		case err != nil && had: // what the program relies on is a part of this lock now
 			h.locks.lost.Store(true)
 		case err != nil:
-			f.giveUpSoon(h.f, l)
+			giveUpSoon(h.f, l, f.giveUp)
 		}
 	}
 	if err == nil && !granted {
@@ -304,7 +306,7 @@ func (f *filesystem) unlock(by caller, fl *file, l object.Lock) error {
 	if err := f.flush(ctx, fl); err != nil {
 		return err
 	}
-	return awaitUnlock(ctx, f.giveUpSoon(fl, l))
+	return awaitUnlock(ctx, giveUpSoon(fl, l, f.giveUp))
 }
 
 func awaitUnlock(ctx context.Context, given <-chan error) error {
@@ -318,13 +320,13 @@ func awaitUnlock(ctx context.Context, given <-chan error) error {
 
 // giveUpSoon is giveUp in the background: what a program gave up goes, whether it waits
 // for that or not.
-func (f *filesystem) giveUpSoon(fl *file, l object.Lock) <-chan error {
+func giveUpSoon(fl *file, l object.Lock, giveUp func(*file, object.Lock) error) <-chan error {
 	given := make(chan error, 1)
 	wait, done := fl.lineUp(l.Owner)
 	go func() {
 		defer done()
 		wait()
-		given <- f.giveUp(fl, l)
+		given <- giveUp(fl, l)
 	}()
 	return given
 }
@@ -361,6 +363,24 @@ func (f *filesystem) giveUp(fl *file, l object.Lock) error {
 	}
 }
 
+// giveUpAtClose is giveUp for who cannot keep the lock. What was written is sent first, also
+// where its program was killed meanwhile; what cannot be, of a write lock, is dropped: sent
+// later it would go over what the next owner wrote.
+func (f *filesystem) giveUpAtClose(fl *file, l object.Lock) error {
+	if !fl.has(l) {
+		return nil
+	}
+	if err := f.flush(f.ctx, fl); err != nil {
+		fl.mu.Lock()
+		wrote := slices.ContainsFunc(fl.locks.held, func(o object.Lock) bool { return o.Mine(&l) && o.Exclusive })
+		fl.mu.Unlock()
+		if wrote {
+			f.dropChanges(fl, err, func(h *handle) bool { return h.write && len(h.locks.owners) > 0 })
+		}
+	}
+	return f.giveUp(fl, l)
+}
+
 // closed gives up an owner's POSIX locks on a file of which it closed any descriptor.
 func (f *filesystem) closed(by caller, h *handle, owner uint64) error {
 	if h.locks.used.Load() {
@@ -375,7 +395,7 @@ func (f *filesystem) closed(by caller, h *handle, owner uint64) error {
 	}
 	ctx, stop := f.waiting(by)
 	defer stop()
-	return awaitUnlock(ctx, f.giveUpSoon(h.f, whole(object.LockPOSIX, owner)))
+	return awaitUnlock(ctx, giveUpSoon(h.f, whole(object.LockPOSIX, owner), f.giveUpAtClose))
 }
 
 // leaving begins to give up what was locked through a handle that is closed for good: flock
@@ -395,7 +415,7 @@ func (f *filesystem) leaving(h *handle) (leave func()) {
 		for i, o := range owners {
 			waits[i]()
 			for _, class := range []object.LockClass{object.LockFlock, object.LockPOSIX} {
-				if err := f.giveUp(h.f, whole(class, o)); err != nil {
+				if err := f.giveUpAtClose(h.f, whole(class, o)); err != nil {
 					f.log.Error("a closed file stays locked until the mount ends", "inode", h.f.ino, "error", err)
 				}
 			}

@@ -69,7 +69,7 @@ type Options struct {
 	// CacheTTL is how long the kernel may believe names and attributes without
 	// asking; negative: not at all. File content is revalidated at each open.
 	CacheTTL time.Duration
-	// MemoryBytes bounds unflushed writes and prefetched reads together.
+	// MemoryBytes bounds unflushed writes and prefetched reads together; see also Server.MemoryNeed.
 	MemoryBytes int64
 	// CacheDir is a directory of this machine that keeps what was read, in files that only
 	// this user may read, also for later mounts and for others at the same time; "": nothing
@@ -166,6 +166,9 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	raw.useDisk(disk)
 	raw.limit(who)
 	raw.lastRoot.Store(root)
+	if u, err := o.Backend.StatFS(ctx, root.ID); err == nil { // else the first df has nothing to fall back on
+		raw.lastUsage.Store(&u)
+	}
 	srv, err := fuse.NewServer(withVersions(raw), o.Dir, mountOptions(o))
 	if err != nil {
 		raw.stop()
@@ -180,6 +183,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	}
 	raw.raiseReadAhead(o.Dir)
 	raw.start()
+	raw.wg.Go(func() { raw.trim(srv) })
 	o.Logger.Info("mounted", "dir", o.Dir, "bucket", o.Bucket, "prefix", o.Prefix)
 	return s, nil
 }
@@ -272,7 +276,8 @@ func splitPath(p string) []string {
 // taken away: it would answer ENOTCONN to everybody until somebody does.
 func checkMountPoint(ctx context.Context, o Options) error {
 	info, err := os.Stat(o.Dir)
-	if errors.Is(err, syscall.ENOTCONN) {
+	// The kernel may still know what stat tells.
+	if errors.Is(err, syscall.ENOTCONN) || errors.Is(syscall.Statfs(o.Dir, &syscall.Statfs_t{}), syscall.ENOTCONN) {
 		if err := dropDead(ctx, o.Dir); err != nil {
 			return object.Errorf(object.KindBusy, "%s holds a mount whose process died; remove it with: umount -l %s: %w", o.Dir, o.Dir, err)
 		}

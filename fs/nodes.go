@@ -1,11 +1,14 @@
 package fs
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,7 +29,7 @@ type node struct {
 	asks      time.Time  // until when the kernel's question about the size is expected, or its answer is on its way
 	awaited   bool       // that question has not been answered
 	unsure    uint64     // nodeTable.moves, when a change was met whose index nobody told
-	dir       *fuse.Attr // of a directory: what it was like when it was last seen
+	last      *fuse.Attr // of a directory or a fifo: what it was like when it was last seen
 
 	name  *spot // a name that leads to it, where that is needed: its bucket keeps versions, or the mount is guided
 	also  *spot // another one, of a guided mount: from before, or it is being moved there
@@ -44,6 +47,8 @@ const maxMissed = 1 << 10
 type nodeTable struct {
 	mu sync.Mutex // guards what follows
 	m  map[object.InodeID]*node
+	// open has the files of those that have one.
+	open map[object.InodeID]*file
 	// names has the nodes with a name.
 	names map[spot]object.InodeID
 	// guided: requests by a file's number tell names of it, too (limited). Set before the first request.
@@ -62,7 +67,7 @@ type nodeTable struct {
 }
 
 func newNodeTable() *nodeTable {
-	return &nodeTable{m: map[object.InodeID]*node{}, names: map[spot]object.InodeID{}, missed: map[object.InodeID]uint64{}}
+	return &nodeTable{m: map[object.InodeID]*node{}, open: map[object.InodeID]*file{}, names: map[spot]object.InodeID{}, missed: map[object.InodeID]uint64{}}
 }
 
 // at returns the node of ino, made where it is missing. The lock is held.
@@ -106,16 +111,16 @@ func (t *nodeTable) remember(ino object.InodeID) {
 	t.at(ino).lookups++
 }
 
-// sawDir notes what a directory that the kernel knows is like.
-func (t *nodeTable) sawDir(ino object.InodeID, a *fuse.Attr) {
-	if a.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+// saw notes what a directory or a fifo that the kernel knows is like: nothing holds them while they are in use.
+func (t *nodeTable) saw(ino object.InodeID, a *fuse.Attr) {
+	if kind := a.Mode & syscall.S_IFMT; kind != syscall.S_IFDIR && kind != syscall.S_IFIFO {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
 		seen := *a
-		n.dir = &seen
+		n.last = &seen
 	}
 }
 
@@ -140,19 +145,19 @@ func (t *nodeTable) found(ino, dir object.InodeID, name string) bool {
 	return false
 }
 
-// removedDir is a directory that is gone at the cluster, as who has it open, or works
+// removed is a directory or a fifo that is gone at the cluster, as who has it open, or works
 // in it, still sees it: without a link. False: it is none that the kernel knows.
-func (t *nodeTable) removedDir(ino object.InodeID, err error) (a fuse.Attr, ok bool) {
+func (t *nodeTable) removed(ino object.InodeID, err error) (a fuse.Attr, ok bool) {
 	if !gone(err) {
 		return a, false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.m[ino]
-	if n == nil || n.dir == nil {
+	if n == nil || n.last == nil {
 		return a, false
 	}
-	a = *n.dir
+	a = *n.last
 	a.Nlink = 0
 	return a, true
 }
@@ -247,13 +252,22 @@ func (t *nodeTable) file(ino object.InodeID) *file {
 func (t *nodeTable) files() []*file {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var all []*file
-	for _, n := range t.m {
-		if n.file != nil {
-			all = append(all, n.file)
+	return slices.Collect(maps.Values(t.open))
+}
+
+// beyond returns up to limit inodes that are not open, by chance, of those that there are more than most.
+func (t *nodeTable) beyond(most, limit int) (some []uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for ino, n := range t.m {
+		if len(some) >= min(limit, len(t.m)-most) {
+			break
+		}
+		if n.file == nil {
+			some = append(some, uint64(ino))
 		}
 	}
-	return all
+	return some
 }
 
 // keepCache notes that the page cache will hold bytes of version from now on,

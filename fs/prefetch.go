@@ -25,6 +25,7 @@ type prefetch struct {
 
 	mu      sync.Mutex // guards what follows
 	streams []*stream  // the one that was read last comes last; their segments are all of one version
+	last    time.Time  // of the last read
 }
 
 // stream is a reader that goes on where it was. Ahead of it is at most twice what it read in
@@ -51,7 +52,7 @@ type segment struct {
 
 func (s *segment) end() int64 { return s.off + int64(len(s.data)) }
 
-func newPrefetch(f *filesystem, fl *file) *prefetch { return &prefetch{f: f, fl: fl} }
+func newPrefetch(f *filesystem, fl *file) *prefetch { return &prefetch{f: f, fl: fl, last: time.Now()} }
 
 // give takes in the whole content of a file as it was when it was opened. It is dropped
 // once it was read, and after CacheTTL: who reads later sees what others wrote since.
@@ -150,6 +151,7 @@ func (p *prefetch) advance(off, n int64, of *object.Inode) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dropLocked(func(s *segment) bool { return s.version != of.Version })
+	p.last = time.Now()
 	st := p.follow(off, 2*n) // the kernel's read-ahead comes out of order by that much
 	if end := off + n; end > st.next {
 		st.run += end - st.next
@@ -239,6 +241,15 @@ func (p *prefetch) drop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dropLocked(func(*segment) bool { return true })
+}
+
+// dropIdle drops what has come for a reader that does not go on.
+func (p *prefetch) dropIdle() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.last) > prefetchIdle {
+		p.dropLocked(func(s *segment) bool { return s.ended })
+	}
 }
 
 // dropLocked drops segments of all streams. The lock is held.

@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
-	"golang.org/x/sys/unix"
 )
 
 var errStopped = &object.Error{Kind: object.KindUnavailable, Err: errors.New("the mount is ending")}
@@ -56,6 +57,8 @@ type filesystem struct {
 	// epoch counts changes, ours and others'. A page of a listing that was asked
 	// for in an older one tells no attributes any more.
 	epoch atomic.Uint64
+
+	freedAt atomic.Int64 // ns since 1970
 
 	ctx  context.Context // ends with the mount
 	quit context.CancelFunc

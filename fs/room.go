@@ -9,12 +9,31 @@ import (
 )
 
 // A program hears that a disk or a quota is full from write(2), not only from the close that many do not look at. So bytes
-// are taken in only while it is known that they fit: the answers to create and write tell how much room there is
+// are taken in only while it is known that they fit: the answers to open, create and write tell how much room there is
 // where that is little. With twice as much as is unsent, nothing is asked; with less, the cluster is, and
 // what is unsent goes first where that decides.
 
-// roomFresh is for how long the room that an answer told is believed.
-const roomFresh = 5 * time.Second
+const (
+	// roomFresh is for how long the room that an answer told is believed.
+	roomFresh = 5 * time.Second
+	// roomLate is how long after a removal the disks have its room at the latest, as a rule.
+	roomLate = 8 * time.Second
+	// roomAgain is how often who waits for room, there or in memory, tries again.
+	roomAgain = 500 * time.Millisecond
+)
+
+// freed notes that this mount has removed or overwritten something.
+func (f *filesystem) freed() { f.freedAt.Store(time.Now().UnixNano()) }
+
+// roomComes waits a moment, and reports true, if full disks may be about to get back what was freed; not for ever, to who has waited since a time.
+func (f *filesystem) roomComes(ctx context.Context, since time.Time) bool {
+	return time.Since(since) < 2*roomLate && time.Since(time.Unix(0, f.freedAt.Load())) < roomLate && pause(ctx, roomAgain)
+}
+
+// noRoom reports whether an error is that of full disks or a quota.
+func noRoom(err error) bool {
+	return object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota)
+}
 
 // fits refuses a write of length bytes, for which memory is taken already, that has no room at the cluster.
 func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) error {
@@ -42,14 +61,18 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) err
 	if err != nil || unsent <= left {
 		return nil // who flushes hears of errors
 	}
-	if err := f.flush(ctx, fl); object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota) {
+	if err := f.flush(ctx, fl); noRoom(err) {
 		return err
 	}
-	left, full, err := f.roomFor(ctx, fl)
-	if err == nil && need > left {
-		return full
+	for since := time.Now(); ; {
+		left, full, err := f.roomFor(ctx, fl)
+		if err != nil || need <= left {
+			return nil
+		}
+		if full != syscall.ENOSPC || !f.roomComes(ctx, since) {
+			return full
+		}
 	}
-	return nil
 }
 
 // roomFor asks the cluster how much room there is for a file; full is the error of who needs more.

@@ -38,7 +38,7 @@ func interruptible(ctx context.Context, by caller, stop context.CancelCauseFunc)
 		return
 	case <-by.interrupted:
 	}
-	again := time.NewTimer(interruptGrace)
+	since, again := time.Now(), time.NewTimer(signalAfter)
 	defer again.Stop()
 	for {
 		select {
@@ -46,7 +46,7 @@ func interruptible(ctx context.Context, by caller, stop context.CancelCauseFunc)
 			return
 		case <-again.C:
 		}
-		if endsCall(by.thread) {
+		if ends, killed := endsCall(by.thread); killed || ends && time.Since(since) >= interruptGrace {
 			stop(errInterrupted)
 			return
 		}
@@ -72,11 +72,11 @@ var (
 // endsCall reports whether a thread that was interrupted should come back from its call. On a disk no signal but a deadly one ends mkdir,
 // fsync and the like, and no program expects EINTR of them: PostgreSQL, which lives by SIGALRM, SIGURG and SIGUSR1, gives up when fsync
 // fails. So those are left to wait, and only what ends the program, or asks it to end, counts. Where that cannot be seen
-// (a program in another pid namespace), any signal does.
-func endsCall(thread uint32) bool {
+// (a program in another pid namespace), any signal does. killed: it dies, and has no use for the answer.
+func endsCall(thread uint32) (ends, killed bool) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
 	if thread == 0 || err != nil {
-		return true
+		return true, false
 	}
 	sets := map[string]uint64{}
 	for line := range strings.Lines(string(text)) {
@@ -86,5 +86,5 @@ func endsCall(thread uint32) bool {
 		}
 	}
 	pending := (sets["SigPnd"] | sets["ShdPnd"]) &^ sets["SigBlk"] &^ sets["SigIgn"]
-	return pending&^sets["SigCgt"]&^harmless != 0 || pending&requests != 0
+	return pending&^sets["SigCgt"]&^harmless != 0 || pending&requests != 0, pending&signals(syscall.SIGKILL) != 0
 }

@@ -8,9 +8,10 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sys/unix"
 )
 
 // kept reports whether an attribute of that name is kept, and is OK then. Who may
@@ -40,7 +41,11 @@ func (f *filesystem) xattrs(ctx context.Context, ino object.InodeID) (map[string
 		return nil, nil
 	}
 	asked := f.nodes.asking()
-	n, err := f.b.GetAttr(ctx, ino)
+	ask := f.b.GetAttr
+	if ino == f.root {
+		ask = f.rootAttr // ls -l of the directory above asks
+	}
+	n, err := ask(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +71,7 @@ func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name st
 	} else {
 		var err error
 		if all, err = f.xattrs(ctx, ino); err != nil {
-			if _, ok := f.nodes.removedDir(ino, err); ok {
+			if _, ok := f.nodes.removed(ino, err); ok {
 				return 0, fuse.ENODATA // the kernel asks for its ACL to judge who may use it
 			}
 			return 0, statusOfInode(err)
@@ -166,6 +171,11 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 		}
 		if st := f.beforeACL(ctx, ino, killSetgid); st != fuse.OK {
 			return st
+		}
+	}
+	if name == object.XattrCapability { // a write that came behind it would take it away
+		if err := f.flushInode(caller{cancel, in.Pid}, ino); err != nil {
+			return statusOfInode(err)
 		}
 	}
 	create, replace := in.Flags&unix.XATTR_CREATE != 0, in.Flags&unix.XATTR_REPLACE != 0

@@ -22,11 +22,14 @@ func memoryDir(t *testing.T) string {
 	return dir
 }
 
-// exercises runs an exerciser on a mount, and then on two of the same bucket in turn: the
-// second of them asks for each name, so that it sees what the first has just done.
-func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB)) {
+// exercises runs an exerciser on a mount, and then on two of the same bucket in turn, which
+// are mounted with flags.
+func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flags ...string) {
 	need.FUSE(t)
 	need.Root(t) // modes that keep their owner out
+	if need.Full() {
+		t.Parallel() // each waits for one thing at a time, for an hour
+	}
 	n := nodeIn(t, memoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
@@ -39,13 +42,14 @@ func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB)) {
 			if mounts == 1 {
 				m = mount(t, n, "box")
 			} else {
-				m = mount(t, n, "box", "--cache-ttl", "0")
+				m = mount(t, n, "box", flags...)
 			}
 			dirs = append(dirs, filepath.Join(m.Dir, sub))
 		}
 		check(t, os.MkdirAll(dirs[0], 0o755))
 		e.Dirs = dirs
 		run(e, t)
+		t.Logf("%d operations of seed %d on %d mounts", e.Ops, e.Seed, mounts)
 	}
 }
 
@@ -56,5 +60,5 @@ func TestExerciseFile(t *testing.T) {
 
 // Random operations on a tree of files, directories and links.
 func TestExerciseTree(t *testing.T) {
-	exercises(t, need.Size(20_000, 1_000_000), posix.Exercise.Tree)
+	exercises(t, need.Size(20_000, 1_000_000), posix.Exercise.Tree, "--cache-ttl", "0") // to see at once what the other one has done
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
@@ -34,14 +36,45 @@ func TestFstab(t *testing.T) {
 		umount "$3"' sh "$@"`, filepath.Dir(bin(t)), table, dir)
 }
 
+// TestMountOfANormalUser goes through fusermount3. In a mount namespace of its own /dev/fuse is for everybody, as on most machines.
+func TestMountOfANormalUser(t *testing.T) {
+	need.FUSE(t)
+	need.Root(t)
+	need.Command(t, "unshare", "setpriv")
+	n, m := mounted(t)
+	check(t, os.Chmod(m.Dir, 0o777))
+	const user = `mkdir mnt; ./bucketdb mount box mnt --endpoint "$1" --background --log-file log
+		trap "./bucketdb umount mnt" EXIT
+		echo hello >mnt/f`
+	sh(t, "/", `unshare --mount sh -euc 'mount -t tmpfs -o dev tmpfs /mnt; cd /mnt; cp "$1" bucketdb; mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
+		HOME=/mnt setpriv --reuid 65534 --regid 65534 --clear-groups sh -euc "$2" sh "$3"
+		! grep " /mnt/mnt " /proc/self/mounts' sh "$@"`, bin(t), user, n.URL())
+	if out := sh(t, m.Dir, `cat f; stat -c %u f`); out != "hello\n65534\n" {
+		t.Errorf("the user's file: %q", out)
+	}
+}
+
+// A capability that is given to a file between its writes and its close, as by cp -a, stays.
+func TestCapabilityOfACopy(t *testing.T) {
+	need.Root(t)
+	_, m := mounted(t)
+	f, err := os.Create(m.Dir + "/ping")
+	check(t, err)
+	_, err = f.WriteString("program")
+	netRaw := append([]byte{1, 0, 0, 2, 0, 0x20}, make([]byte, 14)...)
+	check(t, errors.Join(err, unix.Fsetxattr(int(f.Fd()), "security.capability", netRaw, 0), f.Close()))
+	_, err = unix.Getxattr(f.Name(), "security.capability", make([]byte, 100))
+	check(t, err)
+}
+
 // TestDeadMountIsReplaced: what a killed mount leaves behind does not keep the next one away.
 func TestDeadMountIsReplaced(t *testing.T) {
 	need.FUSE(t)
 	n := startNode(t)
 	cli(t, n, "mb", "box")
-	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", filepath.Join(t.TempDir(), "mnt"))
+	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", filepath.Join(t.TempDir(), "mnt"), "--cache-ttl", "1h")
 	check(t, err)
-	sh(t, m.Dir, `echo hello > f`)
+	sh(t, m.Dir, `echo hello > f; stat . >/dev/null`)
 	check(t, m.Kill())
 	check(t, harness.Poll(t.Context(), settleTime, func() error { // else this test would show nothing
 		if err := syscall.Statfs(m.Dir, &syscall.Statfs_t{}); !errors.Is(err, syscall.ENOTCONN) { // the kernel may know what stat tells

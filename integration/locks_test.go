@@ -155,7 +155,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	for _, mode := range modes {
 		sh(t, mounts[0].Dir, `sqlite3 "$1.db" "PRAGMA journal_mode=$1; CREATE TABLE n(v); INSERT INTO n VALUES(0); CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB);"`, mode)
 	}
-	sh(t, mounts[0].Dir, `git init -q -b main repo && cd repo && echo 0 > file && git add file && git commit -qm 0`)
+	sh(t, mounts[0].Dir, `git init -q -b main repo && cd repo && echo 0 > file && git add file && git commit -qm 0 && git clone -q --no-local . ../clone`)
 
 	g, ctx := errgroup.WithContext(t.Context())
 	for _, m := range mounts {
@@ -169,7 +169,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 		}
 	}
 	g.Go(func() error {
-		_, err := try(ctx, mounts[0].Dir+"/repo", `for i in $(seq "$1"); do echo $i > file; echo $i > new$i; git add .; git commit -qm $i; done`, fmt.Sprint(rounds))
+		_, err := try(ctx, mounts[0].Dir+"/repo", `for i in $(seq "$1"); do echo $i > file; echo $i > new$i; git add .; git commit -qm $i; git -C ../clone fetch -q; done`, fmt.Sprint(rounds))
 		return err
 	})
 	g.Go(func() error {
@@ -177,8 +177,8 @@ func TestWorkOnTwoMounts(t *testing.T) {
 		return err
 	})
 	g.Go(func() error { return buildElsewhere(ctx, mounts[0].Dir, mounts[1].Dir, rounds) })
-	check(t, c.Nodes[2].Kill())
-	check(t, g.Wait())
+	underWay := harness.Poll(ctx, time.Minute, func() error { _, err := os.Stat(mounts[0].Dir + "/repo/new2"); return err })
+	check(t, errors.Join(underWay, c.Nodes[2].Kill(), g.Wait()))
 
 	for _, m := range mounts {
 		for _, mode := range modes {
@@ -190,7 +190,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	}
 	wantLines(t, filepath.Join(mounts[0].Dir, "lines"), 4, 10*rounds)
 	check(t, harness.Poll(t.Context(), time.Minute, func() error { // names are believed for a second
-		out, err := try(t.Context(), mounts[1].Dir+"/repo", `git fsck --strict && git status --porcelain && git log -1 --format=%s`)
+		out, err := try(t.Context(), mounts[1].Dir+"/repo", `git fsck --strict && git status --porcelain && git -C ../clone fsck --strict && git -C ../clone log -1 --format=%s origin/main`)
 		if err == nil && strings.TrimSpace(out) != fmt.Sprint(rounds) {
 			err = fmt.Errorf("the other mount says %q", out)
 		}
@@ -241,7 +241,11 @@ func appendLines(path, who string, count int) error {
 		return err
 	}
 	for i := range count {
-		if _, err := fmt.Fprintf(f, "%s: line %d\n", who, i); err != nil {
+		_, err := fmt.Fprintf(f, "%s: line %d\n", who, i)
+		if err == nil && i%3 == 0 { // else all would be one append
+			err = f.Sync()
+		}
+		if err != nil {
 			return errors.Join(err, f.Close())
 		}
 	}

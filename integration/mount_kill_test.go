@@ -74,6 +74,10 @@ func TestMountKilledWhileWriting(t *testing.T) {
 			}
 		}
 	}
+	used, err := m.PeakMemory()
+	if t.Logf("the mount's peak memory is %d MiB", used>>20); err != nil || used > (32+8+80)<<20 {
+		t.Errorf("that is more than --memory allows: %v", err)
+	}
 	check(t, m.Kill())
 	for name, body := range want {
 		if got, err := os.ReadFile(other.Dir + name); err != nil || !bytes.Equal(got, body) {

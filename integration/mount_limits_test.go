@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // mountMemory bounds what a mount takes, whatever the size of a directory: its buffers
@@ -22,15 +21,14 @@ import (
 const mountMemory = 300 << 20
 
 // largeDirectory lists a directory of count files through a mount, looks at each of them,
-// and removes some, or all in full.
+// and removes them.
 func largeDirectory(t *testing.T, n *harness.Node, count int) {
 	t.Helper()
 	m := mount(t, n, "box")
 	dir, err := os.Open(m.Dir)
 	check(t, err)
 	defer dir.Close()
-	seen := 0
-	var names []string // the first, to be removed
+	var names []string
 	for {
 		page, err := dir.ReadDir(1000)
 		if err == io.EOF {
@@ -43,9 +41,7 @@ func largeDirectory(t *testing.T, n *harness.Node, count int) {
 			if info.Size() != 8 {
 				t.Fatalf("%s has %d bytes, not 8", e.Name(), info.Size())
 			}
-			if seen++; len(names) < need.Size(2000, count) {
-				names = append(names, e.Name())
-			}
+			names = append(names, e.Name())
 		}
 	}
 	var wg sync.WaitGroup
@@ -64,9 +60,9 @@ func largeDirectory(t *testing.T, n *harness.Node, count int) {
 	check(t, err)
 	used, err := m.PeakMemory()
 	check(t, err)
-	t.Logf("%d files listed and stat'ed, %d removed; the mount's peak memory is %d MB", seen, len(names), used>>20)
-	if seen != count || len(left) != count-len(names) || used > mountMemory {
-		t.Errorf("%d of %d files were listed, %d are left after %d were removed, with %d MB", seen, count, len(left), len(names), used>>20)
+	t.Logf("%d files listed, stat'ed and removed; the mount's peak memory is %d MB", len(names), used>>20)
+	if len(names) != count || len(left) != 0 || used > mountMemory {
+		t.Errorf("%d of %d files were listed, and %d are left, with %d MB", len(names), count, len(left), used>>20)
 	}
 }
 
@@ -113,16 +109,15 @@ func TestSparseFile(t *testing.T) {
 	}
 }
 
-// 10,000 descriptors, each of a file of its own in full, are read when all are open.
+// 10,000 files are read when all are open.
 func TestManyOpenFiles(t *testing.T) {
 	var limit syscall.Rlimit
 	check(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	open := min(10_000, int(limit.Cur)-1000) // what this process may; the mount has no such limit
-	files := min(open, need.Size(1000, 10_000))
-	t.Logf("%d descriptors of %d files", open, files)
+	t.Logf("%d files", open)
 	_, m := mounted(t)
-	name := func(i int) string { return filepath.Join(m.Dir, strconv.Itoa(i%files)) }
-	for i := range files {
+	name := func(i int) string { return filepath.Join(m.Dir, strconv.Itoa(i)) }
+	for i := range open {
 		check(t, os.WriteFile(name(i), []byte(strconv.Itoa(i)), 0o644))
 	}
 	all := make([]*os.File, 0, open)
@@ -138,7 +133,7 @@ func TestManyOpenFiles(t *testing.T) {
 	}
 	for i, f := range all {
 		got, err := io.ReadAll(f)
-		if want := strconv.Itoa(i % files); err != nil || string(got) != want {
+		if want := strconv.Itoa(i); err != nil || string(got) != want {
 			t.Fatal(fmt.Errorf("descriptor %d reads %q, not %q: %w", i, got, want, err))
 		}
 	}

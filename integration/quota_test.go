@@ -41,6 +41,13 @@ func TestQuotaOnMount(t *testing.T) {
 		t.Fatalf("%d bytes were taken, then %v", written, err)
 	}
 	check(t, f.Sync())
+	check(t, f.Close())
+	f, err = os.OpenFile(mount(t, n, "box").Dir+"/file", os.O_WRONLY, 0)
+	check(t, err)
+	defer f.Close()
+	if _, err = f.WriteAt(block, written); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("the first write of who opens it later: %v", err)
+	}
 	_, err = f.WriteAt(block, 1<<20) // over what is there
 	check(t, err)
 	check(t, f.Sync())
@@ -56,6 +63,11 @@ func TestQuotaOnMount(t *testing.T) {
 	_, err = f.WriteAt(block, 1<<20) // there is room again
 	check(t, err)
 	check(t, f.Sync())
+	for range 2 { // the second time there is no room for both versions
+		check(t, os.WriteFile(path, make([]byte, 7<<20), 0o644))
+		check(t, os.RemoveAll(filepath.Join(m.Dir, "dir", "sub")))
+	}
+	check(t, os.Mkdir(filepath.Join(m.Dir, "dir", "sub"), 0o755))
 	if out := cli(t, n, "bucket", "quota", "box", "--none"); !strings.Contains(out, "no quota") {
 		t.Errorf("without a quota: %q", out)
 	}

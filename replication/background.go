@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -20,6 +21,11 @@ const (
 	compactEvery = time.Minute
 	reclaimBatch = 128
 	sessionIdle  = 24 * time.Hour
+
+	// Garbage is left for a fifteenth of a lease, within these bounds: a mount tells of an open file half a second late, and
+	// it may have lost its name by then. What came together meanwhile shares an entry, too: each costs an fsync.
+	reclaimSoonest = 64 * time.Millisecond
+	reclaimGrace   = 2 * time.Second
 )
 
 func (n *Node) background() {
@@ -192,7 +198,6 @@ func (n *Node) reclaimer(p *partition) {
 		case <-n.ctx.Done():
 			return
 		case <-p.dirty:
-			_ = pause(n.ctx, 6) // what becomes garbage meanwhile goes with the same entry: each costs an fsync
 		case <-retry.C:
 		}
 		r := p.led()
@@ -204,23 +209,30 @@ func (n *Node) reclaimer(p *partition) {
 			retry.Reset(wait)
 			continue
 		}
-		left, err := n.reclaim(p, r)
+		upTo := r.machine.Applied()
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-time.After(min(max(n.cfg.LeasePeriod/15, reclaimSoonest), reclaimGrace)):
+		}
+		if p.led() != r || p.pins.Wait() > 0 {
+			p.touch()
+			continue
+		}
+		left, err := n.reclaim(p, r, upTo)
 		if err == nil {
 			err = n.release(p, r)
 		}
 		n.logged("reclaiming", err)
 		left = left || n.keepsAll()
-		if left {
-			_ = pause(n.ctx, 6) // what is held now is looked at again with each change: not too often
-		}
 		if left || err != nil {
 			retry.Reset(n.cfg.LeasePeriod) // a hold that ran out says nothing
 		}
 	}
 }
 
-// reclaim proposes what nobody needs; left: something had to stay.
-func (n *Node) reclaim(p *partition, here *replica) (left bool, err error) {
+// reclaim proposes what nobody needs of the garbage up to an index; left: something had to stay.
+func (n *Node) reclaim(p *partition, here *replica, upTo uint64) (left bool, err error) {
 	at, ord, low := p.garbage, uint8(0), uint64(0)
 	for {
 		seen := here.machine.Applied() // the view shows at least this
@@ -230,6 +242,7 @@ func (n *Node) reclaim(p *partition, here *replica) (left bool, err error) {
 		}
 		list, err := v.Garbage(at, ord, reclaimBatch)
 		v.Close()
+		list = slices.DeleteFunc(list, func(g namespace.Garbage) bool { return g.At > upTo })
 		if err == nil && len(list) == 0 {
 			p.garbage = at
 			if left {

@@ -40,22 +40,30 @@ func (n *Node) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, er
 // other attributes, and ends the draft. That is one step where nothing of the file stays, or some hundred pieces change; else
 // several, which go on though ctx ends. KindStale: the file is gone, or has no such draft.
 func (n *Node) Publish(ctx context.Context, ino, draft object.InodeID, size int64, a SetAttr) (*object.Inode, error) {
+	return n.endDraft(ctx, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size, Content: newContentID(), Attr: *setAttr(ino, a)})
+}
+
+// Discard ends a draft, and returns the record of its file, which stays as it is. Errors are those of Publish.
+func (n *Node) Discard(ctx context.Context, ino, draft object.InodeID) (*object.Inode, error) {
+	return n.endDraft(ctx, &namespace.Publish{Inode: ino, Draft: draft, Discard: true})
+}
+
+func (n *Node) endDraft(ctx context.Context, c *namespace.Publish) (*object.Inode, error) {
 	if err := n.require(ctx, draftsVersion); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline, and gets on
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
-	c := &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size, Content: newContentID(), Attr: *setAttr(ino, a)}
 	file, err := inodeOf(n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		for {
-			r, err := n.do(ctx, ino.Partition(), &namespace.Command{Token: token(ctx), Publish: c})
+			r, err := n.do(ctx, c.Inode.Partition(), &namespace.Command{Token: token(ctx), Publish: c})
 			if err != nil || !r.Partial {
 				return r, err
 			}
 		}
 	}))
-	for range min(n.scatter.forget(draft), compactAfter) { // those are the file's now
+	for range min(n.scatter.forget(c.Draft), compactAfter) { // those are the file's now
 		n.smallWrite(file)
 	}
 	return file, err

@@ -160,6 +160,12 @@ func TestDraftIsItsFiles(t *testing.T) {
 	if _, err = n.Link(ctx, d.ID, dir, "name"); err == nil {
 		t.Error("a draft got a name")
 	}
+	d, err = n.Draft(ctx, other.ID)
+	must(t, err)
+	writeAt(t, n, d.ID, 0, randomBytes(2, 100_000))
+	if now, err := n.Discard(ctx, other.ID, d.ID); err != nil || now.Change != other.Change {
+		t.Errorf("the file of a draft that was discarded: %+v, %v", now, err)
+	}
 	checkAtRest(t, n)
 	must(t, n.Unlink(ctx, dir, "f"))
 	noChunksLeft(t, n)

@@ -587,3 +587,19 @@ func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A file that has just lost its name is still there for the mount that had opened it a moment before, and is yet to say so.
+func TestNamelessFileWaitsForItsHold(t *testing.T) {
+	cfg := testConfig(t)
+	cfg.Partitions, cfg.LeasePeriod = 1, 4500*time.Millisecond
+	n, ctx := nodeWith(t, cfg)
+	dir := mkdirs(t, n, "d")
+	for range 2 { // a new leader waits anyhow
+		f, named := newFile(t, n, dir, "f", "content"), time.Now()
+		must(t, n.Unlink(ctx, dir, "f"))
+		patiently(t, "it to go", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
+		if kept := time.Since(named); kept < cfg.LeasePeriod/15 {
+			t.Errorf("it was gone after %v", kept)
+		}
+	}
+}

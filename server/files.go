@@ -79,6 +79,9 @@ func (s *Server) getAttr(c *gin.Context) error {
 		return s.getWithContent(c, ino, q)
 	}
 	n, err := s.node.GetAttr(c.Request.Context(), ino)
+	if err == nil && q.Has("room") {
+		return s.writeJSON(c, http.StatusOK, s.withRoom(c, n))
+	}
 	return s.attr(c, n, err, "getattr", "")
 }
 

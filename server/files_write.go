@@ -310,7 +310,12 @@ func (s *Server) publish(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := s.node.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+	var n *object.Inode
+	if in.Discard {
+		n, err = s.node.Discard(ctx, ino, object.InodeID(in.Draft))
+	} else {
+		n, err = s.node.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+	}
 	if err != nil {
 		return object.WithOp(err, "publish", "", "")
 	}

@@ -156,6 +156,12 @@ func TestMountOfSomeBuckets(t *testing.T) {
 	contents(filepath.Join(lent, "old"), "of root")
 
 	// What is hers.
+	large := strings.Repeat("by way of a draft", 1<<20)
+	check(t, os.WriteFile(filepath.Join(hers, "large"), []byte(large), 0o644))
+	if got, err := os.ReadFile(filepath.Join(whole, "hers", "large")); err != nil || string(got) != large {
+		t.Errorf("a large file: %d bytes, %v", len(got), err)
+	}
+	check(t, os.Remove(filepath.Join(hers, "large")))
 	a, b := filepath.Join(hers, "dir", "a"), filepath.Join(hers, "dir", "b")
 	check(t, os.Mkdir(filepath.Join(hers, "dir"), 0o755))
 	check(t, os.WriteFile(a, []byte("first"), 0o644))

@@ -15,7 +15,8 @@ import (
 type target struct {
 	dir, file object.InodeID
 	name      string
-	ways      []string // headers
+	draft     object.InodeID // of the file
+	ways      []string       // headers
 }
 
 // target makes a new one; all that it consists of has "hidden" in its name, or content.
@@ -31,7 +32,11 @@ func (f *fixture) target(bucket string) target {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	t := target{dir: d.ID, file: object.InodeID(o.Inode), name: name}
+	draft, err := f.client.Draft(f.t.Context(), object.InodeID(o.Inode))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	t := target{draft: draft.ID, dir: d.ID, file: object.InodeID(o.Inode), name: name}
 	t.ways = []string{wayTo(t.file, t)}
 	return t
 }
@@ -70,6 +75,8 @@ func numberedRoutes() map[string]numbered {
 		"POST /fs/inodes/:inode/copy": {body: func(_, with target) string {
 			return fmt.Sprintf(`{"source":"%s","source_offset":0,"offset":0,"length":1}`, with.file)
 		}, changes: true, two: true, mixed: true},
+		"POST /fs/inodes/:inode/draft":        {changes: true},
+		"POST /fs/inodes/:inode/publish":      {body: func(on, _ target) string { return fmt.Sprintf(`{"draft":"%s"}`, on.draft) }, changes: true},
 		"POST /fs/inodes/:inode/locks":        {body: text(lock)},
 		"POST /fs/inodes/:inode/locks/wait":   {body: text(`{"class":"flock","owner":"1","wait_ms":1}`)},
 		"POST /fs/inodes/:inode/locks/cancel": {},
@@ -181,6 +188,9 @@ func TestNumbersOfOthers(t *testing.T) {
 			try("another's without a way", false, secret, secret)
 			hers = f.target("hers")
 			try("another's, said to be hers", false, secret, secret, wayTo(secret.file, hers))
+			drafted := secret
+			drafted.file = secret.draft
+			try("the draft of another's, said to be hers", false, drafted, drafted, wayTo(secret.draft, hers))
 			if !c.closed {
 				gone := target{dir: secret.dir + 1<<20, file: secret.file + 1<<20, name: secret.name}
 				missing := try("what is not there", false, gone, gone, wayTo(gone.file, gone))

@@ -290,6 +290,7 @@ paths:
       operationId: getAttr
       summary: The record of an inode, and the content of a small file where it is asked for
       parameters:
+        - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: "tell how many bytes more fit, where that is few"}
         - {name: content, in: query, schema: {type: integer, minimum: 1}, description: "the content comes along where it has at most so many bytes (and at most 1 MiB): the header Bucketdb-Record tells then how many bytes of the body are the record, and the rest is the content"}
         - {name: known, in: query, schema: {type: integer}, description: the version whose content need not come along}
       responses:
@@ -1241,6 +1242,7 @@ components:
       required: [draft]
       properties:
         draft: {$ref: "#/components/schemas/ID"}
+        discard: {type: boolean, description: "only end the draft, and leave the file as it is"}
         min_size: {type: integer, format: int64, description: the file is at least so long afterwards}
         attr: {$ref: "#/components/schemas/SetAttr"}
     DirPage:

@@ -93,7 +93,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation that gets no answer fails with EIO")
 	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` for which a file keeps its previous version while its writer dawdles without fsync or close")
 	f.BoolVar(&m.hard, "hard", false, "wait for the nodes however long it takes; a signal ends the wait")
-	f.Var(&m.memory, "memory", "bound of unflushed writes and prefetched reads")
+	f.Var(&m.memory, "memory", "bound of unflushed writes and prefetched reads; the process takes up to a quarter and some 80 MiB more")
 	f.StringVar(&m.cacheDir, "cache-dir", "", "keep what was read in this `DIR` of a local disk, for later mounts, too; several may share one")
 	f.Var(&m.cacheSize, "cache-size", "bound of what is in --cache-dir")
 	f.StringVar(&m.metrics, "metrics", "", "serve the mount's metrics at http://`ADDR`/metrics, for Prometheus")
@@ -175,11 +175,15 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Wait() }()
-	select {
-	case err := <-ended:
-		return err
-	case <-ctx.Done():
-		return unmountWhenFree(server, ended, o.Logger)
+	for {
+		limitHeap(a.env, server.MemoryNeed())
+		select {
+		case err := <-ended:
+			return err
+		case <-ctx.Done():
+			return unmountWhenFree(server, ended, o.Logger)
+		case <-time.After(time.Second):
+		}
 	}
 }
 

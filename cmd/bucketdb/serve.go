@@ -34,8 +34,12 @@ import (
 // would double before garbage goes, what a compaction needed included. It is soft: who
 // needs more gets it, slowly. GOMEMLIMIT takes its place.
 func limitMemory(env lookupEnv, cfg *bucketdb.Config) {
+	limitHeap(env, 288<<20+max(cmp.Or(cfg.BufferMemory, replication.DefaultBufferMemory), 2*cfg.ChunkSize))
+}
+
+func limitHeap(env lookupEnv, bytes int64) {
 	if _, set := env("GOMEMLIMIT"); !set {
-		debug.SetMemoryLimit(288<<20 + max(cmp.Or(cfg.BufferMemory, replication.DefaultBufferMemory), 2*cfg.ChunkSize))
+		debug.SetMemoryLimit(bytes)
 	}
 }
 

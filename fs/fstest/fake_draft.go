@@ -36,6 +36,10 @@ func (f *Fake) Publish(ctx context.Context, ino object.InodeID, p api.Publish) (
 		if d := f.inodes[id]; d == nil || d.DraftOf != ino {
 			return 0, fail(object.KindStale)
 		}
+		if p.Discard {
+			f.reap(id)
+			return 0, nil
+		}
 		if cut := p.Attr.Size; cut != nil {
 			f.resize(ino, min(*cut, n.Size))
 		}

@@ -162,6 +162,11 @@ func (f *Fake) Make(ctx context.Context, dir object.InodeID, name string, node a
 	return n, copyOf(f.inodes[dir]), nil
 }
 
+// GetRoom is Backend's: there is plenty.
+func (f *Fake) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	return f.GetAttr(ctx, ino)
+}
+
 // Tmpfile is Backend's.
 func (f *Fake) Tmpfile(ctx context.Context, dir object.InodeID, node api.NewNode) (*object.Inode, error) {
 	unlock, err := f.begin(ctx, "tmpfile")

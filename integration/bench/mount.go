@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
@@ -35,7 +37,7 @@ func (p *place) forget() error {
 }
 
 // job is one thing to time. Its script gets the place as $1, the source tree as
-// $2 and the size of the large file in MiB as $3.
+// $2 and a large file that cannot be compressed as $3.
 type job struct {
 	name, script string
 	cold         bool
@@ -50,7 +52,7 @@ func jobs() []job {
 		{name: "find, warm", script: `find "$1/tree" -printf '%s' >/dev/null`},
 		{name: "tar, cold", script: `tar -cf - -C "$1" tree | cat >/dev/null`, cold: true, goal: "5s"},
 		{name: "rm -rf", script: `rm -rf "$1/tree"`, goal: "6s"},
-		{name: "sequential write + fsync", script: `dd if=/dev/zero of="$1/big" bs=1M count="$3" conv=fsync status=none`, goal: "500 MiB/s"},
+		{name: "sequential write + fsync", script: `dd if="$3" of="$1/big" bs=1M conv=fsync status=none`, goal: "500 MiB/s"},
 		{name: "sequential read, cold", script: `dd if="$1/big" of=/dev/null bs=1M status=none`, cold: true, goal: "0.95 of loopback"},
 	}
 }
@@ -101,9 +103,17 @@ func (b *bench) mounts() (err error) {
 	if b.full {
 		mib = 1024
 	}
+	large, err := inMemory(noise(mib << 20)) // where emptying the caches leaves it
+	if err != nil {
+		return err
+	}
+	defer large.Close()
 	for _, j := range jobs() {
+		if !b.full && strings.Contains(j.script, "/tree") {
+			j.name, j.goal = j.name+" (src/net only)", "" // goals are of the whole tree
+		}
 		for _, p := range all {
-			if err := b.time(j, p, src, mib); err != nil {
+			if err := b.time(j, p, src, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), large.Fd())); err != nil {
 				return fmt.Errorf("%s on %s: %w", j.name, p.name, err)
 			}
 		}
@@ -113,7 +123,39 @@ func (b *bench) mounts() (err error) {
 			}
 		}
 	}
+	if err := b.visible(three, c.Nodes[1].URL()); err != nil {
+		return err
+	}
 	return b.anywhere(ours, others, int64(mib)<<20/smallSize)
+}
+
+// inMemory is a file that has no disk.
+func inMemory(content []byte) (*os.File, error) {
+	fd, err := unix.MemfdCreate("large", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), "large")
+	_, err = f.Write(content)
+	return f, err
+}
+
+// visible measures after how long stat on a mount, which has just looked, shows what was put at another node.
+func (b *bench) visible(p *place, node string) error {
+	var worst time.Duration
+	for size := 1; size <= 100; size++ {
+		if _, err := ask(browser(), "PUT", node+"/objects/bench/seen", noise(size)); err != nil {
+			return err
+		}
+		for put := time.Now(); worst < time.Minute; worst = max(worst, time.Since(put)) {
+			if info, err := os.Stat(p.dir + "/seen"); err == nil && info.Size() == int64(size) {
+				worst = max(worst, time.Since(put))
+				break
+			}
+		}
+	}
+	b.row("a PUT shows on a mount, worst of 100"+p.name, worst.Round(time.Millisecond).String(), "", "", "", "1s")
+	return nil
 }
 
 // anywhere measures reads and durable writes of 4 KiB all over the large file that the jobs left.
@@ -213,7 +255,7 @@ func (b *bench) tree() (string, error) {
 }
 
 // time runs a job in a place. Dirty pages of what came before are written first.
-func (b *bench) time(j job, p *place, src string, mib int) error {
+func (b *bench) time(j job, p *place, src, large string) error {
 	if err := exec.CommandContext(b.ctx, "sync").Run(); err != nil {
 		return err
 	}
@@ -222,7 +264,7 @@ func (b *bench) time(j job, p *place, src string, mib int) error {
 			return err
 		}
 	}
-	cmd := exec.CommandContext(b.ctx, "bash", "-euo", "pipefail", "-c", j.script, "bench", p.dir, src, fmt.Sprint(mib))
+	cmd := exec.CommandContext(b.ctx, "bash", "-euo", "pipefail", "-c", j.script, "bench", p.dir, src, large)
 	cmd.Stderr = os.Stderr
 	start := time.Now()
 	err := cmd.Run()

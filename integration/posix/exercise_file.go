@@ -153,7 +153,7 @@ func (e Exercise) File(t testing.TB) {
 	for n := range e.Ops {
 		dir, changed := x.turn(n)
 		if n > 0 && n%life == 0 {
-			x.same("", "", os.Remove(dir+name), os.Remove(e.Control+name))
+			x.same("", "", os.Remove(got.Name()), os.Remove(e.Control+name))
 			name, changed = fmt.Sprint("/exercised", n/life), true
 			x.note("go on with %s", name)
 			want = x.reopen(want, e.Control+name)

@@ -25,6 +25,8 @@ type Publish struct {
 	// Content is the id to use when the file has no content of its own yet.
 	Content object.ContentID `cbor:"5,keyasint"`
 	Attr    SetAttr          `cbor:"6,keyasint"`
+	// Discard: the draft only ends.
+	Discard bool `cbor:"7,keyasint,omitempty"`
 }
 
 // published is how far a version of a draft was laid over its file, and with which cut.
@@ -68,6 +70,9 @@ func (s *state) publish(c *Publish) *Result {
 	switch {
 	case d == nil || d.I.DraftOf != c.Inode:
 		return failf(object.KindStale, "the file has no such draft: it was published, or not written for too long; write the file again")
+	case c.Discard:
+		s.endDraft(d)
+		return &Result{Inode: &r.I}
 	case min(cut, c.Size) < 0 || max(cut, c.Size) > object.MaxFileSize || c.Content.IsZero():
 		return failf(object.KindInvalid, "no file reaches to that offset")
 	}
@@ -85,9 +90,7 @@ func (s *state) publish(c *Publish) *Result {
 	}
 	if done {
 		r.I.Size = max(min(r.I.Size, cut), c.Size)
-		s.dropInode(d)
-		s.forgetLocks(d.I.ID)
-		s.trashed(garbageRec{Inode: d.I.ID, Content: d.I.Content, What: garbageContent})
+		s.endDraft(d)
 	}
 	if last, ok := s.extentBefore(r.I.Content, object.MaxFileSize); ok {
 		r.I.Size = max(r.I.Size, last.End())
@@ -96,6 +99,12 @@ func (s *state) publish(c *Publish) *Result {
 	s.applyAttr(r, &c.Attr) // at each step: setuid goes before any new byte shows
 	s.changed(r)
 	return &Result{Inode: &r.I, Partial: !done}
+}
+
+func (s *state) endDraft(d *inodeRec) {
+	s.dropInode(d)
+	s.forgetLocks(d.I.ID)
+	s.trashed(garbageRec{Inode: d.I.ID, Content: d.I.Content, What: garbageContent})
 }
 
 // takeOver gives a file the content of a draft instead of its own, whatever the size of either.

@@ -61,6 +61,11 @@ func (c *Client) GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode
 	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", nil))
 }
 
+// GetRoom is GetAttr for who is about to write a file: the record has Room, where that is little.
+func (c *Client) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", url.Values{"room": {""}}))
+}
+
 // Open returns an inode's record as GetAttr does, and with it the whole content of a
 // regular file of 1 to most bytes, unless it is of the version that is known (0: none
 // is) or cannot be read; then content is nil.

@@ -245,6 +245,8 @@ type Publish struct {
 	MinSize int64 `json:"min_size,omitempty"`
 	// Attr are set with it. Size is where the file is cut before.
 	Attr SetAttr `json:"attr"`
+	// Discard ends the draft, and leaves the file as it is.
+	Discard bool `json:"discard,omitempty"`
 }
 
 // DirEntry is one entry of a directory; Inode is there when it was asked for.

@@ -1,0 +1,168 @@
+package fs_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// What was written is at the cluster before the call returns that others, or the program itself, count on.
+func TestWhatSendsWrittenBytes(t *testing.T) {
+	for name, c := range map[string]struct {
+		flags int
+		then  func(path string) error
+	}{
+		"a synchronous append": {os.O_APPEND | syscall.O_DSYNC, func(string) error { return nil }},
+		"link":                 {0, func(p string) error { return os.Link(p, p+"2") }},
+		"rename":               {0, func(p string) error { return os.Rename(p, p+"2") }},
+		"the end of a lock of a reader": {0, func(p string) error {
+			r, err := os.Open(p)
+			if err != nil {
+				return err
+			}
+			defer r.Close()
+			return unix.FcntlFlock(r.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK})
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = time.Hour })
+			f, ino := openLog(t, dir, fake, []byte("old"), c.flags)
+			line(t, f, "new")
+			ok(t, c.then(dir+"/log"))
+			if got := string(fake.Content(ino)); got[len(got)-3:] != "new" {
+				t.Errorf("the cluster has %q", got)
+			}
+		})
+	}
+}
+
+// What could not be sent when its lock ended is not sent later, over what the next owner wrote.
+func TestNoWriteOutlivesItsLock(t *testing.T) {
+	dir, fake, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, fake, []byte("old"), 0)
+	other, err := os.OpenFile(dir+"/log", os.O_WRONLY, 0)
+	ok(t, err)
+	defer other.Close()
+	ok(t, unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	line(t, f, "new")
+	fake.SetBefore(failing("write", object.KindOverload))
+	if f.Close() == nil {
+		t.Error("close tells no error")
+	}
+	fake.SetBefore(nil)
+	if err, got := other.Sync(), string(fake.Content(ino)); err == nil || got != "old" {
+		t.Errorf("fsync says %v, and the cluster has %q", err, got)
+	}
+}
+
+// Who appends, and reads by the same descriptor, passes the kernel's pages by, and its questions for the size.
+func TestAppenderReadsWhatOthersAppend(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
+	f, err := os.OpenFile(dir+"/log", os.O_RDWR|os.O_APPEND, 0)
+	ok(t, err)
+	defer f.Close()
+	appendElsewhere(t, fake, ino, "new")
+	eventually(t, "it is read", func() bool { n, _ := f.ReadAt(make([]byte, 3), 3); return n == 3 })
+}
+
+func TestRemovedFIFO(t *testing.T) {
+	dir, _, _ := mount(t, nil)
+	ok(t, unix.Mkfifo(dir+"/p", 0o600))
+	f, err := os.OpenFile(dir+"/p", os.O_RDWR, 0)
+	ok(t, err)
+	defer f.Close()
+	ok(t, os.Remove(dir+"/p"))
+	if info, err := f.Stat(); err != nil || info.Mode().Type() != os.ModeNamedPipe {
+		t.Errorf("%v, %v", info, err)
+	}
+}
+
+// A position in a directory is good after a rewind, too.
+func TestSeekFarIntoADirectory(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	for i := range 3000 {
+		fake.PutRaw(root(t, fake), fmt.Sprintf("%04d", i), nil)
+	}
+	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	ok(t, err)
+	defer unix.Close(fd)
+	from := func(pos int64) (names string, next int64) {
+		_, err := unix.Seek(fd, pos, io.SeekStart)
+		ok(t, err)
+		buf := make([]byte, 2400) // 100 of them
+		n, err := unix.ReadDirent(fd, buf)
+		ok(t, err)
+		_, _, list := unix.ParseDirent(buf[:n], 1, nil)
+		next, err = unix.Seek(fd, 0, io.SeekCurrent)
+		ok(t, err)
+		return fmt.Sprint(list), next
+	}
+	far := int64(0)
+	for far < 2200 {
+		_, far = from(far)
+	}
+	want, _ := from(far)
+	from(0)
+	if got, _ := from(far); got != want {
+		t.Errorf("%s stands where %s stood", got, want)
+	}
+}
+
+// The real programs, on a mount that was never asked before: ls asks for ACLs and labels, too.
+func TestProgramsBesideASilentCluster(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = fs.Forever, -1 })
+	defer silence(fake)()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for _, args := range [][]string{{"df", dir}, {"ls", "-ld", dir}} {
+		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", args[0], err, out)
+		}
+	}
+}
+
+func TestReadAndSyncBesideASilentCluster(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Second })
+	fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
+	f, err := os.OpenFile(dir+"/f", os.O_RDWR, 0)
+	ok(t, err)
+	defer f.Close()
+	line(t, f, "new")
+	defer silence(fake)()
+	_, err = f.ReadAt(make([]byte, 10), 500_000)
+	for _, err := range []error{err, f.Sync()} {
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("%v, not EIO", err)
+		}
+	}
+}
+
+// The mount knows every inode that the kernel does, which has no bound of its own but the machine's memory.
+func TestInodesAreBounded(t *testing.T) {
+	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
+	if !fs.Prunes(s) {
+		t.Skip("the kernel cannot be asked to forget inodes: that came with Linux 6.18")
+	}
+	for d := range 160 {
+		ok(t, os.Mkdir(fmt.Sprint(dir, "/", d), 0o755))
+		n, err := fake.Lookup(t.Context(), root(t, fake), fmt.Sprint(d))
+		ok(t, err)
+		for i := range 100 {
+			fake.PutRaw(n.ID, fmt.Sprint(i), nil)
+		}
+	}
+	ok(t, exec.Command("du", "-s", dir).Run())
+	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 14_000 })
+}
