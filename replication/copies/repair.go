@@ -103,7 +103,12 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces).err
 	if object.IsKind(err, object.KindConflict) || errors.Is(err, syscall.EIO) {
 		reason := object.Errorf(object.KindCorrupt, "it does not read as what its owner references, which has SHA-256 %x: %w", c.SHA256, err)
-		if err = s.o.Local.Quarantine(ctx, c.ID, reason); err == nil {
+		if object.IsKind(err, object.KindConflict) && s.hasOtherShard(ctx, c, data) {
+			err = s.o.Local.Delete(ctx, c.ID)
+		} else {
+			err = s.o.Local.Quarantine(ctx, c.ID, reason)
+		}
+		if err == nil {
 			err = s.take(ctx, c.ID, c.Scheme, p.since, pieces).err
 		}
 	}
@@ -114,6 +119,21 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 		s.stats.repaired.Add(1)
 	}
 	return err
+}
+
+// hasOtherShard reports whether what is here is a shard of the chunk, and not the one
+// in hand: the node has left its group and come back in another slot. That is no damage.
+func (s *Store) hasOtherShard(ctx context.Context, c Chunk, shard []byte) bool {
+	if !c.Scheme.Coded() {
+		return false
+	}
+	own, err := parseTrailer(shard[len(shard)-trailerSize:])
+	for i := 0; err == nil && i < c.Scheme.Width(); i++ {
+		if _, err := s.open(ctx, c, i); err == nil {
+			return i != own.shard
+		}
+	}
+	return false
 }
 
 // describe fills in what is not known of a chunk. The holders that answer must agree.

@@ -98,6 +98,9 @@ func TestShardsAreNotMixedUp(t *testing.T) {
 	if !in[1].has(ch, 1) {
 		t.Error("not repaired")
 	}
+	if n := in[1].local.Stats().Corrupt; n != 0 {
+		t.Errorf("a sound disk is said to have %d damaged chunks", n)
+	}
 	_, err = c.nodes[0].store.ReadAt(t.Context(), Chunk{ID: id, Scheme: rs}, 0, make([]byte, 1))
 	wantKind(t, err, object.KindInvalid) // without a length
 }
