@@ -22,6 +22,7 @@ import (
 //	```sh cluster            commands for scripts/run_cluster.sh, which then runs in place of "make run"
 //	```sh docker             commands that TestDocker runs, and the page's others after them
 //	```sh machines           nodes that TestMachinesOfTheDocs starts; it runs "sh on machines" against them, and mounts "fstab"
+//	```yaml prometheus       settings that TestMonitoring has checked
 //	```sh setup              commands that need the internet, which the others have not; they run first
 //	```python example        a program
 //	```output                what the block before it prints, where … is anything
@@ -107,7 +108,7 @@ func runPage(t *testing.T, root string, blocks []fence) {
 			setup += b.text
 		case b.info == "python example":
 			commands.WriteString(said + "python3 - <<'END-OF-PROGRAM'\n" + b.text + "END-OF-PROGRAM\n")
-		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab"}, b.info):
+		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab", "yaml prometheus"}, b.info):
 		case kind == "go" && file != "":
 			source, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil || !strings.Contains(string(source), b.text) {

@@ -26,6 +26,7 @@ func TestMonitoring(t *testing.T) {
 	check(t, err)
 	dir, from := t.TempDir(), filepath.Join(root, "deploy", "prometheus")
 	sh(t, from, `promtool check config prometheus.yaml && promtool test rules alerts_test.yaml`)
+	sh(t, t.TempDir(), `echo "$1" >docs.yaml && promtool check config docs.yaml`, fencedAnywhere(t, "yaml prometheus")[0])
 
 	n := startNode(t)
 	cli(t, n, "mb", "box")
