@@ -21,7 +21,7 @@ type file struct {
 
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
-	baseAt   time.Time // when that was told
+	baseAt   time.Time // when its Room was told
 	opens    int
 	writers  int
 	mapped   bool // it was written through a mapping
@@ -168,6 +168,11 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 func (fl *file) learn(n *object.Inode) {
 	if fl.base != nil && n.Change <= fl.base.Change {
 		return // the same one may be a listing's, without extended attributes
+	}
+	if fl.base != nil && fl.base.Room != nil && n.Room == nil { // not every answer tells it
+		kept := *n
+		kept.Room, fl.base = fl.base.Room, &kept
+		return
 	}
 	fl.base, fl.baseAt = n, time.Now()
 }

@@ -39,11 +39,9 @@ func noRoom(err error) bool {
 func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) error {
 	fl.mu.Lock()
 	room, since := fl.base.Room, fl.baseAt
-	need := length
+	need, holes := length, false
 	if now := fl.look(); room != nil && !tail && off < now.Size {
-		if now.Blocks < now.Size {
-			need = 0 // there are holes, and only the cluster knows where
-		} else {
+		if holes = fl.base.Blocks < fl.base.Size || now.Blocks < now.Size; !holes {
 			need -= min(off+length, now.Size) - off
 		}
 	}
@@ -63,6 +61,11 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) err
 	}
 	if err := f.flush(ctx, fl); noRoom(err) {
 		return err
+	}
+	if holes { // only the cluster knows where
+		if first, err := f.b.Seek(ctx, fl.ino, off, true); err == nil {
+			need = off + length - first
+		}
 	}
 	for since := time.Now(); ; {
 		left, full, err := f.roomFor(ctx, fl)

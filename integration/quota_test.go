@@ -59,7 +59,12 @@ func TestQuotaOnMount(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(m.Dir, "dir", "more"), 0o755); !errors.Is(err, syscall.EDQUOT) {
 		t.Errorf("one directory more: %v", err)
 	}
-	check(t, f.Truncate(1<<20))
+	check(t, f.Truncate(20<<20))
+	if _, err = f.WriteAt(block, 10<<20); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("a write into a hole: %v", err)
+	}
+	_, err = f.WriteAt(block, 0) // where there is none
+	check(t, errors.Join(err, f.Sync(), f.Truncate(1<<20)))
 	_, err = f.WriteAt(block, 1<<20) // there is room again
 	check(t, err)
 	check(t, f.Sync())
