@@ -14,15 +14,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // deaf is a connection that carries changes of files' attributes and contents
-// to the server, and loses the answers while it is on.
-type deaf struct{ on atomic.Bool }
+// to the server, and loses the answers about one file; a draft of it is no change yet.
+type deaf struct{ about atomic.Uint64 }
 
 func (d *deaf) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := http.DefaultTransport.RoundTrip(r)
-	if err == nil && d.on.Load() && r.Method != http.MethodGet && strings.HasPrefix(r.URL.Path, "/fs/inodes/") {
+	rest, its := strings.CutPrefix(r.URL.Path, "/fs/inodes/"+object.InodeID(d.about.Load()).String())
+	if err == nil && its && rest != "/draft" && r.Method != http.MethodGet {
 		resp.Body.Close()
 		return nil, errors.New("the answer is lost")
 	}
@@ -59,16 +61,16 @@ func TestTruncateIsMadeOnce(t *testing.T) {
 		check(t, os.WriteFile(name, []byte("0123456789"), 0o600))
 		f, err := os.OpenFile(name, os.O_WRONLY|change.flags, 0)
 		check(t, err)
-		line.on.Store(true)
+		ino, err := other.Resolve(t.Context(), "box", "log")
+		check(t, err)
+		line.about.Store(uint64(ino.ID))
 		check(t, change.do(f))
 		if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("%s: fsync: %v", what, err)
 		}
-		ino, err := other.Resolve(t.Context(), "box", "log")
-		check(t, err)
 		_, _, err = other.Append(t.Context(), ino.ID, strings.NewReader("other"), api.WriteOptions{})
 		check(t, err)
-		line.on.Store(false)
+		line.about.Store(0)
 		check(t, errors.Join(f.Sync(), f.Close()))
 		if got := cli(t, n, "cat", "box/log"); got != change.want {
 			t.Errorf("%s: the file holds %q, want %q", what, got, change.want)
