@@ -146,7 +146,6 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 		return p, nil
 	}
 	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
-		delete(d.pages, len(d.cursors)-1)
 		if _, err := f.page(ctx, d, len(d.cursors)-1, false); err != nil {
 			return nil, err
 		}

@@ -105,10 +105,15 @@ func (fl *file) withheld() bool {
 	return first < math.MaxInt64 && (fl.base.Size > 0 || fl.draft != nil || fl.inFlight != nil && fl.inFlight.spill)
 }
 
+// maySpill reports whether the file's draft can take the dirty layer. The lock is held.
+func (fl *file) maySpill() bool {
+	return fl.unsure == nil && !fl.dirty.appends() && (fl.draft == nil || len(fl.draft.spans) < maxDrafted)
+}
+
 // spill starts a job that gets a file's dirty bytes out of memory, all or those of whole pieces, without showing them where
 // that can be. The lock is held, nothing is in flight.
 func (f *filesystem) spill(fl *file, all bool) {
-	if fl.unsure != nil || fl.dirty.appends() || fl.draft != nil && len(fl.draft.spans) >= maxDrafted {
+	if !fl.maySpill() {
 		f.launchAll(fl)
 		return
 	}
@@ -174,7 +179,7 @@ type share struct {
 func (f *filesystem) copyBehindCut(ctx context.Context, fl *file, c *share) (int64, error) {
 	for {
 		fl.mu.Lock()
-		if _, cut := fl.unpublished(); cut > c.off || fl.unsure != nil || !fl.overwrites() {
+		if _, cut := fl.unpublished(); cut > c.off || !fl.maySpill() || !fl.overwrites() {
 			fl.mu.Unlock()
 			return 0, nil
 		}

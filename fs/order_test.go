@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -153,7 +154,7 @@ func TestReadAndSyncBesideASilentCluster(t *testing.T) {
 func TestInodesAreBounded(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
 	if !fs.Prunes(s) {
-		t.Skip("the kernel cannot be asked to forget inodes: that came with Linux 6.18")
+		need.Skip(t, "the kernel cannot be asked to forget inodes: that came with Linux 6.18")
 	}
 	for d := range 160 {
 		ok(t, os.Mkdir(fmt.Sprint(dir, "/", d), 0o755))

@@ -436,6 +436,9 @@ func (n *Node) takeMap() {
 	if old := n.state.Load(); len(s.Webhooks) > 0 && (old == nil || len(old.Webhooks) == 0) {
 		n.logged("the store's format", n.raiseLayout(layoutTells))
 	}
+	if old := n.state.Load(); s.Floor.Version >= draftsVersion && (old == nil || old.Floor != s.Floor) {
+		n.logged("the store's format", n.raiseLayout(layoutDrafts))
+	}
 	n.alone.Store(len(s.Nodes) == 1)
 	n.adoptLayouts(n.state.Load(), s)
 	n.access.Update(s.Epoch, table)

@@ -38,7 +38,7 @@ func (n *Node) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, er
 
 // Publish cuts a file at a.Size, if that is given, lays what its draft holds over it, makes it at least size long, sets the
 // other attributes, and ends the draft. That is one step where nothing of the file stays, or some hundred pieces change; else
-// several, which go on though ctx ends. KindStale: the file is gone, or has no such draft.
+// several, which go on though ctx ends. KindStale: the file is gone, or has no such draft. KindConflict: that was changed between them.
 func (n *Node) Publish(ctx context.Context, ino, draft object.InodeID, size int64, a SetAttr) (*object.Inode, error) {
 	return n.endDraft(ctx, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size, Content: newContentID(), Attr: *setAttr(ino, a)})
 }
@@ -56,11 +56,15 @@ func (n *Node) endDraft(ctx context.Context, c *namespace.Publish) (*object.Inod
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
 	file, err := inodeOf(n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
-		for {
+		for reached := int64(0); ; {
 			r, err := n.do(ctx, c.Inode.Partition(), &namespace.Command{Token: token(ctx), Publish: c})
 			if err != nil || !r.Partial {
 				return r, err
 			}
+			if r.Offset <= reached {
+				return nil, object.Errorf(object.KindConflict, "the draft was written, or published otherwise, while it was published: publish it again")
+			}
+			reached = r.Offset
 		}
 	}))
 	for range min(n.scatter.forget(c.Draft), compactAfter) { // those are the file's now
@@ -77,7 +81,10 @@ func (n *Node) require(ctx context.Context, version uint64) error {
 	case s != nil && !s.AllSpeak(version):
 		return object.Errorf(object.KindVersion, "a node does not speak version %d of the protocol: upgrade all of them first", version)
 	}
-	return n.steer(withoutToken(ctx), "require version", &control.Command{RaiseFloor: &control.Floor{Version: version}})
+	if err := n.steer(withoutToken(ctx), "require version", &control.Command{RaiseFloor: &control.Floor{Version: version}}); err != nil {
+		return err
+	}
+	return n.awaitState(ctx, func(s *control.State) bool { return s.Floor.Version >= version }) // the store's format rises with it
 }
 
 // drafts is since when a leader has seen each draft of a partition as it is: by its own clock, which no other has to agree with.

@@ -190,3 +190,37 @@ func TestAbandonedDraftGoes(t *testing.T) {
 	_, err = n.Publish(ctx, f.ID, d.ID, 0, SetAttr{})
 	wantKind(t, err, object.KindStale)
 }
+
+// A program of before would pass over the entries of drafts when it replays the log: it must refuse the store.
+func TestFirstDraftRaisesTheFormat(t *testing.T) {
+	n, ctx := nodeOf(t, 1)
+	_, err := n.Draft(ctx, newFile(t, n, mkdirs(t, n, "d"), "f", "").ID)
+	must(t, err)
+	if l, err := readLayout(n.cfg.FS, n.cfg.MetadataPath); err != nil || l.Version <= layoutTells {
+		t.Errorf("%+v, %v", l, err)
+	}
+}
+
+// A publication outlives its client, so it must end by itself where it has to begin anew at each step.
+func TestPublishThatDoesNotGetOnEnds(t *testing.T) {
+	n, ctx := nodeOf(t, 1)
+	f := newFile(t, n, mkdirs(t, n, "d"), "f", "old")
+	d, err := n.Draft(ctx, f.ID)
+	must(t, err)
+	for i := range 100 { // more than a step takes
+		writeAt(t, n, d.ID, i*20_000, randomBytes(1, 16_000))
+	}
+	var steps atomic.Int32
+	var inside atomic.Bool
+	step := func(object.PartitionID) (err error) {
+		if inside.CompareAndSwap(false, true) && steps.Add(1) < 50 {
+			_, err = n.Punch(ctx, d.ID, 1<<30, 1, false)
+			inside.Store(false)
+		}
+		return err
+	}
+	n.step.Store(&step)
+	_, err = n.Publish(ctx, f.ID, d.ID, 0, SetAttr{})
+	n.step.Store(nil)
+	wantKind(t, err, object.KindConflict)
+}

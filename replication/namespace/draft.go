@@ -15,7 +15,7 @@ type Draft struct {
 }
 
 // Publish lays what a draft holds over its file, and ends the draft. Where the draft has a hole the file stays as it is.
-// Partial in the result: that was too much for one entry, and the same command goes on with it.
+// Partial in the result: that was too much for one entry, and the same command goes on with it, from Offset.
 type Publish struct {
 	Inode object.InodeID `cbor:"1,keyasint"`
 	Draft object.InodeID `cbor:"2,keyasint"`
@@ -98,7 +98,10 @@ func (s *state) publish(c *Publish) *Result {
 	s.written(r)
 	s.applyAttr(r, &c.Attr) // at each step: setuid goes before any new byte shows
 	s.changed(r)
-	return &Result{Inode: &r.I, Partial: !done}
+	if !done {
+		return &Result{Inode: &r.I, Partial: true, Offset: d.Published.To}
+	}
+	return &Result{Inode: &r.I}
 }
 
 func (s *state) endDraft(d *inodeRec) {
