@@ -54,10 +54,17 @@ func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
 	}
 	a.Atime, a.Atimensec = splitTime(n.Atime)
 	a.Mtime, a.Mtimensec = splitTime(n.Mtime)
-	a.Ctime, a.Ctimensec = splitTime(n.Ctime)
+	a.Ctime, a.Ctimensec = splitTime(f.nodes.telling(n))
 	if n.Type == object.TypeSymlink {
 		a.Size = uint64(len(n.Target))
 	}
+	f.nodes.saw(n.ID, a)
+}
+
+// stat is attr for the answers by which programs look at a file.
+func (f *filesystem) stat(a *fuse.Attr, n *object.Inode) {
+	f.nodes.shown(n)
+	f.attr(a, n)
 }
 
 // splitTime rounds down, so that times before 1970 are right too.
@@ -94,8 +101,7 @@ func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, di
 		f.nodes.stands(n.ID, dir, name)
 	}
 	f.nodes.bare(n, asked, f.o.CacheTTL)
-	f.attr(&out.Attr, f.seen(n))
-	f.nodes.saw(n.ID, &out.Attr)
+	f.stat(&out.Attr, f.seen(n))
 	out.NodeId, out.Generation = f.node(n.ID), 1 // numbers are never reused
 	out.SetEntryTimeout(f.o.CacheTTL)
 	out.SetAttrTimeout(f.o.CacheTTL)
@@ -118,7 +124,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		}
 	}()
 	if n, left := f.known(ino); n != nil {
-		f.attr(&out.Attr, n)
+		f.stat(&out.Attr, n)
 		out.SetTimeout(left)
 		return fuse.OK
 	}
@@ -141,8 +147,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	if err != nil {
 		return statusOfInode(err)
 	}
-	f.attr(&out.Attr, n)
-	f.nodes.saw(ino, &out.Attr)
+	f.stat(&out.Attr, n)
 	out.SetTimeout(f.o.CacheTTL)
 	return fuse.OK
 }

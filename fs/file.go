@@ -154,9 +154,12 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 	}
 	if nd := f.nodes.m[fl.ino]; nd != nil && nd.file == fl {
 		nd.file, nd.told = nil, nil
+		if nd.ctime != nil && nd.ctime.flush == 0 {
+			nd.ctime = nil
+		}
 		delete(f.nodes.open, fl.ino)
 		if lost != nil {
-			nd.cached = 0 // the kernel's pages hold what was lost
+			nd.cached, nd.sized = 0, 0 // the kernel's pages hold what was lost
 		}
 		f.nodes.tidy(fl.ino, nd)
 	}
@@ -230,13 +233,13 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 			return status(err)
 		}
 	}
-	known, _ := f.nodes.told(ino)
-	if (known == nil || known.Version != n.Version) && f.nodes.cachedVersion(ino) != n.Version {
-		if err := f.notes.size(ctx, n); err != nil {
+	h := f.newHandle(n, in.Flags)
+	if in.Flags&syscall.O_TRUNC == 0 && !f.nodes.hasSize(n) {
+		if err := f.notes.drop(ctx, h.f, n); err != nil {
+			go f.release(h, func() {}) // it may be the last one by now, and have to flush
 			return status(err)
 		}
 	}
-	h := f.newHandle(n, in.Flags)
 	if n.Room != nil {
 		h.f.hasRoom(*n.Room)
 	}
@@ -480,6 +483,11 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	leave := f.leaving(h)
 	f.handles.remove(in.Fh)
+	f.release(h, leave)
+}
+
+// release ends an open; leave gives its locks up.
+func (f *filesystem) release(h *handle, leave func()) {
 	h.ahead.drop()
 	var err error
 	if h.write && h.f.leftBehind() {

@@ -574,6 +574,7 @@ func outcomeUnknown(err error) bool {
 // it was before, where that is certain.
 func (s *sender) learned(n *object.Inode, from uint64) {
 	s.f.notes.own(n)
+	s.f.nodes.flushed(n, s.l.ctime)
 	s.fl.mu.Lock()
 	before := s.fl.base.Version
 	if n.Blocks < s.fl.base.Blocks || n.Version != before && s.fl.draft != nil && s.fl.overwrites() {

@@ -284,11 +284,11 @@ func (f *filesystem) refresh(by caller, fl *file) error {
 	fl.mu.Lock()
 	fl.learn(n)
 	fl.mu.Unlock()
-	if v := f.nodes.cachedVersion(fl.ino); v != 0 && v == n.Version {
+	if f.nodes.hasSize(n) && f.nodes.cachedVersion(fl.ino) == n.Version {
 		return nil
 	}
 	f.nodes.cacheMoved(fl.ino, 0, 0)
-	if err := f.notes.drop(ctx, n); err != nil {
+	if err := f.notes.drop(ctx, fl, n); err != nil {
 		return err
 	}
 	f.nodes.keepCache(fl.ino, n.Version)

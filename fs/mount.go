@@ -89,7 +89,7 @@ type Options struct {
 	HoldRenew time.Duration
 
 	Logger *slog.Logger
-	Debug  bool // log every FUSE message at debug level
+	Debug  bool // log every FUSE message at debug level; for development only: sendfile and the like may miss what others appended
 }
 
 // complete fills in defaults and refuses what cannot work.

@@ -2,6 +2,7 @@ package fs
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 type node struct {
 	lookups uint64 // how often the kernel was told of it and has not forgotten it
 	cached  uint64 // version that the kernel's page cache holds bytes of; 0: unknown
+	sized   uint64 // the oldest version whose size the kernel may have; 0: unknown
 	ended   uint64 // version that was read to its end, so that the last page is there, which a write leaves incomplete
 	file    *file  // set while it is open or has unflushed changes
 	// bareUntil: until then it is taken to have no extended attributes, as everything
@@ -36,8 +38,9 @@ type node struct {
 	keeps bool  // its bucket keeps versions
 	at    spot  // of a directory: where the kernel found it last
 
-	told *fact    // of a directory that was changed here, or an open file
-	born *newborn // of a directory that was made here
+	told  *fact // of a directory that was changed here, or an open file
+	ctime *shownCtime
+	born  *newborn // of a directory that was made here
 }
 
 // maxMissed bounds nodeTable.missed.
@@ -74,7 +77,7 @@ func newNodeTable() *nodeTable {
 func (t *nodeTable) at(ino object.InodeID) *node {
 	n := t.m[ino]
 	if n == nil {
-		n = &node{heard: t.missed[ino], unsure: t.lost}
+		n = &node{sized: math.MaxUint64, heard: t.missed[ino], unsure: t.lost}
 		delete(t.missed, ino)
 		t.m[ino] = n
 	}
@@ -200,6 +203,7 @@ func (t *nodeTable) moved(ino object.InodeID, index uint64) {
 	default:
 		n.bareUntil, n.told = time.Time{}, nil
 		n.heard = max(n.heard, index)
+		n.ctime.heard(index)
 		if index == 0 {
 			n.unsure = t.moves
 		}
@@ -270,14 +274,14 @@ func (t *nodeTable) beyond(most, limit int) (some []uint64) {
 	return some
 }
 
-// keepCache notes that the page cache will hold bytes of version from now on,
-// and reports whether what it holds is of that version already.
+// keepCache notes that the page cache will hold bytes of version from now on, whose size
+// the kernel has, and reports whether what it holds is of that version already.
 func (t *nodeTable) keepCache(ino object.InodeID, version uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.at(ino)
 	same := n.cached == version && version != 0
-	n.cached = version
+	n.cached, n.sized = version, version
 	if !same {
 		n.ended = 0
 	}
@@ -294,8 +298,30 @@ func (t *nodeTable) cacheMoved(ino object.InodeID, from, to uint64) {
 		if from == 0 || n.cached != from {
 			to = 0
 		}
-		n.cached = to
+		if n.cached = to; n.sized == from || to == 0 {
+			n.sized = to
+		}
 	}
+}
+
+// telling notes that the kernel is about to be told a record, and returns the ctime to tell.
+func (t *nodeTable) telling(i *object.Inode) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[i.ID]
+	if n == nil {
+		return i.Ctime
+	}
+	n.sized = min(n.sized, i.Version)
+	return n.ctime.of(i)
+}
+
+// hasSize reports whether the kernel is certain to have the size of a record's version.
+func (t *nodeTable) hasSize(i *object.Inode) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[i.ID]
+	return n != nil && n.sized != 0 && n.sized == i.Version
 }
 
 // cachedVersion is the version that the page cache holds bytes of, or 0.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -146,9 +147,10 @@ func (t *notifier) met(k named) bool {
 // pages has the kernel drop an inode's content and attributes.
 func (t *notifier) pages(ino object.InodeID) { t.tell(note{ino: ino, pages: true}, always) }
 
-// drop is pages, and returns when the kernel has none any more that are older than n. Call it where
-// no process can hold a lock of the kernel that waits for the caller: for SETLK it takes none.
-func (t *notifier) drop(ctx context.Context, n *object.Inode) error {
+// drop is pages, and returns when the kernel has none any more that are older than n, which fl has learned, and takes the file to be
+// no shorter: copy_file_range, splice and mappings end at the size that it has, without a question. Call it where no process
+// can hold a page's lock that waits for the caller: for OPEN and SETLK the kernel takes none.
+func (t *notifier) drop(ctx context.Context, fl *file, n *object.Inode) error {
 	if err := t.overtake(ctx, n); err != nil {
 		return err
 	}
@@ -156,7 +158,8 @@ func (t *notifier) drop(ctx context.Context, n *object.Inode) error {
 	go func() {
 		defer close(dropped)
 		t.f.nodes.expect(n.ID)
-		t.send(note{ino: n.ID, pages: true})
+		t.send(note{ino: n.ID, pages: true}) // first: the last one has zeros behind the old end
+		t.grow(n.ID, min(n.Size, fl.now().Size))
 	}()
 	select {
 	case <-dropped:
@@ -164,16 +167,6 @@ func (t *notifier) drop(ctx context.Context, n *object.Inode) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-// size has the kernel ask for an inode's attributes before it relies on them again: with the size that it believes it would
-// end a read of a longer version there. It drops no pages, for which alone it takes locks that a process may hold who
-// waits for us, so that this may be called from the request of who has the inode in hand.
-func (t *notifier) size(ctx context.Context, n *object.Inode) error {
-	err := t.overtake(ctx, n)
-	t.f.nodes.expect(n.ID)
-	t.send(note{ino: n.ID})
-	return err
 }
 
 // forgotten is called before the answer to a request after which the kernel drops an inode's attributes by itself, as it does
