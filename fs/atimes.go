@@ -54,7 +54,7 @@ func (a *atimes) over(n *object.Inode) *object.Inode {
 
 // read notes that the content of an inode was read.
 func (a *atimes) read(n *object.Inode) {
-	if a.f.o.ReadOnly {
+	if a.f.o.ReadOnly || a.f.o.NoAtime || n.ID == object.RootInode {
 		return
 	}
 	now := time.Now().UnixNano()
@@ -64,7 +64,10 @@ func (a *atimes) read(n *object.Inode) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if _, ok := a.m[n.ID]; ok || len(a.m) < maxAtimes {
+	if at, ok := a.m[n.ID]; ok && at.At == n.Atime { // n is as it was shown
+		at.At = now
+		a.m[n.ID] = at
+	} else if ok || len(a.m) < maxAtimes {
 		a.m[n.ID] = api.Access{Inode: api.ID(n.ID), Was: n.Atime, At: now}
 	}
 }
@@ -141,10 +144,19 @@ func (a *atimes) told(r api.Access) {
 			fl.base = &n
 		}
 		fl.mu.Unlock()
+	} else {
+		a.f.nodes.disturbed(ino)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.m[ino] == r {
 		delete(a.m, ino)
+	}
+}
+
+// listed is read for a directory, by the times that the kernel was told last.
+func (a *atimes) listed(dir object.InodeID) {
+	if at := a.f.nodes.lastSeen(dir); at != nil && !a.f.o.NoDirAtime {
+		a.read(&object.Inode{ID: dir, Atime: *joinTime(at.Atime, at.Atimensec), Mtime: *joinTime(at.Mtime, at.Mtimensec), Ctime: *joinTime(at.Ctime, at.Ctimensec)})
 	}
 }

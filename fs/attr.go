@@ -174,8 +174,7 @@ func (f *filesystem) getattr(ctx context.Context, ino object.InodeID) (*object.I
 // SetAttr is chmod, chown, truncate and utimens. Changes to a file with
 // unflushed writes travel with the flush; so does ftruncate.
 func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	ctx, done := f.begin(caller{cancel, in.Pid})
-	defer done()
+	by := caller{cancel, in.Pid}
 	a, st := f.wanted(in)
 	if st != fuse.OK {
 		return st
@@ -187,56 +186,37 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 			return status(err)
 		}
 	}
+	if a.Size != nil && h == nil { // truncate(2) by name: at once, for everybody
+		if err := f.flushInode(by, ino); err != nil {
+			return statusOfInode(err)
+		}
+	}
+	ctx, done := f.begin(by)
+	defer done()
 	if a.Atime != nil {
+		if f.nodes.wholeVersion(ino) != 0 {
+			f.nodes.cacheMoved(ino, 0, 0) // the next reader is to raise it, and would not come here
+		}
 		if err := f.atimes.forget(ctx, ino); err != nil {
 			return status(err)
 		}
 	}
 	// A request for nothing is chown(path, -1, -1), which Linux takes for a chown, too.
 	if a.Mode == nil && (a.UID != nil || a.GID != nil || in.Valid&fuse.FATTR_KILL_SUIDGID != 0 || a.IsZero()) {
-		mode, err := f.killPriv(ctx, ino)
-		if err != nil {
-			return statusOfInode(err)
+		if a.Mode, st = f.modeAfter(ctx, ino, in.Caller, a.IsZero()); st != fuse.OK {
+			return st
 		}
-		a.Mode = mode
 	}
 	n, err := f.setattr(ctx, ino, a, h)
+	if err == nil && a.Mode != nil && n.Xattrs[object.XattrACL] != nil {
+		err = f.flushInode(by, ino) // the kernel judges by the list, which follows the mode at the cluster
+	}
 	if err != nil {
 		return statusOfInode(err)
 	}
 	f.attr(&out.Attr, n)
 	out.SetTimeout(f.o.CacheTTL)
 	return fuse.OK
-}
-
-// withoutPriv is mode without setuid, and without setgid where that is one.
-func withoutPriv(mode uint32) uint32 {
-	mode &^= syscall.S_ISUID
-	if mode&syscall.S_IXGRP != 0 {
-		mode &^= syscall.S_ISGID
-	}
-	return mode
-}
-
-// killPriv is the mode that a file has after a change of its owner or, by one
-// who may not, of its content: nil when that is the one it has. The kernel
-// leaves this to us (HANDLE_KILLPRIV_V2), or it would stat before each chown.
-func (f *filesystem) killPriv(ctx context.Context, ino object.InodeID) (*uint32, error) {
-	var n *object.Inode
-	if fl := f.nodes.file(ino); fl != nil {
-		fl.mu.Lock()
-		n = fl.look()
-		fl.mu.Unlock()
-	} else {
-		var err error
-		if n, err = f.b.GetAttr(ctx, ino); err != nil {
-			return nil, err
-		}
-	}
-	if mode := withoutPriv(n.Mode); mode != n.Mode && !n.IsDir() {
-		return &mode, nil
-	}
-	return nil, nil
 }
 
 // openFor is the handle that a SetAttr came through, if it may write.
@@ -300,7 +280,7 @@ func (f *filesystem) setattr(ctx context.Context, ino object.InodeID, a api.SetA
 		dirty := fl.isDirty()
 		fl.mu.Unlock()
 		if a.Size != nil && h == nil && dirty {
-			// truncate(2) by name: at once, for everybody.
+			// Written since SetAttr flushed it.
 			if err := f.flush(ctx, fl); err != nil {
 				return nil, err
 			}

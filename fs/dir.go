@@ -102,6 +102,9 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 	defer d.mu.Unlock()
 	if in.Offset == 0 {
 		d.reset() // rewinddir sees what is there now
+		if d.ask == nil && in.Flags&syscall.O_NOATIME == 0 {
+			f.atimes.listed(d.ino)
+		}
 	}
 	pos := in.Offset
 	for _, dot := range []struct {

@@ -123,6 +123,7 @@ func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte
 	if n.Type != object.TypeSymlink {
 		return nil, fuse.EINVAL
 	}
+	f.atimes.read(n)
 	return []byte(n.Target), fuse.OK
 }
 

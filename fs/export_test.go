@@ -81,3 +81,9 @@ func Spill(s *Server) {
 // Prunes reports whether the kernel forgets inodes when it is asked to, and Inodes how many it knows.
 func Prunes(s *Server) bool { return s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) }
 func Inodes(s *Server) int  { return s.fs.nodes.count() }
+
+func (f *filesystem) change(fl *file, do func(l *layer, now int64)) *object.Inode {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return f.changeLocked(fl, do)
+}

@@ -246,7 +246,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	f.nodes.tell(n, asked, until)
 	h.ahead.give(content, n.Version)
 	if in.Flags&syscall.O_TRUNC != 0 {
-		f.truncate(h.f, in.Mode&fuse.OPEN_KILL_SUIDGID != 0)
+		f.truncate(h.f, in)
 	}
 	out.Fh = f.handles.add(h)
 	out.OpenFlags |= f.bypass(in.Flags)
@@ -303,15 +303,9 @@ func (f *filesystem) newHandle(n *object.Inode, flags uint32) *handle {
 	return h
 }
 
-// change applies a change that takes no memory to the dirty layer; the flush
+// changeLocked applies a change that takes no memory to the dirty layer; the flush
 // will tell the cluster. It returns what the file looks like then, or nil when
-// it was closed meanwhile: nothing would be flushed any more.
-func (f *filesystem) change(fl *file, do func(l *layer, now int64)) *object.Inode {
-	fl.mu.Lock()
-	defer fl.mu.Unlock()
-	return f.changeLocked(fl, do)
-}
-
+// it was closed meanwhile: nothing would be flushed any more. The lock is held.
 func (f *filesystem) changeLocked(fl *file, do func(l *layer, now int64)) *object.Inode {
 	if fl.opens == 0 {
 		return nil
@@ -373,20 +367,12 @@ func (f *filesystem) admit(ctx context.Context, fl *file, to int64, tail bool) e
 
 // truncate empties the file, as O_TRUNC does. Appended bytes go with the rest,
 // sent or not.
-func (f *filesystem) truncate(fl *file, kill bool) {
-	f.change(fl, func(l *layer, now int64) {
-		l.truncate(0, now)
-		if kill {
-			fl.killPriv(now)
-		}
-	})
-}
-
-// killPriv takes setuid and setgid away. The lock is held.
-func (fl *file) killPriv(now int64) {
-	mode := fl.look().Mode
-	if clean := withoutPriv(mode); clean != mode {
-		fl.dirty.setAttr(api.SetAttr{Mode: &clean}, now)
+func (f *filesystem) truncate(fl *file, in *fuse.OpenIn) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	f.changeLocked(fl, func(l *layer, now int64) { l.truncate(0, now) })
+	if in.Mode&fuse.OPEN_KILL_SUIDGID != 0 {
+		f.killPriv(fl, in.Caller)
 	}
 }
 

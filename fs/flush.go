@@ -485,7 +485,19 @@ func (s *sender) inTurn(send func() error) error {
 		return errStopped
 	}
 	defer func() { <-s.f.sending }()
-	return send()
+	err := send()
+	if now := time.Now(); err == nil {
+		s.f.sentAt.Store(&now)
+	}
+	return err
+}
+
+// stalled is for how long, from a time on, the cluster has taken no bytes of this mount.
+func (f *filesystem) stalled(since time.Time) time.Duration {
+	if at := f.sentAt.Load(); at != nil && at.After(since) {
+		since = *at
+	}
+	return time.Since(since)
 }
 
 // tails sends appended extents, in order.
@@ -592,9 +604,17 @@ func (s *sender) learned(n *object.Inode, from uint64) {
 }
 
 // waiting makes the context of a wait for a flush: each request of the flush
-// has a deadline of its own, so that only a signal ends the wait early.
+// has a deadline of its own, so that only a signal ends the wait early. A process
+// that is ending gets none, SIGKILL neither: it is let go when nothing gets on.
 func (f *filesystem) waiting(by caller) (context.Context, func()) {
 	ctx, stop := context.WithCancelCause(f.ctx)
-	go interruptible(ctx, by, stop)
-	return ctx, func() { stop(nil) }
+	watch := time.AfterFunc(signalAfter, func() {
+		go interruptible(ctx, by, stop)
+		for since := time.Now(); pause(ctx, signalAgain); {
+			if f.stalled(since) >= exitPatience && exiting(by.thread) {
+				stop(errInterrupted)
+			}
+		}
+	})
+	return ctx, func() { watch.Stop(); stop(nil) }
 }

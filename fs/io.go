@@ -50,7 +50,7 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 		return nil, statusOfInode(err)
 	}
 	f.metrics.read.Add(float64(n))
-	if in.NodeId < firstPast { // versions stay as they are
+	if in.NodeId < firstPast && in.Flags&syscall.O_NOATIME == 0 { // versions stay as they are
 		f.atimes.read(h.f.now())
 	}
 	return fuse.ReadResultData(buf[:n]), fuse.OK
@@ -63,8 +63,33 @@ func (fl *file) now() *object.Inode {
 	return fl.look()
 }
 
+// overtaken reports whether the cluster has bytes where appended ones are shown that it has not placed yet.
+func (fl *file) overtaken() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	size := fl.base.Size
+	if fl.draft != nil {
+		size = fl.draft.shape.size(size)
+	}
+	for _, l := range []*layer{fl.flushing, fl.dirty} {
+		if l == nil {
+			continue
+		}
+		if l.tailFrom() < min(size, l.cutAt()) {
+			return true
+		}
+		size = l.size(size)
+	}
+	return false
+}
+
 func (f *filesystem) read(ctx context.Context, h *handle, off int64, buf []byte) (int, error) {
 	for try := 1; ; try++ {
+		if h.f.overtaken() {
+			if err := f.flush(ctx, h.f); err != nil {
+				return 0, err
+			}
+		}
 		got, rest := h.f.fill(off, buf)
 		if len(rest.drafted) > 0 {
 			if over, err := f.readDraft(ctx, h.f, rest.draft, off, buf, rest.drafted); over {
@@ -206,7 +231,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	// the page cache is at the place that the kernel chose.
 	tail := in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0
 	off := int64(in.Offset)
-	if err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail); err != nil {
+	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail)
+	defer taken()
+	if err != nil {
 		f.wmem.put(int64(len(data)))
 		return 0, status(err)
 	}
@@ -228,7 +255,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		}
 	}
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
-		h.f.killPriv(time.Now().UnixNano())
+		f.killPriv(h.f, in.Caller)
 	}
 	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
@@ -276,11 +303,11 @@ func (f *filesystem) put(fl *file, off int64, data []byte, tail bool) int64 {
 	return grown
 }
 
-// makeRoom sends all dirty bytes and waits for n bytes of memory.
+// makeRoom sends all dirty bytes and waits for n bytes of memory, as long as the cluster takes any.
 func (f *filesystem) makeRoom(by caller, n int64) error {
-	ctx, done := f.begin(by)
+	ctx, done := f.waiting(by)
 	defer done()
-	for {
+	for since := time.Now(); ; {
 		for _, fl := range f.nodes.files() {
 			fl.mu.Lock()
 			if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
@@ -290,7 +317,7 @@ func (f *filesystem) makeRoom(by caller, n int64) error {
 		}
 		while, stop := context.WithTimeout(ctx, roomAgain) // a job may fail, or be in the way and free little
 		err := f.wmem.wait(while, n)
-		if stop(); err == nil || ctx.Err() != nil {
+		if stop(); err == nil || ctx.Err() != nil || f.stalled(since) >= f.o.OpTimeout {
 			return err
 		}
 	}
@@ -319,18 +346,18 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	default:
 		return fuse.ENOTSUP
 	}
-	ctx, done := f.begin(caller{cancel, in.Pid})
-	defer done()
 	f.dropPriv(h.f, in.Caller)
 	if f.allocateHere(h.f, off, length, in.Mode&keep == 0) {
 		return fuse.OK
 	}
-	if err := f.flush(ctx, h.f); err != nil {
+	if err := f.flushInode(caller{cancel, in.Pid}, h.f.ino); err != nil {
 		return statusOfInode(err)
 	}
 	if in.Mode == keep {
 		return fuse.OK
 	}
+	ctx, done := f.begin(caller{cancel, in.Pid})
+	defer done()
 	n, err := f.b.Punch(ctx, h.f.ino, off, length, in.Mode&keep == 0)
 	if err != nil {
 		return statusOfInode(err)
@@ -354,18 +381,6 @@ func (f *filesystem) allocateHere(fl *file, off, length int64, grow bool) bool {
 	return true
 }
 
-// dropPriv takes setuid and setgid away from a file that somebody else than root
-// is about to change by another call than write: the kernel leaves that to us
-// (HANDLE_KILLPRIV_V2) and does not say so. It travels with the flush to come.
-func (f *filesystem) dropPriv(fl *file, c fuse.Caller) {
-	fl.mu.Lock()
-	mode := fl.look().Mode
-	fl.mu.Unlock()
-	if c.Uid != 0 && withoutPriv(mode) != mode {
-		f.change(fl, func(_ *layer, now int64) { fl.killPriv(now) })
-	}
-}
-
 // CopyFileRange shares the chunks of one file with another; no data moves.
 func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
 	src, dst := f.handles.file(in.FhIn), f.handles.file(in.FhOut)
@@ -375,8 +390,8 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	if err := errors.Join(f.intact(src), f.intact(dst)); err != nil {
 		return 0, status(errLocksLost)
 	}
-	ctx, done := f.begin(caller{cancel, in.Pid})
-	defer done()
+	ctx, stop := f.waiting(caller{cancel, in.Pid})
+	defer stop()
 	f.dropPriv(dst.f, in.Caller)
 	if err := f.flush(ctx, src.f); err != nil {
 		return 0, statusOfInode(err)
@@ -394,6 +409,8 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	if err := f.flush(ctx, dst.f); err != nil {
 		return 0, statusOfInode(err)
 	}
+	ctx, done := f.begin(caller{cancel, in.Pid})
+	defer done()
 	n, copied, err := f.b.CopyRange(ctx, src.f.ino, int64(in.OffIn), dst.f.ino, int64(in.OffOut), length)
 	if err != nil {
 		return 0, statusOfInode(err)
@@ -424,11 +441,11 @@ func (f *filesystem) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.L
 	case in.Offset > object.MaxFileSize:
 		return fuse.Status(syscall.ENXIO)
 	}
-	ctx, done := f.begin(caller{cancel, in.Pid})
-	defer done()
-	if err := f.flush(ctx, h.f); err != nil {
+	if err := f.flushInode(caller{cancel, in.Pid}, h.f.ino); err != nil {
 		return statusOfInode(err)
 	}
+	ctx, done := f.begin(caller{cancel, in.Pid})
+	defer done()
 	at, err := f.b.Seek(ctx, h.f.ino, int64(in.Offset), in.Whence == unix.SEEK_HOLE)
 	if object.IsKind(err, object.KindRange) {
 		return fuse.Status(syscall.ENXIO)

@@ -84,7 +84,7 @@ func (t *nodeTable) void(dirs bool) {
 	}
 }
 
-// disturbed ends what was told of a directory in which somebody else changed a name.
+// disturbed ends what was told of a directory in which somebody else changed a name, or whose atime has moved.
 func (t *nodeTable) disturbed(dir object.InodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,8 +170,11 @@ func (t *nodeTable) wholeVersion(ino object.InodeID) uint64 {
 // where that costs no question, and for how long it is good; else nil.
 func (f *filesystem) known(ino object.InodeID) (*object.Inode, time.Duration) {
 	n, left := f.nodes.told(ino)
-	if n == nil || n.IsDir() {
-		return n, left
+	if n == nil {
+		return nil, 0
+	}
+	if n.IsDir() {
+		return f.atimes.over(n), left
 	}
 	fl := f.nodes.file(ino)
 	if fl == nil {

@@ -50,6 +50,11 @@ func (f *filesystem) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOu
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	o, err := f.b.TestLock(ctx, h.f.ino, lockOf(in))
+	for try := 1; try < lockTries && err == nil && o != nil && f.departs(ctx, h.f, o); try++ {
+		if err = h.f.settled(ctx, o.Owner); err == nil {
+			o, err = f.b.TestLock(ctx, h.f.ino, lockOf(in))
+		}
+	}
 	switch {
 	case err != nil:
 		return statusOfInode(err)
@@ -89,13 +94,18 @@ func (f *filesystem) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) f
 	if in.Lk.Typ == syscall.F_UNLCK {
 		return statusOfInode(f.unlock(caller{cancel, in.Pid}, h.f, l))
 	}
+	had := h.f.has(l)
+	if had && !l.Exclusive { // a write lock may become a read lock: others read then
+		if err := f.flushInode(caller{cancel, in.Pid}, h.f.ino); err != nil {
+			return statusOfInode(err)
+		}
+	}
 	begin := f.begin
 	if wait {
 		begin = f.untilSignal
 	}
 	ctx, done := begin(caller{cancel, in.Pid})
 	defer done()
-	had := h.f.has(l)
 	granted, err := f.lock(ctx, h, l, wait)
 	if err == nil && granted {
 		err = f.refresh(caller{cancel, in.Pid}, h.f)
@@ -128,11 +138,6 @@ func (f *filesystem) untilSignal(by caller) (context.Context, func()) {
 
 // lock takes a lock. Not granted: it did not wait, and another one is in the way.
 func (f *filesystem) lock(ctx context.Context, h *handle, l object.Lock, wait bool) (granted bool, err error) {
-	if !l.Exclusive && h.f.has(l) { // a write lock may become a read lock: others read then
-		if err := f.flush(ctx, h.f); err != nil {
-			return false, err
-		}
-	}
 	for range lockTries {
 		if err := h.f.settled(ctx, l.Owner); err != nil {
 			return false, err
@@ -147,16 +152,20 @@ func (f *filesystem) lock(ctx context.Context, h *handle, l object.Lock, wait bo
 			continue // the program had nothing that was lost: it gets this lock under the next session
 		case err != nil || granted || conflict == nil:
 			return granted, err
-		case conflict.Session != f.b.Session() || !h.f.leaves(*conflict) && !f.closing(ctx, h.f, conflict.Owner):
+		case !f.departs(ctx, h.f, conflict):
 			return false, nil
 		}
-		// Its close(2) has returned, though the kernel tells us only now: what follows in
-		// program order must find the lock free.
 		if err := h.f.settled(ctx, conflict.Owner); err != nil {
 			return false, err
 		}
 	}
 	return granted, err
+}
+
+// departs reports whether a lock is on its way out here: its close(2) has returned, though the kernel tells
+// us only now. What follows in program order must find it free.
+func (f *filesystem) departs(ctx context.Context, fl *file, l *object.Lock) bool {
+	return l.Session == f.b.Session() && (fl.leaves(*l) || f.closing(ctx, fl, l.Owner))
 }
 
 // closing reports whether the open file that has a lock is being closed: where a descriptor
@@ -299,13 +308,15 @@ func (f *filesystem) refresh(by caller, fl *file) error {
 // Where that fails the lock stays.
 func (f *filesystem) unlock(by caller, fl *file, l object.Lock) error {
 	ctx, done := f.begin(by)
+	err := fl.settled(ctx, l.Owner)
+	if done(); err != nil || !fl.has(l) {
+		return err
+	}
+	if err := f.flushInode(by, fl.ino); err != nil {
+		return err
+	}
+	ctx, done = f.begin(by)
 	defer done()
-	if err := fl.settled(ctx, l.Owner); err != nil || !fl.has(l) {
-		return err
-	}
-	if err := f.flush(ctx, fl); err != nil {
-		return err
-	}
 	return awaitUnlock(ctx, giveUpSoon(fl, l, f.giveUp))
 }
 

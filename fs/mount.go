@@ -58,6 +58,11 @@ type Options struct {
 	NoExec     bool  // nothing on it can be run
 	AllowOther bool  // other users than the one that mounts may enter
 	UIDs, GIDs IDMap // local ↔ stored ids; empty: the same
+	// NoAtime leaves all times of access as they are, NoDirAtime those of directories; else they are kept as with relatime.
+	NoAtime, NoDirAtime bool
+	// Dedicated says that this process never uses the mount itself. Else Mount asks the mount a question that keeps Go's
+	// poller from blocking on it, and a process that is killed in that moment waits for itself until umount -f.
+	Dedicated bool
 	// LocalLocks leaves flock and fcntl locks to the kernel: they hold among the
 	// programs of this machine only, and cost nothing.
 	LocalLocks bool
@@ -178,8 +183,10 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	raw.mapsDirect = kernel.Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
 	s := &Server{fs: raw, fuse: srv, dir: o.Dir, done: make(chan struct{})}
 	go s.serve()
-	if err := srv.WaitMount(); err != nil {
-		return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
+	if !o.Dedicated { // on Linux the mount is there when NewServer returns
+		if err := srv.WaitMount(); err != nil {
+			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
+		}
 	}
 	raw.raiseReadAhead(o.Dir)
 	raw.start()

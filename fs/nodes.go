@@ -127,6 +127,16 @@ func (t *nodeTable) saw(ino object.InodeID, a *fuse.Attr) {
 	}
 }
 
+// lastSeen is what saw noted, or nil. It is never changed.
+func (t *nodeTable) lastSeen(ino object.InodeID) *fuse.Attr {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		return n.last
+	}
+	return nil
+}
+
 // stands notes where the kernel found a directory.
 func (t *nodeTable) stands(ino, dir object.InodeID, name string) {
 	t.mu.Lock()
@@ -154,13 +164,11 @@ func (t *nodeTable) removed(ino object.InodeID, err error) (a fuse.Attr, ok bool
 	if !gone(err) {
 		return a, false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	n := t.m[ino]
-	if n == nil || n.last == nil {
+	last := t.lastSeen(ino)
+	if last == nil {
 		return a, false
 	}
-	a = *n.last
+	a = *last
 	a.Nlink = 0
 	return a, true
 }

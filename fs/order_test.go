@@ -167,3 +167,31 @@ func TestInodesAreBounded(t *testing.T) {
 	ok(t, exec.Command("du", "-s", dir).Run())
 	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 14_000 })
 }
+
+// Appended bytes that were not sent yet do not show over those of others.
+func TestAppenderReadsNoMixture(t *testing.T) {
+	dir, fake, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, fake, nil, os.O_RDWR|os.O_APPEND)
+	line(t, f, "aa\n")
+	appendElsewhere(t, fake, ino, "bbbbbb\n")
+	buf, n := make([]byte, 20), 0
+	eventually(t, "more is read", func() bool { n, _ = unix.Pread(int(f.Fd()), buf, 0); return n > 3 })
+	if got := string(buf[:n]); got != "bbbbbb\naa\n" {
+		t.Errorf("%q was read", got)
+	}
+}
+
+// The kernel tells of the last close after that has returned.
+func TestClosedLockIsNotFound(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	f, _ := openLog(t, dir, fake, nil, 0)
+	other := openBare(t, f.Name(), unix.O_RDWR)
+	l := unix.Flock_t{Type: unix.F_WRLCK}
+	ok(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &l))
+	slowly(fake, "unlock", 200*time.Millisecond)
+	ok(t, f.Close())
+	ok(t, unix.FcntlFlock(uintptr(other), unix.F_OFD_GETLK, &l))
+	if l.Type != unix.F_UNLCK {
+		t.Errorf("%+v is in the way", l)
+	}
+}

@@ -58,7 +58,9 @@ type filesystem struct {
 	// for in an older one tells no attributes any more.
 	epoch atomic.Uint64
 
-	freedAt atomic.Int64 // ns since 1970
+	sentAt  atomic.Pointer[time.Time] // when the cluster last took bytes
+	tight   chan struct{}             // taken by the writer that looks whether the last room is his
+	freedAt atomic.Int64              // ns since 1970
 
 	ctx  context.Context // ends with the mount
 	quit context.CancelFunc
@@ -72,8 +74,8 @@ func newFilesystem(o Options, root object.InodeID) *filesystem {
 		b:             o.Backend, o: o, log: o.Logger.With("component", "fs"), root: root,
 		nodes: newNodeTable(), handles: newHandleTable(),
 		wmem: newGate(o.MemoryBytes / 2), rmem: newGate(o.MemoryBytes / 2),
-		sending: make(chan struct{}, maxSending),
-		ctx:     ctx, quit: quit,
+		sending: make(chan struct{}, maxSending), tight: make(chan struct{}, 1),
+		ctx: ctx, quit: quit,
 	}
 	f.nodes.remember(root) // the kernel has it without a lookup, and never forgets it
 	f.holds = newHolder(f)
@@ -180,11 +182,11 @@ func (f *filesystem) Forget(nodeid, nlookup uint64) { f.nodes.forget(f.inode(nod
 // Only root may; for others sequential reads are smaller requests, answered
 // from our own prefetch.
 func (f *filesystem) raiseReadAhead(dir string) {
-	var st syscall.Stat_t
-	if os.Geteuid() != 0 || syscall.Stat(dir, &st) != nil {
+	var st unix.Statx_t // without a question to ourselves
+	if os.Geteuid() != 0 || unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st) != nil {
 		return
 	}
-	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", unix.Major(uint64(st.Dev)), unix.Minor(uint64(st.Dev)))
+	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", st.Dev_major, st.Dev_minor)
 	if err := os.WriteFile(path, []byte(fmt.Sprint(maxRequest>>10)), 0o644); err != nil {
 		f.log.Debug("the kernel's read-ahead stays at its default", "error", err)
 	}

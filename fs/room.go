@@ -35,8 +35,10 @@ func noRoom(err error) bool {
 	return object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota)
 }
 
-// fits refuses a write of length bytes, for which memory is taken already, that has no room at the cluster.
-func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) error {
+// fits refuses a write of length bytes, for which memory is taken already, that has no room at the cluster. The
+// caller calls taken, also after an error, when the bytes are in the layer or never will be.
+func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (taken func(), err error) {
+	taken = func() {}
 	fl.mu.Lock()
 	room, since := fl.base.Room, fl.baseAt
 	need, holes := length, false
@@ -47,21 +49,31 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) err
 	}
 	fl.mu.Unlock()
 	if room == nil || need <= 0 {
-		return nil
+		return taken, nil
 	}
 	unsent, _ := f.wmem.stats()
 	if unsent <= *room/2 && time.Since(since) < roomFresh {
-		return nil
+		return taken, nil
 	}
 	ctx, done := f.begin(by)
-	defer done()
 	left, _, err := f.roomFor(ctx, fl)
-	if err != nil || unsent <= left {
-		return nil // who flushes hears of errors
+	if done(); err != nil || unsent <= left {
+		return taken, nil // who flushes hears of errors
+	}
+	ctx, stop := f.waiting(by)
+	defer stop()
+	select {
+	case f.tight <- struct{}{}:
+		taken = func() { <-f.tight }
+	case <-ctx.Done():
+		return taken, context.Cause(ctx)
 	}
 	if err := f.flush(ctx, fl); noRoom(err) {
-		return err
+		return taken, err
 	}
+	f.claimRoom(ctx)
+	ctx, done = f.begin(by)
+	defer done()
 	if holes { // only the cluster knows where
 		if first, err := f.b.Seek(ctx, fl.ino, off, true); err == nil {
 			need = off + length - first
@@ -70,10 +82,34 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) err
 	for since := time.Now(); ; {
 		left, full, err := f.roomFor(ctx, fl)
 		if err != nil || need <= left {
-			return nil
+			return taken, nil
 		}
 		if full != syscall.ENOSPC || !f.roomComes(ctx, since) {
-			return full
+			return taken, full
+		}
+	}
+}
+
+// claimRoom sends the bytes of all files that have little room to their drafts, where the cluster counts them.
+func (f *filesystem) claimRoom(ctx context.Context) {
+	for range 2 { // a job under way does not have what was written since
+		var jobs []*flushJob
+		for _, fl := range f.nodes.files() {
+			fl.mu.Lock()
+			if fl.base.Room != nil && fl.inFlight == nil && fl.dirty.bytes > 0 {
+				f.spill(fl, true)
+			}
+			if fl.base.Room != nil && fl.inFlight != nil {
+				jobs = append(jobs, fl.inFlight)
+			}
+			fl.mu.Unlock()
+		}
+		for _, job := range jobs {
+			select {
+			case <-job.done:
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
 }

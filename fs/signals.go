@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ const (
 	interruptGrace = time.Second
 	// signalAgain is how often an interrupted program is looked at: the kernel tells of its first signal only.
 	signalAgain = 200 * time.Millisecond
+	// exitPatience is how long a process that is ending waits for a cluster that takes nothing: longer than a change of leaders.
+	exitPatience = 10 * time.Second
 )
 
 var errInterrupted = &object.Error{Kind: object.KindCanceled, Err: errors.New("interrupted by a signal")}
@@ -74,17 +77,39 @@ var (
 // fails. So those are left to wait, and only what ends the program, or asks it to end, counts. Where that cannot be seen
 // (a program in another pid namespace), any signal does. killed: it dies, and has no use for the answer.
 func endsCall(thread uint32) (ends, killed bool) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
-	if thread == 0 || err != nil {
+	status := threadStatus(thread)
+	if len(status) == 0 {
 		return true, false
 	}
 	sets := map[string]uint64{}
-	for line := range strings.Lines(string(text)) {
-		name, value, _ := strings.Cut(line, ":")
+	for name, value := range status {
 		if strings.HasPrefix(name, "Sig") || name == "ShdPnd" {
-			sets[name], _ = strconv.ParseUint(strings.TrimSpace(value), 16, 64) // SigQ is no set, and not looked at
+			sets[name], _ = strconv.ParseUint(value, 16, 64) // SigQ is no set, and not looked at
 		}
 	}
 	pending := (sets["SigPnd"] | sets["ShdPnd"]) &^ sets["SigBlk"] &^ sets["SigIgn"]
 	return pending&^sets["SigCgt"]&^harmless != 0 || pending&requests != 0, pending&signals(syscall.SIGKILL) != 0
+}
+
+// threadStatus is the fields of proc_pid_status(5); none where the thread cannot be seen.
+func threadStatus(thread uint32) map[string]string {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
+	fields := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		name, value, _ := strings.Cut(line, ":")
+		fields[name] = strings.TrimSpace(value)
+	}
+	return fields
+}
+
+// exiting reports whether a thread is ending, by its flags in proc_pid_stat(5). It closes its files then.
+func exiting(thread uint32) bool {
+	const flagsAt, pfExiting = 6, 0x4 // behind the name, which may have blanks
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread))
+	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+	if len(fields) <= flagsAt {
+		return false
+	}
+	flags, _ := strconv.ParseUint(fields[flagsAt], 10, 64)
+	return flags&pfExiting != 0
 }

@@ -153,8 +153,7 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 	if len(data) > object.MaxXattrValue {
 		return fuse.Status(syscall.E2BIG)
 	}
-	ctx, done := f.begin(caller{cancel, in.Pid})
-	defer done()
+	by, killSetgid := caller{cancel, in.Pid}, in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0
 	ino, value := f.inode(in.NodeId), append([]byte(nil), data...)
 	if isACL(name) {
 		if len(value) < 4 || binary.LittleEndian.Uint32(value) != 2 {
@@ -164,18 +163,23 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 		if value, st = f.storedACL(value); st != fuse.OK {
 			return st
 		}
-		killSetgid := in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0
 		if mode, ok := f.chmodOf(ino, name, value); ok && in.Flags == 0 && !killSetgid {
+			ctx, done := f.begin(by)
+			defer done()
 			_, err := f.setattr(ctx, ino, api.SetAttr{Mode: &mode}, nil)
 			return statusOfInode(err)
 		}
-		if st := f.beforeACL(ctx, ino, killSetgid); st != fuse.OK {
-			return st
+	}
+	if isACL(name) || name == object.XattrCapability { // a mode, or a write, that came behind it would undo it
+		if err := f.flushInode(by, ino); err != nil {
+			return statusOfInode(err)
 		}
 	}
-	if name == object.XattrCapability { // a write that came behind it would take it away
-		if err := f.flushInode(caller{cancel, in.Pid}, ino); err != nil {
-			return statusOfInode(err)
+	ctx, done := f.begin(by)
+	defer done()
+	if killSetgid {
+		if st := f.dropSetgid(ctx, ino); st != fuse.OK {
+			return st
 		}
 	}
 	create, replace := in.Flags&unix.XATTR_CREATE != 0, in.Flags&unix.XATTR_REPLACE != 0
@@ -201,17 +205,8 @@ func (f *filesystem) chmodOf(ino object.InodeID, name string, value []byte) (mod
 	return list.Mode(fl.look().Mode)
 }
 
-// beforeACL sends a mode that waits for a flush, which would come over the ACL's,
-// and takes setgid away where whoever sets the ACL may not keep it.
-func (f *filesystem) beforeACL(ctx context.Context, ino object.InodeID, killSetgid bool) fuse.Status {
-	if fl := f.nodes.file(ino); fl != nil {
-		if err := f.flush(ctx, fl); err != nil {
-			return statusOfInode(err)
-		}
-	}
-	if !killSetgid {
-		return fuse.OK
-	}
+// dropSetgid takes setgid away, which whoever sets an ACL may not keep.
+func (f *filesystem) dropSetgid(ctx context.Context, ino object.InodeID) fuse.Status {
 	n, err := f.b.GetAttr(ctx, ino)
 	if err == nil && n.Mode&object.ModeSetgid != 0 {
 		mode := n.Mode &^ object.ModeSetgid

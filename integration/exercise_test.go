@@ -62,3 +62,15 @@ func TestExerciseFile(t *testing.T) {
 func TestExerciseTree(t *testing.T) {
 	exercises(t, need.Size(20_000, 1_000_000), posix.Exercise.Tree, "--cache-ttl", "0") // to see at once what the other one has done
 }
+
+// A mount whose caches never expire shows each change of a tree all the same: it is told.
+func TestExerciseWatched(t *testing.T) {
+	need.FUSE(t)
+	need.Root(t)
+	n := nodeIn(t, memoryDir(t))
+	check(t, n.Start(t.Context()))
+	cli(t, n, "mb", "box")
+	watcher := mount(t, n, "box", "--cache-ttl", "24h")
+	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir}, Watcher: watcher.Dir, Control: t.TempDir(),
+		Seed: need.Size(3, rand.Uint64()), Ops: need.Size(3000, 100_000), Turn: 20}.Tree(t)
+}

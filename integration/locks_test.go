@@ -1,9 +1,11 @@
 package integration
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestLocksOfTwoMounts: every kind of lock between two mounts of one node.
@@ -272,5 +275,29 @@ func wantLines(t *testing.T, path string, writers, count int) {
 		if n != count {
 			t.Errorf("%s has %d lines, want %d", who, n, count)
 		}
+	}
+}
+
+// A file lives while any mount has it open, and no longer than that mount's lease.
+func TestOpenFileOfAnotherMount(t *testing.T) {
+	need.FUSE(t)
+	t.Parallel() // it waits for leases
+	n, holder := mounted(t)
+	c, other := client(t, n, api.ClientOptions{}), mountAnywhere(t, []string{n.URL()})
+	content := bytes.Repeat([]byte("content\n"), 1<<17)
+	check(t, errors.Join(os.WriteFile(other.Dir+"/held", content, 0o600), os.WriteFile(other.Dir+"/lapsed", content, 0o600)))
+	held, lapsed := opened(t, holder.Dir+"/held"), opened(t, other.Dir+"/lapsed")
+	var st unix.Stat_t
+	check(t, unix.Fstat(int(lapsed.Fd()), &st))
+	check(t, errors.Join(os.Mkdir(holder.Dir+"/a", 0o700), os.Rename(holder.Dir+"/a", holder.Dir+"/b"))) // it has reported its open files now
+	check(t, errors.Join(os.Remove(other.Dir+"/held"), os.Remove(other.Dir+"/lapsed"), other.Kill()))
+	check(t, harness.Poll(t.Context(), 5*time.Minute, func() error {
+		if _, err := c.GetAttr(t.Context(), object.InodeID(st.Ino)); !object.IsKind(err, object.KindStale) {
+			return fmt.Errorf("the dead mount's file is not gone: %v", err)
+		}
+		return nil
+	}))
+	if got, err := io.ReadAll(held); err != nil || !bytes.Equal(got, content) {
+		t.Errorf("a lease later the open file has %d bytes: %v", len(got), err)
 	}
 }

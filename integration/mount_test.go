@@ -10,10 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"golang.org/x/sys/unix"
 )
 
 // mounted is a node with one bucket, "box", mounted whole.
@@ -284,5 +285,15 @@ func TestReadOnlyMount(t *testing.T) {
 	}
 	if err := os.WriteFile(m.Dir+"/e/g", nil, 0o600); !errors.Is(err, syscall.EROFS) {
 		t.Fatalf("a write: %v", err)
+	}
+}
+
+func TestMountWithoutAtimes(t *testing.T) {
+	n, _ := mounted(t)
+	for option, want := range map[string]string{"relatime": "", "nodiratime": "d", "noatime": "df"} {
+		got := sh(t, mount(t, n, "box", "-o", option).Dir, `mkdir -p d; echo >f; touch -a -d @5 d f; ls d; cat f >/dev/null; find d f -prune -atime +1 -printf %p`)
+		if got != want {
+			t.Errorf("with %s, %q keep their atime, not %q", option, got, want)
+		}
 	}
 }

@@ -78,3 +78,16 @@ func TestQuotaOnMount(t *testing.T) {
 	}
 	check(t, os.Mkdir(filepath.Join(m.Dir, "dir", "more"), 0o755))
 }
+
+// What one file has not sent yet has its room all the same.
+func TestQuotaOfTwoFiles(t *testing.T) {
+	n, m := mounted(t)
+	cli(t, n, "bucket", "quota", "box", "--bytes", "8M")
+	a, b := opened(t, m.Dir+"/a"), opened(t, m.Dir+"/b")
+	_, err := a.Write(make([]byte, 6<<20))
+	check(t, err)
+	if _, err = b.Write(make([]byte, 6<<20)); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("the second write: %v", err)
+	}
+	check(t, errors.Join(b.Close(), a.Close()))
+}

@@ -26,11 +26,11 @@ import (
 
 // mountFlags are the settings of a mount.
 type mountFlags struct {
-	background, readOnly, noExec, allowOther, hard, localLocks, versions bool
-	cacheTTL, opTimeout, overwriteDelay                                  time.Duration
-	memory, cacheSize                                                    size
-	logFile, metrics, cacheDir                                           string
-	uids, gids                                                           []string
+	background, readOnly, noExec, noAtime, noDirAtime, allowOther, hard, localLocks, versions bool
+	cacheTTL, opTimeout, overwriteDelay                                                       time.Duration
+	memory, cacheSize                                                                         size
+	logFile, metrics, cacheDir                                                                string
+	uids, gids                                                                                []string
 }
 
 func (a *app) mountCommand() *cobra.Command {
@@ -83,6 +83,8 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.BoolVar(&m.background, "background", false, "return once mounted, and go on in the background")
 	f.StringVar(&m.logFile, "log-file", "", "`FILE` where a mount in the background logs (default: below the user's cache directory)")
 	f.BoolVar(&m.readOnly, "read-only", false, "refuse all changes")
+	f.BoolVar(&m.noAtime, "no-atime", false, "do not note when files were read")
+	f.BoolVar(&m.noDirAtime, "no-dir-atime", false, "do not note when directories were listed")
 	f.BoolVar(&m.noExec, "no-exec", false, "run no programs from it")
 	f.BoolVar(&m.allowOther, "allow-other", false, "let other users in")
 	f.StringSliceVar(&m.uids, "uid-map", nil, "show stored user ids as others: `LOCAL:STORED[:COUNT]`; those of no range are nobody's")
@@ -103,6 +105,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
+		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: int64(m.memory), CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever

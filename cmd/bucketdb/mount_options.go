@@ -52,10 +52,10 @@ func fromMount(root *cobra.Command, args []string) []string {
 
 // others are the options of /etc/fstab that are not for the filesystem, and those that are as they are in every mount of ours.
 var others = []string{"rw", "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "-netdev", "nofail", "comment",
-	"dev", "nodev", "suid", "nosuid", "exec", "async", "atime", "noatime", "diratime", "nodiratime", "relatime", "norelatime"}
+	"dev", "nodev", "suid", "nosuid", "exec", "async", "atime", "diratime", "relatime", "norelatime"}
 
 // fstabNames are those of our flags that mount(8) calls otherwise.
-var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec"}
+var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "noatime": "no-atime", "nodiratime": "no-dir-atime"}
 
 // optionsFlag is "mount -o": the long flags of the command as mount(8) writes options, allow_other for --allow-other.
 type optionsFlag struct{ c *cobra.Command }

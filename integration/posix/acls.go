@@ -13,6 +13,7 @@ func aclChecks() []check {
 		{"acl stored", true, aclStored},
 		{"acl mode", true, aclMode},
 		{"acl chmod", true, aclChmod},
+		{"acl chmod while it is written", true, aclChmodWritten},
 		{"acl enforced", true, aclEnforced},
 		{"acl inherited", true, aclInherited},
 		{"acl umask", true, aclUmask},
@@ -248,4 +249,15 @@ func aclSetgid(x *env) {
 	x.mode(f, 0o2770, "by one of the group")
 	x.as(alice, guests, func() { x.setACL(f, aclAccess, "u::rwx u:70002:rw g::rwx m::rwx o::") })
 	x.mode(f, 0o770, "by one who is not")
+}
+
+func aclChmodWritten(x *env) {
+	f := x.file("f", "content", 0o600)
+	x.setACL(f, aclAccess, "u::rw u:70001:rw g:: m::rw o::")
+	fd := x.open(f, unix.O_WRONLY, 0)
+	defer unix.Close(fd)
+	_, err := unix.Write(fd, []byte("X"))
+	x.ok(err)
+	x.ok(unix.Chmod(f, 0o640))
+	x.as(alice, staff, func() { x.is(tryOpen(f, unix.O_WRONLY, 0), unix.EACCES) })
 }

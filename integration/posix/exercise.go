@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,6 +24,8 @@ type Exercise struct {
 	Ops     int
 	// Turn is after how many operations another mount goes on, where there are several.
 	Turn int
+	// Watcher is the directory by way of a mount that only looks, at a tree after each turn; "": none does.
+	Watcher string
 }
 
 // exercise is one run.
@@ -167,6 +170,9 @@ func (e Exercise) Tree(t testing.TB) {
 		got, gotErr := op.run(dir, a, b, number)
 		want, wantErr := op.run(e.Control, a, b, number)
 		x.same(got, want, gotErr, wantErr)
+		if e.Watcher != "" && n%e.Turn == 0 {
+			x.watch("", 3)
+		}
 		if n%1000 == 999 || n == e.Ops-1 {
 			x.note("the whole tree in %s", dir)
 			x.compareTrees(dir)
@@ -174,6 +180,29 @@ func (e Exercise) Tree(t testing.TB) {
 		if n%treeLife == treeLife-1 {
 			x.note("remove all in %s", dir)
 			x.same("", "", removeAll(dir), removeAll(e.Control))
+		}
+	}
+}
+
+// watch waits until the watcher sees what there is in a directory, to a depth: by lstat alone, which a kernel answers from its
+// caches until it is told otherwise.
+func (x *exercise) watch(dir string, depth int) {
+	x.t.Helper()
+	for _, name := range treeNames {
+		p := dir + "/" + name
+		want, wantErr := nodeFacts(x.Control + p)
+		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+			got, gotErr := nodeFacts(x.Watcher + p)
+			if got == want && gotErr == wantErr {
+				break
+			}
+			if time.Now().After(deadline) {
+				x.note("the watcher's %s", p)
+				x.same(got, want, gotErr, wantErr)
+			}
+		}
+		if info, err := os.Lstat(x.Control + p); err == nil && info.IsDir() && depth > 1 {
+			x.watch(p, depth-1)
 		}
 	}
 }

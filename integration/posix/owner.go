@@ -27,6 +27,8 @@ func privChecks() []check {
 		{"privileges kept by the superuser", true, privRoot},
 		{"privileges lost by fallocate", true, privFallocate},
 		{"privileges lost by copy", true, privCopy},
+		{"setgid lost to who is not in the group", true, privOutsider},
+		{"privileges kept from who may not change them", true, privOfOthers},
 	}
 }
 
@@ -257,4 +259,36 @@ func privCopy(x *env) {
 	})
 	x.content(p, "othernt")
 	x.mode(p, 0o777)
+}
+
+// Since Linux 6.2 also without the group's x.
+func privOutsider(x *env) {
+	write := func(fd int) error { _, err := unix.Write(fd, []byte("X")); return err }
+	for name, do := range map[string]func(p string) error{
+		"write":    func(p string) error { return withFile(p, unix.O_WRONLY, write) },
+		"append":   func(p string) error { return withFile(p, unix.O_WRONLY|unix.O_APPEND, write) },
+		"truncate": func(p string) error { return unix.Truncate(p, 3) },
+		"O_TRUNC":  func(p string) error { return tryOpen(p, unix.O_WRONLY|unix.O_TRUNC, 0) },
+		"chown":    func(p string) error { return unix.Chown(p, -1, guests) },
+		"fallocate": func(p string) error {
+			return withFile(p, unix.O_WRONLY, func(fd int) error { return unix.Fallocate(fd, 0, 0, 4096) })
+		},
+	} {
+		p := privileged(x, "member", 0o2666)
+		x.as(alice, guests, func() { x.is(do(p), nil, name) }, staff)
+		x.mode(p, 0o2666, "after a member's ", name)
+		x.ok(unix.Unlink(p))
+		p = privileged(x, "outsider", 0o2666)
+		x.as(alice, guests, func() { x.is(do(p), nil, name) })
+		x.mode(p, 0o666, "after an outsider's ", name)
+		x.ok(unix.Unlink(p))
+	}
+}
+
+func privOfOthers(x *env) {
+	p := x.p("f")
+	x.ok(unix.Mknod(p, unix.S_IFREG, 0))
+	x.ok(unix.Chmod(p, 0o4755))
+	x.as(bob, guests, func() { x.is(unix.Chown(p, -1, -1), unix.EPERM) })
+	x.mode(p, 0o4755)
 }

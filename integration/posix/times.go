@@ -166,6 +166,25 @@ func relatime(x *env) {
 		return err
 	}))
 	eq(x, x.stamps(f).atime > first, true, "a read of what was read a day ago raised the atime")
+
+	x.ok(utimens(f, day, day, 0))
+	x.ok(withFile(f, unix.O_RDONLY|unix.O_NOATIME, func(fd int) error {
+		x.ok(unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
+		_, err := unix.Read(fd, make([]byte, 1))
+		return err
+	}))
+	eq(x, x.stat(f).Atim, day, "the atime after a read with O_NOATIME")
+	x.ok(utimens(f, day, day, 0))
+	eq(x, read() > first, true, "a read of what is cached raised an atime that was set back")
+
+	d, l := x.mkdir("d", 0o755), x.p("l")
+	x.ok(errors.Join(unix.Symlink("f", l), utimens(d, day, day, 0), utimens(l, day, day, unix.AT_SYMLINK_NOFOLLOW)))
+	_, err := os.ReadDir(d)
+	x.ok(err)
+	eq(x, x.stamps(d).atime > first, true, "a listing raised the atime")
+	_, err = os.Readlink(l)
+	x.ok(err)
+	eq(x, x.stamps(l).atime > first, true, "readlink raised the atime")
 }
 
 func timesAttributes(x *env) {

@@ -1,0 +1,100 @@
+package fs_test
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+)
+
+// slowly has each request op take a while, unless its deadline comes first.
+func slowly(fake *fstest.Fake, op string, d time.Duration) {
+	fake.SetBefore(func(ctx context.Context, o string) error {
+		if o != op {
+			return nil
+		}
+		select {
+		case <-time.After(d):
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	})
+}
+
+// The timeout is for a cluster that does not answer, not for one that has much to take.
+func TestSlowClusterIsNoError(t *testing.T) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for name, call := range map[string]func(f *os.File) error{
+		"write": func(f *os.File) error {
+			n, err := unix.Pwrite(int(f.Fd()), make([]byte, 9<<20), 1<<20)
+			if err == nil && n < 9<<20 {
+				return io.ErrShortWrite
+			}
+			return err
+		},
+		"unlock":    func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) },
+		"read lock": func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) },
+		"seek":      func(f *os.File) error { _, err := f.Seek(0, unix.SEEK_HOLE); return err },
+		"fallocate": func(f *os.File) error { return unix.Fallocate(int(f.Fd()), 0, 0, 1<<20) },
+		"truncate":  func(f *os.File) error { return os.Truncate(f.Name(), 1) },
+		"copy": func(f *os.File) error {
+			to := int64(1)
+			_, err := unix.CopyFileRange(int(f.Fd()), nil, int(f.Fd()), &to, 1, 0)
+			return err
+		},
+	} {
+		dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.MemoryBytes = 4*time.Second, 16<<20 })
+		f, _ := openLog(t, dir, fake, []byte("old"), os.O_RDWR)
+		ok(t, unix.Flock(int(f.Fd()), unix.LOCK_EX))
+		for i := range int64(200) { // 25 rounds of requests
+			_, err := f.WriteAt([]byte("x"), 2*i)
+			ok(t, err)
+		}
+		slowly(fake, "write", 200*time.Millisecond)
+		wg.Go(func() {
+			if err := call(f); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+}
+
+// No signal reaches a process that is ending, so it must not wait for ever for what it left open. That is sent all the same.
+func TestExitBesideASilentCluster(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.CacheTTL = fs.Forever, time.Hour })
+	f, _ := openLog(t, dir, fake, nil, 0)
+	cmd := exec.Command("/bin/sh", "-c", `exec 3<>"$1"; echo; read -r _; exit 0`, "sh", f.Name())
+	in, err := cmd.StdinPipe()
+	ok(t, err)
+	out, err := cmd.StdoutPipe()
+	ok(t, err)
+	ok(t, f.Close()) // a child that is being started must hold nothing of a mount of this process
+	ok(t, cmd.Start())
+	_, err = bufio.NewReader(out).ReadByte()
+	ok(t, err)
+	f, err = os.OpenFile(f.Name(), os.O_WRONLY, 0)
+	ok(t, err)
+	defer f.Close()
+	line(t, f, "written")
+	answer := silence(fake)
+	ended := make(chan error, 1)
+	go func() { in.Close(); ended <- cmd.Wait() }()
+	select {
+	case <-ended:
+	case <-time.After(100 * time.Second):
+		t.Error("the process does not end")
+	}
+	answer()
+	eventually(t, "it is stored", func() bool { return content(t, fake, "log") == "written" })
+}
