@@ -3,7 +3,7 @@ package integration
 import (
 	"math/rand/v2"
 	"os"
-	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -22,34 +22,40 @@ func memoryDir(t *testing.T) string {
 	return dir
 }
 
-// exercises runs an exerciser on a mount, and then on two of the same bucket in turn, which
-// are mounted with flags.
-func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flags ...string) {
+// seed is that of an exerciser: the one of BUCKETDB_SEED, to repeat a run; else a new one in full size, and always the same in CI.
+func seed(t *testing.T, inCI uint64) uint64 {
+	given := os.Getenv("BUCKETDB_SEED")
+	if given == "" {
+		return need.Size(inCI, rand.Uint64())
+	}
+	n, err := strconv.ParseUint(given, 10, 64)
+	check(t, err)
+	return n
+}
+
+// exercised is a node with a bucket "box".
+func exercised(t *testing.T) *harness.Node {
 	need.FUSE(t)
 	need.Root(t) // modes that keep their owner out
-	if need.Full() {
-		t.Parallel() // each waits for one thing at a time, for an hour
-	}
 	n := nodeIn(t, memoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
-	for _, mounts := range []int{1, 2} {
-		var dirs []string
-		e := posix.Exercise{Control: t.TempDir(), Seed: need.Size(uint64(mounts), rand.Uint64()), Ops: ops / mounts, Turn: 50}
-		sub := filepath.Join("turns", string(rune('0'+mounts)))
-		for range mounts {
-			var m *harness.Mount
-			if mounts == 1 {
-				m = mount(t, n, "box")
-			} else {
-				m = mount(t, n, "box", flags...)
+	return n
+}
+
+// exercises runs an exerciser on a mount, and on two of the same bucket in turn, which
+// are mounted with flags.
+func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flags ...string) {
+	for name, mounts := range map[string][][]string{"one": {nil}, "two": {flags, flags}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel() // each waits for one thing at a time
+			n := exercised(t)
+			e := posix.Exercise{Control: t.TempDir(), Seed: seed(t, uint64(len(mounts))), Ops: ops, Turn: 50}
+			for _, flags := range mounts {
+				e.Dirs = append(e.Dirs, mount(t, n, "box", flags...).Dir)
 			}
-			dirs = append(dirs, filepath.Join(m.Dir, sub))
-		}
-		check(t, os.MkdirAll(dirs[0], 0o755))
-		e.Dirs = dirs
-		run(e, t)
-		t.Logf("%d operations of seed %d on %d mounts", e.Ops, e.Seed, mounts)
+			run(e, t)
+		})
 	}
 }
 
@@ -65,12 +71,8 @@ func TestExerciseTree(t *testing.T) {
 
 // A mount whose caches never expire shows each change of a tree all the same: it is told.
 func TestExerciseWatched(t *testing.T) {
-	need.FUSE(t)
-	need.Root(t)
-	n := nodeIn(t, memoryDir(t))
-	check(t, n.Start(t.Context()))
-	cli(t, n, "mb", "box")
+	n := exercised(t)
 	watcher := mount(t, n, "box", "--cache-ttl", "24h")
 	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir}, Watcher: watcher.Dir, Control: t.TempDir(),
-		Seed: need.Size(3, rand.Uint64()), Ops: need.Size(3000, 100_000), Turn: 20}.Tree(t)
+		Seed: seed(t, 3), Ops: need.Size(3000, 100_000), Turn: 20}.Tree(t)
 }
