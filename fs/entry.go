@@ -114,6 +114,10 @@ func (f *filesystem) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, 
 
 // Readlink returns a link's target, which never changes: the kernel keeps it.
 func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
+	return f.readlink(cancel, in, true)
+}
+
+func (f *filesystem) readlink(cancel <-chan struct{}, in *fuse.InHeader, atime bool) ([]byte, fuse.Status) {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	n, err := f.b.GetAttr(ctx, f.inode(in.NodeId))
@@ -123,7 +127,9 @@ func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte
 	if n.Type != object.TypeSymlink {
 		return nil, fuse.EINVAL
 	}
-	f.atimes.read(n)
+	if atime {
+		f.atimes.read(n)
+	}
 	return []byte(n.Target), fuse.OK
 }
 

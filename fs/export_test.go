@@ -2,6 +2,7 @@ package fs
 
 import (
 	"context"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -87,3 +88,6 @@ func (f *filesystem) change(fl *file, do func(l *layer, now int64)) *object.Inod
 	defer fl.mu.Unlock()
 	return f.changeLocked(fl, do)
 }
+
+// Impatient lets processes that are ending go soon.
+func Impatient(o *Options) { o.exitPatience = time.Second }

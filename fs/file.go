@@ -235,7 +235,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	}
 	h := f.newHandle(n, in.Flags)
 	if in.Flags&syscall.O_TRUNC == 0 && !f.nodes.hasSize(n) {
-		if err := f.notes.drop(ctx, h.f, n); err != nil {
+		if err := f.notes.drop(ctx, h.f, n, false); err != nil { // the kernel drops the pages after the answer
 			go f.release(h, func() {}) // it may be the last one by now, and have to flush
 			return status(err)
 		}
@@ -247,6 +247,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	h.ahead.give(content, n.Version)
 	if in.Flags&syscall.O_TRUNC != 0 {
 		f.truncate(h.f, in)
+		f.nodes.ends(ino, 0)
 	}
 	out.Fh = f.handles.add(h)
 	out.OpenFlags |= f.bypass(in.Flags)

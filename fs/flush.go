@@ -145,6 +145,7 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 			"inode", fl.ino, "error", s.lost)
 	}
 	if job.err != nil {
+		f.failures.Add(1)
 		f.log.Warn("a flush failed; what the cluster may lack is sent again until the file is closed", "inode", fl.ino, "error", job.err)
 	}
 	close(job.done)
@@ -586,7 +587,9 @@ func outcomeUnknown(err error) bool {
 // it was before, where that is certain.
 func (s *sender) learned(n *object.Inode, from uint64) {
 	s.f.notes.own(n)
-	s.f.nodes.flushed(n, s.l.ctime)
+	if from != 0 || s.f.notes.live.Load() { // else nobody would tell of a change by others in between
+		s.f.nodes.flushed(n, s.l.ctime)
+	}
 	s.fl.mu.Lock()
 	before := s.fl.base.Version
 	if n.Blocks < s.fl.base.Blocks || n.Version != before && s.fl.draft != nil && s.fl.overwrites() {
@@ -605,13 +608,13 @@ func (s *sender) learned(n *object.Inode, from uint64) {
 
 // waiting makes the context of a wait for a flush: each request of the flush
 // has a deadline of its own, so that only a signal ends the wait early. A process
-// that is ending gets none, SIGKILL neither: it is let go when nothing gets on.
+// that is ending gets none, SIGKILL neither: where requests have no deadline it is let go when nothing gets on.
 func (f *filesystem) waiting(by caller) (context.Context, func()) {
 	ctx, stop := context.WithCancelCause(f.ctx)
 	watch := time.AfterFunc(signalAfter, func() {
 		go interruptible(ctx, by, stop)
-		for since := time.Now(); pause(ctx, signalAgain); {
-			if f.stalled(since) >= exitPatience && exiting(by.thread) {
+		for since := time.Now(); f.o.OpTimeout == Forever && pause(ctx, signalAgain); {
+			if f.stalled(since) >= f.o.exitPatience && exiting(by.thread) {
 				stop(errInterrupted)
 			}
 		}

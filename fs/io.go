@@ -49,6 +49,9 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	if err != nil {
 		return nil, statusOfInode(err)
 	}
+	if n < int(in.Size) {
+		f.nodes.ends(h.f.ino, int64(in.Offset)+int64(n))
+	}
 	f.metrics.read.Add(float64(n))
 	if in.NodeId < firstPast && in.Flags&syscall.O_NOATIME == 0 { // versions stay as they are
 		f.atimes.read(h.f.now())
@@ -63,8 +66,9 @@ func (fl *file) now() *object.Inode {
 	return fl.look()
 }
 
-// overtaken reports whether the cluster has bytes where appended ones are shown that it has not placed yet.
-func (fl *file) overtaken() bool {
+// overtaken reports whether a read up to an offset reaches appended bytes that have no place yet, and
+// that would cover a part of what others have appended.
+func (fl *file) overtaken(to int64) bool {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	size := fl.base.Size
@@ -75,7 +79,7 @@ func (fl *file) overtaken() bool {
 		if l == nil {
 			continue
 		}
-		if l.tailFrom() < min(size, l.cutAt()) {
+		if l.tailFrom() < to && l.end < min(size, l.cutAt()) {
 			return true
 		}
 		size = l.size(size)
@@ -85,7 +89,7 @@ func (fl *file) overtaken() bool {
 
 func (f *filesystem) read(ctx context.Context, h *handle, off int64, buf []byte) (int, error) {
 	for try := 1; ; try++ {
-		if h.f.overtaken() {
+		if h.f.overtaken(off + int64(len(buf))) {
 			if err := f.flush(ctx, h.f); err != nil {
 				return 0, err
 			}
@@ -260,7 +264,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
 	h.f.mu.Unlock()
+	taken()
 	f.wmem.put(unused)
+	f.nodes.reaches(h.f.ino, int64(in.Offset)+int64(len(data)))
 	f.metrics.written.Add(float64(len(data)))
 	if off != int64(in.Offset) {
 		// The kernel took the end of the file to be elsewhere. The next open starts
@@ -303,11 +309,12 @@ func (f *filesystem) put(fl *file, off int64, data []byte, tail bool) int64 {
 	return grown
 }
 
-// makeRoom sends all dirty bytes and waits for n bytes of memory, as long as the cluster takes any.
+// makeRoom sends all dirty bytes and waits for n bytes of memory, beyond
+// OpTimeout only while the cluster takes some, and refuses none.
 func (f *filesystem) makeRoom(by caller, n int64) error {
 	ctx, done := f.waiting(by)
 	defer done()
-	for since := time.Now(); ; {
+	for since, failures := time.Now(), f.failures.Load(); ; {
 		for _, fl := range f.nodes.files() {
 			fl.mu.Lock()
 			if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
@@ -317,7 +324,11 @@ func (f *filesystem) makeRoom(by caller, n int64) error {
 		}
 		while, stop := context.WithTimeout(ctx, roomAgain) // a job may fail, or be in the way and free little
 		err := f.wmem.wait(while, n)
-		if stop(); err == nil || ctx.Err() != nil || f.stalled(since) >= f.o.OpTimeout {
+		waited := f.stalled(since)
+		if f.failures.Load() != failures {
+			waited = time.Since(since)
+		}
+		if stop(); err == nil || ctx.Err() != nil || waited >= f.o.OpTimeout {
 			return err
 		}
 	}

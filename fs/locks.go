@@ -297,7 +297,7 @@ func (f *filesystem) refresh(by caller, fl *file) error {
 		return nil
 	}
 	f.nodes.cacheMoved(fl.ino, 0, 0)
-	if err := f.notes.drop(ctx, fl, n); err != nil {
+	if err := f.notes.drop(ctx, fl, n, true); err != nil {
 		return err
 	}
 	f.nodes.keepCache(fl.ino, n.Version)

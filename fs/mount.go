@@ -95,6 +95,9 @@ type Options struct {
 
 	Logger *slog.Logger
 	Debug  bool // log every FUSE message at debug level; for development only: sendfile and the like may miss what others appended
+
+	// exitPatience is how long a process that is ending waits for a cluster that takes nothing, where OpTimeout is Forever.
+	exitPatience time.Duration
 }
 
 // complete fills in defaults and refuses what cannot work.
@@ -108,6 +111,7 @@ func (o Options) complete() (Options, error) {
 	orElse(&o.OpTimeout, DefaultOpTimeout)
 	orElse(&o.WritebackDelay, DefaultWritebackDelay)
 	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
+	orElse(&o.exitPatience, DefaultOpTimeout)
 	orElse(&o.HoldRenew, DefaultHoldRenew)
 	o.CacheTTL = max(o.CacheTTL, 0)
 	if o.MemoryBytes == 0 {
@@ -282,6 +286,9 @@ func splitPath(p string) []string {
 // checkMountPoint looks at the directory to mount on. What a mount of ours left there whose process died is
 // taken away: it would answer ENOTCONN to everybody until somebody does.
 func checkMountPoint(ctx context.Context, o Options) error {
+	if err := abortWedged(o.Dir); err != nil {
+		return err
+	}
 	info, err := os.Stat(o.Dir)
 	// The kernel may still know what stat tells.
 	if errors.Is(err, syscall.ENOTCONN) || errors.Is(syscall.Statfs(o.Dir, &syscall.Statfs_t{}), syscall.ENOTCONN) {

@@ -20,6 +20,7 @@ type node struct {
 	lookups uint64 // how often the kernel was told of it and has not forgotten it
 	cached  uint64 // version that the kernel's page cache holds bytes of; 0: unknown
 	sized   uint64 // the oldest version whose size the kernel may have; 0: unknown
+	least   int64  // the smallest size that it may have
 	ended   uint64 // version that was read to its end, so that the last page is there, which a write leaves incomplete
 	file    *file  // set while it is open or has unflushed changes
 	// bareUntil: until then it is taken to have no extended attributes, as everything
@@ -77,7 +78,7 @@ func newNodeTable() *nodeTable {
 func (t *nodeTable) at(ino object.InodeID) *node {
 	n := t.m[ino]
 	if n == nil {
-		n = &node{sized: math.MaxUint64, heard: t.missed[ino], unsure: t.lost}
+		n = &node{sized: math.MaxUint64, least: math.MaxInt64, heard: t.missed[ino], unsure: t.lost}
 		delete(t.missed, ino)
 		t.m[ino] = n
 	}
@@ -320,8 +321,28 @@ func (t *nodeTable) telling(i *object.Inode) int64 {
 	if n == nil {
 		return i.Ctime
 	}
-	n.sized = min(n.sized, i.Version)
+	n.sized, n.least = min(n.sized, i.Version), min(n.least, i.Size)
 	return n.ctime.of(i)
+}
+
+// reaches notes that the kernel takes a file to be at least so long, and returns the least that it may.
+func (t *nodeTable) reaches(ino object.InodeID, size int64) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		n.least = max(n.least, size)
+		return n.least
+	}
+	return size
+}
+
+// ends notes that the kernel may take a file to end at a size: after O_TRUNC, or a read that did.
+func (t *nodeTable) ends(ino object.InodeID, size int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		n.least = min(n.least, size)
+	}
 }
 
 // hasSize reports whether the kernel is certain to have the size of a record's version.

@@ -147,10 +147,10 @@ func (t *notifier) met(k named) bool {
 // pages has the kernel drop an inode's content and attributes.
 func (t *notifier) pages(ino object.InodeID) { t.tell(note{ino: ino, pages: true}, always) }
 
-// drop is pages, and returns when the kernel has none any more that are older than n, which fl has learned, and takes the file to be
+// drop returns when the kernel has no attributes, and if wanted no pages, that are older than n, which fl has learned, and takes the file to be
 // no shorter: copy_file_range, splice and mappings end at the size that it has, without a question. Call it where no process
 // can hold a page's lock that waits for the caller: for OPEN and SETLK the kernel takes none.
-func (t *notifier) drop(ctx context.Context, fl *file, n *object.Inode) error {
+func (t *notifier) drop(ctx context.Context, fl *file, n *object.Inode, pages bool) error {
 	if err := t.overtake(ctx, n); err != nil {
 		return err
 	}
@@ -158,8 +158,12 @@ func (t *notifier) drop(ctx context.Context, fl *file, n *object.Inode) error {
 	go func() {
 		defer close(dropped)
 		t.f.nodes.expect(n.ID)
-		t.send(note{ino: n.ID, pages: true}) // first: the last one has zeros behind the old end
-		t.grow(n.ID, min(n.Size, fl.now().Size))
+		grown := t.f.nodes.reaches(n.ID, 0) < n.Size
+		t.send(note{ino: n.ID, pages: pages || grown}) // first: the last one has zeros behind the old end
+		if size := min(n.Size, fl.now().Size); grown {
+			t.grow(n.ID, size)
+			t.f.nodes.reaches(n.ID, size)
+		}
 	}()
 	select {
 	case <-dropped:

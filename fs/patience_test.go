@@ -72,7 +72,11 @@ func TestSlowClusterIsNoError(t *testing.T) {
 
 // No signal reaches a process that is ending, so it must not wait for ever for what it left open. That is sent all the same.
 func TestExitBesideASilentCluster(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.CacheTTL = fs.Forever, time.Hour })
+	dir, fake, _ := mount(t, func(o *fs.Options) {
+		slowWriteback(o)
+		fs.Impatient(o)
+		o.OpTimeout, o.CacheTTL = fs.Forever, time.Hour
+	})
 	f, _ := openLog(t, dir, fake, nil, 0)
 	cmd := exec.Command("/bin/sh", "-c", `exec 3<>"$1"; echo; read -r _; exit 0`, "sh", f.Name())
 	in, err := cmd.StdinPipe()

@@ -58,9 +58,10 @@ type filesystem struct {
 	// for in an older one tells no attributes any more.
 	epoch atomic.Uint64
 
-	sentAt  atomic.Pointer[time.Time] // when the cluster last took bytes
-	tight   chan struct{}             // taken by the writer that looks whether the last room is his
-	freedAt atomic.Int64              // ns since 1970
+	sentAt   atomic.Pointer[time.Time] // when the cluster last took bytes
+	failures atomic.Uint64             // flushes that failed
+	tight    chan struct{}             // taken by the writer that looks whether the last room is his
+	freedAt  atomic.Int64              // ns since 1970
 
 	ctx  context.Context // ends with the mount
 	quit context.CancelFunc

@@ -2,6 +2,7 @@ package fs
 
 import (
 	"context"
+	"sync"
 	"syscall"
 	"time"
 
@@ -60,20 +61,18 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 	if done(); err != nil || unsent <= left {
 		return taken, nil // who flushes hears of errors
 	}
-	ctx, stop := f.waiting(by)
-	defer stop()
-	select {
-	case f.tight <- struct{}{}:
-		taken = func() { <-f.tight }
-	case <-ctx.Done():
-		return taken, context.Cause(ctx)
-	}
-	if err := f.flush(ctx, fl); noRoom(err) {
+	if err := f.flushInode(by, fl.ino); noRoom(err) {
 		return taken, err
 	}
-	f.claimRoom(ctx)
 	ctx, done = f.begin(by)
 	defer done()
+	select {
+	case f.tight <- struct{}{}:
+		taken = sync.OnceFunc(func() { <-f.tight })
+	case <-ctx.Done():
+		return taken, nil
+	}
+	f.claimRoom(ctx)
 	if holes { // only the cluster knows where
 		if first, err := f.b.Seek(ctx, fl.ino, off, true); err == nil {
 			need = off + length - first
@@ -90,16 +89,17 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 	}
 }
 
-// claimRoom sends the bytes of all files that have little room to their drafts, where the cluster counts them.
+// claimRoom sends the bytes of all files that grow, and have little room, to their drafts, where the cluster counts them.
 func (f *filesystem) claimRoom(ctx context.Context) {
 	for range 2 { // a job under way does not have what was written since
 		var jobs []*flushJob
 		for _, fl := range f.nodes.files() {
 			fl.mu.Lock()
-			if fl.base.Room != nil && fl.inFlight == nil && fl.dirty.bytes > 0 {
+			needs := fl.base.Room != nil && fl.look().Blocks > fl.base.Blocks
+			if needs && fl.inFlight == nil && fl.dirty.bytes > 0 {
 				f.spill(fl, true)
 			}
-			if fl.base.Room != nil && fl.inFlight != nil {
+			if needs && fl.inFlight != nil {
 				jobs = append(jobs, fl.inFlight)
 			}
 			fl.mu.Unlock()

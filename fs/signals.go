@@ -22,8 +22,6 @@ const (
 	interruptGrace = time.Second
 	// signalAgain is how often an interrupted program is looked at: the kernel tells of its first signal only.
 	signalAgain = 200 * time.Millisecond
-	// exitPatience is how long a process that is ending waits for a cluster that takes nothing: longer than a change of leaders.
-	exitPatience = 10 * time.Second
 )
 
 var errInterrupted = &object.Error{Kind: object.KindCanceled, Err: errors.New("interrupted by a signal")}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -245,7 +246,7 @@ func (v *versioned) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Open
 
 // Readlink returns a link's target.
 func (v *versioned) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
-	return v.filesystem.Readlink(cancel, v.real(in))
+	return v.readlink(cancel, v.real(in), in.NodeId < firstPast)
 }
 
 // real is a request about a version as one about its inode.

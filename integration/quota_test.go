@@ -91,3 +91,12 @@ func TestQuotaOfTwoFiles(t *testing.T) {
 	}
 	check(t, errors.Join(b.Close(), a.Close()))
 }
+
+// What another file overwrites needs no room.
+func TestQuotaBesideAnOverwrite(t *testing.T) {
+	n, m := mounted(t)
+	cli(t, n, "bucket", "quota", "box", "--bytes", "10M")
+	check(t, os.WriteFile(m.Dir+"/a", make([]byte, 4<<20), 0o600))
+	_, err := opened(t, m.Dir+"/a").Write(make([]byte, 4<<20))
+	check(t, errors.Join(err, os.WriteFile(m.Dir+"/b", make([]byte, 3<<20), 0o600)))
+}

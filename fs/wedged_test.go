@@ -1,0 +1,95 @@
+package fs_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+)
+
+// anyHas reports whether one of the files that a pattern matches has a text in it.
+func anyHas(pattern, text string) bool {
+	files, _ := filepath.Glob(pattern)
+	return slices.ContainsFunc(files, func(p string) bool {
+		b, _ := os.ReadFile(p)
+		return strings.Contains(string(b), text)
+	})
+}
+
+// serveWedging is a mount whose file is changed by others while a read of it gets no answer.
+func serveWedging(t *testing.T, dir string) {
+	fake := fstest.NewFake("b")
+	ino := fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
+	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir, OpTimeout: fs.Forever})
+	ok(t, err)
+	listening(t, fake)
+	fake.SetBefore(func(ctx context.Context, op string) error {
+		if op == "read" {
+			appendElsewhere(t, fake, ino, "more")
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	})
+	fmt.Println("mounted")
+	ok(t, s.Wait())
+}
+
+// A mount that is killed while the kernel has it wait for a page, which waits for the mount, cannot end by itself.
+func TestWedgedMountIsReplaced(t *testing.T) {
+	const child = "BUCKETDB_TEST_WEDGE"
+	if dir := os.Getenv(child); dir != "" {
+		serveWedging(t, dir)
+	}
+	fstest.RequireFUSE(t)
+	need.Root(t)
+	dir := t.TempDir()
+	server := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	server.Env = append(os.Environ(), child+"="+dir)
+	out, err := server.StdoutPipe()
+	ok(t, err)
+	ok(t, server.Start())
+	force := func() { _ = unix.Unmount(dir, unix.MNT_FORCE|unix.MNT_DETACH) }
+	defer func() { force(); _ = server.Process.Kill(); _ = server.Wait() }()
+	_, err = bufio.NewReader(out).ReadString('\n')
+	ok(t, err)
+	proc := fmt.Sprint("/proc/", server.Process.Pid)
+	if !anyHas(proc+"/fdinfo/*", "fuse_connection") {
+		need.Skip(t, "the kernel does not tell who serves a mount: that came with Linux 6.16")
+	}
+	reader := exec.Command("cat", dir+"/f")
+	ok(t, reader.Start())
+	seen := 0 // in a row: a moment in that state has other reasons
+	eventually(t, "the mount waits for the page", func() bool {
+		if seen++; !anyHas(proc+"/task/*/status", "State:\tD") {
+			seen = 0
+		}
+		return seen > 10
+	})
+	next := fs.Options{Backend: fstest.NewFake("b"), Bucket: "b", Dir: dir}
+	if _, err := fs.Mount(t.Context(), next); err == nil {
+		t.Fatal("a mount that lives was replaced")
+	}
+	ok(t, server.Process.Kill())
+	rescue := time.AfterFunc(30*time.Second, force)
+	s, err := fs.Mount(t.Context(), next)
+	if !rescue.Stop() {
+		t.Error("the next mount hangs")
+	}
+	ok(t, err)
+	ok(t, s.Unmount())
+	if reader.Wait() == nil {
+		t.Error("the reader got no error")
+	}
+}
