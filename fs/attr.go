@@ -63,6 +63,7 @@ func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
 
 // stat is attr for the answers by which programs look at a file.
 func (f *filesystem) stat(a *fuse.Attr, n *object.Inode) {
+	f.notes.beforeSize(n)
 	f.nodes.shown(n)
 	f.attr(a, n)
 }
@@ -213,6 +214,9 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	}
 	if err != nil {
 		return statusOfInode(err)
+	}
+	if a.Size != nil {
+		f.nodes.reaches(ino, n.Size)
 	}
 	f.attr(&out.Attr, n)
 	out.SetTimeout(f.o.CacheTTL)

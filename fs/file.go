@@ -19,6 +19,11 @@ type file struct {
 	ino    object.InodeID
 	wanted atomic.Int32 // flushes waited for: no other is started in their way
 
+	outgrown  atomic.Int64 // its size when it last grew past the kernel's pages: at the cluster, or by an append
+	readers   atomic.Int32 // handles that may read by way of those pages
+	appenders atomic.Int32 // handles that write past them
+	stuck     atomic.Bool  // the kernel takes long to drop its pages
+
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
 	baseAt   time.Time // when its Room was told
@@ -172,6 +177,13 @@ func (fl *file) learn(n *object.Inode) {
 	if fl.base != nil && n.Change <= fl.base.Change {
 		return // the same one may be a listing's, without extended attributes
 	}
+	if fl.base != nil {
+		defer func(before int64) {
+			if size := fl.look().Size; size > before {
+				fl.outgrown.Store(size)
+			}
+		}(fl.look().Size)
+	}
 	if fl.base != nil && fl.base.Room != nil && n.Room == nil { // not every answer tells it
 		kept := *n
 		kept.Room, fl.base = fl.base.Room, &kept
@@ -235,7 +247,9 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	}
 	h := f.newHandle(n, in.Flags)
 	if in.Flags&syscall.O_TRUNC == 0 && !f.nodes.hasSize(n) {
-		if err := f.notes.drop(ctx, h.f, n, false); err != nil { // the kernel drops the pages after the answer
+		// The kernel drops the pages after the answer, but a second open may be told to keep them before that.
+		ofOthers := !f.notes.isOwn(change{ino.Partition(), n.Version})
+		if err := f.notes.drop(ctx, h.f, n, ofOthers); err != nil {
 			go f.release(h, func() {}) // it may be the last one by now, and have to flush
 			return status(err)
 		}
@@ -250,7 +264,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 		f.nodes.ends(ino, 0)
 	}
 	out.Fh = f.handles.add(h)
-	out.OpenFlags |= f.bypass(in.Flags)
+	out.OpenFlags |= h.openFlags()
 	if f.nodes.keepCache(ino, n.Version) {
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
@@ -286,19 +300,40 @@ func (f *filesystem) revalidate(ctx context.Context, ino object.InodeID, flags u
 // whole, nearly always the file's last one: two requests, two appends. The
 // handle's own reads bypass the pages too; who may also read may map the file,
 // which not every kernel allows then.
-func (f *filesystem) bypass(flags uint32) uint32 {
-	if flags&syscall.O_APPEND == 0 || flags&syscall.O_ACCMODE != syscall.O_WRONLY && !f.mapsDirect {
-		return 0
+//
+// Who comes to read while somebody here appends passes them by, too: with the last one in
+// his hand as the file grows he would read the zeros behind its old end.
+func (f *filesystem) bypass(fl *file, flags uint32) bool {
+	if flags&syscall.O_APPEND != 0 {
+		return flags&syscall.O_ACCMODE == syscall.O_WRONLY || f.mapsDirect
 	}
-	return fuse.FOPEN_DIRECT_IO
+	return flags&(syscall.O_ACCMODE|syscall.O_TRUNC) == syscall.O_RDONLY && f.mapsDirect && fl.appenders.Load() > 0
+}
+
+func (h *handle) openFlags() uint32 {
+	if h.direct {
+		return fuse.FOPEN_DIRECT_IO
+	}
+	return 0
+}
+
+// count adds to the number of its file's handles that are like this one.
+func (h *handle) count(delta int32) {
+	switch {
+	case !h.direct:
+		h.f.readers.Add(delta)
+	case h.write:
+		h.f.appenders.Add(delta)
+	}
 }
 
 func (f *filesystem) newHandle(n *object.Inode, flags uint32) *handle {
 	// Who truncates changes the file, though he may only read then.
 	write := flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0
 	fl := f.openFile(n, write)
-	h := &handle{f: fl, write: write, direct: f.bypass(flags) != 0, ahead: newPrefetch(f, fl)}
+	h := &handle{f: fl, write: write, direct: f.bypass(fl, flags), ahead: newPrefetch(f, fl)}
 	fl.mu.Lock()
+	h.count(1)
 	h.told = fl.told // as errseq has it: a loss that nobody was told of yet is this open's, too
 	fl.mu.Unlock()
 	return h
@@ -404,7 +439,7 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 func (f *filesystem) openNew(in *fuse.CreateIn, name string, n *object.Inode, asked uint64, out *fuse.CreateOut) {
 	h := f.newHandle(n, in.Flags)
 	f.nodes.keepCache(n.ID, n.Version)
-	out.OpenFlags |= f.bypass(in.Flags)
+	out.OpenFlags |= h.openFlags()
 	f.entry(&out.EntryOut, n, asked, f.inode(in.NodeId), name)
 	out.Fh = f.handles.add(h)
 }
@@ -476,6 +511,7 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 // release ends an open; leave gives its locks up.
 func (f *filesystem) release(h *handle, leave func()) {
 	h.ahead.drop()
+	h.count(-1)
 	var err error
 	if h.write && h.f.leftBehind() {
 		err = f.flush(context.Background(), h.f)

@@ -1,8 +1,10 @@
 package fs
 
 import (
+	"context"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -13,6 +15,64 @@ import (
 var unreadable = sync.OnceValues(func() ([]byte, error) {
 	return unix.Mmap(-1, 0, 1, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 })
+
+// growPatience bounds what an answer waits for the kernel to drop pages, which may be locked for reads from a silent cluster.
+const growPatience = 5 * time.Second
+
+// beforeSize is called before an answer tells the kernel a record. Where others have made an open file longer, the kernel
+// would take the size first and drop its pages then: who reads in between gets the zeros behind the old end for content.
+//
+// It throws that answer away then, and has the size from grow alone. So this is left out where the answer changes who may use the file.
+func (t *notifier) beforeSize(n *object.Inode) {
+	fl := t.f.nodes.file(n.ID)
+	if fl == nil || t.f.o.Debug || fl.stuck.Load() || t.f.nodes.reaches(n.ID, 0) >= min(n.Size, fl.outgrown.Load()) || !t.f.nodes.hasRights(n) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.f.ctx, growPatience)
+	defer cancel()
+	_ = t.renew(ctx, fl, n, false) // it goes on by itself
+}
+
+// renew returns when the kernel has no attributes, and if wanted no pages, that are older than n, which fl has learned, and takes
+// the file to be no shorter: copy_file_range, splice and mappings end at the size that it has, without a question. Call it where
+// no process can hold a page's lock that waits for the caller: for OPEN, SETLK, GETATTR and LOOKUP the kernel takes none.
+func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages bool) error {
+	return aside(ctx, fl, func() {
+		grown := t.f.nodes.reaches(n.ID, 0) < n.Size
+		t.send(note{ino: n.ID, pages: pages || grown})
+		if size := min(n.Size, fl.now().Size); grown {
+			t.grow(n.ID, size)
+			t.f.nodes.reaches(n.ID, size)
+		}
+	})
+}
+
+// beforeAppend is beforeSize for the answer to a write at off that passes the kernel's pages by, and has none of them locked.
+func (t *notifier) beforeAppend(fl *file, off int64) {
+	if fl.stuck.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.f.ctx, growPatience)
+	defer cancel()
+	_ = aside(ctx, fl, func() { t.kernel.InodeNotify(t.f.node(fl.ino), off, 0) }) // it goes on by itself
+}
+
+// aside has a goroutine tell the kernel of a file, since nothing ends a wait in there, and waits for it until ctx ends.
+func aside(ctx context.Context, fl *file, tell func()) error {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		tell()
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		fl.stuck.Store(true)
+		go func() { <-done; fl.stuck.Store(false) }()
+		return context.Cause(ctx)
+	}
+}
 
 // grow makes the size that the kernel has of a file at least size. It waits for the lock of the last page.
 //

@@ -263,9 +263,16 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	}
 	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
+	passed := h.direct && in.WriteFlags&fuse.WRITE_CACHE == 0 && h.f.readers.Load() > 0
+	if passed {
+		h.f.outgrown.Store(h.f.look().Size) // a stat may tell the size before this answer does
+	}
 	h.f.mu.Unlock()
 	taken()
 	f.wmem.put(unused)
+	if passed {
+		f.notes.beforeAppend(h.f, min(off, int64(in.Offset)))
+	}
 	f.nodes.reaches(h.f.ino, int64(in.Offset)+int64(len(data)))
 	f.metrics.written.Add(float64(len(data)))
 	if off != int64(in.Offset) {
@@ -337,7 +344,7 @@ func (f *filesystem) makeRoom(by caller, n int64) error {
 // Fallocate punches holes, zeroes ranges (which are holes then) and makes files
 // longer. It reserves no space: chunks are never written in place, so that every
 // write needs room of its own anyhow.
-func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
+func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st fuse.Status) {
 	h := f.handles.file(in.Fh)
 	if h == nil || !h.write {
 		return fuse.Status(syscall.EBADF)
@@ -357,6 +364,11 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	default:
 		return fuse.ENOTSUP
 	}
+	defer func() {
+		if st == fuse.OK && in.Mode&keep == 0 {
+			f.nodes.reaches(h.f.ino, off+length)
+		}
+	}()
 	f.dropPriv(h.f, in.Caller)
 	if f.allocateHere(h.f, off, length, in.Mode&keep == 0) {
 		return fuse.OK
@@ -393,7 +405,7 @@ func (f *filesystem) allocateHere(fl *file, off, length int64, grow bool) bool {
 }
 
 // CopyFileRange shares the chunks of one file with another; no data moves.
-func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
+func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (count uint32, st fuse.Status) {
 	src, dst := f.handles.file(in.FhIn), f.handles.file(in.FhOut)
 	if src == nil || dst == nil || !dst.write {
 		return 0, fuse.Status(syscall.EBADF)
@@ -403,6 +415,11 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	}
 	ctx, stop := f.waiting(caller{cancel, in.Pid})
 	defer stop()
+	defer func() {
+		if st == fuse.OK && count > 0 {
+			f.nodes.reaches(dst.f.ino, int64(in.OffOut)+int64(count))
+		}
+	}()
 	f.dropPriv(dst.f, in.Caller)
 	if err := f.flush(ctx, src.f); err != nil {
 		return 0, statusOfInode(err)

@@ -17,12 +17,13 @@ import (
 // is open. A FUSE node id is the inode number itself, so there is no tree of
 // nodes to keep in step with renames.
 type node struct {
-	lookups uint64 // how often the kernel was told of it and has not forgotten it
-	cached  uint64 // version that the kernel's page cache holds bytes of; 0: unknown
-	sized   uint64 // the oldest version whose size the kernel may have; 0: unknown
-	least   int64  // the smallest size that it may have
-	ended   uint64 // version that was read to its end, so that the last page is there, which a write leaves incomplete
-	file    *file  // set while it is open or has unflushed changes
+	lookups uint64    // how often the kernel was told of it and has not forgotten it
+	cached  uint64    // version that the kernel's page cache holds bytes of; 0: unknown
+	sized   uint64    // the oldest version whose size the kernel may have; 0: unknown
+	least   int64     // the smallest size that it may have
+	rights  [3]uint32 // mode, owner and group, as it was told last
+	ended   uint64    // version that was read to its end, so that the last page is there, which a write leaves incomplete
+	file    *file     // set while it is open or has unflushed changes
 	// bareUntil: until then it is taken to have no extended attributes, as everything
 	// else that a lookup told is believed for CacheTTL. The kernel asks for an ACL
 	// wherever somebody else than the owner does something.
@@ -322,6 +323,7 @@ func (t *nodeTable) telling(i *object.Inode) int64 {
 		return i.Ctime
 	}
 	n.sized, n.least = min(n.sized, i.Version), min(n.least, i.Size)
+	n.rights = [3]uint32{i.Mode, i.UID, i.GID}
 	return n.ctime.of(i)
 }
 
@@ -343,6 +345,14 @@ func (t *nodeTable) ends(ino object.InodeID, size int64) {
 	if n := t.m[ino]; n != nil {
 		n.least = min(n.least, size)
 	}
+}
+
+// hasRights reports whether the kernel was told a record's mode and owner.
+func (t *nodeTable) hasRights(i *object.Inode) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[i.ID]
+	return n != nil && n.rights == [3]uint32{i.Mode, i.UID, i.GID}
 }
 
 // hasSize reports whether the kernel is certain to have the size of a record's version.

@@ -147,30 +147,13 @@ func (t *notifier) met(k named) bool {
 // pages has the kernel drop an inode's content and attributes.
 func (t *notifier) pages(ino object.InodeID) { t.tell(note{ino: ino, pages: true}, always) }
 
-// drop returns when the kernel has no attributes, and if wanted no pages, that are older than n, which fl has learned, and takes the file to be
-// no shorter: copy_file_range, splice and mappings end at the size that it has, without a question. Call it where no process
-// can hold a page's lock that waits for the caller: for OPEN and SETLK the kernel takes none.
+// drop is renew for who opens or locks a file, after which the kernel asks for its attributes.
 func (t *notifier) drop(ctx context.Context, fl *file, n *object.Inode, pages bool) error {
 	if err := t.overtake(ctx, n); err != nil {
 		return err
 	}
-	dropped := make(chan struct{})
-	go func() {
-		defer close(dropped)
-		t.f.nodes.expect(n.ID)
-		grown := t.f.nodes.reaches(n.ID, 0) < n.Size
-		t.send(note{ino: n.ID, pages: pages || grown}) // first: the last one has zeros behind the old end
-		if size := min(n.Size, fl.now().Size); grown {
-			t.grow(n.ID, size)
-			t.f.nodes.reaches(n.ID, size)
-		}
-	}()
-	select {
-	case <-dropped:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	t.f.nodes.expect(n.ID)
+	return t.renew(ctx, fl, n, pages)
 }
 
 // forgotten is called before the answer to a request after which the kernel drops an inode's attributes by itself, as it does

@@ -1,9 +1,13 @@
 package fs_test
 
 import (
+	"bytes"
+	"context"
 	"io"
 	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +15,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // openBare opens as C does: os.Open asks for the attributes, too.
@@ -96,4 +102,89 @@ func listening(t *testing.T, fake *fstest.Fake) {
 	t.Helper()
 	fake.PutRaw(root(t, fake), "event", nil)
 	eventually(t, "the mount listens", fake.Heard)
+}
+
+// The kernel's last page of a file has zeros behind the end. They never show, however long it takes to drop the pages before it.
+func TestNoZerosWhereOthersAppend(t *testing.T) {
+	const size = 1<<20 + 3
+	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
+	ino := fake.PutRaw(root(t, fake), "log", bytes.Repeat([]byte("x"), size))
+	listening(t, fake)
+	eventually(t, "the kernel is told", func() bool { return fs.Told(s) })
+	fake.HoldEvents(true)
+	fd, out := openBare(t, dir+"/log", unix.O_RDONLY), t.TempDir()+"/out"
+	to := openBare(t, out, unix.O_WRONLY|unix.O_CREAT)
+	ok(t, unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM))
+	_, err := unix.Pread(fd, make([]byte, 1), size-1)
+	ok(t, err)
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var first atomic.Bool
+	fake.SetBefore(func(_ context.Context, op string) error {
+		if op == "read" && !first.Swap(true) { // an early page is locked now
+			appendElsewhere(t, fake, ino, "new")
+			wg.Go(func() { _ = unix.Fstat(fd, new(unix.Stat_t)) })
+			<-time.After(300 * time.Millisecond) // a slow answer
+		}
+		return nil
+	})
+	wg.Go(func() { _, _ = unix.Pread(fd, make([]byte, 1), 1<<16) })
+	eventually(t, "more is there", func() bool {
+		at := int64(size)
+		n, _ := unix.Sendfile(to, fd, &at, 10)
+		return n > 0
+	})
+	if got, err := os.ReadFile(out); string(got) != "new" {
+		t.Errorf("%q was read, %v", got, err)
+	}
+}
+
+// The kernel throws an answer away during which it was told to drop pages: that must not be one with a new mode.
+func TestModeOfAGrowingFile(t *testing.T) {
+	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
+	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
+	listening(t, fake)
+	eventually(t, "the kernel is told", func() bool { return fs.Told(s) })
+	fake.HoldEvents(true)
+	fd := openBare(t, dir+"/log", unix.O_RDONLY)
+	mode := uint32(0o600)
+	_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Mode: &mode})
+	ok(t, err)
+	appendElsewhere(t, fake, ino, "new")
+	var st unix.Statx_t
+	for _, how := range []int{unix.AT_STATX_FORCE_SYNC, unix.AT_STATX_DONT_SYNC} {
+		ok(t, unix.Statx(fd, "", unix.AT_EMPTY_PATH|how, unix.STATX_MODE, &st))
+	}
+	if st.Mode&0o777 != 0o600 {
+		t.Errorf("the kernel judges by mode %o", st.Mode)
+	}
+}
+
+// An append passes the kernel's pages by, of which a reader may fetch the last one while it is on its way.
+func TestNoZerosWhereThisMountAppends(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	if !fs.MapsDirect(s) {
+		need.Skip(t, "readers cannot do without pages, or could not map the file: that came with Linux 6.6")
+	}
+	f, _ := openLog(t, dir, fake, []byte("x"), os.O_APPEND)
+	var wg sync.WaitGroup
+	var size atomic.Int64
+	var over atomic.Bool
+	defer func() { over.Store(true); wg.Wait() }()
+	for range 3 {
+		fd := openBare(t, dir+"/log", unix.O_RDONLY)
+		wg.Go(func() {
+			for buf := make([]byte, 4096); !over.Load(); {
+				if n, _ := unix.Pread(fd, buf, size.Load()); n > 0 && bytes.IndexByte(buf[:n], 0) >= 0 {
+					t.Errorf("%q was read", buf[:n])
+					return
+				}
+			}
+		})
+	}
+	for range 2000 {
+		line(t, f, "line\n")
+		size.Add(5)
+	}
 }
