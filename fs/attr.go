@@ -63,6 +63,7 @@ func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
 
 // stat is attr for the answers by which programs look at a file.
 func (f *filesystem) stat(a *fuse.Attr, n *object.Inode) {
+	f.notes.mended(n.ID)
 	f.notes.beforeSize(n)
 	f.nodes.shown(n)
 	f.attr(a, n)
@@ -217,6 +218,8 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	}
 	if a.Size != nil {
 		f.nodes.reaches(ino, n.Size)
+	} else { // during a truncation the kernel writes no mapped page, and so drops none
+		f.notes.mended(ino)
 	}
 	f.attr(&out.Attr, n)
 	out.SetTimeout(f.o.CacheTTL)

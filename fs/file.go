@@ -41,6 +41,8 @@ type file struct {
 	lost     error         // the last loss of appended bytes, which are not sent again
 	losses   uint64        // how many there were; each open has its own mark of those it was told
 	told     uint64        // Sync's mark
+	fetched  span          // holds all that the kernel has read since its last write
+	mending  chan struct{} // closed when it has no page that lacks a write
 	locks    lockBook
 }
 
@@ -246,6 +248,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 		}
 	}
 	h := f.newHandle(n, in.Flags)
+	f.notes.mended(ino)
 	if in.Flags&syscall.O_TRUNC == 0 && !f.nodes.hasSize(n) {
 		// The kernel drops the pages after the answer, but a second open may be told to keep them before that.
 		ofOthers := !f.notes.isOwn(change{ino.Partition(), n.Version})
@@ -491,6 +494,7 @@ func (f *filesystem) FsyncDir(<-chan struct{}, *fuse.FsyncIn) fuse.Status { retu
 func (f *filesystem) flushFor(by caller, fl *file, told *uint64) fuse.Status {
 	ctx, stop := f.waiting(by)
 	defer stop()
+	defer f.notes.mended(fl.ino) // who reads by a mapping asks nothing
 	return statusOfInode(f.confirm(ctx, fl, told))
 }
 

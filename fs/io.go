@@ -163,6 +163,7 @@ type unread struct {
 func (fl *file) fill(off int64, buf []byte) (n int, rest unread) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
+	fl.fetching(span{off, off + int64(len(buf))})
 	n = int(min(int64(len(buf)), max(0, fl.look().Size-off)))
 	if n == 0 {
 		return 0, rest
@@ -264,6 +265,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
 	passed := h.direct && in.WriteFlags&fuse.WRITE_CACHE == 0 && h.f.readers.Load() > 0
+	if !h.direct && in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&syscall.O_DIRECT == 0 {
+		f.notes.written(h.f, span{off, off + int64(len(data))})
+	}
 	if passed {
 		h.f.outgrown.Store(h.f.look().Size) // a stat may tell the size before this answer does
 	}

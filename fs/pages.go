@@ -16,8 +16,8 @@ var unreadable = sync.OnceValues(func() ([]byte, error) {
 	return unix.Mmap(-1, 0, 1, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 })
 
-// growPatience bounds what an answer waits for the kernel to drop pages, which may be locked for reads from a silent cluster.
-const growPatience = 5 * time.Second
+// dropPatience bounds what an answer waits for the kernel to drop pages, which may be locked for reads from a silent cluster.
+const dropPatience = 5 * time.Second
 
 // beforeSize is called before an answer tells the kernel a record. Where others have made an open file longer, the kernel
 // would take the size first and drop its pages then: who reads in between gets the zeros behind the old end for content.
@@ -28,7 +28,7 @@ func (t *notifier) beforeSize(n *object.Inode) {
 	if fl == nil || t.f.o.Debug || fl.stuck.Load() || t.f.nodes.reaches(n.ID, 0) >= min(n.Size, fl.outgrown.Load()) || !t.f.nodes.hasRights(n) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.f.ctx, growPatience)
+	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
 	defer cancel()
 	_ = t.renew(ctx, fl, n, false) // it goes on by itself
 }
@@ -52,7 +52,7 @@ func (t *notifier) beforeAppend(fl *file, off int64) {
 	if fl.stuck.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.f.ctx, growPatience)
+	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
 	defer cancel()
 	_ = aside(ctx, fl, func() { t.kernel.InodeNotify(t.f.node(fl.ino), off, 0) }) // it goes on by itself
 }
@@ -89,5 +89,51 @@ func (t *notifier) grow(ino object.InodeID, size int64) {
 	}
 	if err != syscall.EFAULT && err != syscall.ENOENT {
 		t.f.log.Warn("the kernel was not told a file's size: stat it before it is copied or mapped", "inode", ino, "error", err)
+	}
+}
+
+// fetching notes that the kernel reads a range, as it is now. The lock is held.
+func (fl *file) fetching(s span) {
+	if fl.fetched.to > 0 {
+		s = span{min(s.from, fl.fetched.from), max(s.to, fl.fetched.to)}
+	}
+	fl.fetched = s
+}
+
+// written is called when a write by way of the kernel's pages is in the layer. The kernel let go of them before it told us: they may
+// have been dropped and read again since, without that write. Then they are dropped once more, which the writer cannot wait
+// for, since he may have the last one locked. The file's lock is held.
+func (t *notifier) written(fl *file, s span) {
+	s = span{max(s.from, fl.fetched.from), min(s.to, fl.fetched.to)}
+	fl.fetched = span{} // the kernel begins a file's next write after the answer to this one
+	if s.from >= s.to {
+		return
+	}
+	before, done := fl.mending, make(chan struct{})
+	fl.mending = done
+	go func() {
+		defer close(done)
+		if before != nil {
+			<-before
+		}
+		t.kernel.InodeNotify(t.f.node(fl.ino), s.from, s.to-s.from)
+	}()
+}
+
+// mended waits for what written has begun. Each answer with attributes does: the kernel reads nothing after a write until it has one.
+func (t *notifier) mended(ino object.InodeID) {
+	fl := t.f.nodes.file(ino)
+	if fl == nil {
+		return
+	}
+	fl.mu.Lock()
+	done := fl.mending
+	fl.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-time.After(dropPatience):
 	}
 }

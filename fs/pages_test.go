@@ -188,3 +188,29 @@ func TestNoZerosWhereThisMountAppends(t *testing.T) {
 		size.Add(5)
 	}
 }
+
+// Threads of a database: each reads what it has just written, while the others have pages dropped and read ahead.
+func TestThreadsReadTheirWrites(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	f, _ := openLog(t, dir, fake, make([]byte, 1<<16), os.O_RDWR)
+	for _, size := range []int{8192, 3000} {
+		var wg sync.WaitGroup
+		for thread := range 4 {
+			wg.Go(func() {
+				got, at := make([]byte, size), int64(thread*size)
+				for round := range 1500 {
+					want := bytes.Repeat([]byte{byte(round)}, size)
+					_, err := f.WriteAt(want, at)
+					if err == nil {
+						_, err = f.ReadAt(got, at)
+					}
+					if err != nil || !bytes.Equal(got, want) {
+						t.Errorf("%d bytes of %d were written, and %d to %d read: %v", size, want[0], got[0], got[size-1], err)
+						return
+					}
+				}
+			})
+		}
+		wg.Wait()
+	}
+}
