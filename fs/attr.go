@@ -142,7 +142,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		out.SetTimeout(f.o.CacheTTL)
 		return fuse.OK
 	}
-	if gone(err) || err == nil && f.nameless(n) {
+	if gone(err) || err == nil && f.nameless(n) && !f.retries.found(in.Pid, ino) {
 		f.epoch.Add(1) // as at open
 		return fuse.Status(syscall.ESTALE)
 	}

@@ -32,6 +32,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	n, asked, until, err := f.walks.resolve(ctx, dir, name)
+	f.retries.note(in.Pid, n)
 	switch {
 	case err == nil:
 		f.entry(out, n, asked, dir, name)

@@ -233,9 +233,17 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	ino := f.inode(in.NodeId)
+	named := f.retries.found(in.Pid, ino)
+	f.retries.note(in.Pid, nil)
+	return f.open(ctx, ino, in, named, out)
+}
+
+// open is Open; named: the file had its name during this open(2), and need not have one any more.
+func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.OpenIn, named bool, out *fuse.OpenOut) fuse.Status {
 	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
 	n, content, err := f.revalidate(ctx, ino, in.Flags)
-	if gone(err) || err == nil && f.nameless(n) {
+	if gone(err) || err == nil && f.nameless(n) && !named {
+		f.retries.begin(in.Pid, f.o.CacheTTL)
 		f.epoch.Add(1) // the kernel looks the name up again, and must not find it in a listing
 		return fuse.Status(syscall.ESTALE)
 	}
@@ -424,18 +432,20 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 	if st != fuse.OK {
 		return st
 	}
-	asked := f.nodes.asking()
-	n, st := f.create(ctx, f.inode(in.NodeId), name, node)
-	if st == fuse.Status(syscall.EEXIST) && in.Flags&syscall.O_EXCL == 0 {
-		// Made elsewhere, after the kernel looked. It takes what Create opens for
-		// new and checks no permission: ESTALE has it look again, and open.
-		return fuse.Status(syscall.ESTALE)
+	for range createTries {
+		asked := f.nodes.asking()
+		n, st := f.create(ctx, f.inode(in.NodeId), name, node)
+		if st == fuse.OK {
+			f.openNew(in, name, n, asked, out)
+		}
+		if st != fuse.Status(syscall.EEXIST) || in.Flags&syscall.O_EXCL != 0 {
+			return st
+		}
+		if st = f.openTaken(ctx, in, name, out); st != fuse.ENOENT {
+			return st
+		}
 	}
-	if st != fuse.OK {
-		return st
-	}
-	f.openNew(in, name, n, asked, out)
-	return fuse.OK
+	return fuse.Status(syscall.ESTALE)
 }
 
 // openNew opens the file that was just made.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -14,7 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -194,4 +197,54 @@ func TestClosedLockIsNotFound(t *testing.T) {
 	if l.Type != unix.F_UNLCK {
 		t.Errorf("%+v is in the way", l)
 	}
+}
+
+// The kernel tries an open twice. A lock file that others make and remove all the time is opened all the same.
+func TestCreateOfAContestedName(t *testing.T) {
+	for _, found := range []bool{false, true} {
+		fake := fstest.NewFake("b")
+		fake.HoldEvents(true)
+		dir, _ := mountOn(t, &contested{Fake: fake, found: found}, func(o *fs.Options) { o.CacheTTL = time.Hour })
+		if err := os.WriteFile(dir+"/lock", []byte("x"), 0o644); err != nil {
+			t.Errorf("where lookups find it (%v): %v", found, err)
+		}
+		if !found && content(t, fake, "lock") != "x" {
+			t.Error("it was not truncated and written")
+		}
+	}
+}
+
+// contested is a cluster in which others remove a name after each lookup that found it, or else make it before each create.
+type contested struct {
+	*fstest.Fake
+	found bool
+	made  atomic.Int32 // it stays from the third time on
+}
+
+func (c *contested) put(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
+	uid := uint32(os.Getuid())
+	return c.SetAttr(ctx, c.PutRaw(dir, name, []byte("theirs")), api.SetAttr{UID: &uid})
+}
+
+func (c *contested) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
+	switch {
+	case name != "lock" || c.made.Load() >= 3:
+		return c.Fake.Lookup(ctx, dir, name)
+	case !c.found:
+		return nil, &object.Error{Kind: object.KindNotFound}
+	}
+	n, err := c.put(ctx, dir, name)
+	if err == nil {
+		err = c.Hold(ctx, []object.InodeID{n.ID})
+	}
+	_, gone := c.Remove(ctx, dir, name)
+	return n, errors.Join(err, gone)
+}
+
+func (c *contested) Make(ctx context.Context, dir object.InodeID, name string, node api.NewNode) (_, _ *object.Inode, err error) {
+	if _, err := c.put(ctx, dir, name); err != nil {
+		return nil, nil, err
+	}
+	c.made.Add(1)
+	return c.Fake.Make(ctx, dir, name, node)
 }

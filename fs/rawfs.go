@@ -45,6 +45,7 @@ type filesystem struct {
 	leases  *leases
 	atimes  *atimes
 	walks   *walks
+	retries retries
 	disk    *diskcache.Cache // keeps what was read; nil: nothing does
 	// mapsDirect: the kernel maps files that are open past its pages (Linux 6.6). Set before the first request.
 	mapsDirect bool
