@@ -19,10 +19,11 @@ type file struct {
 	ino    object.InodeID
 	wanted atomic.Int32 // flushes waited for: no other is started in their way
 
-	outgrown  atomic.Int64 // its size when it last grew past the kernel's pages: at the cluster, or by an append
-	readers   atomic.Int32 // handles that may read by way of those pages
-	appenders atomic.Int32 // handles that write past them
-	stuck     atomic.Bool  // the kernel takes long to drop its pages
+	outgrown  atomic.Int64              // its size when it last grew past the kernel's pages: at the cluster, or by an append
+	readers   atomic.Int32              // handles that may read by way of those pages
+	appenders atomic.Int32              // handles that write past them
+	rightsAt  atomic.Pointer[time.Time] // when the kernel was told another mode or owner
+	stuck     atomic.Bool               // the kernel takes long to drop its pages
 
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
@@ -43,6 +44,7 @@ type file struct {
 	told     uint64        // Sync's mark
 	fetched  span          // holds all that the kernel has read since its last write
 	mending  chan struct{} // closed when it has no page that lacks a write
+	mendBy   time.Time     // nobody waits for that any longer
 	locks    lockBook
 }
 
@@ -432,6 +434,7 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 	if st != fuse.OK {
 		return st
 	}
+	f.retries.note(in.Pid, nil)
 	for range createTries {
 		asked := f.nodes.asking()
 		n, st := f.create(ctx, f.inode(in.NodeId), name, node)

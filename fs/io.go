@@ -35,6 +35,9 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	if h.direct && !h.write && h.f.unplaced(int64(in.Offset)+int64(in.Size)) {
+		_ = f.flush(ctx, h.f) // as the stat would that the kernel spares him: errors are the writer's
+	}
 	if h.direct {
 		if n := h.f.now(); int64(in.Offset)+int64(in.Size) > n.Size && !f.isCurrent(ctx, h.f, n) {
 			if err := f.catchUp(ctx, h.f, n.Version); err != nil {
@@ -64,6 +67,13 @@ func (fl *file) now() *object.Inode {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	return fl.look()
+}
+
+// unplaced reports whether there are appended bytes before an offset that the cluster has not placed yet.
+func (fl *file) unplaced(to int64) bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return !fl.mayChange(to, false)
 }
 
 // overtaken reports whether a read up to an offset reaches appended bytes that have no place yet, and

@@ -323,7 +323,12 @@ func (t *nodeTable) telling(i *object.Inode) int64 {
 		return i.Ctime
 	}
 	n.sized, n.least = min(n.sized, i.Version), min(n.least, i.Size)
-	n.rights = [3]uint32{i.Mode, i.UID, i.GID}
+	rights := [3]uint32{i.Mode, i.UID, i.GID}
+	if n.file != nil && n.rights != rights && n.rights != [3]uint32{} {
+		now := time.Now()
+		n.file.rightsAt.Store(&now)
+	}
+	n.rights = rights
 	return n.ctime.of(i)
 }
 

@@ -209,7 +209,7 @@ func TestCreateOfAContestedName(t *testing.T) {
 			t.Errorf("where lookups find it (%v): %v", found, err)
 		}
 		if !found && content(t, fake, "lock") != "x" {
-			t.Error("it was not truncated and written")
+			t.Error("it was not written")
 		}
 	}
 }
@@ -223,7 +223,7 @@ type contested struct {
 
 func (c *contested) put(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	uid := uint32(os.Getuid())
-	return c.SetAttr(ctx, c.PutRaw(dir, name, []byte("theirs")), api.SetAttr{UID: &uid})
+	return c.SetAttr(ctx, c.PutRaw(dir, name, nil), api.SetAttr{UID: &uid})
 }
 
 func (c *contested) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {

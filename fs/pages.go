@@ -28,6 +28,9 @@ func (t *notifier) beforeSize(n *object.Inode) {
 	if fl == nil || t.f.o.Debug || fl.stuck.Load() || t.f.nodes.reaches(n.ID, 0) >= min(n.Size, fl.outgrown.Load()) || !t.f.nodes.hasRights(n) {
 		return
 	}
+	if at := fl.rightsAt.Load(); at != nil && time.Since(*at) < sizeWait {
+		return // an event may have spoilt that answer, and the kernel asks again
+	}
 	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
 	defer cancel()
 	_ = t.renew(ctx, fl, n, false) // it goes on by itself
@@ -110,7 +113,7 @@ func (t *notifier) written(fl *file, s span) {
 		return
 	}
 	before, done := fl.mending, make(chan struct{})
-	fl.mending = done
+	fl.mending, fl.mendBy = done, time.Now().Add(dropPatience)
 	go func() {
 		defer close(done)
 		if before != nil {
@@ -127,13 +130,13 @@ func (t *notifier) mended(ino object.InodeID) {
 		return
 	}
 	fl.mu.Lock()
-	done := fl.mending
+	done, by := fl.mending, fl.mendBy
 	fl.mu.Unlock()
 	if done == nil {
 		return
 	}
 	select {
 	case <-done:
-	case <-time.After(dropPatience):
+	case <-time.After(time.Until(by)):
 	}
 }

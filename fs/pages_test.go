@@ -214,3 +214,18 @@ func TestThreadsReadTheirWrites(t *testing.T) {
 		wg.Wait()
 	}
 }
+
+// Who follows a log sees lines where they stay.
+func TestFollowerOfTwoAppenders(t *testing.T) {
+	dir, fake, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, fake, nil, os.O_APPEND)
+	fd, buf := openBare(t, dir+"/log", unix.O_RDONLY), make([]byte, 4)
+	line(t, f, "aaaa")
+	_, err := unix.Pread(fd, buf, 0)
+	ok(t, err)
+	appendElsewhere(t, fake, ino, "bb")
+	ok(t, f.Sync())
+	if got := content(t, fake, "log"); !strings.HasPrefix(got, string(buf)) {
+		t.Errorf("%q was read at the beginning of %q", buf, got)
+	}
+}
