@@ -244,7 +244,8 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	// Pages of a mapping know where they belong, whatever flags their file has.
 	// The flags of now: fcntl(F_SETFL) changes O_APPEND after the open. A write of
 	// the page cache is at the place that the kernel chose.
-	tail := in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0
+	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
+	tail := in.Flags&syscall.O_APPEND != 0 && !mapped
 	off := int64(in.Offset)
 	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail)
 	defer taken()
@@ -272,10 +273,10 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
 		f.killPriv(h.f, in.Caller)
 	}
-	h.f.mapped = h.f.mapped || in.WriteFlags&fuse.WRITE_CACHE != 0
+	h.f.mapped = h.f.mapped || mapped
 	unused := int64(len(data)) - f.put(h.f, off, data, tail)
-	passed := h.direct && in.WriteFlags&fuse.WRITE_CACHE == 0 && h.f.readers.Load() > 0
-	if !h.direct && in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&syscall.O_DIRECT == 0 {
+	passed := h.direct && !mapped && h.f.readers.Load() > 0
+	if !h.direct && !mapped && in.Flags&syscall.O_DIRECT == 0 {
 		f.notes.written(h.f, span{off, off + int64(len(data))})
 	}
 	if passed {

@@ -40,7 +40,7 @@ func (t *notifier) beforeSize(n *object.Inode) {
 // the file to be no shorter: copy_file_range, splice and mappings end at the size that it has, without a question. Call it where
 // no process can hold a page's lock that waits for the caller: for OPEN, SETLK, GETATTR and LOOKUP the kernel takes none.
 func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages bool) error {
-	return aside(ctx, fl, func() {
+	return awaitKernel(ctx, fl, func() {
 		grown := t.f.nodes.reaches(n.ID, 0) < n.Size
 		t.send(note{ino: n.ID, pages: pages || grown})
 		if size := min(n.Size, fl.now().Size); grown {
@@ -57,11 +57,11 @@ func (t *notifier) beforeAppend(fl *file, off int64) {
 	}
 	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
 	defer cancel()
-	_ = aside(ctx, fl, func() { t.kernel.InodeNotify(t.f.node(fl.ino), off, 0) }) // it goes on by itself
+	_ = awaitKernel(ctx, fl, func() { t.kernel.InodeNotify(t.f.node(fl.ino), off, 0) }) // it goes on by itself
 }
 
-// aside has a goroutine tell the kernel of a file, since nothing ends a wait in there, and waits for it until ctx ends.
-func aside(ctx context.Context, fl *file, tell func()) error {
+// awaitKernel has a goroutine tell the kernel of a file, since nothing ends a wait in there, and waits for it until ctx ends.
+func awaitKernel(ctx context.Context, fl *file, tell func()) error {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
