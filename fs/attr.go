@@ -63,7 +63,6 @@ func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
 
 // stat is attr for the answers by which programs look at a file.
 func (f *filesystem) stat(a *fuse.Attr, n *object.Inode) {
-	f.notes.mended(n.ID)
 	f.notes.beforeSize(n)
 	f.nodes.shown(n)
 	f.attr(a, n)
@@ -113,12 +112,16 @@ func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, di
 // does: the times that a program notes down (git does) are then those that
 // everybody sees from now on. A flush that fails is not stat's affair: close
 // and fsync report it.
-func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) (st fuse.Status) {
+	defer f.retries.answered(in.Pid, &st)
 	if in.NodeId == statsNode {
 		f.statsAttr(&out.Attr)
 		return fuse.OK
 	}
 	ino := f.inode(in.NodeId)
+	if h := f.handles.file(in.Fh()); h != nil && !h.direct && in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
+		h.f.pages.reading(in.Pid) // read(2) asks so, and stat does not
+	}
 	f.nodes.asked(ino, f.o.OpTimeout)
 	defer func() {
 		if f.nodes.answered(ino) {
@@ -217,9 +220,13 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 		return statusOfInode(err)
 	}
 	if a.Size != nil {
+		f.nodes.cut(ino, n.Size)
 		f.nodes.reaches(ino, n.Size)
+		if fl := f.nodes.file(ino); fl != nil {
+			fl.pages.hasTail() // another page is the last now
+		}
 	} else { // during a truncation the kernel writes no mapped page, and so drops none
-		f.notes.mended(ino)
+		f.notes.beforeSet(n)
 	}
 	f.attr(&out.Attr, n)
 	out.SetTimeout(f.o.CacheTTL)

@@ -44,6 +44,21 @@ func (r *retries) begin(thread uint32, ttl time.Duration) {
 	}
 }
 
+// answered takes in what a request came to that may have been of an open: an ESTALE uses the kernel's retry up.
+func (r *retries) answered(thread uint32, st *fuse.Status) {
+	if *st == fuse.Status(syscall.ESTALE) && r.left(thread) {
+		r.begin(thread, 0)
+	}
+}
+
+// left reports whether the kernel is certain to try a thread's open again upon ESTALE.
+func (r *retries) left(thread uint32) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, used := r.m[thread]
+	return !used && thread != 0
+}
+
 // note takes in what a thread looked up; nil: its open is over.
 func (r *retries) note(thread uint32, n *object.Inode) {
 	r.mu.Lock()
@@ -76,7 +91,7 @@ func (f *filesystem) openTaken(ctx context.Context, in *fuse.CreateIn, name stri
 		f.retries.begin(in.Pid, f.o.CacheTTL)
 		return fuse.Status(syscall.ESTALE)
 	}
-	st := f.open(ctx, n.ID, &fuse.OpenIn{InHeader: in.InHeader, Flags: in.Flags}, true, &out.OpenOut)
+	st := f.open(ctx, n.ID, &fuse.OpenIn{InHeader: in.InHeader, Flags: in.Flags}, attempt{named: true}, &out.OpenOut)
 	if st == fuse.OK {
 		f.entry(&out.EntryOut, n, asked, dir, name)
 	}

@@ -28,6 +28,19 @@ func (e extent) end() int64 { return e.off + int64(len(e.data)) }
 // span is the bytes [from, to).
 type span struct{ from, to int64 }
 
+func (s span) empty() bool { return s.from >= s.to }
+
+// within is the part of s that o has, too.
+func (s span) within(o span) span { return span{max(s.from, o.from), min(s.to, o.to)} }
+
+// hull is the least span that has both.
+func (s span) hull(o span) span {
+	if s.empty() {
+		return o
+	}
+	return span{min(s.from, o.from), max(s.to, o.to)}
+}
+
 // layer is a set of changes to a file that the cluster does not have yet: cut
 // first, then the plain extents, then the size, then the appended extents, then
 // the attributes. Appended extents come last in the file too: a plain change

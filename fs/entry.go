@@ -21,7 +21,8 @@ func legalName(name string) bool {
 
 // Lookup resolves a name. Where an object stands beside a directory of the
 // same name the cluster answers with the directory.
-func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) (st fuse.Status) {
+	defer f.retries.answered(in.Pid, &st)
 	if len(name) > object.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}

@@ -20,10 +20,10 @@ type file struct {
 	wanted atomic.Int32 // flushes waited for: no other is started in their way
 
 	outgrown  atomic.Int64              // its size when it last grew past the kernel's pages: at the cluster, or by an append
-	readers   atomic.Int32              // handles that may read by way of those pages
 	appenders atomic.Int32              // handles that write past them
 	rightsAt  atomic.Pointer[time.Time] // when the kernel was told another mode or owner
 	stuck     atomic.Bool               // the kernel takes long to drop its pages
+	pages     pageBook
 
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
@@ -42,9 +42,6 @@ type file struct {
 	lost     error         // the last loss of appended bytes, which are not sent again
 	losses   uint64        // how many there were; each open has its own mark of those it was told
 	told     uint64        // Sync's mark
-	fetched  span          // holds all that the kernel has read since its last write
-	mending  chan struct{} // closed when it has no page that lacks a write
-	mendBy   time.Time     // nobody waits for that any longer
 	locks    lockBook
 }
 
@@ -235,16 +232,21 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	ino := f.inode(in.NodeId)
-	named := f.retries.found(in.Pid, ino)
+	try := attempt{named: f.retries.found(in.Pid, ino), first: f.retries.left(in.Pid)}
 	f.retries.note(in.Pid, nil)
-	return f.open(ctx, ino, in, named, out)
+	return f.open(ctx, ino, in, try, out)
 }
 
-// open is Open; named: the file had its name during this open(2), and need not have one any more.
-func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.OpenIn, named bool, out *fuse.OpenOut) fuse.Status {
+// attempt is what is known of the open(2) that a request is of.
+type attempt struct {
+	named bool // the file had its name during it, and need not have one any more
+	first bool // upon ESTALE the kernel tries again
+}
+
+func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.OpenIn, try attempt, out *fuse.OpenOut) fuse.Status {
 	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
 	n, content, err := f.revalidate(ctx, ino, in.Flags)
-	if gone(err) || err == nil && f.nameless(n) && !named {
+	if gone(err) || err == nil && (f.nameless(n) && !try.named || try.first && f.notes.shrinks(ctx, n, in.Flags)) {
 		f.retries.begin(in.Pid, f.o.CacheTTL)
 		f.epoch.Add(1) // the kernel looks the name up again, and must not find it in a listing
 		return fuse.Status(syscall.ESTALE)
@@ -258,7 +260,9 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		}
 	}
 	h := f.newHandle(n, in.Flags)
-	f.notes.mended(ino)
+	if !h.direct && in.Flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		h.f.pages.reading(in.Pid)
+	}
 	if in.Flags&syscall.O_TRUNC == 0 && !f.nodes.hasSize(n) {
 		// The kernel drops the pages after the answer, but a second open may be told to keep them before that.
 		ofOthers := !f.notes.isOwn(change{ino.Partition(), n.Version})
@@ -274,11 +278,12 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 	h.ahead.give(content, n.Version)
 	if in.Flags&syscall.O_TRUNC != 0 {
 		f.truncate(h.f, in)
-		f.nodes.ends(ino, 0)
+		f.nodes.cut(ino, 0)
 	}
 	out.Fh = f.handles.add(h)
 	out.OpenFlags |= h.openFlags()
 	if f.nodes.keepCache(ino, n.Version) {
+		h.f.pages.hasTail()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
 	if !h.write && f.o.LocalLocks { // else close(2) of any descriptor gives up locks
@@ -330,12 +335,9 @@ func (h *handle) openFlags() uint32 {
 	return 0
 }
 
-// count adds to the number of its file's handles that are like this one.
+// count adds to the number of its file's appenders, if it is one.
 func (h *handle) count(delta int32) {
-	switch {
-	case !h.direct:
-		h.f.readers.Add(delta)
-	case h.write:
+	if h.direct && h.write {
 		h.f.appenders.Add(delta)
 	}
 }
@@ -427,7 +429,8 @@ func (f *filesystem) truncate(fl *file, in *fuse.OpenIn) {
 
 // Create makes a regular file and opens it. The name is there, for everybody,
 // when it returns: O_EXCL must mean something.
-func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) (st fuse.Status) {
+	defer f.retries.answered(in.Pid, &st)
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	node, st := f.newNode(in.Caller, object.TypeRegular, in.Mode, in.Umask)
@@ -507,7 +510,6 @@ func (f *filesystem) FsyncDir(<-chan struct{}, *fuse.FsyncIn) fuse.Status { retu
 func (f *filesystem) flushFor(by caller, fl *file, told *uint64) fuse.Status {
 	ctx, stop := f.waiting(by)
 	defer stop()
-	defer f.notes.mended(fl.ino) // who reads by a mapping asks nothing
 	return statusOfInode(f.confirm(ctx, fl, told))
 }
 

@@ -33,6 +33,21 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 		}
 		return nil, fuse.Status(syscall.EBADF)
 	}
+	var r *fetch
+	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // only what passes the pages by names its owner
+		r = h.f.pages.fetching(span{int64(in.Offset), int64(in.Offset) + int64(in.Size)}, in.Pid)
+	}
+	data, st := f.readHandle(cancel, h, in, buf)
+	if r != nil && r.answer(data) {
+		return r, fuse.OK
+	}
+	if st != fuse.OK {
+		return nil, st
+	}
+	return fuse.ReadResultData(data), fuse.OK
+}
+
+func (f *filesystem) readHandle(cancel <-chan struct{}, h *handle, in *fuse.ReadIn, buf []byte) ([]byte, fuse.Status) {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	if h.direct && !h.write && h.f.unplaced(int64(in.Offset)+int64(in.Size)) {
@@ -59,7 +74,7 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	if in.NodeId < firstPast && in.Flags&syscall.O_NOATIME == 0 { // versions stay as they are
 		f.atimes.read(h.f.now())
 	}
-	return fuse.ReadResultData(buf[:n]), fuse.OK
+	return buf[:n], fuse.OK
 }
 
 // now is look for who does not have the lock.
@@ -173,7 +188,6 @@ type unread struct {
 func (fl *file) fill(off int64, buf []byte) (n int, rest unread) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	fl.fetching(span{off, off + int64(len(buf))})
 	n = int(min(int64(len(buf)), max(0, fl.look().Size-off)))
 	if n == 0 {
 		return 0, rest
@@ -274,19 +288,17 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		f.killPriv(h.f, in.Caller)
 	}
 	h.f.mapped = h.f.mapped || mapped
-	unused := int64(len(data)) - f.put(h.f, off, data, tail)
-	passed := h.direct && !mapped && h.f.readers.Load() > 0
-	if !h.direct && !mapped && in.Flags&syscall.O_DIRECT == 0 {
-		f.notes.written(h.f, span{off, off + int64(len(data))})
-	}
-	if passed {
-		h.f.outgrown.Store(h.f.look().Size) // a stat may tell the size before this answer does
-	}
+	unused, late := f.putWrite(h.f, in, off, data, tail)
 	h.f.mu.Unlock()
 	taken()
 	f.wmem.put(unused)
-	if passed {
-		f.notes.beforeAppend(h.f, min(off, int64(in.Offset)))
+	if late != nil {
+		ctx, done := f.begin(caller{cancel, in.Pid})
+		defer done()
+		if err := f.notes.mend(ctx, h.f, late, data, in.WriteFlags&fuse.WRITE_LOCKOWNER != 0); err != nil {
+			f.notes.pages(h.f.ino)
+			return 0, fuse.EIO // not EINTR: the bytes are in the file, and would be written again
+		}
 	}
 	f.nodes.reaches(h.f.ino, int64(in.Offset)+int64(len(data)))
 	f.metrics.written.Add(float64(len(data)))
@@ -300,6 +312,28 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		return uint32(len(data)), f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)
 	}
 	return uint32(len(data)), fuse.OK
+}
+
+// putWrite puts what a WRITE brings at off. It returns how many of its bytes took no further memory, and what the kernel's pages
+// may lack of them. The lock is held.
+func (f *filesystem) putWrite(fl *file, in *fuse.WriteIn, off int64, data []byte, tail bool) (unused int64, late *arrival) {
+	unused = int64(len(data))
+	at := span{int64(in.Offset), int64(in.Offset) + unused}
+	if in.WriteFlags&fuse.WRITE_CACHE != 0 {
+		for _, s := range fl.pages.beside(at) {
+			unused -= f.put(fl, s.from, data[s.from-off:s.to-off], false)
+		}
+		return unused, nil
+	}
+	size := fl.look().Size
+	if tail {
+		size = at.from // as the kernel has it
+	}
+	unused -= f.put(fl, off, data, tail)
+	if late = fl.pages.arrive(at, size); late != nil && late.grows && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0 {
+		fl.outgrown.Store(fl.look().Size) // a stat may tell the size before this answer does
+	}
+	return unused, late
 }
 
 // admitWrite is admit, without the price of a context where there is nothing to

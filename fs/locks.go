@@ -287,7 +287,6 @@ func (f *filesystem) refresh(by caller, fl *file) error {
 	f.epoch.Add(1) // names, too, are looked up anew
 	f.nodes.lock()
 	f.retries.note(by.thread, nil)
-	f.notes.mended(fl.ino)
 	n, err := f.b.GetAttr(ctx, fl.ino)
 	if err != nil {
 		return err

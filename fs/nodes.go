@@ -21,6 +21,7 @@ type node struct {
 	cached  uint64    // version that the kernel's page cache holds bytes of; 0: unknown
 	sized   uint64    // the oldest version whose size the kernel may have; 0: unknown
 	least   int64     // the smallest size that it may have
+	most    int64     // and the largest
 	rights  [3]uint32 // mode, owner and group, as it was told last
 	ended   uint64    // version that was read to its end, so that the last page is there, which a write leaves incomplete
 	file    *file     // set while it is open or has unflushed changes
@@ -322,7 +323,7 @@ func (t *nodeTable) telling(i *object.Inode) int64 {
 	if n == nil {
 		return i.Ctime
 	}
-	n.sized, n.least = min(n.sized, i.Version), min(n.least, i.Size)
+	n.sized, n.least, n.most = min(n.sized, i.Version), min(n.least, i.Size), max(n.most, i.Size)
 	rights := [3]uint32{i.Mode, i.UID, i.GID}
 	if n.file != nil && n.rights != rights && n.rights != [3]uint32{} {
 		now := time.Now()
@@ -337,13 +338,24 @@ func (t *nodeTable) reaches(ino object.InodeID, size int64) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.least = max(n.least, size)
+		n.least, n.most = max(n.least, size), max(n.most, size)
 		return n.least
 	}
 	return size
 }
 
-// ends notes that the kernel may take a file to end at a size: after O_TRUNC, or a read that did.
+// cut notes that the kernel takes a file to be no longer than a size, or is about to, and reports whether it may have until now.
+func (t *nodeTable) cut(ino object.InodeID, size int64) (longer bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		longer = n.most > size
+		n.least, n.most = min(n.least, size), min(n.most, size)
+	}
+	return longer
+}
+
+// ends notes that the kernel may take a file to end at a size, after a read that did.
 func (t *nodeTable) ends(ino object.InodeID, size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

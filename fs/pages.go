@@ -25,11 +25,20 @@ const dropPatience = 5 * time.Second
 // It throws that answer away then, and has the size from grow alone. So this is left out where the answer changes who may use the file.
 func (t *notifier) beforeSize(n *object.Inode) {
 	fl := t.f.nodes.file(n.ID)
-	if fl == nil || t.f.o.Debug || fl.stuck.Load() || t.f.nodes.reaches(n.ID, 0) >= min(n.Size, fl.outgrown.Load()) || !t.f.nodes.hasRights(n) {
+	if fl == nil || !t.f.nodes.hasRights(n) {
 		return
 	}
 	if at := fl.rightsAt.Load(); at != nil && time.Since(*at) < sizeWait {
 		return // an event may have spoilt that answer, and the kernel asks again
+	}
+	t.beforeSet(n)
+}
+
+// beforeSet is beforeSize for the answer to a SETATTR, which the kernel always takes.
+func (t *notifier) beforeSet(n *object.Inode) {
+	fl := t.f.nodes.file(n.ID)
+	if fl == nil || t.f.o.Debug || fl.stuck.Load() || t.f.nodes.reaches(n.ID, 0) >= min(n.Size, fl.outgrown.Load()) {
+		return
 	}
 	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
 	defer cancel()
@@ -41,7 +50,12 @@ func (t *notifier) beforeSize(n *object.Inode) {
 // no process can hold a page's lock that waits for the caller: for OPEN, SETLK, GETATTR and LOOKUP the kernel takes none.
 func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages bool) error {
 	return awaitKernel(ctx, fl, func() {
-		grown := t.f.nodes.reaches(n.ID, 0) < n.Size
+		least := t.f.nodes.reaches(n.ID, 0)
+		grown := least < n.Size
+		if mark, held := fl.pages.tail(); grown && held {
+			t.kernel.InodeNotify(t.f.node(n.ID), least, 0) // first: other pages may stay locked for longer than anybody waits
+			fl.pages.letGo(mark)
+		}
 		t.send(note{ino: n.ID, pages: pages || grown})
 		if size := min(n.Size, fl.now().Size); grown {
 			t.grow(n.ID, size)
@@ -50,14 +64,15 @@ func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages b
 	})
 }
 
-// beforeAppend is beforeSize for the answer to a write at off that passes the kernel's pages by, and has none of them locked.
-func (t *notifier) beforeAppend(fl *file, off int64) {
-	if fl.stuck.Load() {
-		return
+// shrinks reports whether the kernel has to look a file up again before it is opened with flags. It may take the file to be longer
+// than others have left it, and would refuse a copy within it whose ranges overlap only behind the end. No notification makes a
+// size smaller, only an answer does; and no late event may spoil that one.
+func (t *notifier) shrinks(ctx context.Context, n *object.Inode, flags uint32) bool {
+	if flags&syscall.O_ACCMODE == syscall.O_RDONLY || flags&(syscall.O_TRUNC|syscall.O_APPEND) != 0 || !t.f.nodes.cut(n.ID, t.f.seen(n).Size) {
+		return false
 	}
-	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
-	defer cancel()
-	_ = awaitKernel(ctx, fl, func() { t.kernel.InodeNotify(t.f.node(fl.ino), off, 0) }) // it goes on by itself
+	t.forgotten(ctx, n)
+	return true
 }
 
 // awaitKernel has a goroutine tell the kernel of a file, since nothing ends a wait in there, and waits for it until ctx ends.
@@ -92,51 +107,5 @@ func (t *notifier) grow(ino object.InodeID, size int64) {
 	}
 	if err != syscall.EFAULT && err != syscall.ENOENT {
 		t.f.log.Warn("the kernel was not told a file's size: stat it before it is copied or mapped", "inode", ino, "error", err)
-	}
-}
-
-// fetching notes that the kernel reads a range, as it is now. The lock is held.
-func (fl *file) fetching(s span) {
-	if fl.fetched.to > 0 {
-		s = span{min(s.from, fl.fetched.from), max(s.to, fl.fetched.to)}
-	}
-	fl.fetched = s
-}
-
-// written is called when a write by way of the kernel's pages is in the layer. The kernel let go of them before it told us: they may
-// have been dropped and read again since, without that write. Then they are dropped once more, which the writer cannot wait
-// for, since he may have the last one locked. The file's lock is held.
-func (t *notifier) written(fl *file, s span) {
-	s = span{max(s.from, fl.fetched.from), min(s.to, fl.fetched.to)}
-	fl.fetched = span{} // the kernel begins a file's next write after the answer to this one
-	if s.from >= s.to {
-		return
-	}
-	before, done := fl.mending, make(chan struct{})
-	fl.mending, fl.mendBy = done, time.Now().Add(dropPatience)
-	go func() {
-		defer close(done)
-		if before != nil {
-			<-before
-		}
-		t.kernel.InodeNotify(t.f.node(fl.ino), s.from, s.to-s.from)
-	}()
-}
-
-// mended waits for what written has begun. Each answer with attributes does: the kernel reads nothing after a write until it has one.
-func (t *notifier) mended(ino object.InodeID) {
-	fl := t.f.nodes.file(ino)
-	if fl == nil {
-		return
-	}
-	fl.mu.Lock()
-	done, by := fl.mending, fl.mendBy
-	fl.mu.Unlock()
-	if done == nil {
-		return
-	}
-	select {
-	case <-done:
-	case <-time.After(time.Until(by)):
 	}
 }

@@ -63,6 +63,24 @@ func TestCallsThatDoNotAskForTheSize(t *testing.T) {
 	}
 }
 
+// The kernel judges a copy within a file by the size that it remembers, which no notification makes smaller.
+func TestCopyInAFileThatOthersCut(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	listening(t, fake)
+	fake.HoldEvents(true)
+	ino := fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
+	openBare(t, dir+"/log", unix.O_RDONLY)
+	size := int64(2)
+	_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Size: &size})
+	ok(t, err)
+	fd, from, to := openBare(t, dir+"/log", unix.O_RDWR), int64(0), int64(4)
+	_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
+	ok(t, err)
+	if got := content(t, fake, "log"); got != "01\x00\x0001" {
+		t.Errorf("the file has %q", got)
+	}
+}
+
 // Once stat has told the time of a write, only another change moves it.
 func TestFlushLeavesTheCtime(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = -1 })

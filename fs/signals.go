@@ -1,7 +1,6 @@
 package fs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -98,16 +97,4 @@ func threadStatus(thread uint32) map[string]string {
 		fields[name] = strings.TrimSpace(value)
 	}
 	return fields
-}
-
-// exiting reports whether a thread is ending, by its flags in proc_pid_stat(5). It closes its files then.
-func exiting(thread uint32) bool {
-	const flagsAt, pfExiting = 6, 0x4 // behind the name, which may have blanks
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread))
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if len(fields) <= flagsAt {
-		return false
-	}
-	flags, _ := strconv.ParseUint(fields[flagsAt], 10, 64)
-	return flags&pfExiting != 0
 }
