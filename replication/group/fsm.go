@@ -87,6 +87,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	f.passed(logs[len(logs)-1].Index)
+	f.g.announceSoon()
 	return results
 }
 

@@ -159,12 +159,13 @@ func (c *Config) complete() error {
 //
 // Lock order: life, compactMu, then the others, which are leaves.
 type Group struct {
-	cfg      Config
-	log      *slog.Logger
-	reads    reads
-	peers    peers
-	progress progress
-	changing turn
+	cfg       Config
+	log       *slog.Logger
+	reads     reads
+	peers     peers
+	progress  progress
+	changing  turn
+	announcer announcer
 
 	life    sync.Mutex               // held while raft is stopped, replaced or started
 	current atomic.Pointer[instance] // raft; a stopped one while a state is restored

@@ -280,14 +280,18 @@ func (r *reads) wanted(to target) bool {
 	return false
 }
 
-// probe sends requests to a voter, one after the other, while reads wait for it.
-// It is the heartbeat that raft itself sends in the term.
-func (g *Group) probe(to target) {
-	i := g.now()
-	req := &raft.AppendEntriesRequest{Term: to.term, RPCHeader: raft.RPCHeader{
+// heartbeat is the one that raft itself sends in a term.
+func (g *Group) heartbeat(i *instance, term uint64) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{Term: term, RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raftVersion, ID: []byte(g.cfg.Node),
 		Addr: i.link.EncodePeer(raft.ServerID(g.cfg.Node), i.link.LocalAddr()),
 	}}
+}
+
+// probe sends heartbeats to a voter, one after the other, while reads wait for it.
+func (g *Group) probe(to target) {
+	i := g.now()
+	req := g.heartbeat(i, to.term)
 	for g.reads.wanted(to) {
 		var resp raft.AppendEntriesResponse
 		err := i.link.probe(to.ID, to.Address, req, &resp)

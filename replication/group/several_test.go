@@ -262,6 +262,20 @@ func TestCommitsOnlyWhatWasCompared(t *testing.T) {
 	}
 }
 
+// TestLastCommitIsAnnounced: followers hear of it though nobody reads, and no entry follows.
+func TestLastCommitIsAnnounced(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	lead := c.leader()
+	c.put(lead, "last")
+	index := lead.Stats().Applied
+	poll(t, "a probe with the commit index", func() bool {
+		lead.wire.mu.Lock()
+		defer lead.wire.mu.Unlock()
+		return lead.wire.told >= index
+	})
+}
+
 // TestProbesTellWhatIsCommitted: a reader at a follower waits for what the leader has
 // applied, and would learn that it is committed half a second later.
 func TestProbesTellWhatIsCommitted(t *testing.T) {
