@@ -25,6 +25,7 @@ type buffers struct {
 	sem     *semaphore.Weighted // of pieces
 	pool    sync.Pool
 	waiters atomic.Int64
+	reading sync.Pool // of *[readPiece]byte; those are bounded by the requests in flight
 }
 
 // bufferWait bounds the wait for memory: then the caller is to come again.
@@ -73,4 +74,22 @@ func (b *buffers) put(pieces ...[]byte) {
 		b.pool.Put((*[pieceSize]byte)(p[:pieceSize]))
 	}
 	b.sem.Release(int64(len(pieces)))
+}
+
+// forReading is n bytes, up to readPiece, with any content. Fresh memory of that size costs more than reading into it.
+func (b *buffers) forReading(n int64) []byte {
+	if n <= readPiece/2 {
+		return make([]byte, n)
+	}
+	if used, ok := b.reading.Get().(*[readPiece]byte); ok {
+		return used[:n]
+	}
+	return make([]byte, n, readPiece)
+}
+
+// read takes back what forReading gave.
+func (b *buffers) read(buf []byte) {
+	if cap(buf) == readPiece {
+		b.reading.Put((*[readPiece]byte)(buf[:readPiece]))
+	}
 }

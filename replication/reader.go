@@ -324,7 +324,8 @@ func (p *readPipe) extent(e object.Extent) error {
 		return p.send(piece{data: e.Data})
 	}
 	if p.queue == nil && e.Length <= readPiece {
-		buf := make([]byte, e.Length)
+		buf := p.r.n.bufs.forReading(e.Length)
+		defer p.r.n.bufs.read(buf)
 		if err := p.read(e, 0, buf); err != nil {
 			return err
 		}
@@ -342,7 +343,7 @@ func (p *readPipe) extent(e object.Extent) error {
 			return p.ctx.Err()
 		}
 		if buf == nil {
-			buf = make([]byte, readPiece)
+			buf = p.r.n.bufs.forReading(readPiece)
 		}
 		buf = buf[:min(readPiece, e.Length-done)]
 		if err := p.read(e, done, buf); err != nil {
@@ -380,6 +381,9 @@ func (p *readPipe) close(err error) error {
 		close(p.queue)
 		if werr := <-p.done; werr != nil {
 			err = werr
+		}
+		for len(p.free) > 0 {
+			p.r.n.bufs.read(<-p.free)
 		}
 	}
 	p.cancel()

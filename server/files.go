@@ -152,7 +152,7 @@ func (s *Server) dirPage(c *gin.Context, entries []object.DirEntry, next string)
 	out := api.DirPage{Entries: make([]api.DirEntry, len(entries)), Cursor: api.Name(next)}
 	for i, e := range entries {
 		s.find(c, e.Attr)
-		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Inode: s.shown(c, listed(e.Attr)),
+		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Attr: s.shown(c, listed(e.Attr)).Record(),
 			Plain: e.Attr != nil && len(e.Attr.Xattrs) == 0}
 	}
 	return s.writeJSON(c, http.StatusOK, out)

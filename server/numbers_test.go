@@ -371,8 +371,8 @@ func TestTopOfSomeBuckets(t *testing.T) {
 		}
 		for _, e := range page.Entries {
 			names += string(e.Name) + " "
-			if strings.Contains(query, "plus") && (e.Inode.Inode == nil || e.Inode.Meta != nil) {
-				t.Errorf("%+v", e.Inode.Inode)
+			if strings.Contains(query, "plus") && (e.Attr == nil || e.Attr.Meta != nil) {
+				t.Errorf("%+v", e.Attr)
 			}
 		}
 		return names, page.Cursor

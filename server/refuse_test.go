@@ -128,7 +128,7 @@ func TestListingsAreBoundedInBytes(t *testing.T) {
 		t.Fatalf("%d entries in %d bytes, %v", len(dir.Entries), len(a.body), err)
 	}
 	for _, e := range dir.Entries {
-		if e.Inode.Inode == nil || e.Inode.Xattrs != nil || e.Inode.Meta != nil {
+		if e.Attr == nil || e.Attr.Xattrs != nil || e.Attr.Meta != nil {
 			t.Fatalf("%+v", e)
 		}
 	}

@@ -22,8 +22,11 @@ import (
 // own HTTPClient is not seen to end.)
 func (c *Client) roundTrip(req *http.Request, k *call, p *payload) (*http.Response, error) {
 	client := c.opts.HTTPClient
-	if k.slow || req.Body != nil && p.large() {
+	switch {
+	case k.slow || req.Body != nil && p.large():
 		client = c.opts.slow // watchWrite knows how long the answer of a body may take
+	case k.consume != nil && (req.Body == nil || p.memory):
+		client = c.opts.quick
 	}
 	if req.Body == nil || p.memory {
 		return client.Do(req)
@@ -113,8 +116,9 @@ func closedOf(conn net.Conn) <-chan struct{} {
 // side has ended it.
 type watchedConn struct {
 	net.Conn
-	once   sync.Once
-	closed chan struct{}
+	once    sync.Once
+	closed  chan struct{}
+	buffers *sync.Pool // of *[sendSize]byte
 }
 
 func (w *watchedConn) Close() error {
@@ -122,17 +126,25 @@ func (w *watchedConn) Close() error {
 	return w.Conn.Close()
 }
 
-// ReadFrom keeps the system's way of copying, where the connection has one.
-func (w *watchedConn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.Conn, r) }
+// ReadFrom sends a body, in larger writes than io.Copy's: each wakes the other side.
+func (w *watchedConn) ReadFrom(r io.Reader) (int64, error) {
+	buf := w.buffers.Get().(*[sendSize]byte)
+	defer w.buffers.Put(buf)
+	return io.CopyBuffer(struct{ io.Writer }{w.Conn}, r, buf[:])
+}
+
+// sendSize is the most that one write sends. A node has to take so much in IdleTimeout.
+const sendSize = 256 << 10
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
 func watchDial(dial dialFunc) dialFunc {
+	buffers := &sync.Pool{New: func() any { return new([sendSize]byte) }}
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
-		return &watchedConn{Conn: conn, closed: make(chan struct{})}, nil
+		return &watchedConn{Conn: conn, closed: make(chan struct{}), buffers: buffers}, nil
 	}
 }

@@ -65,6 +65,7 @@ type ClientOptions struct {
 	// AnswerTimeout if that is less.
 	IdleTimeout time.Duration
 
+	quick   *http.Client // of calls that send little, and whose answer is read at once
 	slow    *http.Client // of calls that take long
 	patient bool         // slow waits longer than HTTPClient
 }
@@ -103,8 +104,9 @@ func (o ClientOptions) complete(nodes int) (ClientOptions, error) {
 	if o.UserAgent == "" {
 		o.UserAgent = "bucketdb"
 	}
-	if o.slow = o.HTTPClient; o.HTTPClient == nil {
-		o.HTTPClient = &http.Client{Transport: newTransport(o)}
+	if o.quick, o.slow = o.HTTPClient, o.HTTPClient; o.HTTPClient == nil {
+		transport := newTransport(o)
+		o.HTTPClient, o.quick = &http.Client{Transport: transport}, &http.Client{Transport: newInline(transport)}
 		if o.slow = o.HTTPClient; !explicit {
 			patient := o
 			patient.AnswerTimeout = slowAnswer
@@ -112,7 +114,7 @@ func (o ClientOptions) complete(nodes int) (ClientOptions, error) {
 			o.slow = &http.Client{Transport: newTransport(patient)}
 		}
 	}
-	o.HTTPClient, o.slow = direct(o.HTTPClient), direct(o.slow)
+	o.HTTPClient, o.quick, o.slow = direct(o.HTTPClient), direct(o.quick), direct(o.slow)
 	return o, nil
 }
 
@@ -210,6 +212,7 @@ func (c *Client) NewSession() error {
 // Close drops idle connections. Calls under way are not disturbed.
 func (c *Client) Close() {
 	c.opts.HTTPClient.CloseIdleConnections()
+	c.opts.quick.CloseIdleConnections()
 	c.opts.slow.CloseIdleConnections()
 }
 

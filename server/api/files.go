@@ -147,7 +147,7 @@ func (c *Client) readDir(ctx context.Context, dir object.InodeID, what, cursor s
 	}
 	out := make([]object.DirEntry, len(page.Entries))
 	for i, e := range page.Entries {
-		out[i] = object.DirEntry{Dentry: object.Dentry{Name: string(e.Name), Inode: object.InodeID(e.ID), Type: object.FileType(e.Type)}, Attr: e.Inode.Inode, Plain: e.Plain}
+		out[i] = object.DirEntry{Dentry: object.Dentry{Name: string(e.Name), Inode: object.InodeID(e.ID), Type: object.FileType(e.Type)}, Attr: e.Attr.Inode(), Plain: e.Plain}
 	}
 	return out, string(page.Cursor), nil
 }

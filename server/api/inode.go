@@ -1,9 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"sort"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -85,8 +86,8 @@ type Xattr struct {
 // its content, which is the engine's own affair. The zero Inode is null.
 type Inode struct{ *object.Inode }
 
-// wireInode is the JSON of an Inode.
-type wireInode struct {
+// Record is the JSON of an Inode. Listings have it in that one's place: encoding/json goes over what a Marshaler writes or reads twice.
+type Record struct {
 	ID          ID                `json:"inode"`
 	Type        Type              `json:"type"`
 	Mode        uint32            `json:"mode"`
@@ -117,12 +118,15 @@ type wireInode struct {
 }
 
 // MarshalJSON writes the record.
-func (i Inode) MarshalJSON() ([]byte, error) {
+func (i Inode) MarshalJSON() ([]byte, error) { return json.Marshal(i.Record()) }
+
+// Record is the inode as the wire has it; nil of none.
+func (i Inode) Record() *Record {
 	n := i.Inode
 	if n == nil {
-		return []byte("null"), nil
+		return nil
 	}
-	w := wireInode{
+	w := &Record{
 		ID: ID(n.ID), Type: Type(n.Type), Mode: n.Mode, UID: n.UID, GID: n.GID, Nlink: n.Nlink, Size: n.Size, Blocks: n.Blocks, Room: n.Room, Keeps: n.Keeps,
 		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Version: n.Version, Change: n.Change,
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
@@ -134,19 +138,22 @@ func (i Inode) MarshalJSON() ([]byte, error) {
 	for name, value := range n.Xattrs {
 		w.Xattrs = append(w.Xattrs, Xattr{Name(name), value})
 	}
-	sort.Slice(w.Xattrs, func(a, b int) bool { return w.Xattrs[a].Name < w.Xattrs[b].Name })
-	return json.Marshal(w)
+	slices.SortFunc(w.Xattrs, func(a, b Xattr) int { return cmp.Compare(a.Name, b.Name) })
+	return w
 }
 
 // UnmarshalJSON reads what MarshalJSON wrote.
 func (i *Inode) UnmarshalJSON(b []byte) error {
-	if string(b) == "null" {
-		i.Inode = nil
+	var w *Record
+	err := json.Unmarshal(b, &w)
+	i.Inode = w.Inode()
+	return err
+}
+
+// Inode is Inode.Record's inverse.
+func (w *Record) Inode() *object.Inode {
+	if w == nil {
 		return nil
-	}
-	var w wireInode
-	if err := json.Unmarshal(b, &w); err != nil {
-		return err
 	}
 	n := &object.Inode{
 		ID: object.InodeID(w.ID), Type: object.FileType(w.Type), Mode: w.Mode, UID: w.UID, GID: w.GID, Nlink: w.Nlink, Size: w.Size,
@@ -163,6 +170,5 @@ func (i *Inode) UnmarshalJSON(b []byte) error {
 			n.Xattrs[string(x.Name)] = x.Value
 		}
 	}
-	i.Inode = n
-	return nil
+	return n
 }

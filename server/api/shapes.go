@@ -251,11 +251,11 @@ type Publish struct {
 
 // DirEntry is one entry of a directory; Inode is there when it was asked for.
 type DirEntry struct {
-	Name  Name  `json:"name"`
-	ID    ID    `json:"inode"`
-	Type  Type  `json:"type"`
-	Inode Inode `json:"attr,omitzero"`
-	// Plain: it has no extended attributes. (Those of others are left out of Inode.)
+	Name Name    `json:"name"`
+	ID   ID      `json:"inode"`
+	Type Type    `json:"type"`
+	Attr *Record `json:"attr,omitempty"`
+	// Plain: it has no extended attributes. (Those of others are left out of Attr.)
 	Plain bool `json:"plain,omitempty"`
 }
 

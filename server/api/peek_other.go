@@ -1,0 +1,8 @@
+//go:build !unix
+
+package api
+
+// canPeek says that nothingToRead does not work here.
+const canPeek = false
+
+func nothingToRead(uintptr) bool { return false }
