@@ -95,17 +95,14 @@ func joinTime(sec uint64, nsec uint32) *int64 {
 // was asked for (nodeTable.asking).
 func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, dir object.InodeID, name string) {
 	f.nodes.remember(n.ID)
-	if n.Keeps || f.nodes.guided && !n.IsDir() {
-		f.nodes.called(n.ID, dir, name, n.Keeps)
-	}
+	out.SetEntryTimeout(f.named(n, spot{dir, name}))
 	if n.IsDir() {
 		f.nodes.stands(n.ID, dir, name)
 	}
-	f.nodes.bare(n, asked, f.o.CacheTTL)
+	f.nodes.bare(n, asked, f.ttl())
 	f.stat(&out.Attr, f.seen(n))
 	out.NodeId, out.Generation = f.node(n.ID), 1 // numbers are never reused
-	out.SetEntryTimeout(f.o.CacheTTL)
-	out.SetAttrTimeout(f.o.CacheTTL)
+	out.SetAttrTimeout(f.ttl())
 }
 
 // GetAttr is stat(2). A new file with unflushed changes is flushed first, as NFS
@@ -142,7 +139,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	n, err := ask(ctx, ino)
 	if a, ok := f.nodes.removed(ino, err); ok {
 		out.Attr = a
-		out.SetTimeout(f.o.CacheTTL)
+		out.SetTimeout(f.ttl())
 		return fuse.OK
 	}
 	if gone(err) || err == nil && f.nameless(n) && !f.retries.found(in.Pid, ino) {
@@ -153,7 +150,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		return statusOfInode(err)
 	}
 	f.stat(&out.Attr, n)
-	out.SetTimeout(f.o.CacheTTL)
+	out.SetTimeout(f.ttl())
 	return fuse.OK
 }
 
@@ -229,7 +226,7 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 		f.notes.beforeSet(n)
 	}
 	f.attr(&out.Attr, n)
-	out.SetTimeout(f.o.CacheTTL)
+	out.SetTimeout(f.ttl())
 	return fuse.OK
 }
 
@@ -310,7 +307,7 @@ func (f *filesystem) setattr(ctx context.Context, ino object.InodeID, a api.SetA
 			return nil, err
 		}
 	}
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	n, err := f.b.SetAttr(ctx, ino, a)
 	if err != nil {
 		f.nodes.void(true)

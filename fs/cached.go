@@ -85,7 +85,7 @@ func (f *filesystem) isCurrent(ctx context.Context, fl *file, of *object.Inode) 
 		defer fl.mu.Unlock()
 		return fl.base.Version == of.Version
 	}
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	n, err := f.b.GetAttr(ctx, of.ID)
 	if err != nil || n.Version != of.Version {
 		return false

@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -14,6 +15,13 @@ import (
 
 // pageSize is how many entries one request lists.
 const pageSize = 1000
+
+// shortPage is how many it lists while the pages of other open directories take the memory that there is for them;
+// entryBytes is about what an entry takes, without its name and a link's target.
+const (
+	shortPage  = 16
+	entryBytes = 400
+)
 
 // keepPages is how many pages an open directory holds. The kernel may come
 // back for entries that did not fit; who seeks further back pays a request.
@@ -33,10 +41,16 @@ type dirHandle struct {
 	ino object.InodeID
 	ask func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
 
-	mu      sync.Mutex // guards what follows; held during requests of this handle
-	cursors []string   // cursors[p] asks for page p
-	last    int        // the last page, once it is known; else -1
-	pages   map[int]*dirPage
+	mu     sync.Mutex  // guards what follows; held during requests of this handle
+	starts []pageStart // starts[p] asks for page p
+	last   int         // the last page, once it is known; else -1
+	pages  map[int]*dirPage
+}
+
+// pageStart is how a page is asked for: the same way each time, so that positions stay.
+type pageStart struct {
+	cursor string
+	limit  int // 0: it never was
 }
 
 // dirPage is a page of a listing, without the entries that no path can name.
@@ -45,20 +59,33 @@ type dirPage struct {
 	at      time.Time
 	epoch   uint64 // of the mount when it was asked for
 	asked   uint64 // of the node table then
+	memory  int64  // bytes of lmem that it holds
 }
 
-func (d *dirHandle) reset() { d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{} }
+// rewind forgets what was listed. d.mu is held, or nobody else has d.
+func (f *filesystem) rewind(d *dirHandle) {
+	for _, p := range d.pages {
+		f.lmem.put(p.memory)
+	}
+	d.starts, d.last, d.pages = []pageStart{{}}, -1, map[int]*dirPage{}
+}
 
 // OpenDir opens a listing; nothing is asked yet.
 func (f *filesystem) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	d := &dirHandle{ino: f.inode(in.NodeId)}
-	d.reset()
+	f.rewind(d)
 	out.Fh = f.handles.add(d)
 	return fuse.OK
 }
 
 // ReleaseDir closes it.
-func (f *filesystem) ReleaseDir(in *fuse.ReleaseIn) { f.handles.remove(in.Fh) }
+func (f *filesystem) ReleaseDir(in *fuse.ReleaseIn) {
+	if d, ok := f.handles.remove(in.Fh).(*dirHandle); ok {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		f.rewind(d)
+	}
+}
 
 // ReadDir lists names.
 func (f *filesystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
@@ -88,7 +115,7 @@ func (f *filesystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *f
 // the kernel might have believed them itself, and not across a change made
 // through this mount, which the kernel would forget over them.
 func (f *filesystem) fresh(p *dirPage) bool {
-	return time.Since(p.at) <= f.o.CacheTTL && p.epoch == f.epoch.Load()
+	return time.Since(p.at) <= f.ttl() && p.epoch == f.epoch.Load()
 }
 
 func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, add func(fuse.DirEntry, *object.DirEntry, *dirPage) bool) fuse.Status {
@@ -101,7 +128,7 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if in.Offset == 0 {
-		d.reset() // rewinddir sees what is there now
+		f.rewind(d) // rewinddir sees what is there now
 		if d.ask == nil && in.Flags&syscall.O_NOATIME == 0 {
 			f.atimes.listed(d.ino)
 		}
@@ -148,20 +175,28 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 	if p := d.pages[number]; p != nil {
 		return p, nil
 	}
-	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
-		if _, err := f.page(ctx, d, len(d.cursors)-1, false); err != nil {
+	for d.last < 0 && number >= len(d.starts) { // a position from before a rewind
+		if _, err := f.page(ctx, d, len(d.starts)-1, false); err != nil {
 			return nil, err
 		}
 	}
-	if d.last >= 0 && number > d.last || number >= len(d.cursors) {
+	if d.last >= 0 && number > d.last || number >= len(d.starts) {
 		return nil, nil
 	}
+	start := &d.starts[number]
+	const whole = pageSize * entryBytes
+	roomy := f.lmem.try(whole)
+	if roomy {
+		defer f.lmem.put(whole) // in its place comes what it takes
+		start.limit = cmp.Or(start.limit, pageSize)
+	}
+	start.limit = cmp.Or(start.limit, shortPage)
 	p := &dirPage{at: time.Now(), epoch: f.epoch.Load(), asked: f.nodes.asking()}
 	var next string
 	var err error
 	if d.ask != nil {
-		p.entries, next, err = d.ask(ctx, d.cursors[number])
-	} else if p.entries, next, err = f.b.ReadDir(ctx, d.ino, d.cursors[number], pageSize, plus); err == nil {
+		p.entries, next, err = d.ask(ctx, start.cursor)
+	} else if p.entries, next, err = f.b.ReadDir(ctx, d.ino, start.cursor, start.limit, plus); err == nil {
 		p.entries, err = f.visible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
 	}
 	if err != nil {
@@ -169,12 +204,19 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 	}
 	if next == "" {
 		d.last = number
-	} else if number+1 == len(d.cursors) {
-		d.cursors = append(d.cursors, next)
+	} else if number+1 == len(d.starts) {
+		d.starts = append(d.starts, pageStart{cursor: next})
 	}
+	for _, e := range p.entries {
+		if p.memory += entryBytes + int64(len(e.Name)); e.Attr != nil {
+			p.memory += int64(len(e.Attr.Target))
+		}
+	}
+	f.lmem.put(-p.memory)
 	d.pages[number] = p
-	for old := range d.pages {
+	for old, page := range d.pages {
 		if old <= number-keepPages || old > number {
+			f.lmem.put(page.memory)
 			delete(d.pages, old)
 		}
 	}

@@ -23,6 +23,12 @@ type extent struct {
 	sent bool // the cluster has it
 }
 
+// extentBytes is about what an extent takes beside its data, in a slice that doubles.
+const extentBytes = 96
+
+// memory is how many bytes it takes.
+func (e extent) memory() int64 { return int64(cap(e.data)) + extentBytes }
+
 func (e extent) end() int64 { return e.off + int64(len(e.data)) }
 
 // span is the bytes [from, to).
@@ -50,6 +56,8 @@ func (s span) hull(o span) span {
 type layer struct {
 	extents []extent // in order, disjoint
 	bytes   int64    // sum of their lengths
+	memory  int64    // and of what they take
+	pieces  *buffers // where room for a whole piece comes from; nil: it grows as others do
 	cut     int64    // bytes from here on that lie below this layer are gone; -1: none
 	grow    int64    // after the cut, a truncate made the file this long; 0: none did
 	end     int64    // the file reaches at least this far
@@ -75,6 +83,7 @@ func (l *layer) size(under int64) int64 {
 // write puts p at off. tail says that p was appended at the end of the file,
 // which off is; a plain write must not reach behind tailFrom.
 func (l *layer) write(off int64, p []byte, tail bool, now int64) {
+	streams := l.streams(off, len(p))
 	l.end = max(l.end, off+int64(len(p)))
 	l.touch(now)
 	if tail {
@@ -83,9 +92,32 @@ func (l *layer) write(off int64, p []byte, tail bool, now int64) {
 	}
 	for len(p) > 0 {
 		n := min(int64(len(p)), pieceSize-off%pieceSize)
-		l.put(off, p[:n])
+		l.put(off, p[:n], streams && off%pieceSize == 0)
 		p, off = p[n:], off+n
 	}
+}
+
+// streams reports whether a plain write is of somebody who writes a large file in a row, and will fill the pieces that he begins.
+func (l *layer) streams(off int64, n int) bool { return off == l.end && off > 0 && n >= 32<<10 }
+
+// cost is how much more memory the layer takes at most after a write of n bytes, up to pieceSize.
+func (l *layer) cost(off int64, n int, tail bool) int64 {
+	cost := int64(n) + 3*extentBytes // one is split, and it lies in two pieces
+	i := len(l.extents) - 1
+	if tail {
+		off = l.end
+	} else {
+		i = sort.Search(len(l.extents), func(i int) bool { return l.extents[i].end() >= off })
+		if l.streams(off, n) && roundUp(off, pieceSize) < off+int64(n) {
+			cost += pieceSize
+		}
+	}
+	if i >= 0 && i < len(l.extents) {
+		if e := l.extents[i]; e.off <= off && off+int64(n) > e.off+int64(cap(e.data)) {
+			cost += int64(min(cap(e.data), pieceSize-cap(e.data))) // it doubles
+		}
+	}
+	return cost
 }
 
 func (l *layer) touch(now int64) {
@@ -106,46 +138,61 @@ func (l *layer) tailFrom() int64 {
 // append stores what one write appended. It is never cut: an extent is one
 // append to the cluster, and another's must not come between.
 func (l *layer) append(off int64, p []byte) {
-	l.bytes += int64(len(p))
 	if n := len(l.extents); n > 0 {
 		e := &l.extents[n-1]
 		if e.tail && e.end() == off && len(e.data)+len(p) <= pieceSize {
-			e.data = extend(e.data, p)
+			l.extend(e, p)
 			return
 		}
 	}
-	l.extents = append(l.extents, extent{off: off, data: append([]byte(nil), p...), tail: true})
+	l.add(extent{off: off, data: exact(p), tail: true})
+}
+
+// add puts an extent behind the others.
+func (l *layer) add(e extent) {
+	l.extents = append(l.extents, e)
+	l.count(e, 1)
+}
+
+// count adds an extent to the sums, or with -1 takes it from them.
+func (l *layer) count(e extent, sign int64) {
+	l.bytes += sign * int64(len(e.data))
+	l.memory += sign * e.memory()
 }
 
 // extend is append, but doubles the room also where that is large: whoever writes a piece
 // in a row has it copied once or twice, not with each write.
-func extend(data, more []byte) []byte {
-	if need := len(data) + len(more); need > cap(data) {
-		data = slices.Grow(data, min(max(need, 2*cap(data)), pieceSize)-len(data))
+func (l *layer) extend(e *extent, more []byte) {
+	l.count(*e, -1)
+	if need := len(e.data) + len(more); need > cap(e.data) {
+		e.data = append(make([]byte, 0, min(max(need, 2*cap(e.data)), pieceSize)), e.data...)
 	}
-	return append(data, more...)
+	e.data = append(e.data, more...)
+	l.count(*e, 1)
 }
 
-// put stores one part that lies within a piece.
-func (l *layer) put(off int64, p []byte) {
+// put stores one part that lies within a piece. begins: it is the first of a piece that will be filled.
+func (l *layer) put(off int64, p []byte, begins bool) {
 	to := off + int64(len(p))
 	i := sort.Search(len(l.extents), func(i int) bool { return l.extents[i].end() >= off })
 	if i < len(l.extents) {
 		e := &l.extents[i]
 		free := i+1 == len(l.extents) || l.extents[i+1].off >= to
 		if e.off <= off && e.off/pieceSize == off/pieceSize && !e.tail && free {
-			n := copy(e.data[off-e.off:], p)
-			e.data = extend(e.data, p[n:])
-			l.bytes += int64(len(p) - n)
+			l.extend(e, p[copy(e.data[off-e.off:], p):])
 			return
 		}
 	}
 	l.remove(off, to)
 	i = sort.Search(len(l.extents), func(i int) bool { return l.extents[i].off >= off })
-	l.extents = append(l.extents, extent{})
-	copy(l.extents[i+1:], l.extents[i:])
-	l.extents[i] = extent{off: off, data: append([]byte(nil), p...)}
-	l.bytes += int64(len(p))
+	e := extent{off: off}
+	if begins && l.pieces != nil {
+		e.data = append(l.pieces.take(pieceSize)[:0], p...)
+	} else {
+		e.data = exact(p)
+	}
+	l.extents = slices.Insert(l.extents, i, e)
+	l.count(e, 1)
 }
 
 // remove forgets the dirty bytes of [from, to).
@@ -155,7 +202,7 @@ func (l *layer) remove(from, to int64) {
 	j := i
 	for ; j < len(l.extents) && l.extents[j].off < to; j++ {
 		e := l.extents[j]
-		l.bytes -= int64(len(e.data))
+		l.count(e, -1)
 		if e.off < from {
 			keep = append(keep, e.part(e.off, from))
 		}
@@ -167,21 +214,19 @@ func (l *layer) remove(from, to int64) {
 		return
 	}
 	for _, e := range keep {
-		l.bytes += int64(len(e.data))
+		l.count(e, 1)
 	}
 	rest := append(keep, l.extents[j:]...)
 	l.extents = append(l.extents[:i:i], rest...)
 }
 
-// part is the extent's bytes [from, to), copied where keeping them would keep
-// a much larger buffer alive.
+// part is a copy of the extent's bytes [from, to): a piece of its buffer would keep all of that alive.
 func (e extent) part(from, to int64) extent {
-	data := e.data[from-e.off : to-e.off]
-	if cap(e.data) > 2*len(data) || to != e.end() {
-		data = append([]byte(nil), data...)
-	}
-	return extent{off: from, data: data, tail: e.tail}
+	return extent{off: from, data: exact(e.data[from-e.off : to-e.off]), tail: e.tail}
 }
+
+// exact is a copy without spare capacity.
+func exact(p []byte) []byte { return slices.Clip(slices.Clone(p)) }
 
 // truncate sets the size. With appended extents there, it must be 0: they are
 // gone then, wherever they would have been.
@@ -299,11 +344,10 @@ func (l *layer) below(off int64, buf []byte, s span, missing []span) []span {
 func (l *layer) over(top *layer) *layer {
 	m := newLayer()
 	*m = *l
-	m.extents, m.bytes, m.end = nil, 0, max(0, l.cut, l.grow)
+	m.extents, m.bytes, m.memory, m.pieces, m.end = nil, 0, 0, nil, max(0, l.cut, l.grow)
 	for _, e := range l.extents {
 		if !e.sent {
-			m.extents = append(m.extents, e)
-			m.bytes += int64(len(e.data))
+			m.add(e)
 			m.end = max(m.end, e.end())
 		}
 	}
@@ -337,14 +381,13 @@ func (l *layer) take(all bool) *layer {
 	var rest []extent
 	for _, e := range l.extents {
 		if all || 2*whole < l.bytes || len(e.data) == pieceSize {
-			taken.extents = append(taken.extents, e)
-			taken.bytes += int64(len(e.data))
+			taken.add(e)
 			taken.end = max(taken.end, e.end())
 		} else {
 			rest = append(rest, e)
 		}
 	}
-	l.extents, l.bytes, l.cut, l.grow = rest, l.bytes-taken.bytes, -1, 0
+	l.extents, l.bytes, l.memory, l.cut, l.grow = rest, l.bytes-taken.bytes, l.memory-taken.memory, -1, 0
 	return taken
 }
 

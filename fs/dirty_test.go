@@ -47,12 +47,20 @@ func TestLayers(t *testing.T) {
 			"write": func(t *rapid.T) {
 				off, p := offset.Draw(t, "off"), rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "data")
 				settle(off + len(p))
-				l.write(int64(off), p, false, 1)
+				writeWithin(t, l, int64(off), p, false)
 				want.write(off, p)
+			},
+			"stream": func(t *rapid.T) {
+				p := bytes.Repeat(rapid.SliceOfN(rapid.Byte(), 3, 7).Draw(t, "data"), 11<<10)
+				if off := int(l.end); off < span_ {
+					settle(off + len(p))
+					writeWithin(t, l, int64(off), p, false)
+					want.write(off, p)
+				}
 			},
 			"append": func(t *rapid.T) {
 				p := rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "data")
-				l.write(int64(len(want)), p, true, 1)
+				writeWithin(t, l, int64(len(want)), p, true)
 				want.write(len(want), p)
 			},
 			"truncate": func(t *rapid.T) {
@@ -161,5 +169,18 @@ func TestLostAppendLeavesNoHole(t *testing.T) {
 	l.extents[0].sent = true
 	if size := l.over(newLayer()).size(10); size != 10 {
 		t.Fatalf("the file is shown with %d bytes, and has 10", size)
+	}
+}
+
+// writeWithin writes, and wants the layer to take what it says, and no more than it had foretold.
+func writeWithin(t *rapid.T, l *layer, off int64, p []byte, tail bool) {
+	l.pieces = &buffers{size: pieceSize}
+	most, sum := l.memory+l.cost(off, len(p), tail), int64(0)
+	l.write(off, p, tail, 1)
+	for _, e := range l.extents {
+		sum += e.memory()
+	}
+	if l.memory != sum || sum > most && len(p) <= pieceSize {
+		t.Fatalf("the layer takes %d bytes, says %d, and had foretold %d", sum, l.memory, most)
 	}
 }

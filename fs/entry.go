@@ -38,8 +38,8 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	case err == nil:
 		f.entry(out, n, asked, dir, name)
 		left := max(0, time.Until(until))
-		out.SetEntryTimeout(left)
-		out.SetAttrTimeout(left)
+		out.SetEntryTimeout(min(left, out.EntryTimeout()))
+		out.SetAttrTimeout(min(left, out.AttrTimeout()))
 		return fuse.OK
 	case errnoOf(object.KindOf(err)) == syscall.ENOENT && isStats(in.NodeId, name):
 		out.NodeId, out.Generation = statsNode, 1
@@ -55,7 +55,7 @@ func (f *filesystem) create(ctx context.Context, dir object.InodeID, name string
 		return nil, fuse.Status(syscall.ENAMETOOLONG)
 	}
 	undo := f.notes.expect(dir, name, false)
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	n, parent, err := f.b.Make(ctx, dir, name, node)
 	f.changedIn(parent, asked, until)
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *filesystem) makeNode(cancel <-chan struct{}, in *fuse.InHeader, name st
 	if more != nil {
 		more(&node)
 	}
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	n, st := f.create(ctx, f.inode(in.NodeId), name, node)
 	if st == fuse.OK {
 		f.entry(out, n, asked, f.inode(in.NodeId), name)
@@ -171,7 +171,7 @@ func (f *filesystem) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name stri
 
 // unlink is the cluster's, after which the directory is known.
 func (f *filesystem) unlink(ctx context.Context, dir object.InodeID, name string) error {
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	parent, err := f.b.Remove(ctx, dir, name)
 	f.freed()
 	f.nodes.void(false)

@@ -152,7 +152,7 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 	}
 	if !fl.dirty.empty() || fl.draft != nil {
 		lost = fl.dirty
-		f.wmem.put(lost.bytes)
+		f.wmem.put(lost.memory)
 		fl.dirty = newLayer()
 		if fl.draft != nil {
 			lost.bytes += fl.draft.shape.bytes
@@ -244,7 +244,7 @@ type attempt struct {
 }
 
 func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.OpenIn, try attempt, out *fuse.OpenOut) fuse.Status {
-	asked, until := f.nodes.asking(), time.Now().Add(f.o.CacheTTL)
+	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
 	n, content, err := f.revalidate(ctx, ino, in.Flags)
 	if gone(err) || err == nil && (f.nameless(n) && !try.named || try.first && f.notes.shrinks(ctx, n, in.Flags)) {
 		f.retries.begin(in.Pid, f.o.CacheTTL)
@@ -365,9 +365,9 @@ func (f *filesystem) changeLocked(fl *file, do func(l *layer, now int64)) *objec
 	if fl.dirty.empty() {
 		fl.dirtyAt = now
 	}
-	before := fl.dirty.bytes
+	before := fl.dirty.memory
 	do(fl.dirty, now.UnixNano())
-	f.wmem.put(before - fl.dirty.bytes)
+	f.wmem.put(before - fl.dirty.memory)
 	return fl.look()
 }
 

@@ -113,7 +113,7 @@ func (f *filesystem) launch(fl *file, l *layer, job *flushJob) *flushJob {
 func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 	fl.mu.Lock()
 	fl.inFlight = nil
-	var freed int64
+	var freed, sent int64
 	again := fl.opens > 0 && !job.void
 	switch {
 	case s.unsure != nil && again:
@@ -121,14 +121,17 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 	case (job.err != nil || job.settle) && again:
 		freed = fl.rejoin(s)
 	default:
-		freed = fl.flushing.bytes
+		freed, sent = fl.flushing.memory, fl.flushing.bytes
+		for _, e := range fl.flushing.extents {
+			f.pieces.give(e.data) // readers copy under the lock, and the requests are over
+		}
 		fl.flushing, fl.unsure = nil, nil
 		if s.unsure != nil {
 			s.unsure.kept.Done()
 		}
 	}
 	if job.spill && job.err == nil {
-		if fl.spilled += freed; fl.spilled >= pieceSize || job.share != nil { // its writer is in the middle of something
+		if fl.spilled += sent; fl.spilled >= pieceSize || job.share != nil { // its writer is in the middle of something
 			fl.spilled, fl.dirtyAt = 0, time.Now()
 		}
 	}
@@ -161,7 +164,7 @@ func (fl *file) rejoin(s *sender) (freed int64) {
 		s.unsure.kept.Done()
 	}
 	if s.all {
-		return l.bytes
+		return l.memory
 	}
 	for i := range l.extents {
 		l.extents[i].sent = s.sent[i]
@@ -172,10 +175,10 @@ func (fl *file) rejoin(s *sender) (freed int64) {
 	if s.grown {
 		l.grow = 0
 	}
-	before := l.bytes + fl.dirty.bytes
+	before := l.memory + fl.dirty.memory
 	fl.dirty = l.over(fl.dirty)
 	fl.dirtyAt = time.Now()
-	return before - fl.dirty.bytes
+	return before - fl.dirty.memory
 }
 
 // void drops every change that was not sent: the locks under which it was made are
@@ -185,12 +188,12 @@ func (fl *file) void(why error) (freed int64) {
 	if !fl.isDirty() {
 		return 0
 	}
-	freed = fl.dirty.bytes
+	freed = fl.dirty.memory
 	fl.dirty, fl.draft = newLayer(), nil
 	if fl.inFlight != nil {
 		fl.inFlight.void = true
 	} else if fl.unsure != nil {
-		freed += fl.flushing.bytes
+		freed += fl.flushing.memory
 		fl.unsure.unsure.kept.Done()
 		fl.flushing, fl.unsure = nil, nil
 	}

@@ -250,37 +250,40 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	if in.Offset+uint64(len(data)) > object.MaxFileSize {
 		return 0, fuse.Status(syscall.EFBIG)
 	}
-	if !f.wmem.try(int64(len(data))) {
-		if err := f.makeRoom(caller{cancel, in.Pid}, int64(len(data))); err != nil {
-			return 0, status(err)
-		}
-	}
 	// Pages of a mapping know where they belong, whatever flags their file has.
 	// The flags of now: fcntl(F_SETFL) changes O_APPEND after the open. A write of
 	// the page cache is at the place that the kernel chose.
 	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
 	tail := in.Flags&syscall.O_APPEND != 0 && !mapped
 	off := int64(in.Offset)
+	h.f.mu.Lock()
+	held := h.f.dirty.cost(off, len(data), tail)
+	h.f.mu.Unlock()
+	if f.queued.Load() > 0 || !f.wmem.try(held) {
+		if err := f.makeRoom(caller{cancel, in.Pid}, held); err != nil {
+			return 0, status(err)
+		}
+	}
 	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail)
 	defer taken()
 	if err != nil {
-		f.wmem.put(int64(len(data)))
+		f.wmem.put(held)
 		return 0, status(err)
 	}
 	if err := f.admitWrite(caller{cancel, in.Pid}, h.f, off+int64(len(data)), tail); err != nil {
-		f.wmem.put(int64(len(data)))
+		f.wmem.put(held)
 		return 0, statusOfInode(err)
 	}
 	if h.locks.lost.Load() { // meanwhile: what was dropped then does not begin anew
 		h.f.mu.Unlock()
-		f.wmem.put(int64(len(data)))
+		f.wmem.put(held)
 		return 0, status(errLocksLost)
 	}
 	if tail {
 		off = h.f.look().Size
 		if off+int64(len(data)) > object.MaxFileSize {
 			h.f.mu.Unlock()
-			f.wmem.put(int64(len(data)))
+			f.wmem.put(held)
 			return 0, fuse.Status(syscall.EFBIG)
 		}
 	}
@@ -288,10 +291,10 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		f.killPriv(h.f, in.Caller)
 	}
 	h.f.mapped = h.f.mapped || mapped
-	unused, late := f.putWrite(h.f, in, off, data, tail)
+	grown, late := f.putWrite(h.f, in, off, data, tail)
 	h.f.mu.Unlock()
 	taken()
-	f.wmem.put(unused)
+	f.wmem.put(held - grown)
 	if late != nil {
 		ctx, done := f.begin(caller{cancel, in.Pid})
 		defer done()
@@ -314,26 +317,25 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	return uint32(len(data)), fuse.OK
 }
 
-// putWrite puts what a WRITE brings at off. It returns how many of its bytes took no further memory, and what the kernel's pages
-// may lack of them. The lock is held.
-func (f *filesystem) putWrite(fl *file, in *fuse.WriteIn, off int64, data []byte, tail bool) (unused int64, late *arrival) {
-	unused = int64(len(data))
-	at := span{int64(in.Offset), int64(in.Offset) + unused}
+// putWrite puts what a WRITE brings at off. It returns how much more memory the layer takes, and what the kernel's pages
+// may lack of it. The lock is held.
+func (f *filesystem) putWrite(fl *file, in *fuse.WriteIn, off int64, data []byte, tail bool) (grown int64, late *arrival) {
+	at := span{int64(in.Offset), int64(in.Offset) + int64(len(data))}
 	if in.WriteFlags&fuse.WRITE_CACHE != 0 {
 		for _, s := range fl.pages.beside(at) {
-			unused -= f.put(fl, s.from, data[s.from-off:s.to-off], false)
+			grown += f.put(fl, s.from, data[s.from-off:s.to-off], false)
 		}
-		return unused, nil
+		return grown, nil
 	}
 	size := fl.look().Size
 	if tail {
 		size = at.from // as the kernel has it
 	}
-	unused -= f.put(fl, off, data, tail)
+	grown += f.put(fl, off, data, tail)
 	if late = fl.pages.arrive(at, size); late != nil && late.grows && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0 {
 		fl.outgrown.Store(fl.look().Size) // a stat may tell the size before this answer does
 	}
-	return unused, late
+	return grown, late
 }
 
 // admitWrite is admit, without the price of a context where there is nothing to
@@ -350,27 +352,44 @@ func (f *filesystem) admitWrite(by caller, fl *file, to int64, tail bool) error 
 }
 
 // put writes into the dirty layer, starts a flush when enough has come
-// together, and returns by how much the layer grew. The lock is held.
+// together, and returns how much more memory the layer takes. The lock is held.
 func (f *filesystem) put(fl *file, off int64, data []byte, tail bool) int64 {
 	now := time.Now()
 	if fl.dirty.empty() {
 		fl.dirtyAt = now
 	}
-	before := fl.dirty.bytes
+	fl.dirty.pieces = &f.pieces
+	before := fl.dirty.memory
 	fl.dirty.write(off, data, tail, now.UnixNano())
-	grown := fl.dirty.bytes - before
-	if fl.dirty.bytes >= streamAt && fl.inFlight == nil && fl.wanted.Load() == 0 {
+	grown := fl.dirty.memory - before
+	if (fl.dirty.bytes >= streamAt || len(fl.dirty.extents) >= maxDrafted) && fl.inFlight == nil && fl.wanted.Load() == 0 {
 		f.spill(fl, false)
 	}
 	return grown
 }
 
-// makeRoom sends all dirty bytes and waits for n bytes of memory, beyond
-// OpTimeout only while the cluster takes some, and refuses none.
+// makeRoom sends all dirty bytes and waits for n bytes of memory, beyond OpTimeout only while the cluster takes some, and
+// refuses none. Writers get theirs in turn: else small writes would keep a large one waiting for ever.
 func (f *filesystem) makeRoom(by caller, n int64) error {
 	ctx, done := f.waiting(by)
 	defer done()
-	for since, failures := time.Now(), f.failures.Load(); ; {
+	since, failures := time.Now(), f.failures.Load()
+	f.queued.Add(1)
+	defer f.queued.Add(-1)
+	select {
+	case f.turn <- struct{}{}: // who is ahead has waited longer, and so gives up sooner
+		defer func() { <-f.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for !f.wmem.try(n) {
+		waited := f.stalled(since)
+		if f.failures.Load() != failures {
+			waited = time.Since(since)
+		}
+		if waited >= f.o.OpTimeout {
+			return context.DeadlineExceeded
+		}
 		for _, fl := range f.nodes.files() {
 			fl.mu.Lock()
 			if fl.inFlight == nil && (fl.dirty.bytes > 0 || fl.unsure != nil) {
@@ -380,14 +399,11 @@ func (f *filesystem) makeRoom(by caller, n int64) error {
 		}
 		while, stop := context.WithTimeout(ctx, roomAgain) // a job may fail, or be in the way and free little
 		err := f.wmem.wait(while, n)
-		waited := f.stalled(since)
-		if f.failures.Load() != failures {
-			waited = time.Since(since)
-		}
-		if stop(); err == nil || ctx.Err() != nil || waited >= f.o.OpTimeout {
+		if stop(); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // Fallocate punches holes, zeroes ranges (which are holes then) and makes files

@@ -98,7 +98,7 @@ func (t *nodeTable) doubt() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, nd := range t.m {
-		nd.told, nd.born, nd.ctime, nd.at = nil, nil, nil, spot{}
+		nd.told, nd.born, nd.ctime, nd.at, nd.bareUntil = nil, nil, nil, spot{}, time.Time{}
 	}
 }
 

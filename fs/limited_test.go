@@ -14,7 +14,7 @@ func TestNamesOfLateLookups(t *testing.T) {
 	table.guided = true
 	table.remember(ino)
 	a, b, c := spot{1, "f"}, spot{2, "f"}, spot{3, "f"}
-	called := func(at spot) { table.called(ino, at.dir, at.name, false) }
+	called := func(at spot) { table.called(ino, spot{at.dir, at.name}, false) }
 	want := func(what string, at ...spot) {
 		t.Helper()
 		var ways []object.Spot

@@ -10,9 +10,7 @@ import (
 
 const (
 	// nodeBytes is about what an inode that the kernel knows takes here. A quarter of MemoryBytes more is for those.
-	nodeBytes = 320
-	// restBytes is for all that is not counted: requests under way, listings, Go's own.
-	restBytes = 48 << 20
+	nodeBytes = 400
 	// trimEvery is how often memory is given back; pruneBatch is of how many inodes at most.
 	trimEvery  = 250 * time.Millisecond
 	pruneBatch = 1 << 15
@@ -20,10 +18,15 @@ const (
 	prefetchIdle = 10 * time.Second
 )
 
-// MemoryNeed is how many bytes of Go's memory the mount can do with at present, for debug.SetMemoryLimit: MemoryBytes,
-// 48 MiB, and what it knows of the kernel's inodes, which from Linux 6.18 on is kept to a quarter of MemoryBytes.
+// MemoryNeed is how many bytes of Go's memory the mount can do with at present, for debug.SetMemoryLimit: twice MemoryBytes. A quarter
+// of MemoryBytes is for the inodes that the kernel knows, an eighth for listings, the rest for requests under way and for garbage. Before
+// Linux 6.18 it is more where the kernel knows more inodes: it cannot be asked to forget any.
 func (s *Server) MemoryNeed() int64 {
-	return s.fs.o.MemoryBytes + restBytes + max(s.fs.o.MemoryBytes/4, int64(s.fs.nodes.count())*nodeBytes)
+	memory := s.fs.o.MemoryBytes
+	if s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) {
+		return 2 * memory
+	}
+	return 2*memory + max(0, int64(s.fs.nodes.count())*nodeBytes-memory/4)
 }
 
 // trim gives back, until the mount ends, what was prefetched for nobody, and has the kernel forget inodes that nobody
@@ -47,7 +50,7 @@ type gate struct {
 	limit int64
 
 	mu   sync.Mutex    // guards what follows
-	used int64         // never above limit, but for one request larger than it
+	used int64         // above limit only by one request larger than it, or by what was taken without asking
 	peak int64         // the most that used has been
 	free chan struct{} // closed and replaced when bytes come back
 }
@@ -87,14 +90,17 @@ func (g *gate) wait(ctx context.Context, n int64) error {
 	}
 }
 
-// put gives n bytes back.
+// put gives n bytes back; negative: it takes so many, whether they are there or not.
 func (g *gate) put(n int64) {
 	if n == 0 {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.used -= n
+	if g.used -= n; n < 0 {
+		g.peak = max(g.peak, g.used)
+		return
+	}
 	close(g.free)
 	g.free = make(chan struct{})
 }

@@ -369,7 +369,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		Name:                 fuseName,
 		MaxWrite:             maxRequest,
 		MaxReadAhead:         maxRequest,
-		MaxBackground:        64,
+		MaxBackground:        int(min(max(o.MemoryBytes/4/maxRequest, 8), 64)), // each may have a request's worth of memory
 		DirectMount:          os.Geteuid() == 0,
 		EnableSymlinkCaching: true,
 		EnableAcl:            true,

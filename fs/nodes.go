@@ -36,7 +36,7 @@ type node struct {
 	unsure    uint64     // nodeTable.moves, when a change was met whose index nobody told
 	last      *fuse.Attr // of a directory or a fifo: what it was like when it was last seen
 
-	name  *spot // a name that leads to it, where that is needed: its bucket keeps versions, or the mount is guided
+	name  *spot // a name that leads to it, where that is needed: its bucket keeps versions, or the mount is guided or lasting
 	also  *spot // another one, of a guided mount: from before, or it is being moved there
 	keeps bool  // its bucket keeps versions
 	at    spot  // of a directory: where the kernel found it last
@@ -268,6 +268,13 @@ func (t *nodeTable) files() []*file {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Collect(maps.Values(t.open))
+}
+
+// all returns the inodes that the kernel may have.
+func (t *nodeTable) all() []object.InodeID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.m))
 }
 
 // beyond returns up to limit inodes that are not open, by chance, of those that there are more than most.

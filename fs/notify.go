@@ -18,7 +18,7 @@ const (
 	// the stream.
 	ownMemory = 4096
 	// maxNotes bounds the queue to the kernel; what does not fit is right again
-	// when its TTL has passed.
+	// when its TTL has passed, or is recalled.
 	maxNotes = 1 << 16
 	// sizeWait is how long the kernel may take to ask for the size of a file that a lock or an open made known to be
 	// another, and sizeAnswer how long the answer may take to reach it. Told meanwhile that the attributes have changed,
@@ -64,10 +64,12 @@ type named struct {
 // kernel is told from a goroutine of its own: to tell it takes locks there that
 // a process may hold which waits for a request of ours.
 type notifier struct {
-	f      *filesystem
-	kernel *fuse.Server
-	live   atomic.Bool   // the stream is open
-	wake   chan struct{} // has room for one
+	f       *filesystem
+	kernel  *fuse.Server
+	live    atomic.Bool   // the stream is open
+	prompt  atomic.Bool   // and has told something within unheardTTL
+	wake    chan struct{} // has room for one
+	doubted chan struct{} // likewise
 
 	mu    sync.Mutex      // guards what follows
 	queue map[note]uint64 // with the change that each is of; always: of any
@@ -83,7 +85,7 @@ type notifier struct {
 }
 
 func newNotifier(f *filesystem) *notifier {
-	return &notifier{f: f, wake: make(chan struct{}, 1), queue: map[note]uint64{}, own_: map[change]struct{}{},
+	return &notifier{f: f, wake: make(chan struct{}, 1), doubted: make(chan struct{}, 1), queue: map[note]uint64{}, own_: map[change]struct{}{},
 		expected: map[named]int{}}
 }
 
@@ -190,10 +192,14 @@ func (t *notifier) overtake(ctx context.Context, n *object.Inode) error {
 // tell queues what the kernel is to be told because of a change.
 func (t *notifier) tell(n note, of uint64) {
 	t.mu.Lock()
-	if _, ok := t.queue[n]; ok || len(t.queue) < maxNotes {
+	_, fits := t.queue[n]
+	if fits = fits || len(t.queue) < maxNotes; fits {
 		t.queue[n] = max(t.queue[n], of)
 	}
 	t.mu.Unlock()
+	if !fits {
+		t.recallSoon()
+	}
 	t.stir()
 }
 
@@ -297,8 +303,12 @@ func (t *notifier) follow() error {
 	defer stream.Close()
 	t.live.Store(true)
 	defer t.live.Store(false)
+	silent := time.AfterFunc(unheardTTL, t.hush)
+	defer func() { silent.Stop(); t.hush() }()
 	t.gap() // what happened before the stream began is unknown
 	for {
+		silent.Reset(unheardTTL)
+		t.prompt.Store(true)
 		e, err := stream.Next()
 		if err != nil {
 			return err
@@ -309,10 +319,9 @@ func (t *notifier) follow() error {
 
 // gap drops what was cached across a loss of events: the content and the
 // attributes of open files. Other content is revalidated at open; other names
-// and attributes outlive their TTL by nothing.
+// and attributes expire within a second, or are recalled.
 func (t *notifier) gap() {
-	t.f.epoch.Add(1)
-	t.f.nodes.doubt()
+	t.doubt()
 	t.mu.Lock()
 	clear(t.expected)
 	t.mu.Unlock()

@@ -168,7 +168,7 @@ func TestInodesAreBounded(t *testing.T) {
 		}
 	}
 	ok(t, exec.Command("du", "-s", dir).Run())
-	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 14_000 })
+	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 11_000 })
 }
 
 // Appended bytes that were not sent yet do not show over those of others.

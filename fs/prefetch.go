@@ -45,7 +45,7 @@ type segment struct {
 	done    chan struct{} // closed when data or err is there
 	err     error
 	cancel  context.CancelFunc
-	gone    bool // dropped while under way: its memory goes back when it ends
+	users   int // its stream, its request, and who reads it: its memory goes back with the last
 	ended   bool
 	given   bool // it is the whole file, which came with the open: read once, the kernel has it
 }
@@ -57,14 +57,14 @@ func newPrefetch(f *filesystem, fl *file) *prefetch { return &prefetch{f: f, fl:
 // give takes in the whole content of a file as it was when it was opened. It is dropped
 // once it was read, and after CacheTTL: who reads later sees what others wrote since.
 func (p *prefetch) give(content []byte, version uint64) {
-	if len(content) == 0 || !p.f.rmem.try(int64(len(content))) {
+	if len(content) == 0 || !p.f.rmem.try(int64(cap(content))) {
 		return
 	}
-	s := &segment{version: version, data: content, done: make(chan struct{}), ended: true, given: true}
+	s := &segment{version: version, data: content, done: make(chan struct{}), users: 1, ended: true, given: true}
 	close(s.done)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late := time.AfterFunc(p.f.o.CacheTTL, func() { p.discard(s) })
+	late := time.AfterFunc(p.f.ttl(), func() { p.discard(s) })
 	s.cancel = func() { late.Stop() }
 	p.streams = append(p.streams, &stream{segs: []*segment{s}})
 }
@@ -74,36 +74,9 @@ func (p *prefetch) give(content []byte, version uint64) {
 func (p *prefetch) read(ctx context.Context, off int64, dst []byte, of *object.Inode) error {
 	p.advance(off, int64(len(dst)), of)
 	for len(dst) > 0 {
-		p.mu.Lock()
-		seg, until := p.find(off, off+int64(len(dst)), of.Version)
-		p.mu.Unlock()
-		n := int64(0)
-		if seg != nil && !seg.given && !p.f.isCurrent(ctx, p.fl, of) {
-			p.drop()
-			continue // the cluster refuses the version, and the reader starts over
-		}
-		if seg != nil {
-			select {
-			case <-seg.done:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-			if seg.err == nil {
-				n = int64(copy(dst, seg.data[off-seg.off:]))
-				if seg.given && off+n == seg.end() {
-					p.discard(seg)
-				}
-			} else {
-				p.discard(seg)
-				continue
-			}
-		} else {
-			n = until - off
-			fresh, err := p.direct(ctx, off, dst[:n], of)
-			if err != nil {
-				return err
-			}
-			p.f.keep(of, until, fresh)
+		n, err := p.readSome(ctx, off, dst, of)
+		if err != nil {
+			return err
 		}
 		off, dst = off+n, dst[n:]
 	}
@@ -111,6 +84,52 @@ func (p *prefetch) read(ctx context.Context, off int64, dst []byte, of *object.I
 		p.f.nodes.readEnd(p.fl.ino, of.Version)
 	}
 	return nil
+}
+
+// readSome fills the beginning of dst from one segment, or up to the next one, and returns how far; 0: try again.
+func (p *prefetch) readSome(ctx context.Context, off int64, dst []byte, of *object.Inode) (n int64, err error) {
+	p.mu.Lock()
+	seg, until := p.find(off, off+int64(len(dst)), of.Version)
+	if seg != nil {
+		seg.users++
+	}
+	p.mu.Unlock()
+	if seg == nil {
+		fresh, err := p.direct(ctx, off, dst[:until-off], of)
+		if err == nil {
+			p.f.keep(of, until, fresh)
+		}
+		return until - off, err
+	}
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.leave(seg)
+	}()
+	if !seg.given && !p.f.isCurrent(ctx, p.fl, of) {
+		p.drop() // the cluster refuses the version, and the reader starts over
+		return 0, nil
+	}
+	select {
+	case <-seg.done:
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+	if seg.err == nil {
+		n = int64(copy(dst, seg.data[off-seg.off:]))
+	}
+	if seg.err != nil || seg.given && off+n == seg.end() {
+		p.discard(seg)
+	}
+	return n, nil
+}
+
+// leave ends one use of a segment. The lock is held.
+func (p *prefetch) leave(s *segment) {
+	if s.users--; s.users == 0 {
+		p.f.segments.give(s.data)
+		p.f.rmem.put(int64(cap(s.data)))
+	}
 }
 
 // direct reads a range that the version has, from the cache directory as far as that has it,
@@ -200,7 +219,7 @@ func (p *prefetch) extend(st *stream, of *object.Inode) {
 		if n < whole && at-st.next >= min(st.run, maxWindow/2) {
 			return // a whole segment later rather than a small one now
 		}
-		if !p.f.rmem.try(n) {
+		if !p.f.rmem.try(int64(p.f.segments.room(int(n)))) {
 			return
 		}
 		st.segs = append(st.segs, p.fetch(at, n, of))
@@ -210,7 +229,7 @@ func (p *prefetch) extend(st *stream, of *object.Inode) {
 
 func (p *prefetch) fetch(off, n int64, of *object.Inode) *segment {
 	ctx, done := p.f.begin(caller{})
-	s := &segment{off: off, version: of.Version, data: make([]byte, n), done: make(chan struct{}), cancel: done}
+	s := &segment{off: off, version: of.Version, data: p.f.segments.take(int(n)), done: make(chan struct{}), cancel: done, users: 2}
 	go func() {
 		defer done()
 		fresh, err := p.direct(ctx, off, s.data, of)
@@ -222,9 +241,7 @@ func (p *prefetch) fetch(off, n int64, of *object.Inode) *segment {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		s.ended = true
-		if s.gone {
-			p.f.rmem.put(n)
-		}
+		p.leave(s)
 	}()
 	return s
 }
@@ -265,11 +282,8 @@ func (p *prefetch) cut(st *stream, which func(*segment) bool) {
 		if !which(s) {
 			return false
 		}
-		s.gone = true
 		s.cancel()
-		if s.ended {
-			p.f.rmem.put(int64(len(s.data)))
-		}
+		p.leave(s)
 		return true
 	})
 }

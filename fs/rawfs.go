@@ -35,18 +35,21 @@ type filesystem struct {
 	log  *slog.Logger
 	root object.InodeID
 
-	nodes   *nodeTable
-	handles *handleTable
-	wmem    *gate         // unflushed writes
-	rmem    *gate         // prefetched reads
-	sending chan struct{} // bounds the write requests under way
-	holds   *holder
-	notes   *notifier
-	leases  *leases
-	atimes  *atimes
-	walks   *walks
-	retries retries
-	disk    *diskcache.Cache // keeps what was read; nil: nothing does
+	nodes    *nodeTable
+	handles  *handleTable
+	wmem     *gate         // unflushed writes
+	rmem     *gate         // prefetched reads
+	lmem     *gate         // pages of open directories
+	pieces   buffers       // of unflushed writes
+	segments buffers       // of prefetched reads
+	sending  chan struct{} // bounds the write requests under way
+	holds    *holder
+	notes    *notifier
+	leases   *leases
+	atimes   *atimes
+	walks    *walks
+	retries  retries
+	disk     *diskcache.Cache // keeps what was read; nil: nothing does
 	// mapsDirect: the kernel maps files that are open past its pages (Linux 6.6). Set before the first request.
 	mapsDirect bool
 	hidden     atomic.Int64 // entries that no path can name, met in listings
@@ -62,6 +65,8 @@ type filesystem struct {
 	sentAt   atomic.Pointer[time.Time] // when the cluster last took bytes
 	failures atomic.Uint64             // flushes that failed
 	tight    chan struct{}             // taken by the writer that looks whether the last room is his
+	turn     chan struct{}             // taken by the writer that gets memory next
+	queued   atomic.Int32              // writers that wait for memory
 	freedAt  atomic.Int64              // ns since 1970
 
 	ctx  context.Context // ends with the mount
@@ -75,8 +80,9 @@ func newFilesystem(o Options, root object.InodeID) *filesystem {
 		RawFileSystem: fuse.NewDefaultRawFileSystem(),
 		b:             o.Backend, o: o, log: o.Logger.With("component", "fs"), root: root,
 		nodes: newNodeTable(), handles: newHandleTable(),
-		wmem: newGate(o.MemoryBytes / 2), rmem: newGate(o.MemoryBytes / 2),
-		sending: make(chan struct{}, maxSending), tight: make(chan struct{}, 1),
+		wmem: newGate(o.MemoryBytes / 2), rmem: newGate(o.MemoryBytes / 2), lmem: newGate(o.MemoryBytes / 8),
+		pieces: buffers{size: pieceSize}, segments: buffers{size: segmentSize},
+		sending: make(chan struct{}, maxSending), tight: make(chan struct{}, 1), turn: make(chan struct{}, 1),
 		ctx: ctx, quit: quit,
 	}
 	f.nodes.remember(root) // the kernel has it without a lookup, and never forgets it
@@ -91,7 +97,7 @@ func newFilesystem(o Options, root object.InodeID) *filesystem {
 
 // start begins the work that no request asks for.
 func (f *filesystem) start() {
-	for _, run := range []func(){f.holds.run, f.notes.run, f.notes.listen, f.writeback, f.atimes.run, f.leases.run, f.dropAsides} {
+	for _, run := range []func(){f.holds.run, f.notes.run, f.notes.listen, f.notes.recall, f.writeback, f.atimes.run, f.leases.run, f.dropAsides} {
 		f.wg.Add(1)
 		go func() { defer f.wg.Done(); run() }()
 	}

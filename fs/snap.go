@@ -8,24 +8,39 @@ import (
 
 // called notes a name that leads to a file, for buckets that keep versions, which stand under names, while the kernel opens numbers; and for limited:
 // there the name before counts, too, since a lookup can be answered after a rename that it was asked before.
-func (t *nodeTable) called(ino, dir object.InodeID, name string, keeps bool) {
+// For recall, too. It returns the name that is forgotten for it, if any.
+func (t *nodeTable) called(ino object.InodeID, at spot, keeps bool) (before *spot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.m[ino]
 	if n == nil {
-		return
+		return nil
 	}
 	n.keeps = keeps
-	at := spot{dir, name}
 	if n.name == nil || *n.name != at {
 		t.uncall(ino, n.also)
 		n.name, n.also = &at, n.name
 		if !t.guided {
+			if n.also != nil && t.names[*n.also] == ino {
+				before = n.also
+			}
 			t.uncall(ino, n.also)
 			n.also = nil
 		}
 	}
 	t.names[at] = ino
+	return before
+}
+
+// nameOf is the name that called has noted, unless another inode has taken it; inUse: it is a directory's, or an open file's.
+func (t *nodeTable) nameOf(ino object.InodeID) (at *spot, inUse bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n == nil || n.name == nil || t.names[*n.name] != ino {
+		return nil, false
+	}
+	return n.name, n.file != nil || n.last != nil
 }
 
 // uncall has a name lead to a file no more. The lock is held.

@@ -48,7 +48,7 @@ func newMetrics(f *filesystem) *metrics {
 	m.registry.MustRegister(m.took, m.failed, m.read, m.written,
 		gauge("unflushed_bytes", "Bytes that were written and are not in the cluster yet.", func() float64 { used, _ := f.wmem.stats(); return float64(used) }),
 		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.rmem.stats(); return float64(used) }),
-		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together (--memory).", func() float64 { return float64(f.o.MemoryBytes) }),
+		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together: a share of --memory.", func() float64 { return float64(f.o.MemoryBytes) }),
 		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.count()) }),
 		gauge("open_files", "Files that are open, or have bytes that are not in the cluster yet.", func() float64 { return float64(len(f.nodes.files())) }),
 		gauge("events_live", "1 while the cluster tells of changes as they happen.", func() float64 {

@@ -200,7 +200,7 @@ func (v *versioned) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.O
 	d := &dirHandle{ino: object.InodeID(in.NodeId), ask: func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) {
 		return v.list(ctx, n.past, cursor)
 	}}
-	d.reset()
+	v.rewind(d)
 	out.Fh = v.handles.add(d)
 	return fuse.OK
 }

@@ -43,20 +43,20 @@ type walk struct {
 // good, and asked the node table's then.
 func (w *walks) resolve(ctx context.Context, dir object.InodeID, name string) (n *object.Inode, asked uint64, until time.Time, err error) {
 	if n, p := w.find(dir, name); n != nil {
-		return n, p.asked, p.at.Add(w.f.o.CacheTTL), nil
+		return n, p.asked, p.at.Add(w.f.ttl()), nil
 	}
 	p := &dirPage{at: time.Now(), epoch: w.f.epoch.Load(), asked: w.f.nodes.asking()}
 	if limit := w.next(dir, name); limit > 0 && w.f.notes.live.Load() {
 		entries, more, err := w.f.b.ReadDir(ctx, dir, before(name), limit, true)
 		w.read(dir, name, p, entries, err != nil || more != "")
 		if n, _ := w.find(dir, name); n != nil {
-			return n, p.asked, p.at.Add(w.f.o.CacheTTL), nil
+			return n, p.asked, p.at.Add(w.f.ttl()), nil
 		}
 	}
 	if n, err = w.f.b.Lookup(ctx, dir, name); err == nil {
 		w.met(dir)
 	}
-	return n, p.asked, p.at.Add(w.f.o.CacheTTL), err
+	return n, p.asked, p.at.Add(w.f.ttl()), err
 }
 
 // before is a cursor: a listing from there on begins with name, or very nearly so.

@@ -49,7 +49,7 @@ func (f *filesystem) xattrs(ctx context.Context, ino object.InodeID) (map[string
 	if err != nil {
 		return nil, err
 	}
-	f.nodes.bare(n, asked, f.o.CacheTTL)
+	f.nodes.bare(n, asked, f.ttl())
 	return n.Xattrs, nil
 }
 

@@ -16,7 +16,7 @@ import (
 // its last fsync or close.
 func TestMountKilledWhileWriting(t *testing.T) {
 	n, other := mounted(t)
-	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", t.TempDir()+"/mnt", "--memory", "32MiB", "--overwrite-delay", "30m")
+	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", t.TempDir()+"/mnt", "--memory", "128MiB", "--overwrite-delay", "30m")
 	check(t, err)
 	defer m.Detach()
 	before, after := make([]byte, 10<<20+1), make([]byte, 21<<20+2)
@@ -75,7 +75,7 @@ func TestMountKilledWhileWriting(t *testing.T) {
 		}
 	}
 	used, err := m.PeakMemory()
-	if t.Logf("the mount's peak memory is %d MiB", used>>20); err != nil || used > (32+8+80)<<20 {
+	if t.Logf("the mount's peak memory is %d MiB", used>>20); err != nil || used > 128<<20 {
 		t.Errorf("that is more than --memory allows: %v", err)
 	}
 	check(t, m.Kill())

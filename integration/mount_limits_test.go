@@ -2,6 +2,8 @@ package integration
 
 import (
 	"bytes"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,13 +13,13 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
-// mountMemory bounds what a mount takes, whatever the size of a directory: its buffers
-// (128 MiB by default), and the program.
+// mountMemory bounds what a mount takes, whatever the size of a directory; no buffer is in use.
 const mountMemory = 300 << 20
 
 // largeDirectory lists a directory of count files through a mount, looks at each of them,
@@ -63,6 +65,69 @@ func largeDirectory(t *testing.T, n *harness.Node, count int) {
 	t.Logf("%d files listed, stat'ed and removed; the mount's peak memory is %d MB", len(names), used>>20)
 	if len(names) != count || len(left) != 0 || used > mountMemory {
 		t.Errorf("%d of %d files were listed, and %d are left, with %d MB", len(names), count, len(left), used>>20)
+	}
+}
+
+// --memory bounds the process, whatever its programs do at the same time.
+func TestMemoryOfAMount(t *testing.T) {
+	const limit, size, workers = 128 << 20, 24 << 20, 6
+	n := exercised(t)
+	m := mount(t, n, "box", "--memory", fmt.Sprint(limit))
+	noise := make([]byte, size)
+	_, _ = rand.Read(noise)
+	check(t, os.WriteFile(m.Dir+"/read", noise, 0o644))
+	sh(t, m.Dir, `mkdir many && cd many && seq -f "%0200g" 1000 | xargs touch`)
+	var kept sync.Map // open until all is done
+	open := func(name string, flags int) (*os.File, error) {
+		f, err := os.OpenFile(m.Dir+"/"+name, flags, 0o644)
+		kept.Store(f, nil)
+		return f, err
+	}
+	jobs := map[string]func(name string) error{
+		"stream": func(name string) error { return os.WriteFile(m.Dir+"/"+name, noise, 0o644) },
+		"read": func(string) error {
+			f, err := open("read", os.O_RDONLY|unix.O_DIRECT)
+			for at, buf := int64(0), make([]byte, 1<<20); err == nil && at < size-1<<20; at += 1 << 20 {
+				_, err = f.ReadAt(buf, at)
+			}
+			return err
+		},
+		"grow": func(name string) (err error) { // just past the sizes at which buffers double
+			for i := 0; i < 8 && err == nil; i++ {
+				var f *os.File
+				f, err = open(fmt.Sprint(name, "-", i), os.O_WRONLY|os.O_CREATE)
+				for _, length := range []int{1 << 20, 1 << 20, 1} {
+					if err == nil {
+						_, err = f.Write(noise[:length])
+					}
+				}
+			}
+			return err
+		},
+		"list": func(string) (err error) {
+			for i := 0; i < 50 && err == nil; i++ {
+				var f *os.File
+				if f, err = open("many", os.O_RDONLY); err == nil {
+					_, err = f.Readdirnames(1)
+				}
+			}
+			return err
+		},
+	}
+	var g errgroup.Group
+	for name, job := range jobs {
+		for w := range workers {
+			g.Go(func() error { return job(fmt.Sprint(name, w)) })
+		}
+	}
+	err := g.Wait()
+	for f := range kept.Range {
+		err = errors.Join(err, f.(*os.File).Close())
+	}
+	check(t, err)
+	used, err := m.PeakMemory()
+	if t.Logf("the mount's peak memory is %d MiB", used>>20); err != nil || used > limit {
+		t.Errorf("that is more than --memory: %v", err)
 	}
 }
 

@@ -24,6 +24,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// Of --memory, the program's own pages and what Go's collector does not count take programMemory; the rest is twice fs.Options.MemoryBytes.
+const (
+	defaultMountMemory = 512 << 20
+	leastMountMemory   = 128 << 20
+	programMemory      = 48 << 20
+)
+
 // mountFlags are the settings of a mount.
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, allowOther, hard, localLocks, versions bool
@@ -34,7 +41,7 @@ type mountFlags struct {
 }
 
 func (a *app) mountCommand() *cobra.Command {
-	m := mountFlags{memory: fs.DefaultMemoryBytes, cacheSize: fs.DefaultCacheBytes}
+	m := mountFlags{memory: defaultMountMemory, cacheSize: fs.DefaultCacheBytes}
 	c := &cobra.Command{
 		Use:   "mount [BUCKET[/PREFIX]] DIR",
 		Short: "Mount all buckets, one, or a directory of one",
@@ -55,6 +62,9 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 		RunE: func(c *cobra.Command, args []string) error {
 			if m.hard && c.Flags().Changed("op-timeout") {
 				return usagef(c.CommandPath(), "--hard waits for ever and --op-timeout does not: give one of them")
+			}
+			if m.memory < leastMountMemory {
+				return usagef(c.CommandPath(), "--memory bounds the whole process, which needs more: give at least %dMiB", leastMountMemory>>20)
 			}
 			if m.cacheDir == "" && c.Flags().Changed("cache-size") {
 				return usagef(c.CommandPath(), "--cache-size is of a directory: name it with --cache-dir DIR")
@@ -95,7 +105,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation that gets no answer fails with EIO")
 	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` for which a file keeps its previous version while its writer dawdles without fsync or close")
 	f.BoolVar(&m.hard, "hard", false, "wait for the nodes however long it takes; a signal ends the wait")
-	f.Var(&m.memory, "memory", "bound of unflushed writes and prefetched reads; the process takes up to a quarter and some 80 MiB more")
+	f.Var(&m.memory, "memory", "bound of the process's resident memory, 128MiB at least; writers wait and readers prefetch less to keep to it")
 	f.StringVar(&m.cacheDir, "cache-dir", "", "keep what was read in this `DIR` of a local disk, for later mounts, too; several may share one")
 	f.Var(&m.cacheSize, "cache-size", "bound of what is in --cache-dir")
 	f.StringVar(&m.metrics, "metrics", "", "serve the mount's metrics at http://`ADDR`/metrics, for Prometheus")
@@ -106,7 +116,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, Dedicated: true,
-		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: int64(m.memory), CacheBytes: int64(m.cacheSize)}
+		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
@@ -20,6 +21,8 @@ const defaultLease = 30 * time.Second
 // Fake is an in-memory cluster: an fs.Backend whose every call is one step
 // under one lock. It is safe for concurrent use.
 type Fake struct {
+	silent atomic.Bool // streams have no heartbeats
+
 	*fakeClient
 
 	mu      sync.Mutex // guards what follows
@@ -292,6 +295,9 @@ func (f *Fake) HoldEvents(late bool) {
 	f.grown = make(chan struct{})
 }
 
+// SilenceEvents has streams go on without heartbeats from now on.
+func (f *Fake) SilenceEvents() { f.silent.Store(true) }
+
 // Heard reports whether who listened last has taken in all events.
 func (f *Fake) Heard() bool {
 	f.mu.Lock()
@@ -334,6 +340,10 @@ func (s *fakeStream) Next() (api.Event, error) {
 		s.f.mu.Unlock()
 		select {
 		case <-grown:
+		case <-time.After(api.HeartbeatEvery / 5):
+			if !s.f.silent.Load() {
+				return api.Event{Kind: api.EventHeartbeat}, nil
+			}
 		case <-s.broken:
 			return api.Event{}, fail(object.KindUnavailable)
 		case <-s.ctx.Done():

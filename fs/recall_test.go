@@ -1,0 +1,59 @@
+package fs_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// A mount whose caches never expire shows what changed while no event told of it, and takes no name from who uses it that is still right.
+func TestLostEventsDropWhatMayBeStale(t *testing.T) {
+	for name, lose := range map[string]func(*fstest.Fake){"broken": (*fstest.Fake).BreakEvents, "silent": (*fstest.Fake).SilenceEvents} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+			listening(t, fake)
+			for _, name := range []string{"moved", "stays"} {
+				ok(t, os.Mkdir(dir+"/"+name, 0o755))
+			}
+			for _, name := range []string{"file", "open", "made", "linked", "mode"} {
+				ok(t, os.WriteFile(dir+"/"+name, nil, 0o644))
+			}
+			ok(t, os.Rename(dir+"/made", dir+"/renamed"))
+			ok(t, os.Link(dir+"/linked", dir+"/link"))
+			openBare(t, dir+"/open", os.O_RDONLY)
+			stays := openBare(t, dir+"/stays", os.O_RDONLY)
+			eventually(t, "all is heard", func() bool { return fake.Heard() && fs.Told(s) })
+			gone := []string{"moved", "file", "open", "renamed", "linked", "link"}
+			for _, name := range append(gone, "mode") {
+				_, err := os.Stat(dir + "/" + name)
+				ok(t, err)
+			}
+
+			fake.HoldEvents(true)
+			top := root(t, fake)
+			for _, name := range gone {
+				ok(t, fake.Rename(t.Context(), top, name, top, name+".new", api.RenameFlags{}))
+			}
+			n, err := fake.Lookup(t.Context(), top, "mode")
+			ok(t, err)
+			mode := uint32(0o600)
+			_, err = fake.SetAttr(t.Context(), n.ID, api.SetAttr{Mode: &mode})
+			ok(t, err)
+			lose(fake)
+
+			for _, name := range gone {
+				eventually(t, name+" is gone", func() bool { _, err := os.Stat(dir + "/" + name); return errors.Is(err, os.ErrNotExist) })
+			}
+			eventually(t, "the mode shows", func() bool { info, err := os.Stat(dir + "/mode"); return err == nil && info.Mode() == 0o600 })
+			if path, err := os.Readlink(fmt.Sprint("/proc/self/fd/", stays)); path != dir+"/stays" {
+				t.Errorf("a directory that is open is called %q: %v", path, err)
+			}
+		})
+	}
+}
