@@ -95,14 +95,18 @@ func joinTime(sec uint64, nsec uint32) *int64 {
 // was asked for (nodeTable.asking).
 func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, dir object.InodeID, name string) {
 	f.nodes.remember(n.ID)
-	out.SetEntryTimeout(f.named(n, spot{dir, name}))
+	ofName, ttl := f.named(n, spot{dir, name}), f.ttl()
+	if f.lasting() && f.nodes.outdated(n, asked) { // its event has passed, and nobody would correct it
+		ofName, ttl = unheardTTL, unheardTTL
+	}
+	out.SetEntryTimeout(ofName)
 	if n.IsDir() {
 		f.nodes.stands(n.ID, dir, name)
 	}
 	f.nodes.bare(n, asked, f.ttl())
 	f.stat(&out.Attr, f.seen(n))
 	out.NodeId, out.Generation = f.node(n.ID), 1 // numbers are never reused
-	out.SetAttrTimeout(f.ttl())
+	out.SetAttrTimeout(ttl)
 }
 
 // GetAttr is stat(2). A new file with unflushed changes is flushed first, as NFS

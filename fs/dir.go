@@ -1,7 +1,6 @@
 package fs
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -41,16 +40,11 @@ type dirHandle struct {
 	ino object.InodeID
 	ask func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
 
-	mu     sync.Mutex  // guards what follows; held during requests of this handle
-	starts []pageStart // starts[p] asks for page p
-	last   int         // the last page, once it is known; else -1
-	pages  map[int]*dirPage
-}
-
-// pageStart is how a page is asked for: the same way each time, so that positions stay.
-type pageStart struct {
-	cursor string
-	limit  int // 0: it never was
+	mu      sync.Mutex // guards what follows; held during requests of this handle
+	cursors []string   // cursors[p] asks for page p
+	short   []bool     // and short[p] for how many entries: the same each time, so that positions stay
+	last    int        // the last page, once it is known; else -1
+	pages   map[int]*dirPage
 }
 
 // dirPage is a page of a listing, without the entries that no path can name.
@@ -67,7 +61,7 @@ func (f *filesystem) rewind(d *dirHandle) {
 	for _, p := range d.pages {
 		f.lmem.put(p.memory)
 	}
-	d.starts, d.last, d.pages = []pageStart{{}}, -1, map[int]*dirPage{}
+	d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{}
 }
 
 // OpenDir opens a listing; nothing is asked yet.
@@ -167,6 +161,9 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 			}
 			added = true
 		}
+		if added && d.short[number] {
+			return fuse.OK // the kernel may come back for any entry of this answer, and its page must be there then
+		}
 	}
 }
 
@@ -175,28 +172,32 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 	if p := d.pages[number]; p != nil {
 		return p, nil
 	}
-	for d.last < 0 && number >= len(d.starts) { // a position from before a rewind
-		if _, err := f.page(ctx, d, len(d.starts)-1, false); err != nil {
+	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
+		if _, err := f.page(ctx, d, len(d.cursors)-1, false); err != nil {
 			return nil, err
 		}
 	}
-	if d.last >= 0 && number > d.last || number >= len(d.starts) {
+	if d.last >= 0 && number > d.last || number >= len(d.cursors) {
 		return nil, nil
 	}
-	start := &d.starts[number]
 	const whole = pageSize * entryBytes
 	roomy := f.lmem.try(whole)
 	if roomy {
 		defer f.lmem.put(whole) // in its place comes what it takes
-		start.limit = cmp.Or(start.limit, pageSize)
 	}
-	start.limit = cmp.Or(start.limit, shortPage)
+	if number == len(d.short) {
+		d.short = append(d.short, !roomy)
+	}
+	limit := pageSize
+	if d.short[number] {
+		limit = shortPage
+	}
 	p := &dirPage{at: time.Now(), epoch: f.epoch.Load(), asked: f.nodes.asking()}
 	var next string
 	var err error
 	if d.ask != nil {
-		p.entries, next, err = d.ask(ctx, start.cursor)
-	} else if p.entries, next, err = f.b.ReadDir(ctx, d.ino, start.cursor, start.limit, plus); err == nil {
+		p.entries, next, err = d.ask(ctx, d.cursors[number])
+	} else if p.entries, next, err = f.b.ReadDir(ctx, d.ino, d.cursors[number], limit, plus); err == nil {
 		p.entries, err = f.visible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
 	}
 	if err != nil {
@@ -204,8 +205,8 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 	}
 	if next == "" {
 		d.last = number
-	} else if number+1 == len(d.starts) {
-		d.starts = append(d.starts, pageStart{cursor: next})
+	} else if number+1 == len(d.cursors) {
+		d.cursors = append(d.cursors, next)
 	}
 	for _, e := range p.entries {
 		if p.memory += entryBytes + int64(len(e.Name)); e.Attr != nil {

@@ -41,8 +41,11 @@ func (s span) within(o span) span { return span{max(s.from, o.from), min(s.to, o
 
 // hull is the least span that has both.
 func (s span) hull(o span) span {
-	if s.empty() {
+	switch {
+	case s.empty():
 		return o
+	case o.empty():
+		return s
 	}
 	return span{min(s.from, o.from), max(s.to, o.to)}
 }

@@ -264,7 +264,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 			return 0, status(err)
 		}
 	}
-	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail)
+	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), held, tail)
 	defer taken()
 	if err != nil {
 		f.wmem.put(held)
@@ -300,7 +300,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		defer done()
 		if err := f.notes.mend(ctx, h.f, late, data, in.WriteFlags&fuse.WRITE_LOCKOWNER != 0); err != nil {
 			f.notes.pages(h.f.ino)
-			return 0, fuse.EIO // not EINTR: the bytes are in the file, and would be written again
+			if !errors.Is(err, errInterrupted) { // the bytes are in the file: after EINTR they would be written again
+				return 0, fuse.EIO
+			}
 		}
 	}
 	f.nodes.reaches(h.f.ino, int64(in.Offset)+int64(len(data)))
@@ -332,7 +334,7 @@ func (f *filesystem) putWrite(fl *file, in *fuse.WriteIn, off int64, data []byte
 		size = at.from // as the kernel has it
 	}
 	grown += f.put(fl, off, data, tail)
-	if late = fl.pages.arrive(at, size); late != nil && late.grows && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0 {
+	if late = fl.pages.arrive(at, size); late != nil && !late.behind.empty() && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0 {
 		fl.outgrown.Store(fl.look().Size) // a stat may tell the size before this answer does
 	}
 	return grown, late
@@ -482,7 +484,7 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	defer stop()
 	defer func() {
 		if st == fuse.OK && count > 0 {
-			f.nodes.reaches(dst.f.ino, int64(in.OffOut)+int64(count))
+			f.notes.beforeCopy(dst.f, int64(in.OffOut)+int64(count))
 		}
 	}()
 	f.dropPriv(dst.f, in.Caller)

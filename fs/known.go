@@ -97,7 +97,10 @@ func (t *nodeTable) disturbed(dir object.InodeID) {
 func (t *nodeTable) doubt() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.moves++
+	t.lost = t.moves
 	for _, nd := range t.m {
+		nd.unsure = t.moves
 		nd.told, nd.born, nd.ctime, nd.at, nd.bareUntil = nil, nil, nil, spot{}, time.Time{}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // "Pages that lack a write" and "The last page".
 
 const (
-	// maxReaders bounds pageBook.readers, and readerMemory is for how long a thread that asks nothing stays in there.
+	// maxReaders bounds pageBook.readers, and readerMemory is for how long a thread that asks nothing stays in there, beside CacheTTL.
 	maxReaders   = 64
 	readerMemory = 10 * time.Second
 )
@@ -125,10 +125,10 @@ func (b *pageBook) tail() (mark uint64, held bool) {
 	return b.tails, b.tails != b.quiet || len(b.fetches) > 0
 }
 
-// letGo waits for the readers that may have had the last page in hand when it was dropped.
-func (b *pageBook) letGo(mark uint64) {
+// letGo waits for the readers that may have had the last page in hand when it was dropped. One that reads on asks again after ttl.
+func (b *pageBook) letGo(mark uint64, ttl time.Duration) {
 	b.mu.Lock()
-	maps.DeleteFunc(b.readers, func(_ uint32, r reader) bool { return time.Since(r.seen) > readerMemory })
+	maps.DeleteFunc(b.readers, func(_ uint32, r reader) bool { return time.Since(r.seen) > readerMemory+ttl })
 	threads := slices.Collect(maps.Keys(b.readers))
 	b.mu.Unlock()
 	awaitRun(threads)
@@ -143,7 +143,7 @@ type arrival struct {
 	suspect span     // the part of that in pages that were read since the write before
 	fetches []*fetch // of those pages, and not answered yet
 	singles []uint32 // threads that read one of them by itself
-	grows   bool     // it goes on in a last page that may be in somebody's hand
+	behind  span     // the part behind the old end, in a last page that may be in somebody's hand
 	mark    uint64   // for letGo
 }
 
@@ -153,15 +153,15 @@ func (b *pageBook) arrive(s span, size int64) *arrival {
 	mark, held := b.tail()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	suspect, behind := b.fetched.within(s), span{size, roundUp(size, memoryPage())}.within(s)
-	grows := held && !behind.empty()
-	if grows {
-		suspect = suspect.hull(behind)
+	var behind span
+	if held {
+		behind = span{size, roundUp(size, memoryPage())}.within(s)
 	}
+	suspect := b.fetched.within(s).hull(behind)
 	if b.fetched.empty() && suspect.empty() {
 		return nil
 	}
-	a := &arrival{span: s, suspect: suspect, grows: grows, mark: mark}
+	a := &arrival{span: s, suspect: suspect, behind: behind, mark: mark}
 	for r := range b.fetches {
 		if !r.span.within(s).empty() {
 			a.fetches = append(a.fetches, r)
@@ -212,31 +212,39 @@ func (t *notifier) mend(ctx context.Context, fl *file, a *arrival, data []byte, 
 	data = bytes.Clone(data[from-a.span.from : a.suspect.to-a.span.from]) // the request's buffer does not outlive ctx
 	return awaitKernel(ctx, fl, func() {
 		awaitRun(a.singles)
+		node := t.f.node(fl.ino)
 		if direct {
-			t.kernel.InodeNotify(t.f.node(fl.ino), from, int64(len(data)))
-		} else {
-			t.dropUnlike(t.f.node(fl.ino), from, data)
+			t.kernel.InodeNotify(node, from, int64(len(data)))
+		} else if last := t.dropUnlike(node, from, data).hull(a.behind); !last.empty() {
+			// The writer's page stays locked until he is answered, and lacks nothing.
+			unlessBlocked(func() { t.kernel.InodeNotify(node, last.from, last.to-last.from) })
 		}
-		if a.grows {
-			fl.pages.letGo(a.mark)
+		if !a.behind.empty() {
+			fl.pages.letGo(a.mark, t.f.o.CacheTTL)
 		}
 	})
 }
 
-// dropUnlike has the kernel drop the pages that do not show data at off. To drop one it has to lock it, and who writes may
-// have one locked; but only one that is incomplete, and FUSE_NOTIFY_RETRIEVE, which locks none, ends before those.
-func (t *notifier) dropUnlike(node uint64, off int64, data []byte) {
+// dropUnlike has the kernel drop the pages that do not show data at off. To drop one it has to lock it, and the writer may have one
+// locked; but that shows what he wrote, and FUSE_NOTIFY_RETRIEVE locks none. It tells nothing behind the size that the
+// kernel has: untold is what that cuts off of the write in the last page.
+func (t *notifier) dropUnlike(node uint64, off int64, data []byte) (untold span) {
 	page, end := memoryPage(), off+int64(len(data))
-	buf := make([]byte, end-off/page*page)
-	for at := off / page * page; at < end; {
-		n, _ := t.kernel.InodeRetrieveCache(node, at, buf[:end-at]) // it fails where there are no pages
-		next := at + max(page, roundUp(int64(n), page))
-		from, to := max(at, off), min(next, end)
-		if n > 0 && (at+int64(n) < to || !bytes.Equal(buf[from-at:to-at], data[from-off:to-off])) { // what is behind the size is not told
-			t.kernel.InodeNotify(node, at, next-at)
+	first := off / page * page
+	buf := make([]byte, end-first)
+	for at, told := first, first; at < end; at += page {
+		if at >= told {
+			n, _ := t.kernel.InodeRetrieveCache(node, at, buf[at-first:]) // up to the first page that it lacks
+			told = at + int64(n)
 		}
-		at = next
+		from, to := max(at, off), min(at+page, end, told)
+		if from < to && !bytes.Equal(buf[from-first:to-first], data[from-off:to-off]) {
+			t.kernel.InodeNotify(node, at, page)
+		} else if at < told && told < min(at+page, end) {
+			untold = span{told, min(at+page, end)}
+		}
 	}
+	return untold
 }
 
 func roundUp(n, unit int64) int64 { return (n + unit - 1) / unit * unit }

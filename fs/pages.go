@@ -52,9 +52,8 @@ func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages b
 	return awaitKernel(ctx, fl, func() {
 		least := t.f.nodes.reaches(n.ID, 0)
 		grown := least < n.Size
-		if mark, held := fl.pages.tail(); grown && held {
-			t.kernel.InodeNotify(t.f.node(n.ID), least, 0) // first: other pages may stay locked for longer than anybody waits
-			fl.pages.letGo(mark)
+		if grown {
+			t.dropTail(fl, least) // first: other pages may stay locked for longer than anybody waits
 		}
 		t.send(note{ino: n.ID, pages: pages || grown})
 		if size := min(n.Size, fl.now().Size); grown {
@@ -62,6 +61,26 @@ func (t *notifier) renew(ctx context.Context, fl *file, n *object.Inode, pages b
 			t.f.nodes.reaches(n.ID, size)
 		}
 	})
+}
+
+// dropTail returns when nobody has the last page of a file in hand, which the kernel takes to end at size or behind it.
+func (t *notifier) dropTail(fl *file, size int64) {
+	if mark, held := fl.pages.tail(); held {
+		t.kernel.InodeNotify(t.f.node(fl.ino), size, 0)
+		fl.pages.letGo(mark, t.f.o.CacheTTL)
+	}
+}
+
+// beforeCopy is beforeSize for the answer to a copy into a file, which ends at end.
+func (t *notifier) beforeCopy(fl *file, end int64) {
+	if _, held := fl.pages.tail(); held && !fl.stuck.Load() {
+		if least := t.f.nodes.reaches(fl.ino, 0); least < end {
+			ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
+			defer cancel()
+			_ = awaitKernel(ctx, fl, func() { t.dropTail(fl, least) }) // it goes on by itself
+		}
+	}
+	t.f.nodes.reaches(fl.ino, end)
 }
 
 // shrinks reports whether the kernel has to look a file up again before it is opened with flags. It may take the file to be longer

@@ -207,6 +207,26 @@ func TestNoZerosWhereThisMountAppends(t *testing.T) {
 	}
 }
 
+// A writer has the last page locked while he waits for his answer, if it was not there: nothing waits for it to be dropped then.
+func TestWriteIntoALastPageThatWasRead(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	f, _ := openLog(t, dir, fake, []byte("old"), os.O_RDWR)
+	want := "old"
+	for _, dropped := range []bool{true, false, true} {
+		_, err := f.ReadAt(make([]byte, 3), 0)
+		ok(t, err)
+		if dropped {
+			ok(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+		}
+		_, err = f.WriteAt([]byte("new"), int64(len(want)))
+		ok(t, err)
+		want += "new"
+	}
+	if got, err := os.ReadFile(dir + "/log"); string(got) != want {
+		t.Errorf("%q was read, %v", got, err)
+	}
+}
+
 // Threads of a database: each reads what it has just written, while the others have pages dropped and read ahead.
 func TestThreadsReadTheirWrites(t *testing.T) {
 	dir, fake, _ := mount(t, nil)

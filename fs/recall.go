@@ -2,6 +2,7 @@ package fs
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -11,6 +12,9 @@ import (
 
 // unheardTTL is for how long anything is believed of which no event would tell, and how long the stream may be silent.
 const unheardTTL = time.Second
+
+// maxRecallDelay bounds the time between two looks at a name that may be stale, and that for one.
+const maxRecallDelay = 8 * time.Second
 
 // lasting reports whether the kernel is told to believe things for longer than unheardTTL, and has to be told when events were lost.
 // Who has some buckets only gets none, and has asked for his CacheTTL without them.
@@ -59,30 +63,37 @@ func (t *notifier) recallSoon() {
 	}
 }
 
-// recall takes back what the kernel was told for long, whenever events were lost, and again and again while none come.
+// recall takes back what the kernel was told for long, whenever events were lost. What it is told from then on lasts for unheardTTL
+// until they come again.
 func (t *notifier) recall() {
+	var used []object.InodeID
 	var again <-chan time.Time
-	for t.f.lasting() {
+	for delay := unheardTTL; t.f.lasting(); {
 		select {
 		case <-t.f.ctx.Done():
 			return
 		case <-t.doubted:
+			used, delay = t.dropUnused(), unheardTTL/2
 		case <-again:
+			delay = min(2*delay, maxRecallDelay)
 		}
-		if again = nil; t.recallAll() != nil || !t.prompt.Load() {
-			again = time.After(unheardTTL / 2)
+		// A name that was right is believed on, so it is looked at again while no event would tell of it.
+		if failed := t.verifyAll(used); t.prompt.Load() {
+			used = failed
+		}
+		if again = nil; len(used) > 0 {
+			again = time.After(delay)
 		}
 	}
 }
 
-// recallAll has the kernel drop all attributes and names. Names that somebody may be using are looked up instead, and dropped only where
-// they lead elsewhere: who works in a directory would lose its getcwd, and an open file would be "(deleted)" in /proc.
-func (t *notifier) recallAll() error {
-	var used []object.InodeID
+// dropUnused has the kernel drop all attributes and names, but for the names that somebody may be using, which it returns: who works
+// in a directory would lose its getcwd, and an open file would be "(deleted)" in /proc.
+func (t *notifier) dropUnused() (used []object.InodeID) {
 	for _, ino := range t.f.nodes.all() {
 		for t.backlog() > maxNotes/2 {
 			if !pause(t.f.ctx, time.Millisecond) {
-				return errStopped
+				return nil
 			}
 		}
 		t.tell(note{ino: ino}, always)
@@ -92,7 +103,21 @@ func (t *notifier) recallAll() error {
 			t.tell(note{ino: at.dir, name: at.name}, always)
 		}
 	}
-	return sideBySide(used, t.verify)
+	return used
+}
+
+// verifyAll returns those of which the cluster did not tell. It gives way to another recall.
+func (t *notifier) verifyAll(inos []object.InodeID) (failed []object.InodeID) {
+	var mu sync.Mutex // guards failed
+	_ = sideBySide(inos, func(ino object.InodeID) error {
+		if len(t.doubted) > 0 || t.verify(ino) != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			failed = append(failed, ino)
+		}
+		return t.f.ctx.Err()
+	})
+	return failed
 }
 
 // verify has the kernel drop the name of an inode unless it still leads there.
@@ -101,7 +126,7 @@ func (t *notifier) verify(ino object.InodeID) error {
 	if at == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(t.f.ctx, min(t.f.o.OpTimeout, DefaultOpTimeout))
+	ctx, cancel := context.WithTimeout(t.f.ctx, maxRecallDelay)
 	defer cancel()
 	n, err := t.f.b.Lookup(ctx, at.dir, at.name)
 	if err != nil && !gone(err) && !object.IsKind(err, object.KindBucketNotFound) {

@@ -7,9 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A mount whose caches never expire shows what changed while no event told of it, and takes no name from who uses it that is still right.
@@ -56,4 +59,29 @@ func TestLostEventsDropWhatMayBeStale(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A listing does not tell for long what an event has outdated, which found nothing in the kernel to correct.
+func TestListingOutdatedByAnEvent(t *testing.T) {
+	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	var last object.InodeID
+	for i := range 900 {
+		last = fake.PutRaw(root(t, fake), fmt.Sprintf("%03d", i), nil)
+	}
+	listening(t, fake)
+	fd, buf := openBare(t, dir, os.O_RDONLY), make([]byte, 4096)
+	for n, first := 1, true; n > 0; first = false {
+		var err error
+		n, err = unix.Getdents(fd, buf)
+		ok(t, err)
+		_, _, names := unix.ParseDirent(buf[:n], -1, nil)
+		if first {
+			appendElsewhere(t, fake, last, "new")
+			eventually(t, "it is heard", func() bool { return fake.Heard() && fs.Told(s) })
+		}
+		if len(names) > 0 { // who looks at them has the kernel go on with readdirplus
+			ok(t, unix.Stat(dir+"/"+names[0], new(unix.Stat_t)))
+		}
+	}
+	eventually(t, "the size shows", func() bool { info, err := os.Stat(dir + "/899"); return err == nil && info.Size() == 3 })
 }

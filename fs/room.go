@@ -36,9 +36,9 @@ func noRoom(err error) bool {
 	return object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota)
 }
 
-// fits refuses a write of length bytes, for which memory is taken already, that has no room at the cluster. The
+// fits refuses a write of length bytes, for which held bytes of memory are taken already, that has no room at the cluster. The
 // caller calls taken, also after an error, when the bytes are in the layer or never will be.
-func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (taken func(), err error) {
+func (f *filesystem) fits(by caller, fl *file, off, length, held int64, tail bool) (taken func(), err error) {
 	taken = func() {}
 	fl.mu.Lock()
 	room, since := fl.base.Room, fl.baseAt
@@ -52,10 +52,10 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 	if room == nil || need <= 0 {
 		return taken, nil
 	}
-	unsent, _ := f.wmem.stats()
-	if unsent <= *room/2 && time.Since(since) < roomFresh {
+	if most, _ := f.wmem.stats(); most <= *room/2 && time.Since(since) < roomFresh {
 		return taken, nil
 	}
+	unsent := f.unsent() - held + length
 	ctx, done := f.begin(by)
 	left, _, err := f.roomFor(ctx, fl)
 	if done(); err != nil || unsent <= left {
@@ -87,6 +87,19 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 			return taken, full
 		}
 	}
+}
+
+// unsent is the bytes of all layers, and what writes under way have taken for theirs.
+func (f *filesystem) unsent() int64 {
+	n, _ := f.wmem.stats() // first: a layer that is sent meanwhile counts, for the room may have been told before
+	for _, fl := range f.nodes.files() {
+		fl.mu.Lock()
+		if n -= fl.dirty.memory - fl.dirty.bytes; fl.flushing != nil {
+			n -= fl.flushing.memory - fl.flushing.bytes
+		}
+		fl.mu.Unlock()
+	}
+	return n
 }
 
 // claimRoom sends the bytes of all files that grow, and have little room, to their drafts, where the cluster counts them.

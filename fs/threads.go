@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -66,6 +68,28 @@ func awaitRun(threads []uint32) {
 			if ran, is := runnable(thread); !is || ran-before >= runEnough {
 				delete(waiting, thread)
 			}
+		}
+	}
+}
+
+// unlessBlocked runs do, and waits for it only until it is seen waiting for a lock or a disk in the kernel, or cannot be seen.
+func unlessBlocked(do func()) {
+	started, done := make(chan uint32), make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		started <- uint32(syscall.Gettid())
+		do()
+	}()
+	for thread, since := <-started, time.Now(); time.Since(since) < runPatience; {
+		select {
+		case <-done:
+			return
+		case <-time.After(runAgain):
+		}
+		if fields := threadStat(thread); len(fields) == 0 || fields[0] == "D" {
+			return
 		}
 	}
 }

@@ -122,8 +122,8 @@ func (v *versioned) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name strin
 	}
 	out.NodeId, out.Generation = v.remember(p, ino), 1
 	out.Ino = out.NodeId
-	out.SetEntryTimeout(v.o.CacheTTL)
-	out.SetAttrTimeout(v.o.CacheTTL)
+	out.SetEntryTimeout(min(v.o.CacheTTL, unheardTTL))
+	out.SetAttrTimeout(min(v.o.CacheTTL, unheardTTL))
 	return fuse.OK
 }
 
@@ -187,7 +187,7 @@ func (v *versioned) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fus
 		return statusOfInode(err)
 	}
 	out.Ino = in.NodeId
-	out.SetTimeout(v.o.CacheTTL)
+	out.SetTimeout(min(v.o.CacheTTL, unheardTTL))
 	return fuse.OK
 }
 

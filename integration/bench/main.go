@@ -27,7 +27,7 @@ func main() {
 	}
 	dir := flag.String("dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
 	only := flag.String("only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster")
-	before := flag.String("before", "", "measure this `BINARY`, an older build, beside ours in the part s3")
+	before := flag.String("before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount")
 	short := flag.Bool("short", false, "measure each rate for a moment only: to see that all of it works")
 	full := flag.Bool("full", false, "the full sizes: 1 GiB files and the whole Go tree")
 	flag.Parse()

@@ -86,12 +86,12 @@ func (b *bench) mounts() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	one, detach, err := b.ourMount("", n.URL())
+	one, detach, err := b.ourMount("", b.binary, n.URL())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, detach()) }()
-	three, detachThree, err := b.ourMount(", three nodes", strings.Join(c.Endpoints(0), ","))
+	three, detachThree, err := b.ourMount(", three nodes", b.binary, strings.Join(c.Endpoints(0), ","))
 	if err != nil {
 		return err
 	}
@@ -99,6 +99,21 @@ func (b *bench) mounts() (err error) {
 	ours := []*place{one, three}
 	others := []*place{{name: "loopback", dir: filepath.Join(looped, "mnt")}, {name: "the disk's filesystem", dir: bare}}
 	all := slices.Concat(ours, others)
+	if b.before != "" {
+		old := *b
+		old.binary = b.before
+		n, err := old.start("mounted-before")
+		if err != nil {
+			return err
+		}
+		defer n.Kill()
+		before, detach, err := b.ourMount("the build before, one node", b.before, n.URL())
+		if err != nil {
+			return err
+		}
+		defer detach()
+		others, all = append(others, before), slices.Insert(all, 1, before) // next to ours: the machine's pace changes by the minute
+	}
 	mib := 256
 	if b.full {
 		mib = 1024
@@ -213,14 +228,14 @@ func writePage(f *os.File, buf []byte, at int64) error {
 }
 
 // ourMount is a new bucket, mounted. Its cold is a new mount process.
-func (b *bench) ourMount(name, endpoints string) (*place, func() error, error) {
+func (b *bench) ourMount(name, binary, endpoints string) (*place, func() error, error) {
 	first, _, _ := strings.Cut(endpoints, ",")
 	if _, err := ask(browser(), "POST", first+"/buckets", []byte(`{"name":"bench"}`)); err != nil {
 		return nil, nil, err
 	}
 	dir := filepath.Join(b.dir, "ours"+strings.ReplaceAll(name, " ", "-"))
 	mount := func() (*harness.Mount, error) {
-		return harness.StartMount(b.ctx, b.binary, endpoints, "bench", dir)
+		return harness.StartMount(b.ctx, binary, endpoints, "bench", dir)
 	}
 	m, err := mount()
 	if err != nil {

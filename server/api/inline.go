@@ -63,6 +63,9 @@ func (t *inline) RoundTrip(req *http.Request) (*http.Response, error) {
 	b := &inlineBody{t: t, key: key, c: c, ctx: ctx, unwatch: context.AfterFunc(ctx, func() { c.Close() })}
 	resp, err := c.exchange(req, t.ResponseHeaderTimeout)
 	if err != nil {
+		if !c.since.IsZero() && ctx.Err() == nil {
+			t.closeIdle(0) // they may all have ended unseen, with their host, and each would cost an attempt
+		}
 		return nil, b.end(err)
 	}
 	b.body, b.last = resp.Body, resp.Close
@@ -191,7 +194,7 @@ func (t *inline) closeIdle(unused time.Duration) {
 	}
 	switch {
 	case len(t.idle) > 0:
-		t.sweep.Reset(unused)
+		t.sweep.Reset(t.IdleConnTimeout / 2)
 	case t.sweep != nil:
 		t.sweep.Stop()
 		t.sweep = nil
