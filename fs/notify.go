@@ -67,7 +67,7 @@ type notifier struct {
 	f       *filesystem
 	kernel  *fuse.Server
 	live    atomic.Bool   // the stream is open
-	prompt  atomic.Bool   // and has told something within unheardTTL
+	prompt  atomic.Bool   // and has told something within unheardTTL, and its node is not behind
 	wake    chan struct{} // has room for one
 	doubted chan struct{} // likewise
 
@@ -306,12 +306,19 @@ func (t *notifier) follow() error {
 	silent := time.AfterFunc(unheardTTL, t.hush)
 	defer func() { silent.Stop(); t.hush() }()
 	t.gap() // what happened before the stream began is unknown
-	for {
-		silent.Reset(unheardTTL)
-		t.prompt.Store(true)
+	t.prompt.Store(true)
+	for behind := false; ; {
 		e, err := stream.Next()
 		if err != nil {
 			return err
+		}
+		if e.Kind == api.EventHeartbeat {
+			behind = e.Behind
+		}
+		if silent.Reset(unheardTTL); behind {
+			t.hush()
+		} else {
+			t.prompt.Store(true)
 		}
 		t.handle(e)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -312,4 +313,32 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 			}
 		}
 	}
+}
+
+// A node that is cut off from the others keeps its streams of events open, and has no news. A mount whose caches never expire shows changes all the same.
+func TestMountAtANodeThatIsCutOff(t *testing.T) {
+	need.FUSE(t)
+	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Spaces: true})
+	cl := anywhere(t, c, 1, api.ClientOptions{})
+	_, err := cl.CreateBucket(t.Context(), "box", "")
+	check(t, err)
+	m := mountAnywhere(t, c.Endpoints(0), "--cache-ttl", "24h")
+	shows := func(content string) {
+		t.Helper()
+		_, err := cl.Put(t.Context(), "box", "file", strings.NewReader(content), api.PutOptions{})
+		check(t, err)
+		check(t, harness.Poll(t.Context(), time.Minute, func() error {
+			info, err := os.Stat(m.Dir + "/file")
+			if err == nil && info.Size() != int64(len(content)) {
+				err = fmt.Errorf("%d bytes in place of %q", info.Size(), content)
+			}
+			return err
+		}))
+	}
+	shows("a")
+	shows("ab") // by an event, so the stream is open
+	check(t, c.Cut(t.Context(), harness.Isolate(3, 0)...))
+	cut := time.Now()
+	shows("abc")
+	t.Logf("it shows %v after the cut", time.Since(cut).Round(time.Millisecond))
 }

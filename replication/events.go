@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -164,6 +165,19 @@ func (n *Node) Subscribe(since map[object.PartitionID]uint64) *Subscription {
 		}
 	}
 	return s
+}
+
+// Behind reports whether changes may be made of which subscribers hear late: a replica here has lost its leader, as all do within
+// two seconds on a node that is cut off.
+func (n *Node) Behind() bool {
+	return slices.ContainsFunc(n.parts, func(p *partition) bool {
+		r := p.here.Load()
+		if r == nil {
+			return false
+		}
+		_, led := r.group.Leader()
+		return !led
+	})
 }
 
 // resume says where the stream of a partition that is not here goes on, for the first

@@ -117,7 +117,8 @@ func (s *Server) events(c *gin.Context) error {
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	c.Status(http.StatusOK)
 	// The subscription stands: what changes from here on will be told.
-	if err := s.writeEvents(c, nil); err != nil {
+	behind := s.node.Behind()
+	if err := s.writeEvents(c, nil, true, behind); err != nil {
 		return err
 	}
 	for {
@@ -131,7 +132,9 @@ func (s *Server) events(c *gin.Context) error {
 		if err := s.stillReading(c); err != nil {
 			return err
 		}
-		if err := s.writeEvents(c, events); err != nil {
+		was := behind
+		behind = s.node.Behind()
+		if err := s.writeEvents(c, events, len(events) == 0 || behind || was, behind); err != nil {
 			return err
 		}
 		if len(events) > 0 {
@@ -154,12 +157,12 @@ func nextEvents(ctx context.Context, sub *replication.Subscription) ([]replicati
 	return events, err
 }
 
-// writeEvents sends a batch; an empty one is a heartbeat.
-func (s *Server) writeEvents(c *gin.Context, events []replication.Event) error {
+// writeEvents sends a batch, after a heartbeat if that is wanted.
+func (s *Server) writeEvents(c *gin.Context, events []replication.Event, heartbeat, behind bool) error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
-	if len(events) == 0 {
-		if err := enc.Encode(api.Event{Kind: api.EventHeartbeat, Time: time.Now().UTC()}); err != nil {
+	if heartbeat {
+		if err := enc.Encode(api.Event{Kind: api.EventHeartbeat, Time: time.Now().UTC(), Behind: behind}); err != nil {
 			return object.WithOp(err, "events", "", "")
 		}
 	}

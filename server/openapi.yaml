@@ -612,7 +612,8 @@ paths:
       summary: The stream of changes, one Event a line
       description: |
         The first line is a heartbeat: every change after it will be told. A line comes every 500 ms at least. An event of kind `gap` says that events of
-        its partition before its index are lost.
+        its partition before its index are lost. A heartbeat with `"behind": true` says that changes may be told late until one comes without it: the node
+        misses a partition's leader, and may be cut off.
       parameters:
         - {name: since, in: query, schema: {type: string}, description: "PARTITION:INDEX,PARTITION:INDEX; a partition that is absent starts now"}
       responses:

@@ -350,4 +350,6 @@ type Event struct {
 	Removed   ID                 `json:"removed,omitzero"` // what an entry led to that is gone or replaced, if it is known to have no other name
 	Version   uint64             `json:"version,omitempty"`
 	Time      time.Time          `json:"time,omitzero"`
+	// Behind, of a heartbeat: until one without it, changes may be told late, since the node misses a partition's leader.
+	Behind bool `json:"behind,omitempty"`
 }
