@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -99,4 +100,30 @@ func TestQuotaBesideAnOverwrite(t *testing.T) {
 	check(t, os.WriteFile(m.Dir+"/a", make([]byte, 4<<20), 0o600))
 	_, err := opened(t, m.Dir+"/a").Write(make([]byte, 4<<20))
 	check(t, errors.Join(err, os.WriteFile(m.Dir+"/b", make([]byte, 3<<20), 0o600)))
+}
+
+// A program on a mount hears from write(2) that the disks are full, and what was taken before is stored.
+func TestFullDiskOnMount(t *testing.T) {
+	need.FUSE(t)
+	need.Root(t)
+	n := newNode(t)
+	sh(t, n.Dir, `mkdir -p "$1"; mount -t tmpfs -o size=96m tmpfs "$1"`, n.Storage())
+	t.Cleanup(func() { check(t, syscall.Unmount(n.Storage(), syscall.MNT_DETACH)) })
+	check(t, n.Start(t.Context()))
+	cli(t, n, "mb", "box")
+	f, err := os.Create(mount(t, n, "box").Dir + "/file")
+	check(t, err)
+	defer f.Close()
+	block, written := make([]byte, 1<<20), 0
+	for ; written < 96 && err == nil; written++ {
+		_, _ = rand.Read(block)
+		_, err = f.Write(block)
+	}
+	if written--; !errors.Is(err, syscall.ENOSPC) || written == 0 {
+		t.Fatalf("%d MiB were taken, then %v", written, err)
+	}
+	check(t, f.Close())
+	if got := len(cli(t, n, "cat", "box/file")); got != written<<20 {
+		t.Errorf("%d bytes are stored of %d MiB", got, written)
+	}
 }

@@ -30,6 +30,9 @@ func (n *Node) Usage(ctx context.Context) (Usage, error) {
 	}
 }
 
+// chunkOverhead is not told as free: chunks have headers and take whole blocks, and who is told that bytes fit counts on it.
+const chunkOverhead = 4 << 20
+
 func (n *Node) usage() (Usage, error) {
 	disks, err := n.chunks.Usage()
 	if err != nil {
@@ -48,7 +51,7 @@ func (n *Node) usage() (Usage, error) {
 		seen[d.Device] = true
 		u.TotalBytes += d.TotalBytes
 		u.FreeBytes += d.FreeBytes
-		held := uint64(chunk.DefaultReserve)
+		held := uint64(chunk.DefaultReserve + chunkOverhead)
 		if d.Device == meta.Device {
 			held += uint64(max(0, n.cfg.MetadataReserve))
 		}

@@ -113,6 +113,13 @@ func (d *disk) space() (vfs.Usage, error) {
 	return u, err
 }
 
+// filled ends what space believes: within usageAge a fast writer gets through the whole reserve.
+func (d *disk) filled() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.usageAt = time.Time{}
+}
+
 // writable reports why the disk takes no chunk of n bytes now, if so.
 func (d *disk) writable(n, reserve int64) error {
 	if err := d.failure(); err != nil {

@@ -141,6 +141,7 @@ func (s *Store) write(d *disk, id object.ChunkID, p *packed, sum func() [32]byte
 	if err != nil {
 		return false, err
 	}
+	defer d.filled()
 	err = p.writeTo(f, id, sum)
 	if err == nil {
 		err = f.Sync(OpSync)
