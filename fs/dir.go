@@ -143,7 +143,7 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 	if pos >= firstEntry {
 		number, i = int((pos-firstEntry)/pageSize), int((pos-firstEntry)%pageSize)+1
 	}
-	for added := false; ; number, i = number+1, 0 {
+	for added, first := false, number; ; number, i = number+1, 0 {
 		page, err := f.page(ctx, d, number, plus)
 		switch {
 		case err != nil && added:
@@ -161,7 +161,7 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 			}
 			added = true
 		}
-		if added && d.short[number] {
+		if added && (d.short[number] || number-first+1 >= keepPages) {
 			return fuse.OK // the kernel may come back for any entry of this answer, and its page must be there then
 		}
 	}

@@ -64,6 +64,9 @@ func Told(s *Server) bool {
 	return len(s.fs.notes.queue) == 0 && s.fs.notes.busy == nil
 }
 
+// Lasts tells whether the kernel is told to believe things for CacheTTL.
+func Lasts(s *Server) bool { return s.fs.ttl() == s.fs.o.CacheTTL }
+
 // Spill gets all dirty bytes out of memory, as when that is short, and waits until that was tried.
 func Spill(s *Server) {
 	for _, fl := range s.fs.nodes.files() {

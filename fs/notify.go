@@ -36,6 +36,7 @@ type note struct {
 	name    string
 	removed object.InodeID // what the name led to, if that has no name any more
 	pages   bool
+	again   bool // the kernel did not have the inode when it was told first
 }
 
 // always is the change of a note that is to be told whatever the kernel was told before.
@@ -68,6 +69,7 @@ type notifier struct {
 	kernel  *fuse.Server
 	live    atomic.Bool   // the stream is open
 	prompt  atomic.Bool   // and has told something within unheardTTL, and its node is not behind
+	begun   atomic.Bool   // it has been so
 	wake    chan struct{} // has room for one
 	doubted chan struct{} // likewise
 
@@ -275,10 +277,15 @@ func (t *notifier) send(n note) {
 		t.kernel.EntryNotify(t.f.node(n.ino), n.name) // where the name led elsewhere for the kernel
 	case n.name != "":
 		t.kernel.EntryNotify(t.f.node(n.ino), n.name)
-	case n.pages:
-		t.kernel.InodeNotify(t.f.node(n.ino), 0, 0)
 	default:
-		t.kernel.InodeNotify(t.f.node(n.ino), -1, 0)
+		from := int64(-1)
+		if n.pages {
+			from = 0
+		}
+		if t.kernel.InodeNotify(t.f.node(n.ino), from, 0) == fuse.ENOENT && t.f.lasting() && !n.again && t.f.knows(n.ino) {
+			// The first answer that tells of it is on its way, and would be believed for long.
+			time.AfterFunc(sizeWait, func() { t.tell(note{ino: n.ino, again: true}, always) })
+		}
 	}
 }
 
@@ -306,6 +313,7 @@ func (t *notifier) follow() error {
 	silent := time.AfterFunc(unheardTTL, t.hush)
 	defer func() { silent.Stop(); t.hush() }()
 	t.gap() // what happened before the stream began is unknown
+	t.begun.Store(true)
 	t.prompt.Store(true)
 	for behind := false; ; {
 		e, err := stream.Next()

@@ -32,6 +32,7 @@ type pageBook struct {
 	fetches  map[*fetch]struct{} // of those, the ones that the kernel does not have yet
 	readers  map[uint32]reader   // by thread
 	arriving span                // of the write that is being answered: pages may lack it
+	back     bool                // its last page was written back since
 	// tails counts how often the kernel came by the last page. It was quiet when that was last known to be in nobody's hand.
 	tails, quiet uint64
 }
@@ -176,7 +177,7 @@ func (b *pageBook) arrive(s span, size int64) *arrival {
 	if b.fetched = (span{}); suspect.empty() {
 		return nil
 	}
-	b.arriving = s
+	b.arriving, b.back = s, false
 	return a
 }
 
@@ -191,11 +192,21 @@ func (b *pageBook) arrived() {
 func (b *pageBook) beside(s span) []span {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if end := roundUp(b.arriving.to, memoryPage()); s.from < end && s.to > end-memoryPage() {
+		b.back = true
+	}
 	over := b.arriving.within(s)
 	if over.empty() {
 		return []span{s}
 	}
 	return slices.DeleteFunc([]span{{s.from, over.from}, {over.to, s.to}}, span.empty)
+}
+
+// wroteBack reports whether the last page of the arriving write was written back meanwhile.
+func (b *pageBook) wroteBack() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.back
 }
 
 // mend returns when no page lacks a write of data, or ctx ends. direct: the write passed the pages by.
@@ -216,8 +227,9 @@ func (t *notifier) mend(ctx context.Context, fl *file, a *arrival, data []byte, 
 		if direct {
 			t.kernel.InodeNotify(node, from, int64(len(data)))
 		} else if last := t.dropUnlike(node, from, data).hull(a.behind); !last.empty() {
-			// The writer's page stays locked until he is answered, and lacks nothing.
-			unlessBlocked(func() { t.kernel.InodeNotify(node, last.from, last.to-last.from) })
+			// The writer's page stays locked until he is answered, and lacks nothing. It is the last of his write, and not written back.
+			his := func() bool { return a.span.to <= roundUp(last.to, memoryPage()) && !fl.pages.wroteBack() }
+			unlessBlocked(func() { t.kernel.InodeNotify(node, last.from, last.to-last.from) }, his)
 		}
 		if !a.behind.empty() {
 			fl.pages.letGo(a.mark, t.f.o.CacheTTL)

@@ -2,11 +2,15 @@ package fs_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // slowly has each request op take a while, unless its deadline comes first.
@@ -101,4 +106,23 @@ func TestExitBesideASilentCluster(t *testing.T) {
 	}
 	answer()
 	eventually(t, "it is stored", func() bool { return content(t, fake, "log") == "written" })
+}
+
+// Nobody waits for a write in the background: the log tells of its error, and so does the next fsync.
+func TestBackgroundErrorIsLogged(t *testing.T) {
+	log, err := os.Create(t.TempDir() + "/log")
+	ok(t, err)
+	t.Cleanup(func() { log.Close() })
+	dir, fake, _ := mount(t, func(o *fs.Options) {
+		o.WritebackDelay, o.Logger = 50*time.Millisecond, slog.New(slog.NewTextHandler(log, nil))
+	})
+	f, _ := openLog(t, dir, fake, nil, 0)
+	fake.SetBefore(failing("write", object.KindQuota))
+	line(t, f, "late")
+	eventually(t, "the log tells", func() bool { text, _ := os.ReadFile(log.Name()); return bytes.Contains(text, []byte("a flush failed")) })
+	if err := f.Sync(); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("fsync: %v", err)
+	}
+	fake.SetBefore(nil)
+	ok(t, f.Sync())
 }

@@ -57,6 +57,9 @@ func (t *notifier) doubt() {
 }
 
 func (t *notifier) recallSoon() {
+	if !t.begun.Load() {
+		return // nothing was told for long yet
+	}
 	select {
 	case t.doubted <- struct{}{}:
 	default:

@@ -72,8 +72,9 @@ func awaitRun(threads []uint32) {
 	}
 }
 
-// unlessBlocked runs do, and waits for it only until it is seen waiting for a lock or a disk in the kernel, or cannot be seen.
-func unlessBlocked(do func()) {
+// unlessBlocked runs do and waits for it, but no longer than runPatience, and not once it was seen twice in a row waiting for a lock
+// or a disk in the kernel, or cannot be seen, if that is as expected.
+func unlessBlocked(do func(), expected func() bool) {
 	started, done := make(chan uint32), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -82,13 +83,15 @@ func unlessBlocked(do func()) {
 		started <- uint32(syscall.Gettid())
 		do()
 	}()
-	for thread, since := <-started, time.Now(); time.Since(since) < runPatience; {
+	for thread, since, seen := <-started, time.Now(), 0; time.Since(since) < runPatience; {
 		select {
 		case <-done:
 			return
 		case <-time.After(runAgain):
 		}
-		if fields := threadStat(thread); len(fields) == 0 || fields[0] == "D" {
+		if fields := threadStat(thread); len(fields) > 0 && fields[0] != "D" {
+			seen = 0
+		} else if seen++; seen >= 2 && expected() {
 			return
 		}
 	}

@@ -106,9 +106,13 @@ func TestLostMounts(t *testing.T) {
 	}
 	check(t, killed.Kill())
 	check(t, still.Pause())
+	lost := time.Now()
 
 	check(t, fstest.SetLock(opened(t, next.Dir+"/killed"), unix.F_OFD_SETLKW, unix.F_WRLCK, 0, 0))
 	check(t, unix.Flock(int(opened(t, next.Dir+"/lock").Fd()), unix.LOCK_EX))
+	if took := time.Since(lost); took > 10*lease {
+		t.Errorf("locks outlived a lease of %v by %v", lease, took-lease)
+	}
 	check(t, os.WriteFile(next.Dir+"/data", []byte("next owner"), 0o600))
 	check(t, still.Resume())
 	if _, err := lock.WriteString("x"); !errors.Is(err, syscall.EIO) {
@@ -181,7 +185,33 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	})
 	g.Go(func() error { return buildElsewhere(ctx, mounts[0].Dir, mounts[1].Dir, rounds) })
 	underWay := harness.Poll(ctx, time.Minute, func() error { _, err := os.Stat(mounts[0].Dir + "/repo/new2"); return err })
-	check(t, errors.Join(underWay, c.Nodes[2].Kill(), g.Wait()))
+	kinds := map[string]func(f *os.File) error{ // each is held at the node that is killed, and waited for at another
+		"flock": func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX) },
+		"fcntl": func(f *os.File) error { return fstest.SetLock(f, unix.F_SETLKW, unix.F_WRLCK, 0, 0) },
+		"OFD":   func(f *os.File) error { return fstest.SetLock(f, unix.F_OFD_SETLKW, unix.F_WRLCK, 0, 0) },
+	}
+	var holders []*os.File
+	for kind, lock := range kinds {
+		holder, waiter := opened(t, mounts[1].Dir+"/"+kind), opened(t, mounts[0].Dir+"/"+kind)
+		check(t, lock(holder))
+		holders = append(holders, holder)
+		g.Go(func() error {
+			err := error(unix.EINTR)
+			for errors.Is(err, unix.EINTR) {
+				err = lock(waiter)
+			}
+			if got, _ := io.ReadAll(waiter); err == nil && string(got) != "handed over" {
+				err = fmt.Errorf("%s was granted with %q in the file", kind, got)
+			}
+			return err
+		})
+	}
+	err = errors.Join(underWay, c.Nodes[2].Kill())
+	for _, holder := range holders {
+		_, written := holder.WriteString("handed over")
+		err = errors.Join(err, written, holder.Close())
+	}
+	check(t, errors.Join(err, g.Wait()))
 
 	for _, m := range mounts {
 		for _, mode := range modes {

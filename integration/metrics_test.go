@@ -21,10 +21,16 @@ import (
 func TestMetricsCatalogue(t *testing.T) {
 	need.Command(t, "curl")
 	n := startNode(t)
-	m := mount(t, n, "", "--cache-dir", t.TempDir())
+	address, err := harness.FreeAddress()
+	check(t, err)
+	m := mount(t, n, "", "--cache-dir", t.TempDir(), "--metrics", address)
 	sh(t, m.Dir, `mkdir box && echo hello > box/f`)
 	shown := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "$1/metrics"`, n.URL()))
-	shown = append(shown, metricLines(t, sh(t, m.Dir, `cat .stats`))...)
+	ofMount := metricLines(t, sh(t, m.Dir, `cat .stats`))
+	if scraped := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "http://$1/metrics"`, address)); !slices.Equal(slices.Sorted(slices.Values(scraped)), slices.Sorted(slices.Values(ofMount))) {
+		t.Errorf("the mount serves other metrics than .stats has:\n%s", strings.Join(scraped, "\n"))
+	}
+	shown = append(shown, ofMount...)
 
 	root, err := harness.Root()
 	check(t, err)

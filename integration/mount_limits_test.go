@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // mountMemory bounds what a mount takes, whatever the size of a directory; no buffer is in use.
@@ -201,5 +203,30 @@ func TestManyOpenFiles(t *testing.T) {
 		if want := strconv.Itoa(i); err != nil || string(got) != want {
 			t.Fatal(fmt.Errorf("descriptor %d reads %q, not %q: %w", i, got, want, err))
 		}
+	}
+}
+
+// A small write with its fsync is one entry of the log.
+func TestSmallDurableWriteIsOneCommit(t *testing.T) {
+	const writes = 50
+	n, m := mounted(t)
+	c, f := client(t, n, api.ClientOptions{}), opened(t, m.Dir+"/file")
+	_, err := f.Write(make([]byte, 8<<20))
+	check(t, errors.Join(err, f.Sync()))
+	var st unix.Stat_t
+	check(t, unix.Fstat(int(f.Fd()), &st))
+	single := 0
+	for i, before := 0, uint64(0); i <= writes; i++ {
+		_, err := f.WriteAt(bytes.Repeat([]byte{1}, 4096), int64(i)<<17)
+		check(t, errors.Join(err, f.Sync()))
+		now, err := c.GetAttr(t.Context(), object.InodeID(st.Ino))
+		check(t, err)
+		if now.Change == before+1 { // an index of the partition's log
+			single++
+		}
+		before = now.Change
+	}
+	if single < writes/2 { // now and then the node has an entry of its own
+		t.Errorf("only %d of %d writes were one entry", single, writes)
 	}
 }

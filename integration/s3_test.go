@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -50,12 +51,21 @@ func goSDK(t *testing.T, address string, root api.Credentials, n *harness.Node) 
 	if got := cli(t, n, "cat", "box/dir/a"); got != "by S3" {
 		t.Errorf("%q", got)
 	}
-	m := mount(t, n, "box")
+	m := mount(t, n, "box", "--cache-ttl", "24h")
 	raw, err := os.ReadFile(filepath.Join(m.Dir, "dir", "a"))
 	check(t, err)
 	if string(raw) != "by S3" {
 		t.Errorf("%q", raw)
 	}
+	_, err = c.PutObject(t.Context(), &s3.PutObjectInput{Bucket: box, Key: aws.String("dir/a"), Body: strings.NewReader("by S3 again")})
+	check(t, err)
+	check(t, harness.Poll(t.Context(), 10*time.Second, func() error { // stat asks nothing: the mount is told
+		info, err := os.Stat(filepath.Join(m.Dir, "dir", "a"))
+		if err == nil && info.Size() == int64(len(raw)) {
+			err = errors.New("the mount shows the object of before")
+		}
+		return err
+	}))
 	check(t, os.WriteFile(filepath.Join(m.Dir, "dir", "b"), []byte("by the mount"), 0o644))
 	out, err := c.GetObject(t.Context(), &s3.GetObjectInput{Bucket: box, Key: aws.String("dir/b")})
 	check(t, err)

@@ -28,6 +28,8 @@ type hub struct {
 	subs int           // subscriptions that are open
 	term uint64        // counts the times that the first one came
 	news chan struct{} // a token: subs has changed
+
+	unfed time.Time // when a node last failed to tell of a partition
 }
 
 func newHub() *hub {
@@ -168,9 +170,12 @@ func (n *Node) Subscribe(since map[object.PartitionID]uint64) *Subscription {
 }
 
 // Behind reports whether changes may be made of which subscribers hear late: a replica here has lost its leader, as all do within
-// two seconds on a node that is cut off.
+// two seconds on a node that is cut off, or no other node tells of a partition that is not here.
 func (n *Node) Behind() bool {
-	return slices.ContainsFunc(n.parts, func(p *partition) bool {
+	n.hub.mu.Lock()
+	unfed := time.Since(n.hub.unfed) < feedShun+feedLook
+	n.hub.mu.Unlock()
+	return unfed || slices.ContainsFunc(n.parts, func(p *partition) bool {
 		r := p.here.Load()
 		if r == nil {
 			return false

@@ -364,6 +364,9 @@ func (f *feeder) avoid(node string, parts []uint16) {
 	if len(parts) == 0 {
 		return
 	}
+	f.n.hub.mu.Lock()
+	f.n.hub.unfed = time.Now()
+	f.n.hub.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range parts {

@@ -118,6 +118,7 @@ func TestEventsOfPartitionsElsewhere(t *testing.T) {
 	if err := nodes[0].Close(); err != nil {
 		t.Fatal(err)
 	}
+	waitFor(t, "the other one to say that it is behind", nodes[1].Behind)
 	again, err := Open(t.Context(), nodes[0].cfg)
 	if err != nil {
 		t.Fatal(err)
