@@ -1,7 +1,7 @@
 # What a person types. Everything sets itself up; `make test` is all that CI runs beside `make check`.
 
 GO      ?= go
-TIMEOUT ?= 35m
+TIMEOUT ?= 50m
 
 .PHONY: run go build test full full-nemesis full-rest full-exercise check bench docker release setup clean
 

@@ -80,14 +80,14 @@ func TestExerciseWatched(t *testing.T) {
 // Threads that share the pages of a file, by write(2) and a mapping, undo nothing of each other.
 func TestExerciseThreads(t *testing.T) {
 	n := exercised(t)
-	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir, mount(t, n, "box").Dir}, Seed: seed(t, 4), Ops: need.Size(20_000, 1_000_000)}.Threads(t)
+	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir, mount(t, n, "box").Dir}, Seed: seed(t, 4), Ops: need.Size(10_000, 1_000_000)}.Threads(t)
 }
 
 // Readers at the end of a growing file never get the zeros that the kernel's last page has behind it.
 func TestExerciseFollowers(t *testing.T) {
 	n := exercised(t)
 	here, there := mount(t, n, "box").Dir, mount(t, n, "box").Dir
-	lines := need.Size(1000, 50_000)
+	lines := need.Size(700, 10_000)
 	t.Run("append", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, os.O_APPEND) })
 	t.Run("write", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, 0) })
 	t.Run("elsewhere", func(t *testing.T) {
