@@ -8,7 +8,7 @@ import (
 
 // called notes a name that leads to a file, for buckets that keep versions, which stand under names, while the kernel opens numbers; and for limited:
 // there the name before counts, too, since a lookup can be answered after a rename that it was asked before.
-// For recall, too. It returns the name that is forgotten for it, if any.
+// A lasting mount needs it to take the name back from the kernel (recall.go). It returns the name that is forgotten in its place, if any.
 func (t *nodeTable) called(ino object.InodeID, at spot, keeps bool) (before *spot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
