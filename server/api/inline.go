@@ -39,12 +39,17 @@ type inline struct {
 // inlineConn is a connection that has no goroutine.
 type inlineConn struct {
 	net.Conn
-	raw   syscall.RawConn  // below TLS
+	tcp   net.Conn         // below TLS
+	raw   syscall.RawConn  // of tcp
 	in    io.LimitedReader // below r
 	r     *bufio.Reader
 	w     *bufio.Writer
 	since time.Time // it is idle
 }
+
+// Close ends the connection without TLS's goodbye (close_notify). That is a write, which may block, and until it is done reads go on:
+// what the other side says to the goodbye would be taken for the answer to a call that was given up.
+func (c *inlineConn) Close() error { return c.tcp.Close() }
 
 func newInline(t *http.Transport) *inline {
 	return &inline{Transport: t, idle: map[string][]*inlineConn{}}
@@ -139,6 +144,7 @@ func (t *inline) dial(ctx context.Context, to *url.URL) (*inlineConn, error) {
 	if err != nil {
 		return nil, err
 	}
+	tcp := conn
 	raw, err := conn.(*watchedConn).Conn.(syscall.Conn).SyscallConn()
 	if err == nil && to.Scheme == "https" {
 		config := t.TLSClientConfig.Clone()
@@ -149,10 +155,10 @@ func (t *inline) dial(ctx context.Context, to *url.URL) (*inlineConn, error) {
 		conn, err = secure, secure.HandshakeContext(ctx)
 	}
 	if err != nil {
-		conn.Close()
+		tcp.Close()
 		return nil, err
 	}
-	c := &inlineConn{Conn: conn, raw: raw, in: io.LimitedReader{R: conn}, w: bufio.NewWriterSize(conn, inlineBuffer)}
+	c := &inlineConn{Conn: conn, tcp: tcp, raw: raw, in: io.LimitedReader{R: conn}, w: bufio.NewWriterSize(conn, inlineBuffer)}
 	c.r = bufio.NewReaderSize(&c.in, inlineBuffer)
 	return c, nil
 }
@@ -163,7 +169,7 @@ func (t *inline) put(key string, c *inlineConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.idle[key]) >= t.MaxIdleConnsPerHost {
-		go c.Close() // under TLS that writes
+		c.Close()
 		return
 	}
 	t.idle[key] = append(t.idle[key], c)

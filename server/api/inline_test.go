@@ -19,7 +19,8 @@ func TestInlineConnections(t *testing.T) {
 	for _, scheme := range []string{"http", "https"} {
 		t.Run(scheme, func(t *testing.T) {
 			var opened atomic.Int32
-			srv := httptest.NewUnstartedServer(http.HandlerFunc(misbehave))
+			waits := make(chan struct{})
+			srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { misbehave(w, r, waits) }))
 			srv.Config.ConnState = func(_ net.Conn, s http.ConnState) {
 				if s == http.StateNew {
 					opened.Add(1)
@@ -34,6 +35,15 @@ func TestInlineConnections(t *testing.T) {
 			}
 			defer srv.Close()
 			transport := newInline(newTransport(o))
+			var gaveUp atomic.Bool
+			dial := transport.DialContext
+			transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, network, addr)
+				if w, ok := conn.(*watchedConn); ok {
+					w.Conn = preempted{w.Conn.(*net.TCPConn), &gaveUp}
+				}
+				return conn, err
+			}
 			defer transport.CloseIdleConnections()
 			get := func(ctx context.Context, path string, most int64) (string, error) {
 				req, _ := http.NewRequestWithContext(ctx, "GET", srv.URL+path, nil)
@@ -65,12 +75,14 @@ func TestInlineConnections(t *testing.T) {
 				}
 				next(c.path, c.costs)
 			}
+			// What a server says because the call was given up is no answer to it.
 			for _, path := range []string{"/silent", "/stalls"} {
-				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-				if _, err := get(ctx, path, 100); !errors.Is(err, context.DeadlineExceeded) {
+				ctx, cancel := context.WithCancel(t.Context())
+				go func() { <-waits; gaveUp.Store(true); cancel() }()
+				if _, err := get(ctx, path, 100); !errors.Is(err, context.Canceled) {
 					t.Errorf("%s: %v", path, err)
 				}
-				cancel()
+				gaveUp.Store(false)
 				next(path, 1)
 			}
 			srv.CloseClientConnections()
@@ -81,8 +93,22 @@ func TestInlineConnections(t *testing.T) {
 	}
 }
 
-// misbehave answers with the path, in the way that it names.
-func misbehave(w http.ResponseWriter, r *http.Request) {
+// preempted is a connection whose writer loses his processor after each write, while now is set.
+type preempted struct {
+	*net.TCPConn
+	now *atomic.Bool
+}
+
+func (c preempted) Write(p []byte) (int, error) {
+	n, err := c.TCPConn.Write(p)
+	if c.now.Load() {
+		time.Sleep(100 * time.Millisecond)
+	}
+	return n, err
+}
+
+// misbehave answers with the path, in the way that it names; it tells when it waits for the client to give up.
+func misbehave(w http.ResponseWriter, r *http.Request, waits chan<- struct{}) {
 	switch r.URL.Path {
 	case "/empty":
 		return
@@ -100,6 +126,7 @@ func misbehave(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 		fallthrough
 	case "/silent":
+		waits <- struct{}{}
 		<-r.Context().Done()
 	}
 	io.WriteString(w, r.URL.Path)
