@@ -4,7 +4,11 @@ import (
 	"context"
 	"io"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -533,36 +537,61 @@ func (n *Node) xattr(ctx context.Context, c *namespace.SetXattr) error {
 // it is not renewed (by Hold of the same files) for the lease period, at this node
 // or at another. All that are there are held; KindStale when one is gone already.
 func (n *Node) Hold(ctx context.Context, session object.UploadID, inos []object.InodeID) error {
-	var stale error
-	nameless := map[object.PartitionID][]object.InodeID{}
+	byPartition := map[object.PartitionID][]object.InodeID{}
 	for _, ino := range inos {
-		links, err := n.hold(ctx, session, ino)
-		switch {
-		case object.IsKind(err, object.KindStale):
-			stale = err
-		case err != nil:
-			return err // an earlier hold stands as it did
-		case links == 0:
-			nameless[ino.Partition()] = append(nameless[ino.Partition()], ino)
+		byPartition[ino.Partition()] = append(byPartition[ino.Partition()], ino)
+	}
+	var parts errgroup.Group // side by side: one without a leader keeps no other from its holds
+	var stale atomic.Pointer[error]
+	for id, all := range byPartition {
+		parts.Go(func() error { return n.holdIn(ctx, id, session, all, max(1, holdsAtOnce/len(byPartition)), &stale) })
+	}
+	if err := parts.Wait(); err != nil || stale.Load() == nil {
+		return err // an earlier hold stands as it did
+	}
+	return *stale.Load()
+}
+
+// holdIn is Hold in one partition, of so many inodes at once; stale gets the error of an inode that is gone.
+func (n *Node) holdIn(ctx context.Context, id object.PartitionID, session object.UploadID, inos []object.InodeID, atOnce int, stale *atomic.Pointer[error]) error {
+	var mu sync.Mutex // guards nameless
+	var nameless []object.InodeID
+	g, each := errgroup.WithContext(ctx)
+	g.SetLimit(atOnce)
+	for _, ino := range inos {
+		g.Go(func() error {
+			links, err := n.hold(each, session, ino)
+			if object.IsKind(err, object.KindStale) {
+				stale.Store(&err)
+				return nil
+			}
+			if mu.Lock(); err == nil && links == 0 {
+				nameless = append(nameless, ino)
+			}
+			mu.Unlock()
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for list := range slices.Chunk(nameless, maxKeep) {
+		gone, err := n.holdNameless(ctx, n.parts[id], session, list)
+		if err != nil {
+			return err
+		}
+		if gone != nil {
+			stale.Store(&gone)
 		}
 	}
-	for id, all := range nameless {
-		for list := range slices.Chunk(all, maxKeep) {
-			gone, err := n.holdNameless(ctx, n.parts[id], session, list)
-			if err != nil {
-				return err
-			}
-			if gone != nil {
-				stale = gone
-			}
-		}
-	}
-	return stale
+	return nil
 }
 
 const (
 	// maxKeep bounds the inodes of one Keep entry.
 	maxKeep = 1000
+	// holdsAtOnce is how many inodes are looked at side by side: those of a partition share a round of its quorum.
+	holdsAtOnce = 64
 	// holdTries is how often a hold that runs out while it is made is made anew.
 	holdTries = 5
 )

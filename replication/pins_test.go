@@ -207,3 +207,31 @@ func TestGarbageSharesEntries(t *testing.T) {
 		t.Errorf("%d unlinks took %d entries more", files, more)
 	}
 }
+
+// Files are held though others that are reported with them live in a partition without a leader.
+func TestHoldsBesideALostPartition(t *testing.T) {
+	nodes := nodesOf(t, 3, 1, 8)
+	n, ctx := nodes[0], t.Context()
+	mkBox(t, n, "box", object.DefaultScheme)
+	var lost, there object.InodeID
+	for i := 0; lost == 0 || there == 0; i++ {
+		f := newFile(t, n, mkdirs(t, n, fmt.Sprint("d", i)), "f", "").ID
+		if n.parts[f.Partition()].here.Load() != nil {
+			there = f
+		} else if nodes[2].parts[f.Partition()].here.Load() != nil {
+			lost = f
+		}
+	}
+	if err := nodes[2].Close(); err != nil {
+		t.Fatal(err)
+	}
+	session := newUploadID()
+	short, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := n.Hold(short, session, []object.InodeID{lost, there}); err == nil {
+		t.Error("all are said to be held")
+	}
+	if sure, err := n.parts[there.Partition()].pins.Hold(ctx, there, session); err != nil || !sure {
+		t.Errorf("the file that is there was not held: %v", err)
+	}
+}
