@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"time"
@@ -291,9 +292,21 @@ func isBackground(env lookupEnv) bool {
 	return ok
 }
 
+// cacheDir is os.UserCacheDir, also without HOME: as systemd starts the helper of a mount.
+func cacheDir() (string, error) {
+	dir, err := os.UserCacheDir()
+	if err == nil {
+		return dir, nil
+	}
+	if me, e := user.Current(); e == nil && filepath.IsAbs(me.HomeDir) {
+		return filepath.Join(me.HomeDir, ".cache"), nil
+	}
+	return "", err
+}
+
 // logFileFor is where a mount in the background logs when nothing else is said.
 func logFileFor(dir string) (string, error) {
-	cache, err := os.UserCacheDir()
+	cache, err := cacheDir()
 	if err != nil {
 		return "", advise(fmt.Errorf("no place for the mount's log: %w", err), "Name one with --log-file FILE.")
 	}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os/user"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -65,5 +67,18 @@ func TestIDMap(t *testing.T) {
 	m, err := idMap("uid-map", []string{"1000:0", "100000:5:65536"})
 	if want := (fs.IDMap{{Local: 1000, Stored: 0, Count: 1}, {Local: 100000, Stored: 5, Count: 65536}}); err != nil || !slices.Equal(m, want) {
 		t.Errorf("%v, %v", m, err)
+	}
+}
+
+// systemd starts a mount's helper without HOME.
+func TestLogFileWithoutHome(t *testing.T) {
+	t.Setenv("HOME", "")
+	t.Setenv("XDG_CACHE_HOME", "")
+	me, err := user.Current()
+	if err != nil {
+		t.Skip("this user has no home: ", err)
+	}
+	if dir, err := cacheDir(); err != nil || dir != filepath.Join(me.HomeDir, ".cache") {
+		t.Errorf("%q, %v", dir, err)
 	}
 }
