@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -165,13 +167,29 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	sh(t, mounts[0].Dir, `git init -q -b main repo && cd repo && echo 0 > file && git add file && git commit -qm 0 && git clone -q --no-local . ../clone`)
 
 	g, ctx := errgroup.WithContext(t.Context())
-	for _, m := range mounts {
+	var killed atomic.Bool
+	var appended [4]int
+	transactions := map[string]*atomic.Int32{}
+	for _, mode := range modes {
+		transactions[mode] = new(atomic.Int32)
+	}
+	for i, m := range mounts {
 		for _, mode := range modes {
-			g.Go(func() error { return writeDatabase(ctx, m.Dir, mode, rounds) })
+			g.Go(func() (err error) {
+				for n := range across(&killed, rounds) {
+					if err = writeDatabase(ctx, m.Dir, mode); err != nil {
+						return fmt.Errorf("transaction %d: %w", n, err)
+					}
+					transactions[mode].Add(1)
+				}
+				return nil
+			})
 		}
 		for writer := range 2 {
-			g.Go(func() error {
-				return appendLines(filepath.Join(m.Dir, "lines"), fmt.Sprintf("%s %d", filepath.Dir(m.Dir), writer), 10*rounds)
+			g.Go(func() (err error) {
+				who := 2*i + writer
+				appended[who], err = appendLines(filepath.Join(m.Dir, "lines"), who, across(&killed, 10*rounds))
+				return err
 			})
 		}
 	}
@@ -207,6 +225,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 		})
 	}
 	err = errors.Join(underWay, c.Nodes[2].Kill())
+	killed.Store(true)
 	for _, holder := range holders {
 		_, written := holder.WriteString("handed over")
 		err = errors.Join(err, written, holder.Close())
@@ -215,13 +234,13 @@ func TestWorkOnTwoMounts(t *testing.T) {
 
 	for _, m := range mounts {
 		for _, mode := range modes {
-			want := fmt.Sprintf("ok\n%d\n%d\n", 2*rounds, 2*rounds)
+			want := fmt.Sprintf("ok\n%[1]d\n%[1]d\n", transactions[mode].Load())
 			if out := sh(t, m.Dir, `sqlite3 "$1.db" ".timeout 60000" "PRAGMA integrity_check; SELECT v FROM n; SELECT count(*) FROM t;"`, mode); out != want {
 				t.Errorf("the database in mode %s says %q, want %q", mode, out, want)
 			}
 		}
 	}
-	wantLines(t, filepath.Join(mounts[0].Dir, "lines"), 4, 10*rounds)
+	wantLines(t, filepath.Join(mounts[0].Dir, "lines"), appended[:])
 	check(t, harness.Poll(t.Context(), time.Minute, func() error { // names are believed for a second
 		out, err := try(t.Context(), mounts[1].Dir+"/repo", `git fsck --strict && git status --porcelain && git -C ../clone fsck --strict && git -C ../clone log -1 --format=%s origin/main`)
 		if err == nil && strings.TrimSpace(out) != fmt.Sprint(rounds) {
@@ -260,33 +279,43 @@ func buildElsewhere(ctx context.Context, source, build string, rounds int) error
 	return nil
 }
 
-// writeDatabase makes transactions that read what they write, each in a process of its own.
-func writeDatabase(ctx context.Context, dir, mode string, rounds int) error {
-	_, err := try(ctx, dir, `for i in $(seq "$2"); do
-		sqlite3 -bail "$1.db" ".timeout 300000" "PRAGMA journal_mode=$1; BEGIN IMMEDIATE; UPDATE n SET v = v + 1; INSERT INTO t(v) SELECT randomblob(3000) FROM n; COMMIT;" >/dev/null; done`,
-		mode, fmt.Sprint(rounds))
+// across counts from 0 until a flag is set and at least to a number, and goes on for a quarter of that.
+func across(flag *atomic.Bool, least int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i, after := 0, 0; after < least/4 && yield(i); i++ {
+			if flag.Load() && i >= least*3/4 {
+				after++
+			}
+		}
+	}
+}
+
+// writeDatabase makes a transaction that reads what it writes, in a process of its own.
+func writeDatabase(ctx context.Context, dir, mode string) error {
+	_, err := try(ctx, dir, `sqlite3 -bail "$1.db" ".timeout 300000" "PRAGMA journal_mode=$1; BEGIN IMMEDIATE; UPDATE n SET v = v + 1; INSERT INTO t(v) SELECT randomblob(3000) FROM n; COMMIT;" >/dev/null`, mode)
 	return err
 }
 
-func appendLines(path, who string, count int) error {
+// appendLines appends a line for each number, and returns how many.
+func appendLines(path string, who int, numbers iter.Seq[int]) (count int, err error) {
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	for i := range count {
-		_, err := fmt.Fprintf(f, "%s: line %d\n", who, i)
+	for i := range numbers {
+		_, err := fmt.Fprintf(f, "%d: line %d\n", who, i)
 		if err == nil && i%3 == 0 { // else all would be one append
 			err = f.Sync()
 		}
-		if err != nil {
-			return errors.Join(err, f.Close())
+		if count++; err != nil {
+			return count, errors.Join(err, f.Close())
 		}
 	}
-	return f.Close()
+	return count, f.Close()
 }
 
 // wantLines checks that a file has each writer's lines, whole, once, and in order.
-func wantLines(t *testing.T, path string, writers, count int) {
+func wantLines(t *testing.T, path string, counts []int) {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	check(t, err)
@@ -298,12 +327,9 @@ func wantLines(t *testing.T, path string, writers, count int) {
 		}
 		next[who]++
 	}
-	if len(next) != writers {
-		t.Errorf("%d writers have lines, want %d", len(next), writers)
-	}
-	for who, n := range next {
-		if n != count {
-			t.Errorf("%s has %d lines, want %d", who, n, count)
+	for who, count := range counts {
+		if n := next[fmt.Sprint(who)]; n != count {
+			t.Errorf("writer %d has %d lines, want %d", who, n, count)
 		}
 	}
 }
