@@ -220,6 +220,12 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	if err != nil {
 		return statusOfInode(err)
 	}
+	if h != nil && in.Valid&fuse.FATTR_KILL_SUIDGID != 0 {
+		h.f.mu.Lock()
+		f.killPriv(h.f, in.Caller) // once more, when the answer tells of a mode that others have set
+		h.f.unprivileged.there = h.f.isDirty()
+		h.f.mu.Unlock()
+	}
 	if a.Size != nil {
 		f.nodes.cut(ino, n.Size)
 		f.nodes.reaches(ino, n.Size)
@@ -293,6 +299,9 @@ func (f *filesystem) setattr(ctx context.Context, ino object.InodeID, a api.SetA
 	if fl != nil {
 		fl.mu.Lock()
 		dirty := fl.isDirty()
+		if a.Mode != nil {
+			fl.unprivileged.there = false // this mode comes after his change
+		}
 		fl.mu.Unlock()
 		if a.Size != nil && h == nil && dirty {
 			// Written since SetAttr flushed it.

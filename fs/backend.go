@@ -58,6 +58,8 @@ type Backend interface {
 	Accessed(ctx context.Context, reads []api.Access) error
 	// StatFS tells the capacity as the bucket of an inode has it.
 	StatFS(ctx context.Context, ino object.InodeID) (api.Usage, error)
+	// Reserve sets how much room in the bucket of a directory is kept for this client's writes, for a time.
+	Reserve(ctx context.Context, dir object.InodeID, least, most int64) (api.Reservation, error)
 	// Endpoint names the node that calls go to at present. Holds are that node's
 	// memory: another one has to be told of them.
 	Endpoint() string

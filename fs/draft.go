@@ -278,8 +278,8 @@ func (s *sender) toDraft() error {
 func (s *sender) changeDraft(send func(ctx context.Context) (*object.Inode, error)) error {
 	return s.request(func(ctx context.Context) error {
 		n, err := send(s.f.ofDraft(ctx, s.fl))
-		if err == nil && n.Room != nil {
-			s.fl.hasRoom(*n.Room)
+		if err == nil {
+			s.fl.hasRoom(n)
 		}
 		return err
 	})

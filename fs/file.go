@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -27,7 +28,7 @@ type file struct {
 
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
-	baseAt   time.Time // when its Room was told
+	roomIn   object.InodeID // where its bytes need a reservation, since an answer said that room is scarce; 0: nowhere
 	opens    int
 	writers  int
 	mapped   bool // it was written through a mapping
@@ -43,6 +44,8 @@ type file struct {
 	losses   uint64        // how many there were; each open has its own mark of those it was told
 	told     uint64        // Sync's mark
 	locks    lockBook
+
+	unprivileged unprivileged
 }
 
 // handle is one open of a file. It is what the kernel calls fh.
@@ -185,12 +188,7 @@ func (fl *file) learn(n *object.Inode) {
 			}
 		}(fl.look().Size)
 	}
-	if fl.base != nil && fl.base.Room != nil && n.Room == nil { // not every answer tells it
-		kept := *n
-		kept.Room, fl.base = fl.base.Room, &kept
-		return
-	}
-	fl.base, fl.baseAt = n, time.Now()
+	fl.base, fl.roomIn = n, cmp.Or(n.RoomIn, fl.roomIn) // not every answer tells it
 }
 
 // look is what the file looks like from here: the cluster's record under the
@@ -260,6 +258,7 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		}
 	}
 	h := f.newHandle(n, in.Flags)
+	h.direct = h.direct || f.unseenFollower(in, n)
 	if !h.direct && in.Flags&syscall.O_ACCMODE != syscall.O_WRONLY {
 		h.f.pages.reading(in.Pid)
 	}
@@ -271,9 +270,7 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 			return status(err)
 		}
 	}
-	if n.Room != nil {
-		h.f.hasRoom(*n.Room)
-	}
+	h.f.hasRoom(n)
 	f.nodes.tell(n, asked, until)
 	h.ahead.give(content, n.Version)
 	if in.Flags&syscall.O_TRUNC != 0 {
@@ -326,6 +323,15 @@ func (f *filesystem) bypass(fl *file, flags uint32) bool {
 		return flags&syscall.O_ACCMODE == syscall.O_WRONLY || f.mapsDirect
 	}
 	return flags&(syscall.O_ACCMODE|syscall.O_TRUNC) == syscall.O_RDONLY && f.mapsDirect && fl.appenders.Load() > 0
+}
+
+// growing is for how long after its last change a file is taken for one that may grow on.
+const growing = time.Minute
+
+// unseenFollower reports whether a reader passes the pages by since he cannot be waited for when the file grows (awaitRun): he is of
+// another pid namespace. Who reads a file that rests keeps them: else no program beside a container's mount would have a cache.
+func (f *filesystem) unseenFollower(in *fuse.OpenIn, n *object.Inode) bool {
+	return in.Pid == 0 && in.Flags&(syscall.O_ACCMODE|syscall.O_TRUNC) == syscall.O_RDONLY && f.mapsDirect && time.Since(time.Unix(0, n.Mtime)) < growing
 }
 
 func (h *handle) openFlags() uint32 {

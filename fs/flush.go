@@ -21,6 +21,7 @@ type flushJob struct {
 	done   chan struct{}
 	err    error  // read it after done
 	settle bool   // it only finds out what came of an earlier one; what is dirty is sent by the next
+	more   bool   // its answer called for another change; read it after done
 	spill  bool   // it only frees memory: the file is not to show what it sends
 	share  *share // with spill: to be copied behind that
 	void   bool   // the session whose changes it sends is over: no request begins. Under leases.mu and the file's lock
@@ -48,7 +49,7 @@ func (f *filesystem) flush(ctx context.Context, fl *file) error {
 			if ours && object.IsKind(job.err, object.KindNoSpace) && f.roomComes(ctx, since) {
 				continue
 			}
-			if ours && (job.err != nil || !job.settle) {
+			if ours && (job.err != nil || !job.settle && !job.more) {
 				return job.err
 			}
 			// What another's job could not send is dirty again: try it ourselves.
@@ -130,6 +131,7 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 			s.unsure.kept.Done()
 		}
 	}
+	job.more = job.err == nil && f.killLate(fl) && !job.spill
 	if job.spill && job.err == nil {
 		if fl.spilled += sent; fl.spilled >= pieceSize || job.share != nil { // its writer is in the middle of something
 			fl.spilled, fl.dirtyAt = 0, time.Now()

@@ -264,7 +264,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 			return 0, status(err)
 		}
 	}
-	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), held, tail)
+	taken, err := f.fits(caller{cancel, in.Pid}, h.f, off, int64(len(data)), tail)
 	defer taken()
 	if err != nil {
 		f.wmem.put(held)
@@ -453,6 +453,7 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st
 		return statusOfInode(err)
 	}
 	f.settled(h.f, n)
+	f.dropPriv(h.f, in.Caller) // that others have set meanwhile
 	return fuse.OK
 }
 
@@ -511,6 +512,7 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 		return 0, statusOfInode(err)
 	}
 	f.settled(dst.f, n)
+	f.dropPriv(dst.f, in.Caller) // that others have set meanwhile
 	return uint32(copied), fuse.OK
 }
 

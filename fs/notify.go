@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,6 +26,9 @@ const (
 	// it throws the answer away, and ends a read at the old size. What is held back for that is of other changes.
 	sizeWait   = 500 * time.Millisecond
 	sizeAnswer = 50 * time.Millisecond
+	// unlinkWait is for how long it is looked whether a file that lost a name has another, and maxUnlinked of how many at a time.
+	unlinkWait  = 300 * time.Millisecond
+	maxUnlinked = 64
 	// reconnectDelay is between two attempts to open the stream.
 	reconnectDelay = 500 * time.Millisecond
 )
@@ -67,11 +71,12 @@ type named struct {
 type notifier struct {
 	f       *filesystem
 	kernel  *fuse.Server
-	live    atomic.Bool   // the stream is open
-	prompt  atomic.Bool   // and has told something within unheardTTL, and its node is not behind
-	begun   atomic.Bool   // it has been so
-	wake    chan struct{} // has room for one
-	doubted chan struct{} // likewise
+	live    atomic.Bool         // the stream is open
+	prompt  atomic.Bool         // and has told something within unheardTTL, and its node is not behind
+	begun   atomic.Bool         // it has been so
+	wake    chan struct{}       // has room for one
+	doubted chan struct{}       // likewise
+	asking  *semaphore.Weighted // whether files have a name still
 
 	mu    sync.Mutex      // guards what follows
 	queue map[note]uint64 // with the change that each is of; always: of any
@@ -88,7 +93,7 @@ type notifier struct {
 
 func newNotifier(f *filesystem) *notifier {
 	return &notifier{f: f, wake: make(chan struct{}, 1), doubted: make(chan struct{}, 1), queue: map[note]uint64{}, own_: map[change]struct{}{},
-		expected: map[named]int{}}
+		expected: map[named]int{}, asking: semaphore.NewWeighted(maxUnlinked)}
 }
 
 // own notes a change of our own by the record that it left.
@@ -363,11 +368,7 @@ func (t *notifier) handle(e api.Event) {
 		t.f.epoch.Add(1)
 		t.f.nodes.disturbed(dir)
 		if legalName(string(e.Name)) && !found {
-			removed := object.InodeID(e.Removed)
-			if !t.f.knows(removed) || t.f.nodes.file(removed) != nil {
-				removed = 0 // the kernel would wait for the file's lock, and tell inotify at the last close at the earliest
-			}
-			t.tell(note{ino: dir, name: string(e.Name), removed: removed}, always)
+			t.entry(note{ino: dir, name: string(e.Name)}, object.InodeID(e.Removed), object.InodeID(e.Unlinked))
 		}
 		t.tell(note{ino: dir}, e.Index)
 	case e.Kind == api.EventInode:
@@ -385,6 +386,35 @@ func (t *notifier) handle(e api.Event) {
 		}
 		t.tell(note{ino: ino, pages: true}, e.Index)
 	}
+}
+
+// entry has the kernel drop a name, and tells it where the file has no other. removed is known to have none; of unlinked the cluster
+// is asked first, for a moment: the kernel finds the file by that name.
+func (t *notifier) entry(n note, removed, unlinked object.InodeID) {
+	// Of an open file the kernel would wait for the lock, and tell inotify at the last close at the earliest.
+	watched := func(ino object.InodeID) bool { return t.f.knows(ino) && t.f.nodes.file(ino) == nil }
+	if watched(removed) {
+		n.removed = removed
+	}
+	if !watched(unlinked) || !t.asking.TryAcquire(1) {
+		t.tell(n, always)
+		return
+	}
+	go func() {
+		defer t.asking.Release(1)
+		ctx, cancel := context.WithTimeout(t.f.ctx, unlinkWait)
+		defer cancel()
+		for {
+			i, err := t.f.b.GetAttr(ctx, unlinked)
+			if (gone(err) || err == nil && i.Nlink == 0) && watched(unlinked) {
+				n.removed = unlinked
+			}
+			if err != nil || i.Nlink != 1 && !i.IsDir() || n.removed != 0 || !pause(ctx, unlinkWait/10) { // the one may be this one still
+				break
+			}
+		}
+		t.tell(n, always)
+	}()
 }
 
 // knows reports whether the kernel may have something of the inode cached.

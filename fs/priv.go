@@ -34,9 +34,33 @@ func inGroup(c fuse.Caller, gid uint32) bool {
 // killPriv takes them away with the next flush. The file's lock is held.
 func (f *filesystem) killPriv(fl *file, c fuse.Caller) {
 	n := fl.look()
-	if mode := f.withoutPriv(n, c); mode != n.Mode {
+	mode := f.withoutPriv(n, c)
+	if mode != n.Mode {
 		f.changeLocked(fl, func(l *layer, now int64) { l.setAttr(api.SetAttr{Mode: &mode}, now) })
 	}
+	fl.unprivileged = unprivileged{true, c, mode}
+}
+
+// unprivileged is the last one who made a change that is not sent yet, and may not keep setuid and setgid.
+type unprivileged struct {
+	there bool
+	fuse.Caller
+	mode uint32 // that the file was left with
+}
+
+// killLate is killPriv once more, when the answer to a change tells of a mode that others have set meanwhile. It reports whether
+// there is more to send. The file's lock is held.
+func (f *filesystem) killLate(fl *file) (more bool) {
+	u := fl.unprivileged
+	if !u.there {
+		return false
+	}
+	if mode := fl.look().Mode; mode != u.mode {
+		f.killPriv(fl, u.Caller)
+		more = fl.unprivileged.mode != mode
+	}
+	fl.unprivileged.there = fl.isDirty()
+	return more
 }
 
 // dropPriv is killPriv for calls with which the kernel does not tell whether the caller may keep them: root may.
@@ -45,6 +69,7 @@ func (f *filesystem) dropPriv(fl *file, c fuse.Caller) {
 	defer fl.mu.Unlock()
 	if c.Uid != 0 {
 		f.killPriv(fl, c)
+		fl.unprivileged.there = fl.isDirty()
 	}
 }
 

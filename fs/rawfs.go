@@ -48,6 +48,7 @@ type filesystem struct {
 	leases   *leases
 	atimes   *atimes
 	walks    *walks
+	rooms    rooms
 	retries  retries
 	disk     *diskcache.Cache // keeps what was read; nil: nothing does
 	// mapsDirect: the kernel maps files that are open past its pages (Linux 6.6). Set before the first request.
@@ -97,7 +98,7 @@ func newFilesystem(o Options, root object.InodeID) *filesystem {
 
 // start begins the work that no request asks for.
 func (f *filesystem) start() {
-	for _, run := range []func(){f.holds.run, f.notes.run, f.notes.listen, f.notes.recall, f.writeback, f.atimes.run, f.leases.run, f.dropAsides} {
+	for _, run := range []func(){f.holds.run, f.notes.run, f.notes.listen, f.notes.recall, f.writeback, f.atimes.run, f.leases.run, f.renewRooms, f.dropAsides} {
 		f.wg.Add(1)
 		go func() { defer f.wg.Done(); run() }()
 	}

@@ -46,7 +46,9 @@ func newMetrics(f *filesystem) *metrics {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "bucketdb_mount_" + name, Help: help}, value)
 	}
 	m.registry.MustRegister(m.took, m.failed, m.read, m.written,
-		gauge("unflushed_bytes", "Bytes that were written and are not in the cluster yet.", func() float64 { return float64(max(0, f.unsent())) }),
+		gauge("unflushed_bytes", "Bytes that were written and are not in the cluster yet.", func() float64 {
+			return float64(f.unsent(func(_ *file, bytes int64) int64 { return bytes }))
+		}),
 		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.rmem.stats(); return float64(used) }),
 		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together: a share of --memory.", func() float64 { return float64(f.o.MemoryBytes) }),
 		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.count()) }),

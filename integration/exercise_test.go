@@ -1,10 +1,13 @@
 package integration
 
 import (
+	"errors"
 	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
@@ -90,6 +93,23 @@ func TestExerciseFollowers(t *testing.T) {
 	lines := need.Size(700, 10_000)
 	t.Run("append", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, os.O_APPEND) })
 	t.Run("write", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, 0) })
+	t.Run("unseen", func(t *testing.T) {
+		dir := mountBy(t, harness.StartMountApart, n, "box").Dir
+		posix.Exercise{Dirs: []string{dir}, Ops: lines / 4}.Followers(t, os.O_APPEND|os.O_CREATE)
+		// That race is too rare for the above to show it. So: they have no pages of a file that may grow, and have them of one that rests.
+		sh(t, dir, `head -c 100000 /dev/zero | tee new >old; touch -d yesterday old; cat new old >/dev/null`)
+		for name, want := range map[string]bool{"/new": false, "/old": true} {
+			f, err := os.Open(dir + name)
+			check(t, err)
+			var pages unix.Cachestat_t
+			if err = errors.Join(unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0), f.Close()); err != nil {
+				need.Skip(t, "this takes Linux 6.6: %v", err)
+			}
+			if pages.Cache > 0 != want {
+				t.Errorf("the kernel has %d pages of %s", pages.Cache, name)
+			}
+		}
+	})
 	t.Run("elsewhere", func(t *testing.T) {
 		posix.Exercise{Dirs: []string{here, there}, Ops: lines / 4}.Followers(t, os.O_APPEND|os.O_TRUNC)
 	})

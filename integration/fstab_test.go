@@ -113,6 +113,7 @@ func TestDeadMountIsReplaced(t *testing.T) {
 
 // TestHardMount: with --hard a program waits for a node that is away longer than the client tries otherwise.
 func TestHardMount(t *testing.T) {
+	t.Parallel() // it waits most of the time
 	need.FUSE(t)
 	n := startNode(t)
 	cli(t, n, "mb", "box")

@@ -91,9 +91,15 @@ func client(t testing.TB, n *harness.Node, o api.ClientOptions) *api.Client {
 // mount mounts target on a directory of its own.
 func mount(t testing.TB, n *harness.Node, target string, args ...string) *harness.Mount {
 	t.Helper()
+	return mountBy(t, harness.StartMount, n, target, args...)
+}
+
+// mountBy is mount with another way to start one.
+func mountBy(t testing.TB, start func(context.Context, string, string, string, string, ...string) (*harness.Mount, error), n *harness.Node, target string, args ...string) *harness.Mount {
+	t.Helper()
 	need.FUSE(t)
 	dir := filepath.Join(t.TempDir(), "mnt")
-	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), target, dir, args...)
+	m, err := start(t.Context(), n.Binary, n.URL(), target, dir, args...)
 	check(t, err)
 	t.Cleanup(func() {
 		if err := m.Detach(); err != nil && !t.Failed() {

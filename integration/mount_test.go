@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // mounted is a node with one bucket, "box", mounted whole.
@@ -294,6 +295,32 @@ func TestMountWithoutAtimes(t *testing.T) {
 		got := sh(t, mount(t, n, "box", "-o", option).Dir, `mkdir -p d; echo >f; touch -a -d @5 d f; ls d; cat f >/dev/null; find d f -prune -atime +1 -printf %p`)
 		if got != want {
 			t.Errorf("with %s, %q keep their atime, not %q", option, got, want)
+		}
+	}
+}
+
+// Who watches a file by inotify hears of its deletion also where it came from another directory, and lives in that one's partition; but not while it has another name.
+func TestInotifyOfMovedFiles(t *testing.T) {
+	t.Parallel() // it waits for what must not come
+	n, m := mounted(t)
+	other := mount(t, n, "box").Dir
+	sh(t, other, `mkdir to; for i in $(seq 8); do mkdir $i; done`)
+	for i, remove := range []string{`rm "$1"`, `: >new; mv new "$1"`} {
+		name, attempt := fmt.Sprint("to/", i), 0
+		check(t, harness.Poll(t.Context(), time.Minute, func() error {
+			attempt++
+			sh(t, other, `: >$1/f; mv $1/f "$2"`, fmt.Sprint(1+attempt%8), name)
+			var dir, file unix.Stat_t
+			if err := errors.Join(unix.Stat(other+"/to", &dir), unix.Stat(other+"/"+name, &file)); err != nil || object.InodeID(dir.Ino).Partition() == object.InodeID(file.Ino).Partition() {
+				return fmt.Errorf("it lives with its directory, or: %v", err)
+			}
+			return deletionHeard(m.Dir+"/"+name, func() error { sh(t, other, remove, name); return nil })
+		}))
+	}
+	sh(t, other, `for i in 1 2; do : >$i/linked; ln $i/linked to/link$i; done`)
+	for _, name := range []string{"/to/link1", "/to/link2"} {
+		if err := deletionHeard(m.Dir+name, func() error { return os.Remove(other + name) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("a file that has another name is said to be deleted, or: %v", err)
 		}
 	}
 }

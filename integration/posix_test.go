@@ -1,21 +1,23 @@
 package integration
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/posixtest"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/posix"
 )
 
-// Our POSIX suite on a mount of a server, all of it in processes of their own.
+// Our POSIX suite on a mount of three nodes, all of it in processes of their own.
 func TestPOSIXSuite(t *testing.T) {
 	need.FUSE(t)
 	need.Root(t) // other users enter, and a read-only mount
-	n := startNode(t)
+	n := newCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[1]
 	cli(t, n, "mb", "box")
 	m := mount(t, n, "box", "--allow-other")
 	check(t, os.Chmod(m.Dir, 0o755))
@@ -43,5 +45,24 @@ func TestGoFuseSuite(t *testing.T) {
 			run(t, dir)
 			check(t, os.RemoveAll(dir))
 		})
+	}
+}
+
+// Who may not keep setuid takes it away by a change, also where another mount has set it since he opened the file.
+func TestSetuidOfAnotherMount(t *testing.T) {
+	need.Root(t)
+	need.Command(t, "setpriv", "perl")
+	n, here := mounted(t)
+	there := mount(t, n, "box", "--cache-ttl", "0")
+	for i, c := range []struct{ do, want string }{
+		{`chmod 04644, $there; syswrite F, "x"`, "644"},
+		{`chmod 04644, $there; truncate F, 5`, "644"},
+		{`syswrite F, "x"; chmod 04644, $here`, "4644"},
+	} {
+		script := `($here, $there) = @ARGV; open F, "+>", $here or die; syswrite F, "before"; close F; open F, "+<", $here or die; ` + c.do + `; close F or die`
+		name := fmt.Sprint("/f", i)
+		if out := sh(t, "/", `setpriv --bounding-set -fsetid perl -e "$@"; stat -c %a "$3"`, script, here.Dir+name, there.Dir+name); out != c.want+"\n" {
+			t.Errorf("after %s the mode is %s", c.do, out)
+		}
 	}
 }

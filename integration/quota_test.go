@@ -1,15 +1,23 @@
 package integration
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestQuotaOnMount: a program on a mount hears from write(2) that its bucket is full, and
@@ -22,11 +30,7 @@ func TestQuotaOnMount(t *testing.T) {
 		t.Errorf("the quota is shown as %q", out)
 	}
 	m := mount(t, n, "box")
-	var at syscall.Statfs_t
-	check(t, syscall.Statfs(m.Dir, &at))
-	if size := at.Blocks * uint64(at.Bsize); size != 8<<20 {
-		t.Errorf("df shows %d bytes", size)
-	}
+	check(t, hasSize(m.Dir, 8<<20))
 	path := filepath.Join(m.Dir, "file")
 	f, err := os.Create(path)
 	check(t, err)
@@ -125,5 +129,120 @@ func TestFullDiskOnMount(t *testing.T) {
 	check(t, f.Close())
 	if got := len(cli(t, n, "cat", "box/file")); got != written<<20 {
 		t.Errorf("%d bytes are stored of %d MiB", got, written)
+	}
+}
+
+// What one mount has not sent yet has its room, whoever else asks for it, at whatever node.
+func TestQuotaOfTwoMounts(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
+	cli(t, c.Nodes[0], "mb", "box")
+	cli(t, c.Nodes[0], "bucket", "quota", "box", "--bytes", "8M")
+	here, there := mount(t, c.Nodes[0], "box").Dir, mount(t, c.Nodes[1], "box").Dir
+	for _, dir := range []string{there, mount(t, c.Nodes[2], "box").Dir} {
+		check(t, harness.Poll(t.Context(), settleTime, func() error { return hasSize(dir, 8<<20) })) // its node knows of the quota
+	}
+	a, b := opened(t, here+"/a"), opened(t, there+"/b")
+	_, err := a.Write(make([]byte, 6<<20))
+	check(t, err)
+	third := client(t, c.Nodes[2], api.ClientOptions{})
+	if _, err = third.Put(t.Context(), "box", "c", bytes.NewReader(make([]byte, 3<<20)), api.PutOptions{Size: 3 << 20}); !object.IsKind(err, object.KindQuota) {
+		t.Errorf("a PUT: %v", err)
+	}
+	if _, err = b.Write(make([]byte, 6<<20)); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("the write on the other mount: %v", err)
+	}
+	check(t, errors.Join(b.Close(), a.Close()))
+
+	check(t, errors.Join(os.Remove(here+"/a"), os.Remove(there+"/b")))
+	if sum := fillTogether(t, syscall.EDQUOT, 64<<10, here, there); sum > 8<<20 || sum < 7<<20 {
+		t.Errorf("together they wrote %d bytes", sum)
+	}
+}
+
+// The room of unsent bytes is kept from a copy on the same mount, and goes with the mount to another node.
+func TestReservationOutlivesItsNode(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	need.FUSE(t)
+	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
+	cli(t, c.Nodes[2], "mb", "box")
+	cli(t, c.Nodes[2], "bucket", "quota", "box", "--bytes", "10M")
+	m, other := mountAnywhere(t, c.Endpoints(2)), mount(t, c.Nodes[0], "box")
+	from, to, unsent := opened(t, m.Dir+"/from"), opened(t, m.Dir+"/to"), opened(t, m.Dir+"/unsent")
+	_, err := from.Write(make([]byte, 3<<20))
+	check(t, errors.Join(err, from.Sync()))
+	_, err = unsent.Write(make([]byte, 6<<20))
+	check(t, err)
+	if _, err := unix.CopyFileRange(int(from.Fd()), new(int64), int(to.Fd()), new(int64), 3<<20, 0); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("the copy: %v", err)
+	}
+	check(t, harness.Poll(t.Context(), settleTime, func() error { return hasSize(other.Dir, 10<<20) })) // the next node has heard of it
+	check(t, errors.Join(c.Nodes[2].Kill(), unsent.Close()))
+}
+
+// hasSize tells why df does not show a size.
+func hasSize(dir string, size int64) error {
+	var at syscall.Statfs_t
+	if err := syscall.Statfs(dir, &at); err != nil {
+		return err
+	}
+	if total := int64(at.Blocks) * at.Bsize; total != size {
+		return fmt.Errorf("df shows %d bytes, not %d", total, size)
+	}
+	return nil
+}
+
+// fillTogether writes a file in each directory at once until write(2) says full. What that took must be stored; it returns how much.
+func fillTogether(t *testing.T, full error, block int, dirs ...string) (sum int64) {
+	t.Helper()
+	taken := make([]int64, len(dirs))
+	var all sync.WaitGroup
+	for i, dir := range dirs {
+		f := opened(t, fmt.Sprint(dir, "/fill", i))
+		all.Go(func() {
+			var err error
+			for data := make([]byte, block); err == nil && taken[i] < 1<<30; {
+				_, _ = rand.Read(data)
+				var n int
+				n, err = f.Write(data)
+				taken[i] += int64(n)
+			}
+			if closed := f.Close(); !errors.Is(err, full) || closed != nil {
+				t.Errorf("after %d bytes write says %v, and close %v", taken[i], err, closed)
+			}
+		})
+	}
+	all.Wait()
+	for i, dir := range dirs {
+		if info, err := os.Stat(fmt.Sprint(dir, "/fill", i)); err != nil || info.Size() != taken[i] {
+			t.Errorf("%d bytes were taken: %v, %v", taken[i], info, err)
+		}
+		sum += taken[i]
+	}
+	return sum
+}
+
+// df and ENOSPC go by the disks of all nodes, not by those of the one that a mount asks.
+func TestCapacityOfACluster(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	need.FUSE(t)
+	need.Root(t)
+	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
+	for i, n := range c.Nodes {
+		check(t, n.Stop())
+		sh(t, n.Dir, `mv "$1" old; mkdir "$1"; mount -t tmpfs -o size=$2 tmpfs "$1"; cp -a old/. "$1"`, n.Storage(), []string{"8m", "128m", "128m"}[i])
+		t.Cleanup(func() { check(t, syscall.Unmount(n.Storage(), syscall.MNT_DETACH)) })
+		check(t, n.Start(t.Context()))
+	}
+	check(t, c.Settled(t.Context(), c.Nodes[0], 3, settleTime))
+	cli(t, c.Nodes[0], "mb", "box")
+	cli(t, c.Nodes[0], "mb", "single", "--scheme", "replicated:1")
+	atFull, beside, single := mount(t, c.Nodes[0], "box").Dir, mount(t, c.Nodes[1], "box").Dir, mount(t, c.Nodes[2], "single").Dir
+	check(t, harness.Poll(t.Context(), settleTime, func() error {
+		return errors.Join(hasSize(atFull, 128<<20), hasSize(beside, 128<<20), hasSize(single, 264<<20))
+	}))
+	check(t, os.WriteFile(atFull+"/first", make([]byte, 1<<20), 0o600))
+	if sum := fillTogether(t, syscall.ENOSPC, 1<<20, atFull, beside); sum < 32<<20 {
+		t.Errorf("together they wrote %d bytes", sum)
 	}
 }

@@ -185,6 +185,7 @@ type Event struct {
 	Name      string         // of the entry, for EventEntry
 	Inode     object.InodeID // the inode that changed or that the entry names now (0: the entry is gone)
 	Removed   object.InodeID // of an entry that is gone or replaced: what it led to, if that has no other name (0: it has, or that is not known)
+	Unlinked  object.InodeID // in the place of Removed, where that is not known: it lives in another partition, which hears of it in a moment
 	Version   uint64         // of the inode's content, where it changed
 	Time      time.Time
 }
@@ -199,7 +200,7 @@ const (
 	EventGap   EventKind = "gap"   // events of the partition before Index are lost: drop what was cached of it
 )
 
-// Usage is the capacity of the cluster.
+// Usage is the capacity of a node's disks, or of the cluster.
 type Usage struct {
 	TotalBytes, FreeBytes   uint64
 	TotalInodes, FreeInodes uint64

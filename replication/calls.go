@@ -16,6 +16,7 @@ const (
 	methodRanges  uint16 = 0x64 // ranges.go: who leads a partition → what the node that asks has to hold, by ranges
 	methodHand    uint16 = 0x65 // lead.go: who leads a partition ← transfer: hand it on → who leads it now
 	methodLead    uint16 = 0x66 // lead.go: whom the leadership is handed to ← leadAsk → leadAnswer
+	methodRoom    uint16 = 0x67 // capacity.go: (anything) → roomNews
 
 	methodLease      uint16 = 0x70 // leases.go: leaseAsk → leaseAnswer
 	methodLockWait   uint16 = 0x71 // locks.go: lockAsk → LockAnswer
@@ -27,7 +28,7 @@ const (
 // the later one would answer for both.
 var methodNames = map[uint16]string{
 	methodUploads: "Uploads", methodEvents: "Events", methodPeer: "Peer", methodFacts: "Facts", methodRanges: "Ranges", methodHand: "Hand", methodLead: "Lead",
-	methodLease: "Lease", methodLockWait: "LockWait", methodLockQueues: "LockQueues", methodLockCrowd: "LockCrowd",
+	methodRoom: "Room", methodLease: "Lease", methodLockWait: "LockWait", methodLockQueues: "LockQueues", methodLockCrowd: "LockCrowd",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	steward.MethodReport: "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",
 	pins.MethodLease: "PinLease", pins.MethodPins: "Pins",
@@ -42,6 +43,7 @@ func (n *Node) serveCalls() {
 	n.net.HandleCall(methodRanges, n.serveRanges)
 	n.net.HandleCall(methodHand, n.serveHand)
 	n.net.HandleCall(methodLead, n.serveLead)
+	n.net.HandleCall(methodRoom, n.serveRoom)
 	n.net.HandleCall(methodLease, n.serveLease)
 	n.net.HandleCall(methodLockWait, n.serveLockWait)
 	n.net.HandleCall(methodLockQueues, n.serveLockQueues)

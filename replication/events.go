@@ -99,7 +99,7 @@ func asEvent(p object.PartitionID, e namespace.Event) Event {
 	if e.Dir != 0 {
 		kind = EventEntry
 	}
-	return Event{Partition: p, Index: e.Index, Kind: kind, Dir: e.Dir, Name: e.Name, Inode: e.Inode, Removed: e.Removed, Version: e.Version, Time: e.Time}
+	return Event{Partition: p, Index: e.Index, Kind: kind, Dir: e.Dir, Name: e.Name, Inode: e.Inode, Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: e.Time}
 }
 
 func (h *hub) close() {

@@ -52,15 +52,16 @@ type feedAnswer struct {
 }
 
 type feedEvent struct {
-	Part    uint16         `cbor:"1,keyasint"`
-	Index   uint64         `cbor:"2,keyasint"`
-	Kind    EventKind      `cbor:"3,keyasint"`
-	Dir     object.InodeID `cbor:"4,keyasint,omitempty"`
-	Name    []byte         `cbor:"5,keyasint,omitempty"` // any bytes
-	Inode   object.InodeID `cbor:"6,keyasint,omitempty"`
-	Version uint64         `cbor:"7,keyasint,omitempty"`
-	Time    int64          `cbor:"8,keyasint"` // ns since 1970
-	Removed object.InodeID `cbor:"9,keyasint,omitempty"`
+	Part     uint16         `cbor:"1,keyasint"`
+	Index    uint64         `cbor:"2,keyasint"`
+	Kind     EventKind      `cbor:"3,keyasint"`
+	Dir      object.InodeID `cbor:"4,keyasint,omitempty"`
+	Name     []byte         `cbor:"5,keyasint,omitempty"` // any bytes
+	Inode    object.InodeID `cbor:"6,keyasint,omitempty"`
+	Version  uint64         `cbor:"7,keyasint,omitempty"`
+	Time     int64          `cbor:"8,keyasint"` // ns since 1970
+	Removed  object.InodeID `cbor:"9,keyasint,omitempty"`
+	Unlinked object.InodeID `cbor:"10,keyasint,omitempty"`
 }
 
 func decodeFeedAsk(b []byte) (a feedAsk, err error) {
@@ -151,7 +152,7 @@ func (n *Node) feedNow(ask *feedAsk) (*feedAnswer, <-chan struct{}) {
 		}
 		if at, ok := since[e.Partition]; ok && e.Index > at && e.Kind != EventGap { // those are in lost
 			a.Events = append(a.Events, feedEvent{Part: uint16(e.Partition), Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: []byte(e.Name), Inode: e.Inode,
-				Removed: e.Removed, Version: e.Version, Time: e.Time.UnixNano()})
+				Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: e.Time.UnixNano()})
 		}
 	}
 	return a, h.wake
@@ -174,7 +175,7 @@ func (h *hub) fed(term uint64, a *feedAnswer) {
 	before, added := maps.Clone(h.last), false
 	for _, e := range a.Events {
 		if p := object.PartitionID(e.Part); e.Index > before[p] {
-			h.add(Event{Partition: p, Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: string(e.Name), Inode: e.Inode, Removed: e.Removed, Version: e.Version, Time: time.Unix(0, e.Time)})
+			h.add(Event{Partition: p, Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: string(e.Name), Inode: e.Inode, Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: time.Unix(0, e.Time)})
 			h.last[p], added = e.Index, true
 		}
 	}

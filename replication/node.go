@@ -227,6 +227,10 @@ type Node struct {
 	leases   leases
 	users    users
 	quotas   quotas
+
+	reservations reservations
+	census       census
+
 	trails   trails
 	homes    homes
 	outboxes outboxes

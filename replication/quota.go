@@ -21,7 +21,7 @@ import (
 const (
 	// usageFresh is for how long a node goes by the last sum of a bucket.
 	usageFresh = time.Second
-	// quotaWait bounds the wait for changes under way that may be counted twice.
+	// quotaWait bounds the wait for changes under way that may be counted twice, and for reservations that may be given back.
 	quotaWait = 2 * time.Second
 	// usageAsks is how many partitions are asked at a time, and usageWait for how long each.
 	usageAsks = 32
@@ -67,7 +67,7 @@ type budget struct {
 	summed time.Time                              // and ended
 	left   namespace.Usage
 	share  namespace.Usage // of left, that is given away without another sum
-	doubt  namespace.Usage // by how much left may be too little: changes that were under way while it was summed
+	doubt  namespace.Usage // by how much left may be too little: changes that were under way while it was summed, and reservations
 	under  namespace.Usage // of changes under way now
 	total  namespace.Usage // of all that ever were
 }
@@ -223,6 +223,7 @@ func (n *Node) sumUp(ctx context.Context, q control.Quota, b *budget, since time
 	if known {
 		return nil
 	}
+	kept := n.reservedIn(ctx, q.Bucket, begun) // first: what is written meanwhile counts once at least
 	used, _ := n.usageOf(ctx, q.Bucket, b.parts)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -234,7 +235,7 @@ func (n *Node) sumUp(ctx context.Context, q control.Quota, b *budget, since time
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// A change that was under way while the partitions were asked may be in the sum, or not.
-	b.asked, b.summed, b.doubt = begun, time.Now(), under.Plus(b.total.Minus(total))
+	b.asked, b.summed, b.doubt = begun, time.Now(), under.Plus(b.total.Minus(total)).Plus(namespace.Usage{Bytes: kept})
 	b.left = boundedBy(q).Minus(used).Minus(b.doubt)
 	b.share = namespace.Usage{Bytes: max(0, b.left.Bytes) / (2 * nodes), Inodes: max(0, b.left.Inodes) / (2 * nodes)}
 	return nil
@@ -420,70 +421,22 @@ func (n *Node) spendMove(ctx context.Context, rn renaming, e *namespace.Entry) (
 	return n.spend(ctx, growth{like: rn.newDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, less: n.replaced(rn.newDir, rn.newName)})
 }
 
-// scarce is how much room on the disks is little enough to tell who writes.
-const scarce = 4 << 30
-
-// Room is about how many bytes more fit the bucket of a file; false: there is plenty. Who keeps bytes back before he
-// sends them can know in time that they will not fit.
-func (n *Node) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
-	left = scarce
-	if u, err := n.Usage(ctx); err == nil {
-		left = int64(min(u.FreeBytes-u.held, scarce))
-	}
-	if quota, few := n.QuotaRoom(ctx, ino.Home()); few && quota < left {
-		return quota, true
-	}
-	return left, left < scarce
-}
-
-// QuotaRoom is Room by the quota alone of a bucket, named by its root directory.
-func (n *Node) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool) {
-	if s := n.state.Load(); s != nil && len(s.Quotas) > 0 {
-		if q, there := s.Quota(bucket); there && q.Bytes > 0 {
-			u, err := n.left(ctx, q, false)
-			return u.Bytes, err == nil && u.Bytes < scarce
-		}
-	}
-	return 0, false
-}
-
-// left is what is left of a quota, by a new sum or one that is fresh enough. What may be counted twice
-// counts once: the judge of a change finds out.
-func (n *Node) left(ctx context.Context, q control.Quota, anew bool) (namespace.Usage, error) {
+// left is what is left of a quota, by a sum that was begun after a time; the zero time: by one that is fresh enough. What may be counted
+// twice counts once: the judge of a change finds out. open is the bytes of it that are surely neither reserved nor under way, and may be below 0.
+func (n *Node) left(ctx context.Context, q control.Quota, since time.Time) (left namespace.Usage, open int64, err error) {
 	b := n.quotas.budget(q.Bucket)
 	b.mu.Lock()
-	fresh := time.Since(b.summed) < usageFresh
+	if since.IsZero() && time.Since(b.summed) >= usageFresh {
+		since = time.Now()
+	}
 	b.mu.Unlock()
-	if anew || !fresh {
-		if err := n.sumUp(ctx, q, b, time.Now()); err != nil {
-			return namespace.Usage{}, err
+	if !since.IsZero() {
+		if err := n.sumUp(ctx, q, b, since); err != nil {
+			return left, 0, err
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	u := b.left.Plus(b.doubt)
-	return namespace.Usage{Bytes: max(0, u.Bytes), Inodes: max(0, u.Inodes)}, nil
-}
-
-// UsageAt is the capacity of the disks as the bucket of an inode has it: no more than its quota.
-func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
-	u, err := n.Usage(ctx)
-	u.FreeBytes -= u.held
-	if err != nil || ino == 0 {
-		return u, err
-	}
-	q, there, err := n.bounded(ctx, ino)
-	if err != nil || !there {
-		return u, err
-	}
-	left, err := n.left(ctx, q, true)
-	bound := func(total, free *uint64, quota, left int64) {
-		if quota > 0 {
-			u.Quota = u.Quota || uint64(left) < *free
-			*total, *free = min(*total, uint64(quota)), min(*free, uint64(left))
-		}
-	}
-	bound(&u.TotalBytes, &u.FreeBytes, q.Bytes, left.Bytes)
-	bound(&u.TotalInodes, &u.FreeInodes, q.Inodes, left.Inodes)
-	return u, err
+	return namespace.Usage{Bytes: max(0, u.Bytes), Inodes: max(0, u.Inodes)}, b.left.Bytes, nil
 }

@@ -17,9 +17,10 @@ func (n *Node) Write(ctx context.Context, ino object.InodeID, off int64, body io
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
 	}
 	var rc *received
-	err := n.room(ctx, growth{like: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, less: n.overwritten(ino, off, max(0, o.Size), o.Append)})
+	looked, err := n.spendReserved(ctx, growth{like: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, less: n.overwritten(ino, off, max(0, o.Size), o.Append)}, false)
 	c := (*cover)(nil)
 	if err == nil {
+		looked()
 		c, err = n.coverIn(ctx, ino)
 	}
 	if err == nil {
@@ -42,7 +43,7 @@ func (n *Node) Write(ctx context.Context, ino object.InodeID, off int64, body io
 		if rc.body.Staged {
 			return nil, object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it", namespace.MaxExtents*n.cfg.ChunkSize)
 		}
-		done, err := n.spend(ctx, n.written(sp))
+		done, err := n.spendReserved(ctx, n.written(sp), true)
 		if err != nil {
 			return nil, err
 		}

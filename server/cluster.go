@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,18 +59,40 @@ func (s *Server) withRoom(c *gin.Context, n *object.Inode) api.Inode {
 	if n == nil || n.Type != object.TypeRegular {
 		return api.Inode{Inode: n}
 	}
-	left, few := int64(0), false
+	left, few, in := int64(0), false, cmp.Or(n.Home(), object.RootInode)
 	if l := limitsOf(c); l == nil || l.reads {
 		left, few = s.node.Room(c.Request.Context(), n)
 	} else if ino, err := inodeParam(c); err == nil && len(l.homes[ino]) > 0 { // as in usage
-		left, few = s.node.QuotaRoom(c.Request.Context(), l.homes[ino][0])
+		in = l.homes[ino][0]
+		left, few = s.node.QuotaRoom(c.Request.Context(), in)
 	}
 	if !few {
 		return s.shown(c, n)
 	}
 	told := *n // the engine's record stays as it is
-	told.Room, told.Keeps = &left, s.node.Keeps(n) || s.node.Watches(n)
+	told.Room, told.RoomIn, told.Keeps = &left, in, s.node.Keeps(n) || s.node.Watches(n)
 	return api.Inode{Inode: &told}
+}
+
+// reserve is POST /fs/dirs/:inode/room.
+func (s *Server) reserve(c *gin.Context) error {
+	dir, err := inodeParam(c)
+	if err != nil {
+		return err
+	}
+	ctx, in, err := request[api.ReserveRequest](c, s)
+	if err != nil {
+		return err
+	}
+	o := replication.ReserveOptions{Least: in.Least, Most: in.Most}
+	if l := limitsOf(c); l != nil { // as in usage
+		dir, o.QuotaOnly = l.homes[dir][0], !l.reads
+	}
+	r, err := s.node.Reserve(ctx, dir, o)
+	if err != nil {
+		return object.WithOp(err, "reserve", "", "")
+	}
+	return s.writeJSON(c, http.StatusOK, api.Reservation(r))
 }
 
 // healthz is GET /healthz: the process answers.
@@ -168,7 +191,7 @@ func (s *Server) writeEvents(c *gin.Context, events []replication.Event, heartbe
 	}
 	for _, e := range events {
 		err := enc.Encode(api.Event{Kind: string(e.Kind), Partition: e.Partition, Index: e.Index, Dir: api.ID(e.Dir), Name: api.Name(e.Name),
-			Inode: api.ID(e.Inode), Removed: api.ID(e.Removed), Version: e.Version, Time: e.Time})
+			Inode: api.ID(e.Inode), Removed: api.ID(e.Removed), Unlinked: api.ID(e.Unlinked), Version: e.Version, Time: e.Time})
 		if err != nil {
 			return object.WithOp(err, "events", "", "")
 		}

@@ -94,6 +94,7 @@ func numberedRoutes() map[string]numbered {
 		},
 			changes: true, two: true},
 		"POST /fs/dirs/:inode/snap":    {body: func(on, with target) string { return fmt.Sprintf(`{"name":"%s","inode":"%s"}`, on.name, with.file) }, changes: true, two: true},
+		"POST /fs/dirs/:inode/room":    {body: text(`{"least":1,"most":1}`), changes: true},
 		"GET /fs/usage":                {query: "?inode=INODE"},
 		"GET /fs/dirs/:inode/versions": {closed: true},
 		"POST /fs/dirs/:inode/tmpfile": {body: text(`{"session":"` + session + `","node":{"type":"file"}}`), closed: true},

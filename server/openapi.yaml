@@ -366,6 +366,17 @@ paths:
       description: The file is cut at `attr.size` before, if that is given, and stays as it is where the draft has a hole. It is one step where nothing of the file stays, or some hundred pieces change; else several, which go on though the client leaves.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Publish"}}}}
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/dirs/{inode}/room:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    post:
+      tags: [files]
+      operationId: reserve
+      summary: Reserve room in this directory's bucket for writes that are to come
+      description: It sets what the node keeps for the session of the request's token, for 10 seconds; 0 gives it back. The session's writes at this node use it up, and no quota refuses them until then.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
+      responses:
+        "200": {description: What is reserved now, content: {application/json: {schema: {$ref: "#/components/schemas/Reservation"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/dirs/{inode}/snap:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
@@ -599,8 +610,9 @@ paths:
       tags: [files]
       operationId: usage
       summary: The capacity of the cluster
+      description: In bytes of files, whatever their copies or shards take. A node that does not answer counts as it last did.
       parameters:
-        - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "the capacity as its bucket has it: no more than the quota and what is left of that, summed up anew"}
+        - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "the capacity as its bucket has it: by its storage, and no more than the quota and what is left of that, summed up anew"}
       responses:
         "200": {description: The capacity, content: {application/json: {schema: {$ref: "#/components/schemas/Usage"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1159,6 +1171,7 @@ components:
         size: {type: integer, format: int64}
         blocks: {type: integer, format: int64, description: allocated bytes}
         room: {type: integer, format: int64, description: "about how many bytes more its bucket takes, where that is little: in the answers to create and write"}
+        room_in: {$ref: "#/components/schemas/ID", description: "with room: the directory at which some of it is reserved (POST /fs/dirs/{inode}/room)"}
         keeps: {type: boolean, description: "its bucket keeps versions, or tells a webhook of changes: who changes the file in place says so first (POST /fs/dirs/{inode}/snap)"}
         atime: {$ref: "#/components/schemas/Nanoseconds"}
         mtime: {$ref: "#/components/schemas/Nanoseconds"}
@@ -1327,6 +1340,19 @@ components:
       type: object
       required: [session]
       properties: {session: {type: string}, inodes: {type: array, items: {$ref: "#/components/schemas/ID"}}}
+    ReserveRequest:
+      type: object
+      properties:
+        least: {type: integer, format: int64, description: "bytes in all, with those that are reserved already"}
+        most: {type: integer, format: int64, description: "granted where there is plenty"}
+    Reservation:
+      type: object
+      required: [bytes]
+      additionalProperties: false
+      properties:
+        bytes: {type: integer, format: int64, description: "fewer than least: refused, and what was reserved before stays"}
+        quota: {type: boolean, description: "of a refusal: the quota is in the way, not the disks"}
+        contested: {type: boolean, description: "of a refusal: there would be room but for other reservations, of which some may be given back"}
     Usage:
       type: object
       required: [total_bytes, free_bytes, total_inodes, free_inodes]

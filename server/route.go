@@ -87,6 +87,7 @@ func (s *Server) routes() {
 	s.handle("POST", "/fs/hold", counted, reading, s.hold)
 	s.handle("POST", "/fs/release", counted, reading, s.release)
 	s.handle("POST", "/fs/accessed", counted, reading, s.accessed)
+	s.handle("POST", "/fs/dirs/:inode/room", counted, changing|judged, s.reserve)
 	s.handle("GET", "/fs/usage", counted, reading|judged, s.usage)
 
 	s.handle("GET", "/events", streaming, reading, s.events)

@@ -167,6 +167,11 @@ func (f *Fake) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, 
 	return f.GetAttr(ctx, ino)
 }
 
+// Reserve is Backend's: there is plenty.
+func (f *Fake) Reserve(_ context.Context, _ object.InodeID, _, most int64) (api.Reservation, error) {
+	return api.Reservation{Bytes: most}, nil
+}
+
 // Tmpfile is Backend's.
 func (f *Fake) Tmpfile(ctx context.Context, dir object.InodeID, node api.NewNode) (*object.Inode, error) {
 	unlock, err := f.begin(ctx, "tmpfile")

@@ -25,6 +25,15 @@ type Mount struct {
 // StartMount mounts target ("" is all buckets, else BUCKET[/PREFIX]) of the
 // endpoint on dir, which is made, and returns when it can be used. args must leave its log as it is.
 func StartMount(ctx context.Context, binary, endpoint, target, dir string, args ...string) (*Mount, error) {
+	return startMount(ctx, 0, binary, endpoint, target, dir, args)
+}
+
+// StartMountApart is StartMount in a pid namespace of its own, as in a container: the mount cannot see who uses it. It takes root.
+func StartMountApart(ctx context.Context, binary, endpoint, target, dir string, args ...string) (*Mount, error) {
+	return startMount(ctx, syscall.CLONE_NEWPID, binary, endpoint, target, dir, args)
+}
+
+func startMount(ctx context.Context, clone uintptr, binary, endpoint, target, dir string, args []string) (*Mount, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -33,6 +42,7 @@ func StartMount(ctx context.Context, binary, endpoint, target, dir string, args 
 		line = append(line, target)
 	}
 	cmd := exec.Command(binary, append(append(line, dir, "--endpoint", endpoint), args...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: clone}
 	m := &Mount{Dir: dir, log: dir + ".log"}
 	log, err := os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

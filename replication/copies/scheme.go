@@ -98,9 +98,9 @@ func placed(site placement.Site, scheme Scheme) place {
 		}
 	}
 	p.spots = append(p.spots, old...)
-	p.needNow = scheme.quorum(now)
+	p.needNow = scheme.Quorum(now)
 	if site.Joint {
-		p.needNext = scheme.quorum(next)
+		p.needNext = scheme.Quorum(next)
 	}
 	return p
 }
@@ -110,9 +110,9 @@ func (p place) alone(self string) bool {
 	return len(p.spots) == 1 && p.spots[0].node == self
 }
 
-// quorum is how many of the holders in force must have a chunk durably before a
+// Quorum is how many of the holders in force must have a chunk durably before a
 // put is acknowledged: a majority of the copies, or one shard more than any read needs.
-func (s Scheme) quorum(holders int) int {
+func (s Scheme) Quorum(holders int) int {
 	if s.Coded() {
 		return s.Data + 1
 	}

@@ -89,7 +89,7 @@ func TestSchemes(t *testing.T) {
 		s             Scheme
 		holders, want int
 	}{{Copies(3), 3, 2}, {Copies(3), 2, 2}, {Copies(3), 1, 1}, {Copies(5), 5, 3}, {Scheme{4, 2}, 6, 5}, {Scheme{4, 2}, 4, 5}} {
-		if got := q.s.quorum(q.holders); got != q.want {
+		if got := q.s.Quorum(q.holders); got != q.want {
 			t.Errorf("%v at %d holders: %d, want %d", q.s, q.holders, got, q.want)
 		}
 	}

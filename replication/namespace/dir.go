@@ -107,26 +107,30 @@ func (s *state) empty(dir object.InodeID) bool {
 
 func (s *state) putDentry(dir object.InodeID, name string, e dentryRec, old *dentryRec) {
 	s.store(dentryKey(dir, storedName(name, e.Type)), &e)
-	removed := object.InodeID(0)
+	event := Event{}
 	if old != nil {
-		removed = s.onlyName(old.Inode)
+		event = s.unnamed(old.Inode)
 	}
-	s.event(Event{Dir: dir, Name: name, Inode: e.Inode, Removed: removed})
+	event.Dir, event.Name, event.Inode = dir, name, e.Inode
+	s.event(event)
 }
 
-// dropDentry drops an entry; removed is what has no name after it, or 0.
-func (s *state) dropDentry(dir object.InodeID, name string, t object.FileType, removed object.InodeID) {
+// dropDentry drops an entry; event tells what becomes of the inode that it led to.
+func (s *state) dropDentry(dir object.InodeID, name string, t object.FileType, event Event) {
 	s.drop(dentryKey(dir, storedName(name, t)))
-	s.event(Event{Dir: dir, Name: name, Removed: removed})
+	event.Dir, event.Name = dir, name
+	s.event(event)
 }
 
-// onlyName is the inode if it is a file of this partition with one link, else 0: who removes a link of an inode elsewhere
-// does not know whether it is the last.
-func (s *state) onlyName(id object.InodeID) object.InodeID {
-	if r := s.inode(id); r != nil && !r.I.IsDir() && r.I.Nlink == 1 {
-		return id
+// unnamed is what an event tells of an inode that loses a name: who removes a link of one elsewhere does not know whether it is the last.
+func (s *state) unnamed(id object.InodeID) Event {
+	if id.Partition() != s.part {
+		return Event{Unlinked: id}
 	}
-	return 0
+	if r := s.inode(id); r != nil && !r.I.IsDir() && r.I.Nlink == 1 {
+		return Event{Removed: id}
+	}
+	return Event{}
 }
 
 // checkCond judges conditions on what a name leads to; ino nil: nothing.

@@ -17,13 +17,14 @@ import (
 
 // Event is one change, published after the entry that made it is applied.
 type Event struct {
-	Index   uint64
-	Dir     object.InodeID // with Name: an entry changed
-	Name    string
-	Inode   object.InodeID
-	Removed object.InodeID // what the entry led to, if that has no name any more
-	Version uint64
-	Time    time.Time
+	Index    uint64
+	Dir      object.InodeID // with Name: an entry changed
+	Name     string
+	Inode    object.InodeID
+	Removed  object.InodeID // what the entry led to, if that has no name any more
+	Unlinked object.InodeID // what it led to, if that lives in another partition, and may have no name any more
+	Version  uint64
+	Time     time.Time
 }
 
 // Options of a Machine.

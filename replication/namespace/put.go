@@ -230,7 +230,7 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 			return bad
 		}
 	}
-	s.dropDentry(c.Dir, c.Name, e.Type, s.onlyName(e.Inode))
+	s.dropDentry(c.Dir, c.Name, e.Type, s.unnamed(e.Inode))
 	s.touchDir(dir, 0, c.Mount)
 	if ref == nil { // else the transaction's hold takes the link off
 		s.unlinked(e.Inode)
@@ -291,7 +291,7 @@ func (s *state) move(c *Move) *Result {
 			return bad
 		}
 	}
-	s.dropDentry(c.Dir, c.Name, e.Type, 0)
+	s.dropDentry(c.Dir, c.Name, e.Type, Event{})
 	s.putDentry(c.NewDir, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, old)
 	if old != nil {
 		s.unlinked(old.Inode)

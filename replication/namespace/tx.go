@@ -379,7 +379,7 @@ func (s *state) decideDropDentry(c *DropDentry, tx *TxID) *Result {
 	case e.Tx != nil && e.Tx.ID != *tx:
 		return meet(e.Tx)
 	}
-	s.dropDentry(c.Dir, c.Name, object.TypeDirectory, c.Inode)
+	s.dropDentry(c.Dir, c.Name, object.TypeDirectory, Event{Removed: c.Inode})
 	s.touchDir(dir, -1, c.Mount)
 	s.cascade(dir, c.Cascade)
 	return &Result{}
@@ -464,7 +464,7 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		s.store(dentryKey(h.Dir, stored), e)
 		return
 	}
-	s.dropDentry(h.Dir, h.Name, h.Type, 0)
+	s.dropDentry(h.Dir, h.Name, h.Type, Event{})
 	if d := s.inode(h.Dir); d != nil {
 		subdirs := 0
 		if h.Type == object.TypeDirectory {

@@ -146,13 +146,28 @@ func (c *Client) StatFS(ctx context.Context, ino object.InodeID) (u Usage, err e
 	return u, c.doJSON(ctx, k, &u)
 }
 
+// Reserve sets how much room in the bucket of a directory is kept for this client's writes, for 10 s: least bytes or no more than
+// before, and up to most where there is plenty. Writes use it up. It is the memory of the node that was asked.
+func (c *Client) Reserve(ctx context.Context, dir object.InodeID, least, most int64) (r Reservation, err error) {
+	k, err := (&call{op: "reserve", method: "POST", path: "/fs/dirs/" + dir.String() + "/room", mutation: true}).withJSON(ReserveRequest{least, most})
+	if err != nil {
+		return r, err
+	}
+	return r, c.doJSON(ctx, k, &r)
+}
+
 // Health asks one endpoint, by its place in NewClient's list, whether it is
 // ready to serve; it asks once.
 func (c *Client) Health(ctx context.Context, endpoint int) error {
 	if endpoint < 0 || endpoint >= len(c.nodes.urls) {
 		return object.Errorf(object.KindInvalid, "there is no endpoint %d; the client has %d", endpoint, len(c.nodes.urls))
 	}
-	k := &call{op: "health", method: "GET", path: "/readyz"}
+	return c.probe(ctx, endpoint, "/readyz")
+}
+
+// probe asks one endpoint, once, for a path whose answer says nothing.
+func (c *Client) probe(ctx context.Context, endpoint int, path string) error {
+	k := &call{op: "health", method: "GET", path: path}
 	k.consume = func(resp *http.Response) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblem))
 		return brokeOff(err)

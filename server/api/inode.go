@@ -97,6 +97,7 @@ type Record struct {
 	Size        int64             `json:"size"`
 	Blocks      int64             `json:"blocks,omitempty"`
 	Room        *int64            `json:"room,omitempty"`
+	RoomIn      ID                `json:"room_in,omitzero"`
 	Keeps       bool              `json:"keeps,omitempty"`
 	Atime       int64             `json:"atime,string"`
 	Mtime       int64             `json:"mtime,string"`
@@ -127,7 +128,7 @@ func (i Inode) Record() *Record {
 		return nil
 	}
 	w := &Record{
-		ID: ID(n.ID), Type: Type(n.Type), Mode: n.Mode, UID: n.UID, GID: n.GID, Nlink: n.Nlink, Size: n.Size, Blocks: n.Blocks, Room: n.Room, Keeps: n.Keeps,
+		ID: ID(n.ID), Type: Type(n.Type), Mode: n.Mode, UID: n.UID, GID: n.GID, Nlink: n.Nlink, Size: n.Size, Blocks: n.Blocks, Room: n.Room, RoomIn: ID(n.RoomIn), Keeps: n.Keeps,
 		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Version: n.Version, Change: n.Change,
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
 		ContentType: n.ContentType, GivenETag: n.ETagValue != "", SHA256: n.SHA256, Meta: n.Meta,
@@ -157,7 +158,7 @@ func (w *Record) Inode() *object.Inode {
 	}
 	n := &object.Inode{
 		ID: object.InodeID(w.ID), Type: object.FileType(w.Type), Mode: w.Mode, UID: w.UID, GID: w.GID, Nlink: w.Nlink, Size: w.Size,
-		Blocks: w.Blocks, Room: w.Room, Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Version: w.Version, Change: w.Change,
+		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Version: w.Version, Change: w.Change,
 		Inline: w.Inline, Target: string(w.Target), Rdev: w.Rdev, Parent: object.InodeID(w.Parent), Implicit: w.Implicit,
 		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta,
 	}

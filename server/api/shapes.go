@@ -316,6 +316,19 @@ type Usage struct {
 	Quota       bool   `json:"quota,omitempty"` // a bucket's quota leaves less than the disks have
 }
 
+// ReserveRequest says how much room a session wants to have in a bucket, in bytes and in all.
+type ReserveRequest struct {
+	Least int64 `json:"least"`
+	Most  int64 `json:"most"`
+}
+
+// Reservation is the room that a session has in a bucket.
+type Reservation struct {
+	Bytes     int64 `json:"bytes"`               // fewer than the least that was asked for: refused
+	Quota     bool  `json:"quota,omitempty"`     // of a refusal: the quota is in the way, not the disks
+	Contested bool  `json:"contested,omitempty"` // of a refusal: there would be room but for other reservations
+}
+
 // Partition is one Raft group.
 type Partition struct {
 	ID      object.PartitionID `json:"id"`
@@ -346,8 +359,9 @@ type Event struct {
 	Index     uint64             `json:"index,omitempty"`
 	Dir       ID                 `json:"dir,omitzero"`
 	Name      Name               `json:"name,omitempty"`
-	Inode     ID                 `json:"inode,omitzero"`   // none: the entry is gone
-	Removed   ID                 `json:"removed,omitzero"` // what an entry led to that is gone or replaced, if it is known to have no other name
+	Inode     ID                 `json:"inode,omitzero"`    // none: the entry is gone
+	Removed   ID                 `json:"removed,omitzero"`  // what an entry led to that is gone or replaced, if it is known to have no other name
+	Unlinked  ID                 `json:"unlinked,omitzero"` // in its place, where that is not known: it lives in another partition
 	Version   uint64             `json:"version,omitempty"`
 	Time      time.Time          `json:"time,omitzero"`
 	// Behind, of a heartbeat: until one without it, changes may be told late, since the node misses a partition's leader.

@@ -113,6 +113,8 @@ type Inode struct {
 	Keeps bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
 	Room *int64 `cbor:"-"`
+	// RoomIn goes with Room: the directory at which some of it is reserved, as a rule the bucket's root.
+	RoomIn InodeID `cbor:"-"`
 }
 
 // Spot is a name in a directory.

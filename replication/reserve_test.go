@@ -1,0 +1,142 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func TestStorable(t *testing.T) {
+	three, coded := copies.Scheme{Data: 1, Parity: 2}, copies.Scheme{Data: 4, Parity: 2}
+	for _, c := range []struct {
+		room   []uint64
+		scheme copies.Scheme
+		want   uint64
+	}{
+		{[]uint64{12}, three, 12},
+		{[]uint64{12, 6}, three, 6}, // both are needed
+		{[]uint64{12, 12, 12}, three, 12},
+		{[]uint64{0, 12, 12}, three, 12}, // a quorum has room
+		{[]uint64{0, 0, 12}, three, 0},
+		{[]uint64{0, 0, 0}, three, 0},
+		{[]uint64{12, 12, 12, 12, 12, 12}, three, 24},
+		{[]uint64{6, 6, 6, 6, 900}, three, 12}, // one copy of everything, and room left
+		{[]uint64{1, 2, 900}, copies.Scheme{Data: 1}, 903},
+		{[]uint64{12, 12, 12, 12, 12, 12}, coded, 48},
+		{[]uint64{0, 0, 12, 12, 12, 12}, coded, 0},
+	} {
+		if got := storable(c.room, c.scheme); got != c.want {
+			t.Errorf("%v take %d as %v, want %d", c.room, got, c.scheme, c.want)
+		}
+	}
+}
+
+// Reserved room is its session's alone, at whatever node others ask; writes use it up, and what is not renewed lapses.
+func TestReservations(t *testing.T) {
+	const kib = 1 << 10
+	nodes := nodesOf(t, 3, 3, 4)
+	n := nodes[0]
+	mkBox(t, n, "box", object.DefaultScheme)
+	b, err := n.SetQuota(t.Context(), "box", Quota{Bytes: 100 * kib})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range nodes {
+		patiently(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes > 0 })
+	}
+	file := newFile(t, n, b.Root, "file", "").ID
+	session := func() func() context.Context {
+		token := Token{Session: newUploadID()}
+		return func() context.Context { token.Seq++; return WithToken(t.Context(), token) }
+	}
+	mine, theirs := session(), session()
+	reserve := func(ctx context.Context, n *Node, least, most int64) Reservation {
+		r, err := n.Reserve(ctx, b.Root, ReserveOptions{Least: least, Most: most})
+		if err != nil {
+			t.Error(err)
+		}
+		return r
+	}
+	wantReserved := func(ctx func() context.Context, n *Node, least, most int64, want Reservation) {
+		t.Helper()
+		var got Reservation
+		defer func() { t.Logf("asked for %d to %d: %+v", least, most, got) }()
+		patiently(t, "the answer", func() bool { got = reserve(ctx(), n, least, most); return got == want }) // nodes of a busy machine answer late
+	}
+	write := func(size int) error {
+		_, _, err := n.Write(mine(), file, 0, bytes.NewReader(make([]byte, size)), WriteOptions{Size: int64(size), Append: true})
+		return err
+	}
+	for _, o := range []ReserveOptions{{Least: -1}, {Least: 2, Most: 1}, {Most: 1 << 62}} {
+		_, err := n.Reserve(mine(), b.Root, o)
+		wantKind(t, err, object.KindInvalid)
+	}
+	_, err = n.Reserve(t.Context(), b.Root, ReserveOptions{})
+	wantKind(t, err, object.KindInvalid)
+
+	wantReserved(mine, n, 20*kib, 100*kib, Reservation{Bytes: 30 * kib}) // and an eighth of the rest
+	wantReserved(mine, n, 101*kib, 101*kib, Reservation{Bytes: 30 * kib, Quota: true})
+	wantReserved(mine, n, 60*kib, 60*kib, Reservation{Bytes: 60 * kib})
+	wantReserved(theirs, nodes[1], 41*kib, 41*kib, Reservation{Quota: true, Contested: true})
+	wantKind(t, putSize(nodes[2], t.Context(), "box", "other", 41*kib), object.KindQuota)
+	wantReserved(mine, n, 60*kib, 60*kib, Reservation{Bytes: 60 * kib})
+	if err := putSize(nodes[2], t.Context(), "box", "other", 40*kib); err != nil {
+		t.Fatal(err)
+	}
+	if err := write(50 * kib); err != nil {
+		t.Fatal(err)
+	}
+	wantKind(t, write(11*kib), object.KindQuota)
+	wantReserved(mine, n, 11*kib, 11*kib, Reservation{Bytes: 10 * kib, Quota: true}) // what was written is not granted again
+
+	n.reservations.mu.Lock()
+	for _, r := range n.reservations.all {
+		r.until = time.Now()
+	}
+	n.reservations.mu.Unlock()
+	wantReserved(theirs, nodes[1], 10*kib, 10*kib, Reservation{Bytes: 10 * kib})
+	wantReserved(theirs, nodes[1], 0, 0, Reservation{})
+
+	for range 20 { // the last room, asked for at all nodes at once
+		got, sessions := make([]int64, len(nodes)), []func() context.Context{mine, theirs, session()}
+		var all sync.WaitGroup
+		for i, n := range nodes {
+			all.Go(func() { got[i] = reserve(sessions[i](), n, 6*kib, 6*kib).Bytes })
+		}
+		if all.Wait(); got[0]+got[1]+got[2] > 10*kib {
+			t.Fatalf("of 10 KiB they got %v", got)
+		}
+		for i, n := range nodes {
+			reserve(sessions[i](), n, 0, 0)
+		}
+	}
+	wantReserved(mine, nodes[1], 10*kib, 10*kib, Reservation{Bytes: 10 * kib})
+	if r := reserve(mine(), n, 10*kib, 10*kib); r.Bytes != 10*kib {
+		t.Errorf("a session that comes from another node is in its own way: %+v", r)
+	}
+
+	if _, err := n.SetQuota(t.Context(), "box", Quota{Bytes: 95 * kib}); err != nil {
+		t.Fatal(err)
+	}
+	wantKind(t, write(10*kib), object.KindQuota) // what an earlier quota granted is void
+}
+
+func TestReservationsAreBounded(t *testing.T) {
+	var rs reservations
+	for bucket := range object.InodeID(maxReservations/maxOfABucket + 1) {
+		granted := 0
+		for range maxOfABucket + 1 {
+			if _, _, err := rs.ask(reservationKey{newUploadID(), bucket}, 1, 0, true); err == nil {
+				granted++
+			}
+		}
+		if want := min(maxOfABucket, maxReservations-int(bucket)*maxOfABucket); granted != want {
+			t.Fatalf("bucket %d has %d, want %d", bucket, granted, want)
+		}
+	}
+}
