@@ -42,8 +42,8 @@ func TestOneClusterOnly(t *testing.T) {
 // short one has, to begin anew elsewhere.
 func TestSlowCallsAreNotBrokenOff(t *testing.T) {
 	var asked atomic.Int64
-	slow := func(w http.ResponseWriter, _ *http.Request) {
-		if asked.Add(1); asked.Load() == 1 {
+	slow := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/healthz" && asked.Add(1) == 1 {
 			<-time.After(700 * time.Millisecond) // the answer is that slow; short calls have 500 ms
 		}
 		_, _ = w.Write([]byte(`{}`))

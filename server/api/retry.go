@@ -111,6 +111,9 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		defer stop()
 		req = req.WithContext(watched)
 	}
+	if k.slow && c.opts.patient && len(c.nodes.urls) > 1 {
+		defer c.watchNode(ctx, node, cancelFor)()
+	}
 	resp, err := c.roundTrip(req, k, p)
 	if err != nil {
 		if why := context.Cause(ctx); errors.Is(why, errSilent) {

@@ -12,7 +12,7 @@ import (
 // off our hands, whatever the other side does.
 const watchedFrom = 32 << 10
 
-// errSilent is why an attempt was ended by watchWrite.
+// errSilent is why an attempt was ended by watchWrite or watchNode.
 var errSilent = errors.New("the node is silent")
 
 // watchWrite ends an attempt, by cancel, when its body does not get on its way: the
@@ -61,6 +61,24 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 		}
 	}()
 	return ctx, func() { close(done) }
+}
+
+// watchNode ends an attempt that may take long, by cancel, when its node does not answer a short question either: else one that
+// stands still would be waited for as if it worked, while others could. stop is called when the attempt ends.
+func (c *Client) watchNode(ctx context.Context, node int, cancel func(why error)) (stop func()) {
+	ctx, end := context.WithCancel(ctx)
+	every := c.opts.AnswerTimeout / 5
+	watch := time.AfterFunc(every, func() {
+		for {
+			if err := c.probe(ctx, node, "/healthz"); unanswered(err) && ctx.Err() == nil {
+				cancel(fmt.Errorf("%w: %v", errSilent, err))
+			}
+			if closedWithin(ctx.Done(), every) {
+				return
+			}
+		}
+	})
+	return func() { watch.Stop(); end() }
 }
 
 func closedWithin(done <-chan struct{}, d time.Duration) bool {
