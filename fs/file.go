@@ -331,7 +331,7 @@ const growing = time.Minute
 // unseenFollower reports whether a reader passes the pages by since he cannot be waited for when the file grows (awaitRun): he is of
 // another pid namespace. Who reads a file that rests keeps them: else no program beside a container's mount would have a cache.
 func (f *filesystem) unseenFollower(in *fuse.OpenIn, n *object.Inode) bool {
-	return in.Pid == 0 && in.Flags&(syscall.O_ACCMODE|syscall.O_TRUNC) == syscall.O_RDONLY && f.mapsDirect && time.Since(time.Unix(0, n.Mtime)) < growing
+	return in.Pid == 0 && in.Flags&(syscall.O_ACCMODE|syscall.O_TRUNC) == syscall.O_RDONLY && f.mapsDirect && time.Since(time.Unix(0, n.Mtime)).Abs() < growing
 }
 
 func (h *handle) openFlags() uint32 {

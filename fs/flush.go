@@ -33,7 +33,7 @@ type flushJob struct {
 func (f *filesystem) flush(ctx context.Context, fl *file) error {
 	fl.wanted.Add(1)
 	defer fl.wanted.Add(-1)
-	for since := time.Now(); ; {
+	for since, renewed := time.Now(), false; ; {
 		fl.mu.Lock()
 		job, ours := fl.inFlight, false
 		if job == nil {
@@ -48,6 +48,11 @@ func (f *filesystem) flush(ctx context.Context, fl *file) error {
 		case <-job.done:
 			if ours && object.IsKind(job.err, object.KindNoSpace) && f.roomComes(ctx, since) {
 				continue
+			}
+			if ours && object.IsKind(job.err, object.KindQuota) && !renewed {
+				if renewed = true; f.reservesAgain(ctx, fl) {
+					continue
+				}
 			}
 			if ours && (job.err != nil || !job.settle && !job.more) {
 				return job.err

@@ -226,6 +226,20 @@ func (f *filesystem) reserve(ctx context.Context, r *room, a ask) (got api.Reser
 	return got, ok, err
 }
 
+// reservesAgain reports whether the bytes of a file that a quota has refused have a reservation now: theirs may have been at another node.
+func (f *filesystem) reservesAgain(ctx context.Context, fl *file) bool {
+	fl.mu.Lock()
+	in, kept := fl.roomIn, fl.dirty.bytes > 0 // else they were given up: to flush again would say that all is well
+	fl.mu.Unlock()
+	if in == 0 || !kept {
+		return false
+	}
+	r := f.rooms.open(in)
+	defer f.rooms.close(r, 0)
+	_, ok, _ := f.reserve(ctx, r, ask{})
+	return ok
+}
+
 // renewRooms keeps reservations while they are needed, also at another node than before, and gives back what is to spare when the writes rest.
 func (f *filesystem) renewRooms() {
 	for pause(f.ctx, roomAgain) {

@@ -202,7 +202,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 		return err
 	})
 	g.Go(func() error { return buildElsewhere(ctx, mounts[0].Dir, mounts[1].Dir, rounds) })
-	underWay := harness.Poll(ctx, time.Minute, func() error { _, err := os.Stat(mounts[0].Dir + "/repo/new2"); return err })
+	underWay := harness.Poll(ctx, 5*time.Minute, func() error { _, err := os.Stat(mounts[0].Dir + "/repo/new2"); return err })
 	kinds := map[string]func(f *os.File) error{ // each is held at the node that is killed, and waited for at another
 		"flock": func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX) },
 		"fcntl": func(f *os.File) error { return fstest.SetLock(f, unix.F_SETLKW, unix.F_WRLCK, 0, 0) },

@@ -43,6 +43,7 @@ func TestMountOfAStoppedServer(t *testing.T) {
 	}
 	check(t, n.Pause())
 	defer n.Resume() // where the test ends early
+	check(t, harness.Poll(t.Context(), time.Minute, n.Paused))
 
 	if _, err := read.Read(make([]byte, 4096)); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a read: %v", err)
@@ -93,6 +94,7 @@ func TestLongCallsBesideAStoppedNode(t *testing.T) {
 	_, err := from.Write(content)
 	check(t, errors.Join(err, from.Sync(), c.Nodes[2].Pause()))
 	defer c.Nodes[2].Resume() // it is killed next
+	check(t, harness.Poll(t.Context(), time.Minute, c.Nodes[2].Paused))
 	if n, err := unix.CopyFileRange(int(from.Fd()), new(int64), int(to.Fd()), new(int64), len(content), 0); n != len(content) || err != nil {
 		t.Fatalf("%d bytes were copied: %v", n, err)
 	}

@@ -133,8 +133,7 @@ func TestFullDiskOnMount(t *testing.T) {
 }
 
 // What one mount has not sent yet has its room, whoever else asks for it, at whatever node.
-func TestQuotaOfTwoMounts(t *testing.T) {
-	t.Parallel() // it waits most of the time
+func TestQuotaOfTwoMounts(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	cli(t, c.Nodes[0], "mb", "box")
 	cli(t, c.Nodes[0], "bucket", "quota", "box", "--bytes", "8M")
@@ -161,8 +160,7 @@ func TestQuotaOfTwoMounts(t *testing.T) {
 }
 
 // The room of unsent bytes is kept from a copy on the same mount, and goes with the mount to another node.
-func TestReservationOutlivesItsNode(t *testing.T) {
-	t.Parallel() // it waits most of the time
+func TestReservationOutlivesItsNode(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	cli(t, c.Nodes[2], "mb", "box")

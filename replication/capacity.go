@@ -73,7 +73,7 @@ func (n *Node) othersRoom(ctx context.Context, since time.Time) map[control.Node
 		return nil
 	}
 	renew := since
-	if since.IsZero() { // a slow node holds up no write
+	if since.IsZero() { // then a slow node holds up nobody
 		renew, since = time.Now().Add(-usageFresh), time.Now().Add(-censusOld)
 	}
 	for waits := n.askRoom(s, renew, since); len(waits) > 0; waits = n.askRoom(s, renew, since) { // twice at most: a question under way may be too old

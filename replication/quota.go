@@ -219,11 +219,15 @@ func (n *Node) sumUp(ctx context.Context, q control.Quota, b *budget, since time
 	}
 	b.mu.Lock()
 	known, begun, under, total := b.asked.After(since), time.Now(), b.under, b.total
+	news := begun
+	if b.left.Bytes > 2*scarce { // far from the end no slow node is waited for
+		news = time.Time{}
+	}
 	b.mu.Unlock()
 	if known {
 		return nil
 	}
-	kept := n.reservedIn(ctx, q.Bucket, begun) // first: what is written meanwhile counts once at least
+	kept := n.reservedIn(ctx, q.Bucket, news) // first: what is written meanwhile counts once at least
 	used, _ := n.usageOf(ctx, q.Bucket, b.parts)
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -107,7 +107,7 @@ func (n *Node) unreserved(ctx context.Context, bucket object.InodeID, quotaOnly 
 	return vacancy{left: min(v.left, free), open: min(v.open, free-kept), quota: v.quota && v.open <= free-kept}, err
 }
 
-// reservedIn is how many bytes are reserved in a bucket at all nodes, after a time.
+// reservedIn is how many bytes are reserved in a bucket at all nodes, by news as of othersRoom.
 func (n *Node) reservedIn(ctx context.Context, bucket object.InodeID, since time.Time) int64 {
 	return sumReserved(n.reservations.list(), n.othersRoom(ctx, since), func(r reserved) bool { return r.Bucket == bucket })
 }
@@ -137,18 +137,8 @@ func sumReserved(own []reserved, others map[control.NodeID]roomNews, counts func
 // spendReserved is spend for a write, of which the reservation of ctx's session takes what it can. Unless it uses that, it only looks whether it would fit.
 func (n *Node) spendReserved(ctx context.Context, g growth, uses bool) (done func(), err error) {
 	covered, used := n.covered(ctx, g)
-	rest := g
-	rest.Bytes -= covered
-	judged, err := n.spend(ctx, rest)
-	if err != nil {
-		used(true)
-		// A session that has come from another node may have reserved here meanwhile.
-		before := covered
-		if covered, used = n.covered(ctx, g); covered > before && object.IsKind(err, object.KindQuota) {
-			rest.Bytes = g.Bytes - covered
-			judged, err = n.spend(ctx, rest)
-		}
-	}
+	g.Bytes -= covered
+	judged, err := n.spend(ctx, g)
 	if err != nil {
 		used(true)
 		return nil, err

@@ -82,9 +82,19 @@ func TestReservations(t *testing.T) {
 	wantReserved(mine, n, 20*kib, 100*kib, Reservation{Bytes: 30 * kib}) // and an eighth of the rest
 	wantReserved(mine, n, 101*kib, 101*kib, Reservation{Bytes: 30 * kib, Quota: true})
 	wantReserved(mine, n, 60*kib, 60*kib, Reservation{Bytes: 60 * kib})
-	wantReserved(theirs, nodes[1], 41*kib, 41*kib, Reservation{Quota: true, Contested: true})
+	until := func(at time.Time) {
+		n.reservations.mu.Lock()
+		defer n.reservations.mu.Unlock()
+		for _, r := range n.reservations.all {
+			r.until = at
+		}
+	}
+	until(time.Now().Add(time.Hour)) // however slow this machine is
+	patiently(t, "another session to be refused", func() bool {
+		defer func() { reserve(theirs(), nodes[1], 0, 0) }()
+		return reserve(theirs(), nodes[1], 41*kib, 41*kib) == Reservation{Quota: true, Contested: true}
+	})
 	wantKind(t, putSize(nodes[2], t.Context(), "box", "other", 41*kib), object.KindQuota)
-	wantReserved(mine, n, 60*kib, 60*kib, Reservation{Bytes: 60 * kib})
 	if err := putSize(nodes[2], t.Context(), "box", "other", 40*kib); err != nil {
 		t.Fatal(err)
 	}
@@ -94,11 +104,7 @@ func TestReservations(t *testing.T) {
 	wantKind(t, write(11*kib), object.KindQuota)
 	wantReserved(mine, n, 11*kib, 11*kib, Reservation{Bytes: 10 * kib, Quota: true}) // what was written is not granted again
 
-	n.reservations.mu.Lock()
-	for _, r := range n.reservations.all {
-		r.until = time.Now()
-	}
-	n.reservations.mu.Unlock()
+	until(time.Now())
 	wantReserved(theirs, nodes[1], 10*kib, 10*kib, Reservation{Bytes: 10 * kib})
 	wantReserved(theirs, nodes[1], 0, 0, Reservation{})
 

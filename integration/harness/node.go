@@ -156,6 +156,17 @@ func (n *Node) Wait(limit time.Duration) error {
 // Pause stops the process in its tracks (SIGSTOP); Resume lets it go on.
 func (n *Node) Pause() error { return n.proc.cmd.Process.Signal(syscall.SIGSTOP) }
 
+// Paused tells why Pause has not taken effect yet: each thread stops when it next gets a processor.
+func (n *Node) Paused() error {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.proc.cmd.Process.Pid))
+	for _, path := range threads {
+		if status, _ := os.ReadFile(path); !strings.Contains(string(status), "State:\tT") {
+			return fmt.Errorf("%s says that it goes on", path)
+		}
+	}
+	return err
+}
+
 // Resume undoes Pause.
 func (n *Node) Resume() error { return n.proc.cmd.Process.Signal(syscall.SIGCONT) }
 

@@ -108,11 +108,12 @@ func (e Exercise) Followers(t testing.TB, flags int) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + threads)) // who takes turns is the kernel's affair
 	polled := make(chan struct{}, 1)
 	for range threads {
-		fd, err := unix.Open(e.Dirs[0]+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		f, err := os.Open(e.Dirs[0] + name)
 		x.same("", "", err, nil)
 		wg.Go(func() {
-			defer unix.Close(fd)
+			defer f.Close()
 			defer stop()
+			fd := int(f.Fd())
 			for at, polls, buf := 0, 1, make([]byte, 64); ctx.Err() == nil; polls++ {
 				if polls%pollsPerLine == 0 {
 					select {
@@ -121,6 +122,9 @@ func (e Exercise) Followers(t testing.TB, flags int) {
 					}
 				}
 				n, err := unix.Pread(fd, buf, int64(at))
+				if err == unix.EINTR { // a mount that cannot see the thread takes Go's own signals for deadly, after a second
+					continue
+				}
 				if err != nil || bytes.IndexByte(buf[:n], 0) >= 0 {
 					t.Errorf("at %d, %q was read: %v", at, buf[:max(n, 0)], err)
 					return
