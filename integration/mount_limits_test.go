@@ -184,9 +184,12 @@ func TestManyOpenFiles(t *testing.T) {
 	t.Logf("%d files", open)
 	_, m := mounted(t)
 	name := func(i int) string { return filepath.Join(m.Dir, strconv.Itoa(i)) }
+	var g errgroup.Group
+	g.SetLimit(16)
 	for i := range open {
-		check(t, os.WriteFile(name(i), []byte(strconv.Itoa(i)), 0o644))
+		g.Go(func() error { return os.WriteFile(name(i), []byte(strconv.Itoa(i)), 0o644) })
 	}
+	check(t, g.Wait())
 	all := make([]*os.File, 0, open)
 	defer func() {
 		for _, f := range all {

@@ -317,7 +317,15 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 	if got := mustGet(t, a, "slow"); !bytes.Equal(got, body) {
 		t.Errorf("%d bytes", len(got))
 	}
-	kept := len(files(t, nodes...))
+	// Chunks are counted, not their files: copies may still be on their way to the node that has just joined.
+	chunks := func() int {
+		set := map[object.ChunkID]bool{}
+		for _, id := range files(t, nodes...) {
+			set[id] = true
+		}
+		return len(set)
+	}
+	kept := chunks()
 
 	orphan := func(upload object.UploadID) object.ChunkID {
 		t.Helper()
@@ -334,13 +342,13 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 	orphan(own)
 	audit()
 	a.active.set(own, false)
-	if got := len(files(t, nodes...)); got <= kept {
+	if got := chunks(); got <= kept {
 		t.Error("the audit dropped what its own node uploads")
 	}
 	// On a busy machine a node may not answer in time, and is spared for once.
-	waitFor(t, "what nobody uploads to go", func() bool { audit(); return len(files(t, nodes...)) <= kept })
-	if got := len(files(t, nodes...)); got != kept {
-		t.Errorf("%d files, want %d", got, kept)
+	waitFor(t, "what nobody uploads to go", func() bool { audit(); return chunks() <= kept })
+	if got := chunks(); got != kept {
+		t.Errorf("%d chunks, want %d", got, kept)
 	}
 	// Who does not answer may be uploading.
 	silent := orphan(b.newUpload())
