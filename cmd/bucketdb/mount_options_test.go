@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 func TestFromMount(t *testing.T) {
@@ -76,7 +77,7 @@ func TestLogFileWithoutHome(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", "")
 	me, err := user.Current()
 	if err != nil {
-		t.Skip("this user has no home: ", err)
+		need.Skip(t, "this user has no home: %v", err)
 	}
 	if dir, err := cacheDir(); err != nil || dir != filepath.Join(me.HomeDir, ".cache") {
 		t.Errorf("%q, %v", dir, err)
