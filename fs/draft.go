@@ -203,7 +203,13 @@ func (f *filesystem) copyBehindCut(ctx context.Context, fl *file, c *share) (int
 // run sends the layer: by way of the draft, or where that is not needed, or not possible, straight to the file.
 func (s *sender) run() error {
 	if !s.l.appends() && (s.job.spill || s.fl.drafted() != nil || !s.l.single()) {
-		switch err := s.toDraft(); {
+		err := s.toDraft()
+		if object.IsKind(err, object.KindQuota) {
+			if all, _ := s.f.reservesAgain(s.f.ctx, s.fl); all {
+				err = s.toDraft()
+			}
+		}
+		switch {
 		case err == nil && !s.job.spill:
 			return s.publish(s.l.pending(), &s.all)
 		case !noDraft(err):

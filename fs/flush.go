@@ -49,8 +49,9 @@ func (f *filesystem) flush(ctx context.Context, fl *file) error {
 			if ours && object.IsKind(job.err, object.KindNoSpace) && f.roomComes(ctx, since) {
 				continue
 			}
-			if ours && object.IsKind(job.err, object.KindQuota) && !renewed {
-				if renewed = true; f.reservesAgain(ctx, fl) {
+			if ours && object.IsKind(job.err, object.KindQuota) && !renewed && fl.dirtyBytes() > 0 { // else they were given up: another flush would say that all is well
+				renewed = true
+				if _, growth := f.reservesAgain(ctx, fl); growth {
 					continue
 				}
 			}
@@ -62,6 +63,13 @@ func (f *filesystem) flush(ctx context.Context, fl *file) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// dirtyBytes is how many bytes wait for a flush.
+func (fl *file) dirtyBytes() int64 {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.dirty.bytes
 }
 
 // confirm is flush for those who ask for durability: they hear, once, of
@@ -614,20 +622,4 @@ func (s *sender) learned(n *object.Inode, from uint64) {
 	if n.Version != before {
 		s.f.nodes.cacheMoved(s.fl.ino, from, n.Version)
 	}
-}
-
-// waiting makes the context of a wait for a flush: each request of the flush
-// has a deadline of its own, so that only a signal ends the wait early. A process
-// that is ending gets none, SIGKILL neither: where requests have no deadline it is let go when nothing gets on.
-func (f *filesystem) waiting(by caller) (context.Context, func()) {
-	ctx, stop := context.WithCancelCause(f.ctx)
-	watch := time.AfterFunc(signalAfter, func() {
-		go interruptible(ctx, by, stop)
-		for since := time.Now(); f.o.OpTimeout == Forever && pause(ctx, signalAgain); {
-			if f.stalled(since) >= f.o.exitPatience && exiting(by.thread) {
-				stop(errInterrupted)
-			}
-		}
-	})
-	return ctx, func() { watch.Stop(); stop(nil) }
 }

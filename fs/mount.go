@@ -96,7 +96,7 @@ type Options struct {
 	Logger *slog.Logger
 	Debug  bool // log every FUSE message at debug level; for development only: sendfile and the like may miss what others appended
 
-	// exitPatience is how long a process that is ending waits for a cluster that takes nothing, where OpTimeout is Forever.
+	// exitPatience is how long a process that is ending waits for a cluster that takes nothing.
 	exitPatience time.Duration
 }
 
@@ -111,7 +111,7 @@ func (o Options) complete() (Options, error) {
 	orElse(&o.OpTimeout, DefaultOpTimeout)
 	orElse(&o.WritebackDelay, DefaultWritebackDelay)
 	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
-	orElse(&o.exitPatience, DefaultOpTimeout)
+	orElse(&o.exitPatience, min(o.OpTimeout, DefaultOpTimeout))
 	orElse(&o.HoldRenew, DefaultHoldRenew)
 	o.CacheTTL = max(o.CacheTTL, 0)
 	if o.MemoryBytes == 0 {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -75,37 +76,51 @@ func TestSlowClusterIsNoError(t *testing.T) {
 	}
 }
 
-// No signal reaches a process that is ending, so it must not wait for ever for what it left open. That is sent all the same.
+// No signal reaches a process that is ending, so it must not wait for ever for what it left open, nor for each file anew.
+// What it left is sent all the same.
 func TestExitBesideASilentCluster(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) {
-		slowWriteback(o)
-		fs.Impatient(o)
-		o.OpTimeout, o.CacheTTL = fs.Forever, time.Hour
-	})
-	f, _ := openLog(t, dir, fake, nil, 0)
-	cmd := exec.Command("/bin/sh", "-c", `exec 3<>"$1"; echo; read -r _; exit 0`, "sh", f.Name())
-	in, err := cmd.StdinPipe()
-	ok(t, err)
-	out, err := cmd.StdoutPipe()
-	ok(t, err)
-	ok(t, f.Close()) // a child that is being started must hold nothing of a mount of this process
-	ok(t, cmd.Start())
-	_, err = bufio.NewReader(out).ReadByte()
-	ok(t, err)
-	f, err = os.OpenFile(f.Name(), os.O_WRONLY, 0)
-	ok(t, err)
-	defer f.Close()
-	line(t, f, "written")
-	answer := silence(fake)
-	ended := make(chan error, 1)
-	go func() { in.Close(); ended <- cmd.Wait() }()
-	select {
-	case <-ended:
-	case <-time.After(100 * time.Second):
-		t.Error("the process does not end")
+	const files = 250
+	for name, c := range map[string]struct {
+		timeout time.Duration
+		signal  syscall.Signal
+	}{"exit": {time.Hour, 0}, "exit, hard": {fs.Forever, 0}, "killed": {time.Hour, syscall.SIGKILL}, "terminated": {fs.Forever, syscall.SIGTERM}} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake, _ := mount(t, func(o *fs.Options) {
+				slowWriteback(o)
+				if o.OpTimeout, o.CacheTTL = c.timeout, time.Hour; c.signal == 0 {
+					fs.Impatient(o)
+				}
+			})
+			// It opens them first: a child that is being started must hold nothing of a mount of this process.
+			cmd := exec.Command("bash", "-c", `for ((i = 0; i < $2; i++)); do exec {fd}<>"$1/$i"; done; echo; read -r _; exit 0`, "sh", dir, strconv.Itoa(files))
+			in, err := cmd.StdinPipe()
+			ok(t, err)
+			out, err := cmd.StdoutPipe()
+			ok(t, errors.Join(err, cmd.Start()))
+			_, err = bufio.NewReader(out).ReadByte()
+			ok(t, err)
+			for i := range files {
+				line(t, openFile(t, dir+"/"+strconv.Itoa(i)), "written")
+			}
+			answer := silence(fake)
+			if c.signal == 0 {
+				ok(t, in.Close())
+			} else {
+				ok(t, cmd.Process.Signal(c.signal))
+			}
+			ended := make(chan error, 1)
+			go func() { ended <- cmd.Wait() }()
+			select {
+			case <-ended:
+			case <-time.After(20 * time.Second):
+				t.Error("the process does not end")
+			}
+			answer()
+			for i := range files {
+				eventually(t, "it is stored", func() bool { return content(t, fake, strconv.Itoa(i)) == "written" })
+			}
+		})
 	}
-	answer()
-	eventually(t, "it is stored", func() bool { return content(t, fake, "log") == "written" })
 }
 
 // Nobody waits for a write in the background: the log tells of its error, and so does the next fsync.

@@ -50,6 +50,7 @@ type filesystem struct {
 	walks    *walks
 	rooms    rooms
 	retries  retries
+	exits    exits
 	disk     *diskcache.Cache // keeps what was read; nil: nothing does
 	// mapsDirect: the kernel maps files that are open past its pages (Linux 6.6). Set before the first request.
 	mapsDirect bool

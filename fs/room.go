@@ -226,33 +226,43 @@ func (f *filesystem) reserve(ctx context.Context, r *room, a ask) (got api.Reser
 	return got, ok, err
 }
 
-// reservesAgain reports whether the bytes of a file that a quota has refused have a reservation now: theirs may have been at another node.
-func (f *filesystem) reservesAgain(ctx context.Context, fl *file) bool {
+// reserveUnsent sets a reservation to what is unsent. Where that is refused it asks for what makes files larger, as write(2) did when it
+// took that: at another node than before there is no reservation that a refusal would leave.
+func (f *filesystem) reserveUnsent(ctx context.Context, r *room, spare int64) (all, growth bool) {
+	_, all, err := f.reserve(ctx, r, ask{spare: spare})
+	if all || err != nil {
+		return all, all
+	}
+	_, growth, _ = f.reserve(ctx, r, ask{growth: true})
+	return false, growth
+}
+
+// reservesAgain is reserveUnsent for a file whose bytes a quota has refused: their reservation may have been at another node.
+func (f *filesystem) reservesAgain(ctx context.Context, fl *file) (all, growth bool) {
 	fl.mu.Lock()
-	in, kept := fl.roomIn, fl.dirty.bytes > 0 // else they were given up: to flush again would say that all is well
+	in := fl.roomIn
 	fl.mu.Unlock()
-	if in == 0 || !kept {
-		return false
+	if in == 0 {
+		return false, false
 	}
 	r := f.rooms.open(in)
 	defer f.rooms.close(r, 0)
-	_, ok, _ := f.reserve(ctx, r, ask{})
-	return ok
+	return f.reserveUnsent(ctx, r, 0)
 }
 
 // renewRooms keeps reservations while they are needed, also at another node than before, and gives back what is to spare when the writes rest.
 func (f *filesystem) renewRooms() {
 	for pause(f.ctx, roomAgain) {
-		asks := map[*room]ask{}
+		spares := map[*room]int64{}
 		f.rooms.mu.Lock()
 		for _, r := range f.rooms.all {
-			if asks[r] = (ask{}); time.Since(r.took) < roomAgain {
-				asks[r] = ask{spare: roomSpare}
+			if spares[r] = 0; time.Since(r.took) < roomAgain {
+				spares[r] = roomSpare
 			}
 		}
 		f.rooms.mu.Unlock()
-		for r, a := range asks {
-			_, _, _ = f.reserve(f.ctx, r, a) // it is asked for again
+		for r, spare := range spares {
+			f.reserveUnsent(f.ctx, r, spare) // what fails is asked for again
 		}
 	}
 }

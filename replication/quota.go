@@ -219,16 +219,23 @@ func (n *Node) sumUp(ctx context.Context, q control.Quota, b *budget, since time
 	}
 	b.mu.Lock()
 	known, begun, under, total := b.asked.After(since), time.Now(), b.under, b.total
-	news := begun
-	if b.left.Bytes > 2*scarce { // far from the end no slow node is waited for
-		news = time.Time{}
-	}
+	far := b.left.Bytes > 2*scarce
 	b.mu.Unlock()
 	if known {
 		return nil
 	}
-	kept := n.reservedIn(ctx, q.Bucket, news) // first: what is written meanwhile counts once at least
-	used, _ := n.usageOf(ctx, q.Bucket, b.parts)
+	var kept int64
+	var used namespace.Usage
+	count := func(news time.Time) {
+		kept = n.reservedIn(ctx, q.Bucket, news) // first: what is written meanwhile counts once at least
+		used, _ = n.usageOf(ctx, q.Bucket, b.parts)
+	}
+	if far { // from the end, at the last sum: there no slow node is waited for
+		count(time.Time{})
+	}
+	if !far || boundedBy(q).Bytes-used.Bytes-kept <= 2*scarce {
+		count(begun)
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

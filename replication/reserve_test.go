@@ -132,6 +132,37 @@ func TestReservations(t *testing.T) {
 	wantKind(t, write(10*kib), object.KindQuota) // what an earlier quota granted is void
 }
 
+// A node whose last sum of a bucket was far from the end does not overlook a reservation of the last room.
+func TestReservationAfterPlenty(t *testing.T) {
+	nodes := nodesOf(t, 3, 3, 4)
+	mkBox(t, nodes[0], "box", object.DefaultScheme)
+	bound := func(bytes int64) Bucket {
+		b, err := nodes[0].SetQuota(t.Context(), "box", Quota{Bytes: bytes})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range nodes {
+			patiently(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes == bytes })
+		}
+		return b
+	}
+	bound(1 << 40)
+	if err := putSize(nodes[0], t.Context(), "box", "first", 100); err != nil {
+		t.Fatal(err)
+	}
+	root := bound(1000).Root
+	b := nodes[0].quotas.budget(root)
+	b.mu.Lock()
+	b.summed = time.Time{} // as a second later
+	b.mu.Unlock()
+	r, _, err := nodes[1].reservations.ask(reservationKey{newUploadID(), root}, 900, 1000, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nodes[1].reservations.grant(r, 900, 0) // until then it does not lapse
+	wantKind(t, putSize(nodes[0], t.Context(), "box", "second", 500), object.KindQuota)
+}
+
 func TestReservationsAreBounded(t *testing.T) {
 	var rs reservations
 	for bucket := range object.InodeID(maxReservations/maxOfABucket + 1) {

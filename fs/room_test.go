@@ -1,0 +1,99 @@
+package fs_test
+
+import (
+	"context"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// nearItsQuota is a cluster with little room, whose node can die with the reservation that it keeps.
+type nearItsQuota struct {
+	*fstest.Fake
+	in object.InodeID
+
+	mu     sync.Mutex
+	room   int64
+	lost   bool // writes are refused: the dead node's reservation is in their way
+	missed bool // and one was. No renewal comes before it
+}
+
+func (c *nearItsQuota) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	n, err := c.Fake.GetRoom(ctx, ino)
+	if err == nil {
+		n.RoomIn = c.in
+	}
+	return n, err
+}
+
+func (c *nearItsQuota) Reserve(_ context.Context, _ object.InodeID, least, most int64) (api.Reservation, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if least > c.room {
+		return api.Reservation{Quota: true}, nil
+	}
+	c.lost = c.lost && !c.missed
+	return api.Reservation{Bytes: min(most, c.room)}, nil
+}
+
+func (c *nearItsQuota) Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o api.WriteOptions) (*object.Inode, int64, error) {
+	c.mu.Lock()
+	lost := c.lost
+	c.missed = lost
+	c.mu.Unlock()
+	if lost {
+		return nil, 0, &object.Error{Kind: object.KindQuota}
+	}
+	return c.Fake.Write(ctx, ino, off, body, o)
+}
+
+func (c *nearItsQuota) loseNode() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost = true
+}
+
+// nearQuota opens a file of 100 dots where so many bytes are left.
+func nearQuota(t *testing.T, room int64) (*nearItsQuota, *fs.Server, *os.File) {
+	fake := fstest.NewFake("b")
+	c := &nearItsQuota{Fake: fake, in: root(t, fake), room: room}
+	dir, s := mountOn(t, c, slowWriteback)
+	f, _ := openLog(t, dir, fake, []byte(strings.Repeat(".", 100)), 0)
+	return c, s, f
+}
+
+// Both versions fit: a reservation that went with its node is no reason to show half of the new one.
+func TestDraftOutlivesItsReservation(t *testing.T) {
+	c, s, f := nearQuota(t, 100)
+	writeAt(t, f, 0, "first")
+	fs.Spill(s)
+	writeAt(t, f, 50, "second")
+	c.loseNode()
+	fs.Spill(s)
+	if got := content(t, c.Fake, "log"); got != strings.Repeat(".", 100) {
+		t.Errorf("before the close: %q", got)
+	}
+	ok(t, f.Close())
+	if got := strings.ReplaceAll(content(t, c.Fake, "log"), ".", ""); got != "firstsecond" {
+		t.Errorf("after it: %q", got)
+	}
+}
+
+// What write(2) took is stored at the next node, though what was overwritten since is more than the room that is left.
+func TestGrowthOutlivesItsReservation(t *testing.T) {
+	c, _, f := nearQuota(t, 15)
+	writeAt(t, f, 100, "0123456789")
+	writeAt(t, f, 50, strings.Repeat("x", 50))
+	c.loseNode()
+	ok(t, f.Close())
+	if got := content(t, c.Fake, "log"); !strings.HasSuffix(got, "x0123456789") {
+		t.Errorf("%q", got)
+	}
+}
