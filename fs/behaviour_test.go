@@ -18,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"golang.org/x/sys/unix"
@@ -427,6 +428,32 @@ func TestMountOptions(t *testing.T) {
 	if uid := info.Sys().(*syscall.Stat_t).Uid; uid != 1000 {
 		t.Fatalf("uid %d, want the mapped 1000", uid)
 	}
+}
+
+// Owners are stored as the maps say, and shown as they were given.
+func TestIDsAreMapped(t *testing.T) {
+	need.Root(t)
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.UIDs, o.GIDs = fs.IDMap{{0, 5000, 2}}, fs.IDMap{{0, 7000, 2}} })
+	want := func(plus uint32) {
+		t.Helper()
+		n, err := fake.Lookup(t.Context(), root(t, fake), "f")
+		ok(t, err)
+		var st syscall.Stat_t
+		ok(t, syscall.Stat(dir+"/f", &st))
+		if n.UID != 5000+plus || n.GID != 7000+plus || st.Uid != plus || st.Gid != plus {
+			t.Errorf("%d:%d is stored and %d:%d shown", n.UID, n.GID, st.Uid, st.Gid)
+		}
+	}
+	ok(t, os.WriteFile(dir+"/f", []byte("x"), 0o600))
+	want(0)
+	ok(t, os.Chown(dir+"/f", 1, 1))
+	want(1)
+	for _, ids := range [][2]int{{2, -1}, {-1, 2}} {
+		if err := os.Chown(dir+"/f", ids[0], ids[1]); !errors.Is(err, syscall.EINVAL) {
+			t.Errorf("chown to %v, which no range names: %v", ids, err)
+		}
+	}
+	want(1)
 }
 
 // Unmounting a mount in use is refused, and flushes.

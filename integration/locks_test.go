@@ -266,13 +266,18 @@ func buildElsewhere(ctx context.Context, source, build string, rounds int) error
 		if _, err := try(ctx, source+"/build", `echo "#define N $1" > "$2"; [ "$2" = n.h ] || mv "$2" n.h`, fmt.Sprint(i), to); err != nil {
 			return err
 		}
-		if err := harness.Poll(ctx, time.Minute, func() error {
+		var wrong error // only the version before is waited out
+		late := harness.Poll(ctx, time.Minute, func() error {
 			out, err := try(ctx, build+"/build", `make -s && ./prog`)
-			if err == nil && strings.TrimSpace(out) != fmt.Sprint(i) {
-				err = fmt.Errorf("the program says %q, not %d", out, i)
+			if err == nil && strings.TrimSpace(out) == fmt.Sprint(i-1) {
+				return fmt.Errorf("the program still says %q", out)
 			}
-			return err
-		}); err != nil {
+			if wrong = err; err == nil && strings.TrimSpace(out) != fmt.Sprint(i) {
+				wrong = fmt.Errorf("the program says %q, not %d", out, i)
+			}
+			return nil
+		})
+		if err := errors.Join(late, wrong); err != nil {
 			return err
 		}
 	}
