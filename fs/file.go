@@ -319,6 +319,9 @@ func (f *filesystem) revalidate(ctx context.Context, ino object.InodeID, flags u
 // Who comes to read while somebody here appends passes them by, too: with the last one in
 // his hand as the file grows he would read the zeros behind its old end.
 func (f *filesystem) bypass(fl *file, flags uint32) bool {
+	if f.o.DirectIO {
+		return true
+	}
 	if flags&syscall.O_APPEND != 0 {
 		return flags&syscall.O_ACCMODE == syscall.O_WRONLY || f.mapsDirect
 	}

@@ -66,6 +66,9 @@ type Options struct {
 	// LocalLocks leaves flock and fcntl locks to the kernel: they hold among the
 	// programs of this machine only, and cost nothing.
 	LocalLocks bool
+	// DirectIO has read(2) and write(2) go past the kernel's page cache, as with O_DIRECT: each is a request to the mount, and
+	// what is read twice is fetched twice, unless CacheDir has it. Before Linux 6.6 no file can be mapped shared then (ENODEV).
+	DirectIO bool
 
 	// Versions shows the earlier versions of files, where their bucket keeps them, in a directory .versions of each
 	// directory, which no listing has. They can only be read.

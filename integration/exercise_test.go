@@ -86,6 +86,31 @@ func TestExerciseThreads(t *testing.T) {
 	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir, mount(t, n, "box").Dir}, Seed: seed(t, 4), Ops: need.Size(10_000, 1_000_000)}.Threads(t)
 }
 
+// A mount that reads and writes past the kernel's pages has none, and gives the same answers, also beside mappings.
+func TestExerciseDirectIO(t *testing.T) {
+	n := exercised(t)
+	dirs := []string{mount(t, n, "box", "--direct-io").Dir, mount(t, n, "box", "--direct-io").Dir}
+	sh(t, dirs[0], `head -c 100000 /dev/zero >old; touch -d yesterday old; cat old >/dev/null`)
+	if pages := cachedPages(t, dirs[0]+"/old"); pages > 0 {
+		t.Errorf("the kernel has %d pages", pages)
+	}
+	e := posix.Exercise{Dirs: dirs, Control: t.TempDir(), Seed: seed(t, 5), Ops: need.Size(2000, 50_000), Turn: 50}
+	t.Run("file", func(t *testing.T) { e.File(t) })
+	t.Run("threads", func(t *testing.T) { e.Threads(t) })
+	t.Run("followers", func(t *testing.T) { posix.Exercise{Dirs: dirs, Ops: e.Ops / 40}.Followers(t, 0) })
+}
+
+// cachedPages is how many pages the kernel has of a file.
+func cachedPages(t *testing.T, path string) uint64 {
+	f, err := os.Open(path)
+	check(t, err)
+	var pages unix.Cachestat_t
+	if err = errors.Join(unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0), f.Close()); err != nil {
+		need.Skip(t, "this takes Linux 6.6: %v", err)
+	}
+	return pages.Cache
+}
+
 // Readers at the end of a growing file never get the zeros that the kernel's last page has behind it.
 func TestExerciseFollowers(t *testing.T) {
 	n := exercised(t)
@@ -99,14 +124,8 @@ func TestExerciseFollowers(t *testing.T) {
 		// That race is too rare for the above to show it. So: they have no pages of a file that may grow, and have them of one that rests.
 		sh(t, dir, `head -c 100000 /dev/zero | tee new >old; touch -d yesterday old; cat new old >/dev/null`)
 		for name, want := range map[string]bool{"/new": false, "/old": true} {
-			f, err := os.Open(dir + name)
-			check(t, err)
-			var pages unix.Cachestat_t
-			if err = errors.Join(unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0), f.Close()); err != nil {
-				need.Skip(t, "this takes Linux 6.6: %v", err)
-			}
-			if pages.Cache > 0 != want {
-				t.Errorf("the kernel has %d pages of %s", pages.Cache, name)
+			if pages := cachedPages(t, dir+name); pages > 0 != want {
+				t.Errorf("the kernel has %d pages of %s", pages, name)
 			}
 		}
 	})

@@ -34,11 +34,11 @@ const (
 
 // mountFlags are the settings of a mount.
 type mountFlags struct {
-	background, readOnly, noExec, noAtime, noDirAtime, allowOther, hard, localLocks, versions bool
-	cacheTTL, opTimeout, overwriteDelay                                                       time.Duration
-	memory, cacheSize                                                                         size
-	logFile, metrics, cacheDir                                                                string
-	uids, gids                                                                                []string
+	background, readOnly, noExec, noAtime, noDirAtime, allowOther, hard, localLocks, directIO, versions bool
+	cacheTTL, opTimeout, overwriteDelay                                                                 time.Duration
+	memory, cacheSize                                                                                   size
+	logFile, metrics, cacheDir                                                                          string
+	uids, gids                                                                                          []string
 }
 
 func (a *app) mountCommand() *cobra.Command {
@@ -101,6 +101,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.StringSliceVar(&m.uids, "uid-map", nil, "show stored user ids as others: `LOCAL:STORED[:COUNT]`; those of no range are nobody's")
 	f.StringSliceVar(&m.gids, "gid-map", nil, "the same for groups: `LOCAL:STORED[:COUNT]`")
 	f.BoolVar(&m.localLocks, "local-locks", false, "have flock and fcntl locks hold on this machine only, at no cost")
+	f.BoolVar(&m.directIO, "direct-io", false, "read and write past the kernel's page cache")
 	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read only, as DIR/.versions/NAME/TIME-ID; no listing has .versions")
 	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` for which names and attributes are believed; 0 asks each time")
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation that gets no answer fails with EIO")
@@ -116,7 +117,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
-		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, Dedicated: true,
+		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever
