@@ -105,14 +105,14 @@ func (r *run) moved(j *job, n int64) {
 // data lists where a file with holes has data.
 func (r *run) data(ctx context.Context, n *object.Inode) (spans []span, err error) {
 	for at := int64(0); at < n.Size; {
-		from, err := r.client.Seek(ctx, n.ID, at, false)
+		from, err := r.client.Seek(ctx, n.ID, at, 1, false)
 		if object.IsKind(err, object.KindRange) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		if at, err = r.client.Seek(ctx, n.ID, from, true); err != nil {
+		if at, err = r.client.Seek(ctx, n.ID, from, 1, true); err != nil {
 			return nil, err
 		}
 		spans = append(spans, span{from, min(at, n.Size)})

@@ -36,7 +36,7 @@ type Backend interface {
 	ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error)
 	Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o api.WriteOptions) (*object.Inode, int64, error)
 	Punch(ctx context.Context, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error)
-	Seek(ctx context.Context, ino object.InodeID, off int64, hole bool) (int64, error)
+	Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error)
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
 	// Draft makes a file without a name whose content Publish lays over that of ino.
 	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)

@@ -430,6 +430,24 @@ func TestMountOptions(t *testing.T) {
 	}
 }
 
+// A file that is copied is read, though none of its bytes comes by.
+func TestAtimeOfACopysSource(t *testing.T) {
+	dir, _, _ := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
+	ok(t, os.WriteFile(dir+"/from", []byte("content"), 0o600))
+	to := openFile(t, dir+"/to")
+	for _, flags := range []int{0, syscall.O_NOATIME} {
+		ok(t, os.Chtimes(dir+"/from", time.Unix(5, 0), time.Time{}))
+		from, err := os.OpenFile(dir+"/from", flags, 0)
+		ok(t, err)
+		_, err = unix.CopyFileRange(int(from.Fd()), nil, int(to.Fd()), nil, 7, 0)
+		var st syscall.Stat_t
+		ok(t, errors.Join(err, from.Close(), syscall.Stat(dir+"/from", &st)))
+		if st.Atim.Sec == 5 != (flags != 0) {
+			t.Errorf("with flags %#o the atime is %d", flags, st.Atim.Sec)
+		}
+	}
+}
+
 // Owners are stored as the maps say, and shown as they were given.
 func TestIDsAreMapped(t *testing.T) {
 	need.Root(t)

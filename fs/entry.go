@@ -27,11 +27,15 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	dir := f.inode(in.NodeId)
-	if f.nodes.absent(dir, name) > 0 && f.notes.live.Load() {
+	dots := name == "." || name == ".."
+	if !dots && f.nodes.absent(dir, name) > 0 && f.notes.live.Load() {
 		return fuse.ENOENT
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	if dots {
+		return f.lookupNumber(ctx, dir, name, out)
+	}
 	n, asked, until, err := f.walks.resolve(ctx, dir, name)
 	f.retries.note(in.Pid, n)
 	switch {

@@ -50,12 +50,13 @@ type file struct {
 
 // handle is one open of a file. It is what the kernel calls fh.
 type handle struct {
-	f      *file
-	write  bool
-	direct bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
-	told   uint64 // losses that an fsync of this open answered; under the file's lock
-	ahead  *prefetch
-	locks  handleLocks
+	f       *file
+	write   bool
+	direct  bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
+	noAtime bool   // it was opened with O_NOATIME
+	told    uint64 // losses that an fsync of this open answered; under the file's lock
+	ahead   *prefetch
+	locks   handleLocks
 }
 
 // handleTable gives open files and directories their numbers.
@@ -355,7 +356,7 @@ func (f *filesystem) newHandle(n *object.Inode, flags uint32) *handle {
 	// Who truncates changes the file, though he may only read then.
 	write := flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0
 	fl := f.openFile(n, write)
-	h := &handle{f: fl, write: write, direct: f.bypass(fl, flags), ahead: newPrefetch(f, fl)}
+	h := &handle{f: fl, write: write, direct: f.bypass(fl, flags), noAtime: flags&syscall.O_NOATIME != 0, ahead: newPrefetch(f, fl)}
 	fl.mu.Lock()
 	h.count(1)
 	h.told = fl.told // as errseq has it: a loss that nobody was told of yet is this open's, too

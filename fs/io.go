@@ -21,6 +21,8 @@ const (
 	readTries = 4
 	// copyLimit is the most that one copy_file_range does; programs go on.
 	copyLimit = 1 << 30
+	// diskBlock is the unit in which holes and space are told, as by a disk: programs find it out by lseek, and count on it.
+	diskBlock = 4096
 )
 
 // Read answers from the unflushed changes, then from what was prefetched, then
@@ -410,7 +412,7 @@ func (f *filesystem) makeRoom(by caller, n int64) error {
 
 // Fallocate punches holes, zeroes ranges (which are holes then) and makes files
 // longer. It reserves no space: chunks are never written in place, so that every
-// write needs room of its own anyhow.
+// write needs room of its own anyhow. But it refuses what cannot fit.
 func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st fuse.Status) {
 	h := f.handles.file(in.Fh)
 	if h == nil || !h.write {
@@ -427,6 +429,9 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st
 	switch in.Mode {
 	case unix.FALLOC_FL_PUNCH_HOLE | keep, unix.FALLOC_FL_ZERO_RANGE, unix.FALLOC_FL_ZERO_RANGE | keep:
 	case 0, keep:
+		if err := f.mightFit(caller{cancel, in.Pid}, h.f, length); err != nil {
+			return status(err)
+		}
 		off, length = off+length, 0 // nothing changes but the size
 	default:
 		return fuse.ENOTSUP
@@ -498,6 +503,12 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	if length <= 0 {
 		return 0, fuse.OK
 	}
+	if length = min(length, object.MaxFileSize-int64(in.OffOut)); length <= 0 {
+		return 0, fuse.Status(syscall.EFBIG)
+	}
+	if in.NodeId < firstPast && !src.noAtime {
+		f.atimes.read(src.f.now())
+	}
 	c := &share{src: src.f.ino, srcOff: int64(in.OffIn), off: int64(in.OffOut), length: length}
 	if copied, err := f.copyBehindCut(ctx, dst.f, c); copied > 0 || err != nil {
 		return uint32(copied), statusOfInode(err)
@@ -543,7 +554,7 @@ func (f *filesystem) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.L
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	at, err := f.b.Seek(ctx, h.f.ino, int64(in.Offset), in.Whence == unix.SEEK_HOLE)
+	at, err := f.b.Seek(ctx, h.f.ino, int64(in.Offset), diskBlock, in.Whence == unix.SEEK_HOLE)
 	if object.IsKind(err, object.KindRange) {
 		return fuse.Status(syscall.ENXIO)
 	}

@@ -5,6 +5,7 @@ package fs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +59,9 @@ type Options struct {
 	NoExec     bool  // nothing on it can be run
 	AllowOther bool  // other users than the one that mounts may enter
 	UIDs, GIDs IDMap // local ↔ stored ids; empty: the same
+	// AllowSuid has setuid and setgid bits count when programs are run, AllowDev has device nodes open; both are for root only.
+	// Whoever may write to the bucket, from anywhere, can then become root on this machine.
+	AllowSuid, AllowDev bool
 	// NoAtime leaves all times of access as they are, NoDirAtime those of directories; else they are kept as with relatime.
 	NoAtime, NoDirAtime bool
 	// Dedicated says that this process never uses the mount itself. Else Mount asks the mount a question that keeps Go's
@@ -133,6 +137,8 @@ func (o Options) complete() (Options, error) {
 		return o, object.Errorf(object.KindInvalid, "no mount point given; name an existing, empty directory")
 	case o.Prefix != "" && o.Bucket == "":
 		return o, object.Errorf(object.KindInvalid, "prefix %q without a bucket; write BUCKET/%s", o.Prefix, o.Prefix)
+	case (o.AllowSuid || o.AllowDev) && os.Geteuid() != 0:
+		return o, object.Errorf(object.KindPermission, "only root can allow setuid programs and devices; mount as root, or leave that out")
 	case o.MemoryBytes < minMemoryBytes:
 		return o, object.Errorf(object.KindInvalid, "%d bytes of memory are too few; give at least %d", o.MemoryBytes, minMemoryBytes)
 	case o.OverwriteDelay > maxOverwriteDelay:
@@ -314,6 +320,33 @@ func checkMountPoint(ctx context.Context, o Options) error {
 	return err
 }
 
+// Remount sets ReadOnly and NoExec of the mount that is on o.Dir, whichever process serves it; its other options stay. It takes root.
+// KindNotFound: no mount of ours is there. KindBusy: it cannot be read-only while a file is open for writing.
+func Remount(o Options) error {
+	if top, err := MountedAt(o.Dir); err != nil || top != "fuse."+fuseName {
+		return cmp.Or(err, error(object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)))
+	}
+	var now unix.Statfs_t
+	if err := unix.Statfs(o.Dir, &now); err != nil {
+		return fmt.Errorf("the mount on %s does not answer; mount it anew: %w", o.Dir, err)
+	}
+	flags := unix.MS_REMOUNT | uintptr(now.Flags)&(unix.MS_NOSUID|unix.MS_NODEV) // those have the same values in both
+	if o.ReadOnly {
+		flags |= unix.MS_RDONLY
+	}
+	if o.NoExec {
+		flags |= unix.MS_NOEXEC
+	}
+	switch err := unix.Mount("", o.Dir, "", flags, ""); err {
+	case unix.EBUSY:
+		return object.Errorf(object.KindBusy, "files on %s are open for writing; close the programs (fuser -vm %s lists them) and try again", o.Dir, o.Dir)
+	case unix.EPERM:
+		return object.Errorf(object.KindPermission, "only root can change a mount; do it as root, or unmount %s and mount it anew", o.Dir)
+	default:
+		return os.NewSyscallError("remount", err)
+	}
+}
+
 // MountedAt is the type of what was mounted on dir last, such as fuse.bucketdb; "": nothing is. It asks no
 // filesystem that may hang or be dead.
 func MountedAt(dir string) (string, error) {
@@ -381,11 +414,17 @@ func mountOptions(o Options) *fuse.MountOptions {
 		Debug:                o.Debug,
 		Logger:               slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
-			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT,
+			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT | fuse.CAP_EXPORT_SUPPORT,
 	}
 	m.PanicHandler = func(p any) fuse.Status {
 		o.Logger.Error("panic in a FUSE handler", "panic", p, "stack", string(debug.Stack()))
 		return fuse.EIO
+	}
+	if o.AllowSuid {
+		m.Options = append(m.Options, "suid")
+	}
+	if o.AllowDev {
+		m.Options = append(m.Options, "dev")
 	}
 	for _, restrict := range []struct {
 		wanted bool

@@ -29,6 +29,8 @@ const (
 	roomLate = 8 * time.Second
 	// roomAgain is how often who waits for room, there or in memory, tries again; and how often reservations are renewed.
 	roomAgain = 500 * time.Millisecond
+	// largeAllocation is from how many bytes on fallocate asks whether they fit, also where room is not scarce.
+	largeAllocation = 1 << 30
 )
 
 // freed notes that this mount has removed or overwritten something.
@@ -146,7 +148,7 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 	}
 	f.claimRoom(ctx, in)
 	if holes { // only the cluster knows where
-		if first, err := f.b.Seek(ctx, fl.ino, off, true); err == nil {
+		if first, err := f.b.Seek(ctx, fl.ino, off, 1, true); err == nil {
 			need = off + length - first
 		}
 	}
@@ -154,6 +156,29 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 		took, err = f.lastRoom(ctx, r, need)
 	}
 	return taken, err
+}
+
+// mightFit refuses an allocation of length bytes that is more than the file has and df shows free together: programs
+// allocate to hear of that before they begin. Where the cluster does not tell, the writes will.
+func (f *filesystem) mightFit(by caller, fl *file, length int64) error {
+	fl.mu.Lock()
+	need, scarce := length-fl.look().Blocks, fl.roomIn != 0
+	fl.mu.Unlock()
+	if need <= 0 || need < largeAllocation && !scarce {
+		return nil
+	}
+	ctx, done := f.begin(by)
+	defer done()
+	for since := time.Now(); ; {
+		switch u, err := f.b.StatFS(ctx, fl.ino); {
+		case err != nil || uint64(need) <= u.FreeBytes:
+			return nil
+		case u.Quota:
+			return syscall.EDQUOT
+		case uint64(need) > u.TotalBytes || !f.roomComes(ctx, since):
+			return syscall.ENOSPC
+		}
+	}
 }
 
 // lastRoom reserves bytes where that was refused once, and waits a little for room that may come. It returns how many it took.

@@ -51,11 +51,10 @@ func (f *filesystem) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse
 	if fresh {
 		f.lastUsage.Store(u)
 	}
-	const block = 4096
 	*out = fuse.StatfsOut{
-		Blocks: u.TotalBytes / block, Bfree: u.FreeBytes / block, Bavail: u.FreeBytes / block,
+		Blocks: u.TotalBytes / diskBlock, Bfree: u.FreeBytes / diskBlock, Bavail: u.FreeBytes / diskBlock,
 		Files: u.TotalInodes, Ffree: u.FreeInodes,
-		Bsize: block, Frsize: block, NameLen: object.MaxName,
+		Bsize: diskBlock, Frsize: diskBlock, NameLen: object.MaxName,
 	}
 	return fuse.OK
 }

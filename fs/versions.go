@@ -103,6 +103,8 @@ func (v *versioned) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name strin
 	n, ok := v.at(in.NodeId)
 	p := past{dir: n.dir, name: n.name, version: name}
 	switch {
+	case in.NodeId >= firstPast && (name == "." || name == ".."):
+		return fuse.Status(syscall.ESTALE) // a file handle: these numbers last only while the kernel knows them
 	case !ok:
 		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != versionsName {
 			return st

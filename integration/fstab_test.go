@@ -33,7 +33,70 @@ func TestFstab(t *testing.T) {
 		# The source is that of the line: mount -a would not mount it again.
 		grep -q "^bucketdb:box $3 fuse.bucketdb ro," /proc/self/mounts || { cat /proc/self/mounts; exit 1; }
 		if touch "$3/f"; then echo "the option ro was lost"; exit 1; fi
+		mount -o remount,rw "$3"; touch "$3/f"
+		if mount -o remount,ro "$3" 9>"$3/f"; then echo "read-only beside a writer"; exit 1; fi
+		mount --fstab "$2" -o remount "$3"
+		grep -q "^bucketdb:box $3 fuse.bucketdb ro,nosuid,nodev," /proc/self/mounts || { cat /proc/self/mounts; exit 1; }
 		umount "$3"' sh "$@"`, filepath.Dir(bin(t)), table, dir)
+}
+
+// Setuid programs and devices work where root has allowed that, and only there.
+func TestSuidAndDevices(t *testing.T) {
+	need.Root(t)
+	need.Command(t, "setpriv")
+	n, plain := mounted(t)
+	sh(t, plain.Dir, `cp "$(command -v id)" id; chmod 4755 . id; mknod -m 666 zero c 1 5`)
+	const try = `setpriv --reuid 65534 ./id -u; head -c 3 zero 2>/dev/null | wc -c || true`
+	for flag, want := range map[string]string{"--allow-other": "65534\n0\n", "--allow-suid": "0\n0\n", "--allow-dev": "65534\n3\n"} {
+		if got := sh(t, mount(t, n, "box", "--allow-other", "--read-only", flag).Dir, try); got != want {
+			t.Errorf("with %s the user and the bytes of a device are %q", flag, got)
+		}
+	}
+}
+
+// A file handle leads to its file also where the kernel does not know that, as an NFS server needs it: here on another mount.
+func TestFileHandles(t *testing.T) {
+	need.Root(t)
+	n, here := mounted(t)
+	sh(t, here.Dir, `mkdir -p a/b; echo content >a/b/file; touch gone`)
+	handles := map[string]unix.FileHandle{}
+	for _, name := range []string{"a/b/file", "a/b", "gone"} {
+		h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, filepath.Join(here.Dir, name), 0)
+		check(t, err)
+		handles[name] = h
+	}
+	sh(t, here.Dir, `rm gone; mv a c`)
+	open := func(on *harness.Mount, name string, flags int) (path string, err error) {
+		root, err := os.Open(on.Dir)
+		check(t, err)
+		defer root.Close()
+		fd, err := unix.OpenByHandleAt(int(root.Fd()), handles[name], flags|unix.O_CLOEXEC)
+		if err != nil {
+			return "", err
+		}
+		defer unix.Close(fd)
+		if flags == unix.O_WRONLY {
+			_, err = unix.Write(fd, []byte("C"))
+			check(t, err)
+		}
+		return os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
+	}
+	there := mount(t, n, "box")
+	_, err := open(there, "a/b/file", unix.O_WRONLY)
+	check(t, err)
+	if got := cli(t, n, "cat", "box/c/b/file"); got != "Content\n" {
+		t.Errorf("the file has %q", got)
+	}
+	if path, err := open(there, "a/b", unix.O_RDONLY); err != nil || path != there.Dir+"/c/b" {
+		t.Errorf("the directory is at %q: %v", path, err)
+	}
+	if _, err := open(there, "gone", unix.O_RDONLY); !errors.Is(err, unix.ESTALE) {
+		t.Errorf("a file that is gone: %v", err)
+	}
+	cli(t, n, "bucket", "versioning", "box", "on")
+	if _, err := open(mount(t, n, "box"), "a/b/file", unix.O_WRONLY); !errors.Is(err, unix.ESTALE) {
+		t.Errorf("a change that would leave no version: %v", err)
+	}
 }
 
 // TestMountOfANormalUser goes through fusermount3. In a mount namespace of its own /dev/fuse is for everybody, as on most machines.

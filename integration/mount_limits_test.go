@@ -142,6 +142,9 @@ func TestSparseFile(t *testing.T) {
 	f, err := os.Create(m.Dir + "/sparse")
 	check(t, err)
 	defer f.Close()
+	if err := unix.Fallocate(int(f.Fd()), 0, 0, 1<<49); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("fallocate of more than the disk has: %v", err)
+	}
 	check(t, f.Truncate(size))
 	data := bytes.Repeat([]byte("data"), piece/4)
 	offsets := []int64{0, 50<<30 + 12345, size - piece}

@@ -35,6 +35,10 @@ func TestQuotaOnMount(t *testing.T) {
 	f, err := os.Create(path)
 	check(t, err)
 	defer f.Close()
+	if err := unix.Fallocate(int(f.Fd()), 0, 0, 9<<20); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("fallocate of more than the quota: %v", err)
+	}
+	check(t, unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, 8<<20))
 	block := make([]byte, 64<<10)
 	written := int64(0)
 	for err == nil && written < 16<<20 {

@@ -76,42 +76,6 @@ func (n *Node) Punch(ctx context.Context, ino object.InodeID, off, length int64,
 	return r.Inode, nil
 }
 
-// Seek is the first offset from off on that has data, or that has none (hole): the
-// end of the file is one. KindRange where off is not in the file, or no data follows.
-func (n *Node) Seek(ctx context.Context, ino object.InodeID, off int64, hole bool) (int64, error) {
-	r, err := n.OpenInode(ctx, ino)
-	if err != nil {
-		return 0, err
-	}
-	defer r.Close()
-	size := r.inode.Size
-	if off < 0 || off >= size {
-		return 0, object.Errorf(object.KindRange, "offset %d is not in the file, which has %d bytes", off, size)
-	}
-	for off < size {
-		list, reach, err := r.page(ctx, off, size)
-		if err != nil {
-			return 0, err
-		}
-		for _, e := range list {
-			if gap := e.Offset > off; gap == hole {
-				return off, nil
-			} else if gap {
-				return e.Offset, nil
-			}
-			off = e.End()
-		}
-		if off < reach && hole {
-			return off, nil
-		}
-		off = max(off, reach)
-	}
-	if hole {
-		return size, nil
-	}
-	return 0, object.Errorf(object.KindRange, "no data follows in the file")
-}
-
 // CopyRange shares bytes of src with dst and moves no data. It returns how
 // many bytes were copied, which may be fewer than asked for (as
 // copy_file_range): each step is one entry.

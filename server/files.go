@@ -227,7 +227,7 @@ func (s *Server) readContent(c *gin.Context) error {
 	return s.serve(c, r)
 }
 
-// seek is GET /fs/inodes/:inode/seek?offset=[&hole].
+// seek is GET /fs/inodes/:inode/seek?offset=[&block=][&hole].
 func (s *Server) seek(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
@@ -241,7 +241,11 @@ func (s *Server) seek(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	at, err := s.node.Seek(c.Request.Context(), ino, offset, q.Has("hole"))
+	block, err := intParam(q, "block", 1, 1, object.MaxFileSize)
+	if err != nil {
+		return err
+	}
+	at, err := s.node.Seek(c.Request.Context(), ino, offset, block, q.Has("hole"))
 	if err != nil {
 		return object.WithOp(err, "seek", "", "")
 	}

@@ -395,6 +395,7 @@ paths:
       parameters:
         - {name: offset, in: query, schema: {type: integer}}
         - {name: hole, in: query, allowEmptyValue: true, schema: {type: string}, description: the first that has none; the end of the file is one}
+        - {name: block, in: query, schema: {type: integer, minimum: 1, default: 1}, description: "go by blocks of so many bytes: one with any data is data; in the first 16 KiB one of zeros may be a hole"}
       responses:
         "200":
           description: Found

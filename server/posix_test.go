@@ -100,9 +100,15 @@ func TestSeekAndGrow(t *testing.T) {
 		want int64 // -1: KindRange
 	}{{0, false, 0}, {0, true, 10_000}, {10_000, false, 30_000}, {15_000, true, 15_000}, {30_001, true, 40_000}, {40_000, false, -1},
 		{119_999, true, 119_999}, {120_000, true, -1}, {1 << 40, false, -1}} {
-		at, err := c.Seek(ctx, n.ID, s.off, s.hole)
+		at, err := c.Seek(ctx, n.ID, s.off, 1, s.hole)
 		if s.want < 0 && !object.IsKind(err, object.KindRange) || s.want >= 0 && (err != nil || at != s.want) {
 			t.Errorf("%+v: %d, %v", s, at, err)
 		}
+	}
+	if at, err := c.Seek(ctx, n.ID, 1, 4096, true); err != nil || at != 12_288 {
+		t.Errorf("the first hole of a whole block: %d, %v", at, err)
+	}
+	if _, err := c.Seek(ctx, n.ID, 1, 0, true); !object.IsKind(err, object.KindInvalid) {
+		t.Errorf("blocks of nothing: %v", err)
 	}
 }

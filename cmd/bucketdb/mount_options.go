@@ -52,7 +52,8 @@ func fromMount(root *cobra.Command, args []string) []string {
 
 // others are the options of /etc/fstab that are not for the filesystem, and those that are as they are in every mount of ours.
 var others = []string{"rw", "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "-netdev", "nofail", "comment",
-	"dev", "nodev", "suid", "nosuid", "exec", "async", "atime", "diratime", "relatime", "norelatime"}
+	"dev", "nodev", "suid", "nosuid", "exec", "async", "atime", "diratime", "relatime", "norelatime", "lazytime", "nolazytime", "dirsync",
+	"acl", "user-xattr", "default-permissions", "user-id", "group-id", "max-read"}
 
 // fstabNames are those of our flags that mount(8) calls otherwise.
 var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "noatime": "no-atime", "nodiratime": "no-dir-atime"}

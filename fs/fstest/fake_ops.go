@@ -392,7 +392,7 @@ func (f *Fake) EarlierVersion(context.Context, object.InodeID, string, string) (
 }
 
 // Seek is Backend's. A file of the Fake has no holes.
-func (f *Fake) Seek(ctx context.Context, ino object.InodeID, off int64, hole bool) (int64, error) {
+func (f *Fake) Seek(ctx context.Context, ino object.InodeID, off, _ int64, hole bool) (int64, error) {
 	n, unlock, err := f.get(ctx, "seek", ino)
 	if err != nil {
 		return 0, err

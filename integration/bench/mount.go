@@ -141,7 +141,42 @@ func (b *bench) mounts() (err error) {
 	if err := b.visible(three, c.Nodes[1].URL()); err != nil {
 		return err
 	}
-	return b.anywhere(ours, others, int64(mib)<<20/smallSize)
+	if err := b.anywhere(ours, others, int64(mib)<<20/smallSize); err != nil {
+		return err
+	}
+	return b.lapse(three, c.Nodes[1].URL())
+}
+
+// lapse measures after how long the lock of a mount that was killed is had on another one.
+func (b *bench) lapse(p *place, node string) error {
+	dir, err := b.sub("killed")
+	if err != nil {
+		return err
+	}
+	m, err := harness.StartMount(b.ctx, b.binary, node, "bench", filepath.Join(dir, "mnt"))
+	if err != nil {
+		return err
+	}
+	defer m.Detach()
+	lock := func(dir string) (*os.File, error) {
+		f, err := os.OpenFile(dir+"/lock", os.O_RDONLY|os.O_CREATE, 0o600)
+		if err == nil {
+			err = unix.Flock(int(f.Fd()), unix.LOCK_EX)
+		}
+		return f, err
+	}
+	held, err := lock(m.Dir)
+	defer held.Close()
+	if err = errors.Join(err, m.Kill()); err != nil {
+		return err
+	}
+	killed := time.Now()
+	next, err := lock(p.dir)
+	if err != nil {
+		return err
+	}
+	b.row("the lock of a killed mount is free"+p.name, time.Since(killed).Round(time.Millisecond).String(), "", "", "", "a lease (30s)")
+	return next.Close()
 }
 
 // inMemory is a file that has no disk.

@@ -2,6 +2,8 @@ package posix
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -32,6 +34,7 @@ func allocChecks() []check {
 		{"fallocate zero range", false, zeroRange},
 		{"fallocate others", false, fallocateOthers},
 		{"seek hole and data", false, seekHole},
+		{"seek in blocks", false, seekBlocks},
 	}
 }
 
@@ -345,6 +348,36 @@ func seekHole(x *env) {
 	x.is(err, unix.EINVAL)
 }
 
+// Holes are whole blocks, in small files as in large ones: programs find the block's size out with one file, and count on it in others.
+func seekBlocks(x *env) {
+	var fs unix.Statfs_t
+	x.ok(unix.Statfs(x.dir, &fs))
+	block := fs.Bsize
+	for _, from := range []int64{0, 25 * block} {
+		fd := x.open(x.p(fmt.Sprint(from)), unix.O_CREAT|unix.O_RDWR, 0o600)
+		defer unix.Close(fd)
+		seek := func(whence int, at, want int64) {
+			got, err := unix.Seek(fd, from+at, whence)
+			x.ok(err)
+			eq(x, got-from, want, "whence ", whence, " at ", at, " behind ", from)
+		}
+		for _, at := range []int64{10, 20, block - 1, 2*block + 100, 3 * block} {
+			_, err := unix.Pwrite(fd, []byte("d"), from+at)
+			x.ok(errors.Join(err, unix.Fsync(fd)))
+		}
+		seek(unix.SEEK_DATA, -from, 0)
+		seek(unix.SEEK_DATA, 15, 15)
+		seek(unix.SEEK_HOLE, 0, block)
+		seek(unix.SEEK_HOLE, block+1, block+1)
+		seek(unix.SEEK_DATA, block, 2*block)
+		seek(unix.SEEK_DATA, 2*block+101, 2*block+101)
+		seek(unix.SEEK_HOLE, 2*block, 3*block+1)
+		x.ok(errors.Join(unix.Fallocate(fd, punch, from+2*block, block), unix.Ftruncate(fd, from+100*block)))
+		seek(unix.SEEK_DATA, block, 3*block)
+		seek(unix.SEEK_HOLE, 3*block, 4*block)
+	}
+}
+
 func copyFileRange(x *env) {
 	src := x.file("src", "0123456789", 0o600)
 	dst := x.file("dst", "abcdefghij", 0o600)
@@ -380,6 +413,9 @@ func copyFileRange(x *env) {
 	in, out = 0, 4
 	_, err = unix.CopyFileRange(to, &in, to, &out, 9, 0)
 	x.is(err, unix.EINVAL, "ranges that overlap")
+	in, out = 0, 1<<62
+	_, err = unix.CopyFileRange(from, &in, to, &out, 9, 0)
+	x.is(err, unix.EFBIG)
 	_, err = unix.CopyFileRange(to, nil, from, nil, 1, 0)
 	x.is(err, unix.EBADF, "to a reader")
 	_, err = unix.CopyFileRange(from, nil, to, nil, 1, 1)

@@ -270,9 +270,10 @@ func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, d
 }
 
 // Seek is the first offset from off on that has data, or that has none (hole): the
-// end of the file is one. KindRange where off is not in the file, or no data follows.
-func (c *Client) Seek(ctx context.Context, ino object.InodeID, off int64, hole bool) (int64, error) {
-	q := url.Values{"offset": {strconv.FormatInt(off, 10)}}
+// end of the file is one. It goes by blocks of so many bytes, from 1 on: one with any
+// data is data. KindRange where off is not in the file, or no data follows.
+func (c *Client) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
+	q := url.Values{"offset": {strconv.FormatInt(off, 10)}, "block": {strconv.FormatInt(block, 10)}}
 	if hole {
 		q.Set("hole", "")
 	}
