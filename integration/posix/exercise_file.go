@@ -55,6 +55,7 @@ func fileOps() []fileOp {
 			}
 			return got[:n], err
 		}},
+		{"read between the holes", 2, readSparse},
 		{"append", 6, func(f *os.File, s span) ([]byte, error) {
 			return nil, withFile(f.Name(), unix.O_WRONLY|unix.O_APPEND, func(fd int) error { _, err := unix.Write(fd, s.data); return err })
 		}},
@@ -80,6 +81,27 @@ func fileOps() []fileOp {
 		{"copy", 3, copyWithin},
 		{"sync", 2, func(f *os.File, _ span) ([]byte, error) { return nil, f.Sync() }},
 	}
+}
+
+// readSparse reads as cp and tar do: only what is told to be data. Filesystems may differ in that, but not in what comes of it.
+func readSparse(f *os.File, s span) ([]byte, error) {
+	got := make([]byte, len(s.data))
+	for at := s.off; at < s.end(); {
+		from, err := unix.Seek(int(f.Fd()), at, unix.SEEK_DATA)
+		if err == unix.ENXIO || from >= s.end() {
+			break
+		}
+		if err == nil {
+			at, err = unix.Seek(int(f.Fd()), from, unix.SEEK_HOLE)
+		}
+		if err != nil || at <= from {
+			return nil, fmt.Errorf("data from %d to %d: %v", from, at, err)
+		}
+		if _, err := f.ReadAt(got[from-s.off:min(at, s.end())-s.off], from); err != nil {
+			return nil, err
+		}
+	}
+	return got, nil
 }
 
 // mapped gives do the part of the span that the file has, mapped shared.
