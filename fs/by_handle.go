@@ -22,7 +22,8 @@ func (f *filesystem) lookupNumber(ctx context.Context, ino object.InodeID, name 
 	if err != nil {
 		return statusOfInode(err)
 	}
-	if f.nameless(n) || n.Keeps && !n.IsDir() {
+	beyond := n.ID == object.RootInode && n.ID != f.root // its number is the kernel's for the mounted directory
+	if beyond || f.nameless(n) || n.Keeps && !n.IsDir() {
 		return fuse.Status(syscall.ESTALE)
 	}
 	f.nodes.remember(n.ID)

@@ -20,7 +20,7 @@ func (f *filesystem) waiting(by caller) (context.Context, func()) {
 	if f.exits.has(by.thread) && exiting(by.thread) {
 		stop(errInterrupted)
 	}
-	since := time.Now()
+	since, failures := time.Now(), f.failures.Load()
 	watch := time.AfterFunc(signalAfter, func() {
 		go interruptible(ctx, by, stop)
 		for pause(ctx, signalAgain) {
@@ -31,7 +31,8 @@ func (f *filesystem) waiting(by caller) (context.Context, func()) {
 	})
 	return ctx, func() {
 		watch.Stop()
-		if (errors.Is(context.Cause(ctx), errInterrupted) || f.stalled(since) >= f.o.exitPatience) && exiting(by.thread) {
+		timedOut := f.failures.Load() != failures && f.stalled(since) >= f.o.OpTimeout
+		if (timedOut || errors.Is(context.Cause(ctx), errInterrupted)) && exiting(by.thread) {
 			f.exits.add(by.thread)
 		}
 		stop(nil)

@@ -156,6 +156,9 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 	}
 	fl.mu.Unlock()
 	f.wmem.put(freed)
+	if job.more {
+		f.notes.tell(note{ino: fl.ino}, always) // it may have the mode that others set
+	}
 	if s.lost != nil {
 		f.nodes.cacheMoved(fl.ino, 0, 0)
 		f.notes.pages(fl.ino) // the kernel's hold what may not be in the file

@@ -289,8 +289,8 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 			return 0, fuse.Status(syscall.EFBIG)
 		}
 	}
-	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
-		f.killPriv(h.f, in.Caller)
+	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && f.killPriv(h.f, in.Caller) {
+		defer f.privGone(h.f)
 	}
 	h.f.mapped = h.f.mapped || mapped
 	grown, late := f.putWrite(h.f, in, off, data, tail)

@@ -118,7 +118,7 @@ func (o Options) complete() (Options, error) {
 	orElse(&o.OpTimeout, DefaultOpTimeout)
 	orElse(&o.WritebackDelay, DefaultWritebackDelay)
 	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
-	orElse(&o.exitPatience, min(o.OpTimeout, DefaultOpTimeout))
+	orElse(&o.exitPatience, DefaultOpTimeout)
 	orElse(&o.HoldRenew, DefaultHoldRenew)
 	o.CacheTTL = max(o.CacheTTL, 0)
 	if o.MemoryBytes == 0 {
@@ -320,22 +320,18 @@ func checkMountPoint(ctx context.Context, o Options) error {
 	return err
 }
 
-// Remount sets ReadOnly and NoExec of the mount that is on o.Dir, whichever process serves it; its other options stay. It takes root.
-// KindNotFound: no mount of ours is there. KindBusy: it cannot be read-only while a file is open for writing.
+// Remount sets ReadOnly, NoExec, AllowSuid and AllowDev of the mount that is on o.Dir, whichever process serves it. Its other options stay,
+// and so does whether it notes times of access. It takes root. KindNotFound: no mount of ours is there. KindBusy: it cannot be read-only
+// while a file is open for writing.
 func Remount(o Options) error {
 	if top, err := MountedAt(o.Dir); err != nil || top != "fuse."+fuseName {
 		return cmp.Or(err, error(object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)))
 	}
-	var now unix.Statfs_t
-	if err := unix.Statfs(o.Dir, &now); err != nil {
-		return fmt.Errorf("the mount on %s does not answer; mount it anew: %w", o.Dir, err)
-	}
-	flags := unix.MS_REMOUNT | uintptr(now.Flags)&(unix.MS_NOSUID|unix.MS_NODEV) // those have the same values in both
-	if o.ReadOnly {
-		flags |= unix.MS_RDONLY
-	}
-	if o.NoExec {
-		flags |= unix.MS_NOEXEC
+	flags := uintptr(unix.MS_REMOUNT)
+	for flag, wanted := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOEXEC: o.NoExec, unix.MS_NOSUID: !o.AllowSuid, unix.MS_NODEV: !o.AllowDev} {
+		if wanted {
+			flags |= flag
+		}
 	}
 	switch err := unix.Mount("", o.Dir, "", flags, ""); err {
 	case unix.EBUSY:

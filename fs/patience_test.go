@@ -79,15 +79,15 @@ func TestSlowClusterIsNoError(t *testing.T) {
 // No signal reaches a process that is ending, so it must not wait for ever for what it left open, nor for each file anew.
 // What it left is sent all the same.
 func TestExitBesideASilentCluster(t *testing.T) {
-	const files = 250
+	const files, hasty = 400, 3 * time.Second
 	for name, c := range map[string]struct {
 		timeout time.Duration
 		signal  syscall.Signal
-	}{"exit": {time.Hour, 0}, "exit, hard": {fs.Forever, 0}, "killed": {time.Hour, syscall.SIGKILL}, "terminated": {fs.Forever, syscall.SIGTERM}} {
+	}{"exit": {time.Hour, 0}, "exit, hard": {fs.Forever, 0}, "exit, hasty": {hasty, 0}, "killed": {time.Hour, syscall.SIGKILL}, "terminated": {fs.Forever, syscall.SIGTERM}} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, func(o *fs.Options) {
+			dir, fake, s := mount(t, func(o *fs.Options) {
 				slowWriteback(o)
-				if o.OpTimeout, o.CacheTTL = c.timeout, time.Hour; c.signal == 0 {
+				if o.OpTimeout, o.CacheTTL = c.timeout, time.Hour; c.signal == 0 && c.timeout != hasty {
 					fs.Impatient(o)
 				}
 			})
@@ -112,14 +112,33 @@ func TestExitBesideASilentCluster(t *testing.T) {
 			go func() { ended <- cmd.Wait() }()
 			select {
 			case <-ended:
-			case <-time.After(20 * time.Second):
+			case <-time.After(10 * hasty):
 				t.Error("the process does not end")
 			}
 			answer()
+			if c.timeout == hasty { // what has timed out waits for the next flush
+				ok(t, s.Sync(t.Context()))
+			}
 			for i := range files {
 				eventually(t, "it is stored", func() bool { return content(t, fake, strconv.Itoa(i)) == "written" })
 			}
 		})
+	}
+}
+
+// A process that ends beside a cluster that is only slow waits until its files are stored, however short the timeout of one request.
+func TestExitBesideASlowCluster(t *testing.T) {
+	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 4 * time.Second })
+	fake.PutRaw(root(t, fake), "f", []byte("...."))
+	fake.SetBefore(func(_ context.Context, op string) error {
+		if op == "draft" || op == "write" || op == "publish" {
+			time.Sleep(2200 * time.Millisecond) // the fault
+		}
+		return nil
+	})
+	ok(t, exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f").Run())
+	if got := content(t, fake, "f"); got != "a.b." {
+		t.Errorf("%q", got)
 	}
 }
 

@@ -31,14 +31,23 @@ func inGroup(c fuse.Caller, gid uint32) bool {
 	return c.Gid == gid || slices.Contains(strings.Fields(threadStatus(c.Pid)["Groups"]), strconv.FormatUint(uint64(gid), 10))
 }
 
-// killPriv takes them away with the next flush. The file's lock is held.
-func (f *filesystem) killPriv(fl *file, c fuse.Caller) {
+// killPriv takes them away with the next flush, and reports whether there were any. The file's lock is held.
+func (f *filesystem) killPriv(fl *file, c fuse.Caller) (had bool) {
 	n := fl.look()
 	mode := f.withoutPriv(n, c)
 	if mode != n.Mode {
 		f.changeLocked(fl, func(l *layer, now int64) { l.setAttr(api.SetAttr{Mode: &mode}, now) })
 	}
 	fl.unprivileged = unprivileged{true, c, mode}
+	return mode != n.Mode
+}
+
+// privGone returns when the kernel has dropped a file's attributes. It does not by itself after a write past its pages, and would
+// run what was written with the setuid bit that it remembers.
+func (f *filesystem) privGone(fl *file) {
+	ctx, cancel := context.WithTimeout(f.ctx, dropPatience)
+	defer cancel()
+	_ = awaitKernel(ctx, fl, func() { f.notes.send(note{ino: fl.ino}) }) // it goes on by itself
 }
 
 // unprivileged is the last one who made a change that is not sent yet, and may not keep setuid and setgid.
@@ -55,9 +64,8 @@ func (f *filesystem) killLate(fl *file) (more bool) {
 	if !u.there {
 		return false
 	}
-	if mode := fl.look().Mode; mode != u.mode {
-		f.killPriv(fl, u.Caller)
-		more = fl.unprivileged.mode != mode
+	if fl.look().Mode != u.mode {
+		more = f.killPriv(fl, u.Caller)
 	}
 	fl.unprivileged.there = fl.isDirty()
 	return more

@@ -162,7 +162,7 @@ func (f *filesystem) fits(by caller, fl *file, off, length int64, tail bool) (ta
 // allocate to hear of that before they begin. Where the cluster does not tell, the writes will.
 func (f *filesystem) mightFit(by caller, fl *file, length int64) error {
 	fl.mu.Lock()
-	need, scarce := length-fl.look().Blocks, fl.roomIn != 0
+	need, scarce := length-max(fl.look().Blocks, fl.base.Blocks), fl.roomIn != 0 // what was cut off may still count at the cluster
 	fl.mu.Unlock()
 	if need <= 0 || need < largeAllocation && !scarce {
 		return nil

@@ -242,7 +242,8 @@ func (v *versioned) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Open
 	if err != nil {
 		return statusOfInode(err)
 	}
-	out.Fh = v.handles.add(v.newHandle(n, in.Flags))
+	h := v.newHandle(n, in.Flags)
+	out.Fh, out.OpenFlags = v.handles.add(h), out.OpenFlags|h.openFlags()
 	return fuse.OK
 }
 

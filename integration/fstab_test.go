@@ -43,14 +43,26 @@ func TestFstab(t *testing.T) {
 // Setuid programs and devices work where root has allowed that, and only there.
 func TestSuidAndDevices(t *testing.T) {
 	need.Root(t)
-	need.Command(t, "setpriv")
+	need.Command(t, "setpriv", "perl")
 	n, plain := mounted(t)
 	sh(t, plain.Dir, `cp "$(command -v id)" id; chmod 4755 . id; mknod -m 666 zero c 1 5`)
 	const try = `setpriv --reuid 65534 ./id -u; head -c 3 zero 2>/dev/null | wc -c || true`
-	for flag, want := range map[string]string{"--allow-other": "65534\n0\n", "--allow-suid": "0\n0\n", "--allow-dev": "65534\n3\n"} {
-		if got := sh(t, mount(t, n, "box", "--allow-other", "--read-only", flag).Dir, try); got != want {
-			t.Errorf("with %s the user and the bytes of a device are %q", flag, got)
+	const neither = "65534\n0\n"
+	for options, want := range map[string]string{"suid,dev": neither, "allow_suid": "0\n0\n", "allow_dev": "65534\n3\n", "nosuid,nodev,allow_suid,allow_dev": neither} {
+		m := mount(t, n, "box", "-o", "ro,allow_other,"+options)
+		if got := sh(t, m.Dir, try); got != want {
+			t.Errorf("with %s the user and the bytes of a device are %q", options, got)
 		}
+		cli(t, n, "mount", m.Dir, "-o", "remount,nosuid,nodev")
+		if got := sh(t, m.Dir, try); got != neither {
+			t.Errorf("after %s and a remount without them: %q", options, got)
+		}
+	}
+	// exec goes by the mode that the kernel has, and a write past its pages does not have it ask again.
+	dir := mount(t, n, "box", "--allow-suid", "--direct-io", "--cache-ttl", "1h").Dir
+	const write = `open F, "+<", "id" or die; syswrite F, "x"; exec "stat", "-c", "%a", "id"`
+	if got := sh(t, dir, `setpriv --bounding-set -fsetid perl -e "$1"`, write); got != "755\n" {
+		t.Errorf("after a write of who may not keep setuid the kernel has the mode %s", got)
 	}
 }
 
@@ -58,7 +70,7 @@ func TestSuidAndDevices(t *testing.T) {
 func TestFileHandles(t *testing.T) {
 	need.Root(t)
 	n, here := mounted(t)
-	sh(t, here.Dir, `mkdir -p a/b; echo content >a/b/file; touch gone`)
+	sh(t, here.Dir, `mkdir -p a/b; mkdir -m 700 empty; echo content >a/b/file; touch gone`)
 	handles := map[string]unix.FileHandle{}
 	for _, name := range []string{"a/b/file", "a/b", "gone"} {
 		h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, filepath.Join(here.Dir, name), 0)
@@ -92,6 +104,14 @@ func TestFileHandles(t *testing.T) {
 	}
 	if _, err := open(there, "gone", unix.O_RDONLY); !errors.Is(err, unix.ESTALE) {
 		t.Errorf("a file that is gone: %v", err)
+	}
+	below := mount(t, n, "box/empty")
+	sh(t, "/", `stat "$1"`, below.Dir)
+	if _, err := open(below, "a/b", unix.O_RDONLY); !errors.Is(err, unix.ESTALE) {
+		t.Errorf("a directory beside the mounted one: %v", err)
+	}
+	if mode := sh(t, "/", `stat --cached=always -c %a "$1"`, below.Dir); mode != "700\n" {
+		t.Errorf("the way up from there has given the mounted directory the mode %s", mode)
 	}
 	cli(t, n, "bucket", "versioning", "box", "on")
 	if _, err := open(mount(t, n, "box"), "a/b/file", unix.O_WRONLY); !errors.Is(err, unix.ESTALE) {

@@ -57,6 +57,9 @@ func TestQuotaOnMount(t *testing.T) {
 	if _, err = f.WriteAt(block, written); !errors.Is(err, syscall.EDQUOT) {
 		t.Errorf("the first write of who opens it later: %v", err)
 	}
+	check(t, errors.Join(f.Truncate(0), unix.Fallocate(int(f.Fd()), 0, 0, written))) // the old bytes make room for the new
+	_, err = f.WriteAt(make([]byte, written), 0)
+	check(t, errors.Join(err, f.Sync()))
 	_, err = f.WriteAt(block, 1<<20) // over what is there
 	check(t, err)
 	check(t, f.Sync())

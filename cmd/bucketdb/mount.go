@@ -35,7 +35,7 @@ const (
 // mountFlags are the settings of a mount.
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
-	remount, allowOther, allowSuid, allowDev                                                bool
+	remount, allowOther, allowSuid, allowDev, noSuid, noDev                                 bool
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
 	logFile, metrics, cacheDir                                                              string
@@ -104,7 +104,9 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.BoolVar(&m.allowOther, "allow-other", false, "let other users in")
 	f.BoolVar(&m.allowSuid, "allow-suid", false, "have setuid and setgid programs run as their owners (root only); whoever may write there can become root here")
 	f.BoolVar(&m.allowDev, "allow-dev", false, "have device nodes open (root only); whoever may write there can become root here")
-	f.BoolVar(&m.remount, "remount", false, "set --read-only and --no-exec of the mount that is on DIR; all else stays (root only)")
+	f.BoolVar(&m.noSuid, "no-suid", false, "overrule --allow-suid, as nosuid in fstab does")
+	f.BoolVar(&m.noDev, "no-dev", false, "overrule --allow-dev, as nodev in fstab does")
+	f.BoolVar(&m.remount, "remount", false, "set --read-only, --no-exec, --allow-suid and --allow-dev of the mount that is on DIR anew (root only)")
 	f.StringSliceVar(&m.uids, "uid-map", nil, "show stored user ids as others: `LOCAL:STORED[:COUNT]`; those of no range are nobody's")
 	f.StringSliceVar(&m.gids, "gid-map", nil, "the same for groups: `LOCAL:STORED[:COUNT]`")
 	f.BoolVar(&m.localLocks, "local-locks", false, "have flock and fcntl locks hold on this machine only, at no cost")
@@ -124,7 +126,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
-		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid, AllowDev: m.allowDev, Dedicated: true,
+		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever

@@ -50,13 +50,14 @@ func fromMount(root *cobra.Command, args []string) []string {
 	return append(line, args[1])
 }
 
-// others are the options of /etc/fstab that are not for the filesystem, and those that are as they are in every mount of ours.
+// others are the options of /etc/fstab that are not for the filesystem, those that are as they are in every mount of ours, and dev
+// and suid, which mount.fuse3 adds unasked.
 var others = []string{"rw", "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "-netdev", "nofail", "comment",
-	"dev", "nodev", "suid", "nosuid", "exec", "async", "atime", "diratime", "relatime", "norelatime", "lazytime", "nolazytime", "dirsync",
+	"dev", "suid", "exec", "async", "atime", "diratime", "relatime", "norelatime", "lazytime", "nolazytime", "dirsync",
 	"acl", "user-xattr", "default-permissions", "user-id", "group-id", "max-read"}
 
 // fstabNames are those of our flags that mount(8) calls otherwise.
-var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "noatime": "no-atime", "nodiratime": "no-dir-atime"}
+var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "nosuid": "no-suid", "nodev": "no-dev", "noatime": "no-atime", "nodiratime": "no-dir-atime"}
 
 // optionsFlag is "mount -o": the long flags of the command as mount(8) writes options, allow_other for --allow-other.
 type optionsFlag struct{ c *cobra.Command }

@@ -166,8 +166,11 @@ func (b *bench) lapse(p *place, node string) error {
 		return f, err
 	}
 	held, err := lock(m.Dir)
+	if err != nil {
+		return err
+	}
 	defer held.Close()
-	if err = errors.Join(err, m.Kill()); err != nil {
+	if err := m.Kill(); err != nil {
 		return err
 	}
 	killed := time.Now()
