@@ -359,8 +359,13 @@ func TestSweepWithClockAhead(t *testing.T) {
 				}
 				return r.Open
 			}
+			waitFor(t, "the sweep at the start, which settles whatever it finds", func() bool {
+				n.seen.mu.Lock()
+				defer n.seen.mu.Unlock()
+				return n.seen.since != nil
+			})
 			attempt := 0
-			waitFor(t, "a transaction to be left open", func() bool { // the sweep at the start may end the first
+			waitFor(t, "a transaction to be left open", func() bool {
 				attempt++
 				name := fmt.Sprintf("f%d", attempt)
 				newFile(t, n, a, name, "x")
