@@ -56,8 +56,8 @@ func TestThree(t *testing.T) {
 		}
 		r.wire.mu.Unlock()
 	}
-	// The vote names a replica, not only the place where one lives.
-	vote, err := a.log.Group(7).Get([]byte("LastVoteCand"))
+	// The vote names a replica, not only the place where one lives. Only b's own is certain: it may have won without a's.
+	vote, err := b.log.Group(7).Get([]byte("LastVoteCand"))
 	if must(t, err); !strings.HasPrefix(string(vote), b.id+"\x00") {
 		t.Errorf("the vote is for %q", vote)
 	}
