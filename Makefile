@@ -27,7 +27,8 @@ test: go setup
 	@$(GO) test -race -timeout $(TIMEOUT) ./...
 
 ## full: the same with the full sizes and rounds; takes hours, most of them in the millions of operations of the
-## exercisers. Its parts run by themselves, too, on a machine that does nothing else: a node that gets no processor misses its deadlines
+## exercisers. Its parts run by themselves, too, on a machine that does nothing else: a node that gets no processor misses its deadlines,
+## and the mount namespaces of another run keep this one's mounts from ending
 full: setup
 	@$(MAKE) --no-print-directory -k full-nemesis full-rest full-exercise
 
