@@ -290,7 +290,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		}
 	}
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && f.killPriv(h.f, in.Caller) {
-		defer f.privGone(h.f)
+		defer f.notes.privGone(h.f)
 	}
 	h.f.mapped = h.f.mapped || mapped
 	grown, late := f.putWrite(h.f, in, off, data, tail)

@@ -5,7 +5,6 @@ package fs
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -324,8 +323,12 @@ func checkMountPoint(ctx context.Context, o Options) error {
 // and so does whether it notes times of access. It takes root. KindNotFound: no mount of ours is there. KindBusy: it cannot be read-only
 // while a file is open for writing.
 func Remount(o Options) error {
-	if top, err := MountedAt(o.Dir); err != nil || top != "fuse."+fuseName {
-		return cmp.Or(err, error(object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)))
+	top, err := MountedAt(o.Dir)
+	if err != nil {
+		return err
+	}
+	if top != "fuse."+fuseName {
+		return object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)
 	}
 	flags := uintptr(unix.MS_REMOUNT)
 	for flag, wanted := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOEXEC: o.NoExec, unix.MS_NOSUID: !o.AllowSuid, unix.MS_NODEV: !o.AllowDev} {

@@ -191,7 +191,7 @@ func TestClosedLockIsNotFound(t *testing.T) {
 	other := openBare(t, f.Name(), unix.O_RDWR)
 	l := unix.Flock_t{Type: unix.F_WRLCK}
 	ok(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &l))
-	slowly(fake, "unlock", 200*time.Millisecond)
+	slowly(fake, 200*time.Millisecond, "unlock")
 	ok(t, f.Close())
 	ok(t, unix.FcntlFlock(uintptr(other), unix.F_OFD_GETLK, &l))
 	if l.Type != unix.F_UNLCK {

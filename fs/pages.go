@@ -75,12 +75,21 @@ func (t *notifier) dropTail(fl *file, size int64) {
 func (t *notifier) beforeCopy(fl *file, end int64) {
 	if _, held := fl.pages.tail(); held && !fl.stuck.Load() {
 		if least := t.f.nodes.reaches(fl.ino, 0); least < end {
-			ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
-			defer cancel()
-			_ = awaitKernel(ctx, fl, func() { t.dropTail(fl, least) }) // it goes on by itself
+			t.beforeAnswer(fl, func() { t.dropTail(fl, least) })
 		}
 	}
 	t.f.nodes.reaches(fl.ino, end)
+}
+
+// privGone returns when the kernel has dropped a file's attributes. It does not by itself after a write past its pages, and would
+// run what was written with the setuid bit that it remembers.
+func (t *notifier) privGone(fl *file) { t.beforeAnswer(fl, func() { t.send(note{ino: fl.ino}) }) }
+
+// beforeAnswer is awaitKernel for dropPatience; after that it goes on by itself.
+func (t *notifier) beforeAnswer(fl *file, tell func()) {
+	ctx, cancel := context.WithTimeout(t.f.ctx, dropPatience)
+	defer cancel()
+	_ = awaitKernel(ctx, fl, tell)
 }
 
 // shrinks reports whether the kernel has to look a file up again before it is opened with flags. It may take the file to be longer

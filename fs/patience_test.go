@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -22,10 +23,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// slowly has each request op take a while, unless its deadline comes first.
-func slowly(fake *fstest.Fake, op string, d time.Duration) {
-	fake.SetBefore(func(ctx context.Context, o string) error {
-		if o != op {
+// slowly has each request of some kinds take a while, unless its deadline comes first.
+func slowly(fake *fstest.Fake, d time.Duration, ops ...string) {
+	fake.SetBefore(func(ctx context.Context, op string) error {
+		if !slices.Contains(ops, op) {
 			return nil
 		}
 		select {
@@ -67,7 +68,7 @@ func TestSlowClusterIsNoError(t *testing.T) {
 			_, err := f.WriteAt([]byte("x"), 2*i)
 			ok(t, err)
 		}
-		slowly(fake, "write", 200*time.Millisecond)
+		slowly(fake, 200*time.Millisecond, "write")
 		wg.Go(func() {
 			if err := call(f); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -130,12 +131,7 @@ func TestExitBesideASilentCluster(t *testing.T) {
 func TestExitBesideASlowCluster(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 4 * time.Second })
 	fake.PutRaw(root(t, fake), "f", []byte("...."))
-	fake.SetBefore(func(_ context.Context, op string) error {
-		if op == "draft" || op == "write" || op == "publish" {
-			time.Sleep(2200 * time.Millisecond) // the fault
-		}
-		return nil
-	})
+	slowly(fake, 2200*time.Millisecond, "draft", "write", "publish")
 	ok(t, exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f").Run())
 	if got := content(t, fake, "f"); got != "a.b." {
 		t.Errorf("%q", got)

@@ -42,14 +42,6 @@ func (f *filesystem) killPriv(fl *file, c fuse.Caller) (had bool) {
 	return mode != n.Mode
 }
 
-// privGone returns when the kernel has dropped a file's attributes. It does not by itself after a write past its pages, and would
-// run what was written with the setuid bit that it remembers.
-func (f *filesystem) privGone(fl *file) {
-	ctx, cancel := context.WithTimeout(f.ctx, dropPatience)
-	defer cancel()
-	_ = awaitKernel(ctx, fl, func() { f.notes.send(note{ino: fl.ino}) }) // it goes on by itself
-}
-
 // unprivileged is the last one who made a change that is not sent yet, and may not keep setuid and setgid.
 type unprivileged struct {
 	there bool
