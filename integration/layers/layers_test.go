@@ -64,6 +64,10 @@ var floors = map[string]int{
 	"docs":                  1,
 	"examples/go":           11,
 	"examples/s3":           11,
+
+	"integration/internal/released": 9,
+	"integration/internal/apigate":  11,
+	"integration/internal/datagate": 11,
 }
 
 // onlyStd lists the packages that import the standard library alone.
