@@ -12,21 +12,23 @@ import (
 // show it to a reader, while its leader's machine has yet to come to it. A read that
 // begins at the leader then must not answer from before, nor give such a read index.
 func TestReadSeesWhatAFollowerHas(t *testing.T) {
-	t.Parallel()
-	newCluster(t, 3).readsBehind(t)
+	simulate(t, func(t *testing.T) {
+		newCluster(t, 3).readsBehind(t)
+	})
 }
 
 // TestReadSeesWhatANonvoterHas is the same of a leader that asks nobody, since it is the
 // only voter.
 func TestReadSeesWhatANonvoterHas(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1)
-	d := c.start(c.replica("d/1", "d"), group.Config{Join: true})
-	c.all = append(c.all, d)
-	must(t, c.all[0].AddNonvoter(within(t, 30*time.Second), d.id, "d", group.Basis{}))
-	c.put(c.all[0], "k")
-	c.same(c.all...)
-	c.readsBehind(t)
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		d := c.start(c.replica("d/1", "d"), group.Config{Join: true})
+		c.all = append(c.all, d)
+		must(t, c.all[0].AddNonvoter(within(t, 30*time.Second), d.id, "d", group.Basis{}))
+		c.put(c.all[0], "k")
+		c.same(c.all...)
+		c.readsBehind(t)
+	})
 }
 
 func (c *cluster) readsBehind(t *testing.T) {

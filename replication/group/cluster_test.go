@@ -7,9 +7,11 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -118,6 +120,21 @@ func number(b []byte) uint64 {
 		return 0
 	}
 	return binary.BigEndian.Uint64(b)
+}
+
+// simulate runs a cluster test in parallel with others, on a simulated clock. The disks are real,
+// but the clock advances only when every goroutine waits for it. A slow fsync or a busy machine
+// therefore never expires a deadline or deposes a leader, and an election costs no real time.
+func simulate(t *testing.T, test func(t *testing.T)) {
+	t.Parallel()
+	// synctest panics if goroutines outlive the test, and some do: hashicorp/raft never resolves the
+	// futures that were pending at its shutdown.
+	defer func() {
+		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited") {
+			panic(p)
+		}
+	}()
+	synctest.Test(t, test)
 }
 
 func must(t testing.TB, err error) {
@@ -328,12 +345,13 @@ func (c *cluster) putMany(r *replica, name string, n int) {
 	c.t.Helper()
 	var wg sync.WaitGroup
 	var next atomic.Int64
+	padding := strings.Repeat("0", 2000)
 	end := time.Now().Add(30 * time.Second)
 	for range 64 {
 		wg.Go(func() {
 			at := r
 			for i := next.Add(1); i <= int64(n); {
-				_, err := at.Propose(c.t.Context(), fmt.Appendf(nil, "%s-%d-%02000d", name, i, 0))
+				_, err := at.Propose(c.t.Context(), fmt.Appendf(nil, "%s-%d-%s", name, i, padding))
 				switch {
 				case err == nil:
 					i = next.Add(1)

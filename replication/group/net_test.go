@@ -20,8 +20,10 @@ type network struct {
 	delay  time.Duration // at most; random, so that messages overtake each other
 }
 
+// newNetwork delays every message. The simulated clock would stand still under a load that never
+// waits for it.
 func newNetwork() *network {
-	return &network{wires: map[raft.ServerAddress]*wire{}, cut: map[raft.ServerAddress]chan struct{}{}, paused: map[raft.ServerAddress]chan struct{}{}}
+	return &network{delay: time.Millisecond, wires: map[raft.ServerAddress]*wire{}, cut: map[raft.ServerAddress]chan struct{}{}, paused: map[raft.ServerAddress]chan struct{}{}}
 }
 
 var errCut = errors.New("the network is cut")
