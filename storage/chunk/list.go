@@ -45,9 +45,16 @@ func (s *Store) Each(ctx context.Context, p object.PartitionID, after object.Chu
 			first = int(after.Upload[0])
 		}
 	}
-	for leaf := first; leaf < 256; leaf++ {
+	exists, err := s.leaves(p)
+	if err != nil {
+		return object.WithOp(err, "chunk.list", "", "")
+	}
+	for leaf := first; leaf < len(exists); leaf++ {
 		if err := ctx.Err(); err != nil {
 			return err
+		}
+		if !exists[leaf] {
+			continue
 		}
 		ids, err := s.leafIDs(p, byte(leaf))
 		if err != nil {
@@ -77,6 +84,22 @@ func (s *Store) Has(id object.ChunkID) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// leaves reports which of the partition's directories exist, on any disk.
+func (s *Store) leaves(p object.PartitionID) (exists [256]bool, err error) {
+	for _, d := range s.disks {
+		entries, err := d.fs.ReadDir(OpList, d.partition(p))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return exists, err
+		}
+		for _, e := range entries {
+			if leaf, err := strconv.ParseUint(e.Name(), 16, 8); err == nil {
+				exists[leaf] = true
+			}
+		}
+	}
+	return exists, nil
 }
 
 // leafIDs is the ids in one directory of the partition, over all disks, in order.
