@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
+	"sync"
 
 	"github.com/gin-gonic/gin"
 	"go.yaml.in/yaml/v3"
@@ -18,8 +19,8 @@ import (
 //go:embed openapi.yaml
 var openapiSource []byte
 
-// openapiJSON is the contract as it is served.
-func openapiJSON() ([]byte, error) {
+// openapiJSON is the contract as it is served. All servers of a process share the bytes.
+var openapiJSON = sync.OnceValues(func() ([]byte, error) {
 	var doc any
 	if err := yaml.Unmarshal(openapiSource, &doc); err != nil {
 		return nil, object.Errorf(object.KindInternal, "the embedded openapi.yaml: %w", err)
@@ -29,7 +30,7 @@ func openapiJSON() ([]byte, error) {
 		return nil, object.Errorf(object.KindInternal, "the embedded openapi.yaml: %w", err)
 	}
 	return raw, nil
-}
+})
 
 // openapi is GET /openapi.json.
 func (s *Server) openapi(c *gin.Context) error {

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"sort"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
@@ -13,19 +14,25 @@ import (
 // loadContract reads and validates the document that is served.
 func loadContract(t *testing.T) *openapi3.T {
 	t.Helper()
-	raw, err := openapiJSON()
+	doc, err := parsedContract()
 	if err != nil {
-		t.Fatal(err)
-	}
-	doc, err := openapi3.NewLoader().LoadFromData(raw)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := doc.Validate(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	return doc
 }
+
+// parsedContract is shared, because parsing costs more than most tests do. Do not modify it.
+var parsedContract = sync.OnceValues(func() (*openapi3.T, error) {
+	raw, err := openapiJSON()
+	if err != nil {
+		return nil, err
+	}
+	doc, err := openapi3.NewLoader().LoadFromData(raw)
+	if err != nil {
+		return nil, err
+	}
+	return doc, doc.Validate(context.Background())
+})
 
 // documentPath is gin's path in the form of the document.
 func documentPath(ginPath string) string {
@@ -33,6 +40,7 @@ func documentPath(ginPath string) string {
 }
 
 func TestEveryRouteIsDocumentedAndTheOtherWayRound(t *testing.T) {
+	t.Parallel()
 	doc := loadContract(t)
 	s, err := New(nil, Options{})
 	if err != nil {
