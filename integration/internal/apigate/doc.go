@@ -1,0 +1,14 @@
+// Package apigate tests that the working tree still offers everything that the released commit did.
+//
+// Each reference is derived from the release's own source or binary when the tests run, so there is
+// no list to update. Additions, aliases and deprecations pass; removals fail.
+//
+//	goapi_test.go     exported Go names, by apidiff
+//	consumers_test.go the release's examples and external tests compile against the working tree
+//	json_test.go      JSON fields, from type information
+//	cli_test.go       commands, flags, mount options, config keys and environment variables
+//	http_test.go      routes and metrics of a running node and a running mount
+//
+// The tests need neither FUSE nor root. They read the tree through the go command, which the test
+// cache does not track: run them with -count=1.
+package apigate

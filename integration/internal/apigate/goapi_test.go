@@ -1,0 +1,110 @@
+package apigate
+
+import (
+	"go/token"
+	"go/types"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/exp/apidiff"
+)
+
+func TestExportedGoAPIIsCompatible(t *testing.T) {
+	t.Parallel()
+	report(t, must(t, sources).api)
+}
+
+// Prefixes that make a qualified name an exported or an unexported identifier.
+const (
+	exportedMark = "X·"
+	hiddenMark   = "x·"
+)
+
+// apiBreaks returns the incompatible changes to importable packages. Both modules are unusable afterwards.
+func apiBreaks(release, current *module) (breaks []string) {
+	before, after := flatten(release), flatten(current)
+	for _, c := range apidiff.Changes(before, after).Changes {
+		if !c.Compatible {
+			breaks = append(breaks, c.Message)
+		}
+	}
+	breaks = append(breaks, addedInterfaceMethods(before, after)...)
+	breaks = append(breaks, importPaths(release).missingFrom(importPaths(current))...)
+	unmark := strings.NewReplacer(exportedMark, "", hiddenMark, "")
+	for i, b := range breaks {
+		breaks[i] = unmark.Replace(b)
+	}
+	slices.Sort(breaks)
+	return slices.Compact(breaks)
+}
+
+func importPaths(m *module) names {
+	paths := names{}
+	for _, p := range m.packages {
+		if importable(p) {
+			paths["package "+p.PkgPath] = true
+		}
+	}
+	return paths
+}
+
+// flatten moves all declarations of a module into one package, under qualified names.
+//
+// apidiff follows an alias only within a package. It reports a type that moved to another package as
+// changed wherever it is used, and does not compare its members. Within one package the move is a
+// rename, which apidiff accepts while it still compares fields and methods.
+func flatten(m *module) *types.Package {
+	flat := types.NewPackage(m.path, "flat")
+	for _, p := range m.packages {
+		scope := p.Types.Scope()
+		for _, name := range scope.Names() {
+			obj, mark := scope.Lookup(name), hiddenMark
+			if obj.Exported() && importable(p) {
+				mark = exportedMark
+			}
+			flat.Scope().Insert(relocate(obj, flat, mark+m.qualified(obj)))
+		}
+	}
+	return flat
+}
+
+// relocate returns obj as a member of pkg with a new name.
+func relocate(obj types.Object, pkg *types.Package, name string) types.Object {
+	switch obj := obj.(type) {
+	case *types.TypeName: // in place, because every use of the type points to this object
+		*obj = *types.NewTypeName(token.NoPos, pkg, name, obj.Type())
+		return obj
+	case *types.Const:
+		return types.NewConst(token.NoPos, pkg, name, obj.Type(), obj.Val())
+	case *types.Func:
+		return types.NewFunc(token.NoPos, pkg, name, obj.Signature())
+	default:
+		return types.NewVar(token.NoPos, pkg, name, obj.Type())
+	}
+}
+
+// addedInterfaceMethods is stricter than apidiff, which lets an interface with an unexported method grow.
+func addedInterfaceMethods(before, after *types.Package) (breaks []string) {
+	for _, name := range before.Scope().Names() {
+		old, current := exportedInterface(before, name), exportedInterface(after, name)
+		if old == nil || current == nil {
+			continue
+		}
+		for method := range current.Methods() {
+			if found, _, _ := types.LookupFieldOrMethod(old, false, nil, method.Name()); found == nil && method.Exported() {
+				breaks = append(breaks, name+"."+method.Name()+": added")
+			}
+		}
+	}
+	return breaks
+}
+
+func exportedInterface(pkg *types.Package, name string) *types.Interface {
+	obj, ok := pkg.Scope().Lookup(name).(*types.TypeName)
+	if !ok || !obj.Exported() {
+		return nil
+	}
+	iface, _ := obj.Type().Underlying().(*types.Interface)
+	return iface
+}
