@@ -1,71 +1,146 @@
 package integration
 
 import (
+	"fmt"
 	"math/rand/v2"
-	"os"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// upgradeSince is a file that came with the oldest build that works beside this one: nodes of the commit that brought it are
-// upgraded. It goes once there is a release tag, and changes with a protocol that the old build does not speak. No commit is named,
-// since a history may be written anew.
-const upgradeSince = "replication/webhooks.go"
+// upgradeTimeout bounds each wait of the upgrade tests.
+const upgradeTimeout = 2 * time.Minute
 
-// olderBinary builds the newest release, or the commit that brought upgradeSince. A clone without history has neither; then it is this
-// build: nodes are replaced under load all the same, if by their like.
-func olderBinary(t *testing.T) string {
-	t.Helper()
-	root, err := harness.Root()
-	check(t, err)
-	dir := t.TempDir()
-	said := strings.TrimSpace(sh(t, dir, `
-git() { command git -c safe.directory='*' -C "$1" "${@:2}"; }
-commit=$(git "$1" tag --list 'v*' --sort=-version:refname 2>/dev/null | head -n 1)
-commit=${commit:-$(git "$1" log --diff-filter=A --format=%h -- "$2" 2>/dev/null | tail -n 1)}
-[ -n "$commit" ] || exit 0
-git "$1" archive "$commit" | tar x
-CGO_ENABLED=0 go build -trimpath -buildvcs=false -o bucketdb ./cmd/bucketdb
-echo "$commit"`, root, upgradeSince))
-	if said == "" {
-		need.Skip(t, "no commit of this clone brought %s, so there is no older build: run the test in a clone with its history", upgradeSince)
-	}
-	path := filepath.Join(dir, "bucketdb")
-	_, err = os.Stat(path)
-	check(t, err)
-	t.Logf("from %s to this build", said)
-	return path
-}
-
-// TestUpgrade: three nodes of an older build are replaced by this one, one after the other, under load. No operation fails. Those of this
-// build make traces, of which the others know nothing, for a collector that is not there.
+// TestUpgrade replaces three released nodes by this build, one at a time, while REST clients, a
+// released mount and a mount of this build keep writing. No operation fails, every client makes
+// progress with every mix of builds, and no acknowledged write is lost.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
+	need.FUSE(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: olderBinary(t), Env: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:9"}})
-	client := anywhere(t, c, 0, api.ClientOptions{})
-	_, err := client.CreateBucket(t.Context(), "box", "")
-	check(t, err)
+	oldBinary, newBinary := releasedBinary(t), bin(t)
+
+	// Tracing is on, so requests between nodes carry trace context. Every export fails.
+	collector := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(collector.Close)
+	c := newCluster(t, harness.ClusterOptions{
+		Nodes:  3,
+		Binary: oldBinary,
+		Args:   []string{"-partitions", "4"},
+		Env:    []string{"OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.URL},
+	})
+	for _, bucket := range []string{"box", mountLoadBucket} {
+		_, err := anywhere(t, c, 0, api.ClientOptions{}).CreateBucket(t.Context(), bucket, "")
+		check(t, err)
+	}
+	oldMount := startMountLoad(t, "old", mountWithBinary(t, oldBinary, c.Endpoints(0), mountLoadBucket))
+	newMount := startMountLoad(t, "new", mountWithBinary(t, newBinary, c.Endpoints(1), mountLoadBucket))
 	l := startLoad(t, c, 3, seed)
 	defer l.end()
+
+	exercise := func() {
+		awaitEveryWriter(t, l)
+		oldMount.awaitProgress(t)
+		newMount.awaitProgress(t)
+		oldMount.verifyVisibleTo(t, newMount)
+		newMount.verifyVisibleTo(t, oldMount)
+	}
+	exercise()
 	for _, n := range c.Nodes {
+		l.resume()
 		check(t, n.Stop())
-		n.Binary = bin(t)
+		n.Binary = newBinary
 		check(t, n.Start(t.Context()))
 		check(t, c.Settled(t.Context(), n, 3, settleTime))
 		if t.Failed() {
 			t.FailNow()
 		}
+		exercise()
 	}
+
 	ops, slowest := l.end()
-	t.Logf("%d changes, the slowest took %s", ops, slowest.Round(time.Millisecond))
+	oldMount.stop()
+	newMount.stop()
+	t.Logf("%d REST changes, the slowest took %s; %d files by the old mount, %d by the new one",
+		ops, slowest.Round(time.Millisecond), oldMount.files.Load(), newMount.files.Load())
 	for _, n := range c.Nodes {
 		verifyAll(t, n, l.writers)
 	}
+	oldMount.verifyStored(t, c.Nodes[1])
+	newMount.verifyStored(t, c.Nodes[2])
+	verifyInvariants(t, c.Nodes)
+}
+
+// awaitEveryWriter returns, with the load stopped, when each writer has completed several more
+// operations. Writer i sends to node i after a resume, so every node serves some of them.
+func awaitEveryWriter(t *testing.T, l *load) {
+	t.Helper()
+	const operations = 5
+	l.end() // the counters may be read only while the load is stopped
+	goals := make([]int, len(l.writers))
+	for i, w := range l.writers {
+		goals[i] = w.acknowledged + operations
+	}
+	l.resume()
+	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+		if l.end(); t.Failed() {
+			t.FailNow()
+		}
+		for i, w := range l.writers {
+			if w.acknowledged < goals[i] {
+				defer l.resume()
+				return fmt.Errorf("writer %s completed %d of %d operations", w.prefix, w.acknowledged, goals[i])
+			}
+		}
+		return nil
+	}))
+}
+
+// verifyInvariants runs the consistency check on each node. A check may report an operation that
+// is still in flight, so it is repeated until it is clean.
+func verifyInvariants(t *testing.T, nodes []*harness.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		c := client(t, n, api.ClientOptions{AnswerTimeout: upgradeTimeout})
+		check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+			result, err := c.Check(t.Context())
+			if err == nil && (!result.OK || result.Inodes == 0) {
+				return fmt.Errorf("check of node %s: %+v", n.ID, result)
+			}
+			return err
+		}))
+	}
+}
+
+func releasedBinary(t *testing.T) string {
+	t.Helper()
+	path, err := released.Binary(t.Context())
+	check(t, err)
+	return path
+}
+
+// mountWithBinary mounts target ("" is all buckets) with the given build until the test ends.
+func mountWithBinary(t *testing.T, binary string, endpoints []string, target string) *harness.Mount {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "mnt")
+	m, err := harness.StartMount(t.Context(), binary, strings.Join(endpoints, ","), target, dir)
+	check(t, err)
+	t.Cleanup(func() {
+		if err := m.Detach(); err != nil && !t.Failed() {
+			t.Error(err)
+		}
+		if t.Failed() {
+			t.Logf("log of the mount by %s:\n%s", binary, m.Log(8<<10))
+		}
+	})
+	return m
 }

@@ -1,0 +1,145 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+const (
+	mountLoadBucket = "files"
+	mountLoadPace   = 250 * time.Millisecond // between two files of one mount
+)
+
+// mountLoad writes numbered files into its own directory of a mount until it is stopped. It appends
+// each number to a journal, whose descriptor stays open the whole time.
+type mountLoad struct {
+	name  string // of the directory
+	root  string // the mount point
+	files atomic.Int64
+	stop  func() // returns when the writer has ended; may be called again
+}
+
+func startMountLoad(t *testing.T, name string, m *harness.Mount) *mountLoad {
+	t.Helper()
+	l := &mountLoad{name: name, root: m.Dir}
+	check(t, os.Mkdir(filepath.Join(l.root, name), 0o755))
+	journal, err := os.OpenFile(filepath.Join(l.root, name, "journal"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	check(t, err)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		if err := errors.Join(l.run(ctx, journal), journal.Close()); err != nil {
+			t.Errorf("%s mount: %v", name, err)
+		}
+	})
+	l.stop = func() { cancel(); writer.Wait() }
+	t.Cleanup(l.stop)
+	return l
+}
+
+func (l *mountLoad) run(ctx context.Context, journal *os.File) error {
+	for pace := time.Tick(mountLoadPace); ; l.files.Add(1) {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-pace:
+		}
+		i := l.files.Load()
+		temporary := filepath.Join(l.root, l.name+".tmp")
+		if err := os.WriteFile(temporary, l.content(i), 0o644); err != nil {
+			return err
+		}
+		if err := os.Rename(temporary, filepath.Join(l.root, l.key(i))); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(journal, i); err != nil {
+			return err
+		}
+		if err := journal.Sync(); err != nil {
+			return err
+		}
+	}
+}
+
+func (l *mountLoad) key(i int64) string { return fmt.Sprintf("%s/%d", l.name, i) }
+
+// content alternates between an inline file and a chunked one.
+func (l *mountLoad) content(i int64) []byte {
+	return seededBytes(l.key(i), []int{100, 20_000}[i%2])
+}
+
+// awaitProgress returns when files of both sizes were written from start to end after the call.
+func (l *mountLoad) awaitProgress(t *testing.T) {
+	t.Helper()
+	goal := l.files.Load() + 3
+	eventually(t, "writes through the "+l.name+" mount", func() bool { return l.files.Load() >= goal || t.Failed() })
+	if t.Failed() {
+		t.FailNow()
+	}
+}
+
+// verifyVisibleTo reads this mount's two newest files through the other mount, and checks
+// close-to-open consistency in the same direction.
+func (l *mountLoad) verifyVisibleTo(t *testing.T, other *mountLoad) {
+	t.Helper()
+	awaitName := func(key string) string { // a new name may take a second to appear
+		path := filepath.Join(other.root, key)
+		check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+			_, err := os.Stat(path)
+			return err
+		}))
+		return path
+	}
+	written := l.files.Load()
+	for i := written - 2; i < written; i++ {
+		wantFileBytes(t, awaitName(l.key(i)), l.content(i))
+	}
+
+	// The other mount caches the file. Two separate overwrites are then published as one draft.
+	key := l.name + "/overwritten"
+	want := seededBytes(fmt.Sprint(key, written), 200_000)
+	check(t, os.WriteFile(filepath.Join(l.root, key), want, 0o644))
+	wantFileBytes(t, awaitName(key), want)
+	patchFile(t, filepath.Join(l.root, key), want, 10, 150_000)
+	wantFileBytes(t, awaitName(key), want)
+}
+
+// verifyStored reads every acknowledged write from a node. The load must be stopped.
+func (l *mountLoad) verifyStored(t *testing.T, n *harness.Node) {
+	t.Helper()
+	c := client(t, n, api.ClientOptions{})
+	var journal bytes.Buffer
+	for i := range l.files.Load() {
+		wantObjectBytes(t, c, mountLoadBucket, l.key(i), l.content(i))
+		fmt.Fprintln(&journal, i)
+	}
+	wantObjectBytes(t, c, mountLoadBucket, l.name+"/journal", journal.Bytes())
+}
+
+// patchFile overwrites a few bytes at each offset, both in the file and in content.
+func patchFile(t *testing.T, path string, content []byte, offsets ...int) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	check(t, err)
+	defer f.Close()
+	for _, offset := range offsets {
+		copy(content[offset:], patchText)
+		_, err := f.WriteAt([]byte(patchText), int64(offset))
+		check(t, err)
+	}
+	check(t, f.Close())
+}
+
+const patchText = "overwritten in place"
