@@ -1,0 +1,151 @@
+package integration
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+)
+
+// recordKind is one kind of stored state. Each kind gets a bucket of its own.
+type recordKind struct {
+	name string
+	// write runs against the released build. verify runs against this build, and may change the
+	// bucket to show that a rule still acts.
+	write, verify func(t *testing.T, f recordFixture)
+	// inBackup means that verify must also pass on a bucket restored from a backup.
+	inBackup bool
+}
+
+// recordKinds lists everything that the release stores. See docs/format.md for adding a row.
+func recordKinds() []recordKind {
+	return []recordKind{
+		{"objects", writeObjects, verifyObjects, true},
+		{"compression", writeCompressed, verifyCompressed, true},
+		{"shared-chunks", writeSharedChunks, verifySharedChunks, true},
+		{erasureKind, writeErasureCoded, verifyErasureCoded, false},
+		{"scheme-change", writeSchemeChange, verifySchemeChange, false},
+		{"files", writeFiles, verifyFiles, true},
+		{"sparse", writeSparseFile, verifySparseFile, true},
+		{"links", writeLinks, verifyLinks, true},
+		{"special-files", writeSpecialFiles, verifySpecialFiles, true},
+		{"xattrs", writeXattrsAndACLs, verifyXattrsAndACLs, true},
+		{"s3-attributes", writeS3Attributes, verifyS3Attributes, true},
+		{"versions", writeVersions, verifyVersions, false},
+		{"object-lock", writeObjectLock, verifyObjectLock, false},
+		{"sse-s3", writeSSES3, verifySSES3, true},
+		{"sse-c", writeSSEC, verifySSEC, false},
+		{"multipart", writeOpenUpload, verifyOpenUpload, false},
+		{"draft", writeDraft, verifyDraft, false},
+		{"file-lock", writeFileLock, verifyFileLock, false},
+		{"idempotency", writeStoredResult, verifyStoredResult, false},
+		{"users", writeUser, verifyUser, false},
+		{"quota", writeQuota, verifyQuota, true},
+		{"policy", writePolicy, verifyPolicy, true},
+		{"cors", writeCORS, verifyCORS, true},
+		{"lifecycle", writeLifecycle, verifyLifecycle, false},
+		{"settings", writeSettings, verifySettings, false},
+		{"webhook", writeWebhook, verifyWebhook, false}, // last: one of its events takes seconds
+	}
+}
+
+// Every kind is written twice, because stored records and log entries are different formats.
+const (
+	inTables = "tables" // flushed to Badger's tables by a clean shutdown
+	inWAL    = "wal"    // written afterwards, and only in the write-ahead log at the kill
+)
+
+// TestReleasedDataOpensWhole has the released build write every kind of record and two backups,
+// kills it, and verifies the store and the backups with this build.
+func TestReleasedDataOpensWhole(t *testing.T) {
+	t.Parallel()
+	need.FUSE(t)
+	newBinary := bin(t)
+	c, s := startReleasedCluster(t)
+	saved := &releasedBackup{dir: filepath.Join(t.TempDir(), "backup")}
+
+	records := writeEveryKind(t, s, inTables)
+	saved.writeFull(t, s, records)
+	for _, n := range c.Nodes {
+		check(t, n.Stop())
+	}
+	tables := badgerTables(t, c)
+	restartCluster(t, c)
+
+	records = append(records, writeEveryKind(t, s, inWAL)...)
+	saved.writeIncremental(t, s, records)
+	for _, n := range c.Nodes {
+		check(t, n.Kill())
+		n.Binary = newBinary
+	}
+	if now := badgerTables(t, c); !slices.Equal(now, tables) {
+		t.Fatalf("the second set of records is not only in the log: tables %q became %q", tables, now)
+	}
+
+	s.webhooks.accept()
+	restartCluster(t, c)
+	s.mountAll(t)
+	// Later steps poll, and would only time out on a store that has lost records.
+	if verifyRecords(t, "store", s, records); t.Failed() {
+		return
+	}
+	t.Run("invariants", func(t *testing.T) { verifyInvariants(t, c.Nodes) })
+	t.Run("backup", func(t *testing.T) { saved.verify(t, s, records) })
+	t.Run("parity", func(t *testing.T) {
+		check(t, c.Nodes[2].Stop())
+		for _, r := range records {
+			if r.kind.name == erasureKind {
+				verifyErasureCoded(t, recordFixture{s, r})
+			}
+		}
+	})
+}
+
+// writeEveryKind writes one record of each kind through the released server and mount.
+func writeEveryKind(t *testing.T, s *gateStore, place string) (records []*writtenRecord) {
+	t.Helper()
+	s.mountAll(t)
+	for _, kind := range recordKinds() {
+		r := &writtenRecord{kind: kind, place: place, bucket: kind.name + "-" + place}
+		_, err := s.rest.CreateBucket(t.Context(), r.bucket, "")
+		check(t, err)
+		kind.write(t, recordFixture{s, r})
+		records = append(records, r)
+	}
+	check(t, s.mount.Unmount())
+	return records
+}
+
+func verifyRecords(t *testing.T, name string, s *gateStore, records []*writtenRecord) {
+	t.Run(name, func(t *testing.T) {
+		for _, r := range records {
+			t.Run(r.bucket, func(t *testing.T) { r.kind.verify(t, recordFixture{s, r}) })
+		}
+	})
+}
+
+// restartCluster starts all nodes together: none becomes ready without a quorum.
+func restartCluster(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		check(t, n.Launch())
+	}
+	check(t, c.Ready(t.Context()))
+	check(t, c.Settled(t.Context(), c.Nodes[0], len(c.Nodes), settleTime))
+}
+
+// badgerTables lists the table files of all nodes. Each node must have one.
+func badgerTables(t *testing.T, c *harness.Cluster) (all []string) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		tables, err := filepath.Glob(filepath.Join(n.Metadata(), "badger", "badger", "*.sst"))
+		check(t, err)
+		if len(tables) == 0 {
+			t.Fatalf("node %s has no Badger table", n.ID)
+		}
+		all = append(all, tables...)
+	}
+	return all
+}
