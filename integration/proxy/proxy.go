@@ -1,4 +1,5 @@
-// Package proxy stands before a server, for tests, and hangs, cuts and refuses on demand.
+// Package proxy forwards TCP connections for tests and benchmarks: Proxy hangs, cuts and refuses
+// them on demand, and Delay adds a round-trip time.
 package proxy
 
 import (
