@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -22,28 +21,13 @@ const (
 	settleTime   = 5 * time.Minute
 )
 
-// three starts a cluster, and waits until each node has its share.
-func (b *bench) three(name string) (*harness.Cluster, error) {
-	dir, err := b.sub(name)
-	if err != nil {
-		return nil, err
-	}
-	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: b.binary, Dir: dir, Nodes: clusterNodes, Args: []string{"--log-level", "warn"}})
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(c.Start(b.ctx), c.Balanced(b.ctx, c.Nodes[0], []string{"n1", "n2", "n3"}, settleTime)); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
-}
-
 // cluster measures three nodes on loopback beside one, and beside the Raft layer alone.
 func (b *bench) cluster() error {
-	c, err := b.three("cluster")
+	d, err := b.deploy("cluster", b.binary, clusterNodes)
 	if err != nil {
 		return err
 	}
+	c := d.Cluster
 	defer func() { _ = c.Close() }()
 	if err := b.clusterIdle(c); err != nil {
 		return err

@@ -1,7 +1,8 @@
-// Command bench prints a table of ratios: this BucketDB beside the bare disk,
-// bare gin, net/http, go-fuse's loopback, MinIO and SeaweedFS on the same machine, in one run.
+// Command bench measures BucketDB on this machine. With -quick it compares the working tree with
+// the released build; without, with the bare disk, gin, net/http, go-fuse's loopback, MinIO and
+// SeaweedFS. docs/performance.md describes the method.
 //
-//	go run ./integration/bench [-dir DIR] [-only WORD] [-full] [-short] | tee bench.txt
+//	go run ./integration/bench [-quick] [-dir DIR] [-only WORD] [-full] [-short] | tee bench.txt
 package main
 
 import (
@@ -14,6 +15,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -25,15 +27,29 @@ func main() {
 		fail(reference(os.Args[2], os.Args[3]))
 		return
 	}
-	dir := flag.String("dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
-	only := flag.String("only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster")
-	before := flag.String("before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount")
-	short := flag.Bool("short", false, "measure each rate for a moment only: to see that all of it works")
-	full := flag.Bool("full", false, "the full sizes: 1 GiB files and the whole Go tree")
+	var o options
+	flag.BoolVar(&o.quick, "quick", false, "compare this build with the released one, in under five minutes")
+	flag.StringVar(&o.parent, "dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
+	flag.StringVar(&o.only, "only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster;\nwith -quick, the lines that match this regular expression, optional ones included")
+	flag.StringVar(&o.before, "before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount;\nwith -quick, in place of the released build")
+	flag.BoolVar(&o.short, "short", false, "measure each rate for a moment only: to see that all of it works")
+	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
+	flag.IntVar(&o.nodes, "nodes", 0, "with -quick, measure only this `NUMBER` of nodes, 1 or 3")
+	flag.IntVar(&o.repeat, "repeat", 1, "with -quick, take `N` times as many samples of each line")
+	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	fail(run(ctx, *dir, *only, *before, *full, *short))
+	fail(run(ctx, o))
+}
+
+// options are the command line's flags.
+type options struct {
+	quick, full, short bool
+	parent, only       string
+	before             string // an older build; "": none
+	nodes, repeat      int
+	mountFlags         string
 }
 
 func fail(err error) {
@@ -44,24 +60,33 @@ func fail(err error) {
 }
 
 // run measures all parts in a directory that it removes.
-func run(ctx context.Context, parent, only, before string, full, short bool) (err error) {
-	dir, err := os.MkdirTemp(parent, "bucketdb-bench-")
+func run(ctx context.Context, o options) (err error) {
+	started := time.Now()
+	dir, err := os.MkdirTemp(o.parent, "bucketdb-bench-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() {
+		if ctx.Err() != nil { // Ctrl-C reaches the nodes and mounts too; their errors say nothing
+			err = errors.New("interrupted")
+		}
+		err = errors.Join(err, os.RemoveAll(dir))
+	}()
 	binary, err := harness.Build(ctx, dir, false)
 	if err != nil {
 		return err
 	}
-	b := &bench{ctx: ctx, dir: dir, binary: binary, before: before, full: full, short: short, out: tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)}
+	b := &bench{options: o, ctx: ctx, dir: dir, binary: binary, out: tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)}
 	fmt.Printf("BucketDB bench, %s, %s, %d CPUs\n\n", time.Now().Format(time.DateOnly), runtime.Version(), runtime.NumCPU())
+	if o.quick {
+		return b.compareBuilds(started)
+	}
 	b.row("measure", "bucketdb", "beside", "what", "ratio", "goal")
 	for _, part := range []struct {
 		name string
 		run  func() error
 	}{{"rest", b.rest}, {"s3", b.s3}, {"three", b.s3Cluster}, {"put", b.puts}, {"mount", b.mounts}, {"node", b.node}, {"cluster", b.cluster}} {
-		if !strings.Contains(part.name, only) {
+		if !strings.Contains(part.name, o.only) {
 			continue
 		}
 		if err := part.run(); err != nil {
@@ -76,12 +101,10 @@ func run(ctx context.Context, parent, only, before string, full, short bool) (er
 
 // bench is one run.
 type bench struct {
+	options
 	ctx    context.Context
 	dir    string
 	binary string
-	before string // an older build; "": none
-	full   bool
-	short  bool
 	out    *tabwriter.Writer
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,29 +14,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
-// place is a directory to run the same jobs in.
-type place struct {
-	name string
-	dir  string
-	cold func() error // forget caches of this place, beside the kernel's
-	took map[string]time.Duration
-}
+// Scripts of both forms of the benchmark; see script for their arguments.
+const (
+	copyTree   = `cp -a "$2" "$1/tree"`
+	removeTree = `rm -rf "$1/tree"`
+	writeLarge = `dd if="$3" of="$1/big" bs=1M conv=fsync status=none`
+	readLarge  = `dd if="$1/big" of=/dev/null bs=1M status=none`
+)
 
-// forget empties all caches, so that what comes next is cold.
-func (p *place) forget() error {
-	if p.cold != nil {
-		if err := p.cold(); err != nil {
-			return err
-		}
-	}
-	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
-		return fmt.Errorf("cold needs root: %w", err)
-	}
-	return nil
-}
-
-// job is one thing to time. Its script gets the place as $1, the source tree as
-// $2 and a large file that cannot be compressed as $3.
+// job is one script to time.
 type job struct {
 	name, script string
 	cold         bool
@@ -46,95 +31,86 @@ type job struct {
 
 func jobs() []job {
 	return []job{
-		{name: "cp -a of the Go tree", script: `cp -a "$2" "$1/tree"`, goal: "15s"},
+		{name: "cp -a of the Go tree", script: copyTree, goal: "15s"},
 		{name: "rsync, nothing to do", script: `rsync -a "$2/" "$1/tree/"`, cold: true, goal: "0.4s"},
 		{name: "find, cold", script: `find "$1/tree" -printf '%s' >/dev/null`, cold: true, goal: "0.5s"},
 		{name: "find, warm", script: `find "$1/tree" -printf '%s' >/dev/null`},
 		{name: "tar, cold", script: `tar -cf - -C "$1" tree | cat >/dev/null`, cold: true, goal: "5s"},
-		{name: "rm -rf", script: `rm -rf "$1/tree"`, goal: "6s"},
-		{name: "sequential write + fsync", script: `dd if="$3" of="$1/big" bs=1M conv=fsync status=none`, goal: "500 MiB/s"},
-		{name: "sequential read, cold", script: `dd if="$1/big" of=/dev/null bs=1M status=none`, cold: true, goal: "0.95 of loopback"},
+		{name: "rm -rf", script: removeTree, goal: "6s"},
+		{name: "sequential write + fsync", script: writeLarge, goal: "500 MiB/s"},
+		{name: "sequential read, cold", script: readLarge, cold: true, goal: "0.95 of loopback"},
 	}
 }
 
 // mounts measures the mount, of one node and of three, beside the disk's own filesystem and go-fuse's loopback.
 func (b *bench) mounts() (err error) {
-	src, err := b.tree()
+	subtree, mib := "net", 256
+	if b.full {
+		subtree, mib = ".", 1024
+	}
+	in, err := b.newInput(subtree, mib<<20)
 	if err != nil {
 		return err
 	}
+	defer in.large.Close()
 	bare, err := b.sub("bare")
 	if err != nil {
 		return err
 	}
-	looped, err := b.sub("loopback")
+	loopback, err := b.loopback("loopback")
 	if err != nil {
 		return err
 	}
-	stop, err := startLoopback(b.ctx, looped)
+	defer func() { err = errors.Join(err, loopback.unmount()) }()
+	alone, err := b.deploy("mounted", b.binary, 1)
 	if err != nil {
 		return err
 	}
-	defer stop()
-	n, err := b.start("mounted")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, n.Kill()) }()
-	c, err := b.three("mounted-three")
+	defer func() { err = errors.Join(err, alone.Close()) }()
+	c, err := b.deploy("mounted-three", b.binary, clusterNodes)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	one, detach, err := b.ourMount("", b.binary, n.URL())
+	one, err := b.mountNewBucket("", alone, "bench", alone.Endpoints(0))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, detach()) }()
-	three, detachThree, err := b.ourMount(", three nodes", b.binary, strings.Join(c.Endpoints(0), ","))
+	defer func() { err = errors.Join(err, one.unmount()) }()
+	three, err := b.mountNewBucket(", three nodes", c, "bench", c.Endpoints(0))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, detachThree()) }()
+	defer func() { err = errors.Join(err, three.unmount()) }()
 	ours := []*place{one, three}
-	others := []*place{{name: "loopback", dir: filepath.Join(looped, "mnt")}, {name: "the disk's filesystem", dir: bare}}
+	others := []*place{loopback, {name: "the disk's filesystem", dir: bare}}
 	all := slices.Concat(ours, others)
 	if b.before != "" {
-		old := *b
-		old.binary = b.before
-		n, err := old.start("mounted-before")
+		old, err := b.deploy("mounted-before", b.before, 1)
 		if err != nil {
 			return err
 		}
-		defer n.Kill()
-		before, detach, err := b.ourMount("the build before, one node", b.before, n.URL())
+		defer old.Close()
+		before, err := b.mountNewBucket("the build before, one node", old, "bench", old.Endpoints(0))
 		if err != nil {
 			return err
 		}
-		defer detach()
+		defer func() { _ = before.unmount() }()                             // remounting replaces the function
 		others, all = append(others, before), slices.Insert(all, 1, before) // next to ours: the machine's pace changes by the minute
 	}
-	mib := 256
-	if b.full {
-		mib = 1024
-	}
-	large, err := inMemory(noise(mib << 20)) // where emptying the caches leaves it
-	if err != nil {
-		return err
-	}
-	defer large.Close()
 	for _, j := range jobs() {
 		if !b.full && strings.Contains(j.script, "/tree") {
 			j.name, j.goal = j.name+" (src/net only)", "" // goals are of the whole tree
 		}
+		took := map[*place]time.Duration{}
 		for _, p := range all {
-			if err := b.time(j, p, src, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), large.Fd())); err != nil {
+			if took[p], err = b.time(j, p, in); err != nil {
 				return fmt.Errorf("%s on %s: %w", j.name, p.name, err)
 			}
 		}
 		for _, o := range ours {
 			for _, p := range others {
-				b.times(j.name+o.name, o.took[j.name], p.took[j.name], p.name, j.goal)
+				b.times(j.name+o.name, took[o], took[p], p.name, j.goal)
 			}
 		}
 	}
@@ -160,10 +136,14 @@ func (b *bench) lapse(p *place, node string) error {
 	defer m.Detach()
 	lock := func(dir string) (*os.File, error) {
 		f, err := os.OpenFile(dir+"/lock", os.O_RDONLY|os.O_CREATE, 0o600)
-		if err == nil {
-			err = unix.Flock(int(f.Fd()), unix.LOCK_EX)
+		if err != nil {
+			return nil, err
 		}
-		return f, err
+		fd := int(f.Fd())
+		if err := b.within(operationTime, func() error { return unix.Flock(fd, unix.LOCK_EX) }); err != nil {
+			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close())
+		}
+		return f, nil
 	}
 	held, err := lock(m.Dir)
 	if err != nil {
@@ -180,17 +160,6 @@ func (b *bench) lapse(p *place, node string) error {
 	}
 	b.row("the lock of a killed mount is free"+p.name, time.Since(killed).Round(time.Millisecond).String(), "", "", "", "a lease (30s)")
 	return next.Close()
-}
-
-// inMemory is a file that has no disk.
-func inMemory(content []byte) (*os.File, error) {
-	fd, err := unix.MemfdCreate("large", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil, err
-	}
-	f := os.NewFile(uintptr(fd), "large")
-	_, err = f.Write(content)
-	return f, err
 }
 
 // visible measures after how long stat on a mount, which has just looked, shows what was put at another node.
@@ -213,12 +182,11 @@ func (b *bench) visible(p *place, node string) error {
 
 // anywhere measures reads and durable writes of 4 KiB all over the large file that the jobs left.
 func (b *bench) anywhere(ours, others []*place, pages int64) error {
-	const stride = 7919 // a prime: each page once, and none beside the last one
 	for _, m := range []struct {
 		name, goal string
 		clients    int
 		cold       bool
-		do         func(f *os.File, buf []byte, at int64) error
+		do         pageOp
 	}{
 		{"4 KiB reads anywhere, cold", "", 1, true, readPage},
 		{"4 KiB reads anywhere, cold, 8 threads", "15000/s", 8, true, readPage},
@@ -231,18 +199,8 @@ func (b *bench) anywhere(ours, others []*place, pages int64) error {
 					return err
 				}
 			}
-			f, err := os.OpenFile(filepath.Join(p.dir, "big"), os.O_RDWR, 0)
-			if err != nil {
-				return err
-			}
-			bufs := make([][]byte, m.clients)
-			for w := range bufs {
-				bufs[w] = noise(smallSize)
-			}
-			rates[p], err = b.load(m.clients, 3*time.Second, func(w, i int) error {
-				return m.do(f, bufs[w], int64(i*m.clients+w)*stride%pages*smallSize)
-			})
-			if err := errors.Join(err, f.Close()); err != nil {
+			var err error
+			if rates[p], err = b.pageRate(p, pages, m.clients, 3*time.Second, m.do); err != nil {
 				return fmt.Errorf("%s on %s: %w", m.name, p.name, err)
 			}
 		}
@@ -255,6 +213,28 @@ func (b *bench) anywhere(ours, others []*place, pages int64) error {
 	return nil
 }
 
+// pageOp reads or writes the 4 KiB at an offset, with a buffer that holds noise at first.
+type pageOp func(f *os.File, buf []byte, at int64) error
+
+// pageRate applies do to scattered pages of the large file, and returns the pages per second. It
+// ends early when every page has been visited: a second visit would hit a cache.
+func (b *bench) pageRate(p *place, pages int64, clients int, d time.Duration, do pageOp) (float64, error) {
+	const stride = 7919 // a prime, so that no page repeats and consecutive ones are far apart
+	f, err := os.OpenFile(filepath.Join(p.dir, "big"), os.O_RDWR, 0)
+	if err != nil {
+		return 0, err
+	}
+	bufs := slices.Collect(slices.Chunk(noise(clients*smallSize), smallSize))
+	rate, err := b.load(clients, d, func(w, i int) error {
+		n := int64(i*clients + w)
+		if n >= pages {
+			return errExhausted
+		}
+		return do(f, bufs[w], n*stride%pages*smallSize)
+	})
+	return rate, errors.Join(err, b.within(operationTime, f.Close))
+}
+
 func readPage(f *os.File, buf []byte, at int64) error {
 	_, err := f.ReadAt(buf, at)
 	return err
@@ -265,65 +245,16 @@ func writePage(f *os.File, buf []byte, at int64) error {
 	return errors.Join(err, f.Sync())
 }
 
-// ourMount is a new bucket, mounted. Its cold is a new mount process.
-func (b *bench) ourMount(name, binary, endpoints string) (*place, func() error, error) {
-	first, _, _ := strings.Cut(endpoints, ",")
-	if _, err := ask(browser(), "POST", first+"/buckets", []byte(`{"name":"bench"}`)); err != nil {
-		return nil, nil, err
-	}
-	dir := filepath.Join(b.dir, "ours"+strings.ReplaceAll(name, " ", "-"))
-	mount := func() (*harness.Mount, error) {
-		return harness.StartMount(b.ctx, binary, endpoints, "bench", dir)
-	}
-	m, err := mount()
-	if err != nil {
-		return nil, nil, err
-	}
-	p := &place{name: name, dir: dir}
-	p.cold = func() error {
-		if err := m.Unmount(); err != nil {
-			return err
-		}
-		again, err := mount()
-		if err == nil {
-			m = again
-		}
-		return err
-	}
-	return p, func() error { return m.Detach() }, nil
-}
-
-// tree is the Go source tree, all of it or a part, on the disk to measure.
-func (b *bench) tree() (string, error) {
-	out, err := exec.CommandContext(b.ctx, "go", "env", "GOROOT").Output()
-	if err != nil {
-		return "", err
-	}
-	part := "net"
-	if b.full {
-		part = "."
-	}
-	dir := filepath.Join(b.dir, "src")
-	return dir, exec.CommandContext(b.ctx, "cp", "-a", filepath.Join(strings.TrimSpace(string(out)), "src", part), dir).Run()
-}
-
 // time runs a job in a place. Dirty pages of what came before are written first.
-func (b *bench) time(j job, p *place, src, large string) error {
-	if err := exec.CommandContext(b.ctx, "sync").Run(); err != nil {
-		return err
+func (b *bench) time(j job, p *place, in *input) (time.Duration, error) {
+	if err := b.syncDisk(); err != nil {
+		return 0, err
 	}
 	if j.cold {
 		if err := p.forget(); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	cmd := exec.CommandContext(b.ctx, "bash", "-euo", "pipefail", "-c", j.script, "bench", p.dir, src, large)
-	cmd.Stderr = os.Stderr
-	start := time.Now()
-	err := cmd.Run()
-	if p.took == nil {
-		p.took = map[string]time.Duration{}
-	}
-	p.took[j.name] = time.Since(start)
-	return err
+	_, took, err := b.script(j.script, p.dir, in)
+	return took, err
 }

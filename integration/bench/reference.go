@@ -134,10 +134,15 @@ func startLoopback(ctx context.Context, dir string) (stop func(), err error) {
 		_ = syscall.Unmount(mnt, syscall.MNT_DETACH) // it may not be mounted
 		end()
 	}
-	return stop, harness.Poll(ctx, 10*time.Second, func() error {
+	err = harness.Poll(ctx, 10*time.Second, func() error {
 		if !harness.Mounted(mnt) {
 			return fmt.Errorf("%s is not mounted", mnt)
 		}
 		return nil
 	})
+	if err != nil {
+		stop()
+		return nil, err
+	}
+	return stop, nil
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -22,39 +24,59 @@ const (
 	largeSize = 64 << 20
 	readers   = 16
 	shortTime = 300 * time.Millisecond
+
+	operationTime = 2 * time.Minute // deadline of one request or system call
 )
 
-// load runs do from many goroutines for a while and returns how many per second.
+// errExhausted ends a client of load that has no work left. It is not a failure.
+var errExhausted = errors.New("no work left")
+
+// load calls do from several clients for the duration d, at least once from each, and returns
+// the calls per second. The first error ends it.
 func (b *bench) load(clients int, d time.Duration, do func(worker, i int) error) (float64, error) {
 	if b.short {
 		d = min(d, shortTime)
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, d)
+	window, cancel := context.WithTimeout(b.ctx, d)
 	defer cancel()
+	g, ctx := errgroup.WithContext(window)
 	var count atomic.Int64
-	var once sync.Once
-	var failed error
-	var wg sync.WaitGroup
 	start := time.Now()
 	for w := range clients {
-		wg.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				if err := do(w, i); err != nil {
-					once.Do(func() { failed = err })
-					cancel()
-					return
+		g.Go(func() error {
+			for i := 0; i == 0 || ctx.Err() == nil; i++ {
+				if err := do(w, i); errors.Is(err, errExhausted) {
+					break
+				} else if err != nil {
+					return err
 				}
 				count.Add(1)
 			}
+			return nil
 		})
 	}
-	wg.Wait()
-	return float64(count.Load()) / time.Since(start).Seconds(), failed
+	err := b.within(d+operationTime, g.Wait)
+	return float64(count.Load()) / time.Since(start).Seconds(), err
+}
+
+// within waits for do until the limit passes or the run is interrupted. A system call on a mount
+// cannot be cancelled, so do may outlive within; it returns when the mount process ends.
+func (b *bench) within(limit time.Duration, do func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	select {
+	case err := <-done:
+		return cmp.Or(b.ctx.Err(), err)
+	case <-b.ctx.Done():
+		return b.ctx.Err()
+	case <-time.After(limit):
+		return fmt.Errorf("not finished within %v", limit)
+	}
 }
 
 // browser is the HTTP client that all servers are asked with.
 func browser() *http.Client {
-	return &http.Client{Transport: &http.Transport{MaxIdleConns: 1024, MaxIdleConnsPerHost: 1024, DisableCompression: true,
+	return &http.Client{Timeout: operationTime, Transport: &http.Transport{MaxIdleConns: 1024, MaxIdleConnsPerHost: 1024, DisableCompression: true,
 		ReadBufferSize: 64 << 10, WriteBufferSize: 64 << 10}}
 }
 

@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,9 +28,10 @@ import (
 )
 
 const (
-	middleSize = 1 << 20
-	listed     = 1000 // small objects that are read, and listed in one page
-	turns      = 2    // of each door at each operation
+	chunkedSize = 64 << 10 // too large to be stored inline
+	middleSize  = 1 << 20
+	listed      = 1000 // small objects that are read, and listed in one page
+	turns       = 2    // of each door at each operation
 )
 
 // door is a way to objects, of which ours are measured beside the others.
@@ -64,22 +64,22 @@ func (b *bench) buckets(d *door) error {
 
 // s3 measures the S3 gateway beside our own REST, beside bare net/http that verifies the same signatures and keeps nothing, and beside other systems.
 func (b *bench) s3() error {
-	ours, n, err := b.ourNode("s3", b.binary)
+	ours, d, err := b.ourDoor("s3", b.binary, 1)
 	if err != nil {
 		return err
 	}
-	defer n.Kill()
-	rest, err := restDoor(n)
+	defer d.Close()
+	rest, err := restDoor(d.Endpoints(0))
 	if err != nil {
 		return err
 	}
 	doors := []door{ours, rest}
 	if b.before != "" {
-		before, n, err := b.ourNode("s3-before", b.before)
+		before, d, err := b.ourDoor("s3-before", b.before, 1)
 		if err != nil {
 			return err
 		}
-		defer n.Kill()
+		defer d.Close()
 		before.what = "the build " + b.before
 		doors = append(doors, before)
 	}
@@ -95,34 +95,16 @@ func (b *bench) s3() error {
 
 // s3Cluster measures three nodes beside one, and beside one of each other system.
 func (b *bench) s3Cluster() error {
-	dir, err := b.sub("s3-cluster")
+	ours, cluster, err := b.ourDoor("s3-cluster", b.binary, clusterNodes)
 	if err != nil {
 		return err
 	}
-	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: b.binary, Dir: dir, Nodes: clusterNodes, Args: []string{"--log-level", "warn"}})
+	defer cluster.Close()
+	one, alone, err := b.ourDoor("s3-alone", b.binary, 1)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }()
-	addresses := make([]string, clusterNodes)
-	for i, n := range c.Nodes {
-		if addresses[i], err = harness.FreeAddress(); err != nil {
-			return err
-		}
-		n.Args = append(slices.Clone(n.Args), "-s3", addresses[i])
-	}
-	if err := errors.Join(c.Start(b.ctx), c.Balanced(b.ctx, c.Nodes[0], []string{"n1", "n2", "n3"}, settleTime)); err != nil {
-		return err
-	}
-	ours, err := b.ourDoor(addresses, c.Nodes...)
-	if err != nil {
-		return err
-	}
-	one, n, err := b.ourNode("s3-alone", b.binary)
-	if err != nil {
-		return err
-	}
-	defer n.Kill()
+	defer alone.Close()
 	return b.s3Beside("S3, three nodes", ours, one)
 }
 
@@ -134,17 +116,16 @@ func (b *bench) s3Beside(name string, doors ...door) error {
 	}
 	defer stop()
 	doors = append(doors, others...)
-	small := func(_, w, i int) string { return fmt.Sprintf("names/%d-%04d", smallSize, (w*listed/readers+i)%listed) }
 	large := func(size, w, _ int) string { return fmt.Sprintf("new/%d-%d", size, w) }
 	for i := range doors {
-		if err := b.names(&doors[i], small); err != nil {
+		if err := b.names(&doors[i]); err != nil {
 			return fmt.Errorf("%s: %w", doors[i].what, err)
 		}
 	}
 	for _, l := range []load{
 		{"4 KiB PUT", "/s", 1, smallSize, http.MethodPut, func(size, w, i int) string { return fmt.Sprintf("new/%d-%d-%d", size, w, i) }},
-		{"4 KiB GET", "/s", 1, smallSize, http.MethodGet, small},
-		{"4 KiB HEAD", "/s", 1, smallSize, http.MethodHead, small},
+		{"4 KiB GET", "/s", 1, smallSize, http.MethodGet, listedKey},
+		{"4 KiB HEAD", "/s", 1, smallSize, http.MethodHead, listedKey},
 		{"LIST", "keys/s", listed, 0, http.MethodGet, nil},
 		{"1 MiB PUT", "MiB/s", 1, middleSize, http.MethodPut, large},
 		{"1 MiB GET", "MiB/s", 1, middleSize, http.MethodGet, large},
@@ -231,46 +212,40 @@ func (b *bench) measure(d *door, do func(worker, i int) error) (rate float64, co
 	return rate, time.Duration(float64(after-before) / requests), err
 }
 
+// listedKey spreads the clients over the objects that names creates.
+func listedKey(_, worker, i int) string {
+	return fmt.Sprintf("names/%d-%04d", smallSize, (worker*listed/readers+i)%listed)
+}
+
 // names makes the objects that are read and listed.
-func (b *bench) names(d *door, key func(size, worker, i int) string) error {
+func (b *bench) names(d *door) error {
 	var g errgroup.Group
 	g.SetLimit(readers)
 	for i := range listed {
 		g.Go(func() error {
-			_, err := d.send(http.MethodPut, d.bases[0]+key(smallSize, 0, i), smallSize)
+			_, err := d.send(http.MethodPut, d.bases[0]+listedKey(smallSize, 0, i), smallSize)
 			return err
 		})
 	}
 	return g.Wait()
 }
 
-// ourNode starts a fresh node of a build, with its S3 gateway.
-func (b *bench) ourNode(name, binary string) (door, *harness.Node, error) {
-	dir, err := b.sub(name)
+// ourDoor starts a deployment and returns its S3 API.
+func (b *bench) ourDoor(name, binary string, nodes int) (door, *deployment, error) {
+	d, err := b.deploy(name, binary, nodes)
 	if err != nil {
 		return door{}, nil, err
 	}
-	address, err := harness.FreeAddress()
+	s3, err := b.gateway(d)
 	if err != nil {
-		return door{}, nil, err
+		return door{}, nil, errors.Join(err, d.Close())
 	}
-	n, err := harness.NewNode(binary, dir, "--log-level", "warn", "-s3", address)
-	if err == nil {
-		err = n.Start(b.ctx)
-	}
-	if err != nil {
-		return door{}, nil, err
-	}
-	d, err := b.ourDoor([]string{address}, n)
-	if err != nil {
-		return door{}, nil, errors.Join(err, n.Kill())
-	}
-	return d, n, nil
+	return s3, d, nil
 }
 
-// ourDoor is the S3 gateway of our nodes.
-func (b *bench) ourDoor(addresses []string, nodes ...*harness.Node) (door, error) {
-	text, err := os.ReadFile(filepath.Join(nodes[0].Metadata(), "root.credentials"))
+// gateway returns the S3 API of a deployment and creates its buckets.
+func (b *bench) gateway(d *deployment) (door, error) {
+	text, err := os.ReadFile(filepath.Join(d.Nodes[0].Metadata(), "root.credentials"))
 	if err != nil {
 		return door{}, err
 	}
@@ -278,29 +253,28 @@ func (b *bench) ourDoor(addresses []string, nodes ...*harness.Node) (door, error
 	if err != nil {
 		return door{}, err
 	}
-	d := b.s3Door("one node", root, addresses...)
-	d.cpu = func() (sum time.Duration, err error) {
-		for _, n := range nodes {
-			used, err := n.CPUTime()
-			if err != nil {
-				return 0, err
-			}
-			sum += used
-		}
-		return sum, nil
-	}
-	return d, b.buckets(&d)
+	s3 := b.s3Door("one node", root, d.s3...)
+	s3.cpu = d.cpuTime
+	return s3, b.buckets(&s3)
 }
 
-// restDoor is that to buckets of its own at the same node.
-func restDoor(n *harness.Node) (door, error) {
+// restPrefix keeps the buckets of the REST API apart from those of S3.
+const restPrefix = "rest-"
+
+// restDoor returns the REST API of the nodes at these URLs and creates its buckets.
+func restDoor(urls []string) (door, error) {
 	c, data := browser(), noise(largeSize)
-	for _, bucket := range []string{"rest-names", "rest-new"} {
-		if _, err := ask(c, "POST", n.URL()+"/buckets", []byte(`{"name":"`+bucket+`"}`)); err != nil {
+	for _, bucket := range []string{"names", "new"} {
+		if err := createBucket(urls[0], restPrefix+bucket); err != nil {
 			return door{}, err
 		}
 	}
-	return door{what: "our own REST", bases: []string{n.URL() + "/objects/rest-"}, lists: []string{fmt.Sprintf("%s/buckets/rest-names/objects?limit=%d", n.URL(), listed)},
+	var bases, lists []string
+	for _, url := range urls {
+		bases = append(bases, url+"/objects/"+restPrefix)
+		lists = append(lists, fmt.Sprintf("%s/buckets/%snames/objects?limit=%d", url, restPrefix, listed))
+	}
+	return door{what: "our own REST", bases: bases, lists: lists,
 		send: func(method, url string, size int) (int64, error) {
 			if method != http.MethodPut {
 				size = 0
@@ -316,7 +290,7 @@ func (b *bench) s3Door(what string, as api.Credentials, addresses ...string) doo
 	credentials := aws.Credentials{AccessKeyID: as.AccessKey, SecretAccessKey: as.SecretKey}
 	type sums struct{ sha256, crc32 string }
 	known := map[int]sums{}
-	for _, size := range []int{0, smallSize, middleSize, largeSize} {
+	for _, size := range []int{0, smallSize, chunkedSize, middleSize, largeSize} {
 		sum := sha256.Sum256(data[:size])
 		known[size] = sums{hex.EncodeToString(sum[:]), crcOf(data[:size])}
 	}

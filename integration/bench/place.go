@@ -1,0 +1,176 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+)
+
+// place is a directory in which workloads run.
+type place struct {
+	name    string
+	dir     string
+	backing string // the directory that stores its data
+	// mount and unmount start and end the process that serves dir; nil for a plain directory.
+	mount, unmount func() error
+}
+
+// remount replaces the mount process, which empties its caches and the kernel's caches of dir.
+func (p *place) remount() error {
+	if p.mount == nil {
+		return nil
+	}
+	if err := p.unmount(); err != nil {
+		return err
+	}
+	return p.mount()
+}
+
+// forget remounts the place and drops the page cache of the whole machine.
+func (p *place) forget() error {
+	if err := p.remount(); err != nil {
+		return err
+	}
+	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
+		return fmt.Errorf("cold needs root: %w", err)
+	}
+	return nil
+}
+
+// evict remounts the place and drops the clean pages of its backing files only.
+func (p *place) evict() error {
+	if err := p.remount(); err != nil {
+		return err
+	}
+	return filepath.WalkDir(p.backing, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			var f *os.File
+			if f, err = os.Open(path); err == nil {
+				err = errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a node has deleted it meanwhile
+			return nil
+		}
+		return err
+	})
+}
+
+// mountNewBucket creates a bucket and mounts it.
+func (b *bench) mountNewBucket(name string, d *deployment, bucket string, endpoints []string) (*place, error) {
+	if err := createBucket(endpoints[0], bucket); err != nil {
+		return nil, err
+	}
+	return b.mountBucket(name, d, bucket, endpoints)
+}
+
+// mountBucket mounts a bucket with the deployment's own build.
+func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints []string) (*place, error) {
+	dir, err := os.MkdirTemp(b.dir, "mnt-")
+	if err != nil {
+		return nil, err
+	}
+	var flags []string
+	if d.binary == b.binary {
+		flags = strings.Fields(b.mountFlags)
+	}
+	p := &place{name: name, dir: dir, backing: d.dir}
+	p.mount = func() error {
+		m, err := harness.StartMount(b.ctx, d.binary, strings.Join(endpoints, ","), bucket, dir, flags...)
+		if err == nil {
+			p.unmount = m.Detach
+		}
+		return err
+	}
+	return p, p.mount()
+}
+
+// loopback mounts a new directory through go-fuse's loopback, which shows the cost of FUSE alone.
+func (b *bench) loopback(name string) (*place, error) {
+	dir := filepath.Join(b.dir, name)
+	p := &place{name: name, dir: filepath.Join(dir, "mnt"), backing: filepath.Join(dir, "data")}
+	p.mount = func() error {
+		stop, err := startLoopback(b.ctx, dir)
+		if err == nil {
+			p.unmount = func() error { stop(); return nil }
+		}
+		return err
+	}
+	return p, p.mount()
+}
+
+// input is the data that workloads copy into a place.
+type input struct {
+	dir     string   // holds "tree", a part of the Go source tree, on the disk to measure
+	content []byte   // incompressible
+	large   *os.File // content in a memory file, which dropping the page cache leaves alone
+}
+
+// newInput copies a directory of GOROOT/src and generates a large file. The caller closes large.
+func (b *bench) newInput(subtree string, size int) (*input, error) {
+	goroot, err := exec.CommandContext(b.ctx, "go", "env", "GOROOT").Output()
+	if err != nil {
+		return nil, err
+	}
+	in := &input{content: noise(size)}
+	if in.dir, err = b.sub("input"); err != nil {
+		return nil, err
+	}
+	source := filepath.Join(strings.TrimSpace(string(goroot)), "src", subtree)
+	if err := os.CopyFS(filepath.Join(in.dir, "tree"), os.DirFS(source)); err != nil {
+		return nil, err
+	}
+	fd, err := unix.MemfdCreate("large", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	in.large = os.NewFile(uintptr(fd), "large")
+	if _, err := in.large.Write(in.content); err != nil {
+		return nil, errors.Join(err, in.large.Close())
+	}
+	return in, nil
+}
+
+// script runs bash with a directory as $1, the source tree as $2 and the large file as $3, and
+// returns its output and duration.
+func (b *bench) script(text, dir string, in *input) ([]byte, time.Duration, error) {
+	limit := 5 * time.Minute
+	if b.full {
+		limit = time.Hour
+	}
+	ctx, cancel := context.WithCancel(b.ctx)
+	defer cancel()
+	large := fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), in.large.Fd())
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", text, "bench", dir, filepath.Join(in.dir, "tree"), large)
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the whole pipeline
+	start := time.Now()
+	if err := b.within(limit, cmd.Run); err != nil {
+		return nil, 0, fmt.Errorf("%s: %w", text, err)
+	}
+	return out.Bytes(), time.Since(start), nil
+}
+
+// syncDisk writes the dirty pages of the filesystem under test.
+func (b *bench) syncDisk() error {
+	f, err := os.Open(b.dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return b.within(operationTime, func() error { return unix.Syncfs(int(f.Fd())) })
+}

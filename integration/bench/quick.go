@@ -1,0 +1,266 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+)
+
+// sizes determine how long the quick form takes.
+type sizes struct {
+	subtree      string        // of GOROOT/src
+	fileMiB      int           // of the large file
+	transactions int           // of SQLite
+	window       time.Duration // of one sample of a rate
+	idle         time.Duration // for which idle nodes are watched
+}
+
+func (o options) sizes() sizes {
+	switch {
+	case o.short:
+		return sizes{subtree: "text", fileMiB: 4, transactions: 2, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
+	case o.full:
+		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, window: 2 * time.Second, idle: 10 * time.Second}
+	}
+	return sizes{subtree: "net", fileMiB: 128, transactions: 25, window: 300 * time.Millisecond, idle: 2 * time.Second}
+}
+
+// line is one workload, and a row of the table.
+type line struct {
+	row
+	samples  int                            // of each target
+	optional bool                           // too slow for a default run; -only selects it
+	cluster  bool                           // it needs nodes, so the loopback is left out
+	prepare  func(*target) error            // runs before each sample; may be nil
+	measure  func(*target) (float64, error) // takes one sample
+}
+
+// target is a system under test: a deployment of one build, or the loopback.
+type target struct {
+	role  role
+	nodes *deployment // nil for the loopback
+	other *deployment // that of the other build
+	*mounted
+	apis map[string]*door // by name, created on first use
+	keys int              // counts the samples of PUT lines, to give each new keys
+
+	measured, stolen time.Duration // length of all samples, and CPU time of other during them
+}
+
+// comparison is one run of the quick form.
+type comparison struct {
+	*bench
+	sizes
+	table                   table
+	in                      *input
+	mountLines, objectLines []line
+	started, lastPhase      time.Time
+	notes                   []string // printed below the table
+}
+
+// compareBuilds measures this build beside the released one. After an error it prints the part
+// of the table that it has.
+func (b *bench) compareBuilds(started time.Time) (err error) {
+	if b.repeat < 1 || !slices.Contains([]int{0, 1, clusterNodes}, b.nodes) {
+		return errors.New("-repeat must be at least 1, and -nodes 1 or 3")
+	}
+	only, err := regexp.Compile("(?i)" + b.only)
+	if err != nil {
+		return fmt.Errorf("-only: %w", err)
+	}
+	c := &comparison{bench: b, sizes: b.sizes(), table: table{baseline: "before"}, started: started, lastPhase: started}
+	skip := func(l line) bool { return !only.MatchString(l.name) || l.optional && b.only == "" }
+	c.mountLines, c.objectLines = slices.DeleteFunc(c.allMountLines(), skip), slices.DeleteFunc(c.allObjectLines(), skip)
+	if len(c.mountLines)+len(c.objectLines) == 0 {
+		return fmt.Errorf("-only %q matches no line", b.only)
+	}
+	if b.before == "" {
+		if b.before, err = released.Binary(b.ctx); err != nil {
+			return err
+		}
+		c.table.baseline = released.Name
+	}
+	if c.in, err = b.newInput(c.subtree, c.fileMiB<<20); err != nil {
+		return err
+	}
+	defer c.in.large.Close()
+	c.phase("builds and input")
+	for _, nodes := range []int{1, clusterNodes} {
+		if err == nil && (b.nodes == 0 || b.nodes == nodes) {
+			err = c.measureNodes(nodes)
+		}
+	}
+	err = errors.Join(err, c.table.print(os.Stdout))
+	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", c.subtree, c.fileMiB)
+	for _, note := range c.notes {
+		fmt.Println(note)
+	}
+	fmt.Printf("Total: %v.\n", time.Since(started).Round(time.Second))
+	return err
+}
+
+// phase reports on standard error how long the step that has just ended took.
+func (c *comparison) phase(name string) {
+	fmt.Fprintf(os.Stderr, "%6.1fs %+6.1fs  %s\n", time.Since(c.started).Seconds(), time.Since(c.lastPhase).Seconds(), name)
+	c.lastPhase = time.Now()
+}
+
+// measureNodes deploys both builds on this many nodes and fills their columns.
+func (c *comparison) measureNodes(nodes int) (err error) {
+	column := map[int]string{1: "one node", clusterNodes: "three nodes"}[nodes]
+	var pair [2]*deployment
+	defer func() {
+		for _, d := range pair {
+			if d != nil {
+				err = errors.Join(err, d.Close())
+			}
+		}
+	}()
+	var g errgroup.Group
+	for who, binary := range []string{current: c.binary, baseline: c.before} {
+		g.Go(func() (err error) {
+			pair[who], err = c.deploy(fmt.Sprintf("nodes-%d-%d", nodes, who), binary, nodes)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	builds := []*target{
+		{role: current, nodes: pair[current], other: pair[baseline], apis: map[string]*door{}},
+		{role: baseline, nodes: pair[baseline], other: pair[current], apis: map[string]*door{}},
+	}
+	c.phase(column + ": start and settle")
+	idle, err := c.cpuLoad(builds, c.idle)
+	if err != nil {
+		return err
+	}
+	if err := c.measureMounts(column, builds, nodes == 1 || c.nodes != 0); err != nil {
+		return err
+	}
+	if nodes > 1 {
+		if err := c.measureDelayedMounts(builds); err != nil {
+			return err
+		}
+	}
+	if err := c.measureLines(column, c.objectLines, builds); err != nil {
+		return err
+	}
+	for i, t := range builds {
+		c.table.add(row{"node: idle CPU", percentOfCore}, column, t.role, 100*idle[i]/float64(nodes))
+		var peak int64
+		for _, n := range t.nodes.Nodes {
+			used, err := n.PeakMemory()
+			if err != nil {
+				return err
+			}
+			peak = max(peak, used)
+		}
+		c.table.add(row{"node: peak memory", mebibytes}, column, t.role, float64(peak>>20))
+	}
+	c.notes = append(c.notes, fmt.Sprintf("With %s, the waiting build used %.0f%% of a core during this build's samples and %.0f%% during the baseline's.",
+		column, 100*builds[current].stolen.Seconds()/builds[current].measured.Seconds(), 100*builds[baseline].stolen.Seconds()/builds[baseline].measured.Seconds()))
+	return nil
+}
+
+// measureLines samples each line on all targets. Their order is reversed after every round
+// (A B B A), and each line starts with the other end, so that drift favours neither build.
+func (c *comparison) measureLines(column string, lines []line, targets []*target) error {
+	for i, l := range lines {
+		for round := range l.samples * c.repeat {
+			order := slices.Clone(targets)
+			if (i+round)%2 == 1 {
+				slices.Reverse(order)
+			}
+			for _, t := range order {
+				if l.cluster && t.role == loopback {
+					continue
+				}
+				value, err := c.sample(l, t, targets)
+				if err != nil {
+					return fmt.Errorf("%s, %s, %s: %w", l.name, column, []string{"this build", c.table.baseline, "loopback"}[t.role], err)
+				}
+				c.table.add(l.row, column, t.role, value)
+			}
+		}
+		c.phase(column + ": " + l.name)
+	}
+	return nil
+}
+
+// sample measures a line once, and records the CPU time that the other build used meanwhile.
+func (c *comparison) sample(l line, t *target, all []*target) (float64, error) {
+	if err := c.syncDisk(); err != nil {
+		return 0, err
+	}
+	if l.prepare != nil {
+		if err := l.prepare(t); err != nil {
+			return 0, err
+		}
+	}
+	if err := c.awaitQuiet(all); err != nil {
+		return 0, err
+	}
+	if t.other == nil {
+		return l.measure(t)
+	}
+	before, err := t.other.cpuTime()
+	if err != nil {
+		return 0, err
+	}
+	start := time.Now()
+	value, err := l.measure(t)
+	after, cpuErr := t.other.cpuTime()
+	t.measured, t.stolen = t.measured+time.Since(start), t.stolen+after-before
+	return value, errors.Join(err, cpuErr)
+}
+
+// awaitQuiet lets background work of earlier samples finish, such as followers applying their
+// logs. If that takes too long the run goes on, and the interference shows in the notes.
+func (c *comparison) awaitQuiet(targets []*target) error {
+	const (
+		watch = 40 * time.Millisecond
+		limit = time.Second
+		busy  = 0.6 // cores; CPU time has a resolution of 10 ms
+	)
+	for start := time.Now(); time.Since(start) < limit; {
+		loads, err := c.cpuLoad(targets, watch)
+		if err != nil || slices.Max(loads) < busy {
+			return err
+		}
+	}
+	return nil
+}
+
+// cpuLoad waits for d and returns the number of cores that each target's nodes used meanwhile.
+func (c *comparison) cpuLoad(targets []*target, d time.Duration) ([]float64, error) {
+	loads := make([]float64, len(targets))
+	add := func(sign float64) error {
+		for i, t := range targets {
+			if t.nodes != nil {
+				used, err := t.nodes.cpuTime()
+				if err != nil {
+					return err
+				}
+				loads[i] += sign * used.Seconds() / d.Seconds()
+			}
+		}
+		return nil
+	}
+	return loads, errors.Join(add(-1), c.sleep(d), add(+1))
+}
+
+func (b *bench) sleep(d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-b.ctx.Done():
+	}
+	return b.ctx.Err()
+}
