@@ -65,9 +65,11 @@ var floors = map[string]int{
 	"examples/go":           11,
 	"examples/s3":           11,
 
+	"internal/isolate":              0,
+	"internal/testrand":             0,
 	"integration/internal/released": 9,
 	"integration/internal/apigate":  11,
-	"integration/internal/datagate": 11,
+	"integration/internal/soak":     11,
 }
 
 // onlyStd lists the packages that import the standard library alone.
