@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"testing/iotest"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -69,10 +69,7 @@ func wantKind(t testing.TB, err error, k object.Kind) {
 
 // noise is n random bytes, the same for the same seed.
 func noise(seed uint64, n int) []byte {
-	b := make([]byte, n)
-	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
-	_, _ = r.Read(b) // never fails
-	return b
+	return testrand.Bytes(seed, n)
 }
 
 func TestBuckets(t *testing.T) {

@@ -27,7 +27,7 @@ func everywhere(t testing.TB, nodes []*bucketdb.BucketDB) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	for i, db := range nodes {
-		for tick := time.NewTicker(50 * time.Millisecond); ; {
+		for tick := time.NewTicker(250 * time.Millisecond); ; {
 			o, err := db.Node().View(ctx)
 			if err == nil && o.Progress.Done() && len(o.Nodes) == len(nodes) {
 				break

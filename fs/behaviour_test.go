@@ -138,7 +138,7 @@ func TestWriteMemoryIsBounded(t *testing.T) {
 		}
 		return nil
 	})
-	body := bytes.Repeat([]byte("0123456789abcdef"), 3<<20)
+	body := bytes.Repeat([]byte("0123456789abcdef"), need.Size(memory, 3*memory)/16)
 	errs := make(chan error, 3)
 	for i := range 3 {
 		go func() { errs <- os.WriteFile(filepath.Join(dir, fmt.Sprint("f", i)), body, 0o600) }()

@@ -2,7 +2,6 @@ package fs_test
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,13 +9,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
 // noise is what compresses badly and repeats nowhere.
 func noise(size int) []byte {
-	b := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{1}).Read(b)
-	return b
+	return testrand.Bytes(1, size)
 }
 
 // What one mount read, the next one has, and another one at the same time: the cluster is asked for records alone.

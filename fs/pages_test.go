@@ -236,7 +236,7 @@ func TestThreadsReadTheirWrites(t *testing.T) {
 		for thread := range 4 {
 			wg.Go(func() {
 				got, at := make([]byte, size), int64(thread*size)
-				for round := range 1500 {
+				for round := range need.Size(300, 1500) {
 					want := bytes.Repeat([]byte{byte(round)}, size)
 					_, err := f.WriteAt(want, at)
 					if err == nil {

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -23,7 +23,7 @@ func TestAwayNodeCatchesUp(t *testing.T) {
 	check(t, err)
 	away, objects := c.Nodes[2], need.Size(20, 500)
 	check(t, away.Pause())
-	rng, body := rand.NewChaCha8([32]byte{8}), make([]byte, 300<<10)
+	rng, body := testrand.Reader(8), make([]byte, 300<<10)
 	for i := range objects {
 		_, _ = rng.Read(body)
 		_, err := cl.Put(t.Context(), "box", fmt.Sprint(i), bytes.NewReader(body), api.PutOptions{})

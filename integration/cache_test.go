@@ -3,7 +3,6 @@ package integration
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
 // TestCacheDirectory: what a killed mount had read is there for the next one, which asks for nothing but what changed.
@@ -21,7 +21,7 @@ func TestCacheDirectory(t *testing.T) {
 	n := startNode(t)
 	cli(t, n, "mb", "box")
 	body := make([]byte, 9<<20+12345)
-	_, _ = rand.NewChaCha8([32]byte{7}).Read(body)
+	_, _ = testrand.Reader(7).Read(body)
 	src, cache, dir := filepath.Join(t.TempDir(), "f"), t.TempDir(), filepath.Join(t.TempDir(), "mnt")
 	put := func() {
 		t.Helper()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -58,6 +59,16 @@ func damageChunks(t testing.TB, n *harness.Node, rng *rand.Rand, count int) {
 	}
 }
 
+// usedLength is the length of a preallocated file without its trailing zeros. It skips whole blocks
+// first: under the race detector, bytes.TrimRight alone takes seconds for a log segment.
+func usedLength(raw []byte) int {
+	zeros := make([]byte, 64<<10)
+	for bytes.HasSuffix(raw, zeros) {
+		raw = raw[:len(raw)-len(zeros)]
+	}
+	return len(bytes.TrimRight(raw, "\x00"))
+}
+
 // damageLog changes so many bytes of what a stopped node's log holds, before its last 4 KiB:
 // the last batch can be taken for one that was never whole.
 func damageLog(t testing.TB, n *harness.Node, rng *rand.Rand, count int) {
@@ -67,11 +78,15 @@ func damageLog(t testing.TB, n *harness.Node, rng *rand.Rand, count int) {
 	if len(files) == 0 {
 		t.Fatalf("node %s has no log", n.ID)
 	}
-	for range count {
-		path := files[rng.IntN(len(files))]
+	lengths := map[string]int64{}
+	for _, path := range files {
 		raw, err := os.ReadFile(path)
 		check(t, err)
-		used := int64(len(bytes.TrimRight(raw, "\x00")))
+		lengths[path] = int64(usedLength(raw))
+	}
+	for range count {
+		path := files[rng.IntN(len(files))]
+		used := lengths[path]
 		if path == files[len(files)-1] {
 			if used -= 4 << 10; used <= 0 {
 				path, used = files[0], 64 // the header
@@ -106,8 +121,7 @@ func readAll(ctx context.Context, c *api.Client, bodies map[string][]byte) error
 // and in its log, under load. Every object is read right from every node, no operation fails,
 // and in the end all partitions have three voters and all chunks three good copies.
 func TestDamagedNode(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrand.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	first := anywhere(t, c, 0, api.ClientOptions{})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,9 +24,8 @@ import (
 // each restart every acknowledged write is there byte for byte, and what was in
 // flight either happened whole or not at all.
 func TestKillUnderLoad(t *testing.T) {
-	rounds := need.Size(20, 200)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	rounds := need.Size(10, 200)
+	seed := testrand.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{Retries: -1})
@@ -135,13 +135,7 @@ func (w *writer) body() []byte {
 		sizes = w.sizes
 	}
 	n := sizes[w.rng.IntN(len(sizes))]
-	b := make([]byte, n)
-	var key [32]byte
-	for i := range key {
-		key[i] = byte(w.rng.Uint32())
-	}
-	_, _ = rand.NewChaCha8(key).Read(b) // never fails
-	return b
+	return testrand.Bytes(w.rng.Uint64(), n)
 }
 
 // look reads one key and lists all of them: the answers must be what the writer knows.

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -15,14 +14,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// TestDocs runs the commands of docs/ and examples/ as they are written: those of a page in one shell, in order, in what a fresh
+// TestEcosystemDocs runs the commands of docs/ and examples/ as they are written: those of a page in one shell, in order, in what a fresh
 // clone has after "make build", while "make run" runs there. What a fenced block is, its first line says:
 //
 //	```sh example            commands
 //	```sh cluster            commands for scripts/run_cluster.sh, which then runs in place of "make run"
-//	```sh docker             commands that TestDocker runs, and the page's others after them
+//	```sh docker             commands that TestEcosystemDocker runs, and the page's others after them
 //	```sh machines           nodes that TestMachinesOfTheDocs starts; it runs "sh on machines" against them, and mounts "fstab"
-//	```yaml prometheus       settings that TestMonitoring has checked
+//	```yaml prometheus       settings that TestEcosystemMonitoring has checked
 //	```sh setup              commands that need the internet, which the others have not; they run first
 //	```python example        a program
 //	```output                what the block before it prints, where … is anything
@@ -30,7 +29,7 @@ import (
 //	```sh not run: REASON    anything else
 //
 // A network of its own lets each page have the usual ports.
-func TestDocs(t *testing.T) {
+func TestEcosystemDocs(t *testing.T) {
 	need.Root(t)
 	need.FUSE(t)
 	need.Command(t, "curl", "unshare", "ip", "aws", "s3cmd", "rclone", "python3", "node", "npm")
@@ -115,14 +114,14 @@ func runPage(t *testing.T, root string, blocks []fence) {
 				t.Errorf("line %d: the block is not in %s, word for word (%v)", b.line, file, err)
 			}
 		case !regexp.MustCompile(`^\w+ not run: \w+`).MatchString(b.info):
-			t.Errorf("line %d: a block is %q. Have it run, or say why not: TestDocs tells how", b.line, b.info)
+			t.Errorf("line %d: a block is %q. Have it run, or say why not: TestEcosystemDocs tells how", b.line, b.info)
 		}
 	}
 	sh(t, dir, setup)
 	if commands.Len() == 0 {
 		return
 	}
-	check(t, os.WriteFile(dir+"/page.sh", []byte(`export PATH="$PWD/bin:$PATH" HOME="$PWD/home" GOFLAGS=`+raceFlag()+` GOPATH="$(go env GOPATH)" GOCACHE="$(go env GOCACHE)"
+	check(t, os.WriteFile(dir+"/page.sh", []byte(`export PATH="$PWD/bin:$PATH" HOME="$PWD/home" GOPATH="$(go env GOPATH)" GOCACHE="$(go env GOCACHE)"
 unset "${!AWS_@}" "${!RCLONE_@}" "${!BUCKETDB_@}"
 export BUCKETDB_PARTITIONS=8 # or the cluster takes a minute to spread them
 mkdir home
@@ -145,21 +144,12 @@ until grep -q Ctrl-C started; do kill -0 %1; sleep 0.05; done
 	}
 }
 
-// raceFlag has Go programs built as this one is: what they share is built already.
-func raceFlag() string {
-	info, _ := debug.ReadBuildInfo()
-	if info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return "-race"
-	}
-	return ""
-}
-
 // TestLinks: the links between the pages, and from them to other files, lead somewhere, also those to a heading.
 func TestLinks(t *testing.T) {
 	root, err := harness.Root()
 	check(t, err)
 	links, code := regexp.MustCompile(`\]\(([^)\s]+)\)`), regexp.MustCompile("(?ms)^```.*?^```|`[^`\n]+`")
-	count := 0
+	count, anchorsOf := 0, map[string][]string{}
 	for _, page := range pages(t) {
 		raw, err := os.ReadFile(filepath.Join(root, page))
 		check(t, err)
@@ -175,8 +165,13 @@ func TestLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to %s, which is not there", page, link[1])
-			} else if anchor != "" && !slices.Contains(anchors(t, target), anchor) {
-				t.Errorf("%s links to %s, which has no such heading; it has %q", page, link[1], anchors(t, target))
+			} else if anchor != "" {
+				if anchorsOf[target] == nil {
+					anchorsOf[target] = anchors(t, target)
+				}
+				if !slices.Contains(anchorsOf[target], anchor) {
+					t.Errorf("%s links to %s, which has no such heading; it has %q", page, link[1], anchorsOf[target])
+				}
 			}
 		}
 	}

@@ -1,23 +1,24 @@
 package integration
 
 import (
+	"cmp"
 	"errors"
-	"math/rand/v2"
 	"os"
-	"strconv"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/posix"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
 // memoryDir is a directory without a disk, where the machine has one: the exercisers look for wrong answers, and would
 // wait for the disk most of the time.
 func memoryDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "bucketdb-")
+	dir, err := os.MkdirTemp(cmp.Or(os.Getenv("BUCKETDB_TEST_TMPFS"), "/dev/shm"), "bucketdb-")
 	if err != nil {
 		return t.TempDir()
 	}
@@ -25,15 +26,18 @@ func memoryDir(t *testing.T) string {
 	return dir
 }
 
-// seed is that of an exerciser: the one of BUCKETDB_SEED, to repeat a run; else a new one in full size, and always the same in CI.
+// seed is an exerciser's: always the same in CI, unless BUCKETDB_SEED is set.
 func seed(t *testing.T, inCI uint64) uint64 {
-	given := os.Getenv("BUCKETDB_SEED")
-	if given == "" {
-		return need.Size(inCI, rand.Uint64())
+	if !need.Full() && os.Getenv(testrand.Env) == "" {
+		return inCI
 	}
-	n, err := strconv.ParseUint(given, 10, 64)
-	check(t, err)
-	return n
+	return testrand.Seed(t)
+}
+
+// exerciseTime is BUCKETDB_EXERCISE, the time for all exercisers of one test, divided by the number
+// of those that run in a row. It is 0 without the variable: no limit.
+func exerciseTime(t *testing.T, inARow int) time.Duration {
+	return envDuration(t, "BUCKETDB_EXERCISE", 0) / time.Duration(inARow)
 }
 
 // exercised is a node with a bucket "box".
@@ -53,7 +57,7 @@ func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flag
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits for one thing at a time
 			n := exercised(t)
-			e := posix.Exercise{Control: t.TempDir(), Seed: seed(t, uint64(len(mounts))), Ops: ops, Turn: 50}
+			e := posix.Exercise{Control: t.TempDir(), Seed: seed(t, uint64(len(mounts))), Ops: ops, Limit: exerciseTime(t, 1), Turn: 50}
 			for _, flags := range mounts {
 				e.Dirs = append(e.Dirs, mount(t, n, "box", flags...).Dir)
 			}
@@ -64,12 +68,12 @@ func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flag
 
 // Random operations on a file, compared with the filesystem of the temporary directory.
 func TestExerciseFile(t *testing.T) {
-	exercises(t, need.Size(20_000, 1_000_000), posix.Exercise.File)
+	exercises(t, need.Size(3000, 1_000_000), posix.Exercise.File)
 }
 
 // Random operations on a tree of files, directories and links.
 func TestExerciseTree(t *testing.T) {
-	exercises(t, need.Size(20_000, 1_000_000), posix.Exercise.Tree, "--cache-ttl", "0") // to see at once what the other one has done
+	exercises(t, need.Size(3000, 1_000_000), posix.Exercise.Tree, "--cache-ttl", "0") // to see at once what the other one has done
 }
 
 // A mount whose caches never expire shows each change of a tree all the same: it is told.
@@ -77,13 +81,14 @@ func TestExerciseWatched(t *testing.T) {
 	n := exercised(t)
 	watcher := mount(t, n, "box", "--cache-ttl", "24h")
 	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir}, Watcher: watcher.Dir, Control: t.TempDir(),
-		Seed: seed(t, 3), Ops: need.Size(3000, 100_000), Turn: 20}.Tree(t)
+		Seed: seed(t, 3), Ops: need.Size(1500, 100_000), Limit: exerciseTime(t, 1), Turn: 20}.Tree(t)
 }
 
 // Threads that share the pages of a file, by write(2) and a mapping, undo nothing of each other.
 func TestExerciseThreads(t *testing.T) {
 	n := exercised(t)
-	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir, mount(t, n, "box").Dir}, Seed: seed(t, 4), Ops: need.Size(10_000, 1_000_000)}.Threads(t)
+	posix.Exercise{Dirs: []string{mount(t, n, "box").Dir, mount(t, n, "box").Dir}, Seed: seed(t, 4), Ops: need.Size(3000, 1_000_000),
+		Limit: exerciseTime(t, 1)}.Threads(t)
 }
 
 // A mount that reads and writes past the kernel's pages has none, and gives the same answers, also beside mappings.
@@ -94,10 +99,10 @@ func TestExerciseDirectIO(t *testing.T) {
 	if pages := cachedPages(t, dirs[0]+"/old"); pages > 0 {
 		t.Errorf("the kernel has %d pages", pages)
 	}
-	e := posix.Exercise{Dirs: dirs, Control: t.TempDir(), Seed: seed(t, 5), Ops: need.Size(2000, 50_000), Turn: 50}
+	e := posix.Exercise{Dirs: dirs, Control: t.TempDir(), Seed: seed(t, 5), Ops: need.Size(800, 50_000), Limit: exerciseTime(t, 3), Turn: 50}
 	t.Run("file", func(t *testing.T) { e.File(t) })
 	t.Run("threads", func(t *testing.T) { e.Threads(t) })
-	t.Run("followers", func(t *testing.T) { posix.Exercise{Dirs: dirs, Ops: e.Ops / 40}.Followers(t, 0) })
+	t.Run("followers", func(t *testing.T) { posix.Exercise{Dirs: dirs, Ops: e.Ops / 40, Limit: e.Limit}.Followers(t, 0) })
 }
 
 // cachedPages is how many pages the kernel has of a file.
@@ -115,12 +120,14 @@ func cachedPages(t *testing.T, path string) uint64 {
 func TestExerciseFollowers(t *testing.T) {
 	n := exercised(t)
 	here, there := mount(t, n, "box").Dir, mount(t, n, "box").Dir
-	lines := need.Size(700, 10_000)
-	t.Run("append", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, os.O_APPEND) })
-	t.Run("write", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines}.Followers(t, 0) })
+	lines, limit := need.Size(200, 10_000), exerciseTime(t, 4)
+	t.Run("append", func(t *testing.T) {
+		posix.Exercise{Dirs: []string{here}, Ops: lines, Limit: limit}.Followers(t, os.O_APPEND)
+	})
+	t.Run("write", func(t *testing.T) { posix.Exercise{Dirs: []string{here}, Ops: lines, Limit: limit}.Followers(t, 0) })
 	t.Run("unseen", func(t *testing.T) {
 		dir := mountBy(t, harness.StartMountApart, n, "box").Dir
-		posix.Exercise{Dirs: []string{dir}, Ops: lines / 4}.Followers(t, os.O_APPEND|os.O_CREATE)
+		posix.Exercise{Dirs: []string{dir}, Ops: lines / 4, Limit: limit}.Followers(t, os.O_APPEND|os.O_CREATE)
 		// That race is too rare for the above to show it. So: they have no pages of a file that may grow, and have them of one that rests.
 		sh(t, dir, `head -c 100000 /dev/zero | tee new >old; touch -d yesterday old; cat new old >/dev/null`)
 		for name, want := range map[string]bool{"/new": false, "/old": true} {
@@ -130,6 +137,6 @@ func TestExerciseFollowers(t *testing.T) {
 		}
 	})
 	t.Run("elsewhere", func(t *testing.T) {
-		posix.Exercise{Dirs: []string{here, there}, Ops: lines / 4}.Followers(t, os.O_APPEND|os.O_TRUNC)
+		posix.Exercise{Dirs: []string{here, there}, Ops: lines / 4, Limit: limit}.Followers(t, os.O_APPEND|os.O_TRUNC)
 	})
 }

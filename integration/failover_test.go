@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -76,7 +76,7 @@ func threeServed(t *testing.T) []*served {
 		t.Cleanup(s.stop)
 		list = append(list, s)
 	}
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
 		v, err := list[0].node.View(t.Context())
 		// The chunk groups are another matter: they may go on moving.
 		if err == nil && v.Progress.Planned && v.Progress.PartitionsLeft == 0 && v.Progress.UnderReplicated == 0 && v.Progress.Leaderless == 0 && len(v.Partitions[1].Replicas) == 3 {
@@ -187,7 +187,7 @@ func bodyOf(i int64) []byte {
 		n = 1 << 20
 	}
 	b := make([]byte, n)
-	_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}).Read(b) // never fails
+	_, _ = testrand.Reader(uint64(i)).Read(b) // never fails
 	return b
 }
 
@@ -237,7 +237,7 @@ func (w *failoverWork) read(key string) []byte {
 // halfRead reads a part of a large object; the returned function reads the rest.
 func (w *failoverWork) halfRead() (rest func()) {
 	body := make([]byte, 24<<20) // more than the system keeps for a reader
-	_, _ = rand.NewChaCha8([32]byte{1}).Read(body)
+	_, _ = testrand.Reader(1).Read(body)
 	_, err := w.c.Put(w.t.Context(), w.bucket, "large", bytes.NewReader(body), api.PutOptions{})
 	check(w.t, err)
 	r, err := w.c.Get(w.t.Context(), w.bucket, "large", api.GetOptions{})

@@ -2,10 +2,10 @@ package integration
 
 import (
 	"context"
-	"crypto/sha256"
 	endian "encoding/binary"
 	"errors"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -213,15 +215,21 @@ func serveAndEnd(t *testing.T, n *harness.Node) (code int, out string) {
 // contents are the hashes of all files below dir, but for the log of the harness
 // and for Badger's value logs: they are always empty, and it begins a new one
 // whenever it is opened, which is before the log's format is known.
-func contents(t *testing.T, dir string) map[string][32]byte {
+func contents(t *testing.T, dir string) map[string]uint64 {
 	t.Helper()
-	sums := map[string][32]byte{}
+	sums := map[string]uint64{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || path == filepath.Join(dir, "log") || filepath.Ext(path) == ".vlog" {
 			return err
 		}
-		raw, err := os.ReadFile(path)
-		sums[strings.TrimPrefix(path, dir)] = sha256.Sum256(raw)
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		sum := xxhash.New()
+		_, err = io.Copy(sum, f)
+		sums[strings.TrimPrefix(path, dir)] = sum.Sum64()
 		return err
 	})
 	check(t, err)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,8 +19,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"golang.org/x/time/rate"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -68,7 +70,9 @@ func (l *load) resume() {
 }
 
 func (l *load) work(working context.Context, c *api.Client, w *writer) {
-	for working.Err() == nil {
+	// Unpaced, the load would take all processors for as long as the test waits.
+	pace := rate.NewLimiter(need.Size(40, rate.Inf), 1)
+	for pace.Wait(working) == nil {
 		w.pending = maps.Clone(w.state)
 		start := time.Now()
 		if err := w.change(l.t.Context(), c); err != nil {
@@ -154,8 +158,7 @@ func others(c *harness.Cluster, but int) (nodes []*harness.Node) {
 // that is retried, every partition soon serves again, and the node that comes back
 // is repaired byte for byte, all under load.
 func TestNodeKilledUnderLoad(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrand.Seed(t)
 	partitions := need.Size(8, 64)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Args: []string{"-partitions", fmt.Sprint(partitions)}})
 	first := anywhere(t, c, 0, api.ClientOptions{})

@@ -58,9 +58,9 @@ func statefulSet(t *testing.T, path string) (replicas int, c container) {
 	}
 }
 
-// TestKubernetes: the manifests are what the chart makes, and the nodes that they describe found a cluster and join it: their command lines are
+// TestEcosystemKubernetes: the manifests are what the chart makes, and the nodes that they describe found a cluster and join it: their command lines are
 // run here, with addresses of loopback in the place of the names that Kubernetes gives them.
-func TestKubernetes(t *testing.T) {
+func TestEcosystemKubernetes(t *testing.T) {
 	need.Command(t, "helm")
 	root, err := harness.Root()
 	check(t, err)

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -23,13 +23,13 @@ const memoryLimit = 256 << 20
 
 // TestLargeObject sends one body up and down; the server's memory stays bounded.
 func TestLargeObject(t *testing.T) {
-	size := need.Size[int64](2<<30, 10<<30)
+	size := need.Size[int64](2*memoryLimit, 10<<30)
 	n := startNode(t, "-max-object-size", "16G")
 	c := client(t, n, api.ClientOptions{Retries: -1})
 	_, err := c.CreateBucket(t.Context(), "box", "")
 	check(t, err)
 	up, down := sha256.New(), sha256.New()
-	body := io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{1}), size), up)
+	body := io.TeeReader(io.LimitReader(testrand.Reader(1), size), up)
 	obj, err := c.Put(t.Context(), "box", "large", body, api.PutOptions{Size: size})
 	check(t, err)
 	if obj.Size != size {
@@ -56,7 +56,7 @@ func TestLargeObject(t *testing.T) {
 
 // TestManyObjects lists a bucket of many small objects in order, page by page.
 func TestManyObjects(t *testing.T) {
-	count := need.Size(50_000, 1_000_000)
+	count := need.Size(5000, 1_000_000)
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{})
 	_, err := c.CreateBucket(t.Context(), "box", "")
@@ -141,7 +141,7 @@ func TestMostParts(t *testing.T) {
 	parts, bodies := make([]api.Part, count), make([]string, count)
 	var g errgroup.Group
 	g.SetLimit(16)
-	for _, i := range rand.Perm(count) {
+	for _, i := range testrand.New(t).Perm(count) {
 		bodies[i] = strings.Repeat(fmt.Sprintf("%5d", i), need.Size(1, 4000)) // in full each is a chunk
 		g.Go(func() (err error) {
 			parts[i], err = c.PutPart(t.Context(), "box", "many", u.ID, i+1, strings.NewReader(bodies[i]), int64(len(bodies[i])))

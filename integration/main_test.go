@@ -8,37 +8,52 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/isolate"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// binary builds bucketdb once for all tests; TestMain removes it.
-var binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "bucketdb-integration-")
-	if err != nil {
-		return "", err
-	}
-	return harness.Build(context.Background(), dir, os.Getenv("BUCKETDB_RACE_BINARY") == "1")
-})
+// binaryEnv passes the path of bucketdb, which is built once, to the process of each test.
+const binaryEnv = "BUCKETDB_TEST_BINARY"
 
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if path, err := binary(); err == nil {
-		os.RemoveAll(filepath.Dir(path))
+func TestMain(m *testing.M) { os.Exit(runTests(m)) }
+
+func runTests(m *testing.M) int {
+	if os.Getenv(binaryEnv) == "" {
+		dir, err := os.MkdirTemp("", "bucketdb-integration-")
+		if err != nil {
+			panic(err)
+		}
+		defer os.RemoveAll(dir)
+		path, err := harness.Build(context.Background(), dir, os.Getenv("BUCKETDB_RACE_BINARY") == "1")
+		if err == nil {
+			err = os.Setenv(binaryEnv, path)
+		}
+		if err != nil {
+			panic(err)
+		}
 	}
-	os.Exit(code)
+	return isolate.Run(m, "TestLinearizable", "TestEcosystemDocker", "TestEcosystemDocs", "TestUpgrade", "TestReleasedDataOpensWhole", "TestWorkOnTwoMounts")
 }
 
-func bin(t testing.TB) string {
+func bin(testing.TB) string { return os.Getenv(binaryEnv) }
+
+// envDuration is the value of an environment variable, or fallback if it is not set.
+func envDuration(t testing.TB, name string, fallback time.Duration) time.Duration {
 	t.Helper()
-	path, err := binary()
-	check(t, err)
-	return path
+	given := os.Getenv(name)
+	if given == "" {
+		return fallback
+	}
+	d, err := time.ParseDuration(given)
+	if err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	return d
 }
 
 func check(t testing.TB, err error) {
@@ -151,7 +166,8 @@ func sh(t testing.TB, dir, script string, args ...string) string {
 	cmd := exec.CommandContext(t.Context(), "bash", append([]string{"-euo", "pipefail", "-c", script, "sh"}, args...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null", "LC_ALL=C",
-		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@t", "GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@t", "GOFLAGS=-mod=mod")
+		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@t", "GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@t", "GOFLAGS=-mod=mod -trimpath",
+		"CGO_ENABLED=0") // as bucketdb was built, so that Go programs find their packages compiled
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", script, err, tail(string(out), 4<<10))

@@ -1,11 +1,11 @@
 package integration
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -18,8 +18,7 @@ const moveTime = 4 * time.Minute
 // it has to and little more, leaves the partitions even, and no copy goes before
 // the new one is there, whole.
 func TestNodesComeAndGo(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrand.Seed(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	first := anywhere(t, c, 0, api.ClientOptions{})
 	_, err := first.CreateBucket(t.Context(), "box", "")

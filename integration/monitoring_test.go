@@ -18,9 +18,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// TestMonitoring: a real Prometheus with the configuration and the alerts of deploy/ finds every series that they and the
+// TestEcosystemMonitoring: a real Prometheus with the configuration and the alerts of deploy/ finds every series that they and the
 // panels of the dashboard ask for at a node, and the alerts come when they shall.
-func TestMonitoring(t *testing.T) {
+func TestEcosystemMonitoring(t *testing.T) {
 	need.Command(t, "prometheus", "promtool")
 	root, err := harness.Root()
 	check(t, err)

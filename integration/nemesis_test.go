@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -194,31 +194,26 @@ func (n *nemesis) cut(ctx context.Context, cuts []harness.Cut) error {
 	return n.c.Cut(ctx)
 }
 
-// everyKind is within what each kind of fault has its turn; a shorter nemesis is a quick look, and promises none.
-const everyKind = 4 * time.Minute
-
-// planned are the kinds that a nemesis of that length must have done.
-func planned(length time.Duration) (kinds []string) {
-	if length < everyKind {
-		return nil
-	}
+// faultNames are the kinds of fault that every run must have injected.
+func faultNames() (names []string) {
 	for _, f := range allFaults() {
-		kinds = append(kinds, f.name)
+		names = append(names, f.name)
 	}
-	return kinds
+	return names
 }
 
-// rage does harm for this long and until each planned kind was done, on a busy machine for as long
-// again, and leaves a cluster of which every node runs. Each kind comes before any comes again.
+// overtime bounds how long a run goes on past its length to inject the kinds that it has missed.
+const overtime = 6 * time.Minute
+
+// rage injects faults for this long and until each kind has had its turn, and leaves every node
+// running. Each kind comes before any comes again.
 func (n *nemesis) rage(t *testing.T, length time.Duration) {
-	ctx, cancel := context.WithTimeout(t.Context(), length)
-	defer cancel()
-	faults, kinds, end := allFaults(), planned(length), time.Now().Add(2*length)
+	start, faults := time.Now(), allFaults()
 	for {
 		for _, i := range n.rng.Perm(len(faults)) {
-			if ctx.Err() != nil {
-				left := n.missed(kinds)
-				if len(left) == 0 || time.Now().After(end) {
+			if time.Since(start) > length {
+				left := n.missed(faultNames())
+				if len(left) == 0 || time.Since(start) > length+overtime {
 					return
 				}
 				if !slices.Contains(left, faults[i].name) {
@@ -226,7 +221,6 @@ func (n *nemesis) rage(t *testing.T, length time.Duration) {
 				}
 			}
 			from := n.run.h.Now()
-			// A fault is undone even when the time is over.
 			if err := faults[i].do(t.Context(), n); errors.Is(err, errNotNow) {
 				n.last(t.Context(), 100*time.Millisecond, time.Second)
 				continue
@@ -237,19 +231,9 @@ func (n *nemesis) rage(t *testing.T, length time.Duration) {
 			n.done(faults[i].name)
 			n.run.h.Mark(from, "%s", faults[i].name)
 			t.Logf("%7.2fs to %7.2fs: %s", time.Duration(from).Seconds(), time.Duration(n.run.h.Now()).Seconds(), faults[i].name)
-			n.last(ctx, 500*time.Millisecond, 4*time.Second)
+			n.last(t.Context(), 500*time.Millisecond, need.Size(2*time.Second, 4*time.Second))
 		}
 	}
-}
-
-// nemesisTime is how long the nemesis rages; BUCKETDB_NEMESIS is another time.
-func nemesisTime(t *testing.T) time.Duration {
-	if s := os.Getenv("BUCKETDB_NEMESIS"); s != "" {
-		d, err := time.ParseDuration(s)
-		check(t, err)
-		return d
-	}
-	return need.Size(4*time.Minute, time.Hour)
 }
 
 // TestLinearizable: while a nemesis kills, pauses and cuts nodes off, moves leaderships, and
@@ -263,23 +247,22 @@ func TestLinearizable(t *testing.T) {
 	check(t, err)
 	_, err = first.MakeBucket(t.Context(), api.NewBucket{Name: shardsBucket, Storage: &api.Storage{Type: "rs", Data: 2, Parity: 2}})
 	check(t, err)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrand.Seed(t)
 	run := newNemesisRun(t)
-	length := nemesisTime(t)
+	length := envDuration(t, "BUCKETDB_NEMESIS", need.Size(0, time.Hour)) // 0: each kind of fault once
 	working, stop := context.WithCancel(t.Context())
 	defer stop()
 	var wg sync.WaitGroup
 	clients := run.clients(c, seed)
 	for i, cl := range clients {
-		wg.Go(func() { cl.work(working, 15*time.Millisecond, i%3 == 2) })
+		wg.Go(func() { cl.work(working, need.Size(40*time.Millisecond, 15*time.Millisecond), i%3 == 2) })
 	}
 	var mounted []*nemesisClient
 	for i := range need.Size(1, 2) {
 		mounted = append(mounted, run.mounted(c, i, 2, len(clients)+2*i, seed)...)
 	}
 	for _, cl := range mounted {
-		wg.Go(func() { cl.workMounted(working, 25*time.Millisecond) })
+		wg.Go(func() { cl.workMounted(working, need.Size(50*time.Millisecond, 25*time.Millisecond)) })
 	}
 	wg.Go(func() {
 		tick := time.NewTicker(generation)
@@ -302,7 +285,7 @@ func TestLinearizable(t *testing.T) {
 	members.Wait()
 	stop()
 	wg.Wait()
-	if left := n.missed(append(planned(length), reshapes...)); len(left) > 0 {
+	if left := n.missed(append(faultNames(), reshapes...)); len(left) > 0 {
 		t.Errorf("no %s: this is no nemesis", strings.Join(left, ", no "))
 	}
 	if t.Failed() {

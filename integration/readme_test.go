@@ -109,7 +109,7 @@ func main() {
 data := []byte("film")
 `+fencedAnywhere(t, "go")[0]+`fmt.Println(string(data), err)
 }`), 0o600))
-	wantWords(t, sh(t, root, `go build `+raceFlag()+` -o "$1/main" "$1/main.go" && cd "$1" && ./main`, dir), "film <nil>")
+	wantWords(t, sh(t, root, `go build -o "$1/main" "$1/main.go" && cd "$1" && ./main`, dir), "film <nil>")
 }
 
 // fenced lists the fenced blocks of a Markdown text that carry the given info string.

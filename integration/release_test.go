@@ -9,8 +9,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// TestRelease: two clones in different places make the same bytes, and what they make is whole.
-func TestRelease(t *testing.T) {
+// TestEcosystemRelease: two clones in different places make the same bytes, and what they make is whole.
+func TestEcosystemRelease(t *testing.T) {
 	need.Command(t, "git", "tar", "groff")
 	root, err := harness.Root()
 	check(t, err)
@@ -47,8 +47,8 @@ grep -q '"Jan 2026"' man/bucketdb-cp.1
 	}
 }
 
-// TestCompletion: bash completes commands, flags, and names that the cluster knows.
-func TestCompletion(t *testing.T) {
+// TestEcosystemCompletion: bash completes commands, flags, and names that the cluster knows.
+func TestEcosystemCompletion(t *testing.T) {
 	const completions = "/usr/share/bash-completion/bash_completion"
 	if _, err := os.Stat(completions); err != nil {
 		need.Skip(t, "bash-completion is not installed (scripts/setup.sh does it)")

@@ -19,8 +19,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// TestS3Clients: real clients speak S3 to one node of three, and mounts of another one have the same objects.
-func TestS3Clients(t *testing.T) {
+// TestEcosystemS3Clients: real clients speak S3 to one node of three, and mounts of another one have the same objects.
+func TestEcosystemS3Clients(t *testing.T) {
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	door, address := c.Nodes[0], addresses(t, 1)[0]
 	check(t, door.Stop())

@@ -12,9 +12,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// TestService: the service manager hears when a node answers and when it stops, and it understands the units
+// TestEcosystemService: the service manager hears when a node answers and when it stops, and it understands the units
 // that come with BucketDB.
-func TestService(t *testing.T) {
+func TestEcosystemService(t *testing.T) {
 	notes, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
 	check(t, err)
 	defer notes.Close()

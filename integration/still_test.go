@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -38,7 +38,7 @@ type still struct {
 func keepStill(t testing.TB, c *harness.Cluster) *still {
 	t.Helper()
 	cl := anywhere(t, c, 0, api.ClientOptions{})
-	rng := rand.NewChaCha8([32]byte{7})
+	rng := testrand.Reader(7)
 	_, err := cl.CreateBucket(t.Context(), stillBucket, "")
 	check(t, err)
 	s := &still{t: t, bodies: map[string][32]byte{}, bytes: need.Size[int64](32<<20, 256<<20)}

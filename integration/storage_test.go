@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -108,7 +108,7 @@ func TestAnyTwoKilled(t *testing.T) {
 	bodies, logical := map[string][]byte{}, 0
 	for i := range 12 {
 		key, body := fmt.Sprintf("dir%d/%d", i%4, i), make([]byte, need.Size(1<<20, 16<<20)+i*1000)
-		_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(body)
+		_, _ = testrand.Reader(uint64(i)).Read(body)
 		_, err := anywhere(t, c, i%6, api.ClientOptions{}).Put(t.Context(), "kept", key, bytes.NewReader(body), api.PutOptions{})
 		check(t, err)
 		bodies[key], logical = body, logical+len(body)
@@ -120,7 +120,7 @@ func TestAnyTwoKilled(t *testing.T) {
 			pairs = append(pairs, [2]int{b, a})
 		}
 	}
-	rand.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
+	testrand.New(t).Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
 	for _, pair := range pairs[:need.Size(1, len(pairs))] {
 		var left []*harness.Node
 		for i, n := range c.Nodes {

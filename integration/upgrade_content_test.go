@@ -57,7 +57,9 @@ func verifyObjects(t *testing.T, f recordFixture) {
 			Mode: inode.Mode, UID: inode.UID, GID: inode.GID, Mtime: time.Unix(0, inode.Mtime)}, want)
 		head, err := f.rest.Head(t.Context(), f.bucket, key, api.Conditions{})
 		check(t, err)
-		wantSame(t, key+": ETag", head.ETag, f.etags[key])
+		if !f.restored { // these ETags name an inode, and a restore creates new ones
+			wantSame(t, key+": ETag", head.ETag, f.etags[key])
+		}
 	}
 	f.wantKeys(t, slices.Sorted(maps.Keys(f.plainObjects()))...)
 }

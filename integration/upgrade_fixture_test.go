@@ -29,6 +29,8 @@ const (
 
 // gateStore is a cluster or a single node with a client for each frontend.
 type gateStore struct {
+	restored bool // from a backup
+
 	node      *harness.Node // serves all clients; the mount and the CLI use its binary
 	keyFile   string        // master keys for server-side encryption
 	s3Address string

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -25,8 +25,7 @@ const upgradeTimeout = 2 * time.Minute
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	need.FUSE(t)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrand.Seed(t)
 	oldBinary, newBinary := releasedBinary(t), bin(t)
 
 	// Tracing is on, so requests between nodes carry trace context. Every export fails.

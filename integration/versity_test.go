@@ -32,12 +32,12 @@ func knownCases(t *testing.T) (failing map[string]bool, skipped string) {
 	return failing, "^(" + strings.Join(patterns, "|") + ")$"
 }
 
-// TestVersity: the public suite of S3 cases that ships with versitygw finds nothing wrong but what testdata/versity.txt lists, with the reasons.
-func TestVersity(t *testing.T) {
+// TestEcosystemVersity: the public suite of S3 cases that ships with versitygw finds nothing wrong but what testdata/versity.txt lists, with the reasons.
+func TestEcosystemVersity(t *testing.T) {
 	failing, skipped := knownCases(t)
 	suite := filepath.Join(t.TempDir(), "versity")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", suite, ".")
-	build.Dir = "versity"
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", suite, ".")
+	build.Dir, build.Env = "versity", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

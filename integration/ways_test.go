@@ -192,10 +192,10 @@ func TestRunCluster(t *testing.T) {
 	}
 }
 
-// TestDocker: the image of the binary FROM scratch, and docker-compose.yml's three nodes,
+// TestEcosystemDocker: the image of the binary FROM scratch, and docker-compose.yml's three nodes,
 // with the quick start run against them, on a Docker daemon that this test starts and stops. That has a network and mounts
 // of its own: it rewrites the rules of the one it finds.
-func TestDocker(t *testing.T) {
+func TestEcosystemDocker(t *testing.T) {
 	need.Root(t)
 	need.FUSE(t)
 	need.Command(t, "curl", "bash", "make", "git", "unshare", "ip", "dockerd", "docker", "docker-compose")

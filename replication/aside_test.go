@@ -35,6 +35,7 @@ func flipLog(t testing.TB, n *Node) {
 // TestDamagedLogIsReplaced: of three nodes one comes back with a damaged log. No replica
 // of it goes on under its id; all get new generations, and what was written is there.
 func TestDamagedLogIsReplaced(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -112,6 +113,7 @@ func replicasOf(t testing.TB, at *Node, node control.NodeID) (ids []string) {
 // TestDamagedLogOfOneNode: where there are no other nodes the start is refused, says what
 // to do, and leaves the log where it is.
 func TestDamagedLogOfOneNode(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := openNode(t, cfg)
 	if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {

@@ -10,6 +10,7 @@ import (
 // TestAttributesAreBounded: user metadata and extended attributes of one object share one bound, by
 // whatever way they come.
 func TestAttributesAreBounded(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	half := strings.Repeat("x", object.MaxXattrTotal/2)
 	much := map[string]string{"a": half, "b": half}

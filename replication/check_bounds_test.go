@@ -200,6 +200,7 @@ func checkFacts(t interface{ Fatalf(string, ...any) }, f *facts, limits checkLim
 // TestAnyBudgetFindsTheSame breaks small stores at random: a check that can hold
 // hardly any of it must find what one finds that has everything in memory.
 func TestAnyBudgetFindsTheSame(t *testing.T) {
+	t.Parallel()
 	names := make([]string, 0, len(damages))
 	for name := range damages {
 		names = append(names, name)
@@ -228,6 +229,7 @@ func TestAnyBudgetFindsTheSame(t *testing.T) {
 
 // TestSoundStoreIsWalkedOnce: its sums clear every id, however many there are.
 func TestSoundStoreIsWalkedOnce(t *testing.T) {
+	t.Parallel()
 	f := soundFacts(9, 40, 50)
 	r, c := checkFacts(t, f, checkLimits{sums: 64, rows: 10})
 	if len(r.Problems) > 0 || c.looks != 0 || c.most != 0 {
@@ -247,6 +249,7 @@ func TestSoundStoreIsWalkedOnce(t *testing.T) {
 // TestBudgetIsKept has a large store with problems of every kind, whose two sides
 // are in different partitions and, with the small budget, different slices.
 func TestBudgetIsKept(t *testing.T) {
+	t.Parallel()
 	f := soundFacts(9, 100, 40)
 	rnd := rand.New(rand.NewSource(1))
 	for name, damage := range damages {
@@ -306,6 +309,7 @@ func TestBudgetInBytes(t *testing.T) {
 
 // A file that cannot be listed ends the check: what was not seen is not missing.
 func TestListingThatFailsEndsTheCheck(t *testing.T) {
+	t.Parallel()
 	f := soundFacts(3, 5, 5)
 	f.fail = errors.New("the disk is gone")
 	r, err := newChecker(checkedFacts{f}, whole).run(t.Context())
@@ -328,6 +332,7 @@ func TestListingThatFailsEndsTheCheck(t *testing.T) {
 // TestEachBrokenInvariantIsFound shows the checker a small store in which one
 // thing is wrong.
 func TestEachBrokenInvariantIsFound(t *testing.T) {
+	t.Parallel()
 	const dir, file, part = object.InodeID(1<<50 | 1<<10), object.InodeID(1<<50 | 2<<10), object.PartitionID(1)
 	if dir.Partition() != part || file.Partition() != part {
 		t.Fatal(dir.Partition(), file.Partition())
@@ -385,6 +390,7 @@ func TestEachBrokenInvariantIsFound(t *testing.T) {
 
 // Many strays must not hide the one chunk that is lost.
 func TestProblemsOfOneKindLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	f := newFacts(2)
 	for i := range 5 * MaxProblems {
 		f.files[object.ChunkID{Owner: 1, Ordinal: uint32(i)}] = true
@@ -403,6 +409,7 @@ func TestProblemsOfOneKindLeaveRoomForOthers(t *testing.T) {
 // TestSilentHolderIsAskedNoMore: what a node that does not answer holds is counted, not
 // asked for chunk by chunk; a chunk that another lacks is told all the same.
 func TestSilentHolderIsAskedNoMore(t *testing.T) {
+	t.Parallel()
 	f := newFacts(2)
 	const chunks = 500
 	id := func(i int) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: uint32(i)} }
@@ -449,6 +456,7 @@ func TestSilentHolderIsAskedNoMore(t *testing.T) {
 // TestForeignRecordOfTheOwner: a partition that holds a chunk of its own as if it were another's
 // says the same thing on both sides of its sum, which therefore tells nothing.
 func TestForeignRecordOfTheOwner(t *testing.T) {
+	t.Parallel()
 	found := false
 	for n := range 100 {
 		f := soundFacts(4, 1, 1)

@@ -75,6 +75,7 @@ func forgetOne(t *testing.T, n *Node, p object.PartitionID, prefix string, last 
 // TestDamageOfARealStore loses records and files of a node's store, whose other
 // sides are in other partitions.
 func TestDamageOfARealStore(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := openNode(t, cfg)
 	if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -135,6 +136,7 @@ func chunkFilesOf(t *testing.T, dir string) (list []string) {
 // TestFilesAreExactOnARunningStore checks while objects come and go: what the
 // listing of files and the records see at different times is no problem.
 func TestFilesAreExactOnARunningStore(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 2)
@@ -176,6 +178,7 @@ func TestFilesAreExactOnARunningStore(t *testing.T) {
 
 // TestCheckOfLocks loses one side of each of two locks, and a locked inode.
 func TestCheckOfLocks(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	dir, l := mkdirs(t, n), newLocker(t, n)
 	var want []string

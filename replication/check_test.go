@@ -9,10 +9,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// checkAtRest waits until nothing is under way and wants no broken invariant,
-// with memory enough for one closer look at all of it, and with hardly any. (The race
-// detector takes long over the half a million sums of Check, most of them nobody's.)
-func checkAtRest(t testing.TB, n *Node) *CheckReport {
+// checkWholeAtRest waits until no transaction is open and no garbage is left, and wants a check in
+// one pass to find no problem.
+func checkWholeAtRest(t testing.TB, n *Node) *CheckReport {
 	t.Helper()
 	var r *CheckReport
 	waitFor(t, "the store to come to rest", func() bool {
@@ -25,6 +24,15 @@ func checkAtRest(t testing.TB, n *Node) *CheckReport {
 	if len(r.Problems) > 0 {
 		t.Fatalf("%d problems, such as: %v", len(r.Problems), r.Problems[:min(10, len(r.Problems))])
 	}
+	return r
+}
+
+// checkAtRest waits until nothing is under way and wants no broken invariant,
+// with memory enough for one closer look at all of it, and with hardly any. (The race
+// detector takes long over the half a million sums of Check, most of them nobody's.)
+func checkAtRest(t testing.TB, n *Node) *CheckReport {
+	t.Helper()
+	r := checkWholeAtRest(t, n)
 	waitFor(t, "the store to come to rest", func() bool {
 		sliced, err := n.checkWithin(t.Context(), small)
 		if err != nil {
@@ -60,6 +68,7 @@ func settleAll(t testing.TB, n *Node) {
 
 // TestRandomNamespaceKeepsInvariants runs clients against each other.
 func TestRandomNamespaceKeepsInvariants(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	dirs := []object.InodeID{mkdirs(t, n)}
 	for i := range 4 {
@@ -111,6 +120,7 @@ func TestRandomNamespaceKeepsInvariants(t *testing.T) {
 
 // The names cross the wire.
 func TestProblemKindNamesAreStable(t *testing.T) {
+	t.Parallel()
 	if got := fmt.Sprint(ProblemKinds()); got != "[missing-data references names stray-data not-checked locks usage]" {
 		t.Error(got)
 	}

@@ -151,6 +151,7 @@ func (tr *trio) box(t *testing.T) {
 // puts, reads and deletes go on; with both dead what is here is read, and nothing
 // is acknowledged or left behind.
 func TestThreeCopies(t *testing.T) {
+	t.Parallel()
 	tr := newTrio(t, testConfig(t))
 	tr.box(t)
 	body := randomBytes(1, 1<<20+77)
@@ -217,6 +218,7 @@ func damageChunks(t *testing.T, dir string) (files []string) {
 
 // TestBadCopiesAreReadElsewhereAndMended: damaged ones, then missing ones.
 func TestBadCopiesAreReadElsewhereAndMended(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	tr := newTrio(t, cfg)
 	tr.box(t)
@@ -276,6 +278,7 @@ func lose(t *testing.T, tr *trio, files []string) (removed int) {
 // TestAStoreThatGrows: what a node alone stored is of three copies from the first
 // day, so that nodes that join have to have it, and can tell from the owner.
 func TestAStoreThatGrows(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	alone, err := Open(context.Background(), cfg)
 	if err != nil {
@@ -315,6 +318,7 @@ func TestAStoreThatGrows(t *testing.T) {
 
 // TestAHungHolderLeavesMemory: bodies may not wait for the pieces that it holds.
 func TestAHungHolderLeavesMemory(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.ChunkSize, cfg.BufferMemory = 64<<10, 1<<20
 	tr := newTrio(t, cfg)
@@ -335,6 +339,7 @@ func TestAHungHolderLeavesMemory(t *testing.T) {
 }
 
 func TestPlaces(t *testing.T) {
+	t.Parallel()
 	p := &places{}
 	layout := func(epoch uint64, id placement.NodeID) *placement.Layout {
 		l, err := placement.NewLayout([]placement.Node{{ID: id, Weight: 1}}, 3, 4, epoch)
@@ -359,6 +364,7 @@ func TestPlaces(t *testing.T) {
 // TestCheckAtEveryHolder: a check looks for each chunk at every node that is to hold it,
 // and says which node lacks one, or did not answer.
 func TestCheckAtEveryHolder(t *testing.T) {
+	t.Parallel()
 	tr := newTrio(t, testConfig(t))
 	tr.box(t)
 	o := mustPut(t, tr.Node, "a/b", randomBytes(5, 300_000))

@@ -19,6 +19,7 @@ import (
 // TestClusterOfOne: a store is a cluster from its first start, and each start
 // tells the control group which process it is and where.
 func TestClusterOfOne(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	var before *control.State
 	var incarnations []control.Incarnation
@@ -59,6 +60,7 @@ func TestClusterOfOne(t *testing.T) {
 // TestOtherClustersLayout: a description of the store that was taken from
 // another cluster does not open.
 func TestOtherClustersLayout(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -86,6 +88,7 @@ func TestOtherClustersLayout(t *testing.T) {
 // TestRecordsAreGone: the only node of a cluster says what to do, rather than wait
 // for others to tell it; what it says brings everything back.
 func TestRecordsAreGone(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -120,6 +123,7 @@ func TestRecordsAreGone(t *testing.T) {
 
 // TestControlGroupFailsWhileOpening: a node alone does not wait for what will not come.
 func TestControlGroupFailsWhileOpening(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.opened = func(r *replica) {
 		if r.group.ID() == object.Control {
@@ -139,6 +143,7 @@ func TestControlGroupFailsWhileOpening(t *testing.T) {
 
 // TestFoundedStoreDoesNotJoin: its replicas are those of another cluster.
 func TestFoundedStoreDoesNotJoin(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -160,6 +165,7 @@ func TestFoundedStoreDoesNotJoin(t *testing.T) {
 // TestJoinerWithOtherPartitions: it is refused before anything is recorded, and told what
 // to do; then its name is free for the store that does.
 func TestJoinerWithOtherPartitions(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.NodeID, cfg.API, cfg.Peer = "a", "127.0.0.1:1", freeAddress(t)
 	a := openNode(t, cfg)
@@ -189,6 +195,7 @@ func TestJoinerWithOtherPartitions(t *testing.T) {
 // was killed waits for the leader of its partition, or is taken back. The start of the node
 // waits for neither.
 func TestStartBesideAJoiningReplica(t *testing.T) {
+	t.Parallel()
 	nodes := members(t, 2, func(_ int, cfg *Config) { cfg.ReplicationFactor = 1 })
 	inForce(t, nodes[0], 2, 1)
 	n := nodes[1]

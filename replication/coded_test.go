@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -27,16 +26,6 @@ func nodesOf(t testing.TB, count, rf, partitions int) []*Node {
 	})
 	inForce(t, nodes[0], min(count, control.MaxVoters), rf)
 	return nodes
-}
-
-// patiently is waitFor for what many nodes do together on a busy machine.
-func patiently(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(4 * time.Minute); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-	}
 }
 
 // diskBytes is what the chunk files of nodes take.
@@ -71,7 +60,8 @@ func diskBytes(t testing.TB, nodes []*Node) (sum int64) {
 // TestFourPlusTwo: six nodes keep a bucket as 4+2, at 1.5 times its size; any two of
 // them may be lost, and what cannot be kept on six nodes is refused.
 func TestFourPlusTwo(t *testing.T) {
-	nodes := nodesOf(t, 6, 5, 4)
+	t.Parallel()
+	nodes := nodesOf(t, 6, 5, need.Size(2, 4))
 	ctx := t.Context()
 	coded := mustScheme(t, "rs:4+2")
 	for _, text := range []string{"rs:5+2", "replicated:7"} {
@@ -95,8 +85,8 @@ func TestFourPlusTwo(t *testing.T) {
 	}
 	// A bucket of a new width is used at once, from other nodes than the one that made it.
 	mkBox(t, nodes[4], "box", coded)
-	const objects = 12
-	size := int(need.Size(2<<20, 32<<20))
+	objects := need.Size(6, 12)
+	size := int(need.Size(1<<20, 32<<20))
 	body := func(i int) []byte { return randomBytes(int64(i), size+i*1000) }
 	key := func(i int) string { return fmt.Sprintf("dir%d/%d", i%4, i) }
 	var g errgroup.Group
@@ -118,7 +108,7 @@ func TestFourPlusTwo(t *testing.T) {
 		}
 	}
 	overhead := func() float64 { return float64(diskBytes(t, nodes)) / float64(logical) }
-	patiently(t, "all shards, which are 1.5 times the data, and nothing else", func() bool {
+	waitFor(t, "all shards, which are 1.5 times the data, and nothing else", func() bool {
 		o := overhead()
 		for _, n := range nodes {
 			if o > 1.53 { // a put was tried again: what the first try left goes with the next audit
@@ -155,7 +145,7 @@ func TestFourPlusTwo(t *testing.T) {
 		for i := range objects {
 			want := body(i)
 			n := left[i%len(left)]
-			patiently(t, "a read with two nodes lost", func() bool {
+			waitFor(t, "a read with two nodes lost", func() bool {
 				r, err := n.OpenObject(ctx, "box", key(i))
 				if object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) {
 					return false // leaders are elected
@@ -197,10 +187,11 @@ func TestFourPlusTwo(t *testing.T) {
 // TestReplicasBecomeShards: data of three copies gets into shards on six nodes while it
 // is written, and while nodes that rewrite it stop and come back; the copies go.
 func TestReplicasBecomeShards(t *testing.T) {
-	nodes := nodesOf(t, 6, 3, 4)
+	t.Parallel()
+	nodes := nodesOf(t, 6, 3, need.Size(2, 4))
 	ctx, coded := t.Context(), mustScheme(t, "rs:4+2")
 	mkBox(t, nodes[1], "box", object.DefaultScheme)
-	const objects, size = 16, 3 << 20
+	objects, size := need.Size(8, 16), need.Size(1<<20, 3<<20)
 	key := func(i int) string { return fmt.Sprintf("dir%d/%d", i%4, i) }
 	bodies := make([][]byte, objects)
 	var logical int64
@@ -233,7 +224,7 @@ func TestReplicasBecomeShards(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = n.Close() })
 	nodes[5] = n
-	patiently(t, "the rewriting", func() bool {
+	waitFor(t, "the rewriting", func() bool {
 		r, err := nodes[0].Rewriting(ctx, b)
 		if err != nil && !object.IsKind(err, object.KindUnavailable) {
 			t.Fatal(err)
@@ -250,7 +241,7 @@ func TestReplicasBecomeShards(t *testing.T) {
 		}
 	}
 	// What the sixth missed comes with the comparison of lists, which is another's work.
-	patiently(t, "the copies to go", func() bool {
+	waitFor(t, "the copies to go", func() bool {
 		over := float64(diskBytes(t, nodes)) / float64(logical)
 		return over < 1.53
 	})

@@ -4,26 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // crew is a cluster of three whose nodes close and come back.
 type crew struct {
 	t     *testing.T
+	rng   *rand.Rand
 	nodes []*Node // in their order; a closed one until it is opened again
 }
 
 // newCrew is a crew with the bucket "box" and three replicas of everything.
 func newCrew(t *testing.T) *crew {
 	t.Helper()
-	c := &crew{t: t, nodes: members(t, 3, func(_ int, cfg *Config) {
+	c := &crew{t: t, rng: testrand.New(t), nodes: members(t, 3, func(_ int, cfg *Config) {
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Second // reclaiming waits for two
 	})}
 	if _, err := c.nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -79,8 +81,13 @@ func (c *crew) check() {
 			c.t.Fatal(err)
 		}
 	}
-	for _, n := range c.nodes {
-		checkAtRest(c.t, n)
+	sliced := c.rng.IntN(len(c.nodes)) // the check in slices reads the store many times over
+	for i, n := range c.nodes {
+		if i == sliced || need.Full() {
+			checkAtRest(c.t, n)
+		} else {
+			checkWholeAtRest(c.t, n)
+		}
 	}
 }
 
@@ -121,7 +128,7 @@ func (c *crew) outcome(op crashOp, tr crashTree, tok Token, answer error) {
 		return // the client would not send it again
 	}
 	tok.Retry = true
-	n := c.up()[rand.Intn(len(c.up()))]
+	n := c.up()[c.rng.IntN(len(c.up()))]
 	if err := op.do(WithToken(c.t.Context(), tok), n, tr); err != nil {
 		c.t.Fatalf("%s happened: %t, and again at %s: %v", tr.root, happened, n.cfg.NodeID, err)
 	}
@@ -137,10 +144,11 @@ func newToken() Token { return Token{Session: newUploadID(), Seq: 1} }
 // after it came back the tree is sound at every node. Each node is the coordinator at
 // each step, or, quick, from step to step another one.
 func TestCoordinatorVanishesAtEveryStep(t *testing.T) {
+	t.Parallel()
 	c := newCrew(t)
-	ops, turn, rounds := crashOps(), rand.Intn(len(c.nodes)), 0
+	ops, turn, rounds := crashOps(), c.rng.IntN(len(c.nodes)), 0
 	// Quick: the steps before and after most decisions, and some of the longer operations'.
-	for crashAt := need.Size(1+rand.Intn(2), 1); len(ops) > 0; crashAt++ {
+	for crashAt := need.Size(1+c.rng.IntN(2), 1); len(ops) > 0; crashAt++ {
 		var longer []crashOp
 		for range need.Size(1, len(c.nodes)) {
 			if l := c.vanish(ops, crashAt, turn%len(c.nodes)); len(l) > 0 {
@@ -152,7 +160,7 @@ func TestCoordinatorVanishesAtEveryStep(t *testing.T) {
 			turn++
 		}
 		if ops = longer; crashAt > 2 {
-			crashAt += need.Size(rand.Intn(5), 0)
+			crashAt += need.Size(c.rng.IntN(5), 0)
 		}
 	}
 	if rounds < len(c.nodes) {
@@ -213,17 +221,18 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 // way. The operation goes on through whoever leads then, or answers that it did not come about.
 // Each node is closed at each step, or, quick, from step to step another one.
 func TestLeaderClosedAtEveryStep(t *testing.T) {
+	t.Parallel()
 	c := newCrew(t)
 	ops := crashOps()
 	if !need.Full() { // a few steps of some
-		rand.Shuffle(len(ops), func(i, j int) { ops[i], ops[j] = ops[j], ops[i] })
+		c.rng.Shuffle(len(ops), func(i, j int) { ops[i], ops[j] = ops[j], ops[i] })
 		ops = ops[:4]
 	}
-	first := rand.Intn(12)
+	first := c.rng.IntN(12)
 	turn := first
 	for _, op := range ops {
 		// Quick: one of the first three, which each has, and each fourth from there.
-		for step, more := need.Size(1+rand.Intn(3), 1), true; more; step += need.Size(4, 1) {
+		for step, more := need.Size(1+c.rng.IntN(3), 1), true; more; step += need.Size(4, 1) {
 			for range need.Size(1, len(c.nodes)) {
 				if more = c.lead(op, step, turn); !more {
 					break

@@ -42,6 +42,7 @@ func quickly(t *testing.T) context.Context {
 }
 
 func TestNameOfAGoneInodeIsAnErrorThatSaysWhatToDo(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	a, b := apart(t, n)
 	dangle(t, n, a, b, "f")
@@ -77,6 +78,7 @@ func TestNameOfAGoneInodeIsAnErrorThatSaysWhatToDo(t *testing.T) {
 }
 
 func TestNameOfAGoneInodeCanBeRepairedAndDropped(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	a, b := apart(t, n)
 	put := func(ctx context.Context, key string, o PutOptions) error {
@@ -149,6 +151,7 @@ func TestNameOfAGoneInodeCanBeRepairedAndDropped(t *testing.T) {
 
 // A directory's name of that kind goes by rmdir, and by the key of its marker.
 func TestNameOfAGoneDirectoryCanBeDropped(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a := mkdirs(t, n, "a")
 	for name, op := range map[string]func(ctx context.Context, name string) error{

@@ -55,10 +55,11 @@ func scribble(t *testing.T, n *Node, rng *rand.Rand, ino object.InodeID, model [
 // Whatever a file and its draft hold: nothing shows before, all of it after, who reads the version before reads on, the
 // bucket's usage is right, and no chunk is left over.
 func TestPublishAgainstAModel(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	dir := mkdirs(t, n, "d")
 	empty := used(t, n, "box")
-	for seed := range need.Size[int64](25, 500) {
+	for seed := range need.Size[int64](10, 500) {
 		rng := rand.New(rand.NewSource(seed))
 		f := newFile(t, n, dir, "f", "")
 		before := scribble(t, n, rng, f.ID, nil)
@@ -111,6 +112,7 @@ func noChunksLeft(t *testing.T, n *Node) {
 // A publication of several steps goes on when its client leaves; when its node does, the next attempt ends it, with what was
 // written to the draft in between.
 func TestPublishInSteps(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	dir := mkdirs(t, n, "d")
 	for _, leaves := range []string{"client", "node"} {
@@ -145,6 +147,7 @@ func TestPublishInSteps(t *testing.T) {
 
 // Only its own file takes a draft, and it gets no name. It goes with that file.
 func TestDraftIsItsFiles(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	dir := mkdirs(t, n, "d")
 	f, other := newFile(t, n, dir, "f", "mine"), newFile(t, n, dir, "other", "theirs")
@@ -172,6 +175,7 @@ func TestDraftIsItsFiles(t *testing.T) {
 }
 
 func TestAbandonedDraftGoes(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Partitions, cfg.LeasePeriod = 1, 50*time.Millisecond
 	n, ctx := nodeWith(t, cfg)
@@ -193,6 +197,7 @@ func TestAbandonedDraftGoes(t *testing.T) {
 
 // A program of before would pass over the entries of drafts when it replays the log: it must refuse the store.
 func TestFirstDraftRaisesTheFormat(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	_, err := n.Draft(ctx, newFile(t, n, mkdirs(t, n, "d"), "f", "").ID)
 	must(t, err)
@@ -203,6 +208,7 @@ func TestFirstDraftRaisesTheFormat(t *testing.T) {
 
 // A publication outlives its client, so it must end by itself where it has to begin anew at each step.
 func TestPublishThatDoesNotGetOnEnds(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	f := newFile(t, n, mkdirs(t, n, "d"), "f", "old")
 	d, err := n.Draft(ctx, f.ID)

@@ -121,6 +121,7 @@ func onDisk(t *testing.T, text string, dirs ...string) (found bool) {
 
 // TestEncryptedBucket: whichever way bytes come into it, they are encrypted, and read as they were written, from anywhere.
 func TestEncryptedBucket(t *testing.T) {
+	t.Parallel()
 	n, _, _ := encryptedNode(t)
 	ctx := t.Context()
 	const secret = "a mark"
@@ -186,6 +187,7 @@ func TestEncryptedBucket(t *testing.T) {
 
 // TestEncryptionOnDisk looks for what was written on the disks, where an object of another bucket is found.
 func TestEncryptionOnDisk(t *testing.T) {
+	t.Parallel()
 	n, cfg, _ := encryptedNode(t)
 	ctx := t.Context()
 	const secret, open = "nobody may find this on a disk", "anybody may find this on a disk"
@@ -217,6 +219,7 @@ func TestEncryptionOnDisk(t *testing.T) {
 
 // TestEncryptedCopies: what is encrypted is shared, what is not is encrypted on its way into a bucket that wants that.
 func TestEncryptedCopies(t *testing.T) {
+	t.Parallel()
 	n, _, _ := encryptedNode(t)
 	ctx := t.Context()
 	body := randomBytes(3, 200_003)
@@ -260,6 +263,7 @@ func TestEncryptedCopies(t *testing.T) {
 
 // TestMasterKeysRotate: a new key counts for what is written from then on; what has lost its key is told by its name, and never read.
 func TestMasterKeysRotate(t *testing.T) {
+	t.Parallel()
 	n, cfg, one := encryptedNode(t)
 	ctx := t.Context()
 	body := randomBytes(4, 150_000)
@@ -326,6 +330,7 @@ func TestMasterKeysRotate(t *testing.T) {
 
 // TestWithoutMasterKeys: a request for encryption says what to do, and the store is none that older programs refuse.
 func TestWithoutMasterKeys(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	_, err := n.Put(ctx, "box", "a", strings.NewReader("a"), PutOptions{Size: 1, Encryption: &Encryption{}})
 	wantKind(t, err, object.KindNotSupported)
@@ -345,6 +350,7 @@ func TestWithoutMasterKeys(t *testing.T) {
 
 // TestCustomerKeys: what a client keeps the key of opens with that key alone, and no other door changes it.
 func TestCustomerKeys(t *testing.T) {
+	t.Parallel()
 	n, _, _ := encryptedNode(t)
 	ctx := t.Context()
 	key, other := bytes.Repeat([]byte("k"), sse.KeySize), bytes.Repeat([]byte("o"), sse.KeySize)
@@ -404,6 +410,7 @@ func TestCustomerKeys(t *testing.T) {
 // TestEncryptionOnThreeNodes: nothing is encrypted while a node answers that could not read it. Once a node says that a bucket is
 // encrypted, nobody writes plain bytes into it. A node that was not given the keys says so, and neither takes nor gives anything.
 func TestEncryptionOnThreeNodes(t *testing.T) {
+	t.Parallel()
 	keys := filepath.Join(t.TempDir(), "keys")
 	masterKeys(t, keys, keyLine("one"))
 	nodes := members(t, 3, func(i int, cfg *Config) {
@@ -459,6 +466,7 @@ func TestEncryptionOnThreeNodes(t *testing.T) {
 
 // TestDigestOfEncrypted: what is told of an encrypted object is the SHA-256 of its content, never of its ciphertext, however its end comes.
 func TestDigestOfEncrypted(t *testing.T) {
+	t.Parallel()
 	n, cfg, _ := encryptedNode(t)
 	for _, size := range []int64{64 << 10, 100_000, cfg.ChunkSize, 2 * cfg.ChunkSize} {
 		b := randomBytes(3, int(size))
@@ -480,6 +488,7 @@ func TestDigestOfEncrypted(t *testing.T) {
 
 // TestCopyOverItselfLosesNoWrite: an object is copied over itself to be encrypted, and changed while that reads it.
 func TestCopyOverItselfLosesNoWrite(t *testing.T) {
+	t.Parallel()
 	n, _, _ := encryptedNode(t)
 	ctx := t.Context()
 	mustPut(t, n, "k", randomBytes(5, 300_000))

@@ -70,6 +70,7 @@ func lacking(n *Node) (list []object.PartitionID) {
 // anywhere, also of partitions that the node has no replica of, when it comes back to its
 // positions, and when the node that told it is gone.
 func TestEventsOfPartitionsElsewhere(t *testing.T) {
+	t.Parallel()
 	began := time.Now()
 	nodes := twoNodes(t, func(_ int, cfg *Config) { cfg.ReplicationFactor, cfg.Partitions, cfg.Logger = 1, 4, nil })
 	waitFor(t, "partitions at one node each", func() bool {
@@ -136,6 +137,7 @@ func TestEventsOfPartitionsElsewhere(t *testing.T) {
 // TestFeedFallsBack: a position that a node has not kept, or an index that it lacks the
 // events of, is told as a gap; nothing is told twice, whoever tells it.
 func TestFeedFallsBack(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	h := n.hub
 	_, dir, err := n.root(t.Context(), "box")
@@ -206,6 +208,7 @@ func FuzzFeed(f *testing.F) {
 // Who told until now may be cut off from its leader, and then has no news: who leads is asked as
 // soon as that is known.
 func TestEventsComeFromTheLeader(t *testing.T) {
+	t.Parallel()
 	can := []string{"a", "b", "c"}
 	for _, c := range []struct {
 		can                 []string

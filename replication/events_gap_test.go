@@ -9,6 +9,7 @@ import (
 
 // Who asks from before a gap is told of it, whatever else happens meanwhile.
 func TestAGapIsNotForgotten(t *testing.T) {
+	t.Parallel()
 	h := newHub()
 	h.publish(7, []namespace.Event{{Index: 900, Inode: 1}}) // came while somebody subscribed
 	h.subs++                                                // later, the first again, from position 1500 of it

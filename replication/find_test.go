@@ -15,6 +15,7 @@ import (
 // is replaced, written in place and given other modes: a reader never sees what was before
 // something it saw, nor bytes of one version with the record of another.
 func TestSmallFilesNeverGoBack(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	line := func(i int) []byte { return fmt.Appendf(nil, "%06d %s", i, strings.Repeat("x", i%97)) }
 	mustPut(t, n, "d/k", line(0))
@@ -89,6 +90,7 @@ func TestSmallFilesNeverGoBack(t *testing.T) {
 
 // TestSmallFilesByTheirNames: what a name led to is forgotten with the name.
 func TestSmallFilesByTheirNames(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	gone := func(key string) {
 		t.Helper()
@@ -149,6 +151,7 @@ func TestSmallFilesByTheirNames(t *testing.T) {
 // that opens it, the object gets another name and is changed under that. A reader of the
 // key must not see the change: no object of that key ever had it.
 func TestNameShowsOnlyItsOwn(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	old, changed := bytes.Repeat([]byte("o"), object.MaxInline+1), bytes.Repeat([]byte("c"), object.MaxInline+1)
 	write := func(id object.InodeID) {

@@ -11,6 +11,7 @@ import (
 
 // TestHomesOfAMove: what is under a directory whose rename to another bucket was left half way is in both; the next rename ends that.
 func TestHomesOfAMove(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	ctx := t.Context()
 	box, deep := mkdirs(t, n), mkdirs(t, n, "d", "deep")
@@ -74,6 +75,7 @@ func TestHomesOfAMove(t *testing.T) {
 // TestTokenMovesOneDirectory: a rename that is sent again, without saying so, when another directory has got the name, moves nothing, and
 // leaves that one its parent: whoever could change it would decide which bucket the directory counts as being in.
 func TestTokenMovesOneDirectory(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	box, sub := mkdirs(t, n), mkdirs(t, n, "sub")
 	once := WithToken(ctx, Token{Session: newUploadID(), Seq: 1})
@@ -94,6 +96,7 @@ func TestTokenMovesOneDirectory(t *testing.T) {
 
 // TestVersionsHaveNoHome: whoever guesses the numbers of the directories that earlier versions stand in gets nowhere.
 func TestVersionsHaveNoHome(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	for _, body := range []string{"1", "2"} {

@@ -48,6 +48,7 @@ func (s *stalled) Read(p []byte) (int, error) {
 // there are chunks of memory, keep nobody else from storing objects. In the end
 // they are stored as they are.
 func TestBodiesThatTrickle(t *testing.T) {
+	t.Parallel()
 	n := roomyNode(t)
 	const slow = 24
 	for _, size := range []int{100 << 10, 1<<20 - 1, 1<<20 + 100} {
@@ -104,6 +105,7 @@ func wantNoMemoryLost(t *testing.T, n *Node) {
 
 // TestMemoryIsGivenBack: whatever ends a body, its memory is free again.
 func TestMemoryIsGivenBack(t *testing.T) {
+	t.Parallel()
 	n := roomyNode(t)
 	broken := errors.New("the cable was pulled")
 	for size := 0; size <= 3<<20; size += 300_001 {
@@ -134,6 +136,7 @@ func (f failing) Read([]byte) (int, error) { return 0, f.err }
 // TestUnsummed: the SHA-256 of the whole is the caller's, or that of the only
 // chunk; without either it is not known.
 func TestUnsummed(t *testing.T) {
+	t.Parallel()
 	n := roomyNode(t)
 	known := bytes.Repeat([]byte{7}, 32)
 	for _, c := range []struct {
@@ -163,6 +166,7 @@ func sum256(b []byte) []byte { s := sha256.Sum256(b); return s[:] }
 
 // TestCutsFitOneEntry: a write in place is one entry, however scarce memory is.
 func TestCutsFitOneEntry(t *testing.T) {
+	t.Parallel()
 	n := roomyNode(t)
 	limit := namespace.MaxExtents * n.cfg.ChunkSize
 	for _, c := range []struct {

@@ -64,7 +64,6 @@ func tree(t *testing.T, seed maphash.Seed, dir string) map[string]string {
 func killedStore(t *testing.T) Config {
 	t.Helper()
 	cfg := testConfig(t)
-	cfg.walSegment = 1 << 20
 	n := openNode(t, cfg)
 	if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -127,6 +126,7 @@ func newerLog(b []byte) []byte {
 // TestRefusedStoreIsLeftAsItIs starts a node on directories that it must not
 // write to: after the error nothing in them has changed, not even a time.
 func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
+	t.Parallel()
 	store := killedStore(t)
 	other := t.TempDir()
 	if err := writeLayout(vfs.OS(), other, &layout{Version: layoutVersion, Store: "another"}); err != nil {
@@ -190,6 +190,7 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 // The formats that survey reads are those that the packages write, and they
 // themselves refuse what it refuses.
 func TestFormatsAreThoseOfTheirPackages(t *testing.T) {
+	t.Parallel()
 	store := killedStore(t)
 	n := &Node{cfg: store}
 	if err := n.cfg.complete(); err != nil {
@@ -247,6 +248,7 @@ func (d disks) Usage(op vfs.Op, name string) (vfs.Usage, error)  { return d.of(n
 // A storage path some levels down is still there after a power cut, with what
 // was acknowledged in it.
 func TestStoragePathThatWasMadeSurvivesAPowerCut(t *testing.T) {
+	t.Parallel()
 	d := disks{vfs.OS(), vfs.NewPowerCut()}
 	cfg := testConfig(t)
 	cfg.FS, cfg.StoragePaths = d, []string{"/disks/a/b/c"}
@@ -271,6 +273,7 @@ func TestStoragePathThatWasMadeSurvivesAPowerCut(t *testing.T) {
 
 // One directory for both, by two names.
 func TestOneDirectoryByTwoNames(t *testing.T) {
+	t.Parallel()
 	for _, link := range []bool{false, true} {
 		dir := t.TempDir()
 		cfg := testConfig(t)
@@ -305,6 +308,7 @@ func TestOneDirectoryByTwoNames(t *testing.T) {
 
 // The power goes right after a new store was described, metadata and data on different trees.
 func TestPowerCutWhileAStoreIsMade(t *testing.T) {
+	t.Parallel()
 	pc := vfs.NewPowerCut()
 	cfg := testConfig(t)
 	cfg.FS, cfg.MetadataPath, cfg.StoragePaths = pc, "/ssd/meta", []string{"/hdd/chunks"}
@@ -334,6 +338,7 @@ func TestPowerCutWhileAStoreIsMade(t *testing.T) {
 
 // A second process hears that there is a first, whatever else is wrong with its settings.
 func TestSecondProcessHearsOfTheFirst(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(context.Background(), cfg)
 	if err != nil {

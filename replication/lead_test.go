@@ -19,6 +19,7 @@ func ledBy(t *testing.T, n *Node, p object.PartitionID) {
 // too, through any node. It stays where it was moved for as long as was asked, then goes
 // back to the preferred replica; a silent node gets none.
 func TestTransferLeadership(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	settled(t, nodes[0])
 	ctx := t.Context()
@@ -118,6 +119,7 @@ func TestTransferLeadership(t *testing.T) {
 
 // TestMayLead: what the control state alone says about who may be given the leadership.
 func TestMayLead(t *testing.T) {
+	t.Parallel()
 	in := func(node string, st control.ReplicaState) control.Replica {
 		return control.Replica{ID: control.ReplicaID{Node: control.NodeID(node)}, State: st}
 	}

@@ -16,6 +16,7 @@ import (
 
 // However many sessions are idle, one round ends them all, and no others.
 func TestAllIdleSessionsEndInOneRound(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
 	long := newUploadID() // one with more results than one entry drops
@@ -51,6 +52,7 @@ func TestAllIdleSessionsEndInOneRound(t *testing.T) {
 // A session that comes back while it is being ended keeps what it has now, and
 // what went is not applied a second time.
 func TestSessionThatComesBack(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
 	s := newUploadID()
@@ -81,6 +83,7 @@ func TestSessionThatComesBack(t *testing.T) {
 
 // Uploads of a bucket that is gone are ended, however many others there are.
 func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	if _, err := n.CreateBucket(ctx, "gone", "me"); err != nil {
 		t.Fatal(err)
@@ -112,6 +115,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 // On a disk that hangs a change ends after a while, with an error that says
 // that its outcome is not known; so does a caller without a deadline.
 func TestHangingDiskHoldsNobody(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	faulty := vfs.NewFaulty(roomy{vfs.OS()})
 	cfg.FS = faulty
@@ -156,6 +160,7 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 
 // What an entry in doubt staged goes while the process lives.
 func TestStagedContentInDoubtGoes(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	a, _ := apart(t, n)
 	body := randomBytes(1, 200000)
@@ -200,6 +205,7 @@ func TestStagedContentInDoubtGoes(t *testing.T) {
 
 // A log that fails at any write of a start ends the start, with an error.
 func TestStartOnALogThatFails(t *testing.T) {
+	t.Parallel()
 	for skip := 0; ; skip++ {
 		cfg := testConfig(t)
 		cfg.Partitions, cfg.Logger = 2, nil

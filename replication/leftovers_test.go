@@ -31,6 +31,7 @@ func intercept(t *testing.T, n *Node, fn func(cmd *namespace.Command, send func(
 // TestDamagedParentsEndARename: parents that lead round in a circle are reported, whatever the
 // length of the way to it; renames elsewhere go on.
 func TestDamagedParentsEndARename(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -58,6 +59,7 @@ func TestDamagedParentsEndARename(t *testing.T) {
 // TestRecalledMkdir: the retry of a mkdir answers with the directory that the first attempt
 // made, wherever that is by now.
 func TestRecalledMkdir(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	box := mkdirs(t, n)
 	elsewhere := mkdirs(t, n, "elsewhere")
@@ -103,6 +105,7 @@ func TestRecalledMkdir(t *testing.T) {
 // TestUnknownPrepareIsACertainFailure: whether an entry that prepares came or not, the operation
 // did not and does not happen, and its answer says so.
 func TestUnknownPrepareIsACertainFailure(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	f := newFile(t, n, a, "f", "text")
@@ -156,6 +159,7 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 // TestSettledRenameFollowsItsBucket: the coordinator of a directory's rename vanishes once that
 // has happened; whoever settles it has the data follow the new bucket.
 func TestSettledRenameFollowsItsBucket(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	coded := mustScheme(t, "replicated:2")
 	a, b := apart(t, n)
@@ -196,6 +200,7 @@ func TestSettledRenameFollowsItsBucket(t *testing.T) {
 // directory that is kept otherwise has happened, in another partition; or the name was never beside
 // the file. The file follows all the same.
 func TestRenamedFileFollowsItsBucket(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	other := mustScheme(t, "replicated:2")
 	a, b := apart(t, n)
@@ -246,6 +251,7 @@ func TestRenamedFileFollowsItsBucket(t *testing.T) {
 // TestSteeringHappensOnce: a second copy of a command of the control group, or the first attempt
 // of one that was retried, comes when somebody has taken the command back: it does nothing.
 func TestSteeringHappensOnce(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	zone := func() string {
 		t.Helper()
@@ -312,6 +318,7 @@ func TestSteeringHappensOnce(t *testing.T) {
 // TestStraysGoWhenTheirNodeIsBack: what a process that crashed left at another node goes when
 // the next process of its node has started.
 func TestStraysGoWhenTheirNodeIsBack(t *testing.T) {
+	t.Parallel()
 	var cfgs [2]Config
 	nodes := twoNodes(t, func(i int, cfg *Config) { cfgs[i] = *cfg })
 	a, b := nodes[0], nodes[1]

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -108,7 +109,8 @@ func exclusion(t *testing.T, nodes []*Node, ino object.InodeID, rounds int) {
 // broken, and who waits gets its turn although the leader goes; the session of one who is
 // lost is fenced everywhere before its locks are given on, by whoever leads then.
 func TestLocksOfThreeNodes(t *testing.T) {
-	c := &crew{t: t}
+	t.Parallel()
+	c := &crew{t: t, rng: testrand.New(t)}
 	for i := range 3 {
 		cfg := memberConfig(t, fmt.Sprintf("n%d", i+1))
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Hour // leases end where the test says so

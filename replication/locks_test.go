@@ -133,6 +133,7 @@ func lockNode(t testing.TB) *Node {
 // TestLocks: who has a lock keeps others out until it is given up; a repeated request
 // says what the first did; who is not registered locks nothing.
 func TestLocks(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	ino := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	a, b := newLocker(t, n), newLocker(t, n)
@@ -179,6 +180,7 @@ func TestLocks(t *testing.T) {
 // TestLockWaits: those who wait get it in the order in which they came, as soon as it is
 // given up; who waits no longer gets nothing.
 func TestLockWaits(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	ino := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	k := exclusive(1, 0, 9)
@@ -246,6 +248,7 @@ func TestLockWaits(t *testing.T) {
 
 // TestLockWaitNamesWhatIsInTheWay: also where the wait was over before its place was looked at.
 func TestLockWaitNamesWhatIsInTheWay(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	ino := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	k := exclusive(1, 0, 9)
@@ -291,6 +294,7 @@ func deadlocked(t *testing.T, nodes []*Node, inos []object.InodeID, ls []*locker
 }
 
 func TestDeadlockIsBroken(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	x, y := apart(t, n)
 	inos := []object.InodeID{newFile(t, n, x, "f", "x").ID, newFile(t, n, y, "f", "x").ID, newFile(t, n, y, "g", "x").ID}
@@ -325,6 +329,7 @@ func TestDeadlockIsBroken(t *testing.T) {
 // TestCycles: a way back is found where there is one, and only there; of a cycle that is
 // seen twice only what stood in both looks counts.
 func TestCycles(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const owners = 6
 		var edges []lockEdge
@@ -468,6 +473,7 @@ func ended(t testing.TB, l *locker, ino object.InodeID, dirs ...object.InodeID) 
 // TestLostSession: one who is not heard of for a lease loses its locks, and nobody has them
 // before all partitions refuse it; others are not touched.
 func TestLostSession(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	x, y := apart(t, n)
 	f, g := newFile(t, n, x, "f", "x").ID, newFile(t, n, y, "g", "x").ID
@@ -508,6 +514,7 @@ func TestLostSession(t *testing.T) {
 // TestCancelAfterTheEnd: who cancels a request that was granted, and whose session was
 // ended since, is not told that it has the lock: another one does.
 func TestCancelAfterTheEnd(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	f := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	l, other := newLocker(t, n), newLocker(t, n)
@@ -530,6 +537,7 @@ func TestCancelAfterTheEnd(t *testing.T) {
 // TestKnownSessionsAge: a node that remembers a session asks again before the marks of its
 // end are gone; a lock for it would be nobody's to end.
 func TestKnownSessionsAge(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	f := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	l, k := newLocker(t, n), exclusive(1, 0, 9)
@@ -559,6 +567,7 @@ func TestKnownSessionsAge(t *testing.T) {
 // turn. Until all partitions refuse the session none of its locks is free; then somebody
 // goes on.
 func TestCrashWhileASessionEnds(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	x, y := apart(t, n)
 	f, g := newFile(t, n, x, "f", "x").ID, newFile(t, n, y, "g", "x").ID
@@ -619,6 +628,7 @@ func TestCrashWhileASessionEnds(t *testing.T) {
 // TestLeaseTable: what was heard counts in the term in which it was heard; what is being
 // ended is not heard any more.
 func TestLeaseTable(t *testing.T) {
+	t.Parallel()
 	var l leases
 	a, b := object.UploadID{1}, object.UploadID{2}
 	const lease = time.Hour

@@ -42,6 +42,7 @@ func nodeIn(o *Overview, id string) *NodeStatus {
 
 // TestSteerAlone: what can be asked of a cluster of one, and what it refuses.
 func TestSteerAlone(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, testConfig(t))
 	ctx := t.Context()
 	o := viewed(t, n, "everything in place", func(o *Overview) bool { return o.Progress.Done() && o.Progress.Leaderless == 0 })
@@ -83,6 +84,7 @@ func TestSteerAlone(t *testing.T) {
 // TestRates: rates that are set hold at every node without a restart, and after one; 0 gives
 // each node its own back.
 func TestRates(t *testing.T) {
+	t.Parallel()
 	first := joinNode(t, nil, "n1")
 	cfg := memberConfig(t, "n2")
 	cfg.Join, cfg.RepairRate = []string{first.cfg.Peer}, 3<<20
@@ -130,6 +132,7 @@ func TestRates(t *testing.T) {
 // TestConfigureTogether: of people who change different settings at once nobody's
 // change is lost.
 func TestConfigureTogether(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, testConfig(t))
 	var g errgroup.Group
 	for _, change := range []func(*Settings){
@@ -154,6 +157,7 @@ func TestConfigureTogether(t *testing.T) {
 
 // TestDrainFromShards: who is needed for Reed-Solomon's number of shards alone is told another way to go.
 func TestDrainFromShards(t *testing.T) {
+	t.Parallel()
 	s := &control.State{Target: control.Target{Data: placement.NewMap(0)}, Nodes: []control.Node{{ID: "n5", Life: control.NodeUp, Draining: true}}}
 	for _, c := range []struct {
 		data int
@@ -170,6 +174,7 @@ func TestDrainFromShards(t *testing.T) {
 // TestNotesOfFullNodes: a nearly full node says what that means where others have room; one that drains does not, since
 // a note is taken for what keeps the drain from its end.
 func TestNotesOfFullNodes(t *testing.T) {
+	t.Parallel()
 	near := heard{factSheet: factSheet{NearFull: true}}
 	for what, c := range map[string]struct {
 		state string
@@ -187,6 +192,7 @@ func TestNotesOfFullNodes(t *testing.T) {
 // TestDrainNeedsRoom: a drain that nobody has room for is told as such, and can be taken
 // back; without a majority the overview shows what the node last heard, soon.
 func TestDrainNeedsRoom(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	viewed(t, nodes[0], "three replicas of everything", func(o *Overview) bool {
 		return o.Progress.Done() && o.Progress.UnderReplicated == 0 && len(o.Partitions[1].Replicas) == 3

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -112,8 +112,8 @@ func pageOf(state map[string]object.InodeID, o ListOptions, next string) (list [
 // put, deleted and renamed, and directories, too. What a page shows is what was there at one moment after
 // the call began, not something of each.
 func TestPageIsOfOneMoment(t *testing.T) {
-	seed := time.Now().UnixNano()
-	t.Logf("seed %d", seed)
+	t.Parallel()
+	seed := int64(testrand.Seed(t))
 	n, _ := newNode(t)
 	m := &churn{t: t, n: n, r: rand.New(rand.NewSource(seed)), now: map[string]object.InodeID{}}
 	for i := range 6 {
@@ -174,6 +174,7 @@ func TestPageIsOfOneMoment(t *testing.T) {
 // TestPageBesideHalfARename: a rename into a directory that is read later has happened, but its old
 // name is still there, marked. The page shows the object once.
 func TestPageBesideHalfARename(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	from, others := mkdirs(t, n, "a"), 0
 	to := from

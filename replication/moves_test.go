@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -24,20 +25,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// eventually is waitFor for what takes a cluster some rounds; it shows what it waits for.
-func eventually(t testing.TB, what string, ok func() error) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("gave up waiting for %s: %v", what, err)
-		}
-	}
-}
 
 // placed waits until every chunk group is where the plan has it, on so many nodes.
 func placed(t testing.TB, n *Node, holders int, nodes ...*Node) *control.State {
@@ -158,6 +145,7 @@ func (o objects) check(t testing.TB, n *Node) {
 // TestChunksMove: what a node wrote alone, and what is written while others join, ends at
 // all three holders; then any one of them may be lost.
 func TestChunksMove(t *testing.T) {
+	t.Parallel()
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -218,6 +206,7 @@ func trioOf(t *testing.T, objects objects, count int) []*Node {
 // TestFourthNode joins under load: no operation fails, what moves is what has to move,
 // and who holds a chunk no more drops it.
 func TestFourthNode(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	trio := trioOf(t, wrote, need.Size(120, 400)) // enough for chance to spread them evenly
 	still, total := map[object.ChunkID]bool{}, int64(0)
@@ -426,6 +415,7 @@ func readBack(ctx context.Context, n *Node, key, want string) error {
 // TestGoneNodeReplaced: a node that is gone longer than GoneAfter is replaced by an
 // empty one, and the chunks are three times there again.
 func TestGoneNodeReplaced(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	nodes := trioOf(t, wrote, need.Size(30, 300))
 	if err := nodes[2].Close(); err != nil {
@@ -490,10 +480,11 @@ func TestGoneNodeReplaced(t *testing.T) {
 // TestCorruptFilesRepaired damages chunk files of one node at random places: the
 // scrub finds every one, and they come back whole from the others.
 func TestCorruptFilesRepaired(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	nodes := trioOf(t, wrote, need.Size(40, 700))
 	list := liveChunks(t, nodes[0])
-	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	testrand.New(t).Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	list = list[:min(len(list), need.Size(60, 1000))]
 	for _, c := range list {
 		damageFile(t, nodes[1], c.ID)
@@ -529,6 +520,7 @@ func damageFile(t testing.TB, n *Node, id object.ChunkID) {
 
 // TestMissingFilesFound: the comparison fetches what was removed behind the node's back.
 func TestMissingFilesFound(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	nodes := trioOf(t, wrote, need.Size(20, 200))
 	list := liveChunks(t, nodes[0])
@@ -552,6 +544,7 @@ func TestMissingFilesFound(t *testing.T) {
 
 // TestMoverStopped: a node that is stopped while chunks come to it goes on where it was.
 func TestMoverStopped(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -599,6 +592,7 @@ func TestMoverStopped(t *testing.T) {
 // TestMoverMemory: a mover has a page of ids in memory at a time, however many chunks move,
 // and what it takes over that way is all there is.
 func TestMoverMemory(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -627,6 +621,7 @@ func TestMoverMemory(t *testing.T) {
 // TestMoverReadsNamesOnce: a holder that has little of what moves among many others is not asked to read all its names
 // again for each page that the others fill.
 func TestMoverReadsNamesOnce(t *testing.T) {
+	t.Parallel()
 	const names, most = 1000, 60
 	n := &Node{}
 	n.moves.page = most
@@ -670,6 +665,7 @@ func TestMoverReadsNamesOnce(t *testing.T) {
 // TestUploadAcrossMove: a chunk of an upload that is under way while its group moves is
 // waited for, and comes along; one of an upload that nobody drives any more is not.
 func TestUploadAcrossMove(t *testing.T) {
+	t.Parallel()
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)

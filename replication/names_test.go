@@ -69,6 +69,7 @@ func apart(t testing.TB, n *Node) (a, b object.InodeID) {
 }
 
 func TestRenameOfFilesAcrossPartitions(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	f := newFile(t, n, a, "f", "one")
@@ -107,6 +108,7 @@ func TestRenameOfFilesAcrossPartitions(t *testing.T) {
 }
 
 func TestHardLinksAcrossPartitions(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	f := newFile(t, n, a, "f", "content")
@@ -137,6 +139,7 @@ func TestHardLinksAcrossPartitions(t *testing.T) {
 }
 
 func TestDirectories(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	newFile(t, n, a, "f", "x")
@@ -166,6 +169,7 @@ func TestDirectories(t *testing.T) {
 }
 
 func TestRmdirAgainstCreate(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	root := mkdirs(t, n)
 	for i := range 30 {
@@ -190,6 +194,7 @@ func TestRmdirAgainstCreate(t *testing.T) {
 }
 
 func TestImplicitDirectoriesUnderContention(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	var wg sync.WaitGroup
 	for w := range 8 {
@@ -214,6 +219,7 @@ func TestImplicitDirectoriesUnderContention(t *testing.T) {
 }
 
 func TestConditionsAreAtomic(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	var wins atomic.Int32
 	var wg sync.WaitGroup
@@ -289,6 +295,7 @@ func TestConditionsAreAtomic(t *testing.T) {
 }
 
 func TestCopySharesChunks(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	want := randomBytes(5, 3<<20)
 	mustPut(t, n, "src/f", want)
@@ -337,6 +344,7 @@ func TestCopySharesChunks(t *testing.T) {
 }
 
 func TestMultipart(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	up, err := n.CreateUpload(ctx, "box", "big/file", PutOptions{ContentType: "text/x"})
 	if err != nil {
@@ -380,6 +388,7 @@ func TestMultipart(t *testing.T) {
 }
 
 func TestTokenMakesRetriesExactlyOnce(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	f := newFile(t, n, mkdirs(t, n), "f", "")
 	session := newUploadID()
@@ -406,6 +415,7 @@ func TestTokenMakesRetriesExactlyOnce(t *testing.T) {
 }
 
 func TestBucketsAndNames(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	_, err := n.CreateBucket(ctx, "box", "x")
 	wantKind(t, err, object.KindBucketExists)
@@ -431,6 +441,7 @@ func TestBucketsAndNames(t *testing.T) {
 }
 
 func TestMarkersAndSiblings(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	mustPut(t, n, "a", []byte("object"))
 	mustPut(t, n, "a/x", []byte("below"))
@@ -466,6 +477,7 @@ func TestMarkersAndSiblings(t *testing.T) {
 }
 
 func TestEvents(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	s := n.Subscribe(nil)
 	defer s.Close()
@@ -497,6 +509,7 @@ func TestEvents(t *testing.T) {
 // rename looked into it: the path is walked anew. The client sees no KindStale of
 // a directory that it never named by its number.
 func TestRenameIntoWhatVanished(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	mustPut(t, n, "a", []byte("here"))
 	from, err := n.locate(ctx, "box", "a")
@@ -542,6 +555,7 @@ func TestRenameIntoWhatVanished(t *testing.T) {
 // at the new one after it: that is no file of two names, of which a rename does
 // nothing, and it did not succeed.
 func TestRenameOfWhatMovedThere(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	newFile(t, n, a, "f", "one")
@@ -578,6 +592,7 @@ func TestRenameOfWhatMovedThere(t *testing.T) {
 // renamed to and fro, and replaced by one whose inode lives elsewhere, every listing
 // shows one name.
 func TestListIsOneLook(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 4)
 	a, b := apart(t, n)
 	newFile(t, n, a, "x", "one")

@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -27,6 +29,7 @@ func testConfig(t testing.TB) Config {
 		ChunkSize:    64 << 10,
 		LeasePeriod:  50 * time.Millisecond,
 		memTable:     16 << 20,
+		walSegment:   1 << 20, // every start reads the last one to its end
 		groups:       testGroups,
 		FS:           unsynced{roomy{vfs.OS()}},
 		Logger:       slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
@@ -126,9 +129,7 @@ func readAll(t testing.TB, r *Reader) []byte {
 }
 
 func randomBytes(seed int64, n int) []byte {
-	b := make([]byte, n)
-	rand.New(rand.NewSource(seed)).Read(b)
-	return b
+	return testrand.Bytes(uint64(seed), n)
 }
 
 func wantKind(t testing.TB, err error, k object.Kind) {
@@ -161,6 +162,7 @@ func keys(t testing.TB, n *Node, o ListOptions) (list []string) {
 }
 
 func TestPutAndGetOfEverySize(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	for i, size := range []int{0, 1, 4096, object.MaxInline, object.MaxInline + 1, 64 << 10, 64<<10 + 1, 300000, 20 << 20} {
 		key := fmt.Sprintf("a/b/%d", size)
@@ -178,6 +180,7 @@ func TestPutAndGetOfEverySize(t *testing.T) {
 }
 
 func TestReopenKeepsEverything(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -199,6 +202,7 @@ func TestReopenKeepsEverything(t *testing.T) {
 }
 
 func TestListIsInKeyOrder(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	for _, k := range []string{"a", "a-b", "a/x", "a/y/z", "a0", "b/c/d", "b//e", "z", "é"} {
 		mustPut(t, n, k, []byte(k))
@@ -233,6 +237,7 @@ func TestListIsInKeyOrder(t *testing.T) {
 }
 
 func TestWriteInPlace(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	root, err := n.Resolve(ctx, "box", "")
 	if err != nil {
@@ -298,6 +303,7 @@ func resized(b []byte, n int) []byte {
 }
 
 func TestReaderKeepsItsVersion(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	want := randomBytes(3, 500000)
 	o := mustPut(t, n, "f", want)
@@ -333,16 +339,34 @@ func countChunks(t testing.TB, n *Node) (count int) {
 	return count
 }
 
-func waitFor(t testing.TB, what string, ok func() bool) {
+// eventually polls until ok returns nil. The pause grows with the time waited: under the race
+// detector, frequent polling costs more than the work that it waits for.
+func eventually(t testing.TB, what string, ok func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(3 * time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
+	for start := time.Now(); ; time.Sleep(min(5*time.Millisecond+time.Since(start)/8, 500*time.Millisecond)) {
+		err := ok()
+		if err == nil {
+			return
+		}
+		if time.Since(start) > 4*time.Minute {
+			t.Fatalf("gave up waiting for %s: %v", what, err)
 		}
 	}
 }
 
+// waitFor is eventually for a condition that has no reason to report.
+func waitFor(t testing.TB, what string, ok func() bool) {
+	t.Helper()
+	eventually(t, what, func() error {
+		if !ok() {
+			return errors.New("the condition does not hold")
+		}
+		return nil
+	})
+}
+
 func TestBodyThatBreaksOffLeavesNothing(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	for _, size := range []int64{1000000, -1} {
 		body := io.MultiReader(bytes.NewReader(randomBytes(1, 500000)), errReader{io.ErrUnexpectedEOF})

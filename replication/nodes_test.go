@@ -36,6 +36,7 @@ func memberConfig(t testing.TB, id string) Config {
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.NodeID, cfg.API, cfg.Peer, cfg.LeasePeriod = id, "127.0.0.1:1", freeAddress(t), 30*time.Second
+	cfg.Partitions = 4 // forming a cluster moves each of them, which is most of a test's cost
 	return cfg
 }
 
@@ -122,15 +123,7 @@ func inForce(t testing.TB, n *Node, voters, replicas int) {
 		}
 		return nil
 	}
-	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		err := there()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %d replicas of every partition: %v", replicas, err)
-		}
-	}
+	eventually(t, fmt.Sprintf("%d replicas of every partition", replicas), there)
 }
 
 // settled waits until every partition has three replicas in force.

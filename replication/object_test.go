@@ -39,6 +39,7 @@ func wantOwner(t *testing.T, i *object.Inode) {
 }
 
 func TestPutInheritsFromAnotherPartition(t *testing.T) {
+	t.Parallel()
 	for name, cond := range map[string]func(was *object.Inode) Conditions{
 		"unconditional": func(*object.Inode) Conditions { return Conditions{} },
 		"any":           func(*object.Inode) Conditions { return Conditions{IfMatch: []string{"*"}} },
@@ -75,6 +76,7 @@ func TestPutInheritsFromAnotherPartition(t *testing.T) {
 // TestInheritedModeStandsStill: between the look at the old file and the swap
 // nobody changes its mode, or the new file would have one that was there before.
 func TestInheritedModeStandsStill(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	ino := strayFile(t, n)
 	r, err := n.propose(ctx, ino.Partition(), &namespace.Command{Prepare: &namespace.Prepare{Decider: object.Control,
@@ -99,6 +101,7 @@ func TestInheritedModeStandsStill(t *testing.T) {
 }
 
 func TestCrashWhileInheriting(t *testing.T) {
+	t.Parallel()
 	for crashAt := 1; ; crashAt++ {
 		crashed := crashOnce(t, crashOp{"put over a stray file", func(ctx context.Context, n *Node, tr crashTree) error {
 			if _, err := n.Put(ctx, "box", "a/moved", strings.NewReader("new"), PutOptions{Size: 3}); err != nil {
@@ -124,6 +127,7 @@ func TestCrashWhileInheriting(t *testing.T) {
 // TestPutsOfAStrayFile race PUTs, chmods and reads over a file whose inode
 // lives elsewhere at first.
 func TestPutsOfAStrayFile(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	strayFile(t, n)
 	var wg sync.WaitGroup

@@ -35,6 +35,7 @@ func patch(ctx context.Context, n *Node, key, data string) (*object.Inode, error
 }
 
 func TestRetriedChangeByPathFindsItsResultFirst(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	changes := map[string]func(ctx context.Context) (*object.Inode, error){
 		"append": func(ctx context.Context) (*object.Inode, error) { return patch(ctx, n, "d/k", "+") },
@@ -84,6 +85,7 @@ func TestRetriedChangeByPathFindsItsResultFirst(t *testing.T) {
 
 // A failure is a result too: it is kept whatever the path leads to by now.
 func TestRetriedChangeByPathKeepsItsRefusal(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	o := mustPut(t, n, "k", []byte("old"))
 	first, second := attempts(ctx)
@@ -96,6 +98,7 @@ func TestRetriedChangeByPathKeepsItsRefusal(t *testing.T) {
 // The first attempt's entry is on its way to one partition while its retry
 // resolves to another one: only one of them is applied.
 func TestLateAttemptIsFenced(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	f, g := newFile(t, n, a, "f", "f"), newFile(t, n, b, "g", "g")
@@ -144,6 +147,7 @@ func TestLateAttemptIsFenced(t *testing.T) {
 }
 
 func TestRetriesWhoseSubjectIsGone(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	body := randomBytes(1, 200000)
 	src := mustPut(t, n, "src", body)
@@ -203,6 +207,7 @@ func TestRetriesWhoseSubjectIsGone(t *testing.T) {
 // A retry whose body cannot be stored (a disk that filled up meanwhile) still
 // finds that the first attempt happened.
 func TestRetryWithoutRoomFindsItsResult(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	mustPut(t, n, "log", []byte("old"))
 	log, err := n.Resolve(ctx, "box", "log")
@@ -249,6 +254,7 @@ func TestRetryWithoutRoomFindsItsResult(t *testing.T) {
 // TestDoubtOutlivesLaterRefusals: an entry of unknown outcome may come late, whatever its
 // change came to afterwards: that is not told as certain, and what the entry names stays.
 func TestDoubtOutlivesLaterRefusals(t *testing.T) {
+	t.Parallel()
 	n, _ := newNode(t)
 	body := randomBytes(7, 200_000)
 	var late []byte
@@ -300,6 +306,7 @@ func TestDoubtOutlivesLaterRefusals(t *testing.T) {
 // know it yet, in which the first attempt is still on its way. Its retry is not told that
 // the session has ended (that would mean: never) before that partition has said so, too.
 func TestEndedSessionIsFencedEverywhere(t *testing.T) {
+	t.Parallel()
 	n := lockNode(t)
 	x, _ := apart(t, n)
 	f := newFile(t, n, x, "f", "x").ID
@@ -362,6 +369,7 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 // node proposes it again under one of its own, and tells what the first one came to: a PUT on the condition that
 // nothing is there is not refused because of itself.
 func TestLostAnswerWithoutAToken(t *testing.T) {
+	t.Parallel()
 	n := twoNodes(t, func(_ int, cfg *Config) { cfg.Partitions, cfg.Logger = 4, nil })[0]
 	waitFor(t, "the first node to know the second", func() bool { return !n.alone.Load() })
 	lost := 0

@@ -37,6 +37,7 @@ func (d *smallDisk) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 // leads, and its replicas stand aside; everybody, it too, writes and reads as before. With a second
 // one full nothing grows any more, and deleting goes on. With room again all have everything.
 func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
+	t.Parallel()
 	disks := []*smallDisk{{FS: roomy{vfs.OS()}}, {FS: roomy{vfs.OS()}}, {FS: roomy{vfs.OS()}}}
 	nodes := members(t, 3, func(i int, cfg *Config) { cfg.Partitions, cfg.Logger, cfg.FS = 4, nil, disks[i] })
 	inForce(t, nodes[0], 3, 3)
@@ -106,6 +107,7 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 // TestFullNodeIsNeeded: a node stands aside because its disk is full, and then another one of the three ends. What
 // it had refused it takes after all: otherwise nobody could read, or delete to make room.
 func TestFullNodeIsNeeded(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: roomy{vfs.OS()}}
 	nodes := members(t, 3, func(i int, cfg *Config) {
 		if cfg.Partitions, cfg.Logger = 4, nil; i == 2 {
@@ -142,6 +144,7 @@ func TestFullNodeIsNeeded(t *testing.T) {
 // its voters is at its reserve, whoever leads and wherever it is proposed; what is there is
 // read and deleted, and when there is room again all goes on.
 func TestFullVoterStopsGrowth(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: roomy{vfs.OS()}}
 	nodes := twoNodes(t, func(i int, cfg *Config) {
 		cfg.Partitions, cfg.Logger = 4, nil
@@ -186,6 +189,7 @@ func TestFullVoterStopsGrowth(t *testing.T) {
 
 // TestFullNewsEnds: a node that says nothing any more holds nobody up.
 func TestFullNewsEnds(t *testing.T) {
+	t.Parallel()
 	var p peers
 	p.isFull("n2", true)
 	if !p.fullAt("n2") || p.fullAt("n3") || !p.some.Load() {
@@ -204,6 +208,7 @@ func TestFullNewsEnds(t *testing.T) {
 // TestFullDataDisk: a node whose data disks are at their reserve takes no new chunks from
 // others: who puts hears that there is no space, and what is there stays readable.
 func TestFullDataDisk(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: roomy{vfs.OS()}}
 	nodes := twoNodes(t, func(_ int, cfg *Config) { cfg.FS, cfg.Partitions, cfg.Logger = disk, 4, nil })
 	body := randomBytes(1, 200_000)
@@ -230,6 +235,7 @@ func TestFullDataDisk(t *testing.T) {
 // TestNearlyFullNodeGetsNothing: a fourth node whose disk for chunks is nearly full gets neither partitions nor chunk
 // groups while three others have room, and says so. With room it gets its share.
 func TestNearlyFullNodeGetsNothing(t *testing.T) {
+	t.Parallel()
 	disk := &smallDisk{FS: roomy{vfs.OS()}}
 	op := chunk.OpUsage
 	disk.full.Store(&op)
@@ -264,6 +270,7 @@ func TestNearlyFullNodeGetsNothing(t *testing.T) {
 // goes on: every node reads what was written last, wherever that was, also when the clock is
 // right again.
 func TestClocksApart(t *testing.T) {
+	t.Parallel()
 	heard := &warnings{}
 	var off atomic.Int64
 	off.Store(int64(time.Hour))
@@ -341,6 +348,7 @@ func TestClocksApart(t *testing.T) {
 // TestSweepWithClockAhead: what a coordinator left whose clock is an hour ahead does not
 // stay for an hour, nor is what one began whose clock is behind settled at first sight.
 func TestSweepWithClockAhead(t *testing.T) {
+	t.Parallel()
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			var ahead atomic.Int64
@@ -392,6 +400,7 @@ func TestSweepWithClockAhead(t *testing.T) {
 
 // TestSessionsStayWhileClocksDisagree: a leader whose clock is days ahead ends none.
 func TestSessionsStayWhileClocksDisagree(t *testing.T) {
+	t.Parallel()
 	var ahead atomic.Int64
 	cfg := testConfig(t)
 	cfg.clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,6 +29,7 @@ func longLeases(t *testing.T) (*Node, context.Context) {
 // A reader whose pin does not hold any more, whatever its clock says, ends: what
 // was reclaimed under it looks like holes, and must not be answered as zeros.
 func TestReaderWithoutItsPinEnds(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	d := mkdirs(t, n, "a")
 	f := newFile(t, n, d, "f", "")
@@ -77,6 +79,7 @@ func TestReaderWithoutItsPinEnds(t *testing.T) {
 
 // Who says where it will read first learns from one view where those bytes are; what it reads is the same.
 func TestRangeThatComesWithTheRecord(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	o := mustPut(t, n, "f", nil)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -91,7 +94,7 @@ func TestRangeThatComesWithTheRecord(t *testing.T) {
 	}
 	size := int64(len(model))
 	known := 0
-	for range 200 {
+	for range need.Size(50, 200) {
 		from := rnd.Int64N(size)
 		r, err := n.OpenInodeAt(ctx, o.Inode.ID, from, from+1+rnd.Int64N(size))
 		if err != nil {
@@ -115,6 +118,7 @@ func TestRangeThatComesWithTheRecord(t *testing.T) {
 // An open file that is written over again and again keeps what is in force, not
 // every version that it ever had.
 func TestOpenFileKeepsNoOldVersions(t *testing.T) {
+	t.Parallel()
 	n, ctx := longLeases(t)
 	d := mkdirs(t, n, "a")
 	f := newFile(t, n, d, "f", "")
@@ -139,6 +143,7 @@ func TestOpenFileKeepsNoOldVersions(t *testing.T) {
 // A hold on a file without a name is answered by the log: what was found to be
 // garbage before it is spared, however late the entry comes.
 func TestHoldAgainstALateReclaim(t *testing.T) {
+	t.Parallel()
 	n, ctx := longLeases(t)
 	d := mkdirs(t, n, "a")
 	f, g := newFile(t, n, d, "f", "kept"), newFile(t, n, d, "g", "gone")
@@ -182,6 +187,7 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 
 // What becomes garbage in a row is reclaimed by few entries: whoever writes meanwhile waits for the fsync of each.
 func TestGarbageSharesEntries(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	d := mkdirs(t, n, "a")
 	const files = 300
@@ -210,6 +216,7 @@ func TestGarbageSharesEntries(t *testing.T) {
 
 // Files are held though others that are reported with them live in a partition without a leader.
 func TestHoldsBesideALostPartition(t *testing.T) {
+	t.Parallel()
 	nodes := nodesOf(t, 3, 1, 8)
 	n, ctx := nodes[0], t.Context()
 	mkBox(t, n, "box", object.DefaultScheme)

@@ -21,7 +21,7 @@ type powerModel struct {
 
 // powerFile is a file; two names of one file share it.
 type powerFile struct {
-	data  []byte
+	data  []byte // shared with the clones of the model: replace it, never modify it
 	xattr string
 	mode  uint32
 }
@@ -31,7 +31,7 @@ func (m *powerModel) clone() *powerModel {
 	twin := map[*powerFile]*powerFile{}
 	for name, f := range m.files {
 		if twin[f] == nil {
-			twin[f] = &powerFile{slices.Clone(f.data), f.xattr, f.mode}
+			twin[f] = &powerFile{f.data, f.xattr, f.mode}
 		}
 		out.files[name] = twin[f]
 	}
@@ -40,10 +40,10 @@ func (m *powerModel) clone() *powerModel {
 
 // write puts bytes at an offset, growing the file.
 func (f *powerFile) write(off int, b []byte) {
-	if need := off + len(b); need > len(f.data) {
-		f.data = resized(f.data, need)
-	}
-	copy(f.data[off:], b)
+	data := make([]byte, max(len(f.data), off+len(b)))
+	copy(data, f.data)
+	copy(data[off:], b)
+	f.data = data
 }
 
 // moveDir renames a directory with what is under it.

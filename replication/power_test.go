@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -238,9 +239,10 @@ func TestPowerCut(t *testing.T) {
 			powerCutInRecovery(t, op, recovery[op], all)
 		})
 	}
-	step, first := all/8, 1+rand.Intn(all/8)
+	rnd := powerSeed(t)
+	step, first := all/8, 1+rnd.Intn(all/8)
 	if need.Full() {
-		step, first = 4, 1+rand.Intn(4)
+		step, first = 4, 1+rnd.Intn(4)
 	}
 	for at := first; at <= all; at += step {
 		t.Run(fmt.Sprintf("call/%d", at), func(t *testing.T) {
@@ -256,9 +258,7 @@ func TestPowerCut(t *testing.T) {
 
 // powerSeed is chance that a log tells how to have again.
 func powerSeed(t *testing.T) *rand.Rand {
-	seed := rand.Int63()
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewSource(seed))
+	return rand.New(rand.NewSource(int64(testrand.Seed(t))))
 }
 
 // powerCutAt cuts in the middle of one of the calls with a label. Which calls

@@ -144,7 +144,7 @@ func (c *powerClient) truncate(name string, size int) step {
 func (c *powerClient) punch(name string, off, size int) step {
 	return c.on(name, func(f *powerFile) {
 		if off < len(f.data) {
-			clear(f.data[off:min(off+size, len(f.data))])
+			f.write(off, make([]byte, min(size, len(f.data)-off)))
 		}
 	}, func(ctx context.Context, ino object.InodeID) error {
 		_, err := c.n.Punch(ctx, ino, int64(off), int64(size), false)
@@ -256,7 +256,7 @@ func (c *powerClient) copyTo(from, to string) step {
 	return func(ctx context.Context) error {
 		return c.do(func(m *powerModel) {
 			f := m.files[from]
-			m.files[to] = &powerFile{data: bytes.Clone(f.data), xattr: f.xattr, mode: f.mode}
+			m.files[to] = &powerFile{data: f.data, xattr: f.xattr, mode: f.mode}
 		}, func() error {
 			_, err := c.n.Copy(ctx, "box", c.key(from), "box", c.key(to), CopyOptions{})
 			return err

@@ -8,6 +8,7 @@ import (
 )
 
 func TestDeadline(t *testing.T) {
+	t.Parallel()
 	d := &deadline{Context: t.Context(), after: time.Millisecond}
 	select {
 	case <-d.Done():

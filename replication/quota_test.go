@@ -34,7 +34,7 @@ func wantUsage(t *testing.T, n *Node, bucket string, want BucketUsage) {
 			t.Logf("it holds %+v", last)
 		}
 	}()
-	patiently(t, fmt.Sprintf("%s to hold %+v", bucket, want), func() bool {
+	waitFor(t, fmt.Sprintf("%s to hold %+v", bucket, want), func() bool {
 		last = used(t, n, bucket)
 		return last == want
 	})
@@ -47,6 +47,7 @@ func putSize(n *Node, ctx context.Context, bucket, key string, size int) error {
 
 // TestUsageOfBuckets: whatever happens to files and directories, wherever they live, their bucket's usage follows.
 func TestUsageOfBuckets(t *testing.T) {
+	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 8)
 	n, ctx := nodes[0], t.Context()
 	mkBox(t, n, "one", object.DefaultScheme)
@@ -100,7 +101,7 @@ func TestUsageOfBuckets(t *testing.T) {
 		must(n.Delete(ctx, "two", key, Conditions{}))
 	}
 	wantUsage(t, n, "two", BucketUsage{})
-	patiently(t, "a clean check", func() bool {
+	waitFor(t, "a clean check", func() bool {
 		r, err := n.Check(ctx)
 		must(err)
 		for _, p := range r.Problems {
@@ -114,6 +115,7 @@ func TestUsageOfBuckets(t *testing.T) {
 
 // TestQuota: what would take a bucket over its quota is refused, exactly, and nothing else is.
 func TestQuota(t *testing.T) {
+	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 8)
 	n, ctx := nodes[0], t.Context()
 	mkBox(t, n, "box", object.DefaultScheme)
@@ -183,6 +185,7 @@ func TestQuota(t *testing.T) {
 // TestQuotaUnderConcurrency: many who write at once, through all nodes, fill a quota and do not pass it by more
 // than what the other nodes have under way; what was refused is not there.
 func TestQuotaUnderConcurrency(t *testing.T) {
+	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 8)
 	ctx := t.Context()
 	mkBox(t, nodes[0], "box", object.DefaultScheme)
@@ -191,7 +194,7 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range nodes { // each is to know it
-		patiently(t, "the quota at every node", func() bool { b, err := n.Bucket(ctx, "box"); return err == nil && b.Quota.Bytes != 0 })
+		waitFor(t, "the quota at every node", func() bool { b, err := n.Bucket(ctx, "box"); return err == nil && b.Quota.Bytes != 0 })
 	}
 	var g errgroup.Group
 	g.SetLimit(9)

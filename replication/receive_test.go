@@ -14,6 +14,7 @@ import (
 // with io.EOF, one byte at a time, or short; the length declared may be right,
 // too small, too large or unknown. What is stored never depends on that.
 func TestBodiesByHowTheirReaderEnds(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	readers := map[string]func(io.Reader) io.Reader{
 		"plain": func(r io.Reader) io.Reader { return r }, "eof with data": iotest.DataErrReader,

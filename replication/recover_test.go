@@ -102,6 +102,7 @@ func closeAll(t testing.TB, nodes ...*Node) {
 // TestRecoverOneOfThree: two of three nodes are lost for good. What the third has is
 // there, new nodes join and replicate it, and the lost ones are told why they are refused.
 func TestRecoverOneOfThree(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -181,6 +182,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 // TestRecoverKilled: a node whose memtables were lost with its process is recovered as one
 // that was stopped, from its log.
 func TestRecoverKilled(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -213,6 +215,7 @@ func TestRecoverKilled(t *testing.T) {
 
 // TestRecoverRefused: a plan is for the stores as their reports have them.
 func TestRecoverRefused(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := openNode(t, cfg)
 	closeAll(t, n)
@@ -240,6 +243,7 @@ func TestRecoverRefused(t *testing.T) {
 // of a partition. The two that are left go on together: what one of them lacks it gets from the
 // other, the lost partition begins empty, and what is in the others is there.
 func TestRecoverSeveral(t *testing.T) {
+	t.Parallel()
 	nodes := members(t, 5, nil)
 	n1 := nodes[0]
 	if _, err := n1.CreateBucket(t.Context(), "box", "me"); err != nil {

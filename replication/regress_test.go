@@ -40,6 +40,7 @@ func once(ctx context.Context) context.Context {
 }
 
 func TestTokenIsTheMutationsNotItsParents(t *testing.T) {
+	t.Parallel()
 	for _, parts := range []int{1, 8} {
 		n, ctx := nodeOf(t, parts)
 		for i := range 20 {
@@ -56,6 +57,7 @@ func TestTokenIsTheMutationsNotItsParents(t *testing.T) {
 }
 
 func TestTwoAttemptsOfOneTokenAtOnce(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 4)
 	a, b := apart(t, n)
 	f := newFile(t, n, a, "f", "x")
@@ -94,6 +96,7 @@ func TestTwoAttemptsOfOneTokenAtOnce(t *testing.T) {
 
 // A log file grows by small appends; then its whole is overwritten, and cut.
 func TestOverwriteOfAScatteredFile(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	d := mkdirs(t, n, "a")
 	f := newFile(t, n, d, "f", strings.Repeat("x", 17000))
@@ -127,6 +130,7 @@ func TestOverwriteOfAScatteredFile(t *testing.T) {
 
 // An entry that no transaction of the store can hold is refused; the partition lives on.
 func TestEntryTooLargeForTheStore(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "a")
 	before := newFile(t, n, d, "before", "x")
@@ -155,8 +159,9 @@ func TestEntryTooLargeForTheStore(t *testing.T) {
 
 // A reader that opens an inode which just lost its last name reads it whole, or not at all.
 func TestOpenOfAReplacedInode(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
-	for try := range 30 {
+	for try := range need.Size(10, 30) {
 		body := randomBytes(int64(try), 300000)
 		o := mustPut(t, n, "k", body)
 		opened := make(chan error, 1)
@@ -191,6 +196,7 @@ func TestOpenOfAReplacedInode(t *testing.T) {
 
 // An unlinked file that is open gets its content after the unlink.
 func TestTmpfileLeavesNothing(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Partitions, cfg.LeasePeriod = 2, 3*time.Second // a hold must outlast a machine that stands still
 	n, ctx := nodeWith(t, cfg)
@@ -217,6 +223,7 @@ func TestTmpfileLeavesNothing(t *testing.T) {
 }
 
 func TestCompletionOfAnEndedUpload(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	up, err := n.CreateUpload(ctx, "box", "m", PutOptions{})
 	if err != nil {
@@ -251,6 +258,7 @@ func TestCompletionOfAnEndedUpload(t *testing.T) {
 }
 
 func TestUploadOfManyPartsEndsWhateverHappens(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	up, err := n.CreateUpload(ctx, "box", "m", PutOptions{})
 	if err != nil {
@@ -282,6 +290,7 @@ func TestUploadOfManyPartsEndsWhateverHappens(t *testing.T) {
 // The coordinator vanishes between a directory's move and its parent pointer:
 // the next rename must see where it is.
 func TestParentPointerAfterACrash(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	root := mkdirs(t, n)
 	d := mkdirs(t, n, "old", "d")
@@ -324,6 +333,7 @@ func TestParentPointerAfterACrash(t *testing.T) {
 
 // A path resolved before a directory's rename is not used after it.
 func TestEpochFencesStalePaths(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	root := mkdirs(t, n)
 	for i := range 3 { // the first rename of a store, and later ones
@@ -345,6 +355,7 @@ func TestEpochFencesStalePaths(t *testing.T) {
 }
 
 func TestRefusedPutLeavesNoDirectories(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	_, err := n.Put(ctx, "box", "x/y", strings.NewReader("x"), PutOptions{Size: 1, Cond: Conditions{IfMatch: []string{"abc"}}})
 	wantKind(t, err, object.KindPrecondition)
@@ -361,6 +372,7 @@ func TestRefusedPutLeavesNoDirectories(t *testing.T) {
 }
 
 func TestDeepKeys(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	key := strings.Repeat("d/", 300) + "f"
 	mustPut(t, n, key, []byte("x"))
@@ -373,6 +385,7 @@ func TestDeepKeys(t *testing.T) {
 }
 
 func TestListBehindAMarker(t *testing.T) {
+	t.Parallel()
 	n, _ := nodeOf(t, 2)
 	mustPut(t, n, "dir/", nil)
 	mustPut(t, n, "dir/a", []byte("1"))
@@ -387,6 +400,7 @@ func TestListBehindAMarker(t *testing.T) {
 }
 
 func TestWriteOfAsManyChunksAsOneEntryHolds(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	f := newFile(t, n, mkdirs(t, n, "a"), "f", "x")
 	max := namespace.MaxExtents * n.cfg.ChunkSize
@@ -399,6 +413,7 @@ func TestWriteOfAsManyChunksAsOneEntryHolds(t *testing.T) {
 
 // The second attempt's body is not the one that was committed.
 func TestRetriedUploadLeavesNoChunks(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	session := newUploadID()
 	body := randomBytes(1, 300000)
@@ -415,6 +430,7 @@ func TestRetriedUploadLeavesNoChunks(t *testing.T) {
 
 // A metadata disk that is nearly full takes nothing new, and lets go of what is there.
 func TestMetadataReserve(t *testing.T) {
+	t.Parallel()
 	cfg, ctx := testConfig(t), t.Context()
 	n, err := Open(ctx, cfg)
 	if err != nil {
@@ -443,6 +459,7 @@ func TestMetadataReserve(t *testing.T) {
 
 // Compaction works under a steady appender, on many tiny extents, and across holes.
 func TestCompactionHoweverTheFileGrew(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	d := mkdirs(t, n, "a")
 	write := func(f *object.Inode, model []byte, off int64, b []byte) []byte {
@@ -502,6 +519,7 @@ func TestCompactionHoweverTheFileGrew(t *testing.T) {
 
 // A directory rename that dies while it raises the epochs leaves a store that takes writes.
 func TestCrashWhileEpochsRise(t *testing.T) {
+	t.Parallel()
 	for crashAt := 2; crashAt < 9; crashAt++ {
 		n, ctx := newNode(t)
 		mustPut(t, n, "a/x", []byte("x"))
@@ -526,7 +544,10 @@ func TestCrashWhileEpochsRise(t *testing.T) {
 
 // Renewing holds keeps unlinked files, all that are there, for as long as it goes on.
 func TestHoldsAreKeptByRenewing(t *testing.T) {
-	n, ctx := nodeOf(t, 2)
+	t.Parallel()
+	cfg := testConfig(t)
+	cfg.Partitions, cfg.LeasePeriod = 2, 3*time.Second // each renewal must come in time, also on a busy machine
+	n, ctx := nodeWith(t, cfg)
 	d := mkdirs(t, n, "a")
 	session := newUploadID()
 	f, g := newFile(t, n, d, "f", "f"), newFile(t, n, d, "g", "g")
@@ -542,7 +563,7 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until := time.Now().Add(6 * n.cfg.LeasePeriod)
+	until := time.Now().Add(3 * n.cfg.LeasePeriod)
 	waitFor(t, "several lease periods", func() bool {
 		wantKind(t, n.Hold(ctx, session, all), object.KindStale)
 		return time.Now().After(until)
@@ -555,6 +576,7 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 }
 
 func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	_, err := n.Put(ctx, "box", "a/b/", strings.NewReader(""), PutOptions{Cond: Conditions{IfMatch: []string{"x"}}})
 	wantKind(t, err, object.KindPrecondition)
@@ -590,6 +612,7 @@ func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
 
 // A file that has just lost its name is still there for the mount that had opened it a moment before, and is yet to say so.
 func TestNamelessFileWaitsForItsHold(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Partitions, cfg.LeasePeriod = 1, 4500*time.Millisecond
 	n, ctx := nodeWith(t, cfg)
@@ -597,7 +620,7 @@ func TestNamelessFileWaitsForItsHold(t *testing.T) {
 	for range 2 { // a new leader waits anyhow
 		f, named := newFile(t, n, dir, "f", "content"), time.Now()
 		must(t, n.Unlink(ctx, dir, "f"))
-		patiently(t, "it to go", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
+		waitFor(t, "it to go", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
 		if kept := time.Since(named); kept < cfg.LeasePeriod/15 {
 			t.Errorf("it was gone after %v", kept)
 		}

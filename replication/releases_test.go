@@ -50,6 +50,7 @@ func speaking(t *testing.T, cfg Config, lowest, highest uint64) (*Node, error) {
 // new; it says who has to be upgraded, and the cluster goes on without it. What it has is
 // still there when the right release is started on it. Releases that share a version mix.
 func TestOtherReleases(t *testing.T) {
+	t.Parallel()
 	wrote := objects{}
 	nodes := trioOf(t, wrote, 9)
 	first := nodes[0]

@@ -12,6 +12,7 @@ import (
 )
 
 func TestStorable(t *testing.T) {
+	t.Parallel()
 	three, coded := copies.Scheme{Data: 1, Parity: 2}, copies.Scheme{Data: 4, Parity: 2}
 	for _, c := range []struct {
 		room   []uint64
@@ -38,6 +39,7 @@ func TestStorable(t *testing.T) {
 
 // Reserved room is its session's alone, at whatever node others ask; writes use it up, and what is not renewed lapses.
 func TestReservations(t *testing.T) {
+	t.Parallel()
 	const kib = 1 << 10
 	nodes := nodesOf(t, 3, 3, 4)
 	n := nodes[0]
@@ -47,7 +49,7 @@ func TestReservations(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range nodes {
-		patiently(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes > 0 })
+		waitFor(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes > 0 })
 	}
 	file := newFile(t, n, b.Root, "file", "").ID
 	session := func() func() context.Context {
@@ -66,7 +68,7 @@ func TestReservations(t *testing.T) {
 		t.Helper()
 		var got Reservation
 		defer func() { t.Logf("asked for %d to %d: %+v", least, most, got) }()
-		patiently(t, "the answer", func() bool { got = reserve(ctx(), n, least, most); return got == want }) // nodes of a busy machine answer late
+		waitFor(t, "the answer", func() bool { got = reserve(ctx(), n, least, most); return got == want }) // nodes of a busy machine answer late
 	}
 	write := func(size int) error {
 		_, _, err := n.Write(mine(), file, 0, bytes.NewReader(make([]byte, size)), WriteOptions{Size: int64(size), Append: true})
@@ -90,7 +92,7 @@ func TestReservations(t *testing.T) {
 		}
 	}
 	until(time.Now().Add(time.Hour)) // however slow this machine is
-	patiently(t, "another session to be refused", func() bool {
+	waitFor(t, "another session to be refused", func() bool {
 		defer func() { reserve(theirs(), nodes[1], 0, 0) }()
 		return reserve(theirs(), nodes[1], 41*kib, 41*kib) == Reservation{Quota: true, Contested: true}
 	})
@@ -134,6 +136,7 @@ func TestReservations(t *testing.T) {
 
 // A node whose last sum of a bucket was far from the end does not overlook a reservation of the last room.
 func TestReservationAfterPlenty(t *testing.T) {
+	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 4)
 	mkBox(t, nodes[0], "box", object.DefaultScheme)
 	bound := func(bytes int64) Bucket {
@@ -142,7 +145,7 @@ func TestReservationAfterPlenty(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			patiently(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes == bytes })
+			waitFor(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes == bytes })
 		}
 		return b
 	}
@@ -164,6 +167,7 @@ func TestReservationAfterPlenty(t *testing.T) {
 }
 
 func TestReservationsAreBounded(t *testing.T) {
+	t.Parallel()
 	var rs reservations
 	for bucket := range object.InodeID(maxReservations/maxOfABucket + 1) {
 		granted := 0

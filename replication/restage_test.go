@@ -56,6 +56,7 @@ func splice(f *object.Inode, sp namespace.Splice) *namespace.Command {
 }
 
 func TestFileOfManyPiecesIsCutAndOverwrittenWhole(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
 	const few, many = 700, 17000 // more than one entry may replace
@@ -119,6 +120,7 @@ func TestFileOfManyPiecesIsCutAndOverwrittenWhole(t *testing.T) {
 
 // Whoever vanishes at any entry of it leaves the old content or the new one.
 func TestCrashWhileAFileOfManyPiecesIsCut(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
 	f, model := perforate(t, n, d, "f", 2000)
@@ -156,6 +158,7 @@ func TestCrashWhileAFileOfManyPiecesIsCut(t *testing.T) {
 
 // What others write meanwhile, in front of the cut, is not lost.
 func TestWritersWhileAFileOfManyPiecesIsCut(t *testing.T) {
+	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
 	f, model := perforate(t, n, d, "f", 2000)

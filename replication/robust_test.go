@@ -145,6 +145,7 @@ func TestRecordsOfOnlyReplicas(t *testing.T) {
 // TestOneOpeningAtATime: an opening that was given up goes on until the disk answers;
 // until then the replica is neither opened again nor dropped.
 func TestOneOpeningAtATime(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	faulty := vfs.NewFaulty(roomy{vfs.OS()})
 	cfg.FS = faulty
@@ -170,6 +171,7 @@ func TestOneOpeningAtATime(t *testing.T) {
 		return err
 	}
 	try("the disk hangs", open)
+	waitFor(t, "the opening to reach the disk", func() bool { return faulty.Count("group.id") > before })
 	try("a second opening", open)
 	try("dropping what is being opened", func(ctx context.Context) error { return h.Drop(ctx, p.id, id) })
 	if got := faulty.Count("group.id") - before; got != 1 {
@@ -219,6 +221,7 @@ func (w *warnings) forget() {
 // TestStopWarnsOfNothing: a node that stops while its steward looks around does not
 // complain about itself.
 func TestStopWarnsOfNothing(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	faulty := vfs.NewFaulty(roomy{vfs.OS()})
 	heard := &warnings{}
@@ -283,6 +286,7 @@ func files(t testing.TB, nodes ...*Node) (list []object.ChunkID) {
 // TestAuditSparesUploadsElsewhere: an upload in flight at one node survives an audit at
 // the one that keeps its chunks; what nobody uploads any more goes.
 func TestAuditSparesUploadsElsewhere(t *testing.T) {
+	t.Parallel()
 	nodes := twoNodes(t, nil)
 	a, b := nodes[0], nodes[1]
 	audit := func() {

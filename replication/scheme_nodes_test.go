@@ -28,6 +28,7 @@ func stateOf(nodes, holders int) *control.State {
 }
 
 func TestHowManyNodesASchemeNeeds(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		nodes    int
 		storage  string
@@ -55,6 +56,7 @@ func TestHowManyNodesASchemeNeeds(t *testing.T) {
 }
 
 func TestShardsWaitForTheirHolders(t *testing.T) {
+	t.Parallel()
 	for holders, want := range map[int]bool{1: false, 2: false, 3: true} {
 		err := spreadOut(stateOf(3, holders), mustScheme(t, "rs:2+1"))
 		if (err == nil) != want || err != nil && !object.IsKind(err, object.KindUnavailable) {

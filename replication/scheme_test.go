@@ -144,6 +144,7 @@ func writers(t *testing.T, n *Node, bucket string, body []byte) (made map[string
 
 // TestEveryWriteHasItsBucketsScheme: whichever way the bytes came.
 func TestEveryWriteHasItsBucketsScheme(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	body, two := randomBytes(1, 300_000), mustScheme(t, "replicated:2")
 	mkBox(t, n, "twice", two)
@@ -174,6 +175,7 @@ func TestEveryWriteHasItsBucketsScheme(t *testing.T) {
 
 // TestSchemesThatCannotBe: the error tells how many nodes there are, and nothing is made.
 func TestSchemesThatCannotBe(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	for _, text := range []string{"rs:4+2", "rs:2+1", "replicated:4"} {
 		s := mustScheme(t, text)
@@ -198,6 +200,7 @@ func TestSchemesThatCannotBe(t *testing.T) {
 // scheme, whether it is written, linked, sparse, half uploaded or on its way meanwhile;
 // so does what is copied or renamed from another bucket, and a restart goes on.
 func TestDataFollowsTheSetting(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n, err := Open(context.Background(), cfg)
 	if err != nil {
@@ -341,6 +344,7 @@ func oldChunks(t *testing.T, n *Node, s object.Scheme) (count int) {
 // TestNoWriteIsLostToARewrite: files that are written all the time while their
 // bucket's setting goes to and fro have what was written last, and end up as it says.
 func TestNoWriteIsLostToARewrite(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	const files, size, writes = 3, 400_000, 60
 	schemes := []object.Scheme{mustScheme(t, "replicated:2"), object.DefaultScheme, mustScheme(t, "replicated:1")}
@@ -411,6 +415,7 @@ func strays(t *testing.T, n *Node) {
 // TestARewriteGoesOnWhereItFailed: a third of its entries come to nothing, or nobody
 // knows what they came to; two leaders drive it at once, as after a change.
 func TestARewriteGoesOnWhereItFailed(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	two := mustScheme(t, "replicated:2")
 	bodies := map[string][]byte{}
@@ -470,6 +475,7 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 // TestRewritesOfLargeRecords: names whose records together are more than an entry can
 // write again; and of a bucket that goes meanwhile nothing is left.
 func TestRewritesOfLargeRecords(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	two := mustScheme(t, "replicated:2")
 	b, err := n.Bucket(ctx, "box")

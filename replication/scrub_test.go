@@ -15,6 +15,7 @@ import (
 
 // TestScrubGoesOn: a scrub that a stop ended goes on at the next start, where it was; and when it ended is known after the one after that.
 func TestScrubGoesOn(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := openNode(t, cfg)
 	if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -59,6 +60,7 @@ func (b badSector) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) 
 
 // TestUnreadableChunk: a file that the disk cannot read is replaced, and those behind it are scrubbed all the same.
 func TestUnreadableChunk(t *testing.T) {
+	t.Parallel()
 	var bad atomic.Value
 	nodes := members(t, 3, func(_ int, cfg *Config) { cfg.FS = badSector{cfg.FS, &bad} })
 	n := nodes[0]
@@ -88,6 +90,7 @@ func TestUnreadableChunk(t *testing.T) {
 
 // TestBacklog: all that is to be repaired is counted, not only what is on its way; and a loss stays told while nobody can look again.
 func TestBacklog(t *testing.T) {
+	t.Parallel()
 	nodes := trioOf(t, objects{}, 10)
 	n, list := nodes[2], liveChunks(t, nodes[0])
 	rate := func(to int64) {

@@ -29,6 +29,7 @@ func opened(t *testing.T, cfg Config) (secret, token string, err error) {
 }
 
 func TestTheSecretIsMadeOnceAndKept(t *testing.T) {
+	t.Parallel()
 	// All addresses of this machine: others could come.
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "0.0.0.0:0", Advertise: "127.0.0.1"}
 	path := filepath.Join(cfg.MetadataPath, secretName)
@@ -74,6 +75,7 @@ func TestTheSecretIsMadeOnceAndKept(t *testing.T) {
 
 // A cluster on loopback that asks for credentials has a secret from the start, or the port for nodes would ask nobody.
 func TestAClosedClusterHasASecretOnLoopback(t *testing.T) {
+	t.Parallel()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0", Closed: true}
 	first, token, err := opened(t, cfg)
 	if err != nil || first == "" || token != first {
@@ -86,6 +88,7 @@ func TestAClosedClusterHasASecretOnLoopback(t *testing.T) {
 
 // On loopback a cluster has no secret until it is given one; then it keeps that.
 func TestSecretsThatAreGiven(t *testing.T) {
+	t.Parallel()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0"}
 	if s, token, err := opened(t, cfg); err != nil || s != "" || token != "" {
 		t.Fatalf("on loopback: secret %q, token %q, %v", s, token, err)
@@ -128,6 +131,7 @@ func TestSecretsThatAreGiven(t *testing.T) {
 // What was changed last counts: a text that a node is given at every start does not bring back
 // what was taken out of the file; another text does count. No copy keeps what is out of use.
 func TestTheSecretThatWasChangedLast(t *testing.T) {
+	t.Parallel()
 	first, second, third := transport.NewSecret().Reveal(), transport.NewSecret().Reveal(), transport.NewSecret().Reveal()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0", Secret: first}
 	file := filepath.Join(cfg.MetadataPath, secretName)
@@ -166,6 +170,7 @@ func TestTheSecretThatWasChangedLast(t *testing.T) {
 
 // A text that was given before is news after a start that was given a file.
 func TestASecretAsTextAfterAFile(t *testing.T) {
+	t.Parallel()
 	first, second := transport.NewSecret().Reveal(), transport.NewSecret().Reveal()
 	file := filepath.Join(t.TempDir(), "secrets")
 	if err := os.WriteFile(file, []byte(second+"\n"), 0o600); err != nil {
@@ -182,6 +187,7 @@ func TestASecretAsTextAfterAFile(t *testing.T) {
 
 // A file that is not there yet is made by the node that founds the cluster, and by no other.
 func TestTheFounderMakesTheSecretsFile(t *testing.T) {
+	t.Parallel()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0", SecretFile: filepath.Join(t.TempDir(), "secret")}
 	joins := cfg
 	joins.MetadataPath, joins.StoragePaths, joins.Join = t.TempDir(), []string{t.TempDir()}, []string{"127.0.0.1:1"}
@@ -204,6 +210,7 @@ func TestTheFounderMakesTheSecretsFile(t *testing.T) {
 }
 
 func TestJoiningOffLoopbackNeedsTheSecret(t *testing.T) {
+	t.Parallel()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0", Join: []string{"192.0.2.1:8080"}}
 	if _, _, err := opened(t, cfg); !object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), "--cluster-secret-file") {
 		t.Errorf("%v", err)
@@ -215,6 +222,7 @@ func TestJoiningOffLoopbackNeedsTheSecret(t *testing.T) {
 }
 
 func TestAddressesThatOthersReach(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ host, want string }{{"node1", "node1:80"}, {"node1:90", "node1:90"}, {"::1", "[::1]:80"}, {"[::1]", "[::1]:80"}, {"[::1]:90", "[::1]:90"}} {
 		if got := reachedAt(c.host, 80); got != c.want {
 			t.Errorf("%s: %s, want %s", c.host, got, c.want)
@@ -236,6 +244,7 @@ func TestAddressesThatOthersReach(t *testing.T) {
 // The secret is changed while two nodes run: the new one is added, made the first, and
 // the old one taken out; meanwhile every write succeeds.
 func TestSecretsChangeUnderLoad(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "secret")
 	first, second := transport.NewSecret(), transport.NewSecret()
 	write := func(secrets ...transport.Secret) {

@@ -12,6 +12,7 @@ import (
 // TestThreeNodes: what is written at any node is read at every other, before and
 // after the partitions have spread, and with any one of them gone.
 func TestThreeNodes(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	if _, err := nodes[1].CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -9,7 +10,10 @@ import (
 // TestTmpfile: a file without a name lives while it is held, gets a name by a link, also in
 // another partition and after one that was refused, and goes when it never got one.
 func TestTmpfile(t *testing.T) {
-	n, ctx := newNode(t)
+	t.Parallel()
+	cfg := testConfig(t)
+	cfg.LeasePeriod = 5 * time.Second // nothing renews the session, which must last until the links are made
+	n, ctx := nodeWith(t, cfg)
 	tr := plant(t, n, "")
 	session := newUploadID()
 	nameless := func(linkable bool) *object.Inode {
@@ -51,6 +55,7 @@ func TestTmpfile(t *testing.T) {
 
 // TestAccessed: a read raises the atime that was seen, and nothing else; one that was set since stays.
 func TestAccessed(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	tr := plant(t, n, "")
 	f, err := n.Lookup(ctx, tr.a, "f")

@@ -10,6 +10,7 @@ import (
 
 // A disk that hangs while it is asked how full it is keeps nobody who looks at the node.
 func TestUsageOfAHungDisk(t *testing.T) {
+	t.Parallel()
 	faulty, gate := vfs.NewFaulty(vfs.OS()), make(chan struct{})
 	cfg := testConfig(t)
 	cfg.FS = faulty

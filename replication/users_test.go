@@ -12,6 +12,7 @@ import (
 // TestUsersEverywhere: what one node is told of users counts at all: a new key at once, the end of one soon. A node that is
 // cut off from the control group goes on for a while with what it knows, and then knows nobody.
 func TestUsersEverywhere(t *testing.T) {
+	t.Parallel()
 	first := joinNode(t, nil, "n1")
 	second := joinNode(t, first, "n2")
 	ctx := t.Context()
@@ -67,6 +68,7 @@ func TestUsersEverywhere(t *testing.T) {
 
 // TestRootIsOne: of two nodes that make root's credentials at once, one counts for both.
 func TestRootIsOne(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, testConfig(t))
 	made := make(chan error, 2)
 	for _, id := range []string{"from-one", "from-two"} {

@@ -53,6 +53,7 @@ func earlierIn(t *testing.T, n *Node, dir object.InodeID, limit int) (list []str
 
 // TestEarlierVersionsOfADirectory finds them by the directory's number, under the path that it has now.
 func TestEarlierVersionsOfADirectory(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	for _, o := range []string{"a/d/f 1", "a/d/f 2", "a/d/f 3", "a/d/f-2 x", "a/d/f-2 y", "a/d/gone 1", "a/d/once 1", "a/d/f/below 1", "a/d/f/below 2", "a/d/sub/g 1", "a/d/sub/g 2", "top 1", "top 2"} {

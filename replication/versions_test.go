@@ -71,6 +71,7 @@ func wantVersions(t *testing.T, n *Node, want ...string) {
 // TestVersionsOfAMount removes and replaces files by their directories, as a mount does: the versions stand under the path
 // that a file has at that time.
 func TestVersionsOfAMount(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	mustPut(t, n, "a/b/f", []byte("1"))
@@ -117,6 +118,7 @@ func TestVersionsOfAMount(t *testing.T) {
 
 // TestVersionsAfterRenames: what comes to a key last is its latest version, however old the file is, and what stood there before is the one before.
 func TestVersionsAfterRenames(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, testConfig(t))
 	ctx := t.Context()
 	if _, err := n.CreateBucket(ctx, "box", "me"); err != nil {
@@ -161,6 +163,7 @@ func TestVersionsAfterRenames(t *testing.T) {
 
 // TestVersionsOnConditions: a write on a condition replaces once, or not at all.
 func TestVersionsOnConditions(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	put := func(body string, c Conditions) (Object, error) {
@@ -187,6 +190,7 @@ func TestVersionsOnConditions(t *testing.T) {
 
 // TestVersionsAreHidden looks for them by every way that does not ask for versions.
 func TestVersionsAreHidden(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	mustPut(t, n, "f", []byte("1"))
@@ -231,6 +235,7 @@ func TestVersionsAreHidden(t *testing.T) {
 
 // TestNoVersionIsLost puts, deletes and moves on few keys at the same time: whatever was acknowledged is a version, once.
 func TestNoVersionIsLost(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	const workers, each, keys = 6, 25, 3
 	var mu sync.Mutex
@@ -294,6 +299,7 @@ func TestNoVersionIsLost(t *testing.T) {
 
 // TestVersionsOnThreeNodes: once a node says that a bucket keeps versions, all nodes keep them.
 func TestVersionsOnThreeNodes(t *testing.T) {
+	t.Parallel()
 	nodes := threeNodes(t)
 	ctx := t.Context()
 	for i := range 5 {
@@ -345,6 +351,7 @@ func TestVersionsOnThreeNodes(t *testing.T) {
 
 // TestSnap keeps what files had that are written in place, beside everything else that happens to them.
 func TestSnap(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	b, err := n.Bucket(ctx, "box")
@@ -434,6 +441,7 @@ func TestSnap(t *testing.T) {
 
 // TestDeletingAllVersionsAtOnce: in whatever order they go, none comes back for good.
 func TestDeletingAllVersionsAtOnce(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	for range 20 {
 		mustPut(t, n, "k", []byte("1"))
@@ -462,6 +470,7 @@ func TestDeletingAllVersionsAtOnce(t *testing.T) {
 
 // TestVersionsOfChangesInPlace changes objects by their keys: what was before stays, also where several do so at the same time.
 func TestVersionsOfChangesInPlace(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	at := func(key string) (context.Context, object.InodeID) {
 		t.Helper()
@@ -552,6 +561,7 @@ func TestVersionsOfChangesInPlace(t *testing.T) {
 
 // TestMarkersAndQuotas: delete markers count as files. Who is at the quota can still delete, and adds none by deleting nothing.
 func TestMarkersAndQuotas(t *testing.T) {
+	t.Parallel()
 	n := versionedNode(t)
 	ctx := t.Context()
 	b, err := n.Bucket(ctx, "box")

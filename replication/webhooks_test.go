@@ -168,6 +168,7 @@ func (r *receiver) tell(t *testing.T, n *Node, bucket string, change func(*Webho
 // TestWebhookHearsOfEveryChange: whatever changes what a key leads to is told, under the names that S3 has for it, and a file that is
 // written in place once it is quiet.
 func TestWebhookHearsOfEveryChange(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
@@ -332,6 +333,7 @@ func must(t *testing.T, err error) {
 // TestWebhookReceiverIsAway: what it missed it gets when it is back, also from a node that was started anew, in the order of each
 // key; and the last events of a bucket that was deleted.
 func TestWebhookReceiverIsAway(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := openNode(t, cfg)
 	b, err := n.CreateBucket(t.Context(), "box", "me")
@@ -385,6 +387,7 @@ func TestWebhookReceiverIsAway(t *testing.T) {
 
 // TestWebhookRefusesAKey: events that are not taken, however many, hold up those of their own key alone, which come in their order.
 func TestWebhookRefusesAKey(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	r := newReceiver(t)
 	r.refuse = "hot"
@@ -421,6 +424,7 @@ func TestWebhookRefusesAKey(t *testing.T) {
 
 // TestOutboxIsBounded: what waits for a receiver that is away, or refuses everything, does not grow without end while events come.
 func TestOutboxIsBounded(t *testing.T) {
+	t.Parallel()
 	for _, refuses := range []bool{false, true} {
 		n, ctx := newNode(t)
 		const most = 20
@@ -448,6 +452,7 @@ func TestOutboxIsBounded(t *testing.T) {
 // TestWebhookSurvivesItsLeaders: of three nodes the one that leads everything is closed, before it could tell anybody and while it does.
 // Every change that was acknowledged is told.
 func TestWebhookSurvivesItsLeaders(t *testing.T) {
+	t.Parallel()
 	c := newCrew(t)
 	r := newReceiver(t)
 	r.tell(t, c.nodes[0], "box", nil)
@@ -504,6 +509,7 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 // TestWebhookHearsOfWhatHappened: the coordinator vanishes before each step of operations on two partitions. What happened all the same is
 // told, and nothing else.
 func TestWebhookHearsOfWhatHappened(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
@@ -571,6 +577,7 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 
 // TestWebhookDoesNotRefuseClients: while the directories above one cannot be read, what is in it changes all the same, and is told later.
 func TestWebhookDoesNotRefuseClients(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
 	n.outboxes.quiet.Store(0)
@@ -607,6 +614,7 @@ func TestWebhookDoesNotRefuseClients(t *testing.T) {
 
 // TestMountsAreQuieter: a file that a program goes on writing on a mount is not told as a half.
 func TestMountsAreQuieter(t *testing.T) {
+	t.Parallel()
 	if most := fs.DefaultWritebackDelay * 5 / 4; quietFor <= most {
 		t.Fatalf("mounts keep what is written for up to %v, and a file is told after %v", most, quietFor)
 	}
@@ -614,6 +622,7 @@ func TestMountsAreQuieter(t *testing.T) {
 
 // TestOverdue: what is too old, or too much, is given up, the oldest first.
 func TestOverdue(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	list := make([]namespace.Posted, 3)
 	for i := range list {
@@ -628,6 +637,7 @@ func TestOverdue(t *testing.T) {
 
 // TestWebhookIsRefused: what could not be told, or would be told to nobody.
 func TestWebhookIsRefused(t *testing.T) {
+	t.Parallel()
 	n, ctx := newNode(t)
 	for hint, h := range map[string]Webhook{
 		"http://HOST":   {URL: "ftp://host/x"},

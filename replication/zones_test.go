@@ -10,6 +10,7 @@ import (
 // TestZoneAtTheJoin: a node says where it stands and how much it takes when it comes; what the
 // cluster is told afterwards outlives its next start. Who is in the same zone is asked first.
 func TestZoneAtTheJoin(t *testing.T) {
+	t.Parallel()
 	zones := []string{"a", "b", "a"}
 	nodes := members(t, 3, func(i int, cfg *Config) { cfg.Zone, cfg.Weight = zones[i], uint32(10*(i+1)) })
 	last := nodes[2]

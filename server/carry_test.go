@@ -11,6 +11,7 @@ import (
 // The record of a small file brings its content, byte for byte and of the same version;
 // not that of a version that is known, nor of a larger file.
 func TestContentComesWithTheRecord(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := t.Context(), f.client
 	root, err := c.Resolve(ctx, "assets", "")
@@ -43,6 +44,7 @@ func TestContentComesWithTheRecord(t *testing.T) {
 
 // Who makes or removes a name may have the directory's record in the same answer.
 func TestParentComesWithAChange(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := t.Context(), f.client
 	root, err := c.Resolve(ctx, "assets", "")

@@ -21,6 +21,7 @@ import (
 )
 
 func TestOneOfManyConditionalWritersWins(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	const writers = 64
 	race := func(cond api.Conditions) (winner string) {
@@ -59,6 +60,7 @@ func TestOneOfManyConditionalWritersWins(t *testing.T) {
 }
 
 func TestConditionsOfChanges(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/c", "one")
 	etag := f.want(200, "HEAD", "/objects/assets/c", "").header.Get("Etag")
@@ -82,6 +84,7 @@ func TestConditionsOfChanges(t *testing.T) {
 }
 
 func TestDeclaredDigestsAndLengths(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{MaxObjectSize: 1 << 20})
 	for _, body := range []string{"hello", strings.Repeat("x", 700000)} {
 		sum := sha256.Sum256([]byte(body))
@@ -115,6 +118,7 @@ func TestDeclaredDigestsAndLengths(t *testing.T) {
 // A change in place is of what the key leads to when it is made: a file that got another name, or was
 // replaced, since the request found it is unchanged.
 func TestPatchOfAFileThatMovesMeanwhile(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/here/log", "old ")
 	there := "" // a key whose file lives in another partition than its name
@@ -194,6 +198,7 @@ func TestPatchOfAFileThatMovesMeanwhile(t *testing.T) {
 }
 
 func TestPatch(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(404, "PATCH", "/objects/assets/p?append", "x")
 	f.want(201, "PUT", "/objects/assets/p", "0123456789", "Content-Type: text/plain")
@@ -234,6 +239,7 @@ func TestPatch(t *testing.T) {
 }
 
 func TestVerbs(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := context.Background()
 	f.want(201, "PUT", "/objects/assets/a", "hello", "Content-Type: text/plain", "X-Bucketdb-Meta-K: v")
@@ -279,6 +285,7 @@ func TestVerbs(t *testing.T) {
 }
 
 func TestMultipart(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := context.Background()
 	u, err := f.client.CreateUpload(ctx, "assets", "big", api.PutOptions{ContentType: "video/x", Meta: map[string]string{"k": "v"}})
@@ -324,6 +331,7 @@ func TestMultipart(t *testing.T) {
 }
 
 func TestBucketsAndListing(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "POST", "/buckets", `{"name":"second","owner":"me"}`)
 	f.want(409, "POST", "/buckets", `{"name":"second"}`)
@@ -382,6 +390,7 @@ func TestBucketsAndListing(t *testing.T) {
 }
 
 func TestTokenMakesARetryHarmless(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	token := func(seq int, extra ...string) []string {
 		return append([]string{"Bucketdb-Session: 000000000000000000000000000000aa", fmt.Sprintf("Bucketdb-Seq: %d", seq)}, extra...)

@@ -44,6 +44,7 @@ func chunkFiles(t *testing.T, dir string) (files []string) {
 }
 
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/dir/large", strings.Repeat("0123456789abcdef", 50000))
 	f.want(201, "PUT", "/objects/assets/small", "inline")
@@ -77,6 +78,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestOneCheckAtATime(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.s.checking <- struct{}{}
 	if a := f.want(409, "GET", "/cluster/check", ""); a.header.Get(api.HeaderError) != object.KindBusy.String() {
@@ -88,6 +90,7 @@ func TestOneCheckAtATime(t *testing.T) {
 
 // TestOnlyWhatStaysIsAProblem feeds reports of looks at a store that changes.
 func TestOnlyWhatStaysIsAProblem(t *testing.T) {
+	t.Parallel()
 	report := func(truncated map[replication.ProblemKind]int, texts ...string) replication.CheckReport {
 		r := replication.CheckReport{Unlisted: truncated}
 		for _, text := range texts {
@@ -140,6 +143,7 @@ func TestOnlyWhatStaysIsAProblem(t *testing.T) {
 // Every kind of problem is a finding of that kind, whatever its words; the
 // contract and the client know the same kinds.
 func TestEveryProblemHasAKindAndAdvice(t *testing.T) {
+	t.Parallel()
 	documented := loadContract(t).Components.Schemas["FindingKind"].Value.Enum
 	clients := []api.FindingKind{api.FindingMissing, api.FindingReferences, api.FindingNames, api.FindingStray, api.FindingUnchecked, api.FindingLocks, api.FindingUsage}
 	kinds := replication.ProblemKinds()

@@ -13,6 +13,7 @@ import (
 func ptr[T any](v T) *T { return &v }
 
 func TestFilesByInode(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := context.Background(), f.client
 	root, err := c.Resolve(ctx, "assets", "")
@@ -71,6 +72,7 @@ func TestFilesByInode(t *testing.T) {
 }
 
 func TestFileChangesByInode(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := context.Background(), f.client
 	root, err := c.Resolve(ctx, "assets", "")
@@ -151,6 +153,7 @@ func TestFileChangesByInode(t *testing.T) {
 }
 
 func TestMistakesInFileRequests(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	root, err := f.client.Resolve(context.Background(), "assets", "")
 	if err != nil {
@@ -175,6 +178,7 @@ func TestMistakesInFileRequests(t *testing.T) {
 }
 
 func TestEventsTellOfChanges(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -224,6 +228,7 @@ func TestEventsTellOfChanges(t *testing.T) {
 }
 
 func TestClusterPages(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := context.Background()
 	f.want(200, "GET", "/cluster", "")

@@ -44,6 +44,7 @@ func (f *fixture) user(name string) api.Credentials {
 // TestEveryRouteAsks goes through all routes there are: without credentials each refuses, but for
 // those that everybody may know, and who has no grant learns nothing of a bucket through any of them.
 func TestEveryRouteAsks(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	f.want(201, "PUT", "/objects/assets/hidden-name", "hidden-content", as(f.root))
 	eve := f.user("eve")
@@ -89,6 +90,7 @@ func TestEveryRouteAsks(t *testing.T) {
 
 // TestWaysIn: each way to prove who one is works, and none of them with anything that is wrong.
 func TestWaysIn(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	const path = "/objects/assets/x"
 	f.want(201, "PUT", path, "hello", as(f.root))
@@ -137,6 +139,7 @@ func (f *fixture) signed(c api.Credentials, method, target, body, hash, alter st
 
 // TestSignatures: REST takes signatures of AWS; an altered request, body or time is refused.
 func TestSignatures(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	now := time.Now()
 	const ofHello = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824"
@@ -182,6 +185,7 @@ func TestSignatures(t *testing.T) {
 
 // TestKeyRates: a key that asks too often is told to wait, and nobody else is.
 func TestKeyRates(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true, Rates: auth.NewRates(5)})
 	ana := f.user("ana")
 	eventually(t, "a key has had its share", func() bool {
@@ -193,6 +197,7 @@ func TestKeyRates(t *testing.T) {
 
 // TestGrants: users do what they were granted, in the buckets that they were granted it for, and with what is theirs.
 func TestGrants(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ctx := t.Context()
 	grant := func(user, bucket, role string) {
@@ -301,6 +306,7 @@ func TestGrants(t *testing.T) {
 
 // Who deletes their bucket and asks again, as the answer was lost, is told that it happened; nobody else is.
 func TestABucketsDeletionIsRepeated(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana, eve := f.user("ana"), f.user("eve")
 	first := []string{as(ana), api.HeaderSession + ": " + strings.Repeat("a", 32), api.HeaderSeq + ": 1"}
@@ -314,6 +320,7 @@ func TestABucketsDeletionIsRepeated(t *testing.T) {
 
 // Strangers write no more than a few KiB into the audit log with each request.
 func TestAuditedTextIsBounded(t *testing.T) {
+	t.Parallel()
 	var log bytes.Buffer
 	s := &Server{opts: Options{Audit: slog.NewJSONHandler(&log, nil)}}
 	c, _ := gin.CreateTestContext(httptest.NewRecorder())

@@ -49,6 +49,7 @@ func tryLock(t *testing.T, c *api.Client, ino object.InodeID, l object.Lock) (gr
 
 // The metrics tell of sessions and locks.
 func TestLockMetrics(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	if granted, _ := tryLock(t, f.lockClient(api.ClientOptions{}), f.file("locked"), object.Lock{Class: object.LockFlock, Last: object.LastByte}); !granted {
 		t.Fatal("refused")
@@ -64,6 +65,7 @@ func TestLockMetrics(t *testing.T) {
 // TestLocks: locks through the client, whole: ranges and owners arrive exactly, a wait ends
 // when its turn comes, a canceled one never is granted, a closed session does nothing more.
 func TestLocks(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ino := f.file("locked")
 	a, b := f.lockClient(api.ClientOptions{}), f.lockClient(api.ClientOptions{})
@@ -174,6 +176,7 @@ func TestLocks(t *testing.T) {
 // TestNewSession: a client whose session was ended goes on under another one. What it had
 // begun stays with the old one, and can be told apart: it happened, or it never will.
 func TestNewSession(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ino := f.file("file")
 	line := &lossy{}
@@ -231,6 +234,7 @@ func TestNewSession(t *testing.T) {
 
 // TestLockWhoseAnswerIsLost is taken once, and what was given up stays so whatever arrives later.
 func TestLockWhoseAnswerIsLost(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ino := f.file("locked")
 	line := &lossy{}
@@ -267,6 +271,7 @@ func TestLockWhoseAnswerIsLost(t *testing.T) {
 
 // TestLockContract holds every answer about locks against the contract.
 func TestLockContract(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	locks := "/fs/inodes/" + f.file("locked").String() + "/locks"
 	seq := 0
@@ -311,6 +316,7 @@ func TestLockContract(t *testing.T) {
 
 // TestLockDefaults: what is left out means the same in a body and in a query.
 func TestLockDefaults(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ino := f.file("locked")
 	locks := "/fs/inodes/" + ino.String() + "/locks"
@@ -366,6 +372,7 @@ func lockAnswerOf(t *testing.T, body string) (a api.LockAnswer) {
 // TestShutdownEndsWaits: who waits for a lock does not hold up a server that stops, and is
 // told to ask another one.
 func TestShutdownEndsWaits(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ino := f.file("locked")
 	a, b := f.lockClient(api.ClientOptions{}), f.lockClient(api.ClientOptions{Retries: -1})

@@ -31,6 +31,7 @@ func loginBody(c api.Credentials) string {
 
 // TestLogin: a browser's cookie is as good as its access key, for this server's own pages alone, until logout or the key's end.
 func TestLogin(t *testing.T) {
+	t.Parallel()
 	var audit bytes.Buffer
 	f := newFixture(t, Options{RequireAuth: true, Audit: slog.NewJSONHandler(&audit, nil)})
 	if a := f.want(200, "GET", "/login", ""); strings.TrimSpace(a.body) != `{"required":true}` {
@@ -98,6 +99,7 @@ func TestLogin(t *testing.T) {
 
 // TestGuessing: who guesses the secret of an access key by HTTP Basic is slowed down; other keys from there are not.
 func TestGuessing(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	basic := func(c api.Credentials) string {
 		return "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(c.AccessKey+":"+c.SecretKey))
@@ -118,6 +120,7 @@ func TestGuessing(t *testing.T) {
 
 // TestNoLogin: a server that asks for no credentials has no login, and everybody owns everything.
 func TestNoLogin(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	if a := f.want(200, "GET", "/login", ""); strings.TrimSpace(a.body) != `{"required":false,"role":"owner"}` {
 		t.Errorf("%s", a.body)
@@ -128,6 +131,7 @@ func TestNoLogin(t *testing.T) {
 
 // TestDashboardIsThere also while the node starts, and is asked for anew when it has changed.
 func TestDashboardIsThere(t *testing.T) {
+	t.Parallel()
 	s, err := New(nil, Options{RequireAuth: true})
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 // What steers the cluster, by hand and through the client; each answer is held
 // against the contract.
 func TestSteerOverREST(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	var nodes api.Nodes
 	if err := json.Unmarshal([]byte(f.want(200, "GET", "/cluster/nodes", "").body), &nodes); err != nil || len(nodes.Nodes) != 1 || nodes.Old || !nodes.Nodes[0].Reachable {

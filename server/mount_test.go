@@ -44,6 +44,7 @@ func (f *fixture) mount(as api.Credentials) (dir string, err error) {
 // TestMountWithVersions: in a bucket that keeps versions, who has a role in some buckets only reads through a mount, and changes nothing. And nothing
 // is left of a file that was removed while it was open when the mount ends right after its close.
 func TestMountWithVersions(t *testing.T) {
+	t.Parallel()
 	machine.FUSE(t)
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
@@ -98,6 +99,7 @@ func TestMountWithVersions(t *testing.T) {
 // TestMountOfSomeBuckets: who may write in two buckets, read in one, and do nothing in a fourth mounts all that there is, works in it as
 // everybody does, and neither gets out of it nor learns of the rest.
 func TestMountOfSomeBuckets(t *testing.T) {
+	t.Parallel()
 	machine.FUSE(t)
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")

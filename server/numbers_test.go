@@ -134,6 +134,7 @@ func (a answered) refused() bool {
 // TestNumbersOfOthers: by inode number a user does what their role in the bucket allows in which it stands, and learns nothing of other
 // buckets. Each route that takes a number is attacked, by each way to lie about it; one that is not in the table fails.
 func TestNumbersOfOthers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	for bucket, role := range map[string]string{"hers": "write", "also": "write", "lent": "read", "keeps": "write", "kept": "write", "secret": ""} {
@@ -226,6 +227,7 @@ func TestNumbersOfOthers(t *testing.T) {
 
 // TestNumbersWhileBodiesCome: a number is judged by where it is when the request's body is there, however long that took.
 func TestNumbersWhileBodiesCome(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	roots := map[string]object.InodeID{}
@@ -280,6 +282,7 @@ func TestNumbersWhileBodiesCome(t *testing.T) {
 
 // TestQuotasOfOthers: the room in a bucket is not told to who may not read it, though it counts a file that they have.
 func TestQuotasOfOthers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	hers, err := f.client.CreateBucket(t.Context(), "hers", "admin")
@@ -318,6 +321,7 @@ func TestQuotasOfOthers(t *testing.T) {
 
 // TestWaitsOfSomeBuckets: who may use one bucket does not take all streams by waiting for a lock in it.
 func TestWaitsOfSomeBuckets(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true, MaxStreams: 4})
 	ana := f.user("ana")
 	_, err := f.client.CreateBucket(t.Context(), "hers", "admin")
@@ -352,6 +356,7 @@ func (f *fixture) grant(user, bucket, role string) {
 
 // TestTopOfSomeBuckets: the directory of all buckets has those that a user may read, and tells nothing of the others.
 func TestTopOfSomeBuckets(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	const top = "/fs/inodes/0000000000000001"
@@ -411,6 +416,7 @@ func TestTopOfSomeBuckets(t *testing.T) {
 
 // TestNumbersMove: a number is judged by where it is now, whatever was known of it, and whoever made it.
 func TestNumbersMove(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ctx, ana := t.Context(), f.user("ana")
 	var roots []object.InodeID
@@ -486,6 +492,7 @@ func TestNumbersMove(t *testing.T) {
 
 // TestNumbersAndRoles: roles in all buckets and in one add up; policies, tags and earlier versions are not for numbers.
 func TestNumbersAndRoles(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana, bob := f.user("ana"), f.user("bob")
 	f.grant("ana", "assets", "write")

@@ -24,6 +24,7 @@ import (
 )
 
 func TestFirstRange(t *testing.T) {
+	t.Parallel()
 	for header, want := range map[string][2]int64{
 		"": {0, math.MaxInt64}, "lines=1-2": {0, math.MaxInt64}, "bytes=5-9": {5, 10}, "bytes=5-": {5, math.MaxInt64}, "bytes=-5": {0, 0},
 		"bytes=7-8,1-2": {7, 9}, "bytes=0-9223372036854775807": {0, math.MaxInt64},
@@ -35,6 +36,7 @@ func TestFirstRange(t *testing.T) {
 }
 
 func TestRanges(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		header string
 		size   int64
@@ -178,6 +180,7 @@ func FuzzTokenHeaders(f *testing.F) {
 }
 
 func TestDigests(t *testing.T) {
+	t.Parallel()
 	body := "123456789"
 	b64 := func(b []byte) string { return base64.StdEncoding.EncodeToString(b) }
 	sha := sha256.Sum256([]byte(body))
@@ -236,6 +239,7 @@ func TestDigests(t *testing.T) {
 }
 
 func TestBodyErrors(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		in   error
 		want object.Kind
@@ -250,6 +254,7 @@ func TestBodyErrors(t *testing.T) {
 }
 
 func TestReadConditions(t *testing.T) {
+	t.Parallel()
 	at := time.Date(2026, 11, 23, 10, 0, 0, 500, time.UTC)
 	n := &object.Inode{ID: 9, Type: object.TypeRegular, Version: 4, Mtime: at.UnixNano(), ETagValue: "tag"}
 	date := func(d time.Duration) string { return at.Add(d).Format(api.TimeFormat) }
@@ -286,6 +291,7 @@ func TestReadConditions(t *testing.T) {
 }
 
 func TestCheckListen(t *testing.T) {
+	t.Parallel()
 	for addr, ok := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "localhost:1": true, "127.9.9.9:1": true,
 		"0.0.0.0:1": false, ":1": false, "[::]:1": false, "10.0.0.1:1": false, "example.com:1": false} {
 		err := CheckListen(addr, false)
@@ -305,6 +311,7 @@ func TestCheckListen(t *testing.T) {
 }
 
 func TestPutOptions(t *testing.T) {
+	t.Parallel()
 	h := http.Header{}
 	for name, value := range map[string]string{"Content-Type": "text/x", "X-Bucketdb-Meta-Colour": "grün", api.HeaderMode: "4755", api.HeaderUID: "12", api.HeaderMtime: "1500000000123456789"} {
 		h.Set(name, value)
@@ -345,6 +352,7 @@ func FuzzIntParam(f *testing.F) {
 }
 
 func TestBodyLimit(t *testing.T) {
+	t.Parallel()
 	b := &body{r: bytes.NewReader(make([]byte, 11)), rc: http.NewResponseController(nil), idle: time.Hour, limit: 10, max: 10, armed: time.Now()}
 	b.rc = http.NewResponseController(discardResponse{})
 	if _, err := io.ReadAll(b); !object.IsKind(err, object.KindTooLarge) {

@@ -30,6 +30,7 @@ func (f *fixture) rule(statements string) replication.Bucket {
 
 // TestPolicyAtREST: REST lets in whom the bucket's policy lets in to read and list, and refuses whatever it denies.
 func TestPolicyAtREST(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	for _, key := range []string{"pub/a", "fixed/a", "secret"} {
 		f.want(201, "PUT", "/objects/assets/"+key, "hello", as(f.root))
@@ -71,6 +72,7 @@ func TestPolicyAtREST(t *testing.T) {
 
 // TestListingTellsNoMoreThanNames: who may list a bucket, and not read an object, learns neither its metadata nor its type or digest.
 func TestListingTellsNoMoreThanNames(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	for _, key := range []string{"hidden", "pub/a", "secret"} {
 		f.want(201, "PUT", "/objects/assets/"+key, "hello", as(f.root), "Content-Type: text/x-told", api.HeaderMeta+"Colour: blue")
@@ -98,6 +100,7 @@ func TestListingTellsNoMoreThanNames(t *testing.T) {
 
 // TestDirectoryKeepsItsRules: what a policy denies below a directory does not end when somebody renames that.
 func TestDirectoryKeepsItsRules(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	f.want(201, "POST", "/buckets", `{"name":"other"}`, as(f.root))
 	for _, key := range []string{"assets/a/hr/pay.csv", "assets/a/free", "assets/b/x", "other/c/x"} {
@@ -120,6 +123,7 @@ func TestDirectoryKeepsItsRules(t *testing.T) {
 
 // TestTagsAreJudgedAsTags, also where they are read and written as the attribute that they are.
 func TestTagsAreJudgedAsTags(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	for _, key := range []string{"free", "fixed"} {
 		f.want(201, "PUT", "/objects/assets/"+key, "hello", as(f.root))
@@ -142,6 +146,7 @@ func TestTagsAreJudgedAsTags(t *testing.T) {
 
 // TestLongKeysAreNotJudged: comparing one with a policy takes as long as the two lengths multiplied, and whoever comes may send one.
 func TestLongKeysAreNotJudged(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	f.rule(`{'Effect':'Allow','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/*'}`)
 	keys := []string{strings.Repeat("k", object.MaxKey), strings.Repeat("k", object.MaxKey+1)}
@@ -153,6 +158,7 @@ func TestLongKeysAreNotJudged(t *testing.T) {
 
 // TestWritersSetNoAccessList: what a PUT says of the new file leaves out who may read it.
 func TestWritersSetNoAccessList(t *testing.T) {
+	t.Parallel()
 	h := http.Header{}
 	h.Set(api.HeaderNode, `{"type":"file","xattrs":[{"name":"`+policy.ListAttribute+`","value":"e30="},{"name":"user.a","value":"YQ=="}]}`)
 	o, err := putOptions(h, 0, replication.Conditions{})
@@ -168,6 +174,7 @@ func TestWritersSetNoAccessList(t *testing.T) {
 // TestNoWayAroundAPolicy: REST does not encrypt for S3's header, so that satisfies no condition; what is denied of a bucket's settings is
 // denied here, too; and a copy has not the access list of its source.
 func TestNoWayAroundAPolicy(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	f.rule(`{'Effect':'Deny','Principal':'*','Action':'s3:PutObject','Resource':'arn:aws:s3:::assets/safe/*','Condition':{'StringNotEquals':{'s3:x-amz-server-side-encryption':'AES256'}}},
 		{'Effect':'Deny','Principal':'*','Action':['s3:PutEncryptionConfiguration','s3:PutBucketVersioning'],'Resource':'arn:aws:s3:::assets'}`)

@@ -27,6 +27,7 @@ func posixDir(t *testing.T, mode uint32) (*api.Client, *object.Inode) {
 // What is made in a directory has its group where that is setgid, and its default
 // ACL, which counts instead of the umask; a listing tells who has attributes.
 func TestInheritedFromTheDirectory(t *testing.T) {
+	t.Parallel()
 	c, d := posixDir(t, 0o2755)
 	ctx := context.Background()
 	make := func(name string, typ object.FileType, mode, umasked uint32) *object.Inode {
@@ -73,6 +74,7 @@ func TestInheritedFromTheDirectory(t *testing.T) {
 
 // Data and holes of a file, and a file that is made longer.
 func TestSeekAndGrow(t *testing.T) {
+	t.Parallel()
 	c, d := posixDir(t, 0o755)
 	ctx := context.Background()
 	n, err := c.CreateWith(ctx, d.ID, "f", api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o600}, strings.NewReader(strings.Repeat("x", 40_000)), api.WriteOptions{})

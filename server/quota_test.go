@@ -10,6 +10,7 @@ import (
 
 // TestQuotaOfBuckets: a quota is given, shown and held to through REST; what cannot be one says why.
 func TestQuotaOfBuckets(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := t.Context()
 	f.want(201, "POST", "/buckets", `{"name":"box"}`)
@@ -48,6 +49,7 @@ func TestQuotaOfBuckets(t *testing.T) {
 
 // TestQuotaBindsTheOwner: whose bucket it is cannot give it more room.
 func TestQuotaBindsTheOwner(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	f.want(201, "POST", "/buckets", `{"name":"box"}`, as(ana))

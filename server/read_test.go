@@ -14,6 +14,7 @@ import (
 )
 
 func TestHeadersOfAFile(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		n := &object.Inode{ID: object.InodeID(rapid.Uint64().Draw(t, "id")), Type: object.TypeRegular,
 			Version: rapid.Uint64().Draw(t, "version"), Mode: rapid.Uint32Range(0, 0o7777).Draw(t, "mode"),

@@ -14,6 +14,7 @@ import (
 )
 
 func TestFragmentNeverReplacesTheWhole(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/o", "whole")
 	u, err := f.client.CreateUpload(context.Background(), "assets", "up", api.PutOptions{})
@@ -36,6 +37,7 @@ func TestFragmentNeverReplacesTheWhole(t *testing.T) {
 }
 
 func TestQueriesThatAMethodDoesNotKnowAreRefused(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/o", "whole")
 	for _, tc := range []struct{ method, query, body string }{
@@ -57,6 +59,7 @@ func TestQueriesThatAMethodDoesNotKnowAreRefused(t *testing.T) {
 }
 
 func TestWhatCannotBeCheckedIsRefused(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	sum := sha256.Sum256([]byte("hello"))
 	good := hex.EncodeToString(sum[:])
@@ -87,6 +90,7 @@ func TestWhatCannotBeCheckedIsRefused(t *testing.T) {
 }
 
 func TestDatesOfWritesMustBeUnderstood(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/d", "one")
 	const past = "If-Unmodified-Since: Mon, 02 Jan 2006 15:04:05 GMT"
@@ -103,6 +107,7 @@ func TestDatesOfWritesMustBeUnderstood(t *testing.T) {
 }
 
 func TestListingsAreBoundedInBytes(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := context.Background()
 	const files = 60
@@ -158,6 +163,7 @@ func TestListingsAreBoundedInBytes(t *testing.T) {
 }
 
 func TestLongLinksShortenADirectoryPage(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := context.Background()
 	root, err := f.client.Resolve(ctx, "assets", "")

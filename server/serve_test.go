@@ -215,6 +215,7 @@ func (f *fixture) want(status int, method, target, body string, headers ...strin
 }
 
 func TestObjectRoundTrip(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	for _, body := range []string{"", "hello", strings.Repeat("0123456789abcdef", 50000)} {
 		for _, method := range []string{"PUT", "POST"} {
@@ -248,6 +249,7 @@ func TestObjectRoundTrip(t *testing.T) {
 }
 
 func TestKeysArriveExactly(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	keys := map[string]string{ // path as sent → key
 		"/a%2Fb": "a/b", "/x//y": "x//y", "//lead": "/lead", "/%2Flead2": "/lead2", "/./x": "./x", "/../up": "../up", "/d/%2E%2E/f": "d/../f",
@@ -313,6 +315,7 @@ func rawRequest(t *testing.T, addr, method, target, body string) answered {
 }
 
 func TestRangeAnswers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	data := strings.Repeat("0123456789", 60000)
 	f.want(201, "PUT", "/objects/assets/r", data)
@@ -370,6 +373,7 @@ func checkByteranges(t *testing.T, a answered, data string) {
 }
 
 func TestHandlerWithoutAListener(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	w := httptest.NewRecorder()
 	f.s.Handler().ServeHTTP(w, httptest.NewRequest("PUT", "http://localhost/objects/assets/x", strings.NewReader("hi")))
@@ -384,6 +388,7 @@ func TestHandlerWithoutAListener(t *testing.T) {
 }
 
 func TestKindNames(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	for target, kind := range map[string]object.Kind{"/objects/nosuch/x": object.KindBucketNotFound, "/objects/assets/x": object.KindNotFound, "/nosuch": object.KindNotFound} {
 		if a := f.want(404, "GET", target, ""); a.header.Get(api.HeaderError) != kind.String() {

@@ -66,6 +66,7 @@ func (l *lossy) arrive(t *testing.T) {
 // TestSettle: what came of a change whose answer was lost is found out, once and
 // for all, whatever arrives later.
 func TestSettle(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	line := &lossy{}
 	c, err := api.NewClient([]string{f.addr}, api.ClientOptions{HTTPClient: &http.Client{Transport: line}, Retries: 2})

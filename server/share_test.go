@@ -11,6 +11,7 @@ import (
 
 // TestShare: whoever has the link reads the one object, until it expires or the key behind it ends.
 func TestShare(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
 	if err := f.client.Grant(t.Context(), "ana", api.Grant{Bucket: "assets", Role: "read"}); err != nil {
@@ -55,6 +56,7 @@ func TestShare(t *testing.T) {
 
 // TestShareOfAnOpenNode is the address itself.
 func TestShareOfAnOpenNode(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/x", "hello")
 	if a := f.want(200, "POST", "/objects/assets/x?share=60", ""); a.body != `{"path":"/objects/assets/x"}`+"\n" && a.body != `{"path":"/objects/assets/x"}` {

@@ -4,6 +4,7 @@ import "testing"
 
 // A declared digest of an attribute's value is checked, or refused.
 func TestDigestsOfSmallBodies(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/o", "whole")
 	for _, h := range []string{"Content-MD5: AAAAAAAAAAAAAAAAAAAAAA==", "x-amz-checksum-crc32: AAAAAA==", "x-amz-checksum-sha512: AAAA",

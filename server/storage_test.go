@@ -13,6 +13,7 @@ import (
 
 // TestStorageOfBuckets: it is shown, given, changed and followed; what cannot be says why.
 func TestStorageOfBuckets(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	bucket := func(body string) (b api.Bucket) {
 		t.Helper()

@@ -10,6 +10,7 @@ import (
 
 // TestVersionsOverREST keeps, lists, reads, restores and deletes versions.
 func TestVersionsOverREST(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx := t.Context()
 	f.want(201, "POST", "/buckets", `{"name":"box"}`)
@@ -93,6 +94,7 @@ func TestVersionsOverREST(t *testing.T) {
 
 // TestEncryptionWithoutKeys: a node without keys says what it takes, and leaves the bucket as it was. (With them: integration, TestEncryption.)
 func TestEncryptionWithoutKeys(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "POST", "/buckets", `{"name":"box"}`)
 	if a := f.want(501, "PATCH", "/buckets/box", `{"encryption":true}`); !strings.Contains(a.body, "--encryption-key-file") {

@@ -12,6 +12,7 @@ import (
 
 // TestWebhookOverREST: it is set and shown without its secrets, by administrators only, and what is wrong with one is said.
 func TestWebhookOverREST(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	came := make(chan string, 100)
 	to := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { came <- r.Header.Get("Authorization") }))

@@ -58,6 +58,7 @@ func answerOf(t *testing.T, conn net.Conn) *http.Response {
 }
 
 func TestTruncatedAndAbandonedUploads(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	for _, size := range []int{100, 900000} {
 		conn := dial(t, f.addr)
@@ -89,6 +90,7 @@ func TestTruncatedAndAbandonedUploads(t *testing.T) {
 }
 
 func TestExpectContinueIsJudgedFirst(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{MaxObjectSize: 1000})
 	for _, tc := range []struct {
 		size   int
@@ -110,10 +112,11 @@ func TestExpectContinueIsJudgedFirst(t *testing.T) {
 }
 
 func TestSlowButSteadyIsServedAndStalledIsNot(t *testing.T) {
-	f := newFixture(t, Options{IdleTimeout: 300 * time.Millisecond})
+	t.Parallel()
+	f := newFixture(t, Options{IdleTimeout: 2 * time.Second})
 	conn := dial(t, f.addr)
 	fmt.Fprintf(conn, "PUT /objects/assets/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 20\r\n\r\n")
-	tick := time.NewTicker(40 * time.Millisecond) // 20 bytes: over twice the idle timeout in all
+	tick := time.NewTicker(220 * time.Millisecond) // 20 bytes: over twice the idle timeout in all
 	defer tick.Stop()
 	for range 20 {
 		<-tick.C
@@ -131,7 +134,8 @@ func TestSlowButSteadyIsServedAndStalledIsNot(t *testing.T) {
 }
 
 func TestReaderThatStallsIsCut(t *testing.T) {
-	f := newFixture(t, Options{IdleTimeout: 200 * time.Millisecond})
+	t.Parallel()
+	f := newFixture(t, Options{IdleTimeout: 2 * time.Second})
 	_, err := f.client.Put(context.Background(), "assets", "big", bytes.NewReader(make([]byte, 32<<20)), api.PutOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -164,6 +168,7 @@ func damage(t *testing.T, dir string) {
 }
 
 func TestOverload(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{MaxInFlight: 1})
 	conn := dial(t, f.addr)
 	fmt.Fprintf(conn, "PUT /objects/assets/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n")
@@ -180,6 +185,7 @@ func TestOverload(t *testing.T) {
 }
 
 func TestForeignPagesAreRefused(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(403, "PUT", "/objects/assets/x", "x", "Origin: http://evil.example")
 	f.want(403, "POST", "/buckets", `{"name":"x"}`, "Sec-Fetch-Site: cross-site")
@@ -189,6 +195,7 @@ func TestForeignPagesAreRefused(t *testing.T) {
 // A page whose name was made to resolve to the server (DNS rebinding) gets nothing, also where
 // everybody else does. The names that an operator has said, and those that nobody else can own, work.
 func TestHostNames(t *testing.T) {
+	t.Parallel()
 	for _, anonymous := range []bool{false, true} {
 		f := newFixture(t, Options{AllowAnonymous: anonymous, AllowHosts: []string{"N1:9080", "", "store.example.", "[fd00::1]:1"}})
 		f.want(201, "PUT", "/objects/assets/x", "x")
@@ -238,6 +245,7 @@ func (l *logBuffer) String() string {
 }
 
 func TestPanicsAndRequestIDs(t *testing.T) {
+	t.Parallel()
 	log := &logBuffer{}
 	s, err := New(nil, Options{Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 	if err != nil {
@@ -282,6 +290,7 @@ func TestPanicsAndRequestIDs(t *testing.T) {
 }
 
 func TestShutdownLetsRequestsFinish(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	stream, err := f.client.Events(context.Background(), nil)
 	if err != nil {
@@ -311,6 +320,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 }
 
 func TestServeRefusesToBeOpenToAll(t *testing.T) {
+	t.Parallel()
 	s, err := New(nil, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -325,6 +335,7 @@ func TestServeRefusesToBeOpenToAll(t *testing.T) {
 }
 
 func TestFlippedBitIsNeverServed(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/small", strings.Repeat("s", 100000))
 	f.want(201, "PUT", "/objects/assets/large", strings.Repeat("0123456789abcdef", 200000))
@@ -346,6 +357,7 @@ func TestFlippedBitIsNeverServed(t *testing.T) {
 
 // A server that has no node yet says what the start waits for, and serves once it has one.
 func TestServerBeforeItsNode(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, Options{})
 	f.want(201, "PUT", "/objects/assets/x", "x")
 	what := ""

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"pgregory.net/rapid"
 )
@@ -44,7 +44,7 @@ func eventually(t testing.TB, what string, check func() bool) {
 // made is a content of its own bytes.
 func made(inode uint64, size int64) (Content, []byte) {
 	body := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{byte(inode), byte(inode >> 8), 1}).Read(body)
+	_, _ = testrand.Reader(uint64(inode)).Read(body)
 	return Content{Inode: inode, Version: 7, Size: size, Born: 1, Mtime: 2}, body
 }
 

@@ -20,7 +20,9 @@ import (
 const (
 	startTime = 2 * time.Minute
 	stopTime  = 45 * time.Second
-	pollEvery = 5 * time.Millisecond
+
+	minPollPause = 5 * time.Millisecond
+	maxPollPause = 500 * time.Millisecond
 )
 
 // Build makes the binary in dir, which race says with the race detector, and
@@ -80,21 +82,22 @@ func FreeAddress() (string, error) {
 }
 
 // Poll asks until ok holds. It gives up after limit, and when ctx ends, with
-// the last reason that ok gave.
+// the last reason that ok gave. The pause grows with the time waited, so that
+// polling does not take the processors from what it waits for.
 func Poll(ctx context.Context, limit time.Duration, ok func() error) error {
-	deadline := time.Now().Add(limit)
+	start := time.Now()
 	for {
 		err := ok()
 		if err == nil {
 			return nil
 		}
-		if time.Now().After(deadline) {
+		if time.Since(start) > limit {
 			return fmt.Errorf("not within %s: %w", limit, err)
 		}
 		select {
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
-		case <-time.After(pollEvery):
+		case <-time.After(min(minPollPause+time.Since(start)/10, maxPollPause)):
 		}
 	}
 }

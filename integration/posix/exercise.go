@@ -22,6 +22,8 @@ type Exercise struct {
 	Control string
 	Seed    uint64
 	Ops     int
+	// Limit ends the run before Ops operations are done; 0: no limit.
+	Limit time.Duration
 	// Turn is after how many operations another mount goes on, where there are several.
 	Turn int
 	// Watcher is the directory by way of a mount that only looks, at a tree after each turn; "": none does.
@@ -31,9 +33,10 @@ type Exercise struct {
 // exercise is one run.
 type exercise struct {
 	Exercise
-	t    testing.TB
-	rng  *rand.Rand
-	last []string // the operations that came before, for whoever looks for the reason
+	t     testing.TB
+	rng   *rand.Rand
+	began time.Time
+	last  []string // the operations that came before, for whoever looks for the reason
 }
 
 // kept is how many operations a failure tells.
@@ -42,7 +45,24 @@ const kept = 40
 func (e Exercise) start(t testing.TB) *exercise {
 	t.Helper()
 	t.Logf("seed %d, %d operations", e.Seed, e.Ops)
-	return &exercise{Exercise: e, t: t, rng: rand.New(rand.NewPCG(e.Seed, 0))}
+	return &exercise{Exercise: e, t: t, began: time.Now(), rng: rand.New(rand.NewPCG(e.Seed, 0))}
+}
+
+// expired reports whether Limit has passed. It is safe for concurrent use.
+func (x *exercise) expired() bool { return x.Limit > 0 && time.Since(x.began) > x.Limit }
+
+// operations yields the number of each operation, and whether it is the last.
+func (x *exercise) operations(yield func(n int, last bool) bool) {
+	for n := range x.Ops {
+		if x.expired() {
+			x.t.Logf("the time limit ends the run after %d operations", n+1)
+			yield(n, true)
+			return
+		}
+		if !yield(n, n == x.Ops-1) {
+			return
+		}
+	}
 }
 
 func (x *exercise) note(format string, args ...any) {
@@ -162,7 +182,7 @@ func (x *exercise) path() string {
 func (e Exercise) Tree(t testing.TB) {
 	x := e.start(t)
 	ops := treeOps()
-	for n := range e.Ops {
+	for n, last := range x.operations {
 		dir, _ := x.turn(n)
 		op := ops[pick(x.rng, len(ops), func(i int) int { return ops[i].weight })]
 		a, b, number := x.path(), x.path(), x.rng.IntN(1<<15)
@@ -173,7 +193,7 @@ func (e Exercise) Tree(t testing.TB) {
 		if e.Watcher != "" && n%e.Turn == 0 {
 			x.watch("", 3)
 		}
-		if n%1000 == 999 || n == e.Ops-1 {
+		if n%1000 == 999 || last {
 			x.note("the whole tree in %s", dir)
 			x.compareTrees(dir)
 		}

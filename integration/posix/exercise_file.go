@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
 func hash(b []byte) uint64 {
@@ -164,15 +166,12 @@ const life = 1000
 // then, and whenever another mount takes its turn.
 func (e Exercise) File(t testing.TB) {
 	x := e.start(t)
-	ops, noise := fileOps(), make([]byte, 4<<20)
-	for i := range noise {
-		noise[i] = byte(x.rng.Uint32())
-	}
+	ops, noise := fileOps(), testrand.Bytes(e.Seed, 4<<20)
 	name := "/exercised0"
 	want := x.reopen(nil, e.Control+name)
 	var got *os.File
 	defer func() { got.Close(); want.Close() }()
-	for n := range e.Ops {
+	for n, last := range x.operations {
 		dir, changed := x.turn(n)
 		if n > 0 && n%life == 0 {
 			x.same("", "", os.Remove(got.Name()), os.Remove(e.Control+name))
@@ -196,7 +195,7 @@ func (e Exercise) File(t testing.TB) {
 		if x.rng.IntN(10) == 0 { // a stat may send what was written: not after each write
 			x.same(size(got), size(want), nil, nil)
 		}
-		if n%life == life-1 || n == e.Ops-1 {
+		if n%life == life-1 || last {
 			x.compareFiles(got, want)
 		}
 	}

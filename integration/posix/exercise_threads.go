@@ -45,7 +45,7 @@ func (e Exercise) Threads(t testing.TB) {
 	for thread, own := range slots {
 		rng := rand.New(rand.NewPCG(e.Seed, uint64(1+thread)))
 		wg.Go(func() {
-			for n := 0; n < e.Ops/threads && !t.Failed(); n++ {
+			for n := 0; n < e.Ops/threads && !t.Failed() && !x.expired(); n++ {
 				s := own[rng.IntN(len(own))]
 				if err := s.step(rng, f, mapping[s.off:][:len(s.want)]); err != nil {
 					t.Errorf("seed %d, thread %d, operation %d, [%d, %d): %v", e.Seed, thread, n, s.off, s.off+len(s.want), err)
@@ -134,7 +134,7 @@ func (e Exercise) Followers(t testing.TB, flags int) {
 		})
 	}
 	log, err := os.OpenFile(e.Dirs[len(e.Dirs)-1]+name, os.O_WRONLY|flags, 0)
-	for n := 0; n < e.Ops && err == nil && ctx.Err() == nil; n++ {
+	for n := 0; n < e.Ops && err == nil && ctx.Err() == nil && !x.expired(); n++ {
 		select {
 		case <-polled:
 		case <-ctx.Done():

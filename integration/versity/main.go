@@ -1,7 +1,7 @@
 // Command versity runs the public suite of S3 cases that ships with versitygw against a server. It writes a line for each
 // case: its name, and after a tab what was wrong, if anything was.
 //
-// It is a module of its own, so that nothing of what the suite needs gets into BucketDB's. TestVersity runs it.
+// It is a module of its own, so that nothing of what the suite needs gets into BucketDB's. TestEcosystemVersity runs it.
 package main
 
 import (

@@ -20,7 +20,7 @@ func TestLeaderHangs(t *testing.T) {
 	c.must(c.all[3].do(within(t, 10*time.Second), write(id, 1)))
 	c.wires(a, (*proxy).pause)
 	once := encode(t, write(id, 2))
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // it must be sent by then, also on a busy machine
 	defer cancel()
 	_, err := c.all[3].Propose(ctx, part, once)
 	wantKind(t, "an entry that was sent to who hangs", err, object.KindTimeout)
@@ -53,7 +53,7 @@ func TestAnswerLost(t *testing.T) {
 	t.Parallel()
 	c := startWith(t, time.Second)
 	d, id := c.all[3], c.file("f")
-	c.must(d.do(within(t, 10*time.Second), write(id, 1))) // d knows who leads
+	c.must(d.again(within(t, time.Minute), write(id, 1))) // d knows who leads
 	c.proxies[[2]string{"d", "a"}].hush()
 	once := encode(t, write(id, 2))
 	_, err := d.Propose(within(t, 10*time.Second), part, once)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -415,14 +414,4 @@ func (n *node) read(ctx context.Context, id object.InodeID) (uint64, error) {
 		return 0, err
 	}
 	return binary.BigEndian.Uint64(b), nil
-}
-
-// TestMain lets more tests run at once than there are processors: they wait for
-// elections most of the time.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "4"); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
 }

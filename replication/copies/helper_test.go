@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
@@ -297,7 +297,7 @@ func someID() (id object.ChunkID) {
 
 func someData(n int) []byte {
 	data := make([]byte, n)
-	_, _ = rand.NewChaCha8([32]byte(binary.BigEndian.AppendUint64(make([]byte, 24), rand.Uint64()))).Read(data) // never fails
+	_, _ = testrand.Reader(rand.Uint64()).Read(data) // never fails
 	return data
 }
 

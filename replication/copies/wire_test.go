@@ -3,10 +3,8 @@ package copies
 import (
 	"bytes"
 	"encoding/binary"
-	"flag"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,14 +12,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// TestMain lets the tests wait side by side: most of their time is a hung peer's.
-func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "6"); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
-}
 
 // TestBadRequests: a holder is not harmed by what makes no sense.
 func TestBadRequests(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 // show it to a reader, while its leader's machine has yet to come to it. A read that
 // begins at the leader then must not answer from before, nor give such a read index.
 func TestReadSeesWhatAFollowerHas(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		newCluster(t, 3).readsBehind(t)
 	})
 }
@@ -20,7 +20,7 @@ func TestReadSeesWhatAFollowerHas(t *testing.T) {
 // TestReadSeesWhatANonvoterHas is the same of a leader that asks nobody, since it is the
 // only voter.
 func TestReadSeesWhatANonvoterHas(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		d := c.start(c.replica("d/1", "d"), group.Config{Join: true})
 		c.all = append(c.all, d)

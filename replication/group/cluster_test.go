@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -120,21 +119,6 @@ func number(b []byte) uint64 {
 		return 0
 	}
 	return binary.BigEndian.Uint64(b)
-}
-
-// simulate runs a cluster test in parallel with others, on a simulated clock. The disks are real,
-// but the clock advances only when every goroutine waits for it. A slow fsync or a busy machine
-// therefore never expires a deadline or deposes a leader, and an election costs no real time.
-func simulate(t *testing.T, test func(t *testing.T)) {
-	t.Parallel()
-	// synctest panics if goroutines outlive the test, and some do: hashicorp/raft never resolves the
-	// futures that were pending at its shutdown.
-	defer func() {
-		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited") {
-			panic(p)
-		}
-	}()
-	synctest.Test(t, test)
 }
 
 func must(t testing.TB, err error) {

@@ -40,7 +40,7 @@ func (c *cluster) cutPower(r *replica, h *held) {
 // TestPowerCutWhileTakingOver cuts the power before each durable step of taking over
 // a state. (What the machine does in between is TestCrashWhileRestoring's.)
 func TestPowerCutWhileTakingOver(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		f := c.all[2]
 		c.put(c.all[0], "early")
@@ -77,7 +77,7 @@ func TestPowerCutWhileTakingOver(t *testing.T) {
 // TestPowerCutWhileSettling cuts the power before each step of letting go of the file
 // of a state that has become durable in the machine.
 func TestPowerCutWhileSettling(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		f := c.all[2]
 		c.put(c.all[0], "early")

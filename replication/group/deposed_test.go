@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -13,7 +14,7 @@ import (
 // hangs, raft takes neither proposals nor barriers; a leader that stays one goes on
 // soon, and became ready all the same if it was new.
 func TestTransferToAHungReplica(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for range 20 {
 			lead := c.leader()
@@ -68,7 +69,7 @@ func TestTransferToAHungReplica(t *testing.T) {
 // TestReadIndexOfADeposedLeader: one that is deposed after it was confirmed, and whose
 // state is replaced, must not tell how far that is.
 func TestReadIndexOfADeposedLeader(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for range 20 {
 			lead := c.leader()
@@ -102,7 +103,7 @@ func TestReadIndexOfADeposedLeader(t *testing.T) {
 // TestTransferToAMissingReplica: a replica that is gone is not handed the leadership again
 // and again: raft would take no proposals while its word to it has no end.
 func TestTransferToAMissingReplica(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		lead := c.leader()
 		c.put(lead, "k")
@@ -144,7 +145,7 @@ func TestTransferToAMissingReplica(t *testing.T) {
 // sender was deposed, does not tell what the next leader committed: a follower that
 // still is in the old term may have other entries there.
 func TestLateProbeCommitsNothing(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		lead := c.leader()
 		c.put(lead, "k")

@@ -148,48 +148,50 @@ func waitReady(t testing.TB, n *node) {
 const small = 2 << 20
 
 func TestNodeOfManyGroups(t *testing.T) {
-	const groups, each = 65, 20
-	dir := t.TempDir()
-	start := time.Now()
-	n := openNode(t, dir, groups, small)
-	waitReady(t, n)
-	if took := time.Since(start); took > 2*time.Second {
-		t.Errorf("%d groups were ready after %v", groups, took)
-	} else {
-		t.Logf("%d new groups ready after %v", groups, took)
-	}
-	var wg sync.WaitGroup
-	for i, g := range n.groups {
-		for range 4 {
-			wg.Go(func() {
-				for range each / 4 {
-					if _, err := g.Propose(t.Context(), []byte("k")); err != nil {
-						t.Error(err)
+	Simulate(t, func(t *testing.T) {
+		const groups, each = 65, 20
+		dir := t.TempDir()
+		start := time.Now()
+		n := openNode(t, dir, groups, small)
+		waitReady(t, n)
+		if took := time.Since(start); took > 2*time.Second {
+			t.Errorf("%d groups were ready after %v", groups, took)
+		} else {
+			t.Logf("%d new groups ready after %v", groups, took)
+		}
+		var wg sync.WaitGroup
+		for i, g := range n.groups {
+			for range 4 {
+				wg.Go(func() {
+					for range each / 4 {
+						if _, err := g.Propose(t.Context(), []byte("k")); err != nil {
+							t.Error(err)
+						}
 					}
-				}
-			})
+				})
+			}
+			_ = i
 		}
-		_ = i
-	}
-	wg.Wait()
-	for i, g := range n.groups {
-		must(t, g.Read(t.Context()))
-		if got := n.machines[i].count(t, "k"); got != each {
-			t.Errorf("group %d counted %d", i, got)
+		wg.Wait()
+		for i, g := range n.groups {
+			must(t, g.Read(t.Context()))
+			if got := n.machines[i].count(t, "k"); got != each {
+				t.Errorf("group %d counted %d", i, got)
+			}
 		}
-	}
-	n.close(t)
+		n.close(t)
 
-	start = time.Now()
-	n = openNode(t, dir, groups, small)
-	waitReady(t, n)
-	t.Logf("%d groups ready again after %v", groups, time.Since(start))
-	for i, m := range n.machines {
-		if got := m.count(t, "k"); got != each || m.applies.Load() != 0 {
-			t.Errorf("group %d: %d after a clean restart, %d entries applied again", i, got, m.applies.Load())
+		start = time.Now()
+		n = openNode(t, dir, groups, small)
+		waitReady(t, n)
+		t.Logf("%d groups ready again after %v", groups, time.Since(start))
+		for i, m := range n.machines {
+			if got := m.count(t, "k"); got != each || m.applies.Load() != 0 {
+				t.Errorf("group %d: %d after a clean restart, %d entries applied again", i, got, m.applies.Load())
+			}
 		}
-	}
-	n.close(t)
+		n.close(t)
+	})
 }
 
 // TestKill copies the directories of a running node (what kill -9 leaves) and

@@ -30,7 +30,7 @@ func (c *cluster) observe() (lead *replica, o group.Observation) {
 
 // TestObserve: changes of members are made on what was seen, or not at all.
 func TestObserve(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		d := c.start(c.replica("d/1", "d"), group.Config{Join: true})
 		t.Cleanup(func() { d.stop(t) })
@@ -97,7 +97,7 @@ func TestObserve(t *testing.T) {
 // TestNothingIsOutstanding: while a change is under way no other begins and nothing
 // is told, and the replica that may still make it wins no later term.
 func TestNothingIsOutstanding(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		lead, seen := c.observe()
 		done, err := lead.SettleLater(t.Context(), seen.Term)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/bucketdb/replication/group"
 )
 
 // reader reads the key at one replica over and over, and compares what it gets
@@ -58,7 +60,7 @@ func (d *reader) verify(ctx context.Context, acked *atomic.Uint64) {
 // and commits; the first goes on. It must not answer from the past, not even when
 // the old acknowledgements arrive.
 func TestNoStaleRead(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		const rounds = 200
 		c := newCluster(t, 3)
 		var acked atomic.Uint64

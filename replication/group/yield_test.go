@@ -10,7 +10,7 @@ import (
 // TestYield: of a group of which all are left, one is renewed. The others, a majority of what
 // it was, must not elect each other on the old log before that one is there.
 func TestYield(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, others := c.all[0], c.all[1:]
 		c.put(a, "k")

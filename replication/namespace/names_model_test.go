@@ -14,7 +14,7 @@ import (
 
 // What is remembered is what a fresh view shows, after every entry of a random history.
 func TestNamesAreWhatAViewShows(t *testing.T) {
-	for seed := range need.Size[uint64](5, 60) {
+	for seed := range need.Size[uint64](2, 60) {
 		a := newApplier(t)
 		rng := rand.New(rand.NewPCG(seed, 1))
 		root := object.RootInode

@@ -3,7 +3,6 @@ package steward_test
 import (
 	"context"
 	"encoding/binary"
-	"flag"
 	"io"
 	"log/slog"
 	"os"
@@ -329,14 +328,4 @@ func (n *node) restart() {
 	n.stop()
 	n.open()
 	n.start()
-}
-
-// TestMain lets more tests run at once than there are processors: they wait for
-// elections most of the time.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "6"); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
 }

@@ -83,7 +83,7 @@ func TestCallIsCancelledOverThere(t *testing.T) {
 	_, err := a.Call(ctx, "b", 8, nil)
 	wantKind(t, err, object.KindTimeout) // sent: the outcome is unknown
 	<-ended
-	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel = context.WithTimeout(t.Context(), 2*time.Second) // it must arrive by then, also on a busy machine
 	defer cancel()
 	_, err = a.Call(ctx, "b", 8, nil)
 	wantKind(t, err, object.KindTimeout)

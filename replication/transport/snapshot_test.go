@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -86,9 +86,7 @@ func install(g *Group, size int64, data io.Reader) (raft.InstallSnapshotResponse
 }
 
 func randomBytes(n int) []byte {
-	b := make([]byte, n)
-	_, _ = rand.NewChaCha8([32]byte{1}).Read(b) // never fails
-	return b
+	return testrand.Bytes(1, n)
 }
 
 // TestSnapshotCut breaks the connection in the middle of a snapshot, and before its

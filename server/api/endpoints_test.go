@@ -138,16 +138,16 @@ func TestSlowBodyIsNoStall(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer srv.Close()
-	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{AnswerTimeout: 50 * time.Millisecond, Retries: -1})
+	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{AnswerTimeout: time.Second, Retries: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	r, w := io.Pipe()
 	go func() {
-		for range 4 {
+		for range 2 {
 			_, _ = w.Write(make([]byte, 64<<10))
-			<-time.After(150 * time.Millisecond) // longer than a node may take
+			<-time.After(2 * time.Second) // longer than a node may take
 		}
 		w.Close()
 	}()

@@ -93,7 +93,7 @@ func TestDeadlineOfTheCallerLeavesTheHungNode(t *testing.T) {
 	if c.nodes.first() != 0 {
 		t.Error("the caller's cancel moved the client to another node")
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), 30*time.Millisecond)
+	ctx, cancel = context.WithTimeout(context.Background(), time.Second) // it must arrive by then, also on a busy machine
 	defer cancel()
 	if _, err := c.Cluster(ctx); !object.IsKind(err, object.KindTimeout) {
 		t.Errorf("deadline: %v", err)

@@ -27,8 +27,8 @@ func axe(t *testing.T) string {
 	return string(source)
 }
 
-// TestAccessible: axe-core has nothing to say about any view, dialog or menu, in light and in the dark.
-func TestAccessible(t *testing.T) {
+// TestEcosystemAccessible: axe-core has nothing to say about any view, dialog or menu, in light and in the dark.
+func TestEcosystemAccessible(t *testing.T) {
 	source := axe(t)
 	p := open(t, "")
 	if _, err := p.client.CreateBucket(t.Context(), "photos", ""); err != nil {

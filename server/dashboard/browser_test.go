@@ -221,8 +221,8 @@ func (p *page) fits(what string) {
 	}
 }
 
-// TestInABrowser goes through the dashboard as a person does.
-func TestInABrowser(t *testing.T) {
+// TestEcosystemInABrowser goes through the dashboard as a person does.
+func TestEcosystemInABrowser(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keys, []byte("test:"+base64.StdEncoding.EncodeToString(make([]byte, 32))), 0o600); err != nil {
 		t.Fatal(err)

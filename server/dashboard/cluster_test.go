@@ -13,9 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// TestClusterInABrowser: four nodes, each a process. A bucket is made with shards; an upload goes on after the node that the page talks to was
+// TestEcosystemClusterInABrowser: four nodes, each a process. A bucket is made with shards; an upload goes on after the node that the page talks to was
 // killed; the page shows another one that is killed, and how it is healed; the last one is drained and removed.
-func TestClusterInABrowser(t *testing.T) {
+func TestEcosystemClusterInABrowser(t *testing.T) {
 	need.Command(t, "chromium")
 	ctx, dir := t.Context(), t.TempDir()
 	binary, err := harness.Build(ctx, dir, false)

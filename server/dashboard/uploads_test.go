@@ -24,8 +24,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TestUploads: they go on after whatever happens to the server or the page, until somebody gives them up.
-func TestUploads(t *testing.T) {
+// TestEcosystemUploads: they go on after whatever happens to the server or the page, until somebody gives them up.
+func TestEcosystemUploads(t *testing.T) {
 	p := open(t, "")
 	p.begin()
 	p.uploadGoesOn()

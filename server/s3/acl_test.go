@@ -13,6 +13,7 @@ import (
 // TestAccessLists: a list lets in whom it names to just what it grants, and nobody to what took the place of its object. Only who owns the
 // bucket can set one that does.
 func TestAccessLists(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	guest := f.client("guest")
 	put := func(c *sdk.Client, key string, acl types.ObjectCannedACL) error {

@@ -20,6 +20,7 @@ import (
 
 // TestOutOfTheBucket: no key, encoded however, gets out of its bucket, and no copy brings in what its reader may not read.
 func TestOutOfTheBucket(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	if _, err := f.CreateBucket(ctx, &sdk.CreateBucketInput{Bucket: aws.String("secret")}); err != nil {
@@ -84,6 +85,7 @@ func TestOutOfTheBucket(t *testing.T) {
 
 // TestTooMuch: what is larger than a request can be is refused before it is read, and the gateway goes on.
 func TestTooMuch(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	say := func(head string, more func(w io.Writer)) string {
 		t.Helper()
@@ -175,6 +177,7 @@ func (f *fixture) trickle(head, piece string) <-chan error {
 
 // TestSlowLoris: who sends slowly before he is known, or not at all, loses his connection, and others are served meanwhile.
 func TestSlowLoris(t *testing.T) {
+	t.Parallel()
 	const places = 8
 	f := newFixture(t, func(o *server.Options) { o.MaxInFlight, o.IdleTimeout = places, 8*time.Second })
 	f.put("k", strings.Repeat("x", 100_000))
@@ -198,6 +201,7 @@ func TestSlowLoris(t *testing.T) {
 
 // TestConnectionsAreBounded: one too many is closed, and there is room again when another has gone.
 func TestConnectionsAreBounded(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, func(o *server.Options) { o.MaxConnections = 2 }) // the fixture's client has one
 	var open []net.Conn
 	served := func() bool {
@@ -224,6 +228,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // TestAuditTellsWhat was changed where the path does not, and has requests whose signature is none.
 func TestAuditTellsWhat(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.want(200, "POST", "/box?delete", "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>")
 	f.audit.await(t, `"deleted":["a","b"],"operation":["DeleteObjects"]`)

@@ -26,6 +26,7 @@ func (f *fixture) unsigned(method, target, body string, headers ...string) answe
 }
 
 func TestCORS(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	f.put("o", "hello")
@@ -95,6 +96,7 @@ func TestCORS(t *testing.T) {
 
 // TestPreflightsAreCounted: they have the limit of all requests without credentials.
 func TestPreflightsAreCounted(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, func(o *server.Options) { o.Rates = auth.NewRates(2) })
 	for deadline := time.Now().Add(time.Minute); ; {
 		if a := f.unsigned("OPTIONS", "/box/o", "", "Origin: https://a.example", "Access-Control-Request-Method: GET"); a.status == 503 {
@@ -111,6 +113,7 @@ func corsXML(rule string) string {
 }
 
 func TestWrongCORS(t *testing.T) {
+	t.Parallel()
 	const good = "<AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>"
 	for doc, want := range map[string]string{
 		corsXML(good): "",

@@ -27,6 +27,7 @@ func text(r io.ReadCloser) string {
 }
 
 func TestServerSideEncryption(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	const aes = types.ServerSideEncryptionAes256
@@ -97,6 +98,7 @@ func given(c byte) (algorithm, key, sum *string) {
 }
 
 func TestCustomerKeys(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	body := strings.Repeat("0123456789abcdef", 40_000) + "x"

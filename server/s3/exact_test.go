@@ -29,6 +29,7 @@ func (f *fixture) wantNone(a answered, element string) {
 
 // TestMembersOfAnswers: an answer has what the model says, and only then.
 func TestMembersOfAnswers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("a", "1")
 	f.put("b/c", "2")
@@ -60,6 +61,7 @@ func TestMembersOfAnswers(t *testing.T) {
 
 // TestVersionsInAnswers: a copy names the version that it took, and a delete marker when it was made.
 func TestVersionsInAnswers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.versioned(types.BucketVersioningStatusEnabled)
 	id := *f.put("o", "1").VersionId
@@ -83,6 +85,7 @@ func TestVersionsInAnswers(t *testing.T) {
 
 // TestPartsOfAnObject: their sizes and checksums are told page by page where the client chose the checksum, and that of one part with the part.
 func TestPartsOfAnObject(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	key, bodies := aws.String("o"), []string{strings.Repeat("x", minPart), "the end"}
 	up, err := f.CreateMultipartUpload(t.Context(), &sdk.CreateMultipartUploadInput{Bucket: box, Key: key, ChecksumAlgorithm: types.ChecksumAlgorithmCrc32})
@@ -124,6 +127,7 @@ func TestPartsOfAnObject(t *testing.T) {
 
 // TestFeaturesThatAreOff read so, can be switched off once more, and not on.
 func TestFeaturesThatAreOff(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("o", "1")
 	for _, s := range []struct {
@@ -163,6 +167,7 @@ func TestFeaturesThatAreOff(t *testing.T) {
 
 // TestBucketsOfRegions: a bucket is told to be where it was made for, and names are refused that Amazon keeps for itself.
 func TestBucketsOfRegions(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.want(200, "PUT", "/far", "<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>")
 	f.want(200, "GET", "/far?location=", "", ">eu-west-1</LocationConstraint>")
@@ -178,6 +183,7 @@ func TestBucketsOfRegions(t *testing.T) {
 
 // TestExpiryInAnswers: who reads or writes an object, or uploads its parts, is told when a rule ends it, and which.
 func TestExpiryInAnswers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("log/o", "1")
 	f.wantHeader(f.want(200, "GET", "/box/log/o", ""), "X-Amz-Expiration", "")
@@ -209,6 +215,7 @@ func TestExpiryInAnswers(t *testing.T) {
 
 // TestKeysAreNotTold: who may read objects, and not list them, does not learn which there are.
 func TestKeysAreNotTold(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("o", "1")
 	f.rule(`'Effect':'Allow','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::box/*'`)

@@ -46,6 +46,7 @@ func (f *fixture) submit(fields map[string]string, file string) answered {
 
 // TestForms: a browser stores a file with what Amazon's client signed for it, and nothing that this does not say.
 func TestForms(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	signed := func(conditions ...any) map[string]string {
 		t.Helper()

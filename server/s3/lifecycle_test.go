@@ -31,6 +31,7 @@ func (f *fixture) keys() (keys []string) {
 
 // TestLifecycle: the worker ends what the rules speak of, once its time has come, and never what was put in the place of that meanwhile.
 func TestLifecycle(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	for _, key := range []string{"keep", "log/1", "log/2", "log/replaced", "other/tagged", "other/untagged"} {
@@ -124,6 +125,7 @@ func TestLifecycle(t *testing.T) {
 
 // TestLifecycleOfVersions: versions end that were replaced long enough ago, but for the newest of them, and then the delete marker that is left alone.
 func TestLifecycleOfVersions(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.versioned(types.BucketVersioningStatusEnabled)
 	var ids []string
@@ -159,6 +161,7 @@ func lifecycleXML(rule string) string {
 }
 
 func TestWrongLifecycle(t *testing.T) {
+	t.Parallel()
 	const on, days = "<Status>Enabled</Status>", "<Expiration><Days>1</Days></Expiration>"
 	for rule, want := range map[string]string{
 		on + days + "<Filter/>": "", on + days + "<Prefix>a</Prefix>": "",
@@ -199,6 +202,7 @@ func TestWrongLifecycle(t *testing.T) {
 
 // TestDue: an end comes with the first midnight after its days.
 func TestDue(t *testing.T) {
+	t.Parallel()
 	for since, want := range map[string]string{"2026-03-01T10:00:00Z": "2026-03-04T00:00:00Z", "2026-03-01T00:00:00Z": "2026-03-03T00:00:00Z", "2026-03-01T23:30:00-02:00": "2026-03-05T00:00:00Z"} {
 		at, err := time.Parse(time.RFC3339, since)
 		if err != nil {
@@ -234,6 +238,7 @@ func TestDue(t *testing.T) {
 
 // TestMovedIsNew: what is moved to where a rule ends it has all the rule's days before it.
 func TestMovedIsNew(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("old", "x")
 	since := func(key string) time.Time {

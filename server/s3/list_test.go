@@ -9,6 +9,7 @@ import (
 
 // TestEntriesAsXML: what is written by hand is what encoding/xml writes.
 func TestEntriesAsXML(t *testing.T) {
+	t.Parallel()
 	for _, key := range []string{"", "plain/a-b_c.txt", `"'&<>`, "tab\tline\nreturn\r", "ä\u00a0€𝄞", "bad\xff\x00\x01\ufffe", " ", "~\x7f"} {
 		for _, e := range []entry{
 			{Key: key, LastModified: stamp(0), ETag: quote("x"), Size: 1 << 40, StorageClass: standard},
@@ -27,6 +28,7 @@ func TestEntriesAsXML(t *testing.T) {
 
 // TestUsualRecords: what is read by hand is what encoding/json reads, and what most objects have is read so.
 func TestUsualRecords(t *testing.T) {
+	t.Parallel()
 	whole := record{ETag: "0cc175b9c0f1b6a831c399e269772661", Checksum: "CRC64NVME:AA+/aa==", Whole: true}
 	raw, err := json.Marshal(whole)
 	if err != nil {

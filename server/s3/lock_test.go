@@ -14,6 +14,7 @@ import (
 
 // TestObjectLock locks versions in all ways there are, and tries to get at them through every door.
 func TestObjectLock(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	f.put("before", "x")

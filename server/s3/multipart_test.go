@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"hash"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -15,12 +14,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestJoinedChecksums: the checksum of a whole, from those of its parts.
 func TestJoinedChecksums(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		for _, algorithm := range []string{"CRC32", "CRC32C", "CRC64NVME"} {
 			all, j := newSum(algorithm), newJoined(algorithm, true)
@@ -43,6 +44,7 @@ func kept(algorithm string, h hash.Hash) string {
 }
 
 func TestSizesOfParts(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.Int64Range(0, 3), 1, 20).Draw(t, "sizes")
 		r := record{Parts: packSizes(sizes)}
@@ -64,12 +66,10 @@ func TestSizesOfParts(t *testing.T) {
 }
 
 func TestMultipart(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx, key := t.Context(), aws.String("big")
-	random := rand.NewChaCha8([32]byte{1})
-	bodies := map[int32][]byte{1: make([]byte, minPart), 2: make([]byte, minPart+7), 9: []byte("the end")}
-	random.Read(bodies[1])
-	random.Read(bodies[2])
+	bodies := map[int32][]byte{1: testrand.Bytes(1, minPart), 2: testrand.Bytes(2, minPart+7), 9: []byte("the end")}
 	for _, c := range []struct {
 		algorithm types.ChecksumAlgorithm
 		kind      types.ChecksumType
@@ -135,6 +135,7 @@ func TestMultipart(t *testing.T) {
 }
 
 func TestPartCopiesAndRefusals(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx, key := t.Context(), aws.String("big")
 	f.put("source", "0123456789")
@@ -197,6 +198,7 @@ func (f *fixture) begun(key, body string, algorithm types.ChecksumAlgorithm) *sd
 
 // TestChecksumOfTheWhole: the checksum that a completion has in its headers is the object's, not that of its document.
 func TestChecksumOfTheWhole(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	in := f.begun("o", "hello", "")
 	sum := func(algorithm, text string) *string {
@@ -229,6 +231,7 @@ func TestChecksumOfTheWhole(t *testing.T) {
 
 // TestCompletedAndLeft: the object was made, and the node died before it ended the upload.
 func TestCompletedAndLeft(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	in := f.begun("o", "hello", "")
 	in.IfNoneMatch = aws.String("*")
@@ -250,6 +253,7 @@ func TestCompletedAndLeft(t *testing.T) {
 }
 
 func TestPagesOfUploads(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	for _, key := range []string{"a", "b/1", "b/2", "c", "c", "d/1"} {
 		if _, err := f.CreateMultipartUpload(t.Context(), &sdk.CreateMultipartUploadInput{Bucket: box, Key: &key}); err != nil {

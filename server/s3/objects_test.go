@@ -29,6 +29,7 @@ import (
 var box = aws.String("box")
 
 func TestObjects(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	body := strings.Repeat("0123456789", 60000) // more than a chunk
@@ -58,6 +59,7 @@ func TestObjects(t *testing.T) {
 }
 
 func TestWhatComesWithAnObject(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	expires := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -124,6 +126,7 @@ func TestWhatComesWithAnObject(t *testing.T) {
 }
 
 func TestRangesAndConditions(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	etag := *f.put("o", "0123456789").ETag
 	for _, c := range []struct {
@@ -171,6 +174,7 @@ func TestRangesAndConditions(t *testing.T) {
 }
 
 func TestDigests(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	for _, c := range []struct {
 		header, code string
@@ -200,6 +204,7 @@ func TestDigests(t *testing.T) {
 }
 
 func TestListings(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	keys := []string{"a", "b/1", "b/2", "c d+e", "z/y/x"}
@@ -236,6 +241,7 @@ func TestListings(t *testing.T) {
 }
 
 func TestBuckets(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	_, err := f.CreateBucket(ctx, &sdk.CreateBucketInput{Bucket: box})
@@ -305,6 +311,7 @@ func TestBuckets(t *testing.T) {
 }
 
 func TestPresignedURLs(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	p := sdk.NewPresignClient(f.Client)
 	put, err := p.PresignPutObject(t.Context(), &sdk.PutObjectInput{Bucket: box, Key: aws.String("a b")})
@@ -339,6 +346,7 @@ func TestPresignedURLs(t *testing.T) {
 
 // TestHeadersInTheQuery: JavaScript's SDK presigns a copy so, with the checksum of a body that it does not have.
 func TestHeadersInTheQuery(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("a b", "source")
 	f.put("to", "target")
@@ -377,6 +385,7 @@ func TestHeadersInTheQuery(t *testing.T) {
 
 // TestElements: a document of many elements would take far more memory than it has bytes.
 func TestElements(t *testing.T) {
+	t.Parallel()
 	part := "<Part><PartNumber>1</PartNumber><ETag>x</ETag>"
 	for _, a := range []string{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"} {
 		part += "<Checksum" + a + ">x</Checksum" + a + ">"
@@ -394,6 +403,7 @@ func TestElements(t *testing.T) {
 
 // TestRetriedErrors: SDKs repeat a 503 by themselves, and no 409.
 func TestRetriedErrors(t *testing.T) {
+	t.Parallel()
 	for kind, want := range map[object.Kind]int{object.KindConflict: 503, object.KindUnavailable: 503, object.KindBusy: 409} {
 		if _, status := describe(object.Errorf(kind, "no")); status != want {
 			t.Errorf("%v: %d, want %d", kind, status, want)
@@ -403,6 +413,7 @@ func TestRetriedErrors(t *testing.T) {
 
 // TestExpectOfNothing: a PUT of no bytes that waits for "100 Continue", as boto3 sends it, gets one, and does not hold up the next request of its connection.
 func TestExpectOfNothing(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	conn, err := net.Dial("tcp", f.addr)
 	if err != nil {
@@ -444,6 +455,7 @@ func TestExpectOfNothing(t *testing.T) {
 
 // TestAskedAmiss: what a request says beside its operation is done or refused, and never passed over.
 func TestAskedAmiss(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	f.put("o", "whole")
@@ -496,6 +508,7 @@ func TestAskedAmiss(t *testing.T) {
 
 // TestAlgorithms: a checksum of each kind is verified, kept, and told with the object; the values are those of their makers' examples.
 func TestAlgorithms(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	for algorithm, sum := range map[string]string{ // of nothing, in hex
 		"MD5": "d41d8cd98f00b204e9800998ecf8427e", "SHA1": "da39a3ee5e6b4b0d3255bfef95601890afd80709", "CRC64NVME": "0000000000000000",
@@ -522,6 +535,7 @@ func TestAlgorithms(t *testing.T) {
 
 // TestDeletionOnWhatWasJudged: what comes to a key between the look at its size or time and its deletion is not deleted unjudged.
 func TestDeletionOnWhatWasJudged(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	for _, versioned := range []bool{false, true} {
 		if versioned {

@@ -23,6 +23,7 @@ func (f *fixture) rule(statements ...string) {
 
 // TestStrangers: without credentials only that comes in which the policy lets everybody do.
 func TestStrangers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.put("pub/a", "for all")
 	f.put("secret", "for some")
@@ -88,6 +89,7 @@ func TestStrangers(t *testing.T) {
 
 // TestPolicyOfUsers: a policy gives users what no role gave them, and takes from everybody what it denies, but for the way back.
 func TestPolicyOfUsers(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx, guest := t.Context(), f.client("guest")
 	for _, key := range []string{"in/1", "in/2", "keep", "tagged"} {
@@ -151,6 +153,7 @@ func TestPolicyOfUsers(t *testing.T) {
 
 // TestActionsAreKnown: a policy can name whatever an operation asks for.
 func TestActionsAreKnown(t *testing.T) {
+	t.Parallel()
 	for what, op := range operations() {
 		if op.needs != aUser && op.needs != eachKey && op.needs != asksNobody && !policy.Known(actionOf(op.name)) {
 			t.Errorf("%s: %s is no action", what, actionOf(op.name))

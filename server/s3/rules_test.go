@@ -43,6 +43,7 @@ func (f *fixture) serveREST() (address string) {
 
 // TestLifecycleOverREST: rules that REST takes are those that S3 shows, and the other way round; both refuse the same; who may not change them does not.
 func TestLifecycleOverREST(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, func(o *server.Options) { o.RequireAuth, o.Lifecycle = true, Lifecycle() })
 	ctx, c := t.Context(), f.rest("root")
 	size, yes := int64(5), true
@@ -108,6 +109,7 @@ func TestLifecycleOverREST(t *testing.T) {
 
 // TestNoRuleForMore: REST refuses rules with something in them that it would not keep. Without it they would end more than they say.
 func TestNoRuleForMore(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, func(o *server.Options) { o.Lifecycle = Lifecycle() })
 	address := f.serveREST()
 	patch := func(body string) (int, string) {

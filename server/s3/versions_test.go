@@ -98,6 +98,7 @@ func (f *fixture) drop(key, id string) *sdk.DeleteObjectOutput {
 }
 
 func TestVersions(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	ctx := t.Context()
 	large := strings.Repeat("0123456789", 60_000)
@@ -190,6 +191,7 @@ func TestVersions(t *testing.T) {
 
 // TestVersionsInOrder lists versions of many keys in pages, with prefixes and delimiters.
 func TestVersionsInOrder(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.versioned(types.BucketVersioningStatusEnabled)
 	var want []string
@@ -232,6 +234,7 @@ func TestVersionsInOrder(t *testing.T) {
 
 // Conditions are of what a key leads to: a version behind a delete marker is not deleted on the size of nothing.
 func TestVersionIsNotDeletedOnACondition(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	f.versioned(types.BucketVersioningStatusEnabled)
 	id := *f.put("o", "kept").VersionId

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -56,9 +57,7 @@ func id(n int) object.ChunkID {
 
 // noise is n bytes that do not compress; text is n that do.
 func noise(n int, seed int64) []byte {
-	b := make([]byte, n)
-	rand.New(rand.NewSource(seed)).Read(b)
-	return b
+	return testrand.Bytes(uint64(seed), n)
 }
 
 func text(n int, seed int64) []byte {

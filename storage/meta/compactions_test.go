@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/table"
 
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -447,7 +447,7 @@ func TestTableThatCannotBeMade(t *testing.T) {
 	stop, done := make(chan struct{}), make(chan int)
 	go func() { done <- silences(db, stop) }()
 	// Values that do not compress, so that a compaction makes several tables.
-	random := rand.NewChaCha8([32]byte{})
+	random := testrand.Reader(0)
 	err := write(t, db, func() []byte {
 		value := make([]byte, 700)
 		_, _ = random.Read(value)

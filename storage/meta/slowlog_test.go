@@ -3,13 +3,13 @@ package meta
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
 // deepLog takes long, far down its own stack, for what compactions have to say.
@@ -41,7 +41,7 @@ func TestSlowDeepLogIsNoDamage(t *testing.T) {
 	opts := small(t.TempDir())
 	opts.Logger = slog.New(deepLog{slog.DiscardHandler, new(atomic.Int64)})
 	db := open(t, opts)
-	random := rand.NewChaCha8([32]byte{})
+	random := testrand.Reader(0)
 	rounds, deadline := need.Size(2, 8), time.Now().Add(100*time.Second)
 	for n := 0; balanced(db) < rounds && time.Now().Before(deadline); n++ {
 		must(t, overwriteBy(db, n, func() []byte {

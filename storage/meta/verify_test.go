@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -60,7 +60,7 @@ func aTable(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tx, random := db.Partition(1).Begin(), rand.NewChaCha8([32]byte{})
+	tx, random := db.Partition(1).Begin(), testrand.Reader(0)
 	for i := range 40 {
 		value := make([]byte, 400)
 		_, _ = random.Read(value)
