@@ -1,9 +1,14 @@
-# What a person types. Everything sets itself up; `make test` is all that CI runs beside `make check`.
+# What a person types. Everything sets itself up. CI runs check, test and test-ecosystem: docs/testing.md.
 
 GO      ?= go
-TIMEOUT ?= 50m
+TIMEOUT ?= 40m
+BUDGET  ?= 45m
 
-.PHONY: run go build test full full-nemesis full-rest full-exercise check bench docker release setup clean
+# The settings of `make build`, so that all targets share its compiled packages, in every clone.
+STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
+SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
+
+.PHONY: run go build test test-ecosystem slowest full full-nemesis full-rest full-exercise check bench bench-full docker release setup setup-ecosystem clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -18,40 +23,50 @@ build: go
 	@[ -e bin/bucketdb ] || echo "Building BucketDB. The first time takes a few minutes."
 	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-s -w" -o bin/bucketdb ./cmd/bucketdb
 
-## setup: the programs that the tests drive (fuse3, rsync, git, sqlite3); installed when they are missing
+## setup: install the small programs that `make test` drives (fuse3, rsync, git, sqlite3, ...) where they are missing
 setup:
 	@scripts/setup.sh
 
-## test: every test, with the race detector
+## setup-ecosystem: those, and Docker, Chromium, Helm, Prometheus and S3 clients
+setup-ecosystem:
+	@scripts/setup.sh ecosystem
+
+## test: the tests that need only Go, FUSE and small programs, with the race detector
 test: go setup
-	@$(GO) test -race -timeout $(TIMEOUT) ./...
+	@GO=$(GO) TIMEOUT=$(TIMEOUT) scripts/test.sh
 
-## full: the same with the full sizes and rounds; takes hours, most of them in the millions of operations of the
-## exercisers. Its parts run by themselves, too, on a machine that does nothing else: a node that gets no processor misses its deadlines,
-## and the mount namespaces of another run keep this one's mounts from ending
-full: setup
-	@$(MAKE) --no-print-directory -k full-nemesis full-rest full-exercise
+## test-ecosystem: the other tests, which are named TestEcosystem...
+test-ecosystem: go setup-ecosystem
+	@GO=$(GO) TIMEOUT=$(TIMEOUT) scripts/test.sh ecosystem
 
-# Without the race detector, under which `make test` runs the same tests: it makes these sizes many times slower. GOFLAGS=-race brings it.
-FULL = BUCKETDB_FULL=1 BUCKETDB_REQUIRE_ALL=1 $(GO) test -timeout 6h
-full-nemesis:
-	@$(FULL) -run '^TestLinearizable$$' ./integration
-full-rest:
-	@$(FULL) -skip '^TestLinearizable$$|^TestExercise' ./...
-full-exercise:
-	@$(FULL) -run '^TestExercise' ./integration
+## slowest: the ten slowest tests of the last `make test` and `make test-ecosystem`
+slowest:
+	@echo "The ten slowest tests:"
+	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(GO) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
 
-## check: formatting, vet, staticcheck, layering
+## full: tests at their full sizes, for BUDGET; SEED repeats a run. full-PART spends all of BUDGET on one part.
+full: go setup-ecosystem
+	@$(SOAK)
+full-nemesis full-exercise: go setup
+	@$(SOAK) -part $(@:full-%=%)
+full-rest: go setup-ecosystem
+	@$(SOAK) -part rest
+
+## check: formatting, vet, staticcheck, layering, and compatibility with the release
 check: go
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
-	@$(GO) vet ./...
-	@$(GO) tool staticcheck ./...
-	@$(GO) test -count=1 ./integration/layers
+	@$(STATIC) vet ./...
+	@$(STATIC) tool staticcheck ./...
+	@$(STATIC) test -count=1 ./integration/layers ./integration/internal/apigate
 
-## bench: a table of ratios against the bare disk, gin, net/http and go-fuse's loopback, and MinIO and SeaweedFS where they are installed
-bench: build setup
-	@$(GO) run ./integration/bench
+## bench: this build beside the release, on one node and on three, in under five minutes; ARGS are flags
+bench: go setup
+	@$(STATIC) run ./integration/bench -quick $(ARGS)
+
+## bench-full: ratios against the bare disk, gin, net/http and go-fuse's loopback, and MinIO and SeaweedFS where they are installed
+bench-full: go setup
+	@$(STATIC) run ./integration/bench $(ARGS)
 
 ## docker: an image FROM scratch around the static binary
 docker: build

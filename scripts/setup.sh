@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the programs that the tests drive, where they are missing. Quiet unless it fails.
+# scripts/setup.sh [ecosystem]: installs the programs that `make test` drives, or also those of
+# `make test-ecosystem`, where they are missing. Quiet unless it fails.
 set -euo pipefail
 
 missing=()
@@ -8,28 +9,36 @@ need fusermount3 fuse3
 need rsync rsync
 need git git
 need sqlite3 sqlite3
-need aws awscli # these are clients of S3
-need s3cmd s3cmd
-need rclone rclone
-python3 -c 'import boto3' 2>/dev/null || missing+=(python3-boto3)
-python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests) # the examples use it
-need node nodejs # S3 through the AWS SDK for JavaScript, and npm brings axe-core and axios
-need npm npm
-need chromium chromium # the dashboard is tested in it
-need groff groff-base # reads the manual
+need curl curl
+need perl perl
+need python3 python3-minimal
 need gcc gcc # the race detector links with it
-need systemd-analyze systemd # looks at the units
-[ -e /usr/share/bash-completion/bash_completion ] || missing+=(bash-completion)
-need dockerd docker.io # the image and the compose file
-need docker-compose docker-compose
 need ip iproute2 # the nemesis cuts the network between nodes
 need iptables-restore iptables
-monitoring() { command -v prometheus && command -v promtool; } >/dev/null
-charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
-[ ${#missing[@]} -eq 0 ] && monitoring && charts && exit 0
+monitoring() { true; }
+charts() { true; }
+if [ "${1:-}" = ecosystem ]; then
+  need aws awscli # these are clients of S3
+  need s3cmd s3cmd
+  need rclone rclone
+  python3 -c 'import boto3' 2>/dev/null || missing+=(python3-boto3)
+  python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests) # the examples use it
+  need node nodejs # S3 through the AWS SDK for JavaScript, and npm brings axe-core and axios
+  need npm npm
+  need chromium chromium # the dashboard is tested in it
+  need groff groff-base # reads the manual
+  need systemd-analyze systemd # looks at the units
+  [ -e /usr/share/bash-completion/bash_completion ] || missing+=(bash-completion)
+  need dockerd docker.io # the image and the compose file
+  need docker-compose docker-compose
+  monitoring() { command -v prometheus && command -v promtool; } >/dev/null
+  charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
+fi
+wanted="${missing[*]}$(monitoring || echo ' prometheus')$(charts || echo ' helm')"
+[ -n "$wanted" ] || exit 0
 
 if ! command -v apt-get >/dev/null; then
-  echo "setup: please install ${missing[*]} prometheus helm; this script knows only apt-get" >&2
+  echo "setup: please install $wanted; this script knows only apt-get" >&2
   exit 1
 fi
 sudo=""
@@ -45,6 +54,6 @@ install_missing() {
 }
 if ! install_missing >"$tmp/log" 2>&1; then
   cat "$tmp/log" >&2
-  echo "setup: could not install ${missing[*]} prometheus helm; install them by hand and run this again" >&2
+  echo "setup: could not install $wanted; install them by hand and run this again" >&2
   exit 1
 fi

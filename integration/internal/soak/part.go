@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/internal/isolate"
+)
+
+const (
+	// nemesisOverhead is what the nemesis needs besides its faults: to form the cluster, to heal it
+	// and to check the history.
+	nemesisOverhead = 4 * time.Minute
+	// shownOutput is how much of the end of a failed test's output is printed, in bytes.
+	shownOutput = 64 << 10
+)
+
+// part is a group of tests with a share of the budget.
+type part struct {
+	name   string
+	weight time.Duration // of its share, beside those of the other parts
+	has    func(test string) bool
+	// env tells the tests how long to run, given the time that each of them can have. It may be nil.
+	env func(each time.Duration) string
+}
+
+func parts() []part {
+	isNemesis := func(test string) bool { return test == "TestLinearizable" }
+	isExercise := func(test string) bool { return strings.HasPrefix(test, "TestExercise") }
+	return []part{
+		{"nemesis", 3, isNemesis, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_NEMESIS=", max(each-nemesisOverhead, 0)) }},
+		{"exercise", 2, isExercise, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_EXERCISE=", each*2/3) }},
+		{"rest", 4, func(test string) bool { return !isNemesis(test) && !isExercise(test) }, nil},
+	}
+}
+
+// share is the part's share of the time that is left for it and the later parts.
+func (p part) share(left time.Duration, later []part) time.Duration {
+	total := p.weight
+	for _, other := range later {
+		total += other.weight
+	}
+	return max(left, 0) / total * p.weight
+}
+
+// result says what became of the tests of a part.
+type result struct {
+	passed, notStarted int
+	failed, stopped    []string
+}
+
+func (r result) String() string {
+	return fmt.Sprintf("%d passed, %d failed, %d stopped by the budget, %d not started", r.passed, len(r.failed), len(r.stopped), r.notStarted)
+}
+
+// run runs those of the tests that belong to the part, one for each processor, until limit.
+func (p part) run(ctx context.Context, out io.Writer, tests []isolate.Test, limit time.Duration) (r result) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	tests = slices.DeleteFunc(slices.Clone(tests), func(t isolate.Test) bool { return !p.has(t.Name) })
+	workers := runtime.NumCPU()
+	rounds := (len(tests) + workers - 1) / workers
+	var mu sync.Mutex // guards r and out
+	var group errgroup.Group
+	group.SetLimit(workers)
+	for _, test := range tests {
+		if p.env != nil {
+			test.Env = []string{p.env(limit / time.Duration(rounds))}
+		}
+		group.Go(func() error {
+			start, late := time.Now(), ctx.Err() != nil
+			output, err := test.Run(ctx)
+			name := filepath.Base(test.Dir) + "." + test.Name
+			mu.Lock()
+			defer mu.Unlock()
+			verdict := "ok"
+			switch {
+			case err == nil:
+				r.passed++
+			case late:
+				r.notStarted++
+				return nil
+			case ctx.Err() != nil && !strings.Contains(string(output), "--- FAIL"):
+				verdict, r.stopped = "stopped", append(r.stopped, name)
+			default:
+				verdict, r.failed = "FAIL", append(r.failed, name)
+				fmt.Fprintf(out, "%s%v\n", output[max(0, len(output)-shownOutput):], err)
+			}
+			fmt.Fprintf(out, "%-7s %7.1fs  %s\n", verdict, time.Since(start).Seconds(), name)
+			return nil
+		})
+	}
+	_ = group.Wait() // the workers report through r
+	return r
+}

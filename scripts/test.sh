@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# scripts/test.sh [ecosystem]: runs the tests named TestEcosystem..., or all the others.
+# The events of the run are left in bin/, for `make slowest`.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+go=${GO:-go}
+mkdir -p bin
+export GORACE=${GORACE:-atexit_sleep_ms=0} AWS_EC2_METADATA_DISABLED=true
+
+# run NAME ARGUMENTS...: go test, with a line for each package and the failures at the end.
+run() {
+  "$go" tool -modfile=scripts/tools/go.mod gotestsum --format=pkgname --format-hide-empty-pkg --hide-summary=skipped \
+    --jsonfile="bin/$1.json" -- -trimpath -vet=off -count=1 -timeout="${TIMEOUT:-40m}" "${@:2}"
+}
+
+# Cluster tests wait much of their time, so a few more run at once than there are processors. Many
+# more would starve Raft's heartbeats.
+cores=$(nproc)
+
+if [ "${1:-}" = ecosystem ]; then
+  mapfile -t packages < <("$go" list -f '{{.Dir}}' ./... | while read -r dir; do grep -qs '^func TestEcosystem' "$dir"/*_test.go && echo "$dir"; done)
+  run test-ecosystem -race -run='^TestEcosystem' -parallel="$cores" "${packages[@]}"
+  exit
+fi
+
+# These start many processes, beside which a cluster inside one process would get too little time.
+mounts=(./integration ./fs)
+# These packages and their tests start no goroutines. The race detector has nothing to find in
+# their simulations, and would make them many times slower.
+sequential=(./replication/control ./replication/placement)
+in_check=(./integration/layers ./integration/internal/apigate)
+mapfile -t others < <("$go" list ./... | grep -vxFf <("$go" list "${mounts[@]}" "${sequential[@]}" "${in_check[@]}"))
+
+status=0
+run test-mounts -race -skip='^TestEcosystem' -p=1 -parallel=$((2 * cores)) "${mounts[@]}" || status=$?
+run test-others -race -skip='^TestEcosystem' -p="$cores" -parallel=3 ./replication "${others[@]}" || status=$? # the longest first
+CGO_ENABLED=0 run test-sequential "${sequential[@]}" || status=$?
+exit $status
