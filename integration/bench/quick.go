@@ -29,7 +29,7 @@ func (o options) sizes() sizes {
 	case o.full:
 		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, window: 2 * time.Second, idle: 10 * time.Second}
 	}
-	return sizes{subtree: "net", fileMiB: 128, transactions: 25, window: 300 * time.Millisecond, idle: 2 * time.Second}
+	return sizes{subtree: "net", fileMiB: 64, transactions: 15, window: 300 * time.Millisecond, idle: 2 * time.Second}
 }
 
 // line is one workload, and a row of the table.
