@@ -296,7 +296,7 @@ func (w *writer) get(t *testing.T, c *api.Client, key string) ([]byte, bool) {
 // TestAppendExactlyOnce appends numbered lines through a client that retries,
 // while the server is killed again and again: each line is there once, in order.
 func TestAppendExactlyOnce(t *testing.T) {
-	kills := need.Size(5, 50)
+	kills, rng := need.Size(5, 50), testrand.New(t)
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{Retries: 1000, RetryFor: time.Minute})
 	_, err := c.CreateBucket(t.Context(), "box", "")
@@ -324,7 +324,7 @@ func TestAppendExactlyOnce(t *testing.T) {
 		}
 	}()
 	for range kills {
-		time.Sleep(time.Duration(20+rand.IntN(200)) * time.Millisecond) // the moment of the crash
+		time.Sleep(time.Duration(20+rng.IntN(200)) * time.Millisecond) // the moment of the crash
 		check(t, n.Kill())
 		check(t, n.Start(t.Context()))
 	}

@@ -159,7 +159,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	mounts := []*harness.Mount{mountAnywhere(t, c.Endpoints(1)), mountAnywhere(t, c.Endpoints(2))}
 	fstest.Locks(t, mounts[0].Dir, mounts[1].Dir)
 
-	rounds := need.Size(4, 100)
+	rounds := need.Size(8, 100)
 	modes := []string{"DELETE", "TRUNCATE", "PERSIST"}
 	for _, mode := range modes {
 		sh(t, mounts[0].Dir, `sqlite3 "$1.db" "PRAGMA journal_mode=$1; CREATE TABLE n(v); INSERT INTO n VALUES(0); CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB);"`, mode)

@@ -37,7 +37,8 @@ func runTests(m *testing.M) int {
 			panic(err)
 		}
 	}
-	return isolate.Run(m, "TestLinearizable", "TestEcosystemDocker", "TestEcosystemDocs", "TestUpgrade", "TestReleasedDataOpensWhole", "TestWorkOnTwoMounts")
+	return isolate.Run(m, "TestLinearizable", "TestNodesComeAndGo", "TestFailover", "TestRealTree",
+		"TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients")
 }
 
 func bin(testing.TB) string { return os.Getenv(binaryEnv) }

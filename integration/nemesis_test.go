@@ -194,8 +194,12 @@ func (n *nemesis) cut(ctx context.Context, cuts []harness.Cut) error {
 	return n.c.Cut(ctx)
 }
 
-// faultNames are the kinds of fault that every run must have injected.
-func faultNames() (names []string) {
+// requiredFaults are the kinds of fault that a run of this length must inject: all of them, unless
+// the length is set and too short for that.
+func requiredFaults(length time.Duration) (names []string) {
+	if length > 0 && length < 4*time.Minute {
+		return nil
+	}
 	for _, f := range allFaults() {
 		names = append(names, f.name)
 	}
@@ -205,14 +209,14 @@ func faultNames() (names []string) {
 // overtime bounds how long a run goes on past its length to inject the kinds that it has missed.
 const overtime = 6 * time.Minute
 
-// rage injects faults for this long and until each kind has had its turn, and leaves every node
+// rage injects faults for this long and until each required kind has had its turn, and leaves every node
 // running. Each kind comes before any comes again.
 func (n *nemesis) rage(t *testing.T, length time.Duration) {
 	start, faults := time.Now(), allFaults()
 	for {
 		for _, i := range n.rng.Perm(len(faults)) {
 			if time.Since(start) > length {
-				left := n.missed(faultNames())
+				left := n.missed(requiredFaults(length))
 				if len(left) == 0 || time.Since(start) > length+overtime {
 					return
 				}
@@ -285,7 +289,7 @@ func TestLinearizable(t *testing.T) {
 	members.Wait()
 	stop()
 	wg.Wait()
-	if left := n.missed(append(faultNames(), reshapes...)); len(left) > 0 {
+	if left := n.missed(append(requiredFaults(length), reshapes...)); len(left) > 0 {
 		t.Errorf("no %s: this is no nemesis", strings.Join(left, ", no "))
 	}
 	if t.Failed() {

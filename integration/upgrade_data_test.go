@@ -60,7 +60,6 @@ const (
 // TestReleasedDataOpensWhole has the released build write every kind of record and two backups,
 // kills it, and verifies the store and the backups with this build.
 func TestReleasedDataOpensWhole(t *testing.T) {
-	t.Parallel()
 	need.FUSE(t)
 	newBinary := bin(t)
 	c, s := startReleasedCluster(t)

@@ -23,7 +23,6 @@ const upgradeTimeout = 2 * time.Minute
 // released mount and a mount of this build keep writing. No operation fails, every client makes
 // progress with every mix of builds, and no acknowledged write is lost.
 func TestUpgrade(t *testing.T) {
-	t.Parallel()
 	need.FUSE(t)
 	seed := testrand.Seed(t)
 	oldBinary, newBinary := releasedBinary(t), bin(t)

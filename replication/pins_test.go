@@ -187,7 +187,7 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 
 // What becomes garbage in a row is reclaimed by few entries: whoever writes meanwhile waits for the fsync of each.
 func TestGarbageSharesEntries(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its allowance grows with the time that it takes.
 	n, ctx := newNode(t)
 	d := mkdirs(t, n, "a")
 	const files = 300

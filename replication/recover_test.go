@@ -265,7 +265,7 @@ func TestRecoverSeveral(t *testing.T) {
 		}
 	}
 	if lost == nil {
-		t.Fatal("n1 has a replica of every partition: of 24 replicas on five nodes it should have 5")
+		t.Fatal("n1 has a replica of every partition: on five nodes it should have three fifths of them")
 	}
 	gone := map[object.PartitionID]bool{} // that one, and others that are on the same three nodes at this moment
 	for i, p := range st.Partitions {

@@ -11,8 +11,9 @@ need git git
 need sqlite3 sqlite3
 need curl curl
 need perl perl
-need python3 python3-minimal
+python3 -c 'import json' 2>/dev/null || missing+=(python3)
 need gcc gcc # the race detector links with it
+[ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
 need ip iproute2 # the nemesis cuts the network between nodes
 need iptables-restore iptables
 monitoring() { true; }

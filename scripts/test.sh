@@ -18,7 +18,10 @@ run() {
 cores=$(nproc)
 
 if [ "${1:-}" = ecosystem ]; then
-  mapfile -t packages < <("$go" list -f '{{.Dir}}' ./... | while read -r dir; do grep -qs '^func TestEcosystem' "$dir"/*_test.go && echo "$dir"; done)
+  dirs=$("$go" list -f '{{.Dir}}' ./...) packages=()
+  while read -r dir; do
+    if grep -qs '^func TestEcosystem' "$dir"/*_test.go; then packages+=("$dir"); fi
+  done <<<"$dirs"
   run test-ecosystem -race -run='^TestEcosystem' -parallel="$cores" "${packages[@]}"
   exit
 fi
@@ -29,7 +32,9 @@ mounts=(./integration ./fs)
 # their simulations, and would make them many times slower.
 sequential=(./replication/control ./replication/placement)
 in_check=(./integration/layers ./integration/internal/apigate)
-mapfile -t others < <("$go" list ./... | grep -vxFf <("$go" list "${mounts[@]}" "${sequential[@]}" "${in_check[@]}"))
+named=$("$go" list "${mounts[@]}" "${sequential[@]}" "${in_check[@]}")
+unnamed=$("$go" list ./... | grep -vxF "$named")
+mapfile -t others <<<"$unnamed"
 
 status=0
 run test-mounts -race -skip='^TestEcosystem' -p=1 -parallel=$((2 * cores)) "${mounts[@]}" || status=$?

@@ -70,7 +70,7 @@ func (c *stallConn) Write(p []byte) (int, error) {
 // requests of the connection look as if their client had left (a 499 was seen in
 // one of ten benches).
 func TestStallBeforeAnAnswerCostsNoLaterRequest(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the requests must arrive within the short timeout.
 	f := newFixture(t, Options{IdleTimeout: 400 * time.Millisecond})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -64,21 +65,28 @@ func Root() (string, error) {
 	}
 }
 
-// given has the addresses that FreeAddress has told.
-var given sync.Map
+// The ports of FreeAddress lie below those that Linux assigns to connections and to port 0.
+const firstPort, ports = 20_000, 12_000
 
-// FreeAddress is a loopback address that nobody listened on a moment ago, and never the same twice: who got it may not listen yet.
+// claims keeps the sockets of FreeAddress open until the process ends.
+var claims sync.Map
+
+// FreeAddress returns a loopback address that nothing listens on. No other caller gets it, in this
+// process or another, until this process ends: its user may not listen yet, or may be restarting.
 func FreeAddress() (string, error) {
-	for {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return "", err
+	var err error
+	for range 1000 {
+		address := fmt.Sprint("127.0.0.1:", firstPort+rand.IntN(ports))
+		var claim, probe net.Listener
+		if claim, err = net.Listen("unix", "@bucketdb-tests/"+address); err != nil {
+			continue
 		}
-		defer l.Close() // until then the kernel chooses others
-		if _, before := given.LoadOrStore(l.Addr().String(), true); !before {
-			return l.Addr().String(), nil
+		claims.Store(address, claim)
+		if probe, err = net.Listen("tcp", address); err == nil {
+			return address, probe.Close()
 		}
 	}
+	return "", fmt.Errorf("harness: no free port: %w", err)
 }
 
 // Poll asks until ok holds. It gives up after limit, and when ctx ends, with

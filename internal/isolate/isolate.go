@@ -67,7 +67,9 @@ func testFlag(name string) flag.Getter { return flag.Lookup("test." + name).Valu
 
 func needsOneProcess() bool {
 	isSet := func(name string) bool { return testFlag(name).String() != "" }
-	return testing.CoverMode() != "" ||
+	run := testFlag("run").String()
+	mixed := strings.Contains(run, "|") && strings.Contains(run, "/") // each alternative has levels of its own
+	return mixed || testing.CoverMode() != "" ||
 		slices.ContainsFunc([]string{"list", "bench", "fuzz", "cpuprofile", "memprofile", "trace"}, isSet)
 }
 

@@ -41,12 +41,13 @@ func TestRunReportsEveryChild(t *testing.T) {
 		ran, failed string
 		processes   int
 	}{
-		"all pass":    {"pass", "-test.run=Subject", "B A C/one C/two", "", 3},
-		"one fails":   {"fail TestSubjectA", "-test.run=Subject", "B A C/one C/two", "A", 3},
-		"one dies":    {"kill TestSubjectB", "-test.run=Subject", "B A C/one C/two", "B", 3},
-		"skip":        {"pass", "-test.run=Subject -test.skip=A$", "B C/one C/two", "", 2},
-		"subtests":    {"pass", "-test.run=Subject[AC]/two", "A C/two", "", 2},
-		"single test": {"fail TestSubjectA", "-test.run=SubjectA", "A", "A", 1},
+		"all pass":     {"pass", "-test.run=Subject", "B A C/one C/two", "", 3},
+		"one fails":    {"fail TestSubjectA", "-test.run=Subject", "B A C/one C/two", "A", 3},
+		"one dies":     {"kill TestSubjectB", "-test.run=Subject", "B A C/one C/two", "B", 3},
+		"skip":         {"pass", "-test.run=Subject -test.skip=A$", "B C/one C/two", "", 2},
+		"subtests":     {"pass", "-test.run=Subject[AC]/two", "A C/two", "", 2},
+		"alternatives": {"pass", "-test.run=SubjectA/none|SubjectC", "A C/one C/two", "", 1},
+		"single test":  {"fail TestSubjectA", "-test.run=SubjectA", "A", "A", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

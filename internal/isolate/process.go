@@ -25,8 +25,9 @@ const (
 	privateMounts = "private-mounts"
 )
 
-// stopSignal asks the process of a test to give up. No test uses it.
-const stopSignal = syscall.SIGUSR2
+// stopSignal asks the process of a test to give up. No test uses it, and it also ends a binary
+// that does not call Run.
+const stopSignal = syscall.SIGQUIT
 
 // Test is one top-level test of a compiled test binary.
 type Test struct {

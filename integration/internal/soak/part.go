@@ -29,7 +29,8 @@ type part struct {
 	name   string
 	weight time.Duration // of its share, beside those of the other parts
 	has    func(test string) bool
-	// env tells the tests how long to run, given the time that each of them can have. It may be nil.
+	// env tells the tests how long to run, given the time that each of them can have; a test that
+	// overruns the part then fails. It is nil for tests of fixed sizes.
 	env func(each time.Duration) string
 }
 
@@ -37,7 +38,9 @@ func parts() []part {
 	isNemesis := func(test string) bool { return test == "TestLinearizable" }
 	isExercise := func(test string) bool { return strings.HasPrefix(test, "TestExercise") }
 	return []part{
-		{"nemesis", 3, isNemesis, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_NEMESIS=", max(each-nemesisOverhead, 0)) }},
+		{"nemesis", 3, isNemesis, func(each time.Duration) string {
+			return fmt.Sprint("BUCKETDB_NEMESIS=", max(each-nemesisOverhead, each/4))
+		}},
 		{"exercise", 2, isExercise, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_EXERCISE=", each*2/3) }},
 		{"rest", 4, func(test string) bool { return !isNemesis(test) && !isExercise(test) }, nil},
 	}
@@ -73,6 +76,7 @@ func (p part) run(ctx context.Context, out io.Writer, tests []isolate.Test, limi
 	var group errgroup.Group
 	group.SetLimit(workers)
 	for _, test := range tests {
+		test.Args = []string{"-test.v"} // or a test that is stopped has printed nothing
 		if p.env != nil {
 			test.Env = []string{p.env(limit / time.Duration(rounds))}
 		}
@@ -89,8 +93,13 @@ func (p part) run(ctx context.Context, out io.Writer, tests []isolate.Test, limi
 			case late:
 				r.notStarted++
 				return nil
-			case ctx.Err() != nil && !strings.Contains(string(output), "--- FAIL"):
+			case ctx.Err() != nil && p.env == nil && !strings.Contains(string(output), "--- FAIL"):
 				verdict, r.stopped = "stopped", append(r.stopped, name)
+				logged, _, _ := strings.Cut(string(output), "SIGQUIT") // without the stacks
+				fmt.Fprint(out, logged[max(0, len(logged)-shownOutput/16):])
+			case ctx.Err() != nil && p.env != nil:
+				err = fmt.Errorf("it did not end within the part's share of the budget: %w", err)
+				fallthrough
 			default:
 				verdict, r.failed = "FAIL", append(r.failed, name)
 				fmt.Fprintf(out, "%s%v\n", output[max(0, len(output)-shownOutput):], err)

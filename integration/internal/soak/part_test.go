@@ -38,11 +38,19 @@ func TestPartReportsEachOutcome(t *testing.T) {
 func TestPartEndsAtItsLimit(t *testing.T) {
 	var tests []isolate.Test
 	for range runtime.NumCPU() + 1 {
-		tests = append(tests, script(t, "TestEndless", "exec tail -f /dev/null"))
+		tests = append(tests, script(t, "TestEndless", "ulimit -c 0; exec tail -f /dev/null"))
 	}
 	var out strings.Builder
 	r := parts()[2].run(t.Context(), &out, tests, time.Second)
 	if r.passed+len(r.failed) > 0 || r.notStarted == 0 || len(r.stopped)+r.notStarted != len(tests) {
+		t.Errorf("%s:\n%s", r, &out)
+	}
+}
+
+func TestOverrunOfASelfSizedTestFails(t *testing.T) {
+	tests := []isolate.Test{script(t, "TestExerciseHangs", "ulimit -c 0; exec tail -f /dev/null")}
+	var out strings.Builder
+	if r := parts()[1].run(t.Context(), &out, tests, 2*time.Second); len(r.failed) != 1 {
 		t.Errorf("%s:\n%s", r, &out)
 	}
 }
