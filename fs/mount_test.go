@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("rapid.checks", "20"); err != nil {
 		panic(err)
 	}
-	os.Exit(isolate.Run(m))
+	os.Exit(isolate.Run(m, isolate.Order{}))
 }
 
 // mount mounts a fake cluster's bucket "b".

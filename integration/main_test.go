@@ -37,8 +37,10 @@ func runTests(m *testing.M) int {
 			panic(err)
 		}
 	}
-	return isolate.Run(m, "TestLinearizable", "TestNodesComeAndGo", "TestFailover", "TestRealTree",
-		"TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients")
+	return isolate.Run(m, isolate.Order{
+		Alone: []string{"TestFailover", "TestLostMounts"},
+		First: []string{"TestLinearizable", "TestNodesComeAndGo", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients"},
+	})
 }
 
 func bin(testing.TB) string { return os.Getenv(binaryEnv) }

@@ -180,7 +180,7 @@ func TestSparseFile(t *testing.T) {
 	}
 }
 
-// 10,000 files are read when all are open.
+// Thousands of files are read when all are open.
 func TestManyOpenFiles(t *testing.T) {
 	var limit syscall.Rlimit
 	check(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))

@@ -25,12 +25,20 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Run replaces m.Run in a TestMain and returns the exit code. It runs -test.parallel tests at a
-// time, beginning with those named in first: name the slowest there, or they end the run alone.
+// Order names the tests that do not simply take their turn.
+type Order struct {
+	// Alone run before all others, one at a time. A cluster inside one process belongs here: the
+	// kernel shares the processors among threads, so tests of many processes would starve it.
+	Alone []string
+	// First start before the rest. The slowest belong here, or they end the run by themselves.
+	First []string
+}
+
+// Run replaces m.Run in a TestMain and returns the exit code. It runs -test.parallel tests at a time.
 //
 // The tests run in this process, one after the other, when only one is selected, and for
 // benchmarks, fuzzing, coverage and profiles.
-func Run(m *testing.M, first ...string) int {
+func Run(m *testing.M, order Order) int {
 	flag.Parse()
 	isChild, err := enter()
 	if err != nil {
@@ -53,9 +61,9 @@ func Run(m *testing.M, first ...string) int {
 	if len(names) < 2 {
 		return m.Run()
 	}
-	rank := func(name string) uint { return uint(slices.Index(first, name)) } // -1 sorts last
+	rank := func(name string) uint { return uint(slices.Index(slices.Concat(order.Alone, order.First), name)) } // -1 sorts last
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	if !runAll(binary, names) {
+	if !runAll(binary, names, order.Alone) {
 		fmt.Println(framing() + "FAIL")
 		return 1
 	}
@@ -97,7 +105,7 @@ func selected(binary string) ([]string, error) {
 }
 
 // runAll prints the output of each test when it ends, and reports whether all passed.
-func runAll(binary string, names []string) (passed bool) {
+func runAll(binary string, names, alone []string) (passed bool) {
 	timeout, start := testFlag("timeout").Get().(time.Duration), time.Now()
 	_, subtests, _ := strings.Cut(testFlag("run").String(), "/")
 	// The children would overwrite each other's log of opened files. Without it nothing is cached.
@@ -117,6 +125,9 @@ func runAll(binary string, names []string) (passed bool) {
 			fmt.Print(report(name, out, err))
 			return err
 		})
+		if slices.Contains(alone, name) {
+			_ = group.Wait() // the last Wait returns the error again
+		}
 	}
 	return group.Wait() == nil
 }
