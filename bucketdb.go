@@ -19,14 +19,27 @@ package bucketdb
 
 import (
 	"context"
+	"log/slog"
+	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // BucketDB is one node, embedded. It is safe for concurrent use.
 type BucketDB struct {
-	node *replication.Node
+	node      *replication.Node
+	expirer   *lifecycle.Expirer
+	lifecycle *worker
+}
+
+// worker is a goroutine that Close has to stop.
+type worker struct {
+	cancel context.CancelFunc
+	done   sync.WaitGroup
 }
 
 // NewBucketDB opens the store that cfg describes, creating it where there is
@@ -46,15 +59,41 @@ func Open(ctx context.Context, cfg *Config) (*BucketDB, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	node, err := replication.Open(ctx, cfg.node())
+	settings := cfg.withDefaults().node()
+	node, err := replication.Open(ctx, settings)
 	if err != nil {
 		return nil, object.WithOp(err, "open", "", "")
 	}
-	return &BucketDB{node: node}, nil
+	db := &BucketDB{node: node}
+	db.startLifecycle(cfg.LifecycleExpiry, settings.Logger)
+	return db, nil
 }
 
+// startLifecycle applies lifecycle rules in the background, or warns of those that it finds.
+func (db *BucketDB) startLifecycle(expire bool, logger *slog.Logger) {
+	ctx, cancel := context.WithCancel(context.Background())
+	db.expirer, db.lifecycle = lifecycle.NewExpirer(db.node, logger), &worker{cancel: cancel}
+	db.lifecycle.done.Go(func() {
+		if expire {
+			db.expirer.Run(ctx)
+			return
+		}
+		db.expirer.Watch(ctx, func(bucket string) {
+			logger.Warn("a bucket has lifecycle rules, but this node expires nothing: set Config.LifecycleExpiry", "bucket", bucket)
+		})
+	})
+}
+
+// LifecycleMetrics count what Config.LifecycleExpiry deleted and failed to delete. Register them
+// with the program's Prometheus registry.
+func (db *BucketDB) LifecycleMetrics() []prometheus.Collector { return db.expirer.Metrics() }
+
 // Close stops the node cleanly. What was acknowledged is on disk already.
-func (db *BucketDB) Close() error { return db.node.Close() }
+func (db *BucketDB) Close() error {
+	db.lifecycle.cancel()
+	db.lifecycle.done.Wait()
+	return db.node.Close()
+}
 
 // Node is the node itself, for doors such as package server that show it to others.
 func (db *BucketDB) Node() *replication.Node { return db.node }

@@ -32,7 +32,8 @@ const (
 	MaxPartitions = object.MaxPartitions - 1 // partition 0 is the control group
 )
 
-// Config says where and how a BucketDB keeps its data. Sizes are bytes.
+// Config says where and how a BucketDB keeps its data. Sizes are bytes. A field that is
+// left zero takes its default.
 type Config struct {
 	// ChunkSize is the size at which objects are cut.
 	ChunkSize int64
@@ -60,6 +61,10 @@ type Config struct {
 	// EncryptionKeyFile has the master keys of server-side encryption, a line ID:BASE64 for each, the current one first; the
 	// same on every node of a cluster. It is followed while the node runs. "": nothing can be encrypted, nor read that is.
 	EncryptionKeyFile string
+	// LifecycleExpiry makes this node delete the objects, versions and uploads that the lifecycle
+	// rules of their buckets make due. Set it on every node: each applies the rules of the buckets
+	// that it leads. Without it the node logs a warning for each such bucket.
+	LifecycleExpiry bool
 	// Cluster makes the node part of a cluster; its zero value is a node alone.
 	Cluster ClusterConfig
 	// Logger receives what a person should know; nil: nothing is logged.
@@ -114,8 +119,21 @@ func DefaultConfig() *Config {
 	}
 }
 
-// Validate says which field is wrong (KindInvalid) and what it may be.
+// withDefaults is a copy in which zero fields have their defaults.
+func (c *Config) withDefaults() *Config {
+	out := *c
+	out.ChunkSize = cmp.Or(c.ChunkSize, DefaultChunkSize)
+	out.StoragePath = cmp.Or(c.StoragePath, DefaultStoragePath)
+	out.MetadataPath = cmp.Or(c.MetadataPath, DefaultMetadataPath)
+	out.MaxObjectSize = cmp.Or(c.MaxObjectSize, DefaultMaxObjectSize)
+	out.CompressionType = cmp.Or(c.CompressionType, DefaultCompression)
+	out.Partitions = cmp.Or(c.Partitions, DefaultPartitions)
+	return &out
+}
+
+// Validate says which field is wrong (KindInvalid) and what it may be. Zero fields are valid.
 func (c *Config) Validate() error {
+	c = c.withDefaults()
 	switch {
 	case c.ChunkSize < MinChunkSize || c.ChunkSize > MaxChunkSize:
 		return invalid("ChunkSize", c.ChunkSize, "from %d (64 KiB) to %d (64 MiB)", MinChunkSize, MaxChunkSize)
@@ -123,8 +141,6 @@ func (c *Config) Validate() error {
 		return invalid("MaxObjectSize", c.MaxObjectSize, "from 1 to %d", int64(object.MaxFileSize))
 	case c.Partitions < 1 || c.Partitions > MaxPartitions:
 		return invalid("Partitions", c.Partitions, "from 1 to %d", MaxPartitions)
-	case c.MetadataPath == "":
-		return invalid("MetadataPath", `""`, "a directory, such as %q", DefaultMetadataPath)
 	case c.CompressionType != "none" && c.CompressionType != "snappy" && c.CompressionType != "zstd":
 		return invalid("CompressionType", fmt.Sprintf("%q", c.CompressionType), `"none", "snappy" or "zstd"`)
 	}

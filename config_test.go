@@ -1,6 +1,7 @@
 package bucketdb
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -17,13 +18,25 @@ func TestDefaultConfig(t *testing.T) {
 	}
 }
 
+func TestZeroFieldsTakeTheirDefaults(t *testing.T) {
+	t.Parallel()
+	var zero Config
+	if err := zero.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	got, want := zero.withDefaults(), DefaultConfig()
+	want.MetadataReserve = 0 // the node takes 0 for the default
+	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(zero, Config{}) {
+		t.Errorf("got %+v, want %+v; the original is now %+v", got, want, zero)
+	}
+}
+
 func TestValidateNamesTheField(t *testing.T) {
 	for field, change := range map[string]func(*Config){
 		"ChunkSize":            func(c *Config) { c.ChunkSize = 1 },
-		"MaxObjectSize":        func(c *Config) { c.MaxObjectSize = 0 },
+		"MaxObjectSize":        func(c *Config) { c.MaxObjectSize = -1 },
 		"Partitions":           func(c *Config) { c.Partitions = MaxPartitions + 1 },
-		"MetadataPath":         func(c *Config) { c.MetadataPath = "" },
-		"StoragePath":          func(c *Config) { c.StoragePath = "" },
+		"ExtraStoragePaths[0]": func(c *Config) { c.ExtraStoragePaths = []string{""} },
 		"CompressionType":      func(c *Config) { c.CompressionType = "lz4" },
 		"ExtraStoragePaths[1]": func(c *Config) { c.ExtraStoragePaths = []string{"a", c.StoragePath + "/x"} },
 		"(/":                   func(c *Config) { c.MetadataPath = "." },

@@ -92,7 +92,7 @@ func TestExitCodes(t *testing.T) {
 		{"-api 127.0.0.1:0 -join 10.0.0.1:8080", exitFailure, "--cluster-secret-file"},
 		{"-join 10.0.0.1", exitUsage, "host:port"},
 		{"-join 10.0.0.1:8080 -bootstrap", exitUsage, "give one of them"},
-		{"-partitions 0", exitUsage, "Partitions is 0"},
+		{"-partitions 0", exitUsage, "--partitions is empty or 0"},
 		{"-compression lz4", exitUsage, "CompressionType"},
 		{"-chunk-size 4Q", exitUsage, "not a size"},
 		{"-storage d -metadata d/e", exitUsage, "lie in each other"},

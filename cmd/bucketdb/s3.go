@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"net"
 
-	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/s3"
@@ -29,20 +27,6 @@ func (s *serverFlags) listenS3(ctx context.Context) (net.Listener, error) {
 // serveS3 serves the gateway, where there is one, until the server's end.
 func (s *serverFlags) serveS3(ln net.Listener, srv *server.Server) error {
 	return s3.New(srv, s3.Options{Domains: s.s3Domains}).Serve(ln)
-}
-
-// runLifecycle ends objects as their buckets' rules say, whether this node serves S3 or not. end waits until it has stopped.
-func runLifecycle(srv *server.Server, node *replication.Node, logger *slog.Logger) (end func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s3.NewExpirer(srv, node, logger).Run(ctx)
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
 }
 
 // reachable reports whether other machines reach a door that asks for credentials.

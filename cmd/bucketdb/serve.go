@@ -149,11 +149,19 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 	if len(s.storage) == 0 {
 		return nil, usagef("bucketdb server", "-storage is empty; give at least one directory")
 	}
+	// The library takes a zero for its default; a flag that was given one is a mistake.
+	for flag, zero := range map[string]bool{"storage": s.storage[0] == "", "metadata": s.metadata == "", "compression": s.compression == "",
+		"partitions": s.partitions == 0, "chunk-size": s.chunkSize == 0, "max-object-size": s.maxObject == 0} {
+		if zero {
+			return nil, usagef("bucketdb server", "--%s is empty or 0; give a value, or leave it out for the default", flag)
+		}
+	}
 	cfg := &bucketdb.Config{
 		ChunkSize: int64(s.chunkSize), MaxObjectSize: int64(s.maxObject), CompressionType: s.compression, BufferMemory: int64(s.buffers),
 		StoragePath: s.storage[0], ExtraStoragePaths: s.storage[1:], MetadataPath: s.metadata, MetadataReserve: int64(s.reserve), Partitions: s.partitions, EncryptionKeyFile: s.encryptionKeys,
 		Cluster: bucketdb.ClusterConfig{NodeID: s.id, Bootstrap: s.bootstrap, Advertise: s.advertise, Join: s.join,
 			Secret: s.secret, SecretFile: s.secretFile, ReplicationFactor: s.rf, Zone: s.zone, Weight: s.weight}, Logger: logger,
+		LifecycleExpiry: true,
 	}
 	if s.secretFile != "" {
 		cfg.Cluster.Secret = "" // the flag wins over the environment
@@ -227,8 +235,8 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 			return errors.Join(err, s.stop(srv, logger), db.Close())
 		}
 	}
+	srv.Metrics().MustRegister(db.LifecycleMetrics()...)
 	srv.Attach(db.Node())
-	endLifecycle := runLifecycle(srv, db.Node(), logger)
 	if s3ln != nil {
 		go func() { served <- s.serveS3(s3ln, srv) }()
 	}
@@ -250,7 +258,6 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 		err = s.stop(srv, logger)
 	}
 	endRoot()
-	endLifecycle()
 	return errors.Join(err, db.Close())
 }
 

@@ -47,7 +47,7 @@ var floors = map[string]int{
 	"fs":                    6,
 	"fs/fstest":             7,
 	"replication":           6,
-	"":                      7, // bucketdb, the library
+	"":                      8, // bucketdb, the library
 	"server":                8,
 	"server/auth":           7,
 	"server/auth/sigv4":     1,
@@ -66,6 +66,7 @@ var floors = map[string]int{
 	"examples/s3":           11,
 
 	"internal/isolate":              0,
+	"internal/lifecycle":            7,
 	"internal/testrand":             0,
 	"integration/internal/released": 9,
 	"integration/internal/apigate":  11,

@@ -1,11 +1,8 @@
 package s3
 
 import (
-	"bytes"
 	"encoding/xml"
-	"io"
 	"net/http"
-	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -80,31 +77,6 @@ func (u unknown) refuse() error {
 		return nil
 	}
 	return fail(codeMalformedXML, "the element %q is not known here: leave it out", u[0].XMLName.Local)
-}
-
-// once refuses an element that stands twice in another one, unless there may be many: only the last would count.
-func once(raw []byte, many ...string) error {
-	d := xml.NewDecoder(bytes.NewReader(raw))
-	for seen := []map[string]bool{{}}; ; {
-		t, err := d.Token()
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return fail(codeMalformedXML, "%v", err)
-		}
-		switch t := t.(type) {
-		case xml.StartElement:
-			name, in := t.Name.Local, seen[len(seen)-1]
-			if in[name] && !slices.Contains(many, name) {
-				return fail(codeMalformedXML, "%s stands twice: leave out one", name)
-			}
-			in[name] = true
-			seen = append(seen, map[string]bool{})
-		case xml.EndElement:
-			seen = seen[:len(seen)-1]
-		}
-	}
 }
 
 // open reads a document whose outermost element has the name want. name and rest are fields of out; the document is written with the

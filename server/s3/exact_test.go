@@ -9,6 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 )
 
 // What Amazon's formal model of S3, which its clients are made of, says of answers.
@@ -190,7 +192,7 @@ func TestExpiryInAnswers(t *testing.T) {
 	const rule = "<Filter><Prefix>log/</Prefix></Filter><Status>Enabled</Status><Expiration><Days>3</Days></Expiration><AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
 	put := f.want(200, "PUT", "/box?lifecycle=", lifecycleXML("<ID>old logs</ID>"+rule))
 	f.wantHeader(put, "X-Amz-Transition-Default-Minimum-Object-Size", "all_storage_classes_128K")
-	in := func(days int) string { return due(time.Now(), int32(days)).Format(http.TimeFormat) }
+	in := func(days int) string { return lifecycle.Due(time.Now(), int32(days)).Format(http.TimeFormat) }
 	for _, method := range []string{"PUT", "GET", "HEAD"} {
 		first := in(3)
 		a := f.want(200, method, "/box/log/o", "")

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -12,8 +13,8 @@ import (
 const rulesFresh = 5 * time.Second
 
 type knownRules struct {
-	*lifecycle // nil: there are none
-	until      time.Time
+	rules *lifecycle.Configuration // nil: there are none
+	until time.Time
 }
 
 // forget has what is remembered of a bucket's configurations asked for anew.
@@ -23,9 +24,9 @@ func (g *Gateway) forget(bucket string) {
 }
 
 // lifecycle is that of the request's bucket; nil: it has none, or nobody can tell.
-func (x *call) lifecycle() *lifecycle {
+func (x *call) lifecycle() *lifecycle.Configuration {
 	if k, ok := x.g.rules.Load(x.bucket); ok && time.Now().Before(k.(*knownRules).until) {
-		return k.(*knownRules).lifecycle
+		return k.(*knownRules).rules
 	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
@@ -35,11 +36,11 @@ func (x *call) lifecycle() *lifecycle {
 	k := &knownRules{until: time.Now().Add(rulesFresh)}
 	if raw := b.Xattrs[attrLifecycle]; len(raw) > 0 {
 		if l, err := parseLifecycle(raw); err == nil {
-			k.lifecycle = &l
+			k.rules = &l
 		}
 	}
 	x.g.rules.Store(x.bucket, k)
-	return k.lifecycle
+	return k.rules
 }
 
 // tellExpiry says when the bucket's rules will end an object, and which one does.
@@ -48,7 +49,7 @@ func (x *call) tellExpiry(n *object.Inode) {
 	if l == nil || n.IsDir() || x.query.Get("versionId") != "" { // the rules say something else of old versions
 		return
 	}
-	if end, rule := l.expiry(x.key, n); !end.IsZero() {
+	if end, rule := l.Expiry(x.key, n); !end.IsZero() {
 		x.set("X-Amz-Expiration", `expiry-date="`+end.UTC().Format(http.TimeFormat)+`", rule-id="`+url.QueryEscape(rule)+`"`)
 	}
 }
@@ -59,7 +60,7 @@ func (x *call) tellAbort(started time.Time) {
 	if l == nil {
 		return
 	}
-	if end, rule := l.abort(x.key, started); !end.IsZero() {
+	if end, rule := l.AbortDate(x.key, started); !end.IsZero() {
 		x.set("X-Amz-Abort-Date", end.UTC().Format(http.TimeFormat))
 		x.set("X-Amz-Abort-Rule-Id", rule)
 	}

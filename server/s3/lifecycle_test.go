@@ -3,7 +3,6 @@ package s3
 import (
 	"context"
 	"log/slog"
-	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -13,9 +12,12 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+const day = 24 * time.Hour
 
 func (f *fixture) keys() (keys []string) {
 	f.t.Helper()
@@ -58,20 +60,21 @@ func TestLifecycle(t *testing.T) {
 	}
 
 	// A clock that is ahead, and somebody who replaces an object when it is about to be judged, and takes the tag off another one.
-	ahead, replace := time.Duration(0), false
-	e := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler))
-	e.now = func() time.Time {
-		if replace {
-			replace = false
-			f.put("log/replaced", "log/replaced") // the same content: its entity tag alone would not tell
-			f.want(204, "DELETE", "/box/other/untagged?tagging", "")
+	var ahead time.Duration
+	var meanwhile []func() // one runs at each reading of the clock
+	public := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler))
+	e := public.inner
+	e.Now = func() time.Time {
+		if len(meanwhile) > 0 {
+			meanwhile[0]()
+			meanwhile = meanwhile[1:]
 		}
 		return time.Now().Add(ahead)
 	}
 	round := func(days int, want ...string) {
 		t.Helper()
 		ahead = time.Duration(days) * day
-		if err := e.round(ctx); err != nil {
+		if err := e.Round(ctx); err != nil {
 			t.Fatal(err)
 		}
 		if keys := f.keys(); !slices.Equal(keys, want) {
@@ -89,18 +92,17 @@ func TestLifecycle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := parseLifecycle(b.Xattrs[attrLifecycle])
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := b
-	other.Xattrs = map[string][]byte{attrLifecycle: []byte("taken back")}
-	if err := e.objects(ctx, other, &l, &tally{e: e}); !object.IsKind(err, object.KindStale) || !slices.Contains(f.keys(), "log/1") {
+	meanwhile = []func(){func() { f.want(204, "DELETE", "/box?lifecycle", "") }}
+	if err := e.Round(ctx); !object.IsKind(err, object.KindStale) || !slices.Contains(f.keys(), "log/1") {
 		t.Errorf("rules that the bucket does not have any more: %v, %v", err, f.keys())
 	}
+	f.want(200, "PUT", "/box?lifecycle", string(b.Xattrs[attrLifecycle]))
 	f.want(200, "PUT", "/box/other/untagged?tagging", "<Tagging><TagSet><Tag><Key>temp</Key><Value>yes</Value></Tag></TagSet></Tagging>")
-	replace = true
-	if err := e.objects(ctx, b, &l, &tally{e: e}); err != nil {
+	meanwhile = []func(){func() {}, func() { // the second reading of the clock follows the listing
+		f.put("log/replaced", "log/replaced") // the same content: its entity tag alone would not tell
+		f.want(204, "DELETE", "/box/other/untagged?tagging", "")
+	}}
+	if err := e.Round(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if keys := f.keys(); !slices.Equal(keys, []string{"keep", "log/replaced", "other/untagged"}) {
@@ -108,10 +110,10 @@ func TestLifecycle(t *testing.T) {
 	}
 
 	// Run does it by itself, and at once after a start.
-	e.now = func() time.Time { return time.Now().Add(33 * day) }
+	e.Now = func() time.Time { return time.Now().Add(33 * day) }
 	run, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
-	go func() { defer close(ended); e.Run(run) }()
+	go func() { defer close(ended); public.Run(run) }()
 	for deadline := time.Now().Add(time.Minute); slices.Contains(f.keys(), "log/replaced"); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the worker does not run")
@@ -137,13 +139,13 @@ func TestLifecycleOfVersions(t *testing.T) {
 	set := func(rule string) {
 		f.want(200, "PUT", "/box?lifecycle", lifecycleXML("<Status>Enabled</Status><Filter><Prefix>log/</Prefix></Filter>"+rule))
 	}
-	e := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler))
+	e := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler)).inner
 	days := 0
-	e.now = func() time.Time { return time.Now().Add(time.Duration(days) * day) }
+	e.Now = func() time.Time { return time.Now().Add(time.Duration(days) * day) }
 	round := func(after int, want ...string) {
 		t.Helper()
 		days = after
-		if err := e.round(t.Context()); err != nil {
+		if err := e.Round(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		f.wantVersions(append(want, "other="+other, "other="+last+"*")...)
@@ -200,42 +202,6 @@ func TestWrongLifecycle(t *testing.T) {
 	}
 }
 
-// TestDue: an end comes with the first midnight after its days.
-func TestDue(t *testing.T) {
-	t.Parallel()
-	for since, want := range map[string]string{"2026-03-01T10:00:00Z": "2026-03-04T00:00:00Z", "2026-03-01T00:00:00Z": "2026-03-03T00:00:00Z", "2026-03-01T23:30:00-02:00": "2026-03-05T00:00:00Z"} {
-		at, err := time.Parse(time.RFC3339, since)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := due(at, 2).Format(time.RFC3339); got != want {
-			t.Errorf("%s: %s, want %s", since, got, want)
-		}
-	}
-	// However many days there are, they are still to come.
-	for _, days := range []string{"106752", "999999", "2147483647"} {
-		far, err := parseLifecycle([]byte(lifecycleXML("<Status>Enabled</Status><Filter/><Expiration><Days>" + days + "</Days></Expiration>" +
-			"<AbortIncompleteMultipartUpload><DaysAfterInitiation>" + days + "</DaysAfterInitiation></AbortIncompleteMultipartUpload>")))
-		if err != nil {
-			t.Fatal(err)
-		}
-		now := time.Now()
-		if far.expired("new", &object.Inode{Type: object.TypeRegular, Btime: now.UnixNano()}, now) || far.abandoned("new", now, now) {
-			t.Errorf("%s days are over at once", days)
-		}
-	}
-	// The age of a file is not what it says of itself, neither when it is made nor when it is changed.
-	l := lifecycle{Rules: []lifecycleRule{{Status: enabled, Filter: &lifecycleFilter{}, Expiration: &expiration{Days: aws.Int32(1)}}}}
-	old := &object.Inode{Type: object.TypeRegular, Mtime: 1, Btime: time.Now().UnixNano()}
-	if l.expired("restored", old, time.Now()) || !l.expired("restored", old, time.Now().Add(3*day)) {
-		t.Error("a file that was made now with a modification time of long ago")
-	}
-	changed := &object.Inode{Type: object.TypeRegular, Mtime: 1, Btime: 1, Ctime: time.Now().UnixNano()}
-	if l.expired("overwritten", changed, time.Now()) {
-		t.Error("a file that was overwritten now, and then given a modification time of long ago")
-	}
-}
-
 // TestMovedIsNew: what is moved to where a rule ends it has all the rule's days before it.
 func TestMovedIsNew(t *testing.T) {
 	t.Parallel()
@@ -246,7 +212,7 @@ func TestMovedIsNew(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return contentSince(o.Inode)
+		return lifecycle.ContentSince(o.Inode)
 	}
 	before := since("old")
 	for _, move := range [][2]string{{"old", "older"}, {"older", "trash/old"}} {
@@ -259,28 +225,4 @@ func TestMovedIsNew(t *testing.T) {
 		}
 		before = after
 	}
-}
-
-// FuzzLifecycle: what is taken stays the same when it is read again, and what ends lies under the prefix that the worker walks.
-func FuzzLifecycle(f *testing.F) {
-	f.Add([]byte(lifecycleXML("<Status>Enabled</Status><Expiration><Days>1</Days></Expiration><Filter><Prefix>a</Prefix></Filter>")), "a/b")
-	f.Add([]byte(lifecycleXML("<Status>Enabled</Status><Expiration><Date>2020-01-02T00:00:00Z</Date></Expiration><Filter><And><Tag><Key>k</Key><Value>v</Value></Tag></And></Filter>")), "")
-	f.Fuzz(func(t *testing.T, raw []byte, key string) {
-		kept, err := checkLifecycle(raw)
-		if err != nil {
-			return
-		}
-		if again, err := checkLifecycle(kept); err != nil || string(again) != string(kept) {
-			t.Fatalf("%s became %s: %v", kept, again, err)
-		}
-		l, err := parseLifecycle(kept)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n := &object.Inode{Type: object.TypeRegular, Xattrs: map[string][]byte{attrTags: []byte(url.Values{"k": {"v"}}.Encode())}}
-		prefix, some := l.under(func(r *lifecycleRule) bool { return r.Expiration != nil })
-		if l.expired(key, n, time.Now()) && (!some || !strings.HasPrefix(key, prefix)) {
-			t.Fatalf("%q ends, and is not under %q", key, prefix)
-		}
-	})
 }

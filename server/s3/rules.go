@@ -7,6 +7,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -19,10 +20,10 @@ func Lifecycle() server.Lifecycle {
 
 // writeRules makes a bucket's document of rules.
 func writeRules(rules []api.LifecycleRule) ([]byte, error) {
-	l := lifecycle{XMLName: xml.Name{Space: spaceS3, Local: "LifecycleConfiguration"}}
+	l := lifecycle.Configuration{XMLName: lifecycle.Name()}
 	for i, r := range rules {
 		d := documentOf(r)
-		if err := d.check(); err != nil {
+		if err := lifecycleError(d.Check()); err != nil {
 			name := fmt.Sprintf("rule %d", i+1)
 			if r.ID != "" {
 				name += " (" + r.ID + ")"
@@ -44,25 +45,25 @@ func writeRules(rules []api.LifecycleRule) ([]byte, error) {
 	return raw, err
 }
 
-func documentOf(r api.LifecycleRule) lifecycleRule {
-	d := lifecycleRule{ID: r.ID, Status: enabled, Filter: &lifecycleFilter{}}
+func documentOf(r api.LifecycleRule) lifecycle.Rule {
+	d := lifecycle.Rule{ID: r.ID, Status: lifecycle.Enabled, Filter: &lifecycle.Filter{}}
 	if r.Off {
-		d.Status = disabled
+		d.Status = lifecycle.Disabled
 	}
-	c := criteria{Above: r.Above, Below: r.Below}
+	c := lifecycle.Criteria{Above: r.Above, Below: r.Below}
 	if r.Prefix != "" {
 		c.Prefix = &r.Prefix
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Tags)) {
-		c.Tags = append(c.Tags, tag{name, r.Tags[name]})
+		c.Tags = append(c.Tags, lifecycle.Tag{Key: name, Value: r.Tags[name]})
 	}
-	if c.count() > 1 {
+	if c.Count() > 1 {
 		d.Filter.And = &c
 	} else {
-		d.Filter.criteria = c
+		d.Filter.Criteria = c
 	}
 	if r.Days != 0 || !r.Date.IsZero() || r.Markers != nil {
-		d.Expiration = &expiration{Markers: r.Markers}
+		d.Expiration = &lifecycle.Expiration{Markers: r.Markers}
 		if r.Days != 0 {
 			d.Expiration.Days = &r.Days
 		}
@@ -71,13 +72,13 @@ func documentOf(r api.LifecycleRule) lifecycleRule {
 		}
 	}
 	if r.VersionDays != 0 || r.KeepVersions != 0 {
-		d.Noncurrent = &noncurrent{Days: r.VersionDays}
+		d.Noncurrent = &lifecycle.Noncurrent{Days: r.VersionDays}
 		if r.KeepVersions != 0 {
 			d.Noncurrent.Newer = &r.KeepVersions
 		}
 	}
 	if r.UploadDays != 0 {
-		d.Abort = &abortion{Days: r.UploadDays}
+		d.Abort = &lifecycle.Abort{Days: r.UploadDays}
 	}
 	return d
 }
@@ -91,8 +92,8 @@ func readRules(raw []byte) ([]api.LifecycleRule, error) {
 	rules := make([]api.LifecycleRule, len(l.Rules))
 	for i := range l.Rules {
 		d, r := &l.Rules[i], &rules[i]
-		c := d.criteria()
-		r.ID, r.Off, r.Prefix, r.Above, r.Below = d.ID, d.Status == disabled, c.prefix(), c.Above, c.Below
+		c := d.Selection()
+		r.ID, r.Off, r.Prefix, r.Above, r.Below = d.ID, d.Status == lifecycle.Disabled, c.KeyPrefix(), c.Above, c.Below
 		for _, t := range c.Tags {
 			if r.Tags == nil {
 				r.Tags = map[string]string{}

@@ -1,4 +1,4 @@
-package s3
+package lifecycle
 
 import (
 	"bytes"
@@ -11,7 +11,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -30,9 +29,11 @@ const (
 // Expirer ends objects and uploads when the lifecycle rules of their buckets say so. All nodes run one, whether they serve S3
 // or not: a bucket's is that of the node that leads the partition of its root directory.
 type Expirer struct {
+	// Now is the clock. Set it before the first round.
+	Now func() time.Time
+
 	node        *replication.Node
 	log         *slog.Logger
-	now         func() time.Time
 	ends, pages *rate.Limiter
 	done        map[object.InodeID]finished // of the buckets that this node leads, by root directory
 
@@ -46,9 +47,9 @@ type finished struct {
 	rules    string
 }
 
-// NewExpirer makes that of a server's node, and shows its figures among the server's metrics.
-func NewExpirer(s *server.Server, node *replication.Node, logger *slog.Logger) *Expirer {
-	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), now: time.Now, ends: rate.NewLimiter(expireRate, expireRate), pages: rate.NewLimiter(expirePages, 1),
+// NewExpirer makes the expirer of a node.
+func NewExpirer(node *replication.Node, logger *slog.Logger) *Expirer {
+	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: rate.NewLimiter(expireRate, expireRate), pages: rate.NewLimiter(expirePages, 1),
 		done: map[object.InodeID]finished{},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_lifecycle_ended_total",
 			Help: "What this node ended because a bucket's lifecycle rules say so (objects, versions, uploads), since its start."}, []string{"what"}),
@@ -56,18 +57,45 @@ func NewExpirer(s *server.Server, node *replication.Node, logger *slog.Logger) *
 	e.ended.WithLabelValues("objects")
 	e.ended.WithLabelValues("versions")
 	e.ended.WithLabelValues("uploads")
-	s.Metrics().MustRegister(e.ended, e.failed)
 	return e
 }
 
+// Metrics are the expirer's counters.
+func (e *Expirer) Metrics() []prometheus.Collector { return []prometheus.Collector{e.ended, e.failed} }
+
 // Run works until ctx ends.
 func (e *Expirer) Run(ctx context.Context) {
+	repeat(ctx, func() {
+		if err := e.Round(ctx); err != nil && ctx.Err() == nil {
+			e.log.Warn("the lifecycle of buckets waits for the next attempt", "error", err)
+		}
+	})
+}
+
+// Watch deletes nothing. Until ctx ends, it calls found once for each bucket whose rules Run would
+// apply.
+func (e *Expirer) Watch(ctx context.Context, found func(bucket string)) {
+	reported := map[object.InodeID]bool{}
+	repeat(ctx, func() {
+		err := e.eachLed(ctx, func(b replication.Bucket, _ []byte) error {
+			if !reported[b.Root] {
+				reported[b.Root] = true
+				found(b.Name)
+			}
+			return nil
+		})
+		if err != nil {
+			e.log.Debug("cannot look for lifecycle rules; trying again later", "error", err)
+		}
+	})
+}
+
+// repeat calls do at once, and then every expireEvery until ctx ends.
+func repeat(ctx context.Context, do func()) {
 	tick := time.NewTicker(expireEvery)
 	defer tick.Stop()
 	for {
-		if err := e.round(ctx); err != nil && ctx.Err() == nil {
-			e.log.Warn("the lifecycle of buckets waits for the next attempt", "error", err)
-		}
+		do()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -76,50 +104,55 @@ func (e *Expirer) Run(ctx context.Context) {
 	}
 }
 
-// round looks at all buckets that this node leads. Those that are done for today, by the rules that they have, it leaves alone.
-func (e *Expirer) round(ctx context.Context) error {
+// Round applies the rules of the buckets that this node leads, except where the same rules were
+// already applied today.
+func (e *Expirer) Round(ctx context.Context) error {
+	done := map[object.InodeID]finished{} // without those that are gone, or led by others now
+	err := e.eachLed(ctx, func(b replication.Bucket, raw []byte) error {
+		now := finished{midnight(e.Now()), string(raw)}
+		if e.done[b.Root] != now {
+			if err := e.bucket(ctx, b, raw); err != nil {
+				return object.WithOp(err, "lifecycle", b.Name, "")
+			}
+		}
+		done[b.Root] = now
+		return nil
+	})
+	e.done = done
+	return err
+}
+
+// eachLed calls do for each bucket that this node leads and that has rules. It continues after errors.
+func (e *Expirer) eachLed(ctx context.Context, do func(b replication.Bucket, rules []byte) error) error {
 	buckets, err := e.node.Buckets(ctx)
 	if err != nil {
 		return err
 	}
-	done := map[object.InodeID]finished{} // without those that are gone, or led by others now
 	var errs []error
 	for _, b := range buckets {
 		if !e.node.Leads(b.Root) {
 			continue
 		}
 		root, err := e.node.GetAttr(ctx, b.Root)
-		if err != nil {
-			if !object.IsKind(err, object.KindStale) { // deleted meanwhile
-				errs = append(errs, err)
-			}
-			continue
+		switch {
+		case object.IsKind(err, object.KindStale): // deleted meanwhile
+		case err != nil:
+			errs = append(errs, err)
+		case len(root.Xattrs[Attribute]) > 0:
+			errs = append(errs, do(b, root.Xattrs[Attribute]))
 		}
-		raw := root.Xattrs[attrLifecycle]
-		if len(raw) == 0 {
-			continue
-		}
-		now := finished{midnight(e.now()), string(raw)}
-		if e.done[b.Root] != now {
-			if err := e.bucket(ctx, b, raw); err != nil {
-				errs = append(errs, object.WithOp(err, "lifecycle", b.Name, ""))
-				continue
-			}
-		}
-		done[b.Root] = now
 	}
-	e.done = done
 	return errors.Join(errs...)
 }
 
 func (e *Expirer) bucket(ctx context.Context, b replication.Bucket, raw []byte) error {
-	rules, err := parseLifecycle(raw)
+	rules, err := Parse(raw)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
 	t := tally{e: e}
-	b.Xattrs = map[string][]byte{attrLifecycle: raw}
+	b.Xattrs = map[string][]byte{Attribute: raw}
 	err = errors.Join(e.objects(ctx, b, &rules, &t), e.versions(ctx, b, &rules, &t), e.uploads(ctx, b, &rules, &t))
 	if t.objects+t.versions+t.uploads > 0 || t.err != nil {
 		e.log.Info("a bucket's lifecycle", "bucket", b.Name, "objects", t.objects, "versions", t.versions, "uploads", t.uploads, "failures", t.failures, "took", time.Since(start).Round(time.Millisecond))
@@ -154,8 +187,8 @@ func (t *tally) note(what string, count *int, err error) error {
 }
 
 // objects ends those that are due. One that was replaced since it was listed, or is not due any more, stays.
-func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *lifecycle, t *tally) error {
-	prefix, some := rules.under(func(r *lifecycleRule) bool { return r.Expiration != nil })
+func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
+	prefix, some := rules.under(func(r *Rule) bool { return r.Expiration != nil })
 	for after := ""; some; {
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
@@ -168,14 +201,14 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 			return err
 		}
 		for _, o := range page.Objects {
-			if o.Inode.IsDir() || !rules.expired(o.Key, o.Inode, e.now()) {
+			if o.Inode.IsDir() || !rules.expired(o.Key, o.Inode, e.Now()) {
 				continue
 			}
 			if err := e.ends.Wait(ctx); err != nil {
 				return err
 			}
 			now, err := e.node.Stat(ctx, b.Name, o.Key)
-			if err == nil && !rules.expired(o.Key, now.Inode, e.now()) { // its tags were changed since, which the conditions do not tell
+			if err == nil && !rules.expired(o.Key, now.Inode, e.Now()) { // its tags were changed since, which the conditions do not tell
 				continue
 			}
 			if err == nil {
@@ -191,11 +224,11 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 }
 
 // versions ends those that were replaced or deleted long enough ago, and delete markers that are left alone.
-func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lifecycle, t *tally) error {
+func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
 	if _, ever := e.node.VersioningOf(b.Root); !ever {
 		return nil
 	}
-	prefix, some := rules.under(func(r *lifecycleRule) bool {
+	prefix, some := rules.under(func(r *Rule) bool {
 		return r.Noncurrent != nil || r.Expiration != nil && r.Expiration.Markers != nil
 	})
 	o := replication.VersionOptions{Prefix: prefix, Limit: expirePage}
@@ -221,7 +254,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lif
 			ends := false
 			switch {
 			case !v.Latest:
-				if ends = rules.outdated(v.Key, v.Inode, replaced, newer, e.now()); !v.Marker {
+				if ends = rules.outdated(v.Key, v.Inode, replaced, newer, e.Now()); !v.Marker {
 					newer++
 				}
 			case v.Marker && rules.unmarked(v.Key, v.Inode):
@@ -231,7 +264,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lif
 				}
 				ends = len(own.Versions) > 0 && own.Versions[0].ID == v.ID && (len(own.Versions) == 1 || own.Versions[1].Key != v.Key)
 			}
-			if !ends || v.Inode.Retain.Holds(e.now().UnixNano(), false) {
+			if !ends || v.Inode.Retain.Holds(e.Now().UnixNano(), false) {
 				continue
 			}
 			if err := e.ends.Wait(ctx); err != nil {
@@ -253,7 +286,7 @@ func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 	switch {
 	case err != nil:
 		return err
-	case now.Root != b.Root, !bytes.Equal(now.Xattrs[attrLifecycle], b.Xattrs[attrLifecycle]):
+	case now.Root != b.Root, !bytes.Equal(now.Xattrs[Attribute], b.Xattrs[Attribute]):
 		return object.Errorf(object.KindStale, "the bucket or its rules were replaced")
 	case !e.node.Leads(b.Root):
 		return object.Errorf(object.KindStale, "another node leads the bucket now")
@@ -262,8 +295,8 @@ func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 }
 
 // uploads ends those that nobody completed.
-func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *lifecycle, t *tally) error {
-	prefix, some := rules.under(func(r *lifecycleRule) bool { return r.Abort != nil })
+func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
+	prefix, some := rules.under(func(r *Rule) bool { return r.Abort != nil })
 	for after := ""; some; {
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
@@ -277,7 +310,7 @@ func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *life
 		}
 		ended := t.uploads
 		for _, u := range list {
-			if !rules.abandoned(u.Key, u.Started, e.now()) {
+			if !rules.abandoned(u.Key, u.Started, e.Now()) {
 				continue
 			}
 			if err := e.ends.Wait(ctx); err != nil {
