@@ -227,7 +227,7 @@ func (s *sender) run() error {
 // noDraft reports whether an error says that there is no room for two versions of a file, or that a node is of a release
 // without drafts.
 func noDraft(err error) bool {
-	return noRoom(err) || object.IsKind(err, object.KindVersion) || object.IsKind(err, object.KindNotFound)
+	return noRoom(err) || object.IsKind(err, object.KindVersion) || object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindNotFound)
 }
 
 // toDraft writes the layer to the file's draft, which it makes if need be. After an error all of the layer is still to be sent,

@@ -219,6 +219,7 @@ func TestBackupGoesOn(t *testing.T) {
 			<-r.Context().Done()
 			return
 		}
+		r.Header["X-Forwarded-For"] = nil // the node asks for no credentials
 		pass.ServeHTTP(w, r)
 	}))
 	t.Cleanup(door.Close)

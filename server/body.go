@@ -14,6 +14,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -166,8 +167,7 @@ func (s *Server) readSmall(c *gin.Context, limit int64) ([]byte, error) {
 	return io.ReadAll(s.bodyOf(c, limit))
 }
 
-// readVerified is readSmall for bytes that are stored: what the client declares
-// of them is checked.
+// readVerified is readSmall that also checks the digests that the client declares.
 func (s *Server) readVerified(c *gin.Context, limit int64) ([]byte, error) {
 	if err := refuseCoding(c.Request.Header); err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (s *Server) readVerified(c *gin.Context, limit int64) ([]byte, error) {
 
 // readJSON reads a small JSON body.
 func readJSON(c *gin.Context, s *Server, out any) error {
-	raw, err := s.readSmall(c, maxJSONBody)
+	raw, err := s.readVerified(c, maxJSONBody)
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func readJSON(c *gin.Context, s *Server, out any) error {
 }
 
 func decodeJSON(what string, raw []byte, out any) error {
-	if err := json.Unmarshal(raw, out); err != nil {
+	if err := strictjson.Unmarshal(raw, out); err != nil {
 		return object.Errorf(object.KindInvalid, "the %s is not the JSON that belongs here: %w", what, err)
 	}
 	return nil

@@ -104,7 +104,7 @@ func (s *Server) patchBucket(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, in, err := steering[api.BucketChange](c, s)
+	ctx, in, err := request[api.BucketChange](c, s)
 	if err == nil && in.Quota != nil {
 		if err = s.allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
 			err = object.Errorf(object.KindPermission, "a quota binds the bucket's owner, too, so only an administrator changes it: %w", err)

@@ -136,7 +136,8 @@ func (s *Server) events(c *gin.Context) error {
 	defer context.AfterFunc(s.closing, cancel)()
 	h := c.Writer.Header()
 	h["Content-Type"] = []string{"application/x-ndjson"}
-	h["Cache-Control"] = []string{"no-store"}
+	h["Cache-Control"] = []string{"no-store, no-transform"} // a proxy that compresses also buffers
+	h["X-Accel-Buffering"] = []string{"no"}                 // for nginx
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	c.Status(http.StatusOK)
 	// The subscription stands: what changes from here on will be told.

@@ -106,9 +106,10 @@ func boolParam(q url.Values, name string) (bool, error) {
 // or in two is refused: a request that is only half understood would do what
 // nobody asked for. verb is "" where there is no query.
 func verbOf(c *gin.Context, forms ...string) (verb string, q url.Values, err error) {
-	if q, err = query(c); err != nil || len(q) == 0 {
-		return "", q, err
+	if q, err = query(c); err != nil {
+		return "", nil, err
 	}
+	delete(q, "_") // checkQuery allows this cache buster on reads only
 	var names []string
 	for _, form := range forms {
 		if f := strings.Fields(form); q.Has(f[0]) {
@@ -116,13 +117,10 @@ func verbOf(c *gin.Context, forms ...string) (verb string, q url.Values, err err
 			break
 		}
 	}
-	for name, values := range q {
+	for name := range q {
 		if !slices.Contains(names, name) {
 			return "", nil, object.Errorf(object.KindInvalid, "%s takes no %q in this query; it takes one of: %s (the rest of each is optional)",
 				c.Request.Method, name, strings.Join(append(forms, "none"), ", "))
-		}
-		if len(values) > 1 {
-			return "", nil, object.Errorf(object.KindInvalid, "the query names %q %d times; name it once", name, len(values))
 		}
 	}
 	return verb, q, nil

@@ -1,9 +1,7 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"net/http"
 	"strconv"
 	"time"
@@ -99,7 +97,7 @@ func (s *Server) settings(c *gin.Context) error {
 
 // configure is PATCH /cluster/settings.
 func (s *Server) configure(c *gin.Context) error {
-	ctx, in, err := steering[api.SettingsChange](c, s)
+	ctx, in, err := request[api.SettingsChange](c, s)
 	if err != nil {
 		return err
 	}
@@ -140,7 +138,7 @@ func (s *Server) changeNode(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, in, err := steering[api.NodeChange](c, s)
+	ctx, in, err := request[api.NodeChange](c, s)
 	if err != nil {
 		return err
 	}
@@ -178,7 +176,7 @@ func (s *Server) transfer(c *gin.Context) error {
 	if err != nil {
 		return object.Errorf(object.KindInvalid, "the partition is %q: write its number, as GET /cluster/partitions shows it", c.Param("partition"))
 	}
-	ctx, in, err := steering[api.LeadershipTransfer](c, s)
+	ctx, in, err := request[api.LeadershipTransfer](c, s)
 	if err != nil {
 		return err
 	}
@@ -208,26 +206,4 @@ func (s *Server) onNode(c *gin.Context, do func(context.Context, string) error) 
 		return err
 	}
 	return s.noContent(c)
-}
-
-// steering is request for what steers the cluster: a field that is not known is
-// refused, since a setting that does nothing misleads.
-func steering[T any](c *gin.Context, s *Server) (ctx context.Context, in T, err error) {
-	if ctx, err = unconditional(c); err != nil {
-		return ctx, in, err
-	}
-	raw, err := s.readSmall(c, maxJSONBody)
-	if err != nil {
-		return ctx, in, err
-	}
-	defer s.auditFields(c, &in)
-	if err = json.Unmarshal(raw, new(json.RawMessage)); err == nil { // a Decoder does not look at what stands behind a value
-		d := json.NewDecoder(bytes.NewReader(raw))
-		d.DisallowUnknownFields()
-		err = d.Decode(&in)
-	}
-	if err != nil {
-		return ctx, in, object.Errorf(object.KindInvalid, "the body is not the JSON that belongs here: %w", err)
-	}
-	return ctx, in, nil
 }

@@ -233,6 +233,9 @@ func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
 	if err := readJSON(c, s, &to); err != nil {
 		return err
 	}
+	if err := checkTarget(verb, to); err != nil {
+		return err
+	}
 	if to.Bucket == "" {
 		to.Bucket = api.Name(bucket)
 	}
@@ -276,15 +279,36 @@ func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
 	return s.noContent(c)
 }
 
+// checkTarget refuses the fields of a target that the verb would ignore.
+func checkTarget(verb string, to api.Target) error {
+	describes := to.ContentType != "" || len(to.Meta) > 0
+	switch {
+	case verb != "rename" && to.Exchange:
+		return object.Errorf(object.KindInvalid, "exchange is for ?rename, not ?%s", verb)
+	case verb != "copy" && (to.Replace || describes || len(to.SourceMatch) > 0):
+		return object.Errorf(object.KindInvalid, "replace, content_type, meta and source_match are for ?copy, not ?%s", verb)
+	case describes && !to.Replace:
+		return object.Errorf(object.KindInvalid, `content_type and meta need "replace": true; without it a copy has those of its source`)
+	}
+	return nil
+}
+
 // copyObject makes the target a copy; the conditional headers are about the target.
 func (s *Server) copyObject(c *gin.Context, bucket, key string, to api.Target) error {
 	ctx, cond, err := change(c)
 	if err != nil {
 		return err
 	}
+	if to.NoReplace {
+		cond.IfNoneMatch = []string{"*"}
+	}
+	meta, err := checkMeta(to.Meta)
+	if err != nil {
+		return err
+	}
 	obj, err := s.node.Copy(ctx, bucket, key, string(to.Bucket), string(to.Key), replication.CopyOptions{Version: c.Query("version"),
 		SourceCond: replication.Conditions{IfMatch: to.SourceMatch}, Cond: cond,
-		Replace: to.Replace, ContentType: to.ContentType, Meta: to.Meta,
+		Replace: to.Replace, ContentType: to.ContentType, Meta: meta,
 		Seal: func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) }}) // as with S3: a copy is not public because its source is
 	if err != nil {
 		return object.WithOp(err, "copy", bucket, key)

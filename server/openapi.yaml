@@ -12,9 +12,13 @@ info:
 
     Every mutation may carry a token (Bucketdb-Session, Bucketdb-Seq): repeated with the same token, through any node, it happens once.
     Conditional headers of mutations are judged in the same step in which the change is applied.
-    A query name that a method under /objects does not know, or two that do not belong together, are refused (400), and so are dates in the
-    conditional headers of a mutation that are not understood. Content-Range is for PATCH alone. A body under Content-Encoding is refused (501), aws-chunked included.
-    Every error is a Problem, and its kind stands in the header Bucketdb-Error too.
+    A request is honored whole or refused. An unknown or repeated query parameter or JSON field (in any case), two that do not belong
+    together, and a date that is not understood in the conditions of a mutation get 400; reads may carry the cache buster `_`. A header that
+    would change the request's meaning but does not apply to it, such as Range on a PUT or x-amz-copy-source, gets 501.
+    Content-Range is for PATCH alone. A body under Content-Encoding is refused (501), aws-chunked included.
+    Every error is a Problem, and its kind stands in the header Bucketdb-Error too; a success has the header Bucketdb-Cluster. A response
+    with neither comes from a proxy and says nothing about an object. Repeat the request's path in the header Bucketdb-Path to have it
+    refused (400) if a proxy rewrites the path.
 
     A server that asks for credentials takes HTTP Basic (access key and secret), bearer tokens (`bucketdb token`) and AWS Signature V4 for the
     service bucketdb (not s3: such a signature is for the S3 gateway), in header or query. Without them it answers 401, to who may not do something 403. /objects and /buckets ask for a role in the
@@ -254,6 +258,7 @@ paths:
       summary: A page of the multipart uploads under way
       parameters:
         - {name: prefix, in: query, schema: {type: string}}
+        - {name: after, in: query, schema: {type: string}, description: only keys behind this one}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:
@@ -268,6 +273,7 @@ paths:
       parameters:
         - {name: prefix, in: query, schema: {type: string}}
         - {name: delimiter, in: query, schema: {type: string}, description: groups keys into common prefixes}
+        - {name: after, in: query, schema: {type: string}, description: only keys behind this one}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:

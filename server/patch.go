@@ -32,6 +32,9 @@ func (s *Server) patchObject(c *gin.Context) error {
 	if (contentRange != "") == (verb != "") {
 		return object.Errorf(object.KindInvalid, "PATCH needs exactly one of: a Content-Range header (bytes FIRST-LAST/*), ?append, ?truncate=SIZE, ?attributes")
 	}
+	if verb == "truncate" && c.Request.ContentLength > 0 {
+		return object.Errorf(object.KindInvalid, "?truncate takes no body; PUT replaces the content")
+	}
 	ctx, cond, err := change(c)
 	if err != nil {
 		return err
@@ -130,14 +133,26 @@ func setAttrOf(a api.SetAttr) (replication.SetAttr, error) {
 	if a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize) {
 		return out, object.Errorf(object.KindInvalid, "size %d is not from 0 to %d", *a.Size, int64(object.MaxFileSize))
 	}
-	if a.Meta != nil {
-		out.Meta = make(map[string]string, len(a.Meta))
-		for name, value := range a.Meta {
-			if !isToken(name) || strings.ContainsAny(value, "\r\n\x00") {
-				return out, object.Errorf(object.KindInvalid, "user metadata %q: a name is made of letters, digits and -_., a value has no line breaks", name)
-			}
-			out.Meta[strings.ToLower(name)] = value
+	var err error
+	out.Meta, err = checkMeta(a.Meta)
+	return out, err
+}
+
+// checkMeta validates user metadata from a JSON body and returns it with names in lower case.
+func checkMeta(in map[string]string) (map[string]string, error) {
+	if in == nil {
+		return nil, nil
+	}
+	out := make(map[string]string, len(in))
+	for name, value := range in {
+		if !isToken(name) || strings.ContainsAny(value, "\r\n\x00") {
+			return nil, object.Errorf(object.KindInvalid, "user metadata %q: a name is made of letters, digits and -_., a value has no line breaks", name)
 		}
+		name = strings.ToLower(name)
+		if _, repeated := out[name]; repeated {
+			return nil, object.Errorf(object.KindInvalid, "user metadata %q is given twice: case does not matter in its names", name)
+		}
+		out[name] = value
 	}
 	return out, nil
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -119,22 +120,33 @@ func (s *Server) routes() {
 	s.handle("GET", "/diagnosis", exempt, owning, s.diagnosis)
 	s.handle("GET", "/openapi.json", exempt, nothing, s.openapi)
 
-	s.engine.NoRoute(s.wrap(s.metrics.route("", "none"), exempt, func(c *gin.Context) error {
-		return object.Errorf(object.KindNotFound, "there is nothing at %s; GET /openapi.json lists what there is", c.Request.URL.EscapedPath())
-	}))
+	s.engine.NoRoute(s.wrap(s.metrics.route("", "none"), exempt, s.noRoute))
 	s.engine.NoMethod(s.wrap(s.metrics.route("", "method"), exempt, s.noMethod))
 }
 
 func (s *Server) handle(method, path string, t traffic, n need, h handler) {
+	if t != exempt { // probes and browsers add parameters of their own
+		h = s.strict(method, path, h)
+	}
 	s.engine.Handle(method, path, s.wrap(s.metrics.route(method, path), t, s.guarded(path, n, h)))
+}
+
+// noRoute answers 404, but not with KindNotFound, which would say that an object is missing.
+func (s *Server) noRoute(c *gin.Context) error {
+	return s.unsupported(c, http.StatusNotFound, "there is nothing at "+c.Request.URL.EscapedPath())
 }
 
 // noMethod answers 405; gin has set Allow.
 func (s *Server) noMethod(c *gin.Context) error {
+	return s.unsupported(c, http.StatusMethodNotAllowed,
+		fmt.Sprintf("%s is not done on %s; %s is", c.Request.Method, c.Request.URL.EscapedPath(), c.Writer.Header().Get("Allow")))
+}
+
+func (s *Server) unsupported(c *gin.Context, status int, message string) error {
 	kind := object.KindNotSupported
 	c.Header(api.HeaderError, kind.String())
-	return s.writeJSON(c, http.StatusMethodNotAllowed, api.Problem{Kind: kind.String(), Hint: api.Hint(kind), RequestID: c.Writer.Header().Get(api.HeaderRequestID),
-		Message: fmt.Sprintf("%s is not done on %s; %s is", c.Request.Method, c.Request.URL.EscapedPath(), c.Writer.Header().Get("Allow"))})
+	c.Header("Cache-Control", "no-store")
+	return s.writeJSON(c, status, api.Problem{Kind: kind.String(), Message: message, Hint: api.Hint(kind), RequestID: c.Writer.Header().Get(api.HeaderRequestID)})
 }
 
 // wrap is what happens around every handler: limits, request id, the error
@@ -180,7 +192,7 @@ func (s *Server) admit(c *gin.Context, t traffic, h handler) error {
 			return object.Errorf(object.KindOverload, "the server has %d requests in flight, its limit", limit)
 		}
 	}
-	if err := s.checkOrigin(c.Request); err != nil {
+	if err := cmp.Or(s.checkForwarded(c.Request), s.checkOrigin(c.Request), checkPath(c.Request)); err != nil {
 		return err
 	}
 	if t != exempt {

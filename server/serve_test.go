@@ -390,7 +390,7 @@ func TestHandlerWithoutAListener(t *testing.T) {
 func TestKindNames(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{})
-	for target, kind := range map[string]object.Kind{"/objects/nosuch/x": object.KindBucketNotFound, "/objects/assets/x": object.KindNotFound, "/nosuch": object.KindNotFound} {
+	for target, kind := range map[string]object.Kind{"/objects/nosuch/x": object.KindBucketNotFound, "/objects/assets/x": object.KindNotFound, "/nosuch": object.KindNotSupported} {
 		if a := f.want(404, "GET", target, ""); a.header.Get(api.HeaderError) != kind.String() {
 			t.Errorf("%s: %s", target, a.body)
 		}

@@ -63,7 +63,7 @@ type Options struct {
 	Rates *auth.Rates
 	// TLS has Serve speak TLS; nil: it does not.
 	TLS *tls.Config
-	// AllowAnonymous serves addresses off loopback without credentials.
+	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without credentials.
 	AllowAnonymous bool
 	// AllowHosts are host names by which clients may ask for this server, besides IP addresses and
 	// loopback's names: whoever is not asked for credentials is refused under any other
@@ -120,7 +120,8 @@ type Server struct {
 	// clusterID is the value of the header that names the cluster.
 	clusterID []string
 
-	contract []byte // the OpenAPI document
+	contract   []byte                 // the OpenAPI document
+	parameters map[string][]parameter // of queries, by operation
 
 	checking chan struct{} // holds a token while a check runs
 
@@ -162,6 +163,10 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 		return nil, err
 	}
 	if s.contract, err = openapiJSON(); err != nil {
+		s.close()
+		return nil, err
+	}
+	if s.parameters, err = queryParameters(); err != nil {
 		s.close()
 		return nil, err
 	}

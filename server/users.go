@@ -50,7 +50,7 @@ func userOf(u *control.User, buckets map[object.InodeID]string) api.User {
 
 // addUser is POST /users.
 func (s *Server) addUser(c *gin.Context) error {
-	ctx, in, err := steering[api.NewUser](c, s)
+	ctx, in, err := request[api.NewUser](c, s)
 	if err == nil {
 		err = s.node.AddUser(ctx, in.Name)
 	}
@@ -82,7 +82,7 @@ func (s *Server) addKey(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, in, err := steering[api.NewKey](c, s)
+	ctx, in, err := request[api.NewKey](c, s)
 	if err == nil {
 		err = s.node.AddKey(ctx, name, in.AccessKey, in.SecretKey, in.Instead)
 	}
@@ -118,7 +118,7 @@ func (s *Server) grant(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, in, err := steering[api.Grant](c, s)
+	ctx, in, err := request[api.Grant](c, s)
 	if err != nil {
 		return err
 	}

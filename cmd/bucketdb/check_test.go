@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +19,7 @@ func TestCheckReport(t *testing.T) {
 		{Kind: api.FindingMissing, Meaning: "gone", Advice: "bring it back", Problems: []string{"chunk 1"}},
 		{Kind: api.FindingStray, Meaning: "too many", Advice: "wait", Problems: []string{"chunk 2", "chunk 3"}, Truncated: true},
 	}}
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := json.NewEncoder(w).Encode(result); err != nil {
 			t.Error(err)
 		}
@@ -58,7 +57,7 @@ func TestCheckReport(t *testing.T) {
 
 // cp of a standard input that nobody writes to ends when it is interrupted.
 func TestCopyOfASilentInputCanBeInterrupted(t *testing.T) {
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })) // cut off
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })) // cut off
 	defer srv.Close()
 	in, w := io.Pipe()
 	defer w.Close()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -169,7 +168,7 @@ func (d *draining) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // is over, and when somebody takes it back.
 func TestDrainWaits(t *testing.T) {
 	var d draining
-	srv := httptest.NewServer(&d)
+	srv := newFakeNode(&d)
 	defer srv.Close()
 	busy := api.ClusterNode{ID: "n3", State: "draining", Replicas: 4, Groups: 9}
 	stuck := api.ClusterNode{ID: "n3", State: "draining", Replicas: 1, PlannedReplicas: 1, Note: "keeps 1 replicas: add a node"}
@@ -216,7 +215,7 @@ func terminal(t *testing.T) (tty, screen *os.File) {
 // TestDrainShowsABar: on a terminal drain shows how much has moved, until all has.
 func TestDrainShowsABar(t *testing.T) {
 	var d draining
-	srv := httptest.NewServer(&d)
+	srv := newFakeNode(&d)
 	defer srv.Close()
 	busy := func(replicas, groups int) api.ClusterNode {
 		return api.ClusterNode{ID: "n3", State: "draining", Replicas: replicas, Groups: groups}

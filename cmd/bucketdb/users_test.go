@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,7 +14,7 @@ import (
 // Who replaces their own key and loses the answer has the new one all the same: the second attempt comes with the old key, and is refused.
 func TestARotatedKeyIsNotLost(t *testing.T) {
 	var sent atomic.Pointer[api.NewKey]
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			_ = json.NewEncoder(w).Encode(api.Users{Users: []api.User{{Name: "ana", Keys: []api.AccessKey{{ID: "old-key"}}}}})
 			return

@@ -67,6 +67,7 @@ var floors = map[string]int{
 
 	"internal/isolate":              0,
 	"internal/lifecycle":            7,
+	"internal/strictjson":           0,
 	"internal/testrand":             0,
 	"integration/internal/released": 9,
 	"integration/internal/apigate":  11,

@@ -27,6 +27,10 @@ const (
 	// cookie of a login needs it: pages of others cannot send it.
 	HeaderCSRF = "Bucketdb-Csrf"
 
+	// HeaderPath repeats the request's percent-encoded path, without the prefix of a proxy. A node
+	// refuses the request (Invalid) if a proxy has rewritten the path to another one.
+	HeaderPath = "Bucketdb-Path"
+
 	// HeaderNode is a NewNode as JSON, with a create that carries its content. Of a PUT by key only its xattrs and etag count.
 	HeaderNode = "Bucketdb-Node"
 	// HeaderAttr is a SetAttr as JSON: attributes that travel with a write.

@@ -334,7 +334,7 @@ func TestSizeThatIsNotTheBodys(t *testing.T) {
 // and from a reader of which nothing is known.
 func BenchmarkPut64M(b *testing.B) {
 	const size = 64 << 20
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		io.WriteString(w, "{}")
 	}))

@@ -155,6 +155,9 @@ func newTransport(o ClientOptions) *http.Transport {
 // io.Seeker) is not repeated. Errors are *object.Error; their cause is a
 // *Problem where the server sent one. A span of OpenTelemetry that a call's context
 // has goes along (traceparent).
+//
+// Only a node's own response counts as a success or says anything about an object. A 200, 404 or
+// redirect from a proxy or another server is KindUnavailable.
 type Client struct {
 	opts    ClientOptions
 	nodes   *endpoints
@@ -230,6 +233,7 @@ type call struct {
 	mutation bool
 	slow     bool // its answer takes as long as an object is large; the body is in memory
 	stream   bool // its answer has no end: the idle timeout is the caller's
+	anyState bool // a node answers it even before it knows its cluster
 
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
@@ -264,6 +268,9 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 		req.Header = http.Header{}
 	}
 	req.Header.Set("User-Agent", c.opts.UserAgent)
+	if !strings.HasPrefix(k.path, "/fs/") { // those paths have only numbers in them
+		req.Header.Set(HeaderPath, k.path)
+	}
 	if id := c.nodes.expected(); id != "" {
 		req.Header.Set(HeaderCluster, id)
 	}

@@ -24,7 +24,7 @@ func newTestClient(t *testing.T, handlers ...http.HandlerFunc) *Client {
 	t.Helper()
 	var urls []string
 	for _, h := range handlers {
-		srv := httptest.NewServer(h)
+		srv := newNode(h)
 		t.Cleanup(srv.Close)
 		urls = append(urls, srv.URL)
 	}
@@ -106,7 +106,7 @@ func TestUntouchedBodyGoesToTheNextNode(t *testing.T) {
 	}
 	dead := l.Addr().String()
 	l.Close()
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		io.WriteString(w, `{"size":`+strconv.Itoa(len(b))+`}`)
 	}))
@@ -180,6 +180,9 @@ func content(data string, broken func(n int, length int) int) http.HandlerFunc {
 		for k, v := range rec.Header() {
 			w.Header()[k] = v
 		}
+		if rec.Code == http.StatusRequestedRangeNotSatisfiable {
+			w.Header().Set(HeaderError, object.KindRange.String())
+		}
 		w.WriteHeader(rec.Code)
 		body := rec.Body.Bytes()
 		keep := broken(call, len(body))
@@ -219,7 +222,7 @@ func TestReaderGoesOnWhereANodeBrokeOff(t *testing.T) {
 
 func TestBrokenBodyIsNeverACleanEnd(t *testing.T) {
 	data := strings.Repeat("x", 100000)
-	srv := httptest.NewServer(content(data, func(n, length int) int {
+	srv := newNode(content(data, func(n, length int) int {
 		if n == 1 {
 			return length / 2
 		}
@@ -264,7 +267,7 @@ func TestReadRange(t *testing.T) {
 
 func TestHungServerEndsInAnError(t *testing.T) {
 	stop := make(chan struct{})
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "100")
 		w.Write(bytes.Repeat([]byte("x"), 10))
 		w.(http.Flusher).Flush()
@@ -354,7 +357,7 @@ func TestNegativeTimesAreRefused(t *testing.T) {
 		}
 	}
 	// One that is shorter than a tick ends a body that stands still, and nothing else.
-	srv := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	srv := newNode(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
 	defer srv.Close()
 	c, err := NewClient([]string{srv.URL}, ClientOptions{IdleTimeout: 1, Retries: -1})
 	if err != nil {

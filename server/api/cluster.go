@@ -241,7 +241,7 @@ func (c *Client) TransferLeadership(ctx context.Context, partition object.Partit
 
 // Diagnosis opens what a node knows of itself, a tar archive without secrets. The caller closes it.
 func (c *Client) Diagnosis(ctx context.Context) (io.ReadCloser, error) {
-	resp, err := c.do(ctx, &call{op: "diagnose", method: "GET", path: "/diagnosis"})
+	resp, err := c.do(ctx, &call{op: "diagnose", method: "GET", path: "/diagnosis", anyState: true})
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -107,7 +106,7 @@ func silentListener(t *testing.T) (addr string, accepted *atomic.Int32) {
 func TestBodyThatANodeDoesNotTakeGoesElsewhere(t *testing.T) {
 	silent, accepted := silentListener(t)
 	var got atomic.Int64
-	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	good := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		got.Store(n)
 		_, _ = io.WriteString(w, "{}")
@@ -133,7 +132,7 @@ func TestBodyThatANodeDoesNotTakeGoesElsewhere(t *testing.T) {
 
 // A slow reader of ours is no stalled node.
 func TestSlowBodyIsNoStall(t *testing.T) {
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, "{}")
 	}))
@@ -158,12 +157,12 @@ func TestSlowBodyIsNoStall(t *testing.T) {
 
 // A stream that broke off sends the next one, and other calls, to another node.
 func TestBrokenStreamLeavesItsNode(t *testing.T) {
-	cut := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	cut := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, `{"kind":"heartbeat","partition":0}`+"\n")
 	}))
 	defer cut.Close()
 	var asked atomic.Int32
-	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	good := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
 		_, _ = io.WriteString(w, "{}")
 	}))
@@ -193,7 +192,7 @@ func TestBrokenStreamLeavesItsNode(t *testing.T) {
 // for a small one, or a busy disk would have each attempt broken off and begun anew.
 func TestLargeBodiesHaveTimeToBecomeDurable(t *testing.T) {
 	var asked atomic.Int32
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-time.After(700 * time.Millisecond) // small bodies have 500 ms
@@ -213,7 +212,7 @@ func TestLargeBodiesHaveTimeToBecomeDurable(t *testing.T) {
 // However long it took to send a body: where the node is lost then, another is asked.
 func TestLongUploadIsSentAgain(t *testing.T) {
 	var asked atomic.Int32
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if asked.Add(1) == 1 {
 			panic(http.ErrAbortHandler) // the connection ends without an answer
@@ -258,7 +257,7 @@ func (r *slowReader) Seek(at int64, from int) (int64, error) {
 func TestNodeThatHangsAfterALargeBody(t *testing.T) {
 	for _, size := range []int{1 << 10, 1 << 20} {
 		end := make(chan struct{})
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			<-end
 		}))

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"net/http"
-
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -119,35 +117,3 @@ func Status(k object.Kind) int { return verdictOf(k).status }
 
 // Hint is what to do about a kind of error.
 func Hint(k object.Kind) string { return verdictOf(k).hint }
-
-// kindOfStatus guesses the kind of an answer that does not say it, such as a proxy's.
-func kindOfStatus(status int) object.Kind {
-	switch status {
-	case http.StatusUnauthorized:
-		return object.KindUnauthenticated
-	case http.StatusForbidden:
-		return object.KindPermission
-	case http.StatusNotFound:
-		return object.KindNotFound
-	case http.StatusNotModified:
-		return object.KindNotModified
-	case http.StatusPreconditionFailed:
-		return object.KindPrecondition
-	case http.StatusRequestEntityTooLarge:
-		return object.KindTooLarge
-	case http.StatusRequestedRangeNotSatisfiable:
-		return object.KindRange
-	case http.StatusRequestTimeout, http.StatusGatewayTimeout:
-		return object.KindTimeout
-	case http.StatusTooManyRequests:
-		return object.KindOverload
-	case http.StatusBadGateway, http.StatusServiceUnavailable:
-		return object.KindUnavailable
-	case http.StatusNotImplemented, http.StatusMethodNotAllowed:
-		return object.KindNotSupported
-	}
-	if status >= 400 && status < 500 {
-		return object.KindInvalid
-	}
-	return object.KindInternal
-}

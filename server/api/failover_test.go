@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,8 +23,8 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 		http.Redirect(w, r, "/elsewhere", http.StatusFound)
 	}
 	own := &http.Client{}
-	for _, o := range []ClientOptions{{}, {HTTPClient: own}} {
-		srv := httptest.NewServer(http.HandlerFunc(handler))
+	for _, o := range []ClientOptions{{Retries: -1}, {Retries: -1, HTTPClient: own}} {
+		srv := newNode(http.HandlerFunc(handler))
 		defer srv.Close()
 		c, err := NewClient([]string{srv.URL}, o)
 		if err != nil {
@@ -48,11 +47,11 @@ func hungAndGood(t *testing.T) (endpoints []string, calls *atomic.Int32) {
 	t.Helper()
 	calls = new(atomic.Int32)
 	stop := make(chan struct{})
-	hung := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	hung := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
 		<-stop
 	}))
-	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "{}") }))
+	good := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "{}") }))
 	t.Cleanup(good.Close)
 	t.Cleanup(hung.Close)
 	t.Cleanup(func() { close(stop) })
@@ -130,7 +129,7 @@ type keepsReading struct {
 
 func (k *keepsReading) RoundTrip(r *http.Request) (*http.Response, error) {
 	k.body = r.Body
-	return &http.Response{StatusCode: k.status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader("{}")), Request: r}, nil
+	return &http.Response{StatusCode: k.status, Header: http.Header{HeaderCluster: {"test"}}, Body: io.NopCloser(strings.NewReader("{}")), Request: r}, nil
 }
 
 func TestBodyIsTheCallersAgainWhenTheCallEnds(t *testing.T) {

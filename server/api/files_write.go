@@ -61,7 +61,7 @@ func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64
 }
 
 // Draft makes a draft of a regular file: an empty file without a name, to be written and read by its number, of which the file
-// shows nothing until Publish. One that is not written for an hour is gone. KindVersion, KindNotFound: a node is of a release without drafts.
+// shows nothing until Publish. One that is not written for an hour is gone. KindVersion, KindNotSupported: a node is of a release without drafts.
 func (c *Client) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
 	return c.inode(ctx, inodeCall("draft", "POST", ino, "/draft", nil))
 }
@@ -167,7 +167,7 @@ func (c *Client) Health(ctx context.Context, endpoint int) error {
 
 // probe asks one endpoint, once, for a path whose answer says nothing.
 func (c *Client) probe(ctx context.Context, endpoint int, path string) error {
-	k := &call{op: "health", method: "GET", path: path}
+	k := &call{op: "health", method: "GET", path: path, anyState: true}
 	k.consume = func(resp *http.Response) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblem))
 		return brokeOff(err)

@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
+	"io"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 )
 
 // LifecycleRule ends what a bucket has no use for any more, in the background. It is for the objects that all of Prefix, Tags, Above and
@@ -37,44 +39,19 @@ type LifecycleRules []LifecycleRule
 
 // UnmarshalJSON refuses what is not understood.
 func (l *LifecycleRules) UnmarshalJSON(raw []byte) error {
-	if err := unambiguous(json.NewDecoder(bytes.NewReader(raw))); err != nil {
+	if err := strictjson.Unmarshal(raw, (*[]LifecycleRule)(l)); err != nil {
 		return err
 	}
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.DisallowUnknownFields()
-	return d.Decode((*[]LifecycleRule)(l))
-}
-
-// unambiguous reads one value, and refuses null, and names that an object has twice.
-func unambiguous(d *json.Decoder) error {
-	start, err := d.Token()
-	if err != nil {
-		return err
-	}
-	if start == nil {
-		return errors.New("null says nothing here: leave the field out")
-	}
-	if _, nested := start.(json.Delim); !nested {
-		return nil
-	}
-	seen := map[json.Token]bool{}
-	for d.More() {
-		if start == json.Delim('{') {
-			name, err := d.Token()
-			if err != nil {
-				return err
-			}
-			if seen[name] {
-				return fmt.Errorf("%q is there twice: leave one out", name)
-			}
-			seen[name] = true
-		}
-		if err := unambiguous(d); err != nil {
+	for d := json.NewDecoder(bytes.NewReader(raw)); ; {
+		token, err := d.Token()
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
 			return err
+		} else if token == nil {
+			return errors.New("null says nothing here: leave the field out")
 		}
 	}
-	_, err = d.Token() // its end
-	return err
 }
 
 // SetLifecycle has a bucket go by these rules from now on, and by none of before. KindInvalid says what is wrong with one.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -34,7 +35,7 @@ func (n *Name) UnmarshalJSON(b []byte) error {
 		err error
 	)
 	if len(b) > 0 && b[0] == '{' {
-		err = json.Unmarshal(b, &r)
+		err = strictjson.Unmarshal(b, &r)
 		s = string(r.Base64)
 	} else {
 		err = json.Unmarshal(b, &s)

@@ -131,9 +131,9 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		idle = 0
 	}
 	resp.Body = newAnswer(resp.Body, idle, cancel)
-	if resp.StatusCode >= 300 {
-		defer resp.Body.Close()
-		return nil, problemOf(resp)
+	if err := checkResponse(k, resp); err != nil {
+		resp.Body.Close()
+		return nil, err
 	}
 	if k.consume != nil {
 		defer resp.Body.Close()
@@ -160,32 +160,6 @@ func connectionError(err error, host string) error {
 		return object.Errorf(object.KindPermission, "%s does not prove who it is: name the authority that signed its certificate (--ca-file): %w", host, err)
 	}
 	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("no answer from %s: %w", host, err)}
-}
-
-// problemOf reads an error answer.
-func problemOf(resp *http.Response) error {
-	kind := kindOfStatus(resp.StatusCode)
-	if name := resp.Header.Get(HeaderError); name != "" {
-		kind = object.ParseKind(name)
-	}
-	p := Problem{}
-	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblem)) // what is missing is filled in below
-	if json.Unmarshal(raw, &p) != nil || p.Message == "" {
-		p.Message = fmt.Sprintf("the server answered %s", resp.Status)
-	}
-	if to := resp.Header.Get("Location"); resp.StatusCode < 400 && to != "" {
-		p.Message, p.Hint = fmt.Sprintf("the server answered %s and points to %s", resp.Status, to), "redirects are not followed: give the client the endpoint that they lead to"
-	}
-	if p.Kind == "" {
-		p.Kind = kind.String()
-	}
-	if p.Hint == "" {
-		p.Hint = Hint(kind)
-	}
-	if p.RequestID == "" {
-		p.RequestID = resp.Header.Get(HeaderRequestID)
-	}
-	return &object.Error{Kind: kind, Err: &p}
 }
 
 func retryable(err error) bool {

@@ -128,7 +128,7 @@ type Target struct {
 	Bucket Name `json:"bucket,omitempty"` // "": the same bucket
 	Key    Name `json:"key"`
 
-	NoReplace bool `json:"no_replace,omitempty"` // rename: refuse when the target exists
+	NoReplace bool `json:"no_replace,omitempty"` // refuse when the target exists; a link always does
 	Exchange  bool `json:"exchange,omitempty"`   // rename: swap the two
 
 	Replace     bool              `json:"replace,omitempty"` // copy: content type and metadata from here, not from the source

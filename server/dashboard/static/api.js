@@ -8,8 +8,18 @@ export class Problem extends Error {
   }
 }
 
-// headers are in every request: no page of another server can send this one.
-export const headers = { "Bucketdb-Csrf": "1" };
+// headersFor returns the headers of every request. No page of another server can send the first.
+// With the second, the node notices if a proxy rewrites the path.
+export function headersFor(url) {
+  return { "Bucketdb-Csrf": "1", "Bucketdb-Path": url.split("?")[0] };
+}
+
+// checkSender returns a Problem if a response is not a node's: a proxy's 200 or 404 says nothing
+// about an object. header returns the value of a response header, or null.
+export function checkSender(status, header) {
+  if (header("Bucketdb-Cluster") !== null || header("Bucketdb-Error") !== null || (status >= 400 && ![404, 409, 410, 412].includes(status))) return null;
+  return new Problem(502, { message: `the response ${status} did not come from a BucketDB node`, hint: "check the proxy in front of it" });
+}
 
 // problemOf reads an error answer; one of a proxy has no JSON.
 export function problemOf(status, text) {
@@ -27,11 +37,13 @@ export function problemOf(status, text) {
 export async function request(method, path, { body, signal, ...more } = {}) {
   let answer;
   try {
-    answer = await fetch(path, { method, signal, headers: { ...headers, ...more.headers }, body });
+    answer = await fetch(path, { method, signal, headers: { ...headersFor(path), ...more.headers }, body });
   } catch (error) {
     if (error.name === "AbortError") throw error;
     throw new Problem(0, { kind: "unreachable", message: "the server does not answer", hint: "look whether it runs, and whether you are connected" });
   }
+  const foreign = checkSender(answer.status, (name) => answer.headers.get(name));
+  if (foreign) throw foreign;
   if (!answer.ok) throw problemOf(answer.status, await answer.text());
   return answer;
 }

@@ -1,5 +1,5 @@
 // Uploads: many files at once, large ones in parts, each of which is repeated where it fails. A pause keeps the parts that have arrived.
-import { get, headers, objectPath, Problem, problemOf, send } from "./api.js";
+import { checkSender, get, headersFor, objectPath, Problem, problemOf, send } from "./api.js";
 import { sentence } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { job } from "./jobs.js";
@@ -33,9 +33,13 @@ function put(method, url, body, more, signal, progress) {
     const abort = () => x.abort();
     const fail = () => reject(new Problem(0, { kind: "unreachable", message: "the server does not answer", hint: "look whether it runs, and whether you are connected" }));
     x.open(method, url);
-    for (const [name, value] of Object.entries({ ...headers, ...more })) x.setRequestHeader(name, value);
+    for (const [name, value] of Object.entries({ ...headersFor(url), ...more })) x.setRequestHeader(name, value);
     x.upload.onprogress = (event) => progress?.(event.loaded);
-    x.onload = () => (x.status < 300 ? resolve(JSON.parse(x.responseText)) : reject(problemOf(x.status, x.responseText)));
+    x.onload = () => {
+      const foreign = checkSender(x.status, (name) => x.getResponseHeader(name));
+      if (foreign || x.status >= 300) reject(foreign ?? problemOf(x.status, x.responseText));
+      else resolve(JSON.parse(x.responseText));
+    };
     x.onerror = fail;
     x.onabort = () => reject(signal.reason);
     x.onloadend = () => signal.removeEventListener("abort", abort);
