@@ -40,6 +40,7 @@ func (n *Node) background() {
 	n.goWork(n.spaceWatcher)
 	n.goWork(n.roomWatcher)
 	n.goWork(n.watchPeers)
+	n.goWork(n.watchControlLeader)
 	n.goWork(n.yielder)
 	n.goWork(n.auditor)
 	n.goWork(n.scrubber)

@@ -241,6 +241,9 @@ type Node struct {
 	crowds    *lockCrowds // of those for whom there is none
 	closing   atomic.Bool
 	ready     atomic.Bool
+
+	leaderless atomic.Int64 // consecutive checks that found no leader of the control group
+
 }
 
 // Open starts a node on its directories, making what is missing, and returns
@@ -454,14 +457,6 @@ func (n *Node) awaitOpenings() {
 	case <-over:
 	case <-time.After(openingWait):
 	}
-}
-
-// Ready is nil when the node serves requests.
-func (n *Node) Ready() error {
-	if !n.ready.Load() || n.closing.Load() {
-		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
-	}
-	return nil
 }
 
 // Close stops the node cleanly. Requests under way should have ended.

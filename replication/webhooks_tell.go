@@ -347,7 +347,9 @@ func (n *Node) tellEach(p *partition, h *Webhook, list []namespace.Posted, r *ro
 					mu.Unlock()
 					continue
 				}
-				n.outboxes.failed.Add(1)
+				if !errors.Is(err, webhook.ErrPaused) {
+					n.outboxes.failed.Add(1)
+				}
 				failed = fmt.Errorf("the webhook of bucket %s is not told of an event of %q: %w", h.Name, key, err)
 				away = away || !ofOne(err)
 				now := n.now() // the next try is after as long again
@@ -381,11 +383,14 @@ func (n *Node) tellOne(p *partition, h *Webhook, w *namespace.Posted) error {
 		}
 		w.Key = at.key + w.Key
 	}
-	return n.outboxes.client.Send(n.ctx, webhook.Target{URL: h.URL, Authorization: h.Authorization, Secret: h.Secret}, n.eventOf(p, h, w))
+	to := webhook.Target{URL: h.URL, Authorization: h.Authorization, Secret: h.Secret, Epoch: n.state.Load().Epoch}
+	return n.outboxes.client.Send(n.ctx, to, n.eventOf(p, h, w))
 }
 
 func (n *Node) eventOf(p *partition, h *Webhook, w *namespace.Posted) webhook.Event {
-	e := webhook.Event{ID: fmt.Sprintf("%d-%d-%d", p.id, w.ID.Index, w.ID.Ord), Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree}
+	// The time sets apart the events of a cluster that was restored from a copy and repeats log indexes.
+	id := fmt.Sprintf("%s-%d-%d-%d-%x", n.ClusterID(), p.id, w.ID.Index, w.ID.Ord, w.Time)
+	e := webhook.Event{ID: id, Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree}
 	if w.Born != 0 {
 		e.Version = n.VersionID(h.Bucket, &object.Inode{Type: object.TypeRegular, Btime: w.Born, Null: w.Null})
 	}

@@ -237,48 +237,26 @@ func gone(err error) error {
 	return &object.Error{Kind: object.KindCanceled, Err: fmt.Errorf("the client went away: %w", err)}
 }
 
-// armWrite gives the client until IdleTimeout from now to take what is written
-// next. Each request sets it when it starts and before each answer, so none
-// inherits an old one.
-func (s *Server) armWrite(c *gin.Context) {
-	_ = http.NewResponseController(c.Writer).SetWriteDeadline(time.Now().Add(s.opts.IdleTimeout)) // as in body.Read
-}
-
 // drainTimeout is how long net/http may wait for the rest of a body that no
-// handler wants, before it writes the answer. It is shorter than the deadline of
-// that answer.
+// handler wants, before it writes the answer.
 const drainTimeout = time.Second
 
-// armAnswer is armWrite for an answer that ends the request. A body that was
+// armAnswer bounds the wait for the rest of the request's body. A body that was
 // read to its end gets no deadline: net/http watches the connection by then, and
 // a deadline that passes there (when the machine stands still for a second) looks
 // to it like a client that left: it ends the contexts of all later requests of
 // the connection, though they still arrive.
 func (s *Server) armAnswer(c *gin.Context) {
-	s.armWrite(c)
 	if b, ours := c.Request.Body.(*body); c.Request.ContentLength != 0 && !(ours && b.ended) {
 		_ = http.NewResponseController(c.Writer).SetReadDeadline(time.Now().Add(min(drainTimeout, s.opts.IdleTimeout/2))) // as in body.Read
 	}
 }
 
-// progress is a writer to a client that extends its deadline while bytes are taken.
-type progress struct {
-	w     io.Writer
-	rc    *http.ResponseController
-	idle  time.Duration
-	armed time.Time
-}
+// responseWriter gives the errors of writes to a client their kind.
+type responseWriter struct{ w io.Writer }
 
-func (s *Server) progress(c *gin.Context) *progress {
-	return &progress{w: c.Writer, rc: http.NewResponseController(c.Writer), idle: s.opts.IdleTimeout, armed: time.Now()}
-}
-
-func (p *progress) Write(b []byte) (int, error) {
-	if now := time.Now(); now.Sub(p.armed) > p.idle/8 {
-		p.armed = now
-		_ = p.rc.SetWriteDeadline(now.Add(p.idle)) // as in body.Read
-	}
-	n, err := p.w.Write(b)
+func (r responseWriter) Write(b []byte) (int, error) {
+	n, err := r.w.Write(b)
 	return n, gone(err)
 }
 

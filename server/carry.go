@@ -54,6 +54,6 @@ func (s *Server) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 	h["Content-Type"] = []string{"application/octet-stream"}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	s.begin(c, http.StatusOK, int64(body.Len()))
-	_, err = s.progress(c).Write(body.Bytes())
+	_, err = responseWriter{c.Writer}.Write(body.Bytes())
 	return err
 }

@@ -100,7 +100,7 @@ func (s *Server) healthz(c *gin.Context) error {
 	return s.writeJSON(c, http.StatusOK, api.Health{Status: "ok"})
 }
 
-// readyz is GET /readyz: the node serves, and is not about to stop.
+// readyz is GET /readyz: the node serves, reaches a majority, and is not about to stop.
 func (s *Server) readyz(c *gin.Context) error {
 	if s.closing.Err() != nil {
 		return object.Errorf(object.KindUnavailable, "the server is shutting down")
@@ -197,7 +197,6 @@ func (s *Server) writeEvents(c *gin.Context, events []replication.Event, heartbe
 			return object.WithOp(err, "events", "", "")
 		}
 	}
-	s.armWrite(c)
 	if _, err := c.Writer.Write(b.Bytes()); err != nil {
 		return gone(err)
 	}

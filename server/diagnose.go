@@ -58,7 +58,7 @@ func (s *Server) diagnosis(c *gin.Context) error {
 	h["Content-Type"] = []string{"application/x-tar"}
 	h["Cache-Control"] = []string{"no-store"}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
-	w := tar.NewWriter(s.progress(c))
+	w := tar.NewWriter(responseWriter{c.Writer})
 	for _, f := range files {
 		text, err := f.text()
 		if err != nil {

@@ -84,7 +84,7 @@ func (d *Door) Audit(c *gin.Context, name, value string) { d.s.auditDetail(c, na
 func (d *Door) Answer(c *gin.Context) { d.s.armAnswer(c) }
 
 // Writer takes a long answer, while its reader makes progress.
-func (d *Door) Writer(c *gin.Context) io.Writer { return d.s.progress(c) }
+func (d *Door) Writer(c *gin.Context) io.Writer { return responseWriter{c.Writer} }
 
 // Received counts the bytes of a body that was stored.
 func (d *Door) Received(bytes int64) { d.s.metrics.received.Add(float64(bytes)) }

@@ -89,7 +89,7 @@ func (s *Server) serve(c *gin.Context, r *replication.Reader) error {
 	if sp.length == 0 {
 		return nil
 	}
-	return r.WriteRange(c.Request.Context(), s.progress(c), sp.offset, sp.length)
+	return r.WriteRange(c.Request.Context(), responseWriter{c.Writer}, sp.offset, sp.length)
 }
 
 // begin sets status and length. They are written with the first byte of the
@@ -122,7 +122,7 @@ func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span)
 	}
 	c.Writer.Header()["Content-Type"] = []string{"multipart/byteranges; boundary=" + boundary}
 	s.begin(c, http.StatusPartialContent, total)
-	w := s.progress(c)
+	w := responseWriter{c.Writer}
 	for i, sp := range spans {
 		if _, err := io.WriteString(w, heads[i]); err != nil {
 			return err

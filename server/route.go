@@ -217,8 +217,6 @@ func (s *Server) run(c *gin.Context, h handler) (err error) {
 	}
 	if isRead(c.Request) {
 		s.armAnswer(c) // nobody wants its body: net/http would wait for one that was declared without end
-	} else {
-		s.armWrite(c)
 	}
 	defer recoverInto(&err)
 	return h(c)

@@ -241,6 +241,7 @@ func (s *Server) accept(l net.Listener, handler http.Handler) error {
 	}
 	s.http = append(s.http, h)
 	s.mu.Unlock()
+	l = progressListener{l, s.opts.IdleTimeout}
 	if s.opts.TLS != nil {
 		l = tls.NewListener(l, s.opts.TLS)
 	}
@@ -250,7 +251,7 @@ func (s *Server) accept(l net.Listener, handler http.Handler) error {
 	return nil
 }
 
-// countConnection keeps to MaxConnections. A listener that did would hide of its connections what net/http closes them gently with.
+// countConnection keeps to MaxConnections.
 func (s *Server) countConnection(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:

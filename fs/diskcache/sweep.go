@@ -1,6 +1,7 @@
 package diskcache
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -181,7 +182,7 @@ func (c *Cache) room(total int64) (int64, error) {
 	if err := syscall.Fstatfs(int(f.Fd()), &st); err != nil {
 		return 0, os.NewSyscallError("statfs", err)
 	}
-	spare := (int64(st.Bavail) - int64(st.Blocks/diskReserve)) * st.Bsize
+	spare := (int64(st.Bavail) - int64(st.Blocks/diskReserve)) * int64(cmp.Or(st.Frsize, st.Bsize))
 	return max(0, min(c.size, total+spare)), nil
 }
 

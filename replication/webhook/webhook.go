@@ -27,6 +27,9 @@ type Target struct {
 	// Authorization is the value of that header; a single word is a bearer token. "" is none.
 	Authorization string
 	Secret        []byte // messages are signed with it; empty: they are not
+	// Epoch is the version of the settings that name the target. A target that answered 410 Gone
+	// gets nothing more until it grows.
+	Epoch uint64
 }
 
 // Event is one change.
@@ -110,13 +113,16 @@ const (
 )
 
 // Client sends events. It is safe for concurrent use.
-type Client struct{ http http.Client }
+type Client struct {
+	http   http.Client
+	pauses pauses
+}
 
 // New makes a client. It follows no redirect: those who may set a URL said where to send to, and whoever answers there may not.
 func New() *Client {
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: timeout}).DialContext, ForceAttemptHTTP2: true,
 		TLSHandshakeTimeout: timeout, IdleConnTimeout: 90 * time.Second, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns}
-	return &Client{http.Client{Transport: t,
+	return &Client{http: http.Client{Transport: t,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
@@ -130,6 +136,9 @@ var errSlow = fmt.Errorf("it did not answer within %v", timeout)
 
 // Send tells of one event, and is nil once the target has answered with 2xx. Errors do not show the URL, which may have a secret in it.
 func (c *Client) Send(ctx context.Context, t Target, e Event) error {
+	if err := c.pauses.check(t, time.Now()); err != nil {
+		return err
+	}
 	body, err := json.Marshal(e.message())
 	if err != nil {
 		return err
@@ -167,6 +176,9 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 	}
 	defer answer.Body.Close()
 	_, _ = io.CopyN(io.Discard, answer.Body, maxAnswer)
+	if answer.StatusCode/100 != 2 && c.pauses.note(t, answer, time.Now()) {
+		return fmt.Errorf("it answered %s", answer.Status)
+	}
 	switch answer.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return fmt.Errorf("it answered %s", answer.Status)

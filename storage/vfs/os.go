@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -71,14 +72,18 @@ func (osFS) Usage(_ Op, dir string) (Usage, error) {
 	if err := retryEINTR(func() error { return unix.Stat(dir, &st) }); err != nil {
 		return Usage{}, &fs.PathError{Op: "stat", Path: dir, Err: err}
 	}
-	block := uint64(vfs.Bsize)
+	return usageOf(&vfs, st.Dev), nil
+}
+
+func usageOf(vfs *unix.Statfs_t, device uint64) Usage {
+	block := uint64(cmp.Or(vfs.Frsize, vfs.Bsize)) // the unit of the counts; Bsize is the preferred I/O size
 	return Usage{
-		Device:      st.Dev,
+		Device:      device,
 		TotalBytes:  vfs.Blocks * block,
 		FreeBytes:   vfs.Bavail * block,
 		TotalInodes: vfs.Files,
 		FreeInodes:  vfs.Ffree,
-	}, nil
+	}
 }
 
 // osFile is an *os.File whose Sync is fdatasync: it makes bytes and size

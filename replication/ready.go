@@ -1,0 +1,48 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A node is cut off once it has found no leader of the control group in cutOffAfter consecutive
+// checks. That outlasts an election, which would otherwise take every node out of service at once.
+const (
+	leaderCheckEvery = 500 * time.Millisecond
+	cutOffAfter      = 10
+)
+
+// Ready is nil when the node serves requests: it has started, is not stopping, and is in contact
+// with a majority of the control group.
+func (n *Node) Ready() error {
+	if !n.ready.Load() || n.closing.Load() {
+		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
+	}
+	if n.leaderless.Load() >= cutOffAfter && !n.knowsControlLeader() {
+		return object.Errorf(object.KindUnavailable, "the node is cut off from the majority of the cluster: check that the other nodes run and that it can reach them")
+	}
+	return nil
+}
+
+// knowsControlLeader reports whether the control group has a leader that this node hears from. A
+// leader that loses its majority steps down, and a follower forgets a silent leader.
+func (n *Node) knowsControlLeader() bool {
+	r := n.parts[object.Control].here.Load()
+	if r == nil {
+		return false
+	}
+	_, known := r.group.Leader()
+	return known
+}
+
+// watchControlLeader counts the consecutive checks that find no leader.
+func (n *Node) watchControlLeader() {
+	n.every(leaderCheckEvery, func() {
+		if n.knowsControlLeader() {
+			n.leaderless.Store(0)
+		} else {
+			n.leaderless.Add(1)
+		}
+	})
+}
