@@ -3,7 +3,10 @@
 package auth
 
 import (
+	"cmp"
 	"context"
+	"strings"
+	"sync"
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -223,7 +226,16 @@ func (a *Authority) Permit(ctx context.Context, who Identity, what Action, r pol
 
 // PermitEach is Permit for several objects of one bucket, with an error for each, or nil.
 func (a *Authority) PermitEach(ctx context.Context, who Identity, what Action, r policy.Request, keys []string) ([]error, error) {
+	return a.PermitVersions(ctx, who, what, r, keys, nil)
+}
+
+// PermitVersions is PermitEach with a version ID, or "", for each key. Where there is one, the action
+// is that on a version: s3:DeleteObjectVersion in place of s3:DeleteObject.
+func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Action, r policy.Request, keys, versions []string) ([]error, error) {
 	r.User = who.User
+	if r.REST && r.HTTP != nil && strings.Contains(r.Action, "ObjectVersion") {
+		r.Version = r.HTTP.URL.Query().Get("version")
+	}
 	refused := make([]error, len(keys))
 	for _, now := range []bool{false, true} { // what is remembered may lack what was granted a moment ago
 		s, err := a.standing(ctx, who, r.Bucket, now)
@@ -239,8 +251,11 @@ func (a *Authority) PermitEach(ctx context.Context, who Identity, what Action, r
 				refused[i] = object.Errorf(object.KindNameTooLong, "the key has %d bytes; up to %d are allowed", len(key), object.MaxKey)
 				continue
 			}
-			r.Key = key
-			refused[i] = s.judge(what, &r)
+			one := r
+			if one.Key = key; versions != nil && versions[i] != "" {
+				one.Version, one.Action = versions[i], strings.Replace(r.Action, "Object", "ObjectVersion", 1)
+			}
+			refused[i] = a.judgeObject(ctx, &s, what, &one)
 			good = good && refused[i] == nil
 		}
 		if good || who.User == "" { // strangers cause no questions: a new policy lets them in within 5 s
@@ -248,6 +263,35 @@ func (a *Authority) PermitEach(ctx context.Context, who Identity, what Action, r
 		}
 	}
 	return refused, nil
+}
+
+// judgeObject is judge with the object's tags, which are read only if a condition needs them. If they
+// cannot be read, that is the error: the condition might have denied the request.
+func (a *Authority) judgeObject(ctx context.Context, s *standing, what Action, r *policy.Request) error {
+	if s.bucket == nil || s.bucket.rules == nil || r.Key == "" {
+		r.Tags = nil
+		return s.judge(what, r)
+	}
+	read := r.Tags
+	if read == nil {
+		read = func() ([]byte, error) {
+			obj, err := a.node.StatVersion(ctx, r.Bucket, r.Key, r.Version)
+			if err != nil {
+				return nil, err
+			}
+			return obj.Inode.Xattrs[object.XattrTags], nil
+		}
+	}
+	var failed error
+	r.Tags = sync.OnceValues(func() ([]byte, error) {
+		tags, err := read()
+		if err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindNotSupported) { // a delete marker
+			failed = err
+		}
+		return tags, err
+	})
+	refused := s.judge(what, r)
+	return cmp.Or(failed, refused)
 }
 
 // DeniesSome reports whether a bucket's policy denies something on some of its objects and not on all.

@@ -250,6 +250,7 @@ type accessControlPolicy struct {
 		Grantee struct {
 			Type         string `xml:"type,attr"`
 			ID           string
+			DisplayName  string
 			URI          string
 			EmailAddress string
 		}
@@ -259,7 +260,7 @@ type accessControlPolicy struct {
 
 func (x *call) writtenGrants(raw []byte, owner string) (grants []policy.Grant, err error) {
 	var in accessControlPolicy
-	if err := decode(raw, &in); err != nil {
+	if err := decode(raw, "", &in); err != nil {
 		return nil, err
 	}
 	if in.XMLName.Local != "AccessControlPolicy" || in.Owner == nil || in.Owner.ID == "" {
@@ -329,12 +330,12 @@ func (x *call) objectList() []byte {
 	return obj.Inode.Xattrs[policy.ListAttribute]
 }
 
-// sameObject refuses to show an object that took the place of the one whose access list let somebody in.
+// sameObject refuses to show an object that took the place of the one whose access list or tags let somebody in.
 func (x *call) sameObject(n *object.Inode) error {
 	if x.judged == 0 || x.judged == n.ID {
 		return nil
 	}
-	return object.Errorf(object.KindPermission, "the access list that let you in is of another object, which was replaced perhaps: ask again")
+	return object.Errorf(object.KindPermission, "the object was replaced while access to it was checked: try again")
 }
 
 // ownershipDocument is whether a bucket and its objects have access lists. Objects belong to the bucket's owner in any case.
@@ -346,12 +347,11 @@ func ownershipDocument() document {
 type ownershipControls struct {
 	XMLName xml.Name
 	Rules   []struct{ ObjectOwnership string } `xml:"Rule"`
-	Unknown unknown                            `xml:",any"`
 }
 
 func checkOwnership(raw []byte) ([]byte, error) {
 	var in ownershipControls
-	if err := open(raw, &in, &in.XMLName, "OwnershipControls", &in.Unknown); err != nil {
+	if err := decodeStored(raw, "OwnershipControls", &in, &in.XMLName); err != nil {
 		return nil, err
 	}
 	if len(in.Rules) != 1 || !isOwnership(in.Rules[0].ObjectOwnership) {

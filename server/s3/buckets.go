@@ -110,7 +110,7 @@ func isReserved(name string) bool {
 // createBucket makes a bucket that belongs to who calls.
 func (x *call) createBucket() error {
 	h := x.Request.Header
-	if err := refuseUnknown(h); err != nil {
+	if err := checkStorageClass(h); err != nil {
 		return err
 	}
 	if h.Get(headerSSE) != "" {
@@ -183,6 +183,12 @@ func (x *call) createBucket() error {
 	return x.empty(http.StatusOK)
 }
 
+// bucketConfiguration is the body of CreateBucket.
+type bucketConfiguration struct {
+	LocationConstraint string
+	Tags               []tag `xml:"Tags>Tag"`
+}
+
 // constraint reads the body of CreateBucket. There is one place where buckets are, so any region will do, unless one was configured.
 // Its tags are returned, and the region.
 func (x *call) constraint() (tags url.Values, location string, err error) {
@@ -194,11 +200,8 @@ func (x *call) constraint() (tags url.Values, location string, err error) {
 	if err != nil || len(raw) == 0 {
 		return nil, "", err
 	}
-	var in struct {
-		LocationConstraint string
-		Tags               []tag `xml:"Tags>Tag"`
-	}
-	if err := decode(raw, &in); err != nil {
+	var in bucketConfiguration
+	if err := decode(raw, "", &in); err != nil {
 		return nil, "", err
 	}
 	if at := in.LocationConstraint; at != "" && x.g.region != "" && at != x.g.region || len(at) > 64 || at != "" && !isToken(at) {

@@ -236,7 +236,8 @@ func (x *call) body(limit int64, keep []string) (*body, error) {
 		return nil, err
 	}
 	if b.size = plain.Size; b.size > limit {
-		return nil, fail(codeTooLarge, "%d bytes; one request takes up to %d", b.size, limit)
+		return nil, tell(fail(codeTooLarge, "%d bytes; one request takes up to %d", b.size, limit),
+			"ProposedSize", strconv.FormatInt(b.size, 10), "MaxSizeAllowed", strconv.FormatInt(limit, 10))
 	}
 	b.Reader, err = sigv4.Ending(plain, b.size, b.see, func() error { return b.judge(wantMD5, plain) })
 	return b, err
@@ -262,7 +263,8 @@ func (b *body) see(p []byte) {
 
 func (b *body) judge(wantMD5 []byte, from *sigv4.Body) error {
 	if got := b.md5.Sum(nil); wantMD5 != nil && !bytes.Equal(got, wantMD5) {
-		return fail(codeBadDigest, "The Content-MD5 you specified did not match what we received.")
+		return tell(fail(codeBadDigest, "The Content-MD5 you specified did not match what we received."),
+			"ExpectedDigest", base64.StdEncoding.EncodeToString(wantMD5), "CalculatedDigest", base64.StdEncoding.EncodeToString(got))
 	}
 	a := b.declared.algorithm
 	if a == "" {

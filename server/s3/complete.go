@@ -23,6 +23,7 @@ type completedPart struct {
 	PartNumber *int
 	ETag       *string
 	checksums
+	Size, LastModified string // from clients that pass on a ListParts entry; the ETag implies both
 }
 
 // completeUpload puts the parts together that the body names. Whose answer was lost may ask again.
@@ -32,7 +33,7 @@ func (x *call) completeUpload() error {
 		return err
 	}
 	var in completion
-	if err := x.document(&in); err != nil {
+	if err := x.document("", &in); err != nil {
 		return err
 	}
 	if err := in.check(); err != nil {
@@ -105,7 +106,7 @@ func (x *call) assemble(named []completedPart, stored []replication.Part, r *rec
 	for i, p := range named {
 		at, found := slices.BinarySearchFunc(stored, *p.PartNumber, func(s replication.Part, n int) int { return s.Number - n })
 		if !found || strings.Trim(*p.ETag, `"`) != stored[at].ETag {
-			return w, fail(codeInvalidPart, "part %d", *p.PartNumber)
+			return w, tell(fail(codeInvalidPart, "part %d", *p.PartNumber), "PartNumber", strconv.Itoa(*p.PartNumber), "ETag", *p.ETag)
 		}
 		s := stored[at]
 		if i < len(named)-1 && s.Size < minPart {

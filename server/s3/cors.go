@@ -25,12 +25,10 @@ type corsRule struct {
 	AllowedOrigins []string `xml:"AllowedOrigin"`
 	ExposeHeaders  []string `xml:"ExposeHeader"`
 	MaxAge         *int32   `xml:"MaxAgeSeconds"`
-	Unknown        unknown  `xml:",any"`
 }
 
 type corsRules struct {
 	XMLName xml.Name
-	Unknown unknown    `xml:",any"`
 	Rules   []corsRule `xml:"CORSRule"`
 }
 
@@ -48,7 +46,7 @@ func checkCORS(raw []byte) ([]byte, error) {
 }
 
 func parseCORS(raw []byte) (c corsRules, err error) {
-	if err := open(raw, &c, &c.XMLName, "CORSConfiguration", &c.Unknown); err != nil {
+	if err := decodeStored(raw, "CORSConfiguration", &c, &c.XMLName); err != nil {
 		return c, err
 	}
 	if len(c.Rules) == 0 || len(c.Rules) > maxCORSRules {
@@ -63,9 +61,6 @@ func parseCORS(raw []byte) (c corsRules, err error) {
 }
 
 func (r *corsRule) check() error {
-	if err := r.Unknown.refuse(); err != nil {
-		return err
-	}
 	if len(r.AllowedMethods) == 0 || len(r.AllowedOrigins) == 0 {
 		return fail(codeMalformedXML, "each CORSRule needs an AllowedOrigin and an AllowedMethod")
 	}

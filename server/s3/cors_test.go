@@ -125,7 +125,7 @@ func TestWrongCORS(t *testing.T) {
 		corsXML(good + "<ExposeHeader>*</ExposeHeader>"):         "contains invalid character",
 		corsXML(good + "<ExposeHeader>a\r\nb: c</ExposeHeader>"): "contains invalid character",
 		corsXML(good + "<MaxAgeSeconds>long</MaxAgeSeconds>"):    "invalid syntax",
-		corsXML(good + "<AllowPrivate/>"):                        `"AllowPrivate" is not known`,
+		corsXML(good + "<AllowPrivate/>"):                        `"AllowPrivate" is not implemented`,
 		"<CORSConfiguration/>":                                   "0 rules",
 		"<Tagging/>":                                             "not a CORSConfiguration",
 		"":                                                       "EOF",

@@ -69,25 +69,10 @@ func (d document) remove(x *call) error {
 	return x.empty(http.StatusNoContent)
 }
 
-// unknown are the elements of a client's document that have no field: what is not understood is refused, never left out.
-type unknown []struct{ XMLName xml.Name }
-
-func (u unknown) refuse() error {
-	if len(u) == 0 {
-		return nil
-	}
-	return fail(codeMalformedXML, "the element %q is not known here: leave it out", u[0].XMLName.Local)
-}
-
-// open reads a document whose outermost element has the name want. name and rest are fields of out; the document is written with the
-// namespace that it should have had.
-func open(raw []byte, out any, name *xml.Name, want string, rest *unknown) error {
-	if err := decode(raw, out); err != nil {
-		return err
-	}
-	if name.Local != want {
-		return fail(codeMalformedXML, "the document is a %q, and not a %s", name.Local, want)
-	}
+// decodeStored is decode for a document that is stored and sent back, which needs S3's namespace.
+// name is the XMLName field of out.
+func decodeStored(raw []byte, root string, out any, name *xml.Name) error {
+	err := decode(raw, root, out)
 	name.Space = spaceS3
-	return rest.refuse()
+	return err
 }

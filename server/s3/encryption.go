@@ -25,11 +25,6 @@ const (
 
 // encryption is what a request wants for the object that it stores; nil: what the bucket says.
 func (x *call) encryption() (*replication.Encryption, error) {
-	for _, rest := range []string{"-Aws-Kms-Key-Id", "-Context"} {
-		if x.header(headerSSE+rest) != "" {
-			return nil, fail(codeNotImplemented, "there is no key management service here: leave out %s", strings.ToLower(headerSSE+rest))
-		}
-	}
 	key, err := x.customerKey(headerCustomer)
 	if err != nil {
 		return nil, err
@@ -168,13 +163,10 @@ type encryptionConfiguration struct {
 	XMLName xml.Name
 	Rules   []struct {
 		Default *struct {
-			Algorithm string  `xml:"SSEAlgorithm"`
-			Unknown   unknown `xml:",any"`
+			Algorithm string `xml:"SSEAlgorithm"`
 		} `xml:"ApplyServerSideEncryptionByDefault"`
-		BucketKey bool    `xml:"BucketKeyEnabled"` // of a key management service; without, it means nothing
-		Unknown   unknown `xml:",any"`
+		BucketKey bool `xml:"BucketKeyEnabled"` // of a key management service; without, it means nothing
 	} `xml:"Rule"`
-	Unknown unknown `xml:",any"`
 }
 
 func (x *call) getEncryption() error {
@@ -195,7 +187,7 @@ func (x *call) putEncryption() error {
 		return err
 	}
 	var in encryptionConfiguration
-	if err := open(raw, &in, &in.XMLName, "ServerSideEncryptionConfiguration", &in.Unknown); err != nil {
+	if err := decode(raw, "ServerSideEncryptionConfiguration", &in); err != nil {
 		return err
 	}
 	if len(in.Rules) != 1 || in.Rules[0].Default == nil {
@@ -207,12 +199,6 @@ func (x *call) putEncryption() error {
 	}
 	if r.Default.Algorithm != aes256 {
 		return fail(codeMalformedXML, "SSEAlgorithm is %q: give %s", r.Default.Algorithm, aes256)
-	}
-	if err := r.Default.Unknown.refuse(); err != nil {
-		return err
-	}
-	if err := r.Unknown.refuse(); err != nil {
-		return err
 	}
 	if err := x.node.SetEncryption(x.ctx, x.bucket, true); err != nil {
 		return err

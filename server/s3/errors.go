@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/gin-gonic/gin"
@@ -360,6 +361,9 @@ func describe(err error) (p problem, status int) {
 		}
 	default:
 		p = problem{Code: codeOf(object.KindOf(err)), Detail: err.Error()}
+	}
+	if more := (detailed{}); errors.As(err, &more) {
+		p.Facts = append(slices.Clip(p.Facts), more.facts...)
 	}
 	var about *object.Error
 	if errors.As(err, &about) {

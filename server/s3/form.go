@@ -16,6 +16,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
@@ -109,6 +110,9 @@ func formError(err error) error {
 
 // postObject stores the file of a form.
 func (x *call) postObject() error {
+	if err := x.checkRequest(); err != nil {
+		return err
+	}
 	f, err := x.readForm()
 	if err != nil {
 		return err
@@ -136,6 +140,9 @@ func (x *call) postObject() error {
 		return err
 	}
 	if err := x.takeHeaders(f.fields); err != nil {
+		return err
+	}
+	if err := x.checkHeaders(); err != nil {
 		return err
 	}
 	if err := x.authorize(operation{name: "PutObject", needs: auth.Write}); err != nil {
@@ -211,7 +218,7 @@ func (x *call) takeHeaders(fields map[string]string) error {
 			h.Set("X-Amz-Acl", value)
 		case "tagging":
 			var in tagSet
-			if err := decode([]byte(value), &in); err != nil {
+			if err := decode([]byte(value), "Tagging", &in); err != nil {
 				return err
 			}
 			tags, err := checkTags(in.Tags, object.MaxTags)
@@ -356,6 +363,9 @@ func parseFormPolicy(document string) (p formPolicy, err error) {
 	raw, err := base64.StdEncoding.DecodeString(document)
 	if err != nil {
 		return p, malformedForm("it is not in base64")
+	}
+	if err := strictjson.Unique(raw); err != nil {
+		return p, malformedForm("%v", err)
 	}
 	var in map[string]json.RawMessage // and no struct, which would not mind capitals
 	if err := json.Unmarshal(raw, &in); err != nil {

@@ -2,8 +2,8 @@
 package s3
 
 import (
-	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/xml"
 	"io"
 	"net"
@@ -72,8 +72,15 @@ type call struct {
 	who         auth.Identity
 	bucket, key string
 	query       url.Values
+	operation   string
+	source      source // of a copy, once the caller may read it
 
-	judged    object.InodeID // whose access list was asked; 0: none
+	// The body, once text has read it.
+	raw     []byte
+	rawErr  error
+	rawRead bool
+
+	judged    object.InodeID // whose access list or tags were consulted; 0: none
 	lookError error          // why there was none to ask
 }
 
@@ -95,26 +102,37 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 		name = unknownOperation
 	}
 	return name, func(c *gin.Context) error {
-		x := &call{Context: c, g: g, node: g.door.Node(), ctx: c.Request.Context(), bucket: bucket, key: key, query: q}
+		x := &call{Context: c, g: g, node: g.door.Node(), ctx: c.Request.Context(), bucket: bucket, key: key, query: q, operation: name}
 		c.Writer.Header()[headerHost] = c.Writer.Header()["Server"]
 		x.shareWithOrigin()
-		if err == nil && op.needs == asksNobody {
-			return object.WithOp(op.serve(x), op.name, bucket, key)
-		}
 		if err != nil { // whoever asks
-			return err
+			return x.withDetails(err)
 		}
-		if err := x.authenticate(); err != nil {
-			return err
-		}
-		if source := x.header("X-Amz-Copy-Source"); source != "" {
-			g.door.Audit(c, "source", source)
-		}
-		if err := x.authorize(op); err != nil {
-			return err
-		}
-		return object.WithOp(op.serve(x), op.name, bucket, key)
+		return x.withDetails(x.serve(op))
 	}
+}
+
+func (x *call) serve(op operation) error {
+	if op.needs != asksNobody {
+		if err := x.admit(op); err != nil {
+			return err
+		}
+	}
+	return object.WithOp(op.serve(x), op.name, x.bucket, x.key)
+}
+
+// admit refuses a request that is not authentic, not understood or not allowed.
+func (x *call) admit(op operation) error {
+	if err := x.authenticate(); err != nil {
+		return err
+	}
+	if source := x.header("X-Amz-Copy-Source"); source != "" {
+		x.g.door.Audit(x.Context, "source", source)
+	}
+	if err := x.checkRequest(); err != nil {
+		return err
+	}
+	return x.authorize(op)
 }
 
 // address is what a request is about, by path (/BUCKET/KEY) or by host (BUCKET.DOMAIN/KEY).
@@ -189,7 +207,7 @@ func (x *call) authorize(op operation) error {
 	case op.needs != eachKey:
 		for _, action := range x.actions(op) {
 			r := x.asked(action, x.bucket, x.key)
-			r.List = x.objectList
+			r.List, r.Tags, r.Version = x.objectList, x.objectTags, x.query.Get("versionId")
 			if err := x.g.authority().Permit(x.ctx, x.who, op.needs, r); err != nil {
 				if object.IsKind(x.lookError, object.KindNotFound) && x.permit(auth.Read, "s3:ListBucket", x.bucket, "") == nil { // they could see that by themselves
 					return x.lookError
@@ -211,11 +229,12 @@ func (x *call) permit(what auth.Action, action, bucket, key string) error {
 }
 
 func (x *call) asked(action, bucket, key string) policy.Request {
-	return policy.Request{Action: action, Bucket: bucket, Key: key, HTTP: x.Request, Query: x.query}
+	return policy.Request{Action: action, Bucket: bucket, Key: key, HTTP: x.Request, Query: x.query, Operation: x.operation, Stated: x.stated}
 }
 
 // hoisted are the headers that a client moved into the query of a presigned URL, which is signed as they are: the SDKs for
-// JavaScript do so with all of x-amz-*. What they say of the body is left out: they had none when they signed.
+// JavaScript do so with all of x-amz-*. What they say of the body is left out, since they had none when they signed,
+// except for a checksum of something else than nothing.
 func hoisted(q url.Values) http.Header {
 	ofBody := []string{headerChecksum, "X-Amz-Sdk-", "X-Amz-Trailer", "X-Amz-Decoded-"}
 	h := http.Header{}
@@ -224,7 +243,9 @@ func hoisted(q url.Values) http.Header {
 	}
 	for name, values := range q {
 		name = http.CanonicalHeaderKey(name)
-		if strings.HasPrefix(name, "X-Amz-") && !slices.ContainsFunc(ofBody, func(p string) bool { return strings.HasPrefix(name, p) }) {
+		sum := newSum(strings.ToUpper(strings.TrimPrefix(name, headerChecksum)))
+		intended := sum != nil && values[0] != base64.StdEncoding.EncodeToString(sum.Sum(nil))
+		if strings.HasPrefix(name, "X-Amz-") && (intended || !slices.ContainsFunc(ofBody, func(p string) bool { return strings.HasPrefix(name, p) })) {
 			h[name] = values
 		}
 	}
@@ -284,64 +305,16 @@ func (g *Gateway) send(c *gin.Context, status int, contentType string, raw []byt
 	return nil
 }
 
-// maxXML bounds a document that a client sends: 10,000 parts with their checksums, or 1,000 keys.
-const maxXML = 4 << 20
-
-// maxElements bounds a document's elements, 10,000 parts with all their checksums: one takes far more memory than it has bytes.
-const maxElements = 10 * maxParts
-
-// maxToken bounds a tag with its attributes, and a text.
-const maxToken = 64 << 10
-
-// elements passes the tokens of a document on, up to a number of elements.
-type elements struct {
-	*xml.Decoder
-	raw   io.Reader
-	left  int
-	token int // bytes read for this one
-}
-
-func (e *elements) Read(p []byte) (int, error) {
-	if e.token > maxToken {
-		return 0, object.Errorf(object.KindInvalid, "a tag or a text has more than %d bytes", maxToken)
-	}
-	n, err := e.raw.Read(p)
-	e.token += n
-	return n, err
-}
-
-func (e *elements) Token() (xml.Token, error) {
-	e.token = 0
-	t, err := e.RawToken()
-	if _, ok := t.(xml.StartElement); ok {
-		if e.left--; e.left < 0 {
-			return nil, object.Errorf(object.KindInvalid, "a document has up to %d elements", maxElements)
-		}
-	}
-	return t, err
-}
-
-// decode reads a client's document.
-func decode(raw []byte, out any) error {
-	e := &elements{raw: bytes.NewReader(raw), left: maxElements}
-	e.Decoder = xml.NewDecoder(e)
-	if err := xml.NewTokenDecoder(e).Decode(out); err != nil {
-		return fail(codeMalformedXML, "%v", err)
-	}
-	return nil
-}
-
-// document reads the body, verified, as XML.
-func (x *call) document(out any) error {
-	raw, err := x.text(maxXML)
-	if err != nil {
-		return err
-	}
-	return decode(raw, out)
-}
-
 // text reads the body, verified, where it is a document of up to limit bytes.
 func (x *call) text(limit int64) ([]byte, error) {
+	if !x.rawRead { // a policy may have needed it already
+		x.raw, x.rawErr = x.readText(limit)
+		x.rawRead = true
+	}
+	return x.raw, x.rawErr
+}
+
+func (x *call) readText(limit int64) ([]byte, error) {
 	if x.Request.ContentLength > limit {
 		return nil, fail(codeMaxMessage, "this document has up to %d bytes", limit)
 	}

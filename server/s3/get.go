@@ -140,7 +140,7 @@ func (x *call) partSpan(r record, size int64, ranged string) (span, error) {
 	}
 	offset, length, count, ok := r.part(number)
 	if !ok {
-		return span{}, fail(codeInvalidPartNumber, "")
+		return span{}, tell(fail(codeInvalidPartNumber, ""), "PartNumberRequested", strconv.Itoa(number), "ActualPartCount", strconv.Itoa(max(count, 1)))
 	}
 	x.set("X-Amz-Mp-Parts-Count", strconv.Itoa(count))
 	return span{offset, length, true, number}, nil
@@ -171,13 +171,13 @@ type source struct {
 	version     string // "": whatever the key leads to
 }
 
-// copySource reads x-amz-copy-source, BUCKET/KEY percent-encoded, and asks whether who calls may read it.
+// copySource reads x-amz-copy-source, BUCKET/KEY encoded as in a query (+ is a space), and asks whether who calls may read it.
 func (x *call) copySource() (s source, err error) {
 	header := x.header("X-Amz-Copy-Source")
 	path, version, versioned := strings.Cut(header, "?versionId=")
-	if whole, bad := url.PathUnescape(header); !versioned && bad == nil { // all of it was encoded
+	if whole, bad := url.QueryUnescape(header); !versioned && bad == nil { // all of it was encoded
 		if i := strings.LastIndex(whole, "?versionId="); i >= 0 {
-			path, version, versioned = url.PathEscape(whole[:i]), whole[i+len("?versionId="):], true
+			path, version, versioned = url.QueryEscape(whole[:i]), whole[i+len("?versionId="):], true
 		}
 	}
 	if s.bucket, s.key, err = splitSource(path); err != nil {
@@ -195,9 +195,12 @@ func (x *call) copySource() (s source, err error) {
 		return s, err
 	}
 	s.version = version
-	if err := x.permit(auth.Read, ofVersion("s3:GetObject", version), s.bucket, s.key); err != nil {
-		return s, err
+	r := x.asked(ofVersion("s3:GetObject", version), s.bucket, s.key)
+	r.Version = version
+	if err := x.g.authority().Permit(x.ctx, x.who, auth.Read, r); err != nil {
+		return s, x.orNoSuchBucket(s.bucket, err)
 	}
+	x.source = s
 	if want := x.header("X-Amz-Source-Expected-Bucket-Owner"); want != "" {
 		err = x.expectOwner(s.bucket, want)
 	}
@@ -213,7 +216,7 @@ func (x *call) nameSource(from source, n *object.Inode) {
 }
 
 func splitSource(path string) (bucket, key string, err error) {
-	if path, err = url.PathUnescape(path); err != nil {
+	if path, err = url.QueryUnescape(path); err != nil {
 		return "", "", err
 	}
 	bucket, key, _ = strings.Cut(strings.TrimPrefix(path, "/"), "/")

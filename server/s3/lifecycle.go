@@ -27,6 +27,9 @@ func lifecycleDocument() document {
 
 func checkLifecycle(raw []byte) ([]byte, error) {
 	l, err := parseLifecycle(raw)
+	if err == nil { // also inside tags and values, where the rules have no place for unknown elements
+		err = decode(raw, "", new(lifecycle.Configuration))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +53,7 @@ func lifecycleError(err error) error {
 	case !ok:
 		return err
 	case e.Element != "":
-		return unknown{{XMLName: xml.Name{Local: e.Element}}}.refuse()
+		return unknownElement(e.Element)
 	case e.Argument != "":
 		return argument(e.Argument, e.Value, "%s", e.Message)
 	}

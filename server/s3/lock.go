@@ -127,7 +127,6 @@ type lockConfiguration struct {
 	XMLName xml.Name
 	Enabled string    `xml:"ObjectLockEnabled"`
 	Rule    *lockRule `xml:",omitempty"`
-	Unknown unknown   `xml:",any"`
 }
 
 type lockRule struct {
@@ -169,7 +168,7 @@ func (x *call) putLocks() error {
 		return fail(codeMissingBody, "")
 	}
 	var in lockConfiguration
-	if err := open(raw, &in, &in.XMLName, "ObjectLockConfiguration", &in.Unknown); err != nil {
+	if err := decode(raw, "ObjectLockConfiguration", &in); err != nil {
 		return err
 	}
 	r, err := in.retention()
@@ -221,13 +220,11 @@ type retention struct {
 	XMLName xml.Name
 	Mode    string
 	Until   *time.Time `xml:"RetainUntilDate"`
-	Unknown unknown    `xml:",any"`
 }
 
 type legalHold struct {
 	XMLName xml.Name
 	Status  string
-	Unknown unknown `xml:",any"`
 }
 
 // locked is the version that a request about its lock names.
@@ -266,7 +263,7 @@ func (x *call) putRetention() error {
 		return err
 	}
 	var in retention
-	if err := open(raw, &in, &in.XMLName, "Retention", &in.Unknown); err != nil {
+	if err := decode(raw, "Retention", &in); err != nil {
 		return err
 	}
 	next := &object.Retention{}
@@ -309,7 +306,7 @@ func (x *call) putLegalHold() error {
 		return err
 	}
 	var in legalHold
-	if err := open(raw, &in, &in.XMLName, "LegalHold", &in.Unknown); err != nil {
+	if err := decode(raw, "LegalHold", &in); err != nil {
 		return err
 	}
 	if in.Status != "ON" && in.Status != "OFF" {

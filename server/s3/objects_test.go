@@ -391,11 +391,11 @@ func TestElements(t *testing.T) {
 		part += "<Checksum" + a + ">x</Checksum" + a + ">"
 	}
 	var in completion
-	if err := decode([]byte("<C>"+strings.Repeat(part+"</Part>", maxParts)+"</C>"), &in); err != nil || len(in.Parts) != maxParts || in.Parts[9].SHA256 != "x" {
+	if err := decode([]byte("<C>"+strings.Repeat(part+"</Part>", maxParts)+"</C>"), "", &in); err != nil || len(in.Parts) != maxParts || in.Parts[9].SHA256 != "x" {
 		t.Errorf("%d parts, %v", len(in.Parts), err)
 	}
 	for _, many := range []string{strings.Repeat("<Part/>", maxElements), strings.Repeat("<a>", maxElements) + strings.Repeat("</a>", maxElements), "<a" + strings.Repeat(" b=''", maxElements) + "/>"} {
-		if err := decode([]byte("<C>"+many+"</C>"), &in); err == nil || strings.Contains(err.Error(), "syntax") {
+		if err := decode([]byte("<C>"+many+"</C>"), "", &in); err == nil || strings.Contains(err.Error(), "syntax") {
 			t.Errorf("%.9s…: %v", many, err)
 		}
 	}
@@ -548,7 +548,7 @@ func TestDeletionOnWhatWasJudged(t *testing.T) {
 				c.modified = f.want(200, "HEAD", "/box/o", "").header.Get("Last-Modified")
 			}
 			x, cond := &call{node: f.node, ctx: t.Context(), bucket: "box", key: c.key}, replication.Conditions{}
-			if err := x.onlyIf(c.size, c.modified, &cond); err != nil {
+			if err := x.onlyIf(x.key, c.size, c.modified, &cond); err != nil {
 				t.Fatalf("%+v: %v", c, err)
 			}
 			f.put(c.key, "12") // the tag is the same

@@ -56,17 +56,13 @@ func switchOff(name, what, off, instead string) func(*call) error {
 			return err
 		}
 		var in struct {
-			XMLName  xml.Name
 			Settings []struct {
 				XMLName xml.Name
 				Value   string `xml:",chardata"`
 			} `xml:",any"`
 		}
-		if err := decode(raw, &in); err != nil {
+		if err := decode(raw, name, &in); err != nil {
 			return err
-		}
-		if in.XMLName.Local != name {
-			return fail(codeMalformedXML, "the document is a %q, and not a %s", in.XMLName.Local, name)
 		}
 		for _, s := range in.Settings {
 			if s.XMLName.Local != what || s.Value != off {

@@ -208,34 +208,45 @@ func actionOf(operation string) string {
 // selectors are the parameters of a query that select an operation, whether there is one here or not.
 func selectors(key string) []string {
 	if key != "" {
-		return []string{"uploads", "versions", "uploadId", "tagging", "acl", "attributes", "retention", "legal-hold", "restore", "select", "torrent", "renameObject", "encryption"}
+		return []string{"uploads", "versions", "uploadId", "tagging", "acl", "attributes", "retention", "legal-hold", "restore", "select", "torrent", "renameObject", "encryption",
+			"annotation", "part"}
 	}
 	return []string{"list-type", "versions", "uploads", "delete", "location", "versioning", "acl", "tagging", "cors", "policy", "policyStatus", "lifecycle", "encryption",
 		"object-lock", "replication", "website", "logging", "notification", "accelerate", "publicAccessBlock", "ownershipControls", "requestPayment", "inventory",
-		"analytics", "metrics", "intelligent-tiering", "metadataTable", "metadataConfiguration", "session", "abac"}
+		"analytics", "metrics", "intelligent-tiering", "metadataTable", "metadataConfiguration", "session", "abac",
+		"default-storage-class", "metadataAnnotationTable", "metadataInventoryTable", "metadataJournalTable"}
+}
+
+// subresource is the first selector that a query has, or "".
+func subresource(key string, q url.Values) string {
+	for _, s := range selectors(key) {
+		if q.Has(s) {
+			return s
+		}
+	}
+	return ""
+}
+
+// resourceOf is what a request's path names.
+func resourceOf(bucket, key string) string {
+	switch {
+	case bucket == "":
+		return "service"
+	case key == "":
+		return "bucket"
+	}
+	return "object"
 }
 
 // operation is the one that a request asks for, or the error that says that it is not done here.
 func (g *Gateway) operation(r *http.Request, bucket, key string, q url.Values) (operation, error) {
-	what := r.Method
-	switch {
-	case what == http.MethodOptions: // whatever the request will be that the browser asks for
-		return g.table[what], nil
-	case bucket == "":
-		what += " service"
-	case key == "":
-		what += " bucket"
-	default:
-		what += " object"
+	if r.Method == http.MethodOptions { // whatever the request will be that the browser asks for
+		return g.table[r.Method], nil
 	}
-	selected := false
-	if bucket != "" {
-		for _, s := range selectors(key) {
-			if q.Has(s) {
-				what, selected = what+" "+s, true
-				break
-			}
-		}
+	what, s := r.Method+" "+resourceOf(bucket, key), subresource(key, q)
+	selected := bucket != "" && s != ""
+	if selected {
+		what += " " + s
 	}
 	if r.Method == http.MethodPut && key != "" && !selected && q.Has("partNumber") { // it would replace the object with a part of it
 		return operation{}, argument("partNumber", "partNumber", "This operation does not accept partNumber without uploadId")

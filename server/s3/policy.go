@@ -3,6 +3,8 @@ package s3
 import (
 	"encoding/xml"
 	"net/http"
+	"net/url"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
@@ -46,7 +48,6 @@ func (x *call) policyStatus() error {
 
 type publicAccessBlock struct {
 	XMLName xml.Name
-	Unknown unknown `xml:",any"`
 	policy.Block
 }
 
@@ -57,8 +58,61 @@ func blockDocument() document {
 
 func checkBlock(raw []byte) ([]byte, error) {
 	var in publicAccessBlock
-	if err := open(raw, &in, &in.XMLName, "PublicAccessBlockConfiguration", &in.Unknown); err != nil {
+	if err := decodeStored(raw, "PublicAccessBlockConfiguration", &in, &in.XMLName); err != nil {
 		return nil, err
 	}
 	return xml.Marshal(in)
+}
+
+// objectTags reads the tags of the object that the request is about, for a policy's conditions.
+func (x *call) objectTags() ([]byte, error) {
+	obj, err := x.node.StatVersion(x.ctx, x.bucket, x.key, x.query.Get("versionId"))
+	if err != nil {
+		return nil, err
+	}
+	x.judged = obj.Inode.ID
+	return obj.Inode.Xattrs[attrTags], nil
+}
+
+// stated is what the request asks for, in the form of PutObject's headers, for a policy's conditions.
+// A body that cannot be read states nothing, and the operation fails on it later.
+func (x *call) stated() http.Header {
+	h := x.Request.Header
+	replace := func(name, value string) {
+		if h = h.Clone(); value == "" {
+			h.Del(name)
+		} else {
+			h.Set(name, value)
+		}
+	}
+	switch x.operation {
+	case "CopyObject":
+		if x.header("X-Amz-Tagging-Directive") != "REPLACE" {
+			replace("X-Amz-Tagging", "")
+		}
+	case "PutObjectTagging":
+		var in tagSet
+		tags := url.Values{}
+		if x.document("Tagging", &in) == nil {
+			for _, t := range in.Tags {
+				tags.Set(t.Key, t.Value)
+			}
+		}
+		replace("X-Amz-Tagging", tags.Encode())
+	case "PutObjectRetention":
+		var in retention
+		until := ""
+		if x.document("Retention", &in) == nil && in.Until != nil {
+			until = in.Until.Format(time.RFC3339Nano)
+		}
+		replace(headerLockMode, in.Mode)
+		replace(headerLockUntil, until)
+	case "PutObjectLegalHold":
+		var in legalHold
+		if x.document("LegalHold", &in) != nil {
+			in.Status = ""
+		}
+		replace(headerLegalHold, in.Status)
+	}
+	return h
 }

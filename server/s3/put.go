@@ -102,16 +102,7 @@ func (x *call) deleteObject() error {
 		return err
 	}
 	cond := replication.Conditions{IfMatch: tagsOf(x.Request.Header["If-Match"])}
-	size, modified := x.header("X-Amz-If-Match-Size"), x.header("X-Amz-If-Match-Last-Modified-Time")
-	if size != "" || modified != "" {
-		if id != "" {
-			return errVersionCondition()
-		}
-		if err := x.onlyIf(size, modified, &cond); err != nil {
-			return err
-		}
-	}
-	d, err := x.remove(x.key, id, cond)
+	d, err := x.removeIf(x.key, id, x.header("X-Amz-If-Match-Size"), x.header("X-Amz-If-Match-Last-Modified-Time"), cond)
 	if err != nil {
 		return err
 	}
@@ -121,10 +112,23 @@ func (x *call) deleteObject() error {
 	return x.empty(http.StatusNoContent)
 }
 
+// removeIf is remove with conditions on the size and the modification time; "" is no condition.
+func (x *call) removeIf(key, id, size, modified string, c replication.Conditions) (removed, error) {
+	if size != "" || modified != "" {
+		if id != "" {
+			return removed{}, errVersionCondition()
+		}
+		if err := x.onlyIf(key, size, modified, &c); err != nil {
+			return removed{}, err
+		}
+	}
+	return x.remove(key, id, c)
+}
+
 // onlyIf judges a deletion's conditions on size and time, which the engine does not know, and has it delete only what was judged: what
 // comes to the key, or is changed, after that is PreconditionFailed, whatever its size.
-func (x *call) onlyIf(size, modified string, c *replication.Conditions) error {
-	obj, err := x.node.Stat(x.ctx, x.bucket, x.key)
+func (x *call) onlyIf(key, size, modified string, c *replication.Conditions) error {
+	obj, err := x.node.Stat(x.ctx, x.bucket, key)
 	if err != nil {
 		if object.IsKind(err, object.KindNotFound) { // it is gone, as was asked
 			c.IfNoneMatch = []string{"*"}
@@ -134,7 +138,7 @@ func (x *call) onlyIf(size, modified string, c *replication.Conditions) error {
 	}
 	n := obj.Inode
 	if size != "" && size != strconv.FormatInt(sizeOf(n), 10) {
-		return fail(codePreconditionFailed, "the object has %d bytes", sizeOf(n))
+		return tell(fail(codePreconditionFailed, "the object has %d bytes", sizeOf(n)), "Condition", "x-amz-if-match-size")
 	}
 	if modified != "" {
 		at, err := http.ParseTime(modified)
@@ -142,7 +146,8 @@ func (x *call) onlyIf(size, modified string, c *replication.Conditions) error {
 			return argument("x-amz-if-match-last-modified-time", modified, "The time is none of HTTP's.")
 		}
 		if at.Unix() != n.Mtime/int64(time.Second) {
-			return fail(codePreconditionFailed, "the object was changed at %s", time.Unix(0, n.Mtime).UTC().Format(http.TimeFormat))
+			return tell(fail(codePreconditionFailed, "the object was changed at %s", time.Unix(0, n.Mtime).UTC().Format(http.TimeFormat)),
+				"Condition", "x-amz-if-match-last-modified-time")
 		}
 		c.IfUnmodifiedSince = at
 	}
@@ -325,6 +330,8 @@ type deletion struct {
 		Key       string
 		VersionID string `xml:"VersionId"`
 		ETag      []string
+		Size      string
+		Modified  string `xml:"LastModifiedTime"`
 	} `xml:"Object"`
 }
 
@@ -345,30 +352,25 @@ type undeleted struct {
 // maxDeletions is how many objects one request may delete.
 const maxDeletions = 1000
 
+// permitDeletions authorizes each entry of a DeleteObjects request, and returns an error or nil for each.
+func (x *call) permitDeletions(in *deletion) ([]error, error) {
+	keys, versions := make([]string, len(in.Objects)), make([]string, len(in.Objects))
+	for i, o := range in.Objects {
+		keys[i], versions[i] = o.Key, o.VersionID
+	}
+	return x.g.authority().PermitVersions(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObject", x.bucket, ""), keys, versions)
+}
+
 // deleteObjects deletes up to 1,000 objects. Each is a change of its own.
 func (x *call) deleteObjects() error {
 	var in deletion
-	if err := x.document(&in); err != nil {
+	if err := x.document("", &in); err != nil {
 		return err
 	}
 	if len(in.Objects) > maxDeletions {
 		return fail(codeMalformedXML, "%d objects; up to %d are deleted at once", len(in.Objects), maxDeletions)
 	}
-	keys, versions := make([]string, len(in.Objects)), false
-	for i, o := range in.Objects {
-		keys[i], versions = o.Key, versions || o.VersionID != ""
-	}
-	errs, err := x.g.authority().PermitEach(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObject", x.bucket, ""), keys)
-	if err == nil && versions {
-		var ofVersions []error
-		if ofVersions, err = x.g.authority().PermitEach(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObjectVersion", x.bucket, ""), keys); err == nil {
-			for i, o := range in.Objects {
-				if o.VersionID != "" {
-					errs[i] = ofVersions[i]
-				}
-			}
-		}
-	}
+	errs, err := x.permitDeletions(&in)
 	if err != nil {
 		return err
 	}
@@ -385,7 +387,7 @@ func (x *call) deleteObjects() error {
 		case checkVersion(o.VersionID) != nil:
 			errs[i] = checkVersion(o.VersionID)
 		default:
-			done[i], errs[i] = x.remove(o.Key, o.VersionID, replication.Conditions{IfMatch: tagsOf(o.ETag)})
+			done[i], errs[i] = x.removeIf(o.Key, o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
 		}
 	})
 	out := struct {

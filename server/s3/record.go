@@ -139,7 +139,7 @@ func (d *description) key() []byte {
 
 func (x *call) description() (d description, err error) {
 	h := x.Request.Header
-	if err := refuseUnknown(h); err != nil {
+	if err := checkStorageClass(h); err != nil {
 		return d, err
 	}
 	if d.contentType = h.Get("Content-Type"); d.contentType == "" {
@@ -194,17 +194,13 @@ func withoutChunks(v string) string {
 	return strings.Join(left, ",")
 }
 
-// refuseUnknown refuses headers that ask for what is not done here: the client counts on it.
-func refuseUnknown(h http.Header) error {
-	for name, values := range h {
-		switch {
-		case name == "X-Amz-Write-Offset-Bytes":
-			return fail(codeNotImplemented, "appending is not implemented: put the whole object")
-		case name == headerStorageClass && !strings.Contains(" STANDARD REDUCED_REDUNDANCY STANDARD_IA ONEZONE_IA INTELLIGENT_TIERING ", " "+values[0]+" "):
-			return fail(codeInvalidStorageClass, "")
-		}
+// checkStorageClass refuses classes whose objects would have to be restored before they are read.
+func checkStorageClass(h http.Header) error {
+	switch h.Get(headerStorageClass) {
+	case "", standard, "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING":
+		return nil
 	}
-	return nil
+	return fail(codeInvalidStorageClass, "")
 }
 
 // metaOf is the user metadata in headers.
@@ -223,7 +219,8 @@ func metaOf(h http.Header) (map[string]string, error) {
 		size += len(rest) + len(value)
 	}
 	if size > maxMeta {
-		return nil, fail(codeMetadataTooLarge, "%d bytes of user metadata; %d are allowed", size, maxMeta)
+		return nil, tell(fail(codeMetadataTooLarge, "%d bytes of user metadata; %d are allowed", size, maxMeta),
+			"Size", strconv.Itoa(size), "MaxSizeAllowed", strconv.Itoa(maxMeta))
 	}
 	return meta, nil
 }

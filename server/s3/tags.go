@@ -43,13 +43,13 @@ func checkTags(tags []tag, most int) (url.Values, error) {
 	for _, t := range tags {
 		switch {
 		case q.Has(t.Key):
-			return nil, fail(codeInvalidTag, "Cannot provide multiple Tags with the same key")
+			return nil, tell(fail(codeInvalidTag, "Cannot provide multiple Tags with the same key"), "TagKey", t.Key)
 		case strings.HasPrefix(t.Key, "aws:"):
 			return nil, fail(codeInvalidTag, "System tags cannot be added/updated by requester")
 		case !object.FitTagName(t.Key):
-			return nil, fail(codeInvalidTag, "The TagKey you have provided is invalid")
+			return nil, tell(fail(codeInvalidTag, "The TagKey you have provided is invalid"), "TagKey", t.Key)
 		case !object.FitTagValue(t.Value):
-			return nil, fail(codeInvalidTag, "The TagValue you have provided is invalid")
+			return nil, tell(fail(codeInvalidTag, "The TagValue you have provided is invalid"), "TagKey", t.Key, "TagValue", t.Value)
 		}
 		q.Set(t.Key, t.Value)
 	}
@@ -96,7 +96,7 @@ func (x *call) getTags() error {
 
 func (x *call) putTags() error {
 	var in tagSet
-	if err := x.document(&in); err != nil {
+	if err := x.document("Tagging", &in); err != nil {
 		return err
 	}
 	most := object.MaxTags

@@ -40,7 +40,7 @@ func (x *call) getVersioning() error {
 
 func (x *call) putVersioning() error {
 	var in versioningConfiguration
-	if err := x.document(&in); err != nil {
+	if err := x.document("", &in); err != nil {
 		return err
 	}
 	switch {
@@ -48,7 +48,7 @@ func (x *call) putVersioning() error {
 		return fail("IllegalVersioningConfigurationException", "The Versioning element must be specified")
 	case in.Status != "Enabled" && in.Status != "Suspended":
 		return fail(codeMalformedXML, "the Status of versioning is Enabled or Suspended")
-	case in.MFADelete == "Enabled":
+	case in.MFADelete != "" && in.MFADelete != "Disabled":
 		return fail(codeNotImplemented, "MFA delete is not implemented: leave out MfaDelete")
 	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)

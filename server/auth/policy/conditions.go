@@ -2,6 +2,7 @@ package policy
 
 import (
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -11,10 +12,12 @@ import (
 
 // condition compares one value of a request with those that a policy names.
 type condition struct {
-	key      string // in lower case
+	key      string // see canonicalKey
 	operator string // without Not and IfExists
 	not      bool   // none of want may fit
 	ifExists bool   // it holds where the request has no such value
+	every    bool   // ForAllValues: each of the request's values has to fit, and there may be none
+	some     bool   // ForAnyValue: one of them has to
 	want     []string
 }
 
@@ -32,58 +35,6 @@ const (
 	address
 )
 
-// kindOf tells it; false: the key is not known. Keys are in lower case.
-func kindOf(key string) (kind, bool) {
-	switch key {
-	case "aws:sourceip":
-		return address, true
-	case "aws:securetransport":
-		return truth, true
-	case "aws:currenttime":
-		return date, true
-	case "s3:max-keys":
-		return number, true
-	case "aws:username", "aws:useragent", "aws:referer", "s3:prefix", "s3:delimiter", "s3:x-amz-acl", "s3:x-amz-copy-source", "s3:x-amz-metadata-directive",
-		"s3:x-amz-server-side-encryption", "s3:x-amz-storage-class", "s3:x-amz-content-sha256":
-		return text, true
-	}
-	return 0, false
-}
-
-// value is that of the request; false: it has none.
-func (r *Request) value(key string) (string, bool) {
-	if key == "aws:username" {
-		return r.User, r.User != ""
-	}
-	if key == "aws:currenttime" {
-		return time.Now().UTC().Format(time.RFC3339Nano), true
-	}
-	if r.HTTP == nil {
-		return "", false
-	}
-	header := ""
-	switch key {
-	case "aws:sourceip":
-		from, err := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-		return from.Addr().Unmap().WithZone("").String(), err == nil
-	case "aws:securetransport":
-		return strconv.FormatBool(r.HTTP.TLS != nil), true
-	case "s3:prefix", "s3:delimiter", "s3:max-keys":
-		name := strings.TrimPrefix(key, "s3:")
-		return r.Query.Get(name), r.Query.Has(name)
-	case "aws:useragent":
-		header = "User-Agent"
-	case "aws:referer":
-		header = "Referer"
-	default:
-		if r.REST {
-			return "", false
-		}
-		header = strings.TrimPrefix(key, "s3:")
-	}
-	return r.HTTP.Header.Get(header), len(r.HTTP.Header.Values(header)) > 0
-}
-
 // operator compares got, a request's value, with one that a policy wants.
 type operator struct {
 	of  kind
@@ -99,6 +50,9 @@ var operators = map[string]operator{
 	"NumericLessThanEquals":    {number, ordered(number, func(c int) bool { return c <= 0 })},
 	"NumericGreaterThan":       {number, ordered(number, func(c int) bool { return c > 0 })},
 	"NumericGreaterThanEquals": {number, ordered(number, func(c int) bool { return c >= 0 })},
+	"ArnEquals":                {text, func(got, want string) bool { return like(want, got) }},
+	"ArnLike":                  {text, func(got, want string) bool { return like(want, got) }},
+	"DateEquals":               {date, ordered(date, func(c int) bool { return c == 0 })},
 	"DateLessThan":             {date, ordered(date, func(c int) bool { return c < 0 })},
 	"DateLessThanEquals":       {date, ordered(date, func(c int) bool { return c <= 0 })},
 	"DateGreaterThan":          {date, ordered(date, func(c int) bool { return c > 0 })},
@@ -109,7 +63,7 @@ var operators = map[string]operator{
 
 // negations are the operators that hold where another does for no value.
 var negations = map[string]string{"StringNotEquals": "StringEquals", "StringNotEqualsIgnoreCase": "StringEqualsIgnoreCase", "StringNotLike": "StringLike",
-	"NumericNotEquals": "NumericEquals", "NotIpAddress": "IpAddress"}
+	"NumericNotEquals": "NumericEquals", "NotIpAddress": "IpAddress", "DateNotEquals": "DateEquals", "ArnNotEquals": "ArnEquals", "ArnNotLike": "ArnLike"}
 
 // absence is the operator that asks whether there is no value.
 const absence = "Null"
@@ -129,8 +83,12 @@ func ordered(of kind, ask func(order int) bool) func(got, want string) bool {
 // measure is a date; a number is one, too, in seconds: both have an order.
 func measure(of kind, s string) (time.Time, error) {
 	if of == number {
-		n, err := strconv.ParseInt(s, 10, 32)
-		return time.Unix(n, 0), err
+		n, err := strconv.ParseFloat(s, 64)
+		if err == nil && !(math.Abs(n) < 1<<53) {
+			err = invalid("the number is out of range")
+		}
+		whole, fraction := math.Modf(n)
+		return time.Unix(int64(whole), int64(math.Round(fraction*1e9))), err
 	}
 	if day, err := time.Parse(time.DateOnly, s); err == nil {
 		return day, nil
@@ -169,9 +127,7 @@ func check(of kind, want string) (err error) {
 	case address:
 		_, err = network(want)
 	case text:
-		if strings.Contains(want, "${") {
-			err = invalid("variables are not supported")
-		}
+		err = checkVariables(want)
 	}
 	return err
 }
@@ -193,15 +149,18 @@ func parseConditions(written map[string]map[string]texts) (list []condition, err
 }
 
 func parseCondition(name, key string, want texts) (condition, error) {
-	c := condition{key: strings.ToLower(key), want: want}
+	c := condition{key: canonicalKey(key), want: want}
 	c.operator, c.ifExists = strings.CutSuffix(name, "IfExists")
+	if c.operator, c.every = strings.CutPrefix(c.operator, "ForAllValues:"); !c.every {
+		c.operator, c.some = strings.CutPrefix(c.operator, "ForAnyValue:")
+	}
 	if positive := negations[c.operator]; positive != "" {
 		c.operator, c.not = positive, true
 	}
 	of, known := kindOf(c.key)
 	op, there := operators[c.operator]
 	switch {
-	case !there && (c.operator != absence || c.ifExists):
+	case !there && (c.operator != absence || c.ifExists || c.every || c.some):
 		return c, invalid("the condition %q is not supported; there are Null, %s, and their negations", name, strings.Join(slices.Sorted(maps.Keys(operators)), ", "))
 	case !known:
 		return c, invalid("the condition key %q is not supported", key)
@@ -224,23 +183,44 @@ func parseCondition(name, key string, want texts) (condition, error) {
 // holds judges the condition of a statement that allows, or denies. Where the request has no such value only a negation holds, as with Amazon.
 // One that is too long to be compared is allowed nothing.
 func (c condition) holds(r *Request, allow bool) bool {
-	got, there := r.value(c.key)
+	values := r.values(c.key)
 	if c.operator == absence {
-		return slices.ContainsFunc(c.want, func(want string) bool { return strings.EqualFold(want, "true") == !there })
+		return slices.ContainsFunc(c.want, func(want string) bool { return strings.EqualFold(want, "true") == (len(values) == 0) })
 	}
-	if !there {
-		return c.ifExists || c.not
+	if len(values) == 0 {
+		return c.ifExists || c.every || c.not && !c.some
 	}
-	if c.operator == "StringLike" && len(got) > maxValue {
-		return !allow
+	wild := c.operator == "StringLike" || strings.HasPrefix(c.operator, "Arn")
+	fits := func(got string) bool {
+		if wild && len(got) > maxValue {
+			return !allow
+		}
+		return slices.ContainsFunc(c.want, func(want string) bool {
+			want, ok := r.expand(want, wild)
+			return ok && operators[c.operator].fit(got, want)
+		}) != c.not
 	}
-	return slices.ContainsFunc(c.want, func(want string) bool { return operators[c.operator].fit(got, want) }) != c.not
+	if c.every || c.not && !c.some {
+		return !slices.ContainsFunc(values, func(got string) bool { return !fits(got) })
+	}
+	return slices.ContainsFunc(values, fits)
+}
+
+// extended reports whether the condition is part of an extended policy; see Policy.Extended.
+func (c condition) extended() bool {
+	_, basic := kindOfBasic(c.key)
+	fraction := strings.HasPrefix(c.operator, "Numeric") && slices.ContainsFunc(c.want, func(want string) bool {
+		_, err := strconv.ParseInt(want, 10, 32)
+		return err != nil
+	})
+	return !basic || fraction || c.every || c.some || c.operator == "DateEquals" || strings.HasPrefix(c.operator, "Arn") ||
+		slices.ContainsFunc(c.want, hasVariable)
 }
 
 // narrows reports whether the condition leaves only a few of all who could come: those of some networks, or with some names.
 func (c condition) narrows() bool {
 	switch {
-	case c.not || c.ifExists:
+	case c.not || c.ifExists || c.every || slices.ContainsFunc(c.want, hasVariable):
 		return false
 	case c.operator == "IpAddress":
 		return !slices.ContainsFunc(c.want, func(want string) bool {
@@ -248,5 +228,5 @@ func (c condition) narrows() bool {
 			return err != nil || n.Bits() < 8 || n.Addr().Is6() && n.Bits() < 32
 		})
 	}
-	return c.key == "aws:username" && c.operator == "StringEquals"
+	return c.operator == "StringEquals" && (c.key == "aws:username" || c.key == "aws:userid" || c.key == "aws:principalarn")
 }

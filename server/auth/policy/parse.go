@@ -3,13 +3,12 @@ package policy
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -83,8 +82,8 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 	if len(raw) > MaxSize {
 		return nil, invalid("the policy has %d bytes; up to %d are allowed", len(raw), MaxSize)
 	}
-	if err := onceEach(json.NewDecoder(bytes.NewReader(raw))); err != nil {
-		return nil, err
+	if err := strictjson.Unique(raw); err != nil {
+		return nil, invalid("the policy is not valid JSON: %w", err)
 	}
 	var w written
 	if err := strictly(raw, &w); err != nil {
@@ -118,53 +117,11 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 
 // strictly reads one value of JSON, all of whose names have to be known.
 func strictly(raw []byte, out any) error {
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.DisallowUnknownFields()
-	err := d.Decode(out)
-	if err == nil {
-		if _, after := d.Token(); !errors.Is(after, io.EOF) {
-			return invalid("there is more behind the policy's end")
-		}
-		return nil
-	}
-	if object.IsKind(err, object.KindInvalid) {
+	err := strictjson.Unmarshal(raw, out)
+	if err == nil || object.IsKind(err, object.KindInvalid) {
 		return err
 	}
 	return invalid("the policy is not understood: %w", err)
-}
-
-// onceEach refuses a name that stands twice in one object: encoding/json would take the last, and a reader the first.
-func onceEach(d *json.Decoder) error {
-	t, err := d.Token()
-	if err != nil {
-		return invalid("the policy is no JSON: %w", err)
-	}
-	open, nested := t.(json.Delim)
-	if !nested {
-		return nil
-	}
-	names := map[string]bool{}
-	for d.More() {
-		if open == '{' {
-			t, err := d.Token()
-			if err != nil {
-				return invalid("the policy is no JSON: %w", err)
-			}
-			name, _ := t.(string)
-			folded := strings.ToLower(name)
-			if names[folded] {
-				return invalid("%q stands twice in one place: write it once", name)
-			}
-			names[folded] = true
-		}
-		if err := onceEach(d); err != nil {
-			return err
-		}
-	}
-	if _, err := d.Token(); err != nil {
-		return invalid("the policy is no JSON: %w", err)
-	}
-	return nil
 }
 
 func parseStatement(raw []byte, bucket string) (s statement, err error) {
@@ -245,13 +202,14 @@ func resource(arn, bucket string) (string, error) {
 	rest, is := strings.CutPrefix(arn, arnS3)
 	name, _, _ := strings.Cut(rest, "/")
 	switch {
-	case !is || name == "" || strings.ContainsAny(name, "*?") || bucket != "" && name != bucket:
+	case !is || name == "" || strings.ContainsAny(name, "*?$") || bucket != "" && name != bucket:
 		if bucket == "" {
 			bucket = "BUCKET"
 		}
 		return "", invalid("the resource %q is not in this bucket: write %s%s for the bucket, %s%s/* for all objects", arn, arnS3, bucket, arnS3, bucket)
-	case strings.Contains(rest, "${"):
-		return "", invalid("the resource %q has a variable, which is not supported: write a statement for each user", arn)
+	}
+	if err := checkVariables(rest); err != nil {
+		return "", invalid("the resource %q: %w", arn, err)
 	}
 	return rest[len(name):], nil
 }

@@ -27,8 +27,11 @@ type patterns struct {
 	except bool
 }
 
-func (p patterns) fit(s string) bool {
-	return slices.ContainsFunc(p.any, func(pattern string) bool { return like(pattern, s) }) != p.except
+func (p patterns) fit(r *Request, s string) bool {
+	return slices.ContainsFunc(p.any, func(pattern string) bool {
+		pattern, ok := r.expand(pattern, true)
+		return ok && like(pattern, s)
+	}) != p.except
 }
 
 // Decision is what a policy says of a request.
@@ -56,6 +59,15 @@ type Request struct {
 	DenyOnly bool
 	// List reads the object's access list, where nothing else lets anybody in; nil: those of objects do not count.
 	List func() []byte
+	// Version is the ID of the object's version that the request names, or "".
+	Version string
+	// Tags reads the object's tags, encoded as a query; nil: it has none.
+	Tags func() ([]byte, error)
+	// Operation is the name of S3's operation, such as UploadPart; "" for other APIs.
+	Operation string
+	// Stated returns the headers that conditions test, with what the body says in place of headers;
+	// nil: those of HTTP.
+	Stated func() http.Header
 }
 
 // Decide judges a request. One statement that denies is stronger than all that allow.
@@ -84,7 +96,7 @@ func (s *statement) fits(r *Request) bool {
 	if r.Key != "" {
 		resource = "/" + r.Key
 	}
-	return (s.everyone || r.User != "" && slices.Contains(s.users, r.User)) && s.actions.fit(strings.ToLower(r.Action)) && s.resources.fit(resource) &&
+	return (s.everyone || r.User != "" && slices.Contains(s.users, r.User)) && s.actions.fit(r, strings.ToLower(r.Action)) && s.resources.fit(r, resource) &&
 		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.holds(r, s.allow) })
 }
 
@@ -92,6 +104,14 @@ func (s *statement) fits(r *Request) bool {
 func (p *Policy) Public() bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
 		return s.allow && s.everyone && !slices.ContainsFunc(s.conditions, condition.narrows)
+	})
+}
+
+// Extended reports whether the policy uses variables, or condition keys or operators that came with
+// version 8 of the protocol. An older node cannot parse such a policy, and would deny everything.
+func (p *Policy) Extended() bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return slices.ContainsFunc(s.resources.any, hasVariable) || slices.ContainsFunc(s.conditions, condition.extended)
 	})
 }
 
@@ -119,7 +139,9 @@ func like(pattern, s string) bool {
 			p++
 		case p < len(pattern) && pattern[p] == '?':
 			p, i = p+1, i+runeLen(s[i:])
-		case p < len(pattern) && pattern[p] == s[i]:
+		case p+1 < len(pattern) && pattern[p] == quoteByte && pattern[p+1] == s[i]:
+			p, i = p+2, i+1
+		case p < len(pattern) && pattern[p] != quoteByte && pattern[p] == s[i]:
 			p, i = p+1, i+1
 		case star >= 0:
 			taken += runeLen(s[taken:])

@@ -99,11 +99,11 @@ func TestDecisions(t *testing.T) {
 // TestRefused: what is not understood is refused, and the error says what.
 func TestRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		``: "no JSON", `[]`: "not understood", `{}`: "no Statement", `{"Statement":[]}`: "no Statement", `{"Statement":null}`: "no Statement", `{"Statement":[null]}`: "Effect",
+		``: "not valid JSON", `[]`: "not understood", `{}`: "no Statement", `{"Statement":[]}`: "no Statement", `{"Statement":null}`: "no Statement", `{"Statement":[null]}`: "Effect",
 		policyOf(everyone + reads + `,'Condition':{'IpAddress':{'aws:SourceIp':'::ffff:0:0/96'}}`): "without ::ffff:",
-		policyOf(everyone+reads) + "x": "more behind", `{"Version":"2013","Statement":[]}`: "Version",
+		policyOf(everyone+reads) + "x": "after top-level value", `{"Version":"2013","Statement":[]}`: "Version",
 		policyOf(everyone + reads + `,'Extra':1`):                                                                      "Extra",
-		policyOf(everyone + reads + `,'Effect':'Deny'`):                                                                "stands twice",
+		policyOf(everyone + reads + `,'Effect':'Deny'`):                                                                "given twice",
 		policyOf(`'Effect':'Maybe','Principal':'*',` + reads):                                                          "Allow or Deny",
 		policyOf(`'Effect':'Allow',` + reads):                                                                          "Principal",
 		policyOf(`'Effect':'Allow','NotPrincipal':'*',` + reads):                                                       "NotPrincipal",

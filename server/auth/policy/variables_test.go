@@ -1,0 +1,97 @@
+package policy
+
+import (
+	"crypto/tls"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestVariablesInResources(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		resource, user, key string
+		want                Decision
+	}{
+		{"home/${aws:username}/*", "ana", "home/ana/a", Allowed},
+		{"home/${aws:username}/*", "bob", "home/ana/a", Silent},
+		{"home/${aws:username}/*", "", "home//a", Silent},
+		{"home/${aws:username}/*", "*", "home/ana/a", Silent},
+		{"a${*}", "ana", "a*", Allowed},
+		{"a${*}", "ana", "ab", Silent},
+		{"${$}{x}", "ana", "${x}", Allowed},
+	} {
+		p := parse(t, policyOf(everyone+`'Action':'s3:GetObject','Resource':'arn:aws:s3:::box/`+c.resource+`'`))
+		if got := p.Decide(&Request{Action: "s3:GetObject", Key: c.key, User: c.user}); got != c.want || !p.Extended() {
+			t.Errorf("%+v: %v, extended %v", c, got, p.Extended())
+		}
+	}
+	if got, ok := (&Request{}).expand("home/${aws:username, 'guest'}", false); got != "home/guest" || !ok {
+		t.Errorf("a default gives %q, %v", got, ok)
+	}
+	if parse(t, policyOf(everyone+reads+`,'Condition':{'NumericLessThan':{'s3:max-keys':10}}`)).Extended() {
+		t.Error("a policy that every node can parse counts as extended")
+	}
+}
+
+func TestConditionKeys(t *testing.T) {
+	t.Parallel()
+	r := Request{
+		Action: "s3:GetObject", Key: "public/a", User: "ana", Operation: "UploadPart",
+		Query: url.Values{"prefix": {"home/ana/x"}, "X-Amz-Date": {time.Now().Add(-time.Hour).UTC().Format("20060102T150405Z")}},
+		Tags:  func() ([]byte, error) { return []byte("Class=secret"), nil },
+		HTTP: &http.Request{TLS: &tls.ConnectionState{Version: tls.VersionTLS12}, Header: http.Header{
+			"If-None-Match": {"*"}, "X-Amz-Tagging": {"a=1&b=2"},
+			"X-Amz-Object-Lock-Retain-Until-Date": {time.Now().Add(10 * 24 * time.Hour).Format(time.RFC3339)},
+		}},
+	}
+	for condition, holds := range map[string]bool{
+		`'StringLike':{'s3:prefix':'home/${aws:username}/*'}`:                  true,
+		`'StringEquals':{'s3:ExistingObjectTag/Class':'secret'}`:               true,
+		`'StringEquals':{'s3:ExistingObjectTag/class':'secret'}`:               false,
+		`'StringEquals':{'s3:RequestObjectTag/b':'2'}`:                         true,
+		`'ForAllValues:StringEquals':{'s3:RequestObjectTagKeys':['a']}`:        false,
+		`'ForAllValues:StringEquals':{'s3:RequestObjectTagKeys':['a','b']}`:    true,
+		`'ForAnyValue:StringEquals':{'s3:RequestObjectTagKeys':['a']}`:         true,
+		`'ForAnyValue:StringNotEquals':{'s3:VersionId':'x'}`:                   false,
+		`'NumericLessThan':{'s3:TlsVersion':1.2}`:                              false,
+		`'NumericLessThan':{'s3:TlsVersion':'1.3'}`:                            true,
+		`'NumericGreaterThan':{'s3:signatureAge':600000}`:                      true,
+		`'NumericEquals':{'s3:object-lock-remaining-retention-days':10}`:       true,
+		`'StringEquals':{'s3:authType':'REST-QUERY-STRING'}`:                   true,
+		`'Null':{'s3:if-none-match':'false'}`:                                  true,
+		`'Null':{'s3:x-amz-server-side-encryption-customer-algorithm':'true'}`: true,
+		`'Bool':{'s3:ObjectCreationOperation':'true'}`:                         false,
+		`'ArnLike':{'aws:PrincipalArn':'arn:aws:iam::*:user/an?'}`:             true,
+	} {
+		p := parse(t, policyOf(everyone+`'Action':'s3:GetObject','Resource':'arn:aws:s3:::box/*','Condition':{`+condition+`}`))
+		if got := p.Decide(&r) == Allowed; got != holds || !p.Extended() {
+			t.Errorf("%s: holds %v, extended %v", condition, got, p.Extended())
+		}
+	}
+}
+
+// encoding/json matches the long s with an s, although strings.ToLower does not.
+func TestFieldRepeatedInAnotherCaseIsRefused(t *testing.T) {
+	t.Parallel()
+	_, err := Parse([]byte(policyOf(everyone+reads+`,'Reſource':'arn:aws:s3:::box/*'`)), "box")
+	if err == nil || !strings.Contains(err.Error(), "twice") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func FuzzVariables(f *testing.F) {
+	f.Add("home/${aws:username}/${*}", "a*")
+	f.Fuzz(func(t *testing.T, text, user string) {
+		if checkVariables(text) != nil || strings.ContainsAny(text, "*?\xff\uFFFD") {
+			return
+		}
+		r := &Request{User: user}
+		literal, ok := r.expand(text, false)
+		if pattern, _ := r.expand(text, true); ok && !like(pattern, literal) {
+			t.Errorf("%q does not match %q", pattern, literal)
+		}
+	})
+}
