@@ -20,6 +20,7 @@ type Proxy struct {
 
 	mu    sync.Mutex // guards what follows
 	conns []net.Conn
+	dead  bool
 	gate  chan struct{} // while set, nothing is passed on
 }
 
@@ -52,9 +53,23 @@ func (p *Proxy) Cut() {
 
 // Die refuses connections, and breaks those that are.
 func (p *Proxy) Die() {
+	p.mu.Lock()
+	p.dead = true
+	p.mu.Unlock()
 	_ = p.l.Close()
-	p.Resume()
 	p.Cut()
+	p.Resume() // after the cut, so that no byte that was held back arrives
+}
+
+// track records a connection for Cut. It reports false if the proxy has died since it accepted
+// the connection.
+func (p *Proxy) track(in, out net.Conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.dead {
+		p.conns = append(p.conns, in, out)
+	}
+	return !p.dead
 }
 
 // Hang stops all bytes without closing anything.
@@ -97,10 +112,11 @@ func (p *Proxy) run() {
 			_ = in.Close()
 			continue
 		}
-		p.mu.Lock()
-		p.conns = append(p.conns, in, out)
-		p.mu.Unlock()
 		end := func() { _ = in.Close(); _ = out.Close() }
+		if !p.track(in, out) {
+			end()
+			return
+		}
 		go p.pass(out, in, false, end)
 		go p.pass(in, out, true, end)
 	}
