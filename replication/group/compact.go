@@ -140,7 +140,13 @@ func (g *Group) compactSoon() {
 // raft is not told: it would take its own index, which the machine has not made
 // durable yet. It reads its snapshot's index only at start, from our record, and
 // when a follower needs an entry that is gone.
-func (g *Group) Compact() error {
+func (g *Group) Compact() error { return g.compact(true) }
+
+// Truncate is Compact for a node that wants disk space back: it keeps only the entries that a
+// follower is known to need. One that lags under the next leader gets a snapshot instead.
+func (g *Group) Truncate() error { return g.compact(false) }
+
+func (g *Group) compact(keepTrailing bool) error {
 	g.compactMu.Lock()
 	defer g.compactMu.Unlock()
 	i := g.now()
@@ -165,7 +171,11 @@ func (g *Group) Compact() error {
 	if err := g.settleRestore(); err != nil {
 		return err
 	}
-	return g.trim(next.index)
+	trailing := uint64(trailingOfOne)
+	if keepTrailing {
+		trailing = g.keep.several
+	}
+	return g.trim(next.index, trailing)
 }
 
 // next is the record of the highest index whose state is durable, old when there
@@ -213,7 +223,7 @@ func idle(l *raft.Log, came uint64) bool {
 }
 
 // trim deletes what lies at or below the snapshot and is not kept for followers.
-func (g *Group) trim(snapshot uint64) error {
+func (g *Group) trim(snapshot, trailing uint64) error {
 	first, err := g.cfg.Log.FirstIndex()
 	if err != nil {
 		return err
@@ -236,7 +246,7 @@ func (g *Group) trim(snapshot uint64) error {
 		to = min(to, below(last, trailingOfOne))
 	default:
 		// The snapshot's own entry stays: the next leader may ask for its term.
-		to = min(below(to, 1), below(last, g.keep.several))
+		to = min(below(to, 1), below(last, trailing))
 		if r := g.now(); r.State() == raft.Leader {
 			to = min(to, below(g.peers.needs(time.Now(), others, r.CurrentTerm(), last, g.keep), 1))
 		}

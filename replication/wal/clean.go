@@ -81,6 +81,30 @@ func (l *Log) Clean() error {
 	}
 }
 
+// Shrink frees the slack that Clean leaves, the active segment's included, if at least half of the
+// log and a sixteenth of a segment is garbage. It copies every live record once.
+func (l *Log) Shrink() error {
+	l.cleanMu.Lock()
+	defer l.cleanMu.Unlock()
+	if l.isClosed() {
+		return errClosed()
+	}
+	s := l.Stats()
+	if s.Bytes-s.LiveBytes < max(s.LiveBytes, l.opts.SegmentBytes/16) {
+		return nil
+	}
+	rotate := func() error { return l.rotate(l.opts.SegmentBytes) }
+	if err := l.enqueue(&request{alone: rotate, wake: make(chan bool, 1)}); err != nil {
+		return err
+	}
+	for range s.Segments {
+		if err := l.reclaimOldest(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // reclaimOldest copies what is alive in the oldest segment to the head of the
 // log, says durably that the segment is not needed, and only then removes it.
 func (l *Log) reclaimOldest() error {

@@ -216,8 +216,13 @@ func (l *Log) makeRoom(n int64) error {
 	if l.active.end+n+batchHead <= l.active.size {
 		return nil
 	}
+	return l.rotate(max(l.opts.SegmentBytes, segmentHead+n+batchHead))
+}
+
+// rotate starts a segment of the given size and seals the active one. Only the leader calls it.
+func (l *Log) rotate(size int64) error {
 	full := l.active
-	if retry, err := l.addSegment(max(l.opts.SegmentBytes, segmentHead+n+batchHead)); err != nil && retry {
+	if retry, err := l.addSegment(size); err != nil && retry {
 		// Nothing was written: once there is space again, the log goes on.
 		return &object.Error{Op: "write log", Kind: object.KindOf(err), Err: err}
 	} else if err != nil {

@@ -79,6 +79,9 @@ type DB struct {
 	spares     sync.WaitGroup // dropSpares, until stopSpares is closed
 	stopSpares chan struct{}
 
+	writtenBytes, deletedKeys atomic.Int64 // see Activity
+	flattening                sync.Mutex   // held while Badger's Flatten runs
+
 	closed   atomic.Bool
 	closing  sync.Once
 	closeErr error
@@ -87,7 +90,7 @@ type DB struct {
 // Open opens the database, or makes it. After an unclean stop it holds a prefix
 // of what was committed: each partition's Applied tells how far to replay from.
 // Errors: KindBusy when another process has the directory, KindVersion when a
-// newer BucketDB wrote it, KindCorrupt when a table fails its checksum (every block
+// newer BucketDB wrote it or this program's Badger is unusable, KindCorrupt when a table fails its checksum (every block
 // is checked while the tables are small, else only their indexes: see Verify).
 func Open(opts Options) (*DB, error) {
 	log := opts.Logger
@@ -95,6 +98,9 @@ func Open(opts Options) (*DB, error) {
 		log = slog.New(slog.DiscardHandler)
 	}
 	log = log.With("component", "meta")
+	if err := checkBadger(linkedBadger(), probeLinkedBadger, log); err != nil {
+		return nil, err
+	}
 	if opts.FS == nil {
 		opts.FS = vfs.OS()
 	}
@@ -284,7 +290,11 @@ func (db *DB) closeBadger() error {
 	close(db.stopSpares)
 	db.spares.Wait()
 	closed := make(chan error, 1)
-	go func() { closed <- db.badger.Close() }()
+	go func() {
+		db.flattening.Lock()
+		defer db.flattening.Unlock()
+		closed <- db.badger.Close()
+	}()
 	select {
 	case err := <-closed:
 		return err

@@ -5,12 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Badger's lines that Flush and Compact follow.
+const (
+	lineRotate      = "Flushing memtable, mt.size=%d size of flushChan: %d\n"
+	lineFlattenStep = "Attempting to compact with %+v\n"
 )
 
 // markAgain is the time between two attempts to write the damage down.
@@ -24,6 +31,9 @@ type badgerLog struct {
 	books compactions
 	lost  atomic.Pointer[string]
 	mark  func(text string) error // leaves word for the next Open; nil: none
+
+	rotations atomic.Int64                // memtables that were handed to the flusher
+	proceed   atomic.Pointer[func() bool] // asked before each step of Flatten; nil: none runs
 
 	once  sync.Once
 	stuck chan struct{} // closed when a compaction is held without an end: mark failed, or it cannot be checked
@@ -57,7 +67,16 @@ func (l *badgerLog) debug(format string, args []any) {
 	if l.log.Enabled(context.Background(), slog.LevelDebug) {
 		l.log.Debug("badger: " + trimmed(format, args))
 	}
-	if format == lineStats {
+	switch format {
+	case lineRotate:
+		l.rotations.Add(1)
+	case lineFlattenStep:
+		// Flatten cannot be canceled. It logs this in its own goroutine, between two steps, and
+		// restarts the compactors in a deferred call.
+		if proceed := l.proceed.Load(); proceed != nil && !(*proceed)() {
+			runtime.Goexit()
+		}
+	case lineStats:
 		if err := l.books.hold(l.compactionLost, l.compactionStuck, l.compactionUnread); err != nil {
 			select {
 			case l.unopened <- err:

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -18,8 +19,8 @@ import (
 // Badger's iterators keep the error of a block that they could not read to
 // themselves: they only end early. Nor does it tell which tables it compacts. The
 // places where it keeps them are private; probe knows the offsets, found by name
-// and type when the program starts, so that another version of Badger with another
-// layout stops it at once.
+// and type when the program starts, so that Open refuses a version of Badger with
+// another layout.
 type probe struct {
 	iterator    uintptr // badger.Iterator.iitr: y.Iterator
 	left, right uintptr // table.MergeIterator.left.iter, right.iter: y.Iterator
@@ -32,39 +33,56 @@ type probe struct {
 	status, lock uintptr // levelsController.cstatus.tables: map[uint64]struct{}, and its sync.RWMutex
 }
 
-var badgerProbe = newProbe()
+// errLayout is set if a field is missing. Open then fails, so no offset is ever used.
+var badgerProbe, errLayout = newProbe()
 
-func newProbe() probe {
+func newProbe() (probe, error) {
+	var f fieldFinder
 	var (
 		iterator = reflect.TypeFor[y.Iterator]()
 		failure  = reflect.TypeFor[error]()
 		merge    = reflect.TypeFor[table.MergeIterator]()
-		node     = fieldOf(merge, "left", nil).Type
+		node     = f.field(merge, "left", nil).Type
 	)
-	iter := fieldOf(node, "iter", iterator).Offset
-	levels := fieldOf(reflect.TypeFor[badger.DB](), "lc", nil)
-	status := fieldOf(levels.Type.Elem(), "cstatus", nil)
-	return probe{
-		allocators: fieldOf(reflect.TypeFor[badger.DB](), "allocPool", reflect.TypeFor[*z.AllocatorPool]()).Offset,
+	iter := f.field(node, "iter", iterator).Offset
+	levels := f.field(reflect.TypeFor[badger.DB](), "lc", nil)
+	status := f.field(levels.Type, "cstatus", nil)
+	if f.err == nil && (levels.Type.Kind() != reflect.Pointer || status.Type.Kind() != reflect.Struct || node.Kind() != reflect.Struct) {
+		f.err = errors.New("badger.DB.lc, its cstatus or table.MergeIterator.left is of another kind")
+	}
+	p := probe{
+		allocators: f.field(reflect.TypeFor[badger.DB](), "allocPool", reflect.TypeFor[*z.AllocatorPool]()).Offset,
 
 		levels:   levels.Offset,
-		status:   status.Offset + fieldOf(status.Type, "tables", reflect.TypeFor[map[uint64]struct{}]()).Offset,
-		lock:     status.Offset + fieldOf(status.Type, "RWMutex", reflect.TypeFor[sync.RWMutex]()).Offset,
-		iterator: fieldOf(reflect.TypeFor[badger.Iterator](), "iitr", iterator).Offset,
-		left:     fieldOf(merge, "left", node).Offset + iter,
-		right:    fieldOf(merge, "right", node).Offset + iter,
-		iters:    fieldOf(reflect.TypeFor[table.ConcatIterator](), "iters", reflect.TypeFor[[]*table.Iterator]()).Offset,
-		err:      fieldOf(reflect.TypeFor[table.Iterator](), "err", failure).Offset,
+		status:   status.Offset + f.field(status.Type, "tables", reflect.TypeFor[map[uint64]struct{}]()).Offset,
+		lock:     status.Offset + f.field(status.Type, "RWMutex", reflect.TypeFor[sync.RWMutex]()).Offset,
+		iterator: f.field(reflect.TypeFor[badger.Iterator](), "iitr", iterator).Offset,
+		left:     f.field(merge, "left", node).Offset + iter,
+		right:    f.field(merge, "right", node).Offset + iter,
+		iters:    f.field(reflect.TypeFor[table.ConcatIterator](), "iters", reflect.TypeFor[[]*table.Iterator]()).Offset,
+		err:      f.field(reflect.TypeFor[table.Iterator](), "err", failure).Offset,
 	}
+	return p, f.err
 }
 
-// fieldOf is a field of a Badger struct; of any type when want is nil.
-func fieldOf(in reflect.Type, name string, want reflect.Type) reflect.StructField {
-	f, ok := in.FieldByName(name)
-	if !ok || (want != nil && f.Type != want) {
-		panic(fmt.Sprintf("meta: this version of Badger has no field %s %v in %v: its errors cannot be seen", name, want, in))
+// fieldFinder looks up private fields, and keeps the first failure.
+type fieldFinder struct{ err error }
+
+// field is a field of a Badger struct or of a pointer to one; of any type when want is nil.
+func (f *fieldFinder) field(in reflect.Type, name string, want reflect.Type) reflect.StructField {
+	if f.err != nil {
+		return reflect.StructField{}
 	}
-	return f
+	if in.Kind() == reflect.Pointer {
+		in = in.Elem()
+	}
+	if in.Kind() == reflect.Struct {
+		if field, ok := in.FieldByName(name); ok && (want == nil || field.Type == want) {
+			return field
+		}
+	}
+	f.err = fmt.Errorf("%v has no field %s of the expected type", in, name)
+	return reflect.StructField{}
 }
 
 // failure is the error that ended one of the iterators under it, nil for none. It

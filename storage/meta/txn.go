@@ -132,9 +132,11 @@ func (t *Txn) write(applied uint64, system func(*badger.Txn) error) error {
 	// conflict detection off; so it is made only now.
 	w := t.part.db.badger.NewTransaction(true)
 	defer w.Discard()
+	deleted := int64(0)
 	err := t.pending.each(func(e *entry) error {
 		key := slices.Concat(t.part.prefix, []byte(e.key))
 		if e.deleted {
+			deleted++
 			return w.Delete(key)
 		}
 		return w.Set(key, e.value)
@@ -146,6 +148,8 @@ func (t *Txn) write(applied uint64, system func(*badger.Txn) error) error {
 		return storeError("commit", err)
 	}
 	t.part.applied.Store(applied)
+	t.part.db.writtenBytes.Add(int64(t.pending.bytes))
+	t.part.db.deletedKeys.Add(deleted)
 	return nil
 }
 
