@@ -55,13 +55,10 @@ func TestNodesComeAndGo(t *testing.T) {
 	check(t, c.Nodes[0].Stop())
 	step("n1 leaves", c.Nodes[1], "n2", "n3", "n4", "n5")
 
-	soon := "15s"
-	_, err = steer.Configure(t.Context(), api.SettingsChange{GoneAfter: &soon})
-	check(t, err)
 	wiped := c.Nodes[2]
 	check(t, wiped.Kill())
 	check(t, wiped.Wipe())
-	check(t, harness.Poll(t.Context(), moveTime, func() error { return steer.RemoveNode(t.Context(), "n3") })) // once it counts as gone
+	check(t, harness.Poll(t.Context(), moveTime, func() error { return steer.RemoveNode(t.Context(), "n3") })) // long before it would count as gone
 	step("n3 is lost", c.Nodes[1], "n2", "n4", "n5")
 	check(t, wiped.Start(t.Context()))
 	step("n3 comes back empty", wiped, "n2", "n3", "n4", "n5")

@@ -81,7 +81,7 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 	}
 	if n.steward, err = steward.Open(steward.Config{Self: self, Secrets: n.secrets, Dir: n.cfg.MetadataPath, FS: n.cfg.FS,
 		Seeds: n.cfg.Join, Host: host{n}, Transport: n.net, Book: n.book, Propose: n.propose0, State: n.controlState,
-		Adopted: n.adopted, Copy: n.copyGroups, Verified: n.moves.list, Waiting: n.waits, Full: func(id control.NodeID) bool { return n.isFull(string(id)) }, NearFull: n.nearFull.Load, Logger: n.log}); err != nil {
+		Adopted: n.adopted, Copy: n.copyGroups, Verified: n.moves.list, Waiting: n.waits, Full: func(id control.NodeID) bool { return n.isFull(string(id)) }, NearFull: n.nearFull.Load, NearlyEmpty: n.nearlyEmpty, Logger: n.log}); err != nil {
 		return err
 	}
 	if err := n.seed(); err != nil {
@@ -100,6 +100,26 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 		return err
 	}
 	return nil
+}
+
+// nearlyEmptyEntries bounds the log entries that the data partitions of a nearly empty cluster have
+// applied, beside entriesToForm for each, which elections and changes of members take.
+const (
+	nearlyEmptyEntries = 1024
+	entriesToForm      = 16
+)
+
+// nearlyEmpty is steward.Config.NearlyEmpty. Only a node with a replica of every partition can tell.
+func (n *Node) nearlyEmpty() bool {
+	applied := uint64(0)
+	for _, p := range n.parts[firstData:] {
+		r := p.here.Load()
+		if r == nil {
+			return false
+		}
+		applied += max(r.machine.Applied(), entriesToForm) - entriesToForm
+	}
+	return applied < nearlyEmptyEntries
 }
 
 // enter founds or joins a cluster where the store is of none, and starts.

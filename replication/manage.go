@@ -1,10 +1,13 @@
 package replication
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -67,11 +70,61 @@ func takers(s *control.State, without control.NodeID) bool {
 	return false
 }
 
-// Remove ends a node's membership for ever: its store never comes back, its id may, with
-// an empty one. KindBusy: it still has what the cluster needs; the message says what to
-// wait for.
+// Remove ends a node's membership for ever: its store never comes back, its id may, with an empty
+// one. A node that answers must be drained first. One that does not answer is removed at once if
+// the others have all of its data. KindBusy: the cluster still needs it; the message says why.
 func (n *Node) Remove(ctx context.Context, node string) error {
-	return n.steer(ctx, "remove", &control.Command{Remove: &control.Remove{Node: control.NodeID(node)}})
+	remove := &control.Command{Remove: &control.Remove{Node: control.NodeID(node)}}
+	err := n.steer(ctx, "remove", remove)
+	if !object.IsKind(err, object.KindBusy) {
+		return err
+	}
+	mark, why := n.silentMember(ctx, control.NodeID(node))
+	if why != nil || mark == nil {
+		return cmp.Or(object.WithOp(why, "remove", "", ""), err)
+	}
+	ctx = withoutToken(ctx) // the refusal is kept under the client's token
+	if err := n.steer(ctx, "remove", &control.Command{MarkGone: mark}); err != nil {
+		return err
+	}
+	return n.steer(ctx, "remove", remove)
+}
+
+// silentPoll is the pause between two questions to a node that may be dead.
+const silentPoll = 500 * time.Millisecond
+
+// silentMember returns the mark for a member that does not answer and is not yet marked as gone;
+// otherwise nil. It keeps asking for as long as the control leader would trust an earlier answer.
+// It refuses while another member is silent too: the control group would count on its copies.
+func (n *Node) silentMember(ctx context.Context, id control.NodeID) (*control.Mark, error) {
+	s, err := n.Control(ctx)
+	if err != nil {
+		return nil, err
+	}
+	member := s.Node(id)
+	if member == nil || member.Gone || member.Life == control.NodeRemoved {
+		return nil, nil
+	}
+	for deadline := time.Now().Add(steward.DefaultUpFor); ; {
+		last := time.Now().After(deadline)
+		if _, err := n.factsOf(ctx, string(id)); err == nil || ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if last {
+			break
+		}
+		if !n.rest(silentPoll) {
+			return nil, object.Errorf(object.KindUnavailable, "this node is shutting down: ask another")
+		}
+	}
+	answers := n.askMembers(ctx, s)
+	for _, other := range s.Nodes {
+		if other.ID != id && !other.Gone && answers[string(other.ID)].err != nil {
+			return nil, object.Errorf(object.KindBusy, "node %s does not answer either, so node %s may have the last copy of some data: "+
+				"bring one of them back, or wait until both count as gone (the setting gone-after)", other.ID, id)
+		}
+	}
+	return &control.Mark{Node: id, Incarnation: member.Incarnation}, nil
 }
 
 // SetWeight changes a node's share of the data, in proportion to the other nodes'

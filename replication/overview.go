@@ -55,7 +55,7 @@ type GroupsOfWidth struct {
 	Joint   int // written at old and new holders
 	Copying int // joint, and the new holders are being filled
 	Behind  int // not as planned, joint ones among them
-	Short   int // have a holder that is gone, or lack one that is planned
+	Short   int // have a holder that does not answer, or lack one that is planned
 }
 
 // Progress is what is left to do until everything is where it shall be.
@@ -122,7 +122,7 @@ func overviewOf(s *control.State, answers func(control.NodeID) bool) *Overview {
 		o.Partitions = append(o.Partitions, p)
 	}
 	for _, l := range s.Layouts {
-		g := groupsOf(s, l)
+		g := groupsOf(l, answers)
 		o.Groups = append(o.Groups, g)
 		o.Progress.Groups += g.Groups
 		o.Progress.GroupsLeft += g.Behind
@@ -187,6 +187,9 @@ func votes(r *control.Replica) bool {
 func placedPartition(s *control.State, id object.PartitionID, answers func(control.NodeID) bool) PlacedPartition {
 	want := s.Target.Of(id)
 	p := PlacedPartition{ID: id, Since: s.Partitions[id].Since, Wanted: len(want), Settled: true}
+	if id != object.Control { // nodes that are joining or were removed have no part in the plan
+		p.Wanted = max(p.Wanted, min(s.Settings.RF, len(s.Nodes)))
+	}
 	for _, id := range want {
 		p.Planned = append(p.Planned, string(id))
 	}
@@ -211,7 +214,7 @@ func placedPartition(s *control.State, id object.PartitionID, answers func(contr
 }
 
 // groupsOf counts a layout's groups.
-func groupsOf(s *control.State, l *control.Layout) GroupsOfWidth {
+func groupsOf(l *control.Layout, answers func(control.NodeID) bool) GroupsOfWidth {
 	out := GroupsOfWidth{Width: l.Width, Groups: len(l.Groups)}
 	for i, g := range l.Groups {
 		switch {
@@ -229,15 +232,15 @@ func groupsOf(s *control.State, l *control.Layout) GroupsOfWidth {
 		if g.Next != nil || !slices.Equal(g.Holders, want) {
 			out.Behind++
 		}
-		if short(s, g.Holders, want) {
+		if short(g.Holders, want, answers) {
 			out.Short++
 		}
 	}
 	return out
 }
 
-// short reports whether a slot that shall have a holder has none, or one that is gone.
-func short(s *control.State, holders, want []placement.NodeID) bool {
+// short reports whether a slot that shall have a holder has none, or one that does not answer.
+func short(holders, want []placement.NodeID, answers func(control.NodeID) bool) bool {
 	for k, id := range holders {
 		if id == placement.None {
 			if k < len(want) && want[k] != placement.None {
@@ -245,7 +248,7 @@ func short(s *control.State, holders, want []placement.NodeID) bool {
 			}
 			continue
 		}
-		if c := s.Node(id); c == nil || c.Gone || c.Life == control.NodeRemoved {
+		if !answers(id) {
 			return true
 		}
 	}

@@ -14,6 +14,7 @@ func TestConverges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, rapid.Uint64().Draw(t, "seed"), rapid.IntRange(1, 4).Draw(t, "partitions"), rapid.IntRange(1, 5).Draw(t, "groups"))
+		w.nearlyEmpty = rapid.Bool().Draw(t, "nearly empty")
 		for range rapid.SampledFrom([]int{0, 40, 80, 150, 300}).Draw(t, "steps") {
 			w.event()
 		}

@@ -330,6 +330,10 @@ func (v *view) placeReplicas() {
 			if want := len(v.s.Target.Of(p.ID)); good == want && all == want && v.awaitsRoom(p) {
 				continue
 			}
+			if v.o.NearlyEmpty && all < len(v.s.Target.Of(p.ID)) {
+				v.propose(&Command{Place: &Place{p.ID, to, v.s.Epoch}})
+				continue
+			}
 			todo = append(todo, candidate{placement.Move{Index: index, To: to, From: v.source(p)}, good - (all/2 + 1)})
 		}
 	}

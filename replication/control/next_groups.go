@@ -92,7 +92,7 @@ func (v *view) beginGroups(l *Layout) {
 			}
 		}
 	}
-	if len(underway) >= v.s.Settings.GroupMoves {
+	if len(underway) >= v.s.Settings.GroupMoves && !v.o.NearlyEmpty {
 		return
 	}
 	moves, err := l.Moves(v.s.Plannable(), l.Target)
@@ -105,8 +105,12 @@ func (v *view) beginGroups(l *Layout) {
 		return m.To != placement.None && (!v.ready(m.To) || v.waits(m.From, m.To)) || !l.attainable(next, v.ready)
 	})
 	slices.SortStableFunc(moves, func(a, b placement.Move) int { return cmp.Compare(v.mends(a), v.mends(b)) })
+	limit, perNode := v.s.Settings.GroupMoves, v.s.Settings.GroupsPerNode
+	if v.o.NearlyEmpty && !slices.ContainsFunc(moves, func(m placement.Move) bool { return m.From != placement.None && m.To != placement.None }) {
+		limit, perNode = len(l.Groups), len(l.Groups)
+	}
 	var begin []SlotMove
-	for _, m := range placement.Ready(moves, underway, v.s.Settings.GroupMoves, v.s.Settings.GroupsPerNode) {
+	for _, m := range placement.Ready(moves, underway, limit, perNode) {
 		begin = append(begin, SlotMove{m.Index, m.Slot, m.From, m.To})
 	}
 	for some := range slices.Chunk(begin, batch) {

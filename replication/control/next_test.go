@@ -88,6 +88,27 @@ func TestLateWords(t *testing.T) {
 	}
 }
 
+func TestNearlyEmptyClusterAddsAllCopiesAtOnce(t *testing.T) {
+	roundsToForm := func(nearlyEmpty bool) (rounds int) {
+		w := newWorld(t, 5, 32, 512)
+		w.nearlyEmpty = nearlyEmpty
+		w.join("n1")
+		w.join("n2")
+		formed := func(s *State) bool {
+			return len(s.Target.Voters) == 3 &&
+				!slices.ContainsFunc(s.Partitions, func(p Partition) bool { return !filled(&p, &s.Target) }) &&
+				!slices.ContainsFunc(s.Layouts[0].Groups, func(g placement.Group) bool { return slices.Contains(g.Holders, placement.None) })
+		}
+		for ; !formed(w.now()) && rounds < 1000; rounds++ {
+			w.round()
+		}
+		return rounds
+	}
+	if quick, paced := roundsToForm(true), roundsToForm(false); quick > 30 || paced < 3*quick {
+		t.Errorf("forming took %d rounds when nearly empty, and %d otherwise", quick, paced)
+	}
+}
+
 // TestKeptLeader: a leadership that a person moved stays, but not with who leaves.
 func TestKeptLeader(t *testing.T) {
 	w := three(t)

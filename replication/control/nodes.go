@@ -77,7 +77,7 @@ func (s *change) join(c *Join) *Result {
 	case old != nil && old.Life != NodeRemoved && old.Store == c.Store:
 		return s.renew(old, &UpdateNode{c.Node, c.Store, c.Incarnation, c.API, c.Peer, c.Versions})
 	case old != nil && old.Life != NodeRemoved:
-		return failf(object.KindExists, "node id %s belongs to another store (%x): remove the old node first, or start with another -id", c.Node, old.Store)
+		return otherStore(old)
 	case old != nil && old.Store == c.Store:
 		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it on empty directories", c.Node)
 	case old != nil && s.named(c.Node) != "":
@@ -169,7 +169,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	case n == nil:
 		return unknownNode(c.Node)
 	case n.Store != c.Store:
-		return failf(object.KindExists, "node id %s belongs to another store (%x): remove the old node first, or start with another -id", c.Node, n.Store)
+		return otherStore(n)
 	case n.Life == NodeRemoved:
 		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it on empty directories", c.Node)
 	}
@@ -202,6 +202,10 @@ func (s *change) renew(n *Node, c *UpdateNode) *Result {
 		}
 	}
 	return r
+}
+
+func otherStore(n *Node) *Result {
+	return failf(object.KindExists, "node id %s belongs to another store (%x): if that store is lost, run 'bucketdb cluster remove %s'; otherwise start this node on it, or with another -id", n.ID, n.Store, n.ID)
 }
 
 func unknownNode(id NodeID) *Result {
@@ -351,7 +355,7 @@ func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node) (bad *Result) {
 		switch {
 		case r == nil || r.State == Removed:
 		case !n.Gone && (p.ID != object.Control || r.State == InForce || r.changing()):
-			bad = failf(object.KindBusy, "node %s still has a replica of partition %d: drain it and wait until it is empty (or stop it, and wait until it counts as gone)", n.ID, p.ID)
+			bad = failf(object.KindBusy, "node %s still has a replica of partition %d: drain it and wait until it is empty, or stop it first", n.ID, p.ID)
 		case !survives(p, nodes, n.ID):
 			bad = failf(object.KindBusy, "node %s may have what nobody else has of partition %d: bring it back, or bring other replicas of the partition back first", n.ID, p.ID)
 		}
@@ -385,7 +389,7 @@ func survives(p *Partition, nodes map[NodeID]*Node, without NodeID) bool {
 // stillNeeded is the same for chunks.
 func (l *Layout) stillNeeded(n *Node, nodes map[NodeID]*Node) *Result {
 	if count := l.names(n.ID); count > 0 && !n.Gone {
-		return failf(object.KindBusy, "node %s still holds %d of the chunk groups of width %d: drain it and wait until it is empty (or stop it, and wait until it counts as gone)", n.ID, count, l.Width)
+		return failf(object.KindBusy, "node %s still holds %d of the chunk groups of width %d: drain it and wait until it is empty, or stop it first", n.ID, count, l.Width)
 	}
 	for i, g := range l.Groups {
 		if !slices.Contains(g.Holders, n.ID) {

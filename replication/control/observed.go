@@ -17,6 +17,9 @@ type Observed struct {
 	// Copy) is complete and verified. The list was taken after the group's Copying entry, and
 	// compared again after the copying; the holder had adopted Since before.
 	Verified map[GroupKey][]NodeID
+	// NearlyEmpty: the cluster holds so little that adding a copy costs almost nothing. Missing copies
+	// are then added all at once, so that a new cluster soon survives the loss of its first node.
+	NearlyEmpty bool
 }
 
 // GroupKey names one move of one chunk group.

@@ -13,6 +13,8 @@ import (
 // world is a model of a cluster: the control state for real, and around it nodes,
 // raft groups and chunks reduced to what the planner could harm.
 type world struct {
+	nearlyEmpty bool // what observe reports
+
 	t       fataler
 	rnd     *rand.Rand
 	state   memory
@@ -300,6 +302,7 @@ func (w *world) checkVoters(p *Partition) {
 // observe is what a perfect observer sees now.
 func (w *world) observe() *Observed {
 	o := &Observed{Nodes: map[NodeID]NodeSeen{}, Partitions: map[object.PartitionID]GroupSeen{}, Verified: map[GroupKey][]NodeID{}}
+	o.NearlyEmpty = w.nearlyEmpty
 	for id, n := range w.nodes {
 		seen := NodeSeen{Up: n.up && !n.dead, NearFull: n.near}
 		if seen.Up {

@@ -324,6 +324,7 @@ func (s *Steward) observed(st *control.State, led0 bool, groups map[object.Parti
 		o.Verified[key] = []control.NodeID{s.cfg.Self.Node}
 	}
 	if led0 {
+		o.NearlyEmpty = s.cfg.NearlyEmpty != nil && s.cfg.NearlyEmpty()
 		s.watch.groups(o.Partitions)
 		s.watch.verified(st, o.Verified)
 	}

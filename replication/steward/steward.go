@@ -97,6 +97,8 @@ type Config struct {
 	Full func(control.NodeID) bool
 	// NearFull is control.NodeSeen's of this node; nil: no disk is.
 	NearFull func() bool
+	// NearlyEmpty is control.Observed's, as far as this node can tell; nil: the cluster is not.
+	NearlyEmpty func() bool
 
 	Host      Host
 	Transport *transport.Node
