@@ -228,7 +228,11 @@ type Status struct {
 	Partitions []PartitionStatus
 
 	Chunks ChunkStatus // of this node
-	Locks  LockStatus
+	// DeadChunkBytes estimates the bytes of live chunks that no file uses, before replication, in
+	// the partitions that this node leads.
+	DeadChunkBytes int64
+
+	Locks LockStatus
 	// Webhooks is what this node told, and has to tell.
 	Webhooks WebhookStatus
 

@@ -19,6 +19,7 @@ const (
 	sweepEvery   = 10 * time.Second
 	tidyEvery    = time.Minute
 	compactEvery = time.Minute
+	reclaimEvery = 10 * time.Second
 	reclaimBatch = 128
 	sessionIdle  = 24 * time.Hour
 
@@ -50,6 +51,11 @@ func (n *Node) background() {
 	n.goWork(n.dropper)
 	n.goWork(n.walker)
 	n.goWork(n.rewriter)
+	n.goWork(n.cleaner.run)
+	metadata := n.newMetadataReclaimer()
+	n.goWork(func() {
+		n.every(n.cfg.reclaimEvery, func() { n.logged("reclaiming metadata space", metadata.round(n.ctx, n.full.Load())) })
+	})
 	n.goWork(n.feedEvents)
 	n.goWork(n.secretWatcher)
 	n.goWork(n.keepLeases)

@@ -308,7 +308,7 @@ func (n *Node) copyBytes(ctx context.Context, r *Reader, from int64, dst object.
 
 // moveCipher puts the ciphertext of an extent into a chunk of the file's scheme. It takes no key.
 func (n *Node) moveCipher(ctx context.Context, r *Reader, e object.Extent) error {
-	if err := n.moves.rewrite.Wait(ctx, e.Length); err != nil {
+	if err := n.moves.rewrite.Wait(ctx, max(e.Length, rewriteLeast)); err != nil {
 		return err
 	}
 	plain := e

@@ -93,6 +93,8 @@ type Config struct {
 	movePage             int // pageChunks; in tests, to have many pages
 	// rewriteRate bounds the rewriting of data whose bucket's scheme changed, in bytes a second.
 	rewriteRate int64
+	// reclaimEvery is the shortest pause between two searches for dead space.
+	reclaimEvery time.Duration
 	// clock, in tests, is this node's, which may be wrong.
 	clock func() time.Time
 	// opened, in tests, gets each replica that was opened.
@@ -131,6 +133,9 @@ func (c *Config) complete() error {
 	}
 	if c.LeasePeriod == 0 {
 		c.LeasePeriod = DefaultLeasePeriod
+	}
+	if c.reclaimEvery == 0 {
+		c.reclaimEvery = reclaimEvery
 	}
 	if c.FS == nil {
 		c.FS = vfs.OS()
@@ -197,6 +202,7 @@ type Node struct {
 	asking    singleflight.Group // of the disks
 	live      liveTxs
 	scatter   scatter
+	cleaner   chunkCleaner
 	leftovers leftovers
 	patience  atomic.Int64 // proposeTimeout, but for tests
 	// compacting holds a token for each file that is being compacted.
@@ -260,6 +266,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.damaged = make(chan object.ChunkID, maxDamaged)
 	n.suspect, n.users.asking = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.outboxes.open()
+	n.cleaner.node = n
 	n.moves.open(cfg.RepairRate, cfg.rewriteRate, cfg.movePage)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {

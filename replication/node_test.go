@@ -31,6 +31,7 @@ func testConfig(t testing.TB) Config {
 		memTable:     16 << 20,
 		walSegment:   1 << 20, // every start reads the last one to its end
 		groups:       testGroups,
+		reclaimEvery: time.Hour, // tests that count chunks or commits want no rewriting
 		FS:           unsynced{roomy{vfs.OS()}},
 		Logger:       slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
 	}

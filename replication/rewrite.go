@@ -29,6 +29,8 @@ const (
 	// rewriteStep is how many bytes of a file are rewritten under one pin: what is
 	// replaced goes only when the pin does.
 	rewriteStep = 64 << 20
+	// rewriteLeast is what one log entry counts against the rate, however few bytes it moves.
+	rewriteLeast = 64 << 10
 	// strayBatch is how many strays are listed at a time, strayCount how many of a partition
 	// are counted. While there are many that is done every strayPoll.
 	strayBatch = 64
@@ -264,7 +266,7 @@ func (n *Node) rewriteStray(ctx context.Context, s namespace.Stray) error {
 	defer n.scatter.give(s.Inode)
 	for off := int64(0); off >= 0; {
 		var err error
-		off, err = n.rewriteFrom(ctx, s.Inode, off)
+		off, err = n.rewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) bool { return e.Scheme != file.Scheme })
 		if object.IsKind(err, object.KindStale) {
 			break // it is gone
 		}
@@ -278,9 +280,10 @@ func (n *Node) rewriteStray(ctx context.Context, s namespace.Stray) error {
 
 var errEnough = errors.New("enough for one step")
 
-// rewriteFrom rewrites a bounded part of a file from an offset on, and returns where
-// to go on; -1 at the end.
-func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64) (next int64, err error) {
+// rewriteFrom moves the extents that pick selects into new chunks, for a bounded part of a file from
+// an offset on. It returns where to go on, or -1 at the end. With KindPrecondition that is behind
+// the range that a writer changed meanwhile.
+func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64, pick func(*object.Inode, object.Extent) bool) (next int64, err error) {
 	r, err := n.OpenInode(ctx, ino)
 	if err != nil {
 		return 0, err
@@ -294,7 +297,8 @@ func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64) (
 		if len(run.list) == 0 {
 			return nil
 		}
-		if err := n.moves.rewrite.Wait(ctx, run.bytes); err != nil {
+		next = run.list[len(run.list)-1].End()
+		if err := n.moves.rewrite.Wait(ctx, max(run.bytes, rewriteLeast)); err != nil {
 			return err
 		}
 		if err := n.pack(ctx, r, run); err != nil {
@@ -305,8 +309,8 @@ func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64) (
 		return ctx.Err()
 	}
 	err = r.extents(ctx, off, r.inode.Size, func(e object.Extent) error {
-		stray := e.Data == nil && e.Scheme != r.inode.Scheme
-		if !stray || e.Cipher != nil || !run.takes(e, n.cfg.ChunkSize) {
+		picked := e.Data == nil && pick(r.inode, e)
+		if !picked || e.Cipher != nil || !run.takes(e, n.cfg.ChunkSize) {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -315,11 +319,11 @@ func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64) (
 			next = e.Offset
 			return errEnough
 		}
-		if stray && e.Cipher != nil {
-			done += e.Length
+		if picked && e.Cipher != nil {
+			done, next = done+e.Length, e.End()
 			return n.moveCipher(ctx, r, e)
 		}
-		if stray {
+		if picked {
 			run.add(e)
 		}
 		return nil
@@ -330,7 +334,10 @@ func (n *Node) rewriteFrom(ctx context.Context, ino object.InodeID, off int64) (
 	if err == nil {
 		err = flush()
 	}
-	return -1, err
+	if err != nil {
+		return max(next, off+1), err
+	}
+	return -1, nil
 }
 
 // rest waits; false: the node closes.

@@ -79,6 +79,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 		s.Partitions = append(s.Partitions, PartitionStatus{ID: p.id, Leader: leader, Term: st.Term, Applied: r.machine.Applied(), Durable: r.machine.Durable()})
 	}
 	s.Chunks = n.ChunkStatus()
+	s.DeadChunkBytes = n.cleaner.deadBytes.Load()
 	s.Locks = n.lockStatus()
 	s.Webhooks = n.webhookStatus()
 	n.clusterStatus(&s)
