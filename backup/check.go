@@ -19,7 +19,8 @@ func (d *Dir) Check(ctx context.Context, o Options) (report Report, err error) {
 	g.Go(func() error { return d.checkSnapshots(ctx, found) })
 	all := make(chan error, 1)
 	go func() {
-		err := filepath.WalkDir(filepath.Join(d.path, dataDir), func(path string, e fs.DirEntry, err error) error {
+		// The trailing slash follows a symlink to another disk.
+		err := filepath.WalkDir(filepath.Join(d.path, dataDir)+"/", func(path string, e fs.DirEntry, err error) error {
 			if err != nil || ctx.Err() != nil || !e.Type().IsRegular() || strings.HasPrefix(e.Name(), newPiece) {
 				return err
 			}
@@ -48,16 +49,28 @@ func (d *Dir) Check(ctx context.Context, o Options) (report Report, err error) {
 
 func (d *Dir) checkSnapshots(ctx context.Context, found chan<- Problem) error {
 	list, err := d.Snapshots("")
-	for _, s := range list {
-		if err := d.checkSnapshot(ctx, s, found); err != nil {
+	if err != nil {
+		return err
+	}
+	for i, s := range list {
+		newest := i+1 == len(list) || list[i+1].Bucket != s.Bucket
+		if err := d.checkSnapshot(ctx, s, newest, found); err != nil {
 			found <- Problem{s.path, err.Error()}
 		}
+	}
+	unfinished, err := d.Unfinished()
+	for _, bucket := range unfinished {
+		found <- Problem{bucket, "no backup of this bucket was finished"}
+	}
+	if len(list)+len(unfinished) == 0 {
+		found <- Problem{filepath.Join(d.path, snapshotsDir), "there is no snapshot"}
 	}
 	return err
 }
 
-// checkSnapshot reads a snapshot, and asks for each piece whether it is there.
-func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, found chan<- Problem) error {
+// checkSnapshot reads a snapshot, and asks for each piece whether it is there. In the newest
+// snapshot of a bucket, a name that could not be saved is a problem too.
+func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found chan<- Problem) error {
 	r, err := openSnapshot(s.path)
 	if err != nil {
 		return err
@@ -70,6 +83,9 @@ func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, found chan<- Proble
 		}
 		if err != nil || ctx.Err() != nil {
 			return err
+		}
+		if newest && e.Missing != "" {
+			found <- Problem{s.Name + ": " + string(e.Path), "it was not saved: " + e.Missing}
 		}
 		for _, p := range e.Pieces {
 			if info, err := os.Stat(d.piecePath(p.SHA256)); err != nil {

@@ -84,9 +84,11 @@ func (d *Dir) prepare() error {
 			return err
 		}
 	}
-	left, err := filepath.Glob(filepath.Join(d.path, dataDir, newPiece+"*"))
-	for _, path := range left { // by a run that was killed
-		err = errors.Join(err, os.Remove(path))
+	entries, err := os.ReadDir(filepath.Join(d.path, dataDir))
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), newPiece) { // left by a run that was killed
+			err = errors.Join(err, os.Remove(filepath.Join(d.path, dataDir, e.Name())))
+		}
 	}
 	if err != nil {
 		return err
@@ -198,13 +200,43 @@ type Snapshot struct {
 // Snapshots lists what there is of a bucket, or of all with "", the oldest first.
 func (d *Dir) Snapshots(bucket string) ([]Snapshot, error) { return d.list(bucket, ending) }
 
+// Unfinished lists the buckets whose backup was started but has no complete snapshot.
+func (d *Dir) Unfinished() (buckets []string, err error) {
+	started, err := d.list("", ending+unfinished)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range started {
+		whole, err := d.Snapshots(s.Bucket)
+		if err != nil {
+			return nil, err
+		}
+		if len(whole) == 0 {
+			buckets = append(buckets, s.Bucket)
+		}
+	}
+	return slices.Compact(buckets), nil
+}
+
 func (d *Dir) list(bucket, ending string) (out []Snapshot, err error) {
-	if bucket == "" {
-		bucket = "*"
+	buckets, err := os.ReadDir(filepath.Join(d.path, snapshotsDir))
+	if err != nil {
+		return nil, err
 	}
-	paths, err := filepath.Glob(filepath.Join(d.path, snapshotsDir, bucket, "*"+ending)) // sorted, and no bucket's name has a "*" in it
-	for _, path := range paths {
-		out = append(out, Snapshot{Bucket: filepath.Base(filepath.Dir(path)), Name: strings.TrimSuffix(filepath.Base(path), ending), path: path})
+	for _, b := range buckets {
+		if bucket != "" && b.Name() != bucket || b.Type().IsRegular() {
+			continue
+		}
+		dir := filepath.Join(d.path, snapshotsDir, b.Name())
+		files, err := os.ReadDir(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range files {
+			if name, ok := strings.CutSuffix(f.Name(), ending); ok {
+				out = append(out, Snapshot{Bucket: b.Name(), Name: name, path: filepath.Join(dir, f.Name())})
+			}
+		}
 	}
-	return out, err
+	return out, nil
 }

@@ -16,7 +16,8 @@ failed = 0
 def complain(path, why):
     global failed
     failed += 1
-    print("%s: %s" % (os.fsdecode(path), why), file=sys.stderr)
+    line = "%s: %s" % (os.fsdecode(path), why)
+    print("".join(c if c.isprintable() else ascii(c)[1:-1] for c in line), file=sys.stderr)
 
 
 def name(v):

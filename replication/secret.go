@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -171,7 +172,7 @@ func (n *Node) givenSecrets() ([]transport.Secret, error) {
 // parseSecrets reads one secret a line, the current one first; empty lines and those
 // that begin with # are for people.
 func parseSecrets(text string) (secrets []transport.Secret, err error) {
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(string(textfile.Decode([]byte(text)))) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

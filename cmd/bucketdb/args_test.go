@@ -87,7 +87,7 @@ func TestExitCodes(t *testing.T) {
 		{"cluster status x", exitUsage, "unknown command"},
 		{"cluster check x", exitUsage, "unknown command"},
 		{"cluster check --timeout 0", exitUsage, "--timeout is 0s"},
-		{"-metadata-reserve 1.5G", exitUsage, "not a size"},
+		{"-metadata-reserve 1,5G", exitUsage, "not a size"},
 		{"--log-level loud ls", exitUsage, "--log-level"},
 		{"-api 127.0.0.1:0 -join 10.0.0.1:8080", exitFailure, "--cluster-secret-file"},
 		{"-join 10.0.0.1", exitUsage, "host:port"},

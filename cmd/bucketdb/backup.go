@@ -55,6 +55,9 @@ The exit code is 1 when anything is missing in the backup, and it is said what a
 				if names, err = buckets(ctx, client, ""); err != nil {
 					return err
 				}
+				if len(names) == 0 {
+					return advise(errors.New("there is no bucket to save"), "Check --endpoint, and that these credentials may read the buckets.")
+				}
 			}
 			missing := int64(0)
 			for _, arg := range names {
@@ -87,7 +90,7 @@ func goesOn(err error) error {
 // tell prints what came of one bucket.
 func (a *app) tell(r backup.Report, format string, args ...any) {
 	for _, p := range r.Problems {
-		fmt.Fprintf(a.io.err, "missing: %s: %s\n", p.Path, p.Why)
+		fmt.Fprintf(a.io.err, "missing: %s: %s\n", quoteName(p.Path), oneLine(p.Why))
 	}
 	if more := r.Missing - int64(len(r.Problems)); more > 0 {
 		fmt.Fprintf(a.io.err, "missing: %d more\n", more)
@@ -131,6 +134,16 @@ A restore that was broken off is gone on with by the same command.`,
 				return err
 			}
 			missing := int64(0)
+			if len(args) == 1 && at == "" {
+				unfinished, err := dir.Unfinished()
+				if err != nil {
+					return err
+				}
+				for _, name := range unfinished {
+					fmt.Fprintf(a.io.err, "missing: %s: no backup of this bucket was finished\n", quoteName(name))
+					missing++
+				}
+			}
 			for _, s := range chosen {
 				name := s.Bucket
 				if as != "" {
@@ -184,7 +197,7 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	if err != nil {
 		return 0, goesOn(fmt.Errorf("restore of %s: %w", s.Bucket, err))
 	}
-	a.tell(report, "%s: %d names, %s, as of %s\n", name, report.Entries, bytesText(uint64(report.Bytes)), s.Name)
+	a.tell(report, "%s: %d names, %s, as of %s\n", name, report.Entries, bytesText(uint64(report.Bytes)), quoteName(s.Name))
 	return report.Missing, nil
 }
 
@@ -201,7 +214,7 @@ func (a *app) backupListCommand() *cobra.Command {
 			defer dir.Close()
 			list, err := dir.Snapshots("")
 			for _, s := range list {
-				fmt.Fprintf(a.io.out, "%s  %s\n", s.Name, s.Bucket)
+				fmt.Fprintf(a.io.out, "%s  %s\n", quoteName(s.Name), quoteName(s.Bucket))
 			}
 			return err
 		},

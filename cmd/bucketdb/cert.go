@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
 const (
@@ -42,7 +44,7 @@ trying out, and for networks of your own; a public name gets its certificate els
 			if err := makeCertificates(dir, append([]string{"localhost", "127.0.0.1", "::1"}, hosts...), time.Now()); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(a.io.out, "%s and server.key are for --tls-cert and --tls-key, ca.crt is for clients (--ca-file)\n", filepath.Join(dir, "server.crt"))
+			_, err := fmt.Fprintf(a.io.out, "%s and server.key are for --tls-cert and --tls-key, ca.crt is for clients (--ca-file)\n", quoteName(filepath.Join(dir, "server.crt")))
 			return err
 		},
 	}
@@ -54,7 +56,7 @@ func makeCertificates(dir string, hosts []string, now time.Time) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	authority, err := tls.LoadX509KeyPair(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
+	authority, err := textfile.KeyPair(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	_, missing := os.Stat(filepath.Join(dir, "ca.crt"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil: // clients trust it: another one in its place would shut them out

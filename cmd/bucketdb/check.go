@@ -107,7 +107,7 @@ func (a *app) printFinding(f api.Finding) error {
 		return err
 	}
 	for _, p := range f.Problems {
-		if _, err := fmt.Fprintf(a.io.out, "    %s\n", p); err != nil {
+		if _, err := fmt.Fprintf(a.io.out, "    %s\n", oneLine(p)); err != nil {
 			return err
 		}
 	}

@@ -6,16 +6,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// defaultEndpoint is where "bucketdb server" listens.
-const defaultEndpoint = "http://127.0.0.1:9080"
+// Where "bucketdb server" listens by default.
+const (
+	defaultAPI      = "127.0.0.1:9080"
+	defaultEndpoint = "http://" + defaultAPI
+)
 
 // endpointFlag gives a command the flag that names the nodes.
 func (a *app) endpointFlag(c *cobra.Command) {
@@ -38,7 +40,7 @@ func (a *app) client(o api.ClientOptions) (*api.Client, error) {
 		o.Authorize = given.Authorize()
 	}
 	if a.caFile != "" {
-		text, err := os.ReadFile(a.caFile)
+		text, err := textfile.Read(a.caFile)
 		if err != nil {
 			return nil, err
 		}
@@ -100,52 +102,6 @@ func merge(page api.ObjectList) iter.Seq[api.Object] {
 
 // printJSON writes one value as one line.
 func (a *app) printJSON(v any) error { return json.NewEncoder(a.io.out).Encode(v) }
-
-// healthCommand asks whether the nodes serve.
-func (a *app) healthCommand() *cobra.Command {
-	var wait time.Duration
-	c := &cobra.Command{
-		Use:   "health",
-		Short: "Ask the nodes whether they are ready to serve",
-		Long: "Ask the nodes named by --endpoint whether they are ready to serve.\n" +
-			"The exit code is 0 when all are: a health check for scripts and containers.",
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			client, err := a.client(api.ClientOptions{AnswerTimeout: 5 * time.Second})
-			if err != nil {
-				return err
-			}
-			for i, e := range a.endpoints {
-				if err := untilReady(c.Context(), client, i, wait); err != nil {
-					return err
-				}
-				if _, err := fmt.Fprintf(a.io.out, "%s is ready\n", e); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	a.endpointFlag(c)
-	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this `TIME` (10s, 1m) for them")
-	return c
-}
-
-// untilReady asks an endpoint until it is ready or the time is over.
-func untilReady(ctx context.Context, client *api.Client, endpoint int, wait time.Duration) error {
-	deadline := time.Now().Add(wait)
-	for {
-		err := client.Health(ctx, endpoint)
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
-}
 
 // bytesText is a size as people read it.
 func bytesText(n uint64) string {

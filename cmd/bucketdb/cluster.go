@@ -154,7 +154,7 @@ func (a *app) printNotes(nodes []api.ClusterNode) error {
 			if note == "" {
 				continue
 			}
-			if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", n.ID, note); err != nil {
+			if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", n.ID, oneLine(note)); err != nil {
 				return err
 			}
 		}
@@ -174,7 +174,7 @@ func (a *app) nodesCommand() *cobra.Command {
 			if n.Reachable {
 				free, version = bytesText(n.Usage.FreeBytes), n.Version
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(n.Zone), n.Weight,
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(quoteName(n.Zone)), n.Weight,
 				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version)
 		}
 		if err := w.Flush(); err != nil {

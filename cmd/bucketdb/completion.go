@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 				cobra.CompDebugln(err.Error(), false)
 				return nil, cobra.ShellCompDirectiveError
 			}
+			found = slices.DeleteFunc(found, func(name string) bool { return oneLine(name) != name }) // the shell would print it raw
 			if len(found) == 1 && strings.HasSuffix(found[0], "/") {
 				return found, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 			}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // copier is one run of cp.
@@ -23,6 +23,8 @@ type copier struct {
 	recursive bool
 	preserve  bool
 	verbose   bool
+	// claimed maps targets to their sources. It is nil for a single source, which cannot collide.
+	claimed map[string]string
 }
 
 func (a *app) cpCommand() *cobra.Command {
@@ -39,8 +41,14 @@ bucket, or an existing local directory) is a directory into which the source goe
   bucketdb cp video.mp4 bd://assets/             bd://assets/video.mp4
   bucketdb cp -r site bd://assets/www            bd://assets/www/index.html ...
   bucketdb cp -r site bd://assets/www/           bd://assets/www/site/index.html ...
+  bucketdb cp -r site bd://assets                bd://assets/site/index.html ...
+  bucketdb cp -r site/. bd://assets              bd://assets/index.html ...
   bucketdb cp bd://assets/video.mp4 .            ./video.mp4
-  bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it`,
+  bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it
+
+A whole bucket as the only source stands for its contents, as DIR/. does. Empty
+directories are copied too. It is an error if a source does not exist, or if two
+files would get the same name.`,
 		Args: cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := a.client(api.ClientOptions{})
@@ -60,7 +68,7 @@ bucket, or an existing local directory) is a directory into which the source goe
 	}
 	f := c.Flags()
 	f.BoolVarP(&cp.recursive, "recursive", "r", false, "copy directories with all that is in them")
-	f.BoolVarP(&cp.preserve, "preserve", "p", false, "keep modes and modification times")
+	f.BoolVarP(&cp.preserve, "preserve", "p", false, "keep the modes and modification times of files")
 	f.BoolVarP(&cp.verbose, "verbose", "v", false, "name each file")
 	f.BoolVarP(&quiet, "quiet", "q", false, "show no progress")
 	f.IntVarP(&jobs, "jobs", "j", defaultJobs, "transfers at a time")
@@ -71,6 +79,9 @@ bucket, or an existing local directory) is a directory into which the source goe
 func (cp *copier) run(ctx context.Context, sources []string, target string, jobs int) error {
 	if len(sources) > 1 && !cp.isDirTarget(target) {
 		return usagef("bucketdb cp", "%q is no directory, and there are %d sources; end it in /", target, len(sources))
+	}
+	if len(sources) > 1 {
+		cp.claimed = map[string]string{}
 	}
 	var gctx context.Context
 	cp.jobs, gctx = errgroup.WithContext(ctx)
@@ -128,40 +139,103 @@ func (cp *copier) in(ctx context.Context, source, target string) error {
 		return err
 	}
 	if !info.IsDir() {
-		return cp.start(func() error { return cp.upload(ctx, source, to.into(filepath.Base(source))) }, source)
+		to = to.into(filepath.Base(source))
+		return cp.start(source, to.String(), func() error { return cp.upload(ctx, source, to) })
 	}
 	if !cp.recursive {
 		return usagef("bucketdb cp", "%s is a directory; copy it with -r", source)
 	}
-	abs, err := filepath.Abs(source)
+	if name := filepath.Base(source); name != "." && name != ".." && name != "/" {
+		to = to.into(name)
+	}
+	root, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return err
 	}
-	if to.key != "" {
-		to = to.into(filepath.Base(abs))
-	}
-	return cp.walk(ctx, source, to)
+	return cp.walk(ctx, root, to)
 }
 
-// walk uploads the regular files of a tree. What is no regular file is an error
-// rather than left out in silence.
-func (cp *copier) walk(ctx context.Context, root string, to location) error {
-	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
+// walk uploads the regular files and empty directories of a tree. Anything else is an error rather
+// than left out in silence.
+func (cp *copier) walk(ctx context.Context, dir string, to location) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	if len(entries) == 0 {
+		cp.makeDir(ctx, to)
+	}
+	for _, e := range entries {
+		path, at := filepath.Join(dir, e.Name()), to.under(e.Name())
+		switch {
+		case ctx.Err() != nil:
+			err = ctx.Err()
+		case e.IsDir():
+			err = cp.walk(ctx, path, at)
+		case e.Type().IsRegular():
+			err = cp.start(path, at.String(), func() error { return cp.upload(ctx, path, at) })
+		default:
+			err = errNotRegular(path, e.Type().String())
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if !d.Type().IsRegular() {
-			return advise(fmt.Errorf("%s is no regular file (%s)", path, d.Type()), "cp moves objects; copy trees with links and devices through the mount, with cp -a.")
-		}
-		rel, err := filepath.Rel(root, path)
 		if err != nil {
 			return err
 		}
-		return cp.start(func() error { return cp.upload(ctx, path, to.under(filepath.ToSlash(rel))) }, path)
+	}
+	return nil
+}
+
+// makeDir starts the creation of a directory in the store.
+func (cp *copier) makeDir(ctx context.Context, dir location) {
+	cp.jobs.Go(func() (err error) {
+		if dir.key == "" {
+			_, err = cp.client.Bucket(ctx, dir.bucket)
+		} else {
+			_, err = cp.client.Put(ctx, dir.bucket, dir.under("").key, nil, api.PutOptions{})
+		}
+		return err
 	})
+}
+
+const adviceRecursive = "Copy it with -r."
+
+// isTree reports whether a source in the store is to be copied as a directory.
+func (cp *copier) isTree(ctx context.Context, from location) (bool, error) {
+	if !cp.recursive {
+		if from.isDir() {
+			return false, usagef("bucketdb cp", "%s is a directory; copy it with -r", from)
+		}
+		return false, nil
+	}
+	isDir, _, err := probeDir(ctx, cp.client, from)
+	if err != nil {
+		return false, err
+	}
+	isObject := false
+	if !from.isDir() {
+		_, err := cp.client.Head(ctx, from.bucket, from.key, api.Conditions{})
+		if isObject = err == nil; !isObject && !object.IsKind(err, object.KindNotFound) {
+			return false, err
+		}
+	}
+	switch {
+	case isDir && isObject:
+		return false, advise(fmt.Errorf("%s is both an object and a directory", from), "End the name in / to copy the directory, or leave out -r to copy the object.")
+	case !isDir && !isObject:
+		return false, errNoMatch(from)
+	}
+	return isDir, nil
+}
+
+// nameOf is the name that a source in the store gets in a target directory. A bucket that is the
+// only source has none: its contents go there.
+func (cp *copier) nameOf(from location) string {
+	switch {
+	case from.key != "":
+		return strings.TrimSuffix(from.base(), "/")
+	case cp.claimed != nil:
+		return from.bucket
+	}
+	return ""
 }
 
 // out copies an object or, with -r, all below a directory to local files.
@@ -173,26 +247,45 @@ func (cp *copier) out(ctx context.Context, source, target string) error {
 	if target == "-" {
 		return fetch(ctx, cp.client, from, cp.app.io.out)
 	}
-	if !from.isDir() && !cp.recursive {
-		if cp.isDirTarget(target) {
-			target = filepath.Join(target, filepath.FromSlash(from.base()))
+	tree, err := cp.isTree(ctx, from)
+	if err != nil {
+		return err
+	}
+	if cp.isDirTarget(target) {
+		if target, err = localPath(target, cp.nameOf(from), from); err != nil {
+			return err
 		}
-		return cp.start(func() error { return cp.download(ctx, from, target, -1) }, from.String())
 	}
-	if !cp.recursive {
-		return usagef("bucketdb cp", "%s is a directory; copy it with -r", source)
+	if !tree {
+		return cp.start(from.String(), target, func() error {
+			return orDirectory(ctx, cp.client, from, cp.download(ctx, from, target, -1), adviceRecursive)
+		})
 	}
-	if cp.isDirTarget(target) && from.key != "" {
-		target = filepath.Join(target, filepath.FromSlash(from.base()))
+	if err := os.MkdirAll(target, 0o777); err != nil {
+		return err
 	}
-	return cp.below(ctx, from, func(obj api.Object, rel string) error {
-		local, err := filepath.Localize(rel)
-		if err != nil {
-			return advise(fmt.Errorf("the key %q is no path for a file here", obj.Key), "Copy this object by itself, to a name of your choice.")
+	return cp.below(ctx, from, func(at location, rel string, size int64) error {
+		path, err := localPath(target, strings.TrimSuffix(rel, "/"), at)
+		switch {
+		case err != nil:
+			return err
+		case at.isDir():
+			return os.MkdirAll(path, 0o777)
 		}
-		at := location{from.bucket, string(obj.Key)}
-		return cp.start(func() error { return cp.download(ctx, at, filepath.Join(target, local), obj.Size) }, at.String())
+		return cp.start(at.String(), path, func() error { return cp.download(ctx, at, path, size) })
 	})
+}
+
+// localPath is rel below dir, unless it would lead elsewhere.
+func localPath(dir, rel string, of location) (string, error) {
+	if rel == "" {
+		return dir, nil
+	}
+	local, err := filepath.Localize(rel)
+	if err != nil || rel == "." {
+		return "", advise(fmt.Errorf("the key %q is no path for a file here", of.key), "Copy this object by itself, to a name of your choice.")
+	}
+	return filepath.Join(dir, local), nil
 }
 
 // within copies inside the store: the server shares the data and moves none.
@@ -205,38 +298,45 @@ func (cp *copier) within(ctx context.Context, source, target string) error {
 	if err != nil {
 		return err
 	}
+	tree, err := cp.isTree(ctx, from)
+	if err != nil {
+		return err
+	}
+	to = to.into(cp.nameOf(from))
 	copyTo := func(from, to location) error {
-		return cp.start(func() error {
+		return cp.start(from.String(), to.String(), func() error {
 			_, err := cp.client.Copy(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key)}, api.Conditions{})
-			return err
-		}, from.String())
+			return orDirectory(ctx, cp.client, from, err, adviceRecursive)
+		})
 	}
-	if !cp.recursive {
-		if from.isDir() {
-			return usagef("bucketdb cp", "%s is a directory; copy it with -r", source)
+	if !tree {
+		return copyTo(from, to)
+	}
+	if to.bucket == from.bucket && strings.HasPrefix(to.under("").key, from.under("").key) {
+		return usagef("bucketdb cp", "%s cannot be copied into itself (%s)", from, to)
+	}
+	empty := true
+	err = cp.below(ctx, from, func(at location, rel string, _ int64) error {
+		if empty = false; at.isDir() {
+			cp.makeDir(ctx, to.under(rel))
+			return nil
 		}
-		return copyTo(from, to.into(from.base()))
-	}
-	if to.isDir() && from.key != "" {
-		to = to.into(from.base())
-	}
-	return cp.below(ctx, from, func(obj api.Object, rel string) error {
-		return copyTo(location{from.bucket, string(obj.Key)}, to.under(rel))
+		return copyTo(at, to.under(rel))
 	})
+	if err == nil && empty {
+		cp.makeDir(ctx, to)
+	}
+	return err
 }
 
-// below calls do for each object below a directory, with its key relative to it.
-func (cp *copier) below(ctx context.Context, dir location, do func(obj api.Object, rel string) error) error {
+// below calls do for each object and explicit directory below dir, with its key relative to dir.
+func (cp *copier) below(ctx context.Context, dir location, do func(at location, rel string, size int64) error) error {
 	dir = dir.under("")
 	for obj, err := range listing(ctx, cp.client, dir, "") {
+		if rel := strings.TrimPrefix(string(obj.Key), dir.key); err == nil && rel != "" {
+			err = do(location{dir.bucket, string(obj.Key)}, rel, obj.Size)
+		}
 		if err != nil {
-			return err
-		}
-		rel := strings.TrimPrefix(string(obj.Key), dir.key)
-		if rel == "" || strings.HasSuffix(rel, "/") {
-			continue // a directory's own entry: it is made with what is in it
-		}
-		if err := do(obj, rel); err != nil {
 			return err
 		}
 	}
@@ -244,9 +344,17 @@ func (cp *copier) below(ctx context.Context, dir location, do func(obj api.Objec
 }
 
 // start runs a transfer when there is a place for it. Its error ends the others.
-func (cp *copier) start(transfer func() error, name string) error {
+func (cp *copier) start(source, target string, transfer func() error) error {
+	if other, taken := cp.claimed[target]; taken && other == source {
+		return nil
+	} else if taken {
+		return advise(fmt.Errorf("%s and %s would both be copied to %s", other, source, target), "Copy them to different directories.")
+	}
+	if cp.claimed != nil {
+		cp.claimed[target] = source
+	}
 	if cp.verbose {
-		fmt.Fprintln(cp.app.io.err, name)
+		fmt.Fprintln(cp.app.io.err, quoteName(source))
 	}
 	cp.jobs.Go(transfer)
 	return nil

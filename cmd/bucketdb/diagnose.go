@@ -56,7 +56,7 @@ buckets, objects, users and machines are in it. Look at it before you give it aw
 			if err != nil {
 				return errors.Join(err, os.Remove(name))
 			}
-			_, err = fmt.Fprintf(a.io.out, "%s is written, with what is known at nodes: %d. Secrets are removed, names are not: look at it before you give it away.\n", name, answered)
+			_, err = fmt.Fprintf(a.io.out, "%s is written, with what is known at nodes: %d. Secrets are removed, names are not: look at it before you give it away.\n", quoteName(name), answered)
 			return err
 		},
 	}
@@ -73,7 +73,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, err err
 		c, err := a.diagnoseNode(ctx, a.endpoints[i], asked, w)
 		if err == nil {
 			asked[c.Node] = true
-		} else if _, err := fmt.Fprintf(a.io.err, "%s is left out: %s\n", a.endpoints[i], plain(err)); err != nil {
+		} else if _, err := fmt.Fprintf(a.io.err, "%s is left out: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
 			return 0, err
 		}
 		scheme, _, given := strings.Cut(a.endpoints[i], "://")

@@ -43,11 +43,30 @@ func advise(err error, format string, args ...any) error {
 
 // complaint is what a person reads of an error: what happened, and what to do.
 func complaint(err error) string {
-	text := "bucketdb: " + strings.TrimSpace(plain(err)) + "\n"
+	text := "bucketdb: " + strings.Join(errorLines(err), "\n") + "\n"
 	if advice := adviceFor(err); advice != "" {
-		text += "  " + advice + "\n"
+		text += "  " + oneLine(advice) + "\n"
 	}
 	return text
+}
+
+// errorLines is a line for each error that errors.Join has put into err. Any other newline is part
+// of a name, and is escaped.
+func errorLines(err error) (lines []string) {
+	var joined interface {
+		error
+		Unwrap() []error
+	}
+	if errors.As(err, &joined) && errors.Join(joined.Unwrap()...).Error() == joined.Error() {
+		if prefix, ok := strings.CutSuffix(err.Error(), joined.Error()); ok {
+			for _, part := range joined.Unwrap() {
+				lines = append(lines, errorLines(part)...)
+			}
+			lines[0] = oneLine(prefix) + lines[0]
+			return lines
+		}
+	}
+	return []string{oneLine(strings.TrimSpace(plain(err)))}
 }
 
 // plain is the error's text. Server and client both name the operation and the

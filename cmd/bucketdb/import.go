@@ -2,22 +2,14 @@ package main
 
 import (
 	"context"
-	"crypto/md5" // it is S3's ETag
-	"encoding/hex"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"hash"
 	"io"
-	"iter"
-	"net/http"
-	"net/url"
-	"strings"
 	"sync"
+	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -25,302 +17,154 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// importFlags are the settings of import.
+type importFlags struct {
+	transfers
+	from, region, profile, prefix string
+	partsFrom                     size
+	retryFor                      time.Duration
+	noTags, noLocks, noMD5        bool
+}
+
 func (a *app) importCommand() *cobra.Command {
-	var f transfers
-	var from, region, prefix string
-	inOne := size(5 << 30)
+	f := importFlags{partsFrom: 5 << 30}
 	c := &cobra.Command{
 		Use:   "import --from-s3 URL BUCKET [TARGET]",
 		Short: "Copy a bucket from another S3 store",
 		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into one of the same name or
-TARGET, with their content types, headers, metadata, tags and times. The key and secret for the
-other store are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+TARGET, with their content types, headers, metadata, tags and times. The credentials and region
+for the other store are found as AWS's tools find them: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, requests are anonymous.
 
 Run it again at any time: it copies what is new or newer there, and goes on where it was broken
-off. What is newer here is left alone, and told; the exit code is 1 then.`,
+off. The exit code is 0 only if the copy is complete. Each object that is not is named with the
+cause: it failed, is newer here, has tags that cannot be read, or has a retention or legal hold.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			source, err := a.otherStore(from, region)
+			if f.partsFrom == 0 {
+				return usagef("bucketdb import", "--parts-from is 0; give the size of a part")
+			}
+			source, err := a.openSource(ctx, &f, args[0])
 			if err != nil {
 				return err
 			}
-			im := &importer{from: source, bucket: args[0], to: client, target: bucketName(args[len(args)-1]), inOne: int64(inOne), progress: newProgress(a.io.err, "import", f.quiet)}
-			if _, err := client.CreateBucket(ctx, im.target, ""); err != nil && !object.IsKind(err, object.KindBucketExists) {
-				return err
-			}
-			err = im.run(ctx, prefix, f.jobs)
+			im := &importer{importFlags: f, from: source, to: client, target: bucketName(args[len(args)-1]), inOne: int64(f.partsFrom),
+				progress: newProgress(a.io.err, "import", f.quiet)}
+			im.messages = im.progress.above(a.io.err)
+			err = im.run(ctx)
 			im.progress.done(err != nil)
-			for _, p := range im.problems {
-				fmt.Fprintln(a.io.err, "missing:", p)
-			}
 			if err != nil {
-				return goesOn(err)
+				return err
 			}
 			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d were there\n", im.target, im.copied, im.same)
-			return incomplete(im.missing, "in "+im.target)
+			if im.incomplete > 0 {
+				return fmt.Errorf("%d objects are missing or incomplete in %s: the lines above say which, and why", im.incomplete, im.target)
+			}
+			return nil
 		}),
 	}
 	f.add(c)
-	c.Flags().StringVar(&from, "from-s3", "", "`URL` of the other store, such as http://minio:9000")
-	c.Flags().StringVar(&region, "region", "us-east-1", "`REGION` that it goes by")
-	c.Flags().StringVar(&prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
-	c.Flags().Var(&inOne, "parts-from", "copy larger objects in parts of this `SIZE`: what a node takes in one body (its --max-object-size)")
+	flags := c.Flags()
+	flags.StringVar(&f.from, "from-s3", "", "`URL` of the other store, such as http://minio:9000 (default: AWS_ENDPOINT_URL, or endpoint_url of the profile)")
+	flags.StringVar(&f.region, "region", "", "`REGION` of the bucket (default: AWS_REGION, that of the profile, or us-east-1)")
+	flags.StringVar(&f.profile, "profile", "", "`NAME` of a profile in ~/.aws (default: AWS_PROFILE)")
+	flags.StringVar(&f.prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
+	flags.Var(&f.partsFrom, "parts-from", "copy larger objects in parts of this `SIZE`: what a node takes in one body (its --max-object-size)")
+	flags.DurationVar(&f.retryFor, "retry-for", 10*time.Minute, "`TIME` to wait for a source that throttles or has become unreachable")
+	flags.BoolVar(&f.noTags, "no-tags", false, "do not read or copy tags")
+	flags.BoolVar(&f.noLocks, "no-locks", false, "accept that retention and legal holds are not copied")
+	flags.BoolVar(&f.noMD5, "no-md5", false, "do not compare contents with ETags, for a source whose ETags only look like MD5 sums")
 	a.endpointFlag(c)
 	return c
 }
 
-// otherStore is a client of the store that is copied from.
-func (a *app) otherStore(endpoint, region string) (*s3.Client, error) {
-	if u, err := url.Parse(endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return nil, usagef("bucketdb import", "--from-s3 is %q; give the URL of the other store, such as http://minio:9000", endpoint)
-	}
-	o := s3.Options{BaseEndpoint: &endpoint, Region: region, UsePathStyle: true, Credentials: aws.AnonymousCredentials{}}
-	key, _ := a.env("AWS_ACCESS_KEY_ID")
-	secret, _ := a.env("AWS_SECRET_ACCESS_KEY")
-	token, _ := a.env("AWS_SESSION_TOKEN")
-	if key != "" {
-		o.Credentials = aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
-			return aws.Credentials{AccessKeyID: key, SecretAccessKey: secret, SessionToken: token}, nil
-		})
-	}
-	o.HTTPClient = awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTime })
-	return s3.New(o), nil
-}
-
 // importer is one run of import.
 type importer struct {
-	from           *s3.Client
-	bucket, target string // there and here
-	to             *api.Client
-	inOne          int64
-	progress       *progress
+	importFlags
+	from     *importSource
+	to       *api.Client
+	target   string
+	inOne    int64
+	askLocks bool // the source's bucket may have object locks
+	progress *progress
 
-	mu                    sync.Mutex // guards what follows
-	copied, same, missing int64
-	problems              []string
+	mu                       sync.Mutex // guards what follows
+	messages                 io.Writer
+	copied, same, incomplete int64
 }
 
-const maxProblems = 100
+// objectTries bounds the transfers of one object.
+const objectTries = 3
 
-func (im *importer) problem(key, why string) {
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	if im.missing++; len(im.problems) < maxProblems {
-		im.problems = append(im.problems, key+": "+why)
-	}
-}
-
-// run reads both listings side by side, which are in the same order, and copies what differs.
-func (im *importer) run(ctx context.Context, prefix string, jobs int) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(max(1, jobs))
-	next, stop := iter.Pull2(listing(ctx, im.to, location{im.target, prefix}, ""))
-	defer stop()
-	here, err, more := next()
-	pages := s3.NewListObjectsV2Paginator(im.from, &s3.ListObjectsV2Input{Bucket: &im.bucket, Prefix: &prefix, EncodingType: types.EncodingTypeUrl})
-	for pages.HasMorePages() && err == nil {
-		page, perr := pages.NextPage(ctx)
-		if perr != nil {
-			err = perr
-			break
-		}
-		for _, there := range page.Contents {
-			key := aws.ToString(there.Key)
-			if page.EncodingType == types.EncodingTypeUrl {
-				if key, err = url.QueryUnescape(key); err != nil {
-					break
-				}
-			}
-			for more && err == nil && string(here.Key) < key {
-				here, err, more = next()
-			}
-			if err != nil {
-				break
-			}
-			var have *api.Object
-			if more && string(here.Key) == key {
-				have = &here
-			}
-			im.one(ctx, g, key, there, have)
-		}
-	}
-	if failed := g.Wait(); failed != nil {
-		return failed
-	}
-	return err
-}
-
-// one decides what happens to an object.
-func (im *importer) one(ctx context.Context, g *errgroup.Group, key string, there types.Object, have *api.Object) {
-	cond := api.Conditions{IfNoneMatch: []string{"*"}}
-	if have != nil {
-		newer := have.Modified.After(aws.ToTime(there.LastModified))
-		switch {
-		case !have.Modified.Before(aws.ToTime(there.LastModified)) && have.Size == aws.ToInt64(there.Size) && have.ETag == strings.Trim(aws.ToString(there.ETag), `"`),
-			strings.HasSuffix(key, "/"):
-			im.mu.Lock()
-			im.same++
-			im.mu.Unlock()
-			return
-		case newer:
-			im.problem(key, "it is newer here, and was left alone")
-			return
-		}
-		cond = api.Conditions{IfMatch: []string{have.ETag}}
-	}
-	im.progress.expect(aws.ToInt64(there.Size))
-	g.Go(func() error {
-		err := im.copy(ctx, key, there, cond)
-		for try := 1; try < 3 && err != nil && ctx.Err() == nil && !object.IsKind(err, object.KindPrecondition); try++ {
-			err = im.copy(ctx, key, there, cond)
-		}
-		switch {
-		case err == nil:
-			im.mu.Lock()
-			im.copied++
-			im.mu.Unlock()
-			return nil
-		case ctx.Err() != nil, object.IsKind(err, object.KindNoSpace), object.IsKind(err, object.KindQuota), object.IsKind(err, object.KindUnauthenticated):
-			return err
-		}
-		im.problem(key, err.Error())
-		return nil
-	})
-}
-
-// copy copies one object, which appears whole.
-func (im *importer) copy(ctx context.Context, key string, there types.Object, cond api.Conditions) error {
-	size := aws.ToInt64(there.Size)
-	in := &s3.GetObjectInput{Bucket: &im.bucket, Key: &key, IfMatch: there.ETag, ChecksumMode: types.ChecksumModeEnabled}
-	if size > im.inOne {
-		in.Range = aws.String(fmt.Sprintf("bytes=0-%d", im.inOne-1))
-	}
-	got, err := im.from.GetObject(ctx, in)
-	if err != nil {
-		return err
-	}
-	defer got.Body.Close()
-	o, err := im.describe(ctx, key, there, got)
-	if err != nil {
-		return err
-	}
-	body := &whole{r: io.TeeReader(got.Body, im.progress), left: size}
-	if sum, err := hex.DecodeString(o.ETag); err == nil && len(sum) == md5.Size && got.ServerSideEncryption != types.ServerSideEncryptionAwsKms {
-		body.want, body.sum = o.ETag, md5.New()
-	}
-	if size > im.inOne {
-		return im.parts(ctx, key, body, got, in, o, cond)
-	}
-	o.Size, o.Cond = size, cond
-	if size == 0 {
-		_, err = im.to.Put(ctx, im.target, key, nil, o)
-		return err
-	}
-	_, err = im.to.Put(ctx, im.target, key, body, o)
-	return err
-}
-
-// describe is what goes with an object: here S3's headers and tags are two of its attributes.
-func (im *importer) describe(ctx context.Context, key string, there types.Object, got *s3.GetObjectOutput) (o api.PutOptions, err error) {
-	o = api.PutOptions{ContentType: aws.ToString(got.ContentType), Meta: got.Metadata, Mtime: aws.ToTime(there.LastModified), ETag: strings.Trim(aws.ToString(there.ETag), `"`)}
-	if strings.HasSuffix(key, "/") {
-		o.ETag = ""
-		return o, nil // a directory, which has none of the rest
-	}
-	headers := map[string]string{}
-	for name, v := range map[string]*string{"Cache-Control": got.CacheControl, "Content-Disposition": got.ContentDisposition, "Content-Encoding": got.ContentEncoding,
-		"Content-Language": got.ContentLanguage, "Expires": got.ExpiresString, "X-Amz-Website-Redirect-Location": got.WebsiteRedirectLocation} {
-		if aws.ToString(v) != "" {
-			headers[name] = *v
-		}
-	}
-	if len(headers) > 0 {
-		raw, err := json.Marshal(map[string]any{"headers": headers})
-		if err != nil {
-			return o, err
-		}
-		o.Xattrs = append(o.Xattrs, api.Xattr{Name: "trusted.bucketdb.s3", Value: raw})
-	}
-	if aws.ToInt32(got.TagCount) == 0 {
-		return o, nil
-	}
-	list, err := im.from.GetObjectTagging(ctx, &s3.GetObjectTaggingInput{Bucket: &im.bucket, Key: &key})
-	if err != nil {
-		return o, err
-	}
-	tags := url.Values{}
-	for _, t := range list.TagSet {
-		tags.Set(aws.ToString(t.Key), aws.ToString(t.Value))
-	}
-	o.Xattrs = append(o.Xattrs, api.Xattr{Name: "trusted.bucketdb.tags", Value: []byte(tags.Encode())})
-	return o, nil
-}
-
-// parts copies an object that is too large for one body: all is the whole of it, which is not read.
-func (im *importer) parts(ctx context.Context, key string, all *whole, first *s3.GetObjectOutput, in *s3.GetObjectInput, o api.PutOptions, cond api.Conditions) (err error) {
-	up, err := im.to.CreateUpload(ctx, im.target, key, o)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
-			defer cancel()
-			_ = im.to.AbortUpload(ctx, im.target, key, up.ID) // the first error is the one to tell
-		}
-	}()
-	var done []api.Part
-	for at := int64(0); at < all.left; at += im.inOne {
-		n := min(im.inOne, all.left-at)
-		got := first
-		if at > 0 {
-			in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", at, at+n-1))
-			if got, err = im.from.GetObject(ctx, in); err != nil {
+// run lists the source, and looks each key up here: the two listings need not have the same order.
+func (im *importer) run(ctx context.Context) error {
+	// The target is made only once the source is known to exist.
+	begin := sync.OnceValue(func() (err error) {
+		if !im.noLocks {
+			if im.askLocks, err = im.from.mayHaveLocks(ctx); err != nil {
 				return err
 			}
 		}
-		body := &whole{r: io.TeeReader(got.Body, im.progress), left: n, sum: all.sum}
-		if at+n == all.left {
-			body.want = all.want // the MD5 is of all parts: the last one is not taken if it is wrong
-		}
-		p, err := im.to.PutPart(ctx, im.target, key, up.ID, len(done)+1, body, n)
-		got.Body.Close()
-		if err != nil {
+		if _, err := im.to.CreateBucket(ctx, im.target, ""); !object.IsKind(err, object.KindBucketExists) {
 			return err
 		}
-		done = append(done, p)
+		return nil
+	})
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(max(1, im.jobs))
+	found := false
+	listErr := im.from.list(gctx, im.prefix, func(there types.Object) {
+		found = true
+		g.Go(func() error {
+			if err := begin(); err != nil {
+				return err
+			}
+			return im.one(gctx, there)
+		})
+	})
+	switch err := g.Wait(); {
+	case err != nil:
+		return goesOn(err)
+	case listErr != nil:
+		return listErr
+	case !found && im.prefix != "":
+		return fmt.Errorf("no key in %s at the source begins with %q", im.from.bucket, im.prefix)
 	}
-	obj, err := im.to.CompleteUpload(ctx, im.target, key, up.ID, done, cond)
-	if err != nil {
+	return begin()
+}
+
+// one imports an object and counts it. Its error ends the run.
+func (im *importer) one(ctx context.Context, there types.Object) error {
+	result, err := im.sync(ctx, there)
+	for try := 1; try < objectTries && mayPass(err) && ctx.Err() == nil; try++ {
+		result, err = im.sync(ctx, there)
+	}
+	if err != nil && (ctx.Err() != nil || errors.Is(err, errSourceDown) || object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota) ||
+		object.IsKind(err, object.KindUnauthenticated) || object.IsKind(err, object.KindBucketNotFound)) {
 		return err
 	}
-	at := o.Mtime.UnixNano()
-	_, err = im.to.SetAttr(ctx, object.InodeID(obj.Inode), api.SetAttr{Mtime: &at})
-	return err
-}
-
-// whole is a body of a known length, whose end comes only when its MD5 is right, where that is known.
-type whole struct {
-	r    io.Reader
-	left int64
-	want string
-	sum  hash.Hash
-}
-
-func (w *whole) Read(b []byte) (int, error) {
-	if w.left == 0 {
-		return 0, io.EOF
-	}
-	n, err := w.r.Read(b[:min(int64(len(b)), w.left)])
-	w.left -= int64(n)
-	if w.sum != nil {
-		w.sum.Write(b[:n])
-	}
+	im.mu.Lock()
+	defer im.mu.Unlock()
 	switch {
-	case err != nil && (err != io.EOF || w.left > 0):
-		return 0, fmt.Errorf("the other store's answer broke off: %w", err)
-	case w.left == 0 && w.want != "" && hex.EncodeToString(w.sum.Sum(nil)) != w.want:
-		return 0, fmt.Errorf("what came has another MD5 than the other store's ETag %s", w.want)
+	case err != nil:
+		result.lacks = []string{plain(err)}
+	case result.copied:
+		im.copied++
+	default:
+		im.same++
 	}
-	return n, nil
+	for _, what := range result.lacks {
+		fmt.Fprintf(im.messages, "missing: %s: %s\n", quoteName(*there.Key), oneLine(what))
+	}
+	if len(result.lacks) > 0 {
+		im.incomplete++
+	}
+	return nil
+}
+
+// mayPass reports whether another transfer may succeed. Failed requests to the source have had
+// their retries.
+func mayPass(err error) bool {
+	_, ofRequest := errors.AsType[*smithy.OperationError](err)
+	return err != nil && !ofRequest && !errors.Is(err, errNewerHere)
 }

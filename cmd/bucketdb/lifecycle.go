@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -99,7 +100,7 @@ func rulesIn(file string, in io.Reader) (rules api.LifecycleRules, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(raw, &rules); err != nil {
+	if err := json.Unmarshal(textfile.Decode(raw), &rules); err != nil {
 		return nil, usagef("bucketdb bucket lifecycle", `%s is no list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
 	}
 	return rules, nil

@@ -76,7 +76,7 @@ func (a *app) listBuckets(ctx context.Context, client *api.Client, asJSON bool) 
 		if asJSON {
 			err = a.printJSON(b)
 		} else {
-			_, err = fmt.Fprintf(a.io.out, "%s  %s/\n", b.Created.Local().Format(time.DateTime), b.Name)
+			_, err = fmt.Fprintf(a.io.out, "%s  %s/\n", b.Created.Local().Format(time.DateTime), quoteName(b.Name))
 		}
 		if err != nil {
 			return err
@@ -86,21 +86,26 @@ func (a *app) listBuckets(ctx context.Context, client *api.Client, asJSON bool) 
 }
 
 func (a *app) listObjects(ctx context.Context, client *api.Client, at location, delimiter string, asJSON bool) error {
+	found := at.key == "" // an empty bucket is no error
 	for obj, err := range listing(ctx, client, at, delimiter) {
 		if err != nil {
 			return err
 		}
+		found = true
 		switch {
 		case asJSON:
 			err = a.printJSON(obj)
 		case obj.ETag == "":
-			_, err = fmt.Fprintf(a.io.out, "%19s  %14s  %s\n", "", "DIR", obj.Key)
+			_, err = fmt.Fprintf(a.io.out, "%19s  %14s  %s\n", "", "DIR", quoteName(obj.Key))
 		default:
-			_, err = fmt.Fprintf(a.io.out, "%s  %14d  %s\n", obj.Modified.Local().Format(time.DateTime), obj.Size, obj.Key)
+			_, err = fmt.Fprintf(a.io.out, "%s  %14d  %s\n", obj.Modified.Local().Format(time.DateTime), obj.Size, quoteName(obj.Key))
 		}
 		if err != nil {
 			return err
 		}
+	}
+	if !found {
+		return errNoMatch(at)
 	}
 	return nil
 }
@@ -126,7 +131,11 @@ func (a *app) mvCommand() *cobra.Command {
 			if strings.HasSuffix(from.key, "/") && !strings.HasSuffix(to.key, "/") {
 				to.key += "/"
 			}
-			return client.RenameObject(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key), NoReplace: keep})
+			err = client.RenameObject(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key), NoReplace: keep})
+			if from.isDir() {
+				return err
+			}
+			return orDirectory(ctx, client, from, err, "To move a directory, end its name in /.")
 		}),
 	}
 	c.Flags().BoolVarP(&keep, "no-clobber", "n", false, "refuse to replace an object")
@@ -145,16 +154,11 @@ func (a *app) rmCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				remove := removeOne
 				if recursive {
-					err = removeBelow(ctx, client, location{at.bucket, strings.TrimSuffix(at.key, "/") + "/"})
+					remove = removeTree
 				}
-				if err == nil && (!recursive || !at.isDir()) {
-					err = client.Delete(ctx, at.bucket, at.key, api.Conditions{})
-					if object.IsKind(err, object.KindNotFound) && (force || recursive) {
-						err = nil
-					}
-				}
-				if err != nil {
+				if err := remove(ctx, client, at); err != nil && !(force && object.IsKind(err, object.KindNotFound)) {
 					return err
 				}
 			}
@@ -166,9 +170,40 @@ func (a *app) rmCommand() *cobra.Command {
 	return c
 }
 
+// removeOne deletes an object or an empty directory. KindNotFound: there is neither.
+func removeOne(ctx context.Context, client *api.Client, at location) error {
+	const advice = "Remove it and all that is in it with -r."
+	if at.isDir() {
+		_, filled, err := probeDir(ctx, client, at)
+		if err != nil {
+			return err
+		}
+		if filled {
+			return errIsDirectory(at, advice)
+		}
+	}
+	return orDirectory(ctx, client, at, client.Delete(ctx, at.bucket, at.key, api.Conditions{}), advice)
+}
+
+// removeTree deletes the directory and the object of a name. KindNotFound: there is neither.
+func removeTree(ctx context.Context, client *api.Client, at location) error {
+	found, err := removeBelow(ctx, client, at.under(""))
+	if err == nil && !at.isDir() {
+		if err = client.Delete(ctx, at.bucket, at.key, api.Conditions{}); err == nil {
+			return nil
+		} else if object.IsKind(err, object.KindNotFound) {
+			err = nil
+		}
+	}
+	if err == nil && !found {
+		return errNoMatch(at)
+	}
+	return err
+}
+
 // removeBelow deletes every key that starts with at.key. Directories follow when
 // what is in them is gone, the deepest first; one that vanished by itself is fine.
-func removeBelow(ctx context.Context, client *api.Client, at location) error {
+func removeBelow(ctx context.Context, client *api.Client, at location) (found bool, err error) {
 	gone := func(ctx context.Context, key string) error {
 		err := client.Delete(ctx, at.bucket, key, api.Conditions{})
 		if object.IsKind(err, object.KindNotFound) {
@@ -185,6 +220,7 @@ func removeBelow(ctx context.Context, client *api.Client, at location) error {
 			listed = err
 			break
 		}
+		found = true
 		key := string(obj.Key)
 		if strings.HasSuffix(key, "/") {
 			dirs = append(dirs, key)
@@ -193,18 +229,18 @@ func removeBelow(ctx context.Context, client *api.Client, at location) error {
 		g.Go(func() error { return gone(gctx, key) })
 	}
 	if err := g.Wait(); err != nil {
-		return err
+		return found, err
 	}
 	if listed != nil {
-		return listed
+		return found, listed
 	}
 	slices.SortFunc(dirs, func(x, y string) int { return strings.Count(y, "/") - strings.Count(x, "/") })
 	for _, d := range dirs {
 		if err := gone(ctx, d); err != nil {
-			return err
+			return found, err
 		}
 	}
-	return nil
+	return found, nil
 }
 
 func (a *app) mbCommand() *cobra.Command {
@@ -246,11 +282,18 @@ func (a *app) rbCommand() *cobra.Command {
 			for _, arg := range args {
 				name := bucketName(arg)
 				if force {
-					if err := removeBelow(ctx, client, location{bucket: name}); err != nil {
+					if _, err := removeBelow(ctx, client, location{bucket: name}); err != nil {
 						return err
 					}
 				}
-				if err := client.DeleteBucket(ctx, name); err != nil {
+				err := client.DeleteBucket(ctx, name)
+				if force && object.IsKind(err, object.KindNotEmpty) {
+					if err := removeVersions(ctx, client, name); err != nil {
+						return err
+					}
+					err = client.DeleteBucket(ctx, name)
+				}
+				if err != nil {
 					if object.IsKind(err, object.KindNotEmpty) {
 						return advise(err, "Remove its objects first, or use 'bucketdb rb --force %s' to remove them all.", name)
 					}
@@ -260,7 +303,7 @@ func (a *app) rbCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "remove all its objects first")
+	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first")
 	return c
 }
 
@@ -283,6 +326,7 @@ func (a *app) statCommand() *cobra.Command {
 				return a.table(append([][2]string{{"bucket", string(b.Name)}, {"owner", b.Owner}, {"created", b.Created.Local().Format(time.RFC3339)}}, append(describeStorage(b), describeUsage(b)...)...))
 			}
 			obj, err := client.Head(ctx, at.bucket, at.key, api.Conditions{})
+			err = orDirectory(ctx, client, at, err, "'bucketdb ls' lists it.")
 			if err != nil || asJSON {
 				return firstError(err, func() error { return a.printJSON(obj) })
 			}
@@ -318,7 +362,7 @@ func (a *app) table(rows [][2]string) error {
 	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
 	for _, r := range rows {
 		if r[1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", r[0], r[1])
+			fmt.Fprintf(w, "%s\t%s\n", quoteName(r[0]), quoteName(r[1]))
 		}
 	}
 	return w.Flush()
@@ -346,11 +390,18 @@ func (a *app) catCommand() *cobra.Command {
 
 // fetch streams an object into w.
 func fetch(ctx context.Context, client *api.Client, at location, w io.Writer) error {
+	const advice = "Name one object in it; 'bucketdb ls' lists them."
+	if at.isDir() {
+		return orDirectory(ctx, client, at, errNoMatch(at), advice)
+	}
 	r, err := client.Get(ctx, at.bucket, at.key, api.GetOptions{})
 	if err != nil {
-		return err
+		return orDirectory(ctx, client, at, err, advice)
 	}
 	defer r.Close()
-	_, err = io.Copy(w, r)
+	if err := requireRegular(ctx, client, at, r.Length); err != nil {
+		return err
+	}
+	_, err = io.Copy(unescaped(w), r)
 	return err
 }

@@ -21,15 +21,23 @@ type progress struct {
 // newProgress draws on w when that is a terminal and quiet is not asked for.
 func newProgress(w io.Writer, name string, quiet bool) *progress {
 	p := &progress{}
-	f, ok := w.(*os.File)
+	f, ok := unescaped(w).(*os.File)
 	if quiet || !ok || !isatty.IsTerminal(f.Fd()) {
 		return p
 	}
 	p.container = mpb.New(mpb.WithOutput(f), mpb.WithWidth(50))
 	p.bar = p.container.AddBar(0,
-		mpb.PrependDecorators(decor.Name(name+" "), decor.CountersKibiByte("% .1f / % .1f")),
+		mpb.PrependDecorators(decor.Name(oneLine(name)+" "), decor.CountersKibiByte("% .1f / % .1f")),
 		mpb.AppendDecorators(decor.Percentage(), decor.Name("  "), decor.AverageSpeed(decor.SizeB1024(0), "% .1f")))
 	return p
+}
+
+// above returns a writer for messages to w that do not garble the bar. It is valid until done.
+func (p *progress) above(w io.Writer) io.Writer {
+	if p.container == nil {
+		return w
+	}
+	return escapingWriter{p.container}
 }
 
 // expect says that n more bytes are to come.
@@ -105,12 +113,12 @@ type steps struct {
 
 func newSteps(w io.Writer, name string) *steps {
 	s := &steps{}
-	f, ok := w.(*os.File)
+	f, ok := unescaped(w).(*os.File)
 	if !ok || !isatty.IsTerminal(f.Fd()) {
 		return s
 	}
 	s.container = mpb.New(mpb.WithOutput(f), mpb.WithWidth(50))
-	s.bar = s.container.AddBar(0, mpb.PrependDecorators(decor.Name(name+" "), decor.CountersNoUnit("%d / %d moves")),
+	s.bar = s.container.AddBar(0, mpb.PrependDecorators(decor.Name(oneLine(name)+" "), decor.CountersNoUnit("%d / %d moves")),
 		mpb.AppendDecorators(decor.Percentage(), decor.Name("  "), decor.Elapsed(decor.ET_STYLE_GO)))
 	return s
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
@@ -109,7 +110,7 @@ func (a *app) recoverReport(ctx context.Context, cfg replication.Config, name st
 func (f *recoverFlags) made(ctx context.Context, cfg replication.Config, files []string) (*recovery.Plan, error) {
 	var reports []*recovery.Report
 	for _, name := range files {
-		b, err := os.ReadFile(name)
+		b, err := textfile.Read(name)
 		if err != nil {
 			return nil, err
 		}
@@ -146,7 +147,7 @@ func (a *app) recoverShow(p *recovery.Plan, f *recoverFlags) error {
 		if err != nil {
 			return err
 		}
-		next = fmt.Sprintf("Nothing was changed. The plan is in %s: carry it out on each node that is left, with --plan %s --force.", f.plan, filepath.Base(f.plan))
+		next = fmt.Sprintf("Nothing was changed. The plan is in %s: carry it out on each node that is left, with --plan %s --force.", quoteName(f.plan), quoteName(filepath.Base(f.plan)))
 	} else if len(p.Left) > 1 {
 		next = "Nothing was changed. To go on, write this plan to a file with --plan FILE, and carry that out on each node that is left."
 	}
@@ -179,7 +180,7 @@ func (a *app) recoverForce(ctx context.Context, cfg replication.Config, f *recov
 // the only node that is left.
 func (a *app) recoverPlan(ctx context.Context, cfg replication.Config, f *recoverFlags) (*recovery.Plan, error) {
 	if f.plan != "" {
-		b, err := os.ReadFile(f.plan)
+		b, err := textfile.Read(f.plan)
 		if err != nil {
 			return nil, err
 		}

@@ -22,7 +22,7 @@ type app struct {
 
 // newRoot is the whole command line.
 func newRoot(io streams, env lookupEnv) *cobra.Command {
-	a := &app{io: io, env: env}
+	a := &app{io: streams{in: io.in, out: escapingWriter{io.out}, err: escapingWriter{io.err}}, env: env}
 	root := &cobra.Command{
 		Use:   "bucketdb",
 		Short: "An object store that is also a filesystem",
@@ -32,7 +32,8 @@ filesystem. Without a command it starts a node: "bucketdb" is "bucketdb server".
 Every long flag can be given with one dash too, as an environment variable
 (--log-level is BUCKETDB_LOG_LEVEL), and as a key in a file named by --config
 (YAML, TOML or JSON). The command line wins over the environment, the
-environment over the file.`,
+environment over the file, and the file over BUCKETDB_DEFAULT_LOG_LEVEL and its like,
+which service units and images set.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       buildVersion(),
@@ -71,6 +72,7 @@ environment over the file.`,
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
 	a.completeArguments(root)
+	useDecimal(root)
 	for _, c := range root.Commands() {
 		if c.Args != nil {
 			c.Args = asUsage(c.Args)

@@ -103,7 +103,7 @@ a second signal ends it at once. What was acknowledged is on disk either way.
 	}
 	f := c.Flags()
 	f.StringVar(&s.id, "id", bucketdb.DefaultNodeID, "`NAME` of this node, unique in its cluster")
-	f.StringVar(&s.api, "api", "127.0.0.1:9080", "listen for clients on this `ADDRESS`")
+	f.StringVar(&s.api, "api", defaultAPI, "listen for clients on this `ADDRESS`")
 	f.StringVar(&s.s3, "s3", "", "serve S3 on this `ADDRESS`, such as 127.0.0.1:9000; it always asks for credentials")
 	f.StringSliceVar(&s.s3Domains, "s3-domain", nil, "`NAME` below which buckets have host names of their own (BUCKET.NAME), besides localhost; several, separated by commas")
 	f.StringVar(&s.http, "http", "127.0.0.1:8080", "listen for other nodes on this `ADDRESS`; opened with -bootstrap, -join, or when it is given")

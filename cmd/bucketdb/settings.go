@@ -1,14 +1,15 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/spf13/viper"
 )
 
 // lookupEnv is os.LookupEnv.
@@ -21,81 +22,109 @@ func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// settle gives each flag that the command line left out its value from the
-// environment, or else from the config file. So the order is: flag, environment,
-// file, default.
+// settle gives each flag that the command line left out its value. The order is: flag,
+// environment, config file, BUCKETDB_DEFAULT_ variable, built-in default.
 func settle(cmd *cobra.Command, env lookupEnv) error {
 	set := cmd.Flags()
-	if err := fromEnv(set.Lookup("config"), set, env); err != nil {
+	config := set.Lookup("config") // a flag of the root: it is there
+	if err := fromEnv(config, set, env, envName(config.Name)); err != nil {
 		return err
 	}
-	path, _ := set.GetString("config") // a flag of the root: it is there
-	file, err := readFile(cmd.Root(), path)
+	if err := normaliseValue(config, env); err != nil {
+		return err
+	}
+	path := config.Value.String()
+	file, err := readConfig(path, flagNames(cmd.Root()))
 	if err != nil {
 		return err
 	}
 	set.VisitAll(func(f *pflag.Flag) {
-		if err != nil || f.Changed || f.Name == "help" || f.Name == "config" {
-			return
+		if err == nil && f.Name != "help" && f != config {
+			err = settleFlag(f, set, env, file, path)
 		}
-		if err = fromEnv(f, set, env); err != nil || f.Changed {
-			return
-		}
-		err = fromFile(f, set, file, path)
 	})
 	return err
 }
 
-func fromEnv(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv) error {
-	value, ok := env(envName(f.Name))
+func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[string]setting, path string) error {
+	if err := fromEnv(f, set, env, envName(f.Name)); err != nil {
+		return err
+	}
+	s, inFile := file[f.Name]
+	if inFile = inFile && !f.Changed; inFile {
+		if err := fromFile(f, set, s); err != nil {
+			return fmt.Errorf("%s: %s: %w", path, f.Name, err)
+		}
+	}
+	defaultName := envName("default-" + f.Name)
+	if err := fromEnv(f, set, env, defaultName); err != nil || !f.Changed {
+		return err
+	}
+	if err := normaliseValue(f, env); err != nil {
+		return err
+	}
+	if !inFile || f.Name != "storage" && f.Name != "metadata" {
+		return nil
+	}
+	// Earlier releases split a text at spaces, not at commas, and their unit and image overrode the
+	// file. A node must not start on empty directories because of that.
+	overridden, _ := env(defaultName)
+	former := []string{overridden}
+	if f.Name == "storage" && !s.list {
+		former = append(former, strings.Fields(s.values[0])...)
+	}
+	if i := slices.IndexFunc(former, holdsStore); i >= 0 && !slices.ContainsFunc(valuesOf(f), holdsStore) {
+		return fmt.Errorf("%s: %s: the node's data is in %q, not in %q: move it there, or name the directories that have it", path, f.Name, former[i], valuesOf(f))
+	}
+	return nil
+}
+
+// holdsStore reports whether a node has kept its chunks or its metadata in dir.
+func holdsStore(dir string) bool {
+	return dir != "" && slices.ContainsFunc([]string{"quarantine", "STORE.json"}, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil
+	})
+}
+
+func fromEnv(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, name string) error {
+	value, ok := env(name)
 	if !ok || value == "" || f.Changed {
 		return nil
 	}
 	if err := set.Set(f.Name, value); err != nil {
-		return fmt.Errorf("%s: %w", envName(f.Name), err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
 }
 
-func fromFile(f *pflag.Flag, set *pflag.FlagSet, file *viper.Viper, path string) error {
-	if file == nil || !file.IsSet(f.Name) {
+func fromFile(f *pflag.Flag, set *pflag.FlagSet, s setting) error {
+	list, takesList := f.Value.(pflag.SliceValue)
+	hasVariable := func(v string) bool {
+		return strings.HasPrefix(v, "$") || strings.Contains(v, ",$") || strings.Contains(v, "${")
+	}
+	switch {
+	case s.null && s.values[0] == "~" && isPath(f):
+		return errors.New(`~ alone is null in YAML: write "~" in quotes for the home directory, or remove the line`)
+	case s.null:
 		return nil
-	}
-	var err error
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		err = list.Replace(file.GetStringSlice(f.Name))
+	case s.list && !takesList:
+		return errors.New("it takes one value, not a list")
+	case isPath(f) && slices.ContainsFunc(s.values, hasVariable):
+		return errors.New("variables are not expanded in a config file: write the path in full, or begin it with ~")
+	case s.list && (isPath(f) || len(s.values) == 0): // an item is one path, even with a comma in it
 		f.Changed = true
-	} else {
-		err = set.Set(f.Name, file.GetString(f.Name))
+		return list.Replace(s.values)
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %s: %w", path, f.Name, err)
-	}
-	return nil
-}
-
-// readFile reads a config file whose keys are the long flags of all commands,
-// so that one file serves them all. A key that is no flag is an error: a
-// setting that does nothing misleads. "" is no file.
-func readFile(root *cobra.Command, path string) (*viper.Viper, error) {
-	if path == "" {
-		return nil, nil
-	}
-	if !slices.Contains([]string{".yaml", ".yml", ".toml", ".json"}, filepath.Ext(path)) {
-		return nil, fmt.Errorf("%s: a config file's name ends in .yaml, .toml or .json", path)
-	}
-	v := viper.New()
-	v.SetConfigFile(path)
-	if err := v.ReadInConfig(); err != nil {
-		return nil, fmt.Errorf("config file: %w", err)
-	}
-	known := flagNames(root)
-	for _, key := range v.AllKeys() {
-		if !slices.Contains(known, key) {
-			return nil, fmt.Errorf("%s: unknown setting %q; the settings are: %s", path, key, strings.Join(known, ", "))
+	for _, v := range s.values {
+		if takesList && strings.Contains(strings.TrimSpace(v), "\n") { // the flag would read the first line only
+			return errors.New("it has several lines: write a list, or separate the items by commas")
+		}
+		if err := set.Set(f.Name, v); err != nil {
+			return err
 		}
 	}
-	return v, nil
+	return nil
 }
 
 // flagNames lists the long flags of all commands, in order.

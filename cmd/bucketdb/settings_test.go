@@ -91,7 +91,7 @@ func TestBadSettings(t *testing.T) {
 		says       string
 	}{
 		{noEnv, "c.yaml", "idd: x\n", `unknown setting "idd"`},
-		{noEnv, "c.yaml", "id: {x: y}\n", `unknown setting "id.x"`},
+		{noEnv, "c.yaml", "id: {x: y}\n", "there are no sections"},
 		{noEnv, "c.ini", "id=x\n", "ends in .yaml, .toml or .json"},
 		{noEnv, "c.toml", "id = \n", "config file"},
 		{noEnv, "c.json", `{"partitions": "many"}`, "partitions"},
@@ -110,13 +110,14 @@ func TestBadSettings(t *testing.T) {
 func TestSize(t *testing.T) {
 	for text, want := range map[string]string{
 		"0": "0", "512": "512", "4194304": "4M", "4M": "4M", "4MiB": "4M", "4 mb": "4M", "5GB": "5G", "1T": "1T", "1536K": "1536K",
+		"1.5G": "1536M", "10Gi": "10G", ".5k": "512", "010M": "10M", "0.1K": "102", "1P": "1024T", "9223372036854775807": "9223372036854775807",
 	} {
 		var s size
 		if err := s.Set(text); err != nil || s.String() != want {
 			t.Errorf("%q is %s, %v; want %s", text, s.String(), err, want)
 		}
 	}
-	for _, text := range []string{"", "M", "-1", "1.5G", "4X", "4MM", "9223372036854775807K", "99999999999999999999"} {
+	for _, text := range []string{"", "M", "-1", "1.5", "1,5G", "1iB", "4X", "4MM", "9223372036854775807K", "99999999999999999999"} {
 		if err := new(size).Set(text); err == nil {
 			t.Errorf("%q passes", text)
 		}

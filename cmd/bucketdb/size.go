@@ -2,31 +2,34 @@ package main
 
 import (
 	"fmt"
-	"math"
+	"math/big"
+	"regexp"
 	"strconv"
 	"strings"
 )
 
-// size is a flag that counts bytes: 4194304, 4M, 4MiB and 4MB are the same.
-// Units are powers of 1024.
+// size is a flag that counts bytes: 4194304, 4M, 4Mi, 4MiB and 4MB are the same. Units are powers
+// of 1024. A fraction, as in 1.5G, is rounded down to whole bytes.
 type size int64
+
+var sizeSyntax = regexp.MustCompile(`^\+?([0-9]*\.?[0-9]+) *(?:([KMGTP])I?)?B?$`)
 
 // Set reads a size, as pflag.Value.
 func (s *size) Set(text string) error {
-	digits := strings.TrimRight(text, "kKmMgGtTiIbB ")
-	unit := strings.ToUpper(strings.TrimSpace(text[len(digits):]))
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 {
-		return fmt.Errorf("%q is not a size; write bytes, or a number with K, M, G or T", text)
+	m := sizeSyntax.FindStringSubmatch(strings.ToUpper(strings.TrimSpace(text)))
+	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+		return fmt.Errorf("%q is not a size; write whole bytes, or a number with K, M, G, T or P, such as 1.5G", text)
 	}
-	shift, ok := map[string]uint{
-		"": 0, "B": 0, "K": 10, "KB": 10, "KIB": 10, "M": 20, "MB": 20, "MIB": 20,
-		"G": 30, "GB": 30, "GIB": 30, "T": 40, "TB": 40, "TIB": 40,
-	}[unit]
-	if !ok || n > math.MaxInt64>>shift {
-		return fmt.Errorf("%q is not a size; write bytes, or a number with K, M, G or T", text)
+	whole, fraction, _ := strings.Cut(m[1], ".")
+	n, _ := new(big.Int).SetString(whole+fraction, 10) // digits only
+	if m[2] != "" {
+		n.Lsh(n, 10*uint(1+strings.Index("KMGTP", m[2])))
 	}
-	*s = size(n << shift)
+	n.Quo(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(fraction))), nil))
+	if !n.IsInt64() {
+		return fmt.Errorf("%q is too large a size", text)
+	}
+	*s = size(n.Int64())
 	return nil
 }
 

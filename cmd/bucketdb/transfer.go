@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"io/fs"
 	"mime"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Sizes of multipart uploads: a file larger than multipartFrom goes up in parts,
@@ -110,10 +112,13 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 		return err
 	}
 	defer r.Close()
+	if err := requireRegular(ctx, cp.client, from, r.Length); err != nil {
+		return err
+	}
 	if size < 0 {
 		cp.progress.expect(r.Length)
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
@@ -140,6 +145,23 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 		return err
 	}
 	return os.Rename(tmp.Name(), path)
+}
+
+// requireRegular refuses a symlink, device or FIFO, whose body is empty.
+func requireRegular(ctx context.Context, client *api.Client, at location, length int64) error {
+	if length != 0 {
+		return nil
+	}
+	n, err := client.Attributes(ctx, at.bucket, at.key)
+	if err == nil && n.Type != object.TypeRegular {
+		kind, _ := api.Type(n.Type).MarshalText() // it was decoded from this
+		return errNotRegular(at.String(), string(kind))
+	}
+	return err
+}
+
+func errNotRegular(name, kind string) error {
+	return advise(fmt.Errorf("%s is no regular file (%s)", name, kind), "cp moves objects; copy trees with links and devices through the mount, with cp -a.")
 }
 
 func writeInto(path string, r io.Reader) error {

@@ -75,12 +75,12 @@ func (a *app) userListCommand() *cobra.Command {
 			for _, u := range list.Users {
 				var keys, grants []string
 				for _, k := range u.Keys {
-					keys = append(keys, k.ID)
+					keys = append(keys, quoteName(k.ID))
 				}
 				for _, g := range u.Grants {
-					grants = append(grants, string(g.Bucket)+":"+g.Role)
+					grants = append(grants, quoteName(g.Bucket)+":"+g.Role)
 				}
-				fmt.Fprintf(w, "%s\t%s\t%s\n", u.Name, orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")))
+				fmt.Fprintf(w, "%s\t%s\t%s\n", quoteName(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")))
 			}
 			return w.Flush()
 		})

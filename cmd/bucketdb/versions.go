@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func (a *app) versioningCommand() *cobra.Command {
@@ -32,24 +34,54 @@ func (a *app) versionsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			found := at.key == "" // an empty bucket is no error
 			for o := (api.ListOptions{Prefix: at.key}); ; {
 				page, err := client.Versions(ctx, at.bucket, o)
 				if err != nil {
 					return err
 				}
 				for _, v := range page.Versions {
+					found = true
 					if err := a.printVersion(v, asJSON); err != nil {
 						return err
 					}
 				}
 				if o.Cursor = page.Cursor; o.Cursor == "" {
-					return nil
+					break
 				}
 			}
+			if !found {
+				return errNoMatch(at)
+			}
+			return nil
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print a line of JSON for each")
 	return c
+}
+
+// removeVersions deletes all versions and delete markers of a bucket.
+func removeVersions(ctx context.Context, client *api.Client, bucket string) error {
+	for {
+		page, err := client.Versions(ctx, bucket, api.ListOptions{})
+		for err == nil && len(page.Versions) == 0 && page.Cursor != "" {
+			page, err = client.Versions(ctx, bucket, api.ListOptions{Cursor: page.Cursor})
+		}
+		if err != nil {
+			return err
+		}
+		removed := false
+		for _, v := range slices.Backward(page.Versions) { // oldest first, so that none becomes current again
+			err := client.DeleteVersion(ctx, bucket, string(v.Object.Key), v.ID)
+			if err != nil && !object.IsKind(err, object.KindNotFound) {
+				return err
+			}
+			removed = removed || err == nil
+		}
+		if !removed {
+			return nil
+		}
+	}
 }
 
 func (a *app) printVersion(v api.Version, asJSON bool) error {
@@ -63,7 +95,7 @@ func (a *app) printVersion(v api.Version, asJSON bool) error {
 	if v.Latest {
 		latest = "*"
 	}
-	_, err := fmt.Fprintf(a.io.out, "%s  %14s  %-17s%1s  %s\n", v.Object.Modified.Local().Format(time.DateTime), size, v.ID, latest, v.Object.Key)
+	_, err := fmt.Fprintf(a.io.out, "%s  %14s  %-17s%1s  %s\n", v.Object.Modified.Local().Format(time.DateTime), size, v.ID, latest, quoteName(v.Object.Key))
 	return err
 }
 

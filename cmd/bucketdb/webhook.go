@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"os"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -72,8 +73,12 @@ func wordIn(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	b, err := os.ReadFile(path)
-	return strings.TrimSpace(string(b)), err
+	b, err := textfile.Read(path)
+	word := strings.TrimSpace(string(b))
+	if err == nil && word == "" {
+		err = fmt.Errorf("%s is empty", path)
+	}
+	return word, err
 }
 
 func describeWebhook(h *api.Webhook) [][2]string {

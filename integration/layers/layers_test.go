@@ -66,6 +66,7 @@ var floors = map[string]int{
 	"examples/s3":           11,
 
 	"internal/isolate":              0,
+	"internal/textfile":             0,
 	"internal/lifecycle":            7,
 	"internal/strictjson":           0,
 	"internal/testrand":             0,

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -40,7 +41,7 @@ func NewKey(now time.Time) string {
 // left out. KindInvalid says which line is wrong, and never shows it.
 func Parse(text []byte) (keys []Key, err error) {
 	seen := map[string]bool{}
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(string(textfile.Decode(text)), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

@@ -16,48 +16,6 @@ import (
 // Credentials are an access key and its secret.
 type Credentials struct{ AccessKey, SecretKey string }
 
-// The names in a file of credentials.
-const (
-	accessName = "access_key"
-	secretName = "secret_key"
-)
-
-// Text is the file that ParseCredentials reads.
-func (c Credentials) Text() string {
-	return accessName + " = " + c.AccessKey + "\n" + secretName + " = " + c.SecretKey + "\n"
-}
-
-// ParseCredentials reads a file of credentials: "access_key = …" and "secret_key = …", a line each.
-// Empty lines and those that begin with # are for people.
-func ParseCredentials(text string) (c Credentials, err error) {
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		name, value, ok := strings.Cut(line, "=")
-		field := &c.AccessKey
-		switch strings.TrimSpace(name) {
-		case accessName:
-		case secretName:
-			field = &c.SecretKey
-		default:
-			ok = false
-		}
-		if !ok || *field != "" {
-			return Credentials{}, badCredentials() // the line may be a secret: it is not shown
-		}
-		*field = strings.TrimSpace(value)
-	}
-	if c.AccessKey == "" || c.SecretKey == "" {
-		return Credentials{}, badCredentials()
-	}
-	return c, nil
-}
-
-func badCredentials() error {
-	return object.Errorf(object.KindInvalid, "a file of credentials has two lines, \"%s = …\" and \"%s = …\"", accessName, secretName)
-}
-
 // Tokens are "bdt1.KEY.EXPIRY.MAC": EXPIRY in Unix seconds, MAC an HMAC-SHA256 under the key's secret
 // over all before it. So a token is made without asking anybody, and ends with its key.
 const tokenPrefix = "bdt1."

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,7 +36,7 @@ type stamp struct {
 func OpenCertificate(cert, key string, logger *slog.Logger) (*Certificate, error) {
 	c := &Certificate{cert: cert, key: key, log: logger}
 	c.seen, c.looked = c.stamps(), time.Now()
-	pair, err := tls.LoadX509KeyPair(cert, key)
+	pair, err := textfile.KeyPair(cert, key)
 	if err != nil {
 		return nil, object.Errorf(object.KindInvalid, "the TLS certificate %s and its key %s cannot be used: %w", cert, key, err)
 	}
@@ -61,7 +62,7 @@ func (c *Certificate) current(now time.Time) *tls.Certificate {
 	if seen == c.seen {
 		return c.pair
 	}
-	pair, err := tls.LoadX509KeyPair(c.cert, c.key)
+	pair, err := textfile.KeyPair(c.cert, c.key)
 	if err != nil {
 		c.log.Warn("the TLS certificate has changed and cannot be used yet; the one from before stays", "cert", c.cert, "error", err)
 		return c.pair

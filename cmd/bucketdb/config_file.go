@@ -1,0 +1,212 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+	"github.com/pelletier/go-toml/v2/unstable"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
+)
+
+// setting is one key of a config file. Values keep the text that was typed, so that the flag
+// parses them as it would on the command line: "id: 01" is not the number 1.
+type setting struct {
+	name   string
+	values []string // one, unless list is set
+	list   bool
+	null   bool
+}
+
+// readConfig reads a config file whose keys are among known. Any other key is an error: a setting
+// that does nothing misleads. "" is no file.
+func readConfig(path string, known []string) (map[string]setting, error) {
+	if path == "" {
+		return nil, nil
+	}
+	parse := configParser(filepath.Ext(path))
+	if parse == nil {
+		return nil, fmt.Errorf("%s: a config file's name ends in .yaml, .toml or .json", path)
+	}
+	text, err := textfile.Read(path)
+	if err != nil {
+		return nil, fmt.Errorf("config file: %w", err)
+	}
+	list, err := parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("config file %s: %w", path, err)
+	}
+	settings := map[string]setting{}
+	for _, s := range list {
+		name := strings.ToLower(s.name)
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("%s: unknown setting %q; the settings are: %s", path, s.name, strings.Join(known, ", "))
+		}
+		if _, twice := settings[name]; twice {
+			return nil, fmt.Errorf("%s: %s is set twice", path, name)
+		}
+		settings[name] = s
+	}
+	return settings, nil
+}
+
+func configParser(extension string) func([]byte) ([]setting, error) {
+	switch strings.ToLower(extension) {
+	case ".yaml", ".yml":
+		return parseYAML
+	case ".toml":
+		return parseTOML
+	case ".json":
+		return parseJSON
+	}
+	return nil
+}
+
+func errNested(name string) error {
+	return fmt.Errorf("%s: a setting is a value or a list of values; there are no sections", name)
+}
+
+func parseYAML(text []byte) (settings []setting, err error) {
+	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var doc yaml.Node
+		if err := d.Decode(&doc); errors.Is(err, io.EOF) {
+			return settings, nil
+		} else if err != nil {
+			return nil, err
+		}
+		root := doc.Content[0]
+		if root.Kind != yaml.MappingNode && root.ShortTag() != "!!null" {
+			return nil, fmt.Errorf(`line %d: write settings as "name: value", with a space after the colon`, root.Line)
+		}
+		for pair := range slices.Chunk(root.Content, 2) {
+			s, err := yamlSetting(pair[0].Value, pair[len(pair)-1])
+			if err != nil {
+				return nil, err
+			}
+			settings = append(settings, s)
+		}
+	}
+}
+
+func yamlSetting(name string, value *yaml.Node) (setting, error) {
+	resolve := func(n *yaml.Node) *yaml.Node {
+		if n.Kind == yaml.AliasNode {
+			return n.Alias
+		}
+		return n
+	}
+	value = resolve(value)
+	s := setting{name: name, list: value.Kind == yaml.SequenceNode, null: value.ShortTag() == "!!null"}
+	items := []*yaml.Node{value}
+	if s.list {
+		items = value.Content
+	}
+	for _, item := range items {
+		if item = resolve(item); item.Kind != yaml.ScalarNode {
+			return s, errNested(name)
+		}
+		if s.list && item.ShortTag() == "!!null" {
+			return s, fmt.Errorf("%s: the list has an empty item in line %d", name, item.Line)
+		}
+		s.values = append(s.values, item.Value)
+	}
+	return s, nil
+}
+
+func parseTOML(text []byte) (settings []setting, err error) {
+	if err := toml.Unmarshal(text, &struct{}{}); err != nil { // the parser below does not say where
+		if bad, ok := errors.AsType[*toml.DecodeError](err); ok {
+			line, _ := bad.Position()
+			err = fmt.Errorf("line %d: %w", line, err)
+		}
+		return nil, err
+	}
+	var p unstable.Parser
+	for p.Reset(text); p.NextExpression(); {
+		e := p.Expression()
+		key := e.Key()
+		key.Next()
+		s := setting{name: string(key.Node().Data)}
+		if e.Kind != unstable.KeyValue || key.Next() {
+			return nil, errNested(s.name)
+		}
+		items := []*unstable.Node{e.Value()}
+		if s.list = e.Value().Kind == unstable.Array; s.list {
+			items = nil
+			for it := e.Value().Children(); it.Next(); {
+				items = append(items, it.Node())
+			}
+		}
+		for _, item := range items {
+			if item.Kind == unstable.Array || item.Kind == unstable.InlineTable {
+				return nil, errNested(s.name)
+			}
+			s.values = append(s.values, string(item.Data))
+		}
+		settings = append(settings, s)
+	}
+	return settings, p.Error()
+}
+
+func parseJSON(text []byte) (settings []setting, err error) {
+	if err := json.Unmarshal(text, new(json.RawMessage)); err != nil {
+		if bad, ok := errors.AsType[*json.SyntaxError](err); ok {
+			err = fmt.Errorf("line %d: %w", 1+bytes.Count(text[:bad.Offset], []byte("\n")), err)
+		}
+		return nil, err
+	}
+	d := json.NewDecoder(bytes.NewReader(text)) // by tokens: a map would hide a key that is set twice
+	if open, err := d.Token(); err != nil || open != json.Delim('{') {
+		return nil, errors.New(`write settings as one object: {"name": "value"}`)
+	}
+	for d.More() {
+		name, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return nil, err
+		}
+		s, err := jsonSetting(fmt.Sprint(name), value)
+		if err != nil {
+			return nil, err
+		}
+		settings = append(settings, s)
+	}
+	return settings, nil
+}
+
+func jsonSetting(name string, value json.RawMessage) (setting, error) {
+	s := setting{name: name, list: value[0] == '[', null: value[0] == 'n'}
+	items := []json.RawMessage{value}
+	if s.list {
+		items = nil
+		if err := json.Unmarshal(value, &items); err != nil {
+			return s, err
+		}
+	}
+	for _, item := range items {
+		text := string(item)
+		switch {
+		case item[0] == '[' || item[0] == '{':
+			return s, errNested(name)
+		case item[0] == 'n' && s.list:
+			return s, fmt.Errorf("%s: the list has a null in it", name)
+		case item[0] == '"':
+			if err := json.Unmarshal(item, &text); err != nil {
+				return s, err
+			}
+		}
+		s.values = append(s.values, text)
+	}
+	return s, nil
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestFileMeansWhatFlagsMean(t *testing.T) {
+	t.Parallel()
+	env := envOf(map[string]string{"HOME": "/home/ana", "BUCKETDB_DEFAULT_METADATA": "/unit"})
+	for _, c := range []struct {
+		file, text, flag string
+		want             []string
+	}{
+		{"c.yaml", `storage: "My Data"`, "storage", []string{"My Data"}},
+		{"c.yaml", "storage: d1, d2", "storage", []string{"d1", "d2"}},
+		{"c.yaml", `storage: ["a,b", ~/c]`, "storage", []string{"a,b", "/home/ana/c"}},
+		{"c.yaml", "join:\n- a:1,b:2\n- c:3", "join", []string{"a:1", "b:2", "c:3"}},
+		{"c.yaml", "audit-log: ~/log", "audit-log", []string{"/home/ana/log"}},
+		{"c.yaml", "id: 01", "id", []string{"01"}},
+		{"c.yaml", "zone: 2026-01-01", "zone", []string{"2026-01-01"}},
+		{"c.yaml", "partitions: 010", "partitions", []string{"10"}},
+		{"c.yaml", "zone: &z a\n---\nid: b", "id", []string{"b"}},
+		{"c.yaml", "id:\n# nothing", "id", []string{"n1"}},
+		{"c.yaml", "", "metadata", []string{"/unit"}},
+		{"c.yaml", "metadata: /file", "metadata", []string{"/file"}},
+		{"c.toml", "\ufeffid = 1.10", "id", []string{"1.10"}},
+		{"c.toml", "require-auth = true", "require-auth", []string{"true"}},
+		{"c.toml", "storage = [ # disks\n'a', # one\n\"b\"]", "storage", []string{"a", "b"}},
+		{"c.json", "\ufeff" + `{"id": 1.10}`, "id", []string{"1.10"}},
+		{"c.JSON", `{"storage": "a,b"}`, "storage", []string{"a", "b"}},
+	} {
+		cmd, err := settled(t, env, "--config", write(t, c.file, c.text))
+		if got := valuesOf(cmd.Flags().Lookup(c.flag)); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s %q: %s is %q, %v; want %q", c.file, c.text, c.flag, got, err, c.want)
+		}
+	}
+	cmd, err := settled(t, env, "--storage=~/a,~/b")
+	if got := valuesOf(cmd.Flags().Lookup("storage")); err != nil || !slices.Equal(got, []string{"/home/ana/a", "/home/ana/b"}) {
+		t.Errorf("on the command line: %q, %v", got, err)
+	}
+}
+
+func TestAmbiguousSettingsAreRefused(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeTree(t, dir, map[string]string{"d1/quarantine/": "", "unit/STORE.json": "", "spaced /": ""})
+	env := envOf(map[string]string{"BUCKETDB_DEFAULT_METADATA": filepath.Join(dir, "unit")})
+	for _, c := range []struct{ file, text, says string }{
+		{"c.yaml", "audit-log: [a, b]", "audit-log: it takes one value"},
+		{"c.json", `{"audit-log": []}`, "audit-log: it takes one value"},
+		{"c.yaml", "id: a\nID: b", "id is set twice"},
+		{"c.json", `{"id": "a", "id": "b"}`, "id is set twice"},
+		{"c.json", "{\n\"id\": \"a\",\n}", "line 3"},
+		{"c.toml", "[server]\nid = 'a'", "no sections"},
+		{"c.yaml", "id:a", "a space after the colon"},
+		{"c.yaml", "storage: |\n  a\n  b", "several lines"},
+		{"c.yaml", "storage: $HOME/data", "not expanded"},
+		{"c.yaml", "storage: ~", "null in YAML"},
+		{"c.yaml", "storage: ~/data", "HOME is not set"},
+		// What an earlier release made of these holds data.
+		{"c.yaml", "storage: " + dir + "/d1 " + dir + "/d2", "the node's data is in"},
+		{"c.yaml", "metadata: " + dir + "/new", "the node's data is in"},
+		{"c.yaml", `storage: ["` + dir + `/spaced "]`, "exists too"},
+	} {
+		if _, err := settled(t, env, "--config", write(t, c.file, c.text)); err == nil || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s %q: %v; want in it: %s", c.file, c.text, err, c.says)
+		}
+	}
+}
+
+func FuzzConfigFile(f *testing.F) {
+	for _, s := range []string{"", "---", "id: &a [*a]", "a: b\n? [c]\n: d", `id = ["a", 1]`, "a.b = 1", `{"id": [null, 1]}`, "[", "null"} {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		for _, extension := range []string{".yaml", ".toml", ".json"} {
+			settings, _ := configParser(extension)(text)
+			for _, s := range settings {
+				if !s.list && len(s.values) != 1 {
+					t.Errorf("%s: %+v", extension, s)
+				}
+			}
+		}
+	})
+}

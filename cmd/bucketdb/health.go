@@ -1,0 +1,186 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+const healthTimeout = 5 * time.Second
+
+// healthFlags are the settings of health.
+type healthFlags struct {
+	wait        time.Duration
+	local       bool
+	api, marker string
+	nodes       int
+}
+
+// healthCommand asks whether the nodes serve.
+func (a *app) healthCommand() *cobra.Command {
+	var h healthFlags
+	c := &cobra.Command{
+		Use:   "health",
+		Short: "Ask the nodes whether they are ready to serve",
+		Long: `Ask the nodes named by --endpoint whether they are ready to serve. The exit code is 0 when all
+are: a health check for scripts and containers.
+
+A new cluster serves before it can lose a node. --nodes also requires that many nodes to be ready
+and the health in 'bucketdb cluster status' to be good; that takes credentials if the nodes do.
+
+  bucketdb health --nodes 3 --wait 1m`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.health(c.Context(), h) },
+	}
+	a.endpointFlag(c)
+	f := c.Flags()
+	f.DurationVar(&h.wait, "wait", 0, "wait up to this `TIME` (10s, 1m) for them")
+	f.BoolVar(&h.local, "local", false, "ask the node at --api on this machine instead, with TLS if it speaks that; its certificate is not verified")
+	f.StringVar(&h.api, "api", defaultAPI, "`ADDRESS` on which the node listens, for --local")
+	f.IntVar(&h.nodes, "nodes", 0, "also require this `NUMBER` of ready nodes, and good health of the cluster")
+	f.StringVar(&h.marker, "formed-file", "", "create this `FILE` when --nodes is met, and ignore --nodes while it exists")
+	return c
+}
+
+func (a *app) health(ctx context.Context, h healthFlags) error {
+	if h.nodes < 0 || h.marker != "" && h.nodes == 0 {
+		return usagef("bucketdb health", "--nodes takes a number of 1 or more, and --formed-file needs it")
+	}
+	if _, err := os.Stat(h.marker); err == nil {
+		h.nodes = 0
+	}
+	deadline := time.Now().Add(h.wait)
+	o := api.ClientOptions{AnswerTimeout: healthTimeout, Retries: -1}
+	if h.local {
+		address, err := localAddress(h.api)
+		if err != nil {
+			return err
+		}
+		// The certificate is for the names that clients use, and the address is this machine's own.
+		unverified := &tls.Config{InsecureSkipVerify: true}
+		o.HTTPClient = &http.Client{Timeout: healthTimeout, Transport: &http.Transport{TLSClientConfig: unverified, DisableKeepAlives: true}}
+		err = poll(ctx, deadline, func() error {
+			scheme, err := schemeAt(ctx, address, unverified)
+			a.endpoints = []string{scheme + "://" + address}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	client, err := a.client(o)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for i, e := range a.endpoints {
+		if err := poll(ctx, deadline, func() error { return client.Health(ctx, i) }); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(a.io.out, "%s is ready\n", e); err != nil {
+			return err
+		}
+	}
+	if h.nodes == 0 {
+		return nil
+	}
+	if err := poll(ctx, deadline, func() error { return checkFormed(ctx, client, h.nodes) }); err != nil {
+		return err
+	}
+	if h.marker != "" {
+		if err := os.WriteFile(h.marker, nil, 0o644); err != nil {
+			return err
+		}
+	}
+	_, err = fmt.Fprintln(a.io.out, "the cluster's health is good")
+	return err
+}
+
+// checkFormed says what keeps a cluster from having so many ready nodes and good health.
+func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
+	s, err := client.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	ready := 0
+	for _, n := range s.Nodes {
+		if n.Reachable && n.Ready {
+			ready++
+		}
+	}
+	switch health := healthText(s.Progress); {
+	case s.Old:
+		return fmt.Errorf("the control group does not answer node %s", s.Node)
+	case ready < nodes:
+		return fmt.Errorf("%d of %d nodes are ready", ready, nodes)
+	case health != "good":
+		return fmt.Errorf("the cluster's health is not good: %s", health)
+	case !s.Progress.Planned:
+		return fmt.Errorf("the placement on %d nodes is still being planned", ready)
+	}
+	return nil
+}
+
+// localAddress is where this machine reaches a node that listens on address.
+func localAddress(address string) (string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return "", usagef("bucketdb health", "--api: %v", err)
+	}
+	if net.ParseIP(host).IsUnspecified() {
+		host = ""
+	}
+	host = cmp.Or(host, "127.0.0.1")
+	own, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return "", usagef("bucketdb health", "--local needs an address of this machine as --api: %v", err)
+	}
+	return net.JoinHostPort(host, port), own.Close()
+}
+
+// schemeAt finds out whether the server at address speaks TLS.
+func schemeAt(ctx context.Context, address string, config *tls.Config) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	if tls.Client(conn, config).HandshakeContext(ctx) != nil {
+		return "http", ctx.Err()
+	}
+	return "https", nil
+}
+
+// poll calls try until it succeeds or the deadline has passed, and at least once.
+func poll(ctx context.Context, deadline time.Time, try func() error) error {
+	for pause := 50 * time.Millisecond; ; pause = min(pause+10*time.Millisecond, 250*time.Millisecond) {
+		err := try()
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+		if err := sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// sleep waits for d, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,267 @@
+package main
+
+import (
+	"context"
+	"crypto/md5" // it is S3's ETag
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// attrIncomplete marks an object that was imported without something that belongs to it, so that
+// the next run does not take it for done.
+const attrIncomplete = "user.bucketdb.import-incomplete"
+
+// imported is the result for one object.
+type imported struct {
+	copied bool     // false: it was here already
+	lacks  []string // what belongs to it and is not here
+}
+
+var errNewerHere = errors.New("it is newer here, and was left alone")
+
+// sync copies one object unless it is here already.
+func (im *importer) sync(ctx context.Context, there types.Object) (imported, error) {
+	key, size := *there.Key, aws.ToInt64(there.Size)
+	isDir := strings.HasSuffix(key, "/")
+	if isDir && size > 0 {
+		return imported{}, fmt.Errorf("it has %d bytes, but a key that ends in / is a directory here", size)
+	}
+	have, err := im.to.Attributes(ctx, im.target, key)
+	switch {
+	case object.IsKind(err, object.KindNotFound):
+		return im.copy(ctx, there, api.Conditions{IfNoneMatch: []string{"*"}}, "")
+	case err != nil:
+		return imported{}, err
+	case isDir && have.Implicit:
+		return im.copy(ctx, there, api.Conditions{}, "")
+	case isDir:
+		return imported{}, nil
+	}
+	modified, lacked := aws.ToTime(there.LastModified).UnixNano(), string(have.Xattrs[attrIncomplete])
+	same := have.Mtime >= modified && have.Size == size && have.ETag() == etagOf(there)
+	switch {
+	case same && lacked == "":
+		return imported{}, nil
+	case !same && have.Mtime > modified:
+		return imported{}, errNewerHere
+	case !same:
+		lacked = ""
+	}
+	return im.copy(ctx, there, api.Conditions{IfMatch: []string{have.ETag()}}, lacked)
+}
+
+func etagOf(o types.Object) string { return strings.Trim(aws.ToString(o.ETag), `"`) }
+
+// copy copies one object, which appears whole. lacked is the attrIncomplete of an earlier copy of
+// the same content, which stays if no more can be brought now.
+func (im *importer) copy(ctx context.Context, there types.Object, cond api.Conditions, lacked string) (imported, error) {
+	key, size := *there.Key, aws.ToInt64(there.Size)
+	if strings.HasSuffix(key, "/") { // some stores list directories that cannot be fetched
+		_, err := im.to.Put(ctx, im.target, key, nil, api.PutOptions{Mtime: aws.ToTime(there.LastModified)})
+		return imported{copied: true}, err
+	}
+	got, err := im.get(ctx, there, 0, min(size, im.inOne))
+	if err != nil {
+		return imported{}, err
+	}
+	defer got.Body.Close()
+	o, lacks, err := im.describe(ctx, there, got)
+	if err != nil {
+		return imported{}, err
+	}
+	if len(lacks.kinds) > 0 {
+		mark := strings.Join(lacks.kinds, ",")
+		if mark == lacked {
+			return imported{lacks: lacks.reasons}, nil
+		}
+		o.Xattrs = append(o.Xattrs, api.Xattr{Name: attrIncomplete, Value: []byte(mark)})
+	}
+	im.progress.expect(size)
+	body := &whole{r: io.TeeReader(got.Body, im.progress), left: size}
+	if !im.noMD5 && isMD5(o.ETag, got) {
+		body.want, body.sum = o.ETag, md5.New()
+	}
+	switch {
+	case size > im.inOne:
+		err = im.parts(ctx, there, body, got, o, cond)
+	case size == 0:
+		o.Cond = cond
+		_, err = im.to.Put(ctx, im.target, key, nil, o)
+	default:
+		o.Size, o.Cond = size, cond
+		_, err = im.to.Put(ctx, im.target, key, body, o)
+	}
+	return imported{copied: true, lacks: lacks.reasons}, err
+}
+
+// get fetches n bytes of the object that was listed.
+func (im *importer) get(ctx context.Context, there types.Object, at, n int64) (*s3.GetObjectOutput, error) {
+	in := &s3.GetObjectInput{Bucket: &im.from.bucket, Key: there.Key, IfMatch: there.ETag, ChecksumMode: types.ChecksumModeEnabled}
+	if n < aws.ToInt64(there.Size) {
+		in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", at, at+n-1))
+	}
+	got, err := request(ctx, im.from, im.from.client.GetObject, in)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case got.ContentLength != nil && *got.ContentLength >= 0 && *got.ContentLength != n:
+		err = fmt.Errorf("the source sends %d bytes where its listing promises %d", *got.ContentLength, n)
+	case got.ETag != nil && there.ETag != nil && strings.Trim(strings.TrimPrefix(*got.ETag, "W/"), `"`) != etagOf(there):
+		err = errors.New("it changed at the source after it was listed")
+	default:
+		return got, nil
+	}
+	got.Body.Close()
+	return nil, err
+}
+
+// isMD5 reports whether an ETag has to be the MD5 of the content, as far as the source lets on.
+func isMD5(etag string, got *s3.GetObjectOutput) bool {
+	sum, err := hex.DecodeString(etag)
+	checked, _ := s3.GetChecksumValidationMetadata(got.ResultMetadata)
+	return err == nil && len(sum) == md5.Size &&
+		(got.ServerSideEncryption == "" || got.ServerSideEncryption == types.ServerSideEncryptionAes256) &&
+		got.SSECustomerAlgorithm == nil && got.StorageClass != types.StorageClassExpressOnezone &&
+		len(checked.AlgorithmsUsed) == 0 // the SDK verifies a checksum that does not need guessing
+}
+
+// omissions are the parts of an object that cannot be brought.
+type omissions struct{ kinds, reasons []string }
+
+func (o *omissions) add(kind, format string, args ...any) {
+	o.kinds, o.reasons = append(o.kinds, kind), append(o.reasons, fmt.Sprintf(format, args...))
+}
+
+// describe is what goes with an object: here S3's headers and tags are two of its attributes.
+func (im *importer) describe(ctx context.Context, there types.Object, got *s3.GetObjectOutput) (o api.PutOptions, lacks omissions, err error) {
+	o = api.PutOptions{ContentType: aws.ToString(got.ContentType), Meta: got.Metadata, Mtime: aws.ToTime(there.LastModified), ETag: etagOf(there)}
+	headers := map[string]string{}
+	for name, v := range map[string]*string{"Cache-Control": got.CacheControl, "Content-Disposition": got.ContentDisposition, "Content-Encoding": got.ContentEncoding,
+		"Content-Language": got.ContentLanguage, "Expires": got.ExpiresString, "X-Amz-Website-Redirect-Location": got.WebsiteRedirectLocation} {
+		if aws.ToString(v) != "" {
+			headers[name] = *v
+		}
+	}
+	if len(headers) > 0 {
+		raw, err := json.Marshal(map[string]map[string]string{"headers": headers})
+		if err != nil {
+			return o, lacks, err
+		}
+		o.Xattrs = append(o.Xattrs, api.Xattr{Name: "trusted.bucketdb.s3", Value: raw})
+	}
+	if n := aws.ToInt32(got.MissingMeta); n > 0 {
+		lacks.add("metadata", "%d metadata entries that the source cannot send as headers", n)
+	}
+	if !im.noTags {
+		tags, err := im.from.tags(ctx, *there.Key, got)
+		if err == nil {
+			err = object.CheckTags([]byte(tags.Encode()))
+		}
+		switch {
+		case errors.Is(err, errSourceDown):
+			return o, lacks, err
+		case err != nil:
+			lacks.add("tags", "its tags (--no-tags does without): %v", err)
+		case len(tags) > 0:
+			o.Xattrs = append(o.Xattrs, api.Xattr{Name: object.XattrTags, Value: []byte(tags.Encode())})
+		}
+	}
+	if !im.noLocks {
+		switch lock, err := im.from.lock(ctx, *there.Key, got, im.askLocks); {
+		case errors.Is(err, errSourceDown):
+			return o, lacks, err
+		case err != nil:
+			lacks.add("lock", "its retention and legal hold, if it has any (--no-locks does without): %v", err)
+		case lock != "":
+			lacks.add("lock", "its %s, which import cannot set (--no-locks does without)", lock)
+		}
+	}
+	return o, lacks, nil
+}
+
+// parts copies an object that is too large for one body: all is the whole of it, which is not read.
+func (im *importer) parts(ctx context.Context, there types.Object, all *whole, first *s3.GetObjectOutput, o api.PutOptions, cond api.Conditions) (err error) {
+	key := *there.Key
+	up, err := im.to.CreateUpload(ctx, im.target, key, o)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
+			defer cancel()
+			_ = im.to.AbortUpload(ctx, im.target, key, up.ID) // the first error is the one to tell
+		}
+	}()
+	var done []api.Part
+	for at := int64(0); at < all.left; at += im.inOne {
+		n := min(im.inOne, all.left-at)
+		got := first
+		if at > 0 {
+			if got, err = im.get(ctx, there, at, n); err != nil {
+				return err
+			}
+		}
+		body := &whole{r: io.TeeReader(got.Body, im.progress), left: n, sum: all.sum}
+		if at+n == all.left {
+			body.want = all.want // the MD5 is of all parts: the last one is not taken if it is wrong
+		}
+		p, err := im.to.PutPart(ctx, im.target, key, up.ID, len(done)+1, body, n)
+		got.Body.Close()
+		if err != nil {
+			return err
+		}
+		done = append(done, p)
+	}
+	obj, err := im.to.CompleteUpload(ctx, im.target, key, up.ID, done, cond)
+	if err != nil {
+		return err
+	}
+	at := o.Mtime.UnixNano()
+	_, err = im.to.SetAttr(ctx, object.InodeID(obj.Inode), api.SetAttr{Mtime: &at})
+	return err
+}
+
+// whole is a body of a known length, whose end comes only when its MD5 is right, where that is known.
+type whole struct {
+	r    io.Reader
+	left int64
+	want string
+	sum  hash.Hash
+}
+
+func (w *whole) Read(b []byte) (int, error) {
+	if w.left == 0 {
+		return 0, io.EOF
+	}
+	n, err := w.r.Read(b[:min(int64(len(b)), w.left)])
+	w.left -= int64(n)
+	if w.sum != nil {
+		w.sum.Write(b[:n])
+	}
+	if w.left == 0 && err == nil { // the SDK compares checksums at the end of the body
+		if _, err = io.ReadFull(w.r, make([]byte, 1)); err == nil {
+			return 0, errors.New("the source sends more bytes than its listing promises")
+		}
+	}
+	switch {
+	case err != nil && (err != io.EOF || w.left > 0):
+		return 0, fmt.Errorf("the other store's answer broke off: %w", err)
+	case w.left == 0 && w.want != "" && !strings.EqualFold(hex.EncodeToString(w.sum.Sum(nil)), w.want):
+		return 0, fmt.Errorf("what came has another MD5 than the other store's ETag %s; if its ETags are not MD5 sums, give --no-md5", w.want)
+	}
+	return n, nil
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/logging"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+	"golang.org/x/time/rate"
+)
+
+const (
+	firstPause   = 100 * time.Millisecond
+	longestPause = 10 * time.Second
+	// sourceTries bounds the attempts after a failure that does not say "later", such as a 500.
+	sourceTries = 4
+)
+
+// importSource is the bucket that an import copies from. It is safe for concurrent use.
+type importSource struct {
+	client   *s3.Client
+	bucket   string
+	retryFor time.Duration
+	log      *slog.Logger
+	notice   rate.Sometimes
+	served   atomic.Int64 // requests that succeeded
+}
+
+// openSource finds the endpoint, region and credentials of the source as AWS's tools do.
+func (a *app) openSource(ctx context.Context, f *importFlags, bucket string) (*importSource, error) {
+	logger, err := a.logger(a.io.err)
+	if err != nil {
+		return nil, err
+	}
+	options := []func(*config.LoadOptions) error{
+		config.WithRegion(f.region), config.WithSharedConfigProfile(f.profile), config.WithLogger(logging.Nop{}),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTime })),
+	}
+	key, _ := a.env("AWS_ACCESS_KEY_ID")
+	secret, _ := a.env("AWS_SECRET_ACCESS_KEY")
+	token, _ := a.env("AWS_SESSION_TOKEN")
+	if key != "" && f.profile == "" {
+		if secret == "" {
+			return nil, errors.New("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
+		}
+		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(key, secret, token)))
+	}
+	cfg, err := config.LoadDefaultConfig(ctx, options...)
+	if err != nil {
+		return nil, fmt.Errorf("the AWS configuration: %w", err)
+	}
+	cfg.Region = cmp.Or(cfg.Region, "us-east-1")
+	endpoint := cmp.Or(f.from, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		return nil, usagef("bucketdb import", "--from-s3 is %q; give the URL of the other store, such as http://minio:9000 or https://s3.amazonaws.com", endpoint)
+	}
+	// The SDK's last resort is the role of an EC2 instance, which is of use at Amazon only.
+	if aws.IsCredentialsProvider(cfg.Credentials, (*ec2rolecreds.Provider)(nil)) {
+		if !strings.HasSuffix(u.Hostname(), ".amazonaws.com") {
+			cfg.Credentials = aws.AnonymousCredentials{}
+		} else if _, err := cfg.Credentials.Retrieve(ctx); err != nil {
+			cfg.Credentials = aws.AnonymousCredentials{}
+		}
+	}
+	client := s3.NewFromConfig(cfg, func(o *s3.Options) {
+		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0 // request retries
+		o.BaseEndpoint, o.UsePathStyle = &endpoint, true
+		if u.Host == "s3.amazonaws.com" { // serves us-east-1 only; the SDK knows the endpoint of each region
+			o.BaseEndpoint, o.UsePathStyle = nil, false
+		}
+	})
+	return &importSource{client: client, bucket: bucket, retryFor: f.retryFor, log: logger, notice: rate.Sometimes{Interval: time.Minute}}, nil
+}
+
+// errSourceDown ends an import: the source has served no request for --retry-for.
+var errSourceDown = errors.New("the source is throttling or unreachable")
+
+// request sends one request to the source. While the source throttles or is unreachable it waits,
+// with growing pauses, for up to retryFor.
+func request[In, Out any](ctx context.Context, s *importSource, send func(context.Context, *In, ...func(*s3.Options)) (*Out, error), in *In) (*Out, error) {
+	deadline, served := time.Now().Add(s.retryFor), s.served.Load()
+	for failures, pause := 0, firstPause; ; pause = min(2*pause, longestPause) {
+		out, err := send(ctx, in)
+		if err == nil {
+			s.served.Add(1)
+			return out, nil
+		}
+		wait := pause/2 + rand.N(pause/2)
+		switch {
+		case ctx.Err() != nil:
+			return nil, err
+		case !s.saysLater(err):
+			if failures++; failures == sourceTries || retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) != aws.TrueTernary {
+				return nil, err
+			}
+		case time.Now().Before(deadline):
+			s.notice.Do(func() { s.log.Warn("waiting for the source", "up_to", s.retryFor, "error", err) })
+			wait = min(max(wait, retryAfter(err)), time.Until(deadline))
+		case s.served.Load() == served:
+			return nil, fmt.Errorf("%w, for longer than --retry-for (%v): %w", errSourceDown, s.retryFor, err)
+		default:
+			return nil, err // other objects are being served
+		}
+		if err := sleep(ctx, wait); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// saysLater reports whether err is throttling or an outage.
+func (s *importSource) saysLater(err error) bool {
+	switch statusOf(err) {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return s.served.Load() > 0 // before that, the address is probably wrong
+	}
+	return retry.IsErrorThrottles(retry.DefaultThrottles).IsErrorThrottle(err) == aws.TrueTernary
+}
+
+func responseOf(err error) *http.Response {
+	if e, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && e.Response != nil && e.Response.Response != nil {
+		return e.Response.Response
+	}
+	return &http.Response{}
+}
+
+// statusOf is the HTTP status of the source's response; 0: there was none.
+func statusOf(err error) int { return responseOf(err).StatusCode }
+
+func retryAfter(err error) time.Duration {
+	value := responseOf(err).Header.Get("Retry-After")
+	if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return time.Until(at)
+	}
+	return 0
+}
+
+// saysNone reports whether the answer to a request for tags or a lock means that there is none, or
+// that the source has no such thing. One that does not know the request may answer with the object.
+func saysNone(err error) bool {
+	if e, ok := errors.AsType[smithy.APIError](err); ok {
+		switch e.ErrorCode() {
+		case "AccessDenied", "ExpiredToken", "InvalidToken", "RequestTimeout":
+			return false
+		}
+	}
+	switch statusOf(err) {
+	case http.StatusOK, http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return !errors.Is(err, errSourceDown)
+	}
+	return false
+}
