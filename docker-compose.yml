@@ -1,6 +1,8 @@
 # Three nodes. Their APIs are at 127.0.0.1:9080, :9081 and :9082 of this host, S3 at :9000, :9001 and :9002:
 #
-#   make build && docker compose up -d
+#   make build && docker compose up -d --wait
+#
+# A node first turns healthy when the new cluster can lose one; --wait returns then.
 #
 # The ports are opened on the host's loopback only. For that reason the containers are told to allow anonymous use of REST, mount
 # and dashboard. Set BUCKETDB_ALLOW_ANONYMOUS=false before you open them to others, and where the host has users or neighbours that
@@ -16,9 +18,15 @@
 # Who comes before it is there is started again. None waits for n1 to be healthy: from the second start on, n1 needs one of them for that.
 
 x-node: &node
-  build: .
   image: bucketdb
+  pull_policy: never # n1 builds it
   restart: unless-stopped
+  healthcheck:
+    test: [CMD, /bucketdb, health, --local, --nodes=3, --formed-file=/data/formed, --credentials-file=/data/metadata/root.credentials]
+    interval: 3s
+    timeout: 10s
+    retries: 10
+    start_period: 2m
 
 x-environment: &environment
   BUCKETDB_ALLOW_ANONYMOUS: ${BUCKETDB_ALLOW_ANONYMOUS:-true}
@@ -30,6 +38,7 @@ x-environment: &environment
 services:
   n1:
     <<: *node
+    build: .
     command: ["-id", "n1", "-bootstrap=true", "-advertise", "n1"]
     environment: *environment
     ports: ["127.0.0.1:9080:9080", "127.0.0.1:9000:9000"]

@@ -21,14 +21,17 @@ import (
 
 // container is what this test looks at of a StatefulSet.
 type container struct {
-	Args           []string
-	Env            []struct{ Name string }
+	Args         []string
+	Env          []struct{ Name string }
+	VolumeMounts []struct {
+		MountPath string `yaml:"mountPath"`
+	} `yaml:"volumeMounts"`
 	LivenessProbe  probe `yaml:"livenessProbe"`
 	ReadinessProbe probe `yaml:"readinessProbe"`
 }
 
 type probe struct {
-	HTTPGet struct{ Path, Port string } `yaml:"httpGet"`
+	HTTPGet struct{ Path, Port, Scheme string } `yaml:"httpGet"`
 }
 
 // statefulSet finds the nodes in a file of deploy/kubernetes.
@@ -68,6 +71,24 @@ func TestEcosystemKubernetes(t *testing.T) {
 	sh(t, root, `helm lint --strict deploy/helm/bucketdb >"$1"/lint || { cat "$1"/lint; exit 1; }
 scripts/kubernetes.sh "$1"
 diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; exit 1; }`, dir)
+
+	for _, values := range []string{"tlsSecret=cert,encryptionKeySecret=keys", "args={--tls-cert=/own/crt},extraVolumes[0].name=own,extraVolumeMounts[0].mountPath=/own"} {
+		rendered := filepath.Join(t.TempDir(), "chart.yaml")
+		sh(t, root, `helm template bucketdb deploy/helm/bucketdb --set "$1" >"$2"`, values, rendered)
+		_, c := statefulSet(t, rendered)
+		if c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.ReadinessProbe.HTTPGet.Scheme != "HTTPS" {
+			t.Errorf("%s: the probes are %+v and %+v", values, c.LivenessProbe, c.ReadinessProbe)
+		}
+		mounted := map[string]bool{}
+		for _, m := range c.VolumeMounts {
+			mounted[m.MountPath] = true
+		}
+		for _, arg := range c.Args {
+			if _, path, _ := strings.Cut(arg, "="); filepath.IsAbs(path) && !mounted[filepath.Dir(path)] {
+				t.Errorf("%s: nothing is mounted for %s", values, arg)
+			}
+		}
+	}
 
 	secret := filepath.Join(dir, "secret")
 	sh(t, dir, `"$1" cluster secret >secret`, bin(t))

@@ -162,7 +162,7 @@ func TestRunCluster(t *testing.T) {
 	apis, peers, dir := addresses(t, 3), addresses(t, 3), t.TempDir()
 	env := []string{"BUCKETDB_RUN_DATA=" + dir, "BUCKETDB_RUN_S3=", "BUCKETDB_RUN_APIS=" + strings.Join(apis, " "), "BUCKETDB_RUN_PEERS=" + strings.Join(peers, " ")}
 	for round := range 2 {
-		_, stop := script(t, "run_cluster.sh", env...)
+		_, stop := script(t, "../run_cluster.sh", env...)
 		func() {
 			defer func() { check(t, stop()) }()
 			again := exec.CommandContext(t.Context(), "bash", filepath.Join(root, "scripts", "run_cluster.sh")) // it does not take these for its own
@@ -226,6 +226,7 @@ healthy() { for i in $(seq 300); do [ "$(docker inspect -f '{{.State.Health.Stat
 
 `+strings.ReplaceAll(quick, "curl -sS", "curl -sS --fail-with-body")+`
 bucketdb umount mnt
+[ "$(docker-compose config | grep -c '^    build:')" = 1 ]
 everywhere() {
   for n in 1 2 3; do healthy bdbtest_n${n}_1; done
   for port in 9080 9081 9082; do curl "$@" -sS --fail --retry 10 http://127.0.0.1:$port/objects/demo/README.md | cmp - README.md; done
@@ -253,6 +254,16 @@ one=http://127.0.0.1:9080
 curl -u "$key:$secret" -sS --fail-with-body -X POST $one/buckets -d '{"name":"demo"}'
 echo alone | curl -u "$key:$secret" -sS --fail-with-body -T - $one/objects/demo/key
 [ "$(curl -u "$key:$secret" -sS --fail-with-body $one/objects/demo/key)" = alone ]
+docker rm -f -v one >/dev/null
+
+# The health check follows a node to TLS, and a config file overrides the image's directories.
+bucketdb cert --dir conf >/dev/null
+printf 'storage: /data/disk\npartitions: 2\ntls-cert: /conf/server.crt\ntls-key: /conf/server.key\n' >conf/server.yaml
+chmod -R a+rX conf
+docker run -d --name one --health-interval 1s -v "$PWD/conf:/conf:ro" bucketdb --config /conf/server.yaml >/dev/null
+healthy one
+docker logs one >log 2>&1
+grep -q 'api=https.*/data/disk' log
 `)
 	if why, none := strings.CutPrefix(out, "no daemon:"); none {
 		need.Skip(t, "Docker's daemon does not start on this machine:%s", why)

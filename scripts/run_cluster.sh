@@ -49,6 +49,12 @@ start 1 -join "${peer[0]},${peer[2]}" "${secret[@]}"
 start 2 -join "${peer[0]},${peer[1]}" "${secret[@]}"
 for i in 0 1 2; do ready "$i"; done
 
+# The nodes serve before each has its copies. Until they do, the cluster cannot lose one.
+keys=$data/n1/metadata/root.credentials credentials=()
+[ ! -e "$keys" ] || credentials=(--credentials-file "$keys")
+"$bin" health --endpoint "http://${api[0]}" --nodes 3 --wait 1m "${credentials[@]}" >/dev/null ||
+  echo "run_cluster.sh: the cluster serves, but cannot lose a node yet: see 'bin/bucketdb cluster status'" >&2
+
 cat <<TEXT
 
 A cluster of three nodes is running:

@@ -20,6 +20,19 @@ storage:
 # Serve S3 at port 9000, too.
 s3: true
 
+# A secret of type kubernetes.io/tls (tls.crt, tls.key), as cert-manager makes. With it the API, S3
+# and the probes use HTTPS. A renewed certificate takes effect without a restart.
+tlsSecret: ""
+
+# A secret with the key encryption.keys: the master keys of server-side encryption, as
+# "bucketdb encryption-key" prints them.
+encryptionKeySecret: ""
+
+# For other files and variables, such as a private CA for webhooks (SSL_CERT_FILE) or an audit log.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
 # Further flags of "bucketdb server", such as --key-rate=100
 args: []
 

@@ -1,5 +1,6 @@
 {{- $name := .Release.Name -}}
 {{- $nodes := printf "%s-nodes" $name -}}
+{{- $tls := or .Values.tlsSecret (regexMatch "-tls-cert|BUCKETDB_TLS_CERT" (toJson (list .Values.args .Values.extraEnv))) -}}
 # For clients, of nodes that are ready.
 apiVersion: v1
 kind: Service
@@ -81,6 +82,13 @@ spec:
             {{- if .Values.s3 }}
             - --s3=:9000
             {{- end }}
+            {{- if .Values.tlsSecret }}
+            - --tls-cert=/tls/tls.crt
+            - --tls-key=/tls/tls.key
+            {{- end }}
+            {{- if .Values.encryptionKeySecret }}
+            - --encryption-key-file=/encryption/encryption.keys
+            {{- end }}
             {{- range .Values.args }}
             - {{ . | quote }}
             {{- end }}
@@ -88,6 +96,9 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: BUCKETDB_ROOT_USER, valueFrom: {secretKeyRef: {name: {{ .Values.secret }}, key: root-user, optional: true}}}
             - {name: BUCKETDB_ROOT_PASSWORD, valueFrom: {secretKeyRef: {name: {{ .Values.secret }}, key: root-password, optional: true}}}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: api, containerPort: 9080}
             - {name: peer, containerPort: 8080}
@@ -95,18 +106,36 @@ spec:
             - {name: s3, containerPort: 9000}
             {{- end }}
           # A node that waits for others is alive: only one that does not answer at all is started anew.
-          livenessProbe: {httpGet: {path: /healthz, port: api}, initialDelaySeconds: 30, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: /readyz, port: api}, periodSeconds: 5, timeoutSeconds: 5}
+          livenessProbe: {httpGet: {path: /healthz, port: api{{ if $tls }}, scheme: HTTPS{{ end }}}, initialDelaySeconds: 30, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          readinessProbe: {httpGet: {path: /readyz, port: api{{ if $tls }}, scheme: HTTPS{{ end }}}, periodSeconds: 5, timeoutSeconds: 5}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
+            {{- if .Values.tlsSecret }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.encryptionKeySecret }}
+            - {name: encryption, mountPath: /encryption, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: secret
           secret:
             secretName: {{ .Values.secret }}
             items: [{key: cluster.secret, path: cluster.secret}]
+        {{- with .Values.tlsSecret }}
+        - {name: tls, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+        {{- with .Values.encryptionKeySecret }}
+        - {name: encryption, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The unit's command line and environment leave the directories to server.yaml.
+func TestSystemdUnitYieldsToTheConfigFile(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("../../scripts/systemd/bucketdb.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	vars, directives := map[string]string{}, map[string]string{}
+	for line := range strings.SplitSeq(string(unit), "\n") {
+		key, value, _ := strings.Cut(line, "=")
+		directives[key] = value
+		if name, value, _ := strings.Cut(value, "="); key == "Environment" {
+			vars[name] = value
+		}
+	}
+	args := strings.Fields(directives["ExecStart"])[1:]
+	args[slices.Index(args, "--config")+1] = write(t, "server.yaml", "storage: [/disk1, /disk2]")
+	vars["BUCKETDB_DEFAULT_STORAGE"] += t.TempDir() // not the store of a node on this machine
+	c, err := settled(t, envOf(vars), args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for flag, want := range map[string]string{"storage": "[/disk1,/disk2]", "metadata": "/var/lib/bucketdb/metadata"} {
+		if got := c.Flags().Lookup(flag).Value.String(); got != want {
+			t.Errorf("%s is %s, want %s", flag, got, want)
+		}
+	}
+	if families := directives["RestrictAddressFamilies"]; !strings.Contains(families, "AF_NETLINK") {
+		t.Errorf("net.InterfaceAddrs fails with only %s", families)
+	}
+}
