@@ -41,11 +41,11 @@ func TestEcosystemService(t *testing.T) {
 	need.Command(t, "systemd-analyze")
 	unit, err := os.ReadFile("../scripts/systemd/bucketdb.service")
 	check(t, err)
-	units, err := filepath.Abs("../scripts/systemd")
+	mountUnit, err := filepath.Abs("../scripts/systemd/mnt-photos.mount")
 	check(t, err)
 	file := filepath.Join(t.TempDir(), "bucketdb.service")
 	check(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(unit), "/usr/local/bin/bucketdb", bin(t))), 0o600))
-	if out := sh(t, t.TempDir(), `cp "$2"/mnt-photos* . && systemd-analyze verify "$1" "$PWD"/mnt-photos* 2>&1`, file, units); out != "" {
+	if out := sh(t, t.TempDir(), `cp "$2" . && systemd-analyze verify "$1" "$PWD"/mnt-photos.mount 2>&1`, file, mountUnit); out != "" {
 		t.Error(out)
 	}
 }

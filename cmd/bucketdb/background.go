@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -81,7 +82,12 @@ func failedInBackground(err error, complaints string) error {
 	if complaints == "" {
 		return fmt.Errorf("the mount ended without a word: %w", err)
 	}
-	return errors.New(string(bytes.TrimPrefix(bytes.TrimSpace([]byte(complaints)), []byte("bucketdb: "))))
+	message, advice, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(complaints), "bucketdb: "), "\n  ")
+	var lines []error
+	for line := range strings.SplitSeq(message, "\n") {
+		lines = append(lines, errors.New(line))
+	}
+	return advise(errors.Join(lines...), "%s", advice)
 }
 
 // detach is the other side: it turns the log to its file and says that the
