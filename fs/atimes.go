@@ -59,7 +59,7 @@ func (a *atimes) read(n *object.Inode) {
 	}
 	now := time.Now().UnixNano()
 	seen := a.over(n).Atime
-	if seen > n.Mtime && seen > n.Ctime && now-seen < int64(atimeAge) {
+	if !a.f.o.StrictAtime && seen > n.Mtime && seen > n.Ctime && now-seen < int64(atimeAge) {
 		return
 	}
 	a.mu.Lock()

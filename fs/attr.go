@@ -50,7 +50,7 @@ func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
 	*a = fuse.Attr{
 		Ino: uint64(n.ID), Size: uint64(n.Size), Blocks: uint64(n.Blocks+511) / 512, Blksize: blockSize,
 		Mode: typeBits(n.Type) | n.Mode&0o7777, Nlink: n.Nlink, Rdev: n.Rdev,
-		Owner: fuse.Owner{Uid: f.o.UIDs.local(n.UID), Gid: f.o.GIDs.local(n.GID)},
+		Owner: fuse.Owner{Uid: f.owner(n), Gid: f.group(n)},
 	}
 	a.Atime, a.Atimensec = splitTime(n.Atime)
 	a.Mtime, a.Mtimensec = splitTime(n.Mtime)

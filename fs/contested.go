@@ -87,7 +87,7 @@ func (f *filesystem) openTaken(ctx context.Context, in *fuse.CreateIn, name stri
 		return status(err)
 	}
 	cuts := in.Flags&syscall.O_TRUNC != 0 && n.Size > 0 // a security module refuses an open only after this
-	if cuts || n.Type != object.TypeRegular || f.o.UIDs.local(n.UID) != in.Uid || n.Mode&0o7711 != 0o600 || n.Keeps || f.nodes.guided {
+	if cuts || n.Type != object.TypeRegular || f.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || n.Keeps || f.nodes.guided {
 		f.retries.begin(in.Pid, f.o.CacheTTL)
 		return fuse.Status(syscall.ESTALE)
 	}

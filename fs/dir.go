@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -37,8 +38,9 @@ const (
 // dirHandle is one open directory: a listing that goes on page by page, in
 // bounded memory. Positions stay valid while it is open (seekdir).
 type dirHandle struct {
-	ino object.InodeID
-	ask func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
+	ino    object.InodeID
+	parent object.InodeID                                                              // set with ask
+	ask    func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
 
 	mu      sync.Mutex // guards what follows; held during requests of this handle
 	cursors []string   // cursors[p] asks for page p
@@ -133,7 +135,11 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 		name string
 	}{{posDot, "."}, {posDotDot, ".."}} {
 		if pos < dot.pos {
-			if !add(fuse.DirEntry{Name: dot.name, Ino: uint64(d.ino), Mode: syscall.S_IFDIR, Off: dot.pos}, nil, nil) {
+			ino := d.ino
+			if dot.pos == posDotDot {
+				ino = f.parentOf(ctx, d)
+			}
+			if !add(fuse.DirEntry{Name: dot.name, Ino: uint64(ino), Mode: syscall.S_IFDIR, Off: dot.pos}, nil, nil) {
 				return fuse.OK
 			}
 			pos = dot.pos
@@ -165,6 +171,22 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 			return fuse.OK // the kernel may come back for any entry of this answer, and its page must be there then
 		}
 	}
+}
+
+// parentOf is the inode number of "..". The root is its own parent, as on other filesystems, and so
+// is a directory that cannot be asked for: its listing reports the error.
+func (f *filesystem) parentOf(ctx context.Context, d *dirHandle) object.InodeID {
+	if d.ask != nil || d.ino == f.root {
+		return cmp.Or(d.parent, d.ino)
+	}
+	parent, renames := f.nodes.parent(d.ino)
+	if parent == 0 {
+		if n, err := f.b.GetAttr(ctx, d.ino); err == nil {
+			parent = n.Parent
+			f.nodes.setParent(d.ino, parent, renames)
+		}
+	}
+	return cmp.Or(parent, d.ino)
 }
 
 // page returns a page of the listing, nil behind the last. d.mu is held.

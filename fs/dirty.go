@@ -21,6 +21,8 @@ type extent struct {
 	data []byte
 	tail bool // was appended: goes to the end of the file, wherever that is then; off is a guess
 	sent bool // the cluster has it
+
+	breaks []int // of an appended one: ascending indexes of data at which a write(2) began
 }
 
 // extentBytes is about what an extent takes beside its data, in a slice that doubles.
@@ -144,6 +146,7 @@ func (l *layer) append(off int64, p []byte) {
 	if n := len(l.extents); n > 0 {
 		e := &l.extents[n-1]
 		if e.tail && e.end() == off && len(e.data)+len(p) <= pieceSize {
+			e.noteBreak(len(p))
 			l.extend(e, p)
 			return
 		}
@@ -361,7 +364,11 @@ func (l *layer) over(top *layer) *layer {
 		m.grow = top.grow
 	}
 	for _, e := range top.extents {
-		m.write(e.off, e.data, e.tail, top.mtime)
+		from := 0
+		for _, to := range append(slices.Clip(e.breaks), len(e.data)) {
+			m.write(e.off+int64(from), e.data[from:to], e.tail, top.mtime)
+			from = to
+		}
 	}
 	m.end = max(m.end, top.end)
 	if top.mtime != 0 {

@@ -202,7 +202,17 @@ func (f *filesystem) copyBehindCut(ctx context.Context, fl *file, c *share) (int
 
 // run sends the layer: by way of the draft, or where that is not needed, or not possible, straight to the file.
 func (s *sender) run() error {
-	if !s.l.appends() && (s.job.spill || s.fl.drafted() != nil || !s.l.single()) {
+	s.split = s.l.bytes > s.f.bodyLimit.Load()
+	err := s.send()
+	if object.IsKind(err, object.KindTooLarge) && s.oneRequest() && s.unsure == nil && s.l.bytes > minRequest {
+		s.split = true
+		err = s.send()
+	}
+	return err
+}
+
+func (s *sender) send() error {
+	if !s.l.appends() && (s.job.spill || s.fl.drafted() != nil || !s.oneRequest()) {
 		err := s.toDraft()
 		if object.IsKind(err, object.KindQuota) {
 			if all, _ := s.f.reservesAgain(s.f.ctx, s.fl); all {
@@ -255,10 +265,13 @@ func (s *sender) toDraft() error {
 	}
 	err = sideBySide(s.l.extents, func(e extent) error {
 		return s.inTurn(func() error {
-			return s.changeDraft(func(ctx context.Context) (*object.Inode, error) {
-				n, _, err := s.f.b.Write(ctx, d.id, e.off, bytes.NewReader(e.data), api.WriteOptions{Size: int64(len(e.data))})
-				return n, err
+			_, err := s.f.inParts(e, func(part extent, _ bool) (bool, error) {
+				return true, s.changeDraft(func(ctx context.Context) (*object.Inode, error) {
+					n, _, err := s.f.b.Write(ctx, d.id, part.off, bytes.NewReader(part.data), api.WriteOptions{Size: int64(len(part.data))})
+					return n, err
+				})
 			})
+			return err
 		})
 	})
 	var shared span

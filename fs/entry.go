@@ -231,6 +231,9 @@ func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, new
 	undoTo := f.notes.expect(to, newName, false)
 	err := f.b.Rename(ctx, from, name, to, newName, flags)
 	f.nodes.void(true)
+	if from != to {
+		f.nodes.forgetParents()
+	}
 	if err != nil {
 		undoFrom()
 		undoTo()

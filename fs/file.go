@@ -26,11 +26,15 @@ type file struct {
 	stuck     atomic.Bool               // the kernel takes long to drop its pages
 	pages     pageBook
 
+	waitingSince atomic.Pointer[time.Time] // since when flushAfterClose has had no success
+
 	mu       sync.Mutex // guards what follows; never held during a request
 	base     *object.Inode
 	roomIn   object.InodeID // where its bytes need a reservation, since an answer said that room is scarce; 0: nowhere
 	opens    int
 	writers  int
+	unclosed int  // writers of which no descriptor was closed yet: their close will flush
+	reported bool // a close or fsync has returned an error since the last write
 	mapped   bool // it was written through a mapping
 	dirty    *layer
 	dirtyAt  time.Time     // since when there is something dirty
@@ -50,13 +54,15 @@ type file struct {
 
 // handle is one open of a file. It is what the kernel calls fh.
 type handle struct {
-	f       *file
-	write   bool
-	direct  bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
-	noAtime bool   // it was opened with O_NOATIME
-	told    uint64 // losses that an fsync of this open answered; under the file's lock
-	ahead   *prefetch
-	locks   handleLocks
+	f        *file
+	write    bool
+	direct   bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
+	mappable bool   // it allows a shared, writable mapping
+	unclosed bool   // it counts in the file's unclosed; under the file's lock
+	noAtime  bool   // it was opened with O_NOATIME
+	told     uint64 // losses that an fsync of this open answered; under the file's lock
+	ahead    *prefetch
+	locks    handleLocks
 }
 
 // handleTable gives open files and directories their numbers.
@@ -133,13 +139,13 @@ func (f *filesystem) openFile(n *object.Inode, write bool) *file {
 
 // closeFile takes one open back. The last one drops the state; while there is
 // something to send, which may have come after a flush, it refuses (closed is
-// false), unless it is to give up: then it returns what is lost.
-func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, closed bool) {
+// false), unless giveUp says why that cannot be sent: then it returns what is lost.
+func (f *filesystem) closeFile(fl *file, write bool, giveUp error) (lost *layer, closed bool) {
 	f.nodes.mu.Lock()
 	defer f.nodes.mu.Unlock()
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	if fl.opens == 1 && fl.isDirty() && !giveUp {
+	if fl.opens == 1 && fl.isDirty() && giveUp == nil {
 		return nil, false
 	}
 	fl.opens--
@@ -150,6 +156,11 @@ func (f *filesystem) closeFile(fl *file, write, giveUp bool) (lost *layer, close
 		return nil, true
 	}
 	f.holds.close(fl.ino)
+	if fl.isDirty() && !fl.reported {
+		f.dropped.add(giveUp)
+	} else if fl.losses > fl.told {
+		f.dropped.add(fl.lost)
+	}
 	if fl.unsure != nil && fl.inFlight == nil {
 		f.wmem.put(fl.rejoin(fl.unsure))
 		fl.flushing = nil
@@ -280,7 +291,7 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 	}
 	out.Fh = f.handles.add(h)
 	out.OpenFlags |= h.openFlags()
-	if f.nodes.keepCache(ino, n.Version) {
+	if f.nodes.keepCache(ino, n.Version) && !f.o.StrictAtime {
 		h.f.pages.hasTail()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
@@ -359,9 +370,24 @@ func (f *filesystem) newHandle(n *object.Inode, flags uint32) *handle {
 	h := &handle{f: fl, write: write, direct: f.bypass(fl, flags), noAtime: flags&syscall.O_NOATIME != 0, ahead: newPrefetch(f, fl)}
 	fl.mu.Lock()
 	h.count(1)
+	h.mappable = flags&syscall.O_ACCMODE == syscall.O_RDWR
+	if h.unclosed = write; write {
+		fl.unclosed++
+	}
 	h.told = fl.told // as errseq has it: a loss that nobody was told of yet is this open's, too
 	fl.mu.Unlock()
 	return h
+}
+
+// noteClose records that a descriptor of the handle was closed. FUSE does not say whether that was
+// the last one, so no further close can be counted on.
+func (h *handle) noteClose() {
+	h.f.mu.Lock()
+	defer h.f.mu.Unlock()
+	if h.unclosed {
+		h.unclosed = false
+		h.f.unclosed--
+	}
 }
 
 // changeLocked applies a change that takes no memory to the dirty layer; the flush
@@ -480,6 +506,7 @@ func (f *filesystem) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status
 	if h == nil {
 		return fuse.OK
 	}
+	h.noteClose()
 	st := f.flushHandle(caller{cancel, in.Pid}, h)
 	if err := f.closed(caller{cancel, in.Pid}, h, in.LockOwner); err != nil && st == fuse.OK {
 		st = status(err)
@@ -514,18 +541,21 @@ func (f *filesystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status
 	return f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)
 }
 
-// FsyncDir has nothing to do: names are durable when their operation returns.
-func (f *filesystem) FsyncDir(<-chan struct{}, *fuse.FsyncIn) fuse.Status { return fuse.OK }
-
 func (f *filesystem) flushFor(by caller, fl *file, told *uint64) fuse.Status {
 	ctx, stop := f.waiting(by)
 	defer stop()
-	return statusOfInode(f.confirm(ctx, fl, told))
+	err := f.confirm(ctx, fl, told)
+	if err != nil && ctx.Err() == nil {
+		fl.mu.Lock()
+		fl.reported = true
+		fl.mu.Unlock()
+	}
+	return statusOfInode(err)
 }
 
 // Release drops a handle. Pages of a shared mapping may have come after the
 // last Flush, so it flushes too, and the file's last one whatever there is
-// still; no one is left to hear of an error but the log.
+// still; an error goes to the log, and to the next flush of the whole mount.
 func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	h := f.handles.file(in.Fh)
 	if h == nil {
@@ -541,18 +571,19 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 func (f *filesystem) release(h *handle, leave func()) {
 	h.ahead.drop()
 	h.count(-1)
+	h.noteClose()
 	var err error
 	if h.write && h.f.leftBehind() {
 		err = f.flush(context.Background(), h.f)
 	}
 	leave()
-	lost, closed := f.closeFile(h.f, h.write, err != nil)
+	lost, closed := f.closeFile(h.f, h.write, err)
 	for !closed {
 		err = f.flush(context.Background(), h.f)
-		lost, closed = f.closeFile(h.f, h.write, err != nil)
+		lost, closed = f.closeFile(h.f, h.write, err)
 	}
 	if lost != nil {
-		f.log.Error("unflushed changes of a closed file are lost; close(2) reported those before it: make them again", "inode", h.f.ino,
+		f.log.Error("unflushed changes of a closed file are lost: make them again", "inode", h.f.ino,
 			"bytes", lost.bytes, "attributes", !lost.attr.IsZero(), "error", err)
 	}
 }

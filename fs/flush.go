@@ -144,6 +144,9 @@ func (f *filesystem) finish(fl *file, s *sender, job *flushJob) {
 			s.unsure.kept.Done()
 		}
 	}
+	if job.err == nil {
+		fl.waitingSince.Store(nil)
+	}
 	job.more = job.err == nil && f.killLate(fl) && !job.spill
 	if job.spill && job.err == nil {
 		if fl.spilled += sent; fl.spilled >= pieceSize || job.share != nil { // its writer is in the middle of something
@@ -280,16 +283,6 @@ func (f *filesystem) flushRenamed(by caller, from, to spot, exchange bool) error
 	return err
 }
 
-// flushAll sends everything dirty of all files.
-func (f *filesystem) flushAll(ctx context.Context) error {
-	g := errgroup.Group{}
-	g.SetLimit(maxSending)
-	for _, fl := range f.nodes.files() {
-		g.Go(func() error { return object.WithOp(f.confirm(ctx, fl, &fl.told), "flush", "", fl.ino.String()) })
-	}
-	return g.Wait()
-}
-
 // writeback sends what has been dirty for a while, so that a file that stays
 // open is not kept from the others for ever.
 func (f *filesystem) writeback() {
@@ -326,6 +319,7 @@ type sender struct {
 	cutDone bool  // the cluster has made the layer's cut
 	grown   bool  // and the file as long as a truncate behind that did
 	all     bool  // the cluster has everything
+	split   bool  // the layer is too large for one request, although it is one extent
 	lost    error // of an append that may or may not have happened
 	unsure  *unsure
 }
@@ -541,18 +535,12 @@ func (s *sender) write(i int, o api.WriteOptions, alone bool) error {
 func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	e := s.l.extents[i]
 	// One that ends the file has a place: where it begins was the end.
-	o.Size, o.Append = int64(len(e.data)), e.tail && !o.Truncate
+	o.Append = e.tail && !o.Truncate
 	from := uint64(0)
 	if alone && s.base.Version != 0 && s.f.nodes.cachedVersion(s.fl.ino) == s.base.Version {
 		from, o.Cond.IfMatch = s.base.Version, []string{s.base.ETag()}
 	}
-	n, at, unheard, err := s.put(e, o)
-	if from != 0 && s.unsure == nil && object.IsKind(err, object.KindPrecondition) {
-		from, o.Cond.IfMatch = 0, nil // somebody else wrote too; the last one wins
-		again := false
-		n, at, again, err = s.put(e, o)
-		unheard = unheard || again
-	}
+	n, at, unheard, err := s.put(e, o, &from)
 	if err != nil {
 		if o.Append && (outcomeUnknown(err) || unheard) {
 			// A second one could be a second copy: it is not repeated, and the
@@ -570,9 +558,43 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	return nil
 }
 
-// put is the request of a write. One that ends the file there is the layer's only
+// put sends an extent, in several requests if it is too large for one; the last one carries the
+// options. unheard: some of it may have been written although it failed. at is -1 if appended parts
+// are not where they were expected. from is cleared if the condition in o does not hold.
+func (s *sender) put(e extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, unheard bool, err error) {
+	at = e.off
+	sent, err := s.f.inParts(e, func(part extent, last bool) (repeatable bool, err error) {
+		po := o
+		if !last {
+			po = api.WriteOptions{Append: o.Append, Cond: o.Cond, Attr: api.SetAttr{Mode: o.Attr.Mode}} // the mode may lack setuid
+		}
+		po.Size = int64(len(part.data))
+		var partAt int64
+		n, partAt, unheard, err = s.putPart(part, po)
+		if *from != 0 && s.unsure == nil && object.IsKind(err, object.KindPrecondition) {
+			*from, o.Cond.IfMatch, po.Cond.IfMatch = 0, nil, nil // somebody else wrote too; the last one wins
+			again := false
+			n, partAt, again, err = s.putPart(part, po)
+			unheard = unheard || again
+		}
+		if err == nil && partAt != part.off {
+			at = -1
+		}
+		if err == nil && !last && *from != 0 {
+			o.Cond.IfMatch = []string{n.ETag()}
+		}
+		// A layer that should change the file in one step goes through a draft instead: see run.
+		return !unheard && s.unsure == nil && !s.oneRequest(), err
+	})
+	return n, at, unheard || sent > 0 && err != nil, err
+}
+
+// oneRequest reports whether the layer is sent as one request, and so needs no draft.
+func (s *sender) oneRequest() bool { return !s.split && !s.l.appends() && s.l.single() }
+
+// putPart is the request of a write. One that ends the file there is the layer's last
 // one. unheard: one of its attempts had no answer, whatever the last one was told.
-func (s *sender) put(e extent, o api.WriteOptions) (n *object.Inode, at int64, unheard bool, err error) {
+func (s *sender) putPart(e extent, o api.WriteOptions) (n *object.Inode, at int64, unheard bool, err error) {
 	send := func(ctx context.Context) (err error) {
 		n, at, err = s.f.b.Write(ctx, s.fl.ino, e.off, bytes.NewReader(e.data), o)
 		return err

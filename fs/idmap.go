@@ -61,3 +61,19 @@ func (m IDMap) stored(id uint32) (uint32, bool) {
 	}
 	return 0, false
 }
+
+// owner is the user that is shown for a file.
+func (f *filesystem) owner(n *object.Inode) uint32 {
+	if f.o.Owner != nil {
+		return *f.o.Owner
+	}
+	return f.o.UIDs.local(n.UID)
+}
+
+// group is the group that is shown for a file.
+func (f *filesystem) group(n *object.Inode) uint32 {
+	if f.o.Group != nil {
+		return *f.o.Group
+	}
+	return f.o.GIDs.local(n.GID)
+}

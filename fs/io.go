@@ -292,7 +292,8 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && f.killPriv(h.f, in.Caller) {
 		defer f.notes.privGone(h.f)
 	}
-	h.f.mapped = h.f.mapped || mapped
+	h.f.mapped, h.f.reported = h.f.mapped || mapped, false
+	afterClose := mapped && h.f.unclosed == 0
 	grown, late := f.putWrite(h.f, in, off, data, tail)
 	h.f.mu.Unlock()
 	taken()
@@ -314,6 +315,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		// afresh even if the queue of notes is full.
 		f.nodes.cacheMoved(h.f.ino, 0, 0)
 		f.notes.pages(h.f.ino)
+	}
+	if afterClose {
+		return uint32(len(data)), f.flushAfterClose(h.f)
 	}
 	if h.direct && in.Flags&syscall.O_DSYNC != 0 { // O_SYNC has that bit, too
 		return uint32(len(data)), f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)

@@ -63,6 +63,15 @@ type Options struct {
 	AllowSuid, AllowDev bool
 	// NoAtime leaves all times of access as they are, NoDirAtime those of directories; else they are kept as with relatime.
 	NoAtime, NoDirAtime bool
+	// StrictAtime updates the access time on every read that reaches the mount, and overrides
+	// NoAtime. To that end the kernel keeps no pages from one open to the next.
+	StrictAtime bool
+	// Sync makes every write durable before it returns. NoSymfollow has the kernel follow no
+	// symbolic links on the mount (Linux 5.10).
+	Sync, NoSymfollow bool
+	// Owner and Group, if not nil, are shown for every file in place of the stored ids, and the
+	// kernel checks permissions against them. New files are still stored with their creator's ids.
+	Owner, Group *uint32
 	// Dedicated says that this process never uses the mount itself. Else Mount asks the mount a question that keeps Go's
 	// poller from blocking on it, and a process that is killed in that moment waits for itself until umount -f.
 	Dedicated bool
@@ -120,6 +129,7 @@ func (o Options) complete() (Options, error) {
 	orElse(&o.exitPatience, DefaultOpTimeout)
 	orElse(&o.HoldRenew, DefaultHoldRenew)
 	o.CacheTTL = max(o.CacheTTL, 0)
+	o.NoAtime = o.NoAtime && !o.StrictAtime
 	if o.MemoryBytes == 0 {
 		o.MemoryBytes = DefaultMemoryBytes
 	}
@@ -221,7 +231,7 @@ func (s *Server) Wait() error {
 	return s.err
 }
 
-// Sync makes everything written so far durable.
+// Sync makes everything written so far durable, and reports changes that were lost since the last call.
 func (s *Server) Sync(ctx context.Context) error { return s.fs.flushAll(ctx) }
 
 // Unmount flushes everything, unmounts, and reports what could not be flushed.
@@ -233,12 +243,13 @@ func (s *Server) Unmount() error {
 		return s.err
 	default:
 	}
-	ferr := s.fs.flushAll(context.Background())
+	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
+	ferr := s.fs.eachFile(func(fl *file) error { return s.fs.flush(context.Background(), fl) })
 	if err := s.fuse.Unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)
 	}
-	return errors.Join(ferr, s.Wait())
+	return s.Wait()
 }
 
 // mountNeeds is what to do about a mount that the system refused.
@@ -319,7 +330,7 @@ func checkMountPoint(ctx context.Context, o Options) error {
 	return err
 }
 
-// Remount sets ReadOnly, NoExec, AllowSuid and AllowDev of the mount that is on o.Dir, whichever process serves it. Its other options stay,
+// Remount sets ReadOnly, Sync, NoExec, NoSymfollow, AllowSuid and AllowDev of the mount that is on o.Dir, whichever process serves it. Its other options stay,
 // and so does whether it notes times of access. It takes root. KindNotFound: no mount of ours is there. KindBusy: it cannot be read-only
 // while a file is open for writing.
 func Remount(o Options) error {
@@ -331,7 +342,8 @@ func Remount(o Options) error {
 		return object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)
 	}
 	flags := uintptr(unix.MS_REMOUNT)
-	for flag, wanted := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOEXEC: o.NoExec, unix.MS_NOSUID: !o.AllowSuid, unix.MS_NODEV: !o.AllowDev} {
+	for flag, wanted := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOEXEC: o.NoExec, unix.MS_NOSUID: !o.AllowSuid, unix.MS_NODEV: !o.AllowDev,
+		unix.MS_SYNCHRONOUS: o.Sync, unix.MS_NOSYMFOLLOW: o.NoSymfollow} {
 		if wanted {
 			flags |= flag
 		}
@@ -419,6 +431,9 @@ func mountOptions(o Options) *fuse.MountOptions {
 		o.Logger.Error("panic in a FUSE handler", "panic", p, "stack", string(debug.Stack()))
 		return fuse.EIO
 	}
+	if o.Sync {
+		m.Options = append(m.Options, "sync")
+	}
 	if o.AllowSuid {
 		m.Options = append(m.Options, "suid")
 	}
@@ -429,7 +444,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		wanted bool
 		flag   uintptr
 		name   string
-	}{{o.ReadOnly, syscall.MS_RDONLY, "ro"}, {o.NoExec, syscall.MS_NOEXEC, "noexec"}} {
+	}{{o.ReadOnly, syscall.MS_RDONLY, "ro"}, {o.NoExec, syscall.MS_NOEXEC, "noexec"}, {o.NoSymfollow, unix.MS_NOSYMFOLLOW, "nosymfollow"}} {
 		switch {
 		case restrict.wanted && m.DirectMount:
 			// Strict: the fallback, fusermount, would not see the flag.

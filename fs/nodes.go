@@ -41,6 +41,9 @@ type node struct {
 	keeps bool  // its bucket keeps versions
 	at    spot  // of a directory: where the kernel found it last
 
+	parent   object.InodeID // of a directory; valid while parentAt equals nodeTable.renames
+	parentAt uint64
+
 	told  *fact // of a directory that was changed here, or an open file
 	ctime *shownCtime
 	born  *newborn // of a directory that was made here
@@ -68,6 +71,8 @@ type nodeTable struct {
 
 	// What was told of files, and of directories, before these moves is not good any more.
 	staleFiles, staleDirs uint64
+
+	renames uint64 // made through this mount; the kernel does not say which inode each one moves
 
 	locked time.Time // when this mount last got a lock
 }
@@ -145,8 +150,34 @@ func (t *nodeTable) stands(ino, dir object.InodeID, name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.at = spot{dir, name}
+		n.at, n.parent, n.parentAt = spot{dir, name}, dir, t.renames
 	}
+}
+
+// parent returns a directory's parent, or 0 if it may have moved since that was noted, and the
+// count to give to setParent.
+func (t *nodeTable) parent(ino object.InodeID) (parent object.InodeID, renames uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil && n.parentAt == t.renames {
+		parent = n.parent
+	}
+	return parent, t.renames
+}
+
+func (t *nodeTable) setParent(ino, parent object.InodeID, renames uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		n.parent, n.parentAt = parent, renames
+	}
+}
+
+// forgetParents is called after a rename between two directories.
+func (t *nodeTable) forgetParents() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.renames++
 }
 
 // found is told of every change that led a name to an inode, and reports whether the kernel found that there already.
@@ -157,7 +188,7 @@ func (t *nodeTable) found(ino, dir object.InodeID, name string) bool {
 	if n == nil || n.at == (spot{dir, name}) {
 		return n != nil
 	}
-	n.at = spot{} // it has moved
+	n.at, n.parent = spot{}, 0 // it has moved
 	return false
 }
 

@@ -20,7 +20,7 @@ import (
 // privilege, or he is not in the group.
 func (f *filesystem) withoutPriv(n *object.Inode, c fuse.Caller) uint32 {
 	mode := n.Mode &^ syscall.S_ISUID
-	if mode&syscall.S_ISGID != 0 && (mode&syscall.S_IXGRP != 0 || c.Uid != 0 && !inGroup(c, f.o.GIDs.local(n.GID))) {
+	if mode&syscall.S_ISGID != 0 && (mode&syscall.S_IXGRP != 0 || c.Uid != 0 && !inGroup(c, f.group(n))) {
 		mode &^= syscall.S_ISGID
 	}
 	return mode
@@ -88,7 +88,7 @@ func (f *filesystem) modeAfter(ctx context.Context, ino object.InodeID, c fuse.C
 	switch mode := f.withoutPriv(n, c); {
 	case mode == n.Mode || n.IsDir():
 		return nil, fuse.OK
-	case idle && c.Uid != 0 && c.Uid != f.o.UIDs.local(n.UID):
+	case idle && c.Uid != 0 && c.Uid != f.owner(n):
 		return nil, fuse.EPERM
 	default:
 		return &mode, fuse.OK

@@ -171,10 +171,10 @@ func TestCloseRefusesUnsentChanges(t *testing.T) {
 	h := opened(f)
 	mode := uint32(0o640)
 	f.change(h.f, func(l *layer, now int64) { l.setAttr(api.SetAttr{Mode: &mode}, now) })
-	if _, closed := f.closeFile(h.f, h.write, false); closed {
+	if _, closed := f.closeFile(h.f, h.write, nil); closed {
 		t.Fatal("closed over an unsent chmod")
 	}
-	lost, closed := f.closeFile(h.f, h.write, true)
+	lost, closed := f.closeFile(h.f, h.write, errStopped)
 	if !closed || lost == nil || lost.attr.Mode == nil {
 		t.Fatalf("giving up: closed %v, lost %+v", closed, lost)
 	}

@@ -51,6 +51,7 @@ type filesystem struct {
 	rooms    rooms
 	retries  retries
 	exits    exits
+	dropped  droppedFiles
 	disk     *diskcache.Cache // keeps what was read; nil: nothing does
 	// mapsDirect: the kernel maps files that are open past its pages (Linux 6.6). Set before the first request.
 	mapsDirect bool
@@ -64,12 +65,13 @@ type filesystem struct {
 	// for in an older one tells no attributes any more.
 	epoch atomic.Uint64
 
-	sentAt   atomic.Pointer[time.Time] // when the cluster last took bytes
-	failures atomic.Uint64             // flushes that failed
-	tight    chan struct{}             // taken by the writer that looks whether the last room is his
-	turn     chan struct{}             // taken by the writer that gets memory next
-	queued   atomic.Int32              // writers that wait for memory
-	freedAt  atomic.Int64              // ns since 1970
+	sentAt    atomic.Pointer[time.Time] // when the cluster last took bytes
+	bodyLimit atomic.Int64              // the most bytes that one write request carries
+	failures  atomic.Uint64             // flushes that failed
+	tight     chan struct{}             // taken by the writer that looks whether the last room is his
+	turn      chan struct{}             // taken by the writer that gets memory next
+	queued    atomic.Int32              // writers that wait for memory
+	freedAt   atomic.Int64              // ns since 1970
 
 	ctx  context.Context // ends with the mount
 	quit context.CancelFunc
@@ -88,6 +90,7 @@ func newFilesystem(o Options, root object.InodeID) *filesystem {
 		ctx: ctx, quit: quit,
 	}
 	f.nodes.remember(root) // the kernel has it without a lookup, and never forgets it
+	f.bodyLimit.Store(pieceSize)
 	f.holds = newHolder(f)
 	f.notes = newNotifier(f)
 	f.metrics = newMetrics(f)

@@ -202,6 +202,11 @@ func (v *versioned) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.O
 	d := &dirHandle{ino: object.InodeID(in.NodeId), ask: func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) {
 		return v.list(ctx, n.past, cursor)
 	}}
+	if d.parent = n.dir; n.name != "" {
+		v.mu.Lock()
+		d.parent = object.InodeID(v.ids[past{dir: n.dir}])
+		v.mu.Unlock()
+	}
 	v.rewind(d)
 	out.Fh = v.handles.add(d)
 	return fuse.OK

@@ -22,6 +22,7 @@ import (
 //	```sh docker             commands that TestEcosystemDocker runs, and the page's others after them
 //	```sh machines           nodes that TestMachinesOfTheDocs starts; it runs "sh on machines" against them, and mounts "fstab"
 //	```yaml prometheus       settings that TestEcosystemMonitoring has checked
+//	```nginx                 settings that TestEcosystemNginx runs
 //	```sh setup              commands that need the internet, which the others have not; they run first
 //	```python example        a program
 //	```output                what the block before it prints, where … is anything
@@ -107,7 +108,7 @@ func runPage(t *testing.T, root string, blocks []fence) {
 			setup += b.text
 		case b.info == "python example":
 			commands.WriteString(said + "python3 - <<'END-OF-PROGRAM'\n" + b.text + "END-OF-PROGRAM\n")
-		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab", "yaml prometheus"}, b.info):
+		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab", "yaml prometheus", "nginx"}, b.info):
 		case kind == "go" && file != "":
 			source, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil || !strings.Contains(string(source), b.text) {

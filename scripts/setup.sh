@@ -18,6 +18,7 @@ need ip iproute2 # the nemesis cuts the network between nodes
 need iptables-restore iptables
 monitoring() { true; }
 charts() { true; }
+proxy() { true; }
 if [ "${1:-}" = ecosystem ]; then
   need aws awscli # these are clients of S3
   need s3cmd s3cmd
@@ -33,9 +34,10 @@ if [ "${1:-}" = ecosystem ]; then
   need dockerd docker.io # the image and the compose file
   need docker-compose docker-compose
   monitoring() { command -v prometheus && command -v promtool; } >/dev/null
+  proxy() { command -v nginx; } >/dev/null # the configuration of docs/proxy.md
   charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
 fi
-wanted="${missing[*]}$(monitoring || echo ' prometheus')$(charts || echo ' helm')"
+wanted="${missing[*]}$(monitoring || echo ' prometheus')$(proxy || echo ' nginx')$(charts || echo ' helm')"
 [ -n "$wanted" ] || exit 0
 
 if ! command -v apt-get >/dev/null; then
@@ -49,8 +51,9 @@ trap 'rm -rf "$tmp"' EXIT
 export DEBIAN_FRONTEND=noninteractive
 install_missing() {
   $sudo apt-get update && { [ ${#missing[@]} -eq 0 ] || $sudo apt-get install -y --no-install-recommends "${missing[@]}"; } || return
-  # Its programs alone: the package would have a server run from now on.
+  # Their programs alone: the packages would have a server run from now on.
   monitoring || (cd "$tmp" && apt-get download prometheus && dpkg-deb -x prometheus_*.deb . && $sudo install usr/bin/prometheus usr/bin/promtool /usr/local/bin/) || return
+  proxy || (cd "$tmp" && apt-get download nginx && dpkg-deb -x nginx_*.deb . && $sudo install usr/sbin/nginx /usr/local/bin/) || return
   charts || { micromamba create -y -p "$tmp/helm" -c conda-forge kubernetes-helm && $sudo install "$tmp/helm/bin/helm" /usr/local/bin/; }
 }
 if ! install_missing >"$tmp/log" 2>&1; then

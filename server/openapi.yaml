@@ -841,7 +841,7 @@ paths:
     get:
       tags: [cluster]
       operationId: readyz
-      summary: The node serves; while it starts, 503 says what it waits for
+      summary: The node serves; 503 while it starts or is cut off from the majority, with the reason
       responses: {"200": {$ref: "#/components/responses/Health"}, default: {$ref: "#/components/responses/Problem"}}
   /metrics:
     get:

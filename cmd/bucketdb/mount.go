@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strings"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -36,6 +34,8 @@ const (
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, allowOther, allowSuid, allowDev, noSuid, noDev                                 bool
+	sync, strictAtime, noSymfollow                                                          bool
+	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
 	logFile, metrics, cacheDir                                                              string
@@ -54,8 +54,8 @@ mount can be used.
   bucketdb mount /mnt/store
   bucketdb mount assets/www /srv/www --endpoint http://n1:9080,http://n2:9080 --background
 
-It works from /etc/fstab and with mount(8), too, where this program is in root's PATH and fuse3 is installed.
-Options are the flags below; several nodes are several endpoints:
+It works from /etc/fstab and with mount(8), too, where this program is in /usr/local/bin and fuse3 is installed.
+Options are the generic ones of mount(8) and the flags below; several nodes are several endpoints:
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
 
@@ -100,13 +100,18 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	f.BoolVar(&m.readOnly, "read-only", false, "refuse all changes")
 	f.BoolVar(&m.noAtime, "no-atime", false, "do not note when files were read")
 	f.BoolVar(&m.noDirAtime, "no-dir-atime", false, "do not note when directories were listed")
+	f.BoolVar(&m.strictAtime, "strict-atime", false, "note every time a file is read; each open then reads it from the cluster again")
+	f.BoolVar(&m.sync, "sync", false, "make each write durable before it returns, as with O_SYNC")
+	f.BoolVar(&m.noSymfollow, "no-symfollow", false, "follow no symbolic links on it")
+	f.StringVar(&m.owner, "uid", "", "show all files as owned by this `USER`, a name or an id")
+	f.StringVar(&m.group, "gid", "", "show all files as belonging to this `GROUP`")
 	f.BoolVar(&m.noExec, "no-exec", false, "run no programs from it")
 	f.BoolVar(&m.allowOther, "allow-other", false, "let other users in")
 	f.BoolVar(&m.allowSuid, "allow-suid", false, "have setuid and setgid programs run as their owners (root only); whoever may write there can become root here")
 	f.BoolVar(&m.allowDev, "allow-dev", false, "have device nodes open (root only); whoever may write there can become root here")
 	f.BoolVar(&m.noSuid, "no-suid", false, "overrule --allow-suid, as nosuid in fstab does")
 	f.BoolVar(&m.noDev, "no-dev", false, "overrule --allow-dev, as nodev in fstab does")
-	f.BoolVar(&m.remount, "remount", false, "set --read-only, --no-exec, --allow-suid and --allow-dev of the mount that is on DIR anew (root only)")
+	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev of the mount that is on DIR anew (root only)")
 	f.StringSliceVar(&m.uids, "uid-map", nil, "show stored user ids as others: `LOCAL:STORED[:COUNT]`; those of no range are nobody's")
 	f.StringSliceVar(&m.gids, "gid-map", nil, "the same for groups: `LOCAL:STORED[:COUNT]`")
 	f.BoolVar(&m.localLocks, "local-locks", false, "have flock and fcntl locks hold on this machine only, at no cost")
@@ -126,6 +131,7 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
+		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
 	if m.hard {
@@ -141,6 +147,12 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 		return o, err
 	}
 	if o.GIDs, err = idMap("gid-map", m.gids); err != nil {
+		return o, err
+	}
+	if o.Owner, err = ownerID("uid", m.owner); err != nil {
+		return o, err
+	}
+	if o.Group, err = ownerID("gid", m.group); err != nil {
 		return o, err
 	}
 	if m.cacheTTL == 0 {
@@ -228,49 +240,6 @@ func unmountWhenFree(mounted *fs.Server, ended <-chan error, logger *slog.Logger
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
-}
-
-func (a *app) umountCommand() *cobra.Command {
-	var lazy bool
-	c := &cobra.Command{
-		Use:     "umount DIR",
-		Aliases: []string{"unmount"},
-		Short:   "Unmount",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			err := unmount(c.Context(), args[0], lazy)
-			if err == nil || errors.Is(err, exec.ErrNotFound) {
-				return advise(err, "Install fuse3 (apt-get install fuse3), or do it as root.")
-			}
-			if top, tableErr := fs.MountedAt(args[0]); tableErr == nil && top == "" {
-				return advise(fmt.Errorf("unmount %s: nothing is mounted there", args[0]), "'findmnt -t fuse.bucketdb' lists the mounts of this machine.")
-			}
-			return advise(fmt.Errorf("unmount %s: %w", args[0], err),
-				"If it is in use, close the programs that use it ('fuser -vm %s' lists them), or use --lazy.", args[0])
-		},
-	}
-	c.Flags().BoolVar(&lazy, "lazy", false, "take the directory away now, and end the mount when its last user is gone")
-	return c
-}
-
-// unmount takes a mount away; root needs no help for that.
-func unmount(ctx context.Context, dir string, lazy bool) error {
-	if os.Geteuid() == 0 {
-		flags := 0
-		if lazy {
-			flags = unix.MNT_DETACH
-		}
-		return unix.Unmount(dir, flags)
-	}
-	args := []string{"-u", "--", dir}
-	if lazy {
-		args = []string{"-u", "-z", "--", dir}
-	}
-	out, err := exec.CommandContext(ctx, "fusermount3", args...).CombinedOutput()
-	if err != nil && len(out) > 0 {
-		return errors.New(strings.TrimPrefix(strings.TrimSpace(string(out)), "fusermount3: "))
-	}
-	return err
 }
 
 // warnOfFiles tells that a mount will hide what is in its directory.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -52,12 +53,18 @@ func fromMount(root *cobra.Command, args []string) []string {
 
 // others are the options of /etc/fstab that are not for the filesystem, those that are as they are in every mount of ours, and dev
 // and suid, which mount.fuse3 adds unasked.
-var others = []string{"rw", "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "-netdev", "nofail", "comment",
-	"dev", "suid", "exec", "async", "atime", "diratime", "relatime", "norelatime", "lazytime", "nolazytime", "dirsync",
-	"acl", "user-xattr", "default-permissions", "user-id", "group-id", "max-read"}
+var others = []string{"defaults", "auto", "noauto", "user", "nouser", "users", "nousers", "owner", "noowner", "group", "nogroup", "-netdev", "nofail", "comment",
+	"dev", "suid", "norelatime", "lazytime", "nolazytime", "dirsync", "iversion", "noiversion", "mand", "nomand", "silent", "loud",
+	"acl", "user-xattr", "default-permissions", "user-id", "group-id", "max-read", "nonempty"}
 
 // fstabNames are those of our flags that mount(8) calls otherwise.
-var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "nosuid": "no-suid", "nodev": "no-dev", "noatime": "no-atime", "nodiratime": "no-dir-atime"}
+var fstabNames = map[string]string{"ro": "read-only", "noexec": "no-exec", "nosuid": "no-suid", "nodev": "no-dev", "noatime": "no-atime", "nodiratime": "no-dir-atime",
+	"strictatime": "strict-atime", "nosymfollow": "no-symfollow"}
+
+// opposites are the options that take back an earlier flag of the same command line. They leave
+// the settings file alone, because mount(8) adds "rw" unasked.
+var opposites = map[string]string{"rw": "read-only", "exec": "no-exec", "async": "sync", "atime": "no-atime", "diratime": "no-dir-atime",
+	"relatime": "strict-atime", "nostrictatime": "strict-atime", "symfollow": "no-symfollow"}
 
 // optionsFlag is "mount -o": the long flags of the command as mount(8) writes options, allow_other for --allow-other.
 type optionsFlag struct{ c *cobra.Command }
@@ -69,8 +76,14 @@ func (o optionsFlag) Set(list string) error {
 	for option := range strings.SplitSeq(list, ",") {
 		name, value, valued := strings.Cut(option, "=")
 		name = strings.ReplaceAll(name, "_", "-")
-		if name == "" || strings.HasPrefix(name, "x-") || slices.Contains(others, name) {
+		if name == "" || strings.HasPrefix(strings.ToLower(name), "x-") || slices.Contains(others, name) {
 			continue
+		}
+		if flag, ok := opposites[name]; ok {
+			if !o.c.Flags().Changed(flag) {
+				continue
+			}
+			name, value, valued = flag, "false", true
 		}
 		if ours, ok := fstabNames[name]; ok {
 			name = ours
@@ -78,7 +91,7 @@ func (o optionsFlag) Set(list string) error {
 		f := o.c.Flags().Lookup(name)
 		switch {
 		case f == nil || name == "options" || name == "help":
-			return fmt.Errorf("there is no option %q; options are the long flags of 'bucketdb mount', such as endpoint=URL and allow_other, and ro, noexec, noauto, nofail, _netdev", option)
+			return fmt.Errorf("there is no option %q; options are the long flags of 'bucketdb mount', such as endpoint=URL and allow_other, and the generic ones of mount(8)", option)
 		case !valued && f.NoOptDefVal == "":
 			return fmt.Errorf("option %q needs a value: %s=VALUE", option, option)
 		case !valued:
@@ -107,6 +120,26 @@ func idMap(flag string, ranges []string) (fs.IDMap, error) {
 		m = append(m, fs.IDRange{Local: n[0], Stored: n[1], Count: n[2]})
 	}
 	return m, nil
+}
+
+// ownerID reads the value of --uid or --gid, an id or a name; nil if it is not given.
+func ownerID(flag, value string) (*uint32, error) {
+	if value == "" {
+		return nil, nil
+	}
+	digits := value
+	if strings.Trim(value, "0123456789") != "" {
+		if u, err := user.Lookup(value); flag == "uid" && err == nil {
+			digits = u.Uid
+		} else if g, err := user.LookupGroup(value); flag == "gid" && err == nil {
+			digits = g.Gid
+		}
+	}
+	id, err := strconv.ParseUint(digits, 10, 32)
+	if err != nil || id == math.MaxUint32 {
+		return nil, usagef("bucketdb mount", "--%s is %q, which is neither a name that this machine knows nor an id", flag, value)
+	}
+	return new(uint32(id)), nil
 }
 
 // listenHere opens the address of the mount's metrics, which nobody is asked for credentials at.

@@ -52,6 +52,8 @@ func TestMountOptions(t *testing.T) {
 		"mount -o options=ro /mnt":          "no option",
 		"mount --hard --op-timeout 1s /mnt": "hard",
 		"mount -o cache_size=1G /mnt":       "--cache-dir",
+		"mount -o uid=no-such-user /mnt":    "--uid",
+		"mount -o gid=-1 /mnt":              "--gid",
 		"mount --uid-map 1 /mnt":            "LOCAL:STORED",
 		"mount --gid-map 1:2:3:4 /mnt":      "LOCAL:STORED",
 		"mount --uid-map 1:-2 /mnt":         "LOCAL:STORED",
@@ -60,6 +62,39 @@ func TestMountOptions(t *testing.T) {
 	} {
 		if code, _, errs := try(t, noEnv, strings.Fields(line)...); code != exitUsage || !strings.Contains(errs, says) {
 			t.Errorf("%q: exit %d, %s\nwant in it: %s", line, code, errs, says)
+		}
+	}
+}
+
+func TestGenericMountOptions(t *testing.T) {
+	t.Parallel()
+	c := (&app{env: noEnv}).mountCommand()
+	if err := c.ParseFlags([]string{"-o", "rw,strictatime,sync,dirsync,nosymfollow,uid=root,gid=100,noexec,exec,X-mount.mkdir,iversion,silent"}); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"strict-atime": "true", "sync": "true", "no-symfollow": "true", "uid": "root", "gid": "100", "no-exec": "false"} {
+		if got := c.Flags().Lookup(name).Value.String(); got != want {
+			t.Errorf("--%s is %s, not %s", name, got, want)
+		}
+	}
+	if c.Flags().Changed("read-only") {
+		t.Error("the rw that mount(8) adds would override the settings file")
+	}
+	o, err := (&mountFlags{owner: "root", group: "100", sync: true, strictAtime: true}).options([]string{"/mnt"})
+	if err != nil || *o.Owner != 0 || *o.Group != 100 || !o.Sync || !o.StrictAtime {
+		t.Errorf("%+v, %v", o, err)
+	}
+}
+
+func TestFromUmount(t *testing.T) {
+	t.Parallel()
+	for in, want := range map[string]string{
+		"/sbin/umount.fuse.bucketdb /mnt -n -t fuse.bucketdb": "umount -- /mnt",
+		"umount.fuse.bucketdb /mnt -l":                        "umount --lazy -- /mnt",
+		"bucketdb ls -l":                                      "ls -l",
+	} {
+		if got := strings.Join(fromUmount(strings.Fields(in)), " "); got != want {
+			t.Errorf("%q became %q, not %q", in, got, want)
 		}
 	}
 }

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+)
+
+func (a *app) umountCommand() *cobra.Command {
+	var lazy bool
+	c := &cobra.Command{
+		Use:     "umount DIR",
+		Aliases: []string{"unmount"},
+		Short:   "Unmount",
+		Long: `Wait until everything that was written through the mount on DIR is stored, then unmount.
+If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return flushAndUnmount(c.Context(), args[0], lazy) },
+	}
+	c.Flags().BoolVar(&lazy, "lazy", false, "take the directory away now, and end the mount when its last user is gone")
+	return c
+}
+
+// fromUmount translates the command line "DIR [-flnrv] [-t TYPE] [-N NAMESPACE]" with which
+// umount(8), and so systemd, runs this program where it is linked as /sbin/umount.fuse.bucketdb.
+// Under any other name it returns the arguments unchanged.
+func fromUmount(argv []string) []string {
+	args := argv[1:]
+	if !strings.HasPrefix(filepath.Base(argv[0]), "umount.") || len(args) == 0 {
+		return args
+	}
+	line := []string{"umount"}
+	for _, arg := range args[1:] {
+		if arg == "-l" || arg == "-f" {
+			line = append(line, "--lazy")
+		}
+	}
+	return append(line, "--", args[0])
+}
+
+// flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored.
+func flushAndUnmount(ctx context.Context, dir string, lazy bool) error {
+	root := holdRoot(dir)
+	if root == nil {
+		return explainUnmount(dir, unmount(ctx, dir, lazy))
+	}
+	defer root.Close()
+	if lazy {
+		if err := unmount(ctx, dir, true); err != nil {
+			return explainUnmount(dir, err)
+		}
+	}
+	err := flushMount(ctx, root)
+	if !lazy {
+		if err != nil && !errors.Is(err, errCannotAsk) {
+			return advise(fmt.Errorf("unmount %s: not all of its data is stored: %w", dir, err),
+				"It is still mounted, and its log names the files. Try again, or use --lazy to unmount in any case.")
+		}
+		root.Close() // it would keep the mount busy
+		if err := unmount(ctx, dir, false); err != nil {
+			return explainUnmount(dir, err)
+		}
+	}
+	if err != nil {
+		return advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, err), "The mount's log names any file that was lost.")
+	}
+	return nil
+}
+
+// holdRoot opens the root of a mount with O_PATH, which asks the mount nothing and survives a lazy
+// unmount. It returns nil if dir is no mount of ours, or one that is closed to this user.
+func holdRoot(dir string) *os.File {
+	if top, _ := fs.MountedAt(dir); top != "fuse.bucketdb" {
+		return nil
+	}
+	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	if unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, new(unix.Statx_t)) == unix.EACCES {
+		unix.Close(fd)
+		return nil
+	}
+	return os.NewFile(uintptr(fd), dir)
+}
+
+var errCannotAsk = errors.New("the mount could not be asked")
+
+// flushMount has a mount store everything, by an fsync of its root.
+func flushMount(ctx context.Context, root *os.File) error {
+	path, done := fmt.Sprintf("/proc/self/fd/%d", root.Fd()), make(chan error, 1)
+	go func() {
+		d, err := os.Open(path)
+		if err == nil {
+			err = errors.Unwrap(d.Sync()) // without the name under /proc
+			d.Close()
+		} else {
+			err = fmt.Errorf("%w: %w", errCannotAsk, errors.Unwrap(err))
+		}
+		if errors.Is(err, unix.ENOTCONN) || errors.Is(err, errCannotAsk) && errors.Is(err, unix.ESTALE) {
+			err = nil // its process or its directory is gone: there is nothing left to store
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return errors.New("interrupted while waiting for it")
+	}
+}
+
+// explainUnmount adds advice to an error of unmount; nil stays nil.
+func explainUnmount(dir string, err error) error {
+	if err == nil || errors.Is(err, exec.ErrNotFound) {
+		return advise(err, "Install fuse3 (apt-get install fuse3), or do it as root.")
+	}
+	if top, tableErr := fs.MountedAt(dir); tableErr == nil && top == "" {
+		return advise(fmt.Errorf("unmount %s: nothing is mounted there", dir), "'findmnt -t fuse.bucketdb' lists the mounts of this machine.")
+	}
+	return advise(fmt.Errorf("unmount %s: %w", dir, err),
+		"If it is in use, close the programs that use it ('fuser -vm %s' lists them), or use --lazy.", dir)
+}
+
+// unmount takes a mount away; root needs no help for that.
+func unmount(ctx context.Context, dir string, lazy bool) error {
+	if os.Geteuid() == 0 {
+		flags := 0
+		if lazy {
+			flags = unix.MNT_DETACH
+		}
+		return unix.Unmount(dir, flags)
+	}
+	args := []string{"-u", "--", dir}
+	if lazy {
+		args = []string{"-u", "-z", "--", dir}
+	}
+	out, err := exec.CommandContext(ctx, "fusermount3", args...).CombinedOutput()
+	if err != nil && len(out) > 0 {
+		return errors.New(strings.TrimPrefix(strings.TrimSpace(string(out)), "fusermount3: "))
+	}
+	return err
+}

@@ -1,0 +1,115 @@
+package fs_test
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// noWriteback keeps the timer from storing what a test waits for.
+func noWriteback(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 30*time.Minute }
+
+// stored is the cluster's content of a file in the bucket's root.
+func stored(t *testing.T, fake *fstest.Fake, name string) string {
+	t.Helper()
+	n, err := fake.Lookup(t.Context(), root(t, fake), name)
+	ok(t, err)
+	return string(fake.Content(n.ID))
+}
+
+// withMappings has a child process map a file twice, as a and b, and run Python statements. It
+// returns when those have run; the child lives on until exit is called.
+func withMappings(t *testing.T, path, statements string) (exit func()) {
+	t.Helper()
+	need.Command(t, "python3")
+	cmd := exec.Command("python3", "-S", "-c", `import ctypes, os, sys
+libc = ctypes.CDLL(None); libc.mmap.restype = ctypes.c_void_p
+fd = os.open(sys.argv[1], os.O_RDWR)
+size = ctypes.c_size_t(4096)
+a, b = (ctypes.c_void_p(libc.mmap(None, size, 3, 1, fd, ctypes.c_long(0))) for _ in range(2))
+`+statements+`
+print(flush=True); sys.stdin.read()`, path)
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	ok(t, err)
+	out, err := cmd.StdoutPipe()
+	ok(t, err)
+	ok(t, cmd.Start())
+	exit = func() { in.Close(); _ = cmd.Wait() }
+	t.Cleanup(exit)
+	_, err = bufio.NewReader(out).ReadString('\n')
+	ok(t, err)
+	return exit
+}
+
+func syncDir(t *testing.T, dir string) error {
+	t.Helper()
+	d, err := os.Open(dir)
+	ok(t, err)
+	defer d.Close()
+	return d.Sync()
+}
+
+func TestMappedWritesAfterTheLastCloseAreDurable(t *testing.T) {
+	dir, fake, _ := mount(t, noWriteback)
+	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
+	// The second mapping holds back the RELEASE, which would flush too.
+	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3); libc.munmap(a, size)`)
+	if got := stored(t, fake, "f"); got != "new" {
+		t.Errorf("after munmap the cluster has %q", got)
+	}
+}
+
+func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
+	dir, fake, _ := mount(t, noWriteback)
+	ok(t, os.WriteFile(dir+"/mapped", []byte("old"), 0o644))
+	withMappings(t, dir+"/mapped", `ctypes.memmove(a, b"new", 3)`)
+	f, err := os.Create(dir + "/open")
+	ok(t, err)
+	defer f.Close()
+	_, err = io.WriteString(f, "written")
+	ok(t, err)
+	fake.SetBefore(failing("write", object.KindNoLocks))
+	if err := syncDir(t, dir); !errors.Is(err, syscall.ENOLCK) {
+		t.Errorf("while writes fail: %v", err)
+	}
+	fake.SetBefore(nil)
+	ok(t, syncDir(t, dir))
+	if got := stored(t, fake, "mapped") + " " + stored(t, fake, "open"); got != "new written" {
+		t.Errorf("the cluster has %q", got)
+	}
+}
+
+func TestUnmountReportsLostMappedWrites(t *testing.T) {
+	fstest.RequireFUSE(t)
+	fake, dir := fstest.NewFake("b"), t.TempDir()
+	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir})
+	ok(t, err)
+	t.Cleanup(func() { _ = s.Unmount() })
+	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
+	fake.SetBefore(failing("write", object.KindPermission))
+	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3)`)()
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
+
+	// An attempt that fails must not use up the report.
+	busy, err := os.Open(dir)
+	ok(t, err)
+	if err := s.Unmount(); !object.IsKind(err, object.KindBusy) {
+		t.Errorf("while in use: %v", err)
+	}
+	ok(t, busy.Close())
+	if err := s.Unmount(); !object.IsKind(err, object.KindPermission) || !strings.Contains(err.Error(), "lost") {
+		t.Errorf("Unmount: %v", err)
+	}
+}
