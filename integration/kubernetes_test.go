@@ -109,7 +109,7 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 		check(t, os.MkdirAll(home, 0o755))
 		cmd := exec.Command(bin(t), args...)
 		// What the Dockerfile sets, and the Secret.
-		cmd.Env = append(os.Environ(), "BUCKETDB_METADATA="+home+"/metadata", "BUCKETDB_STORAGE="+home+"/chunks", "BUCKETDB_HTTP="+ports[3*i], "BUCKETDB_API="+ports[3*i+1],
+		cmd.Env = append(os.Environ(), "BUCKETDB_DEFAULT_METADATA="+home+"/metadata", "BUCKETDB_DEFAULT_STORAGE="+home+"/chunks", "BUCKETDB_DEFAULT_HTTP="+ports[3*i], "BUCKETDB_DEFAULT_API="+ports[3*i+1],
 			"BUCKETDB_PARTITIONS=4", "BUCKETDB_ROOT_USER=root", "BUCKETDB_ROOT_PASSWORD=of-this-test")
 		log, err := os.OpenFile(filepath.Join(home, "log"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		check(t, err)

@@ -39,12 +39,15 @@ and the health in 'bucketdb cluster status' to be good; that takes credentials i
 
   bucketdb health --nodes 3 --wait 1m`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.health(c.Context(), h) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			h.local = h.local && !c.Flags().Changed("endpoint")
+			return a.health(c.Context(), h)
+		},
 	}
 	a.endpointFlag(c)
 	f := c.Flags()
 	f.DurationVar(&h.wait, "wait", 0, "wait up to this `TIME` (10s, 1m) for them")
-	f.BoolVar(&h.local, "local", false, "ask the node at --api on this machine instead, with TLS if it speaks that; its certificate is not verified")
+	f.BoolVar(&h.local, "local", false, "without --endpoint, ask the node at --api on this machine, with TLS if it speaks that; its certificate is not verified")
 	f.StringVar(&h.api, "api", defaultAPI, "`ADDRESS` on which the node listens, for --local")
 	f.IntVar(&h.nodes, "nodes", 0, "also require this `NUMBER` of ready nodes, and good health of the cluster")
 	f.StringVar(&h.marker, "formed-file", "", "create this `FILE` when --nodes is met, and ignore --nodes while it exists")

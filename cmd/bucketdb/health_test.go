@@ -41,10 +41,10 @@ func TestHealthOfALocalNodeWithTLS(t *testing.T) {
 	secure.Start()
 	defer secure.Close()
 	address := secure.Listener.Addr().String()
-	expect := expecter(t, "https://"+address, dir)
+	expect := expecter(t, "", dir)
 	expect("health --wait 1m --local --api "+address[len("127.0.0.1"):], 0, "https://"+address+" is ready")
 	expect("health --wait 1m --local --api "+plain.Listener.Addr().String(), 0, plain.URL+" is ready")
-	expect("health --wait 1m --ca-file @/ca.crt", 0, "is ready")
+	expect("health --wait 1m --ca-file @/ca.crt --endpoint https://"+address, 0, "is ready")
 }
 
 func TestHealthWaitsForTheCluster(t *testing.T) {

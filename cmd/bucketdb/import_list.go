@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -27,40 +28,53 @@ type sourcePage struct {
 }
 
 // list calls found for each object under prefix, in the source's order, which need not be sorted.
-// It returns nil only if the listing reached its end.
+// It returns nil only if the listing reached its end. A source that announces the end is asked
+// once more, for keys after the highest that it has listed.
 func (s *importSource) list(ctx context.Context, prefix string, found func(types.Object)) error {
-	var at listCursor
-	var previous map[string]bool // the keys of the last page that had any; pages may overlap
-	last, visited := "", map[listCursor]bool{}
+	var (
+		at            listCursor
+		visited       = map[listCursor]bool{}
+		previous      map[string]bool // the keys of the last page that had any; pages may overlap
+		last, highest string
+		ended         bool // the previous page did not say that more follows
+	)
 	for {
 		visited[at] = true
 		page, err := s.page(ctx, prefix, at)
-		if at == (listCursor{}) && statusOf(err) == http.StatusNotImplemented {
+		switch {
+		case at == listCursor{} && statusOf(err) == http.StatusNotImplemented:
 			at.v1 = true
 			continue
-		}
-		if err != nil {
+		case ended && statusOf(err) != http.StatusOK && saysNone(err): // there is indeed no such page
+			return nil
+		case err != nil:
 			return fmt.Errorf("listing %s at the source: %w", s.bucket, err)
+		case ended && at == listCursor{true, highest} && !slices.ContainsFunc(page.objects, func(o types.Object) bool { return *o.Key > highest }):
+			return nil
 		}
-		keys, fresh := map[string]bool{}, false
+		keys := map[string]bool{}
 		for _, o := range page.objects {
 			if last = *o.Key; !previous[last] && !keys[last] {
-				fresh = true
 				found(o)
 			}
-			keys[last] = true
+			keys[last], highest = true, max(highest, last)
+		}
+		ended = !aws.ToBool(page.truncated)
+		candidates := []listCursor{{at.v1, page.next}, {true, last}}
+		if ended {
+			candidates[1].after = highest
+			if len(keys) == 0 && page.truncated != nil {
+				candidates = candidates[1:] // tokens of empty last pages might never end
+			}
 		}
 		if len(keys) > 0 {
 			previous = keys
 		}
-		truncated := aws.ToBool(page.truncated)
-		switch next := (listCursor{at.v1, page.next}); {
-		case page.next != "" && !visited[next] && (truncated || fresh || page.truncated == nil):
-			at = next // also where the page claims to be the last
-		case !truncated && (page.truncated != nil || !fresh):
+		switch i := slices.IndexFunc(candidates, func(c listCursor) bool { return c.after != "" && !visited[c] }); {
+		case i >= 0:
+			at = candidates[i]
+		case ended:
 			return nil
-		case last != "" && !visited[listCursor{true, last}]:
-			at = listCursor{true, last}
 		default:
 			return fmt.Errorf("the listing of %s at the source is truncated after %q, and does not continue", s.bucket, last)
 		}

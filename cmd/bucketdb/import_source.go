@@ -53,7 +53,7 @@ func (a *app) openSource(ctx context.Context, f *importFlags, bucket string) (*i
 	}
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(f.region), config.WithSharedConfigProfile(f.profile), config.WithLogger(logging.Nop{}),
-		config.WithHTTPClient(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTime })),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithReadTimeout(answerTime)),
 	}
 	key, _ := a.env("AWS_ACCESS_KEY_ID")
 	secret, _ := a.env("AWS_SECRET_ACCESS_KEY")

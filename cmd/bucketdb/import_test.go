@@ -122,6 +122,18 @@ func TestImportFromOddSources(t *testing.T) {
 			}
 			return writeListing(w, lastPage+next("2"), md5ETag, "c")
 		})},
+		"early-end": {has: "a b c", quirk: pages(func(w http.ResponseWriter, _, marker string) bool {
+			if marker == "b" {
+				return writeListing(w, lastPage, md5ETag, "c")
+			}
+			return writeListing(w, lastPage, md5ETag, "b", "a")
+		})},
+		"token-after-the-end": {has: "a b c", quirk: pages(func(w http.ResponseWriter, token, _ string) bool {
+			if token != "" {
+				return writeS3Error(w, 400, "InvalidArgument")
+			}
+			return writeListing(w, lastPage+next("1"), md5ETag, sourceKeys...)
+		})},
 		"endless": {has: "a", fails: `truncated after "a"`, quirk: pages(func(w http.ResponseWriter, _, _ string) bool {
 			return writeListing(w, truncatedPage+next("same"), md5ETag, "a")
 		})},

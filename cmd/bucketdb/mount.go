@@ -250,7 +250,7 @@ func (a *app) warnOfFiles(dir string) {
 	}
 	defer d.Close()
 	if names, err := d.Readdirnames(1); err == nil && len(names) > 0 {
-		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: what is in it is out of sight until 'bucketdb umount' ends the mount\n", dir)
+		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: what is in it is out of sight until 'bucketdb umount' ends the mount\n", quoteName(dir))
 	}
 }
 

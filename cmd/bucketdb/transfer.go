@@ -25,7 +25,7 @@ const (
 	maxParts      = 10000
 	partJobs      = 4
 	abortTime     = 10 * time.Second
-	answerTime    = time.Minute // for another store to begin with an answer
+	answerTime    = time.Minute // for another store to send its next byte
 )
 
 // upload stores a local file.
