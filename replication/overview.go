@@ -100,7 +100,25 @@ func (n *Node) View(ctx context.Context) (*Overview, error) {
 	o := overviewOf(s, func(id control.NodeID) bool { h, asked := all[string(id)]; return asked && h.err == nil })
 	o.Old = old
 	o.addFacts(all)
+	// A handover between nodes that are all up takes moments, and is no reason for an alarm.
+	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allAnswered(all) && ctx.Err() == nil && n.rest(handoverPoll); try++ {
+		all = n.askMembers(ctx, s)
+	}
 	return o, nil
+}
+
+const (
+	handoverPolls = 5
+	handoverPoll  = 100 * time.Millisecond
+)
+
+func allAnswered(all map[string]heard) bool {
+	for _, h := range all {
+		if h.err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // overviewOf is what the control state tells alone; answers says which nodes do.
@@ -283,17 +301,25 @@ func (o *Overview) addFacts(all map[string]heard) {
 		if running := h.Incarnation.String(); running != at.Incarnation {
 			at.Incarnation = running // a newer process than the map we read knows of
 		}
+	}
+}
+
+// addLeaders adds who says that it leads, and returns how many partitions still have no leader.
+func (o *Overview) addLeaders(all map[string]heard) int {
+	for node, h := range all {
 		for _, l := range h.Leads {
 			if int(l.Partition) < len(o.Partitions) {
 				if p := &o.Partitions[l.Partition]; p.Leader == "" || p.Term < l.Term {
-					p.Leader, p.Term, p.Applied = at.ID, l.Term, l.Applied
+					p.Leader, p.Term, p.Applied = node, l.Term, l.Applied
 				}
 			}
 		}
 	}
+	o.Progress.Leaderless = 0
 	for i := range o.Partitions {
 		if o.Partitions[i].Leader == "" {
 			o.Progress.Leaderless++
 		}
 	}
+	return o.Progress.Leaderless
 }

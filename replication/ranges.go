@@ -215,6 +215,7 @@ func (n *Node) compare(ctx context.Context) (left bool, err error) {
 	if n.alone.Load() || !n.holdsAny() {
 		backlog.forget()
 		n.moves.counts.behind.Add(-behind)
+		n.moves.counts.compared.Store(time.Now().Unix())
 		return false, nil
 	}
 	var errs []error

@@ -88,6 +88,7 @@ type engineCollector struct {
 	index *prometheus.Desc
 
 	epoch, members, under, short, left, lacking, corrupt, lost, repaired, failed, fetched, dropped, waiting, toGo, scrubbed *prometheus.Desc
+	dead                                                                                                                    *prometheus.Desc
 	lockers, lockWaits, locks, deadlocks, expired                                                                           *prometheus.Desc
 	untold, told, refused, given                                                                                            *prometheus.Desc
 }
@@ -119,6 +120,7 @@ func newEngineCollector(s *Server) *engineCollector {
 		waiting:  desc("repairs_waiting", "Copies that are known to be missing or bad, and not dealt with yet."),
 		scrubbed: desc("last_scrub_timestamp_seconds", "When this node had last read and checked all its chunk files, Unix time; 0: never."),
 		toGo:     desc("chunk_bytes_to_go", "Bytes that this node lacks, and an estimate of those that are to move to it."),
+		dead:     desc("dead_chunk_bytes", "Estimated bytes of stored chunks that no file uses, before replication, in the partitions that this node leads."),
 
 		lockers:   desc("lock_sessions", "Mounts and other clients that may have locks on files, as this node has it."),
 		lockWaits: desc("lock_waits", "Who waits for a lock in the partitions that this node leads."),
@@ -136,7 +138,7 @@ func newEngineCollector(s *Server) *engineCollector {
 // Describe implements prometheus.Collector.
 func (e *engineCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{e.ready, e.bytes, e.nodes, e.parts, e.index,
-		e.epoch, e.members, e.under, e.short, e.left, e.lacking, e.corrupt, e.lost, e.repaired, e.failed, e.fetched, e.dropped, e.waiting, e.toGo, e.scrubbed,
+		e.epoch, e.members, e.under, e.short, e.left, e.lacking, e.corrupt, e.lost, e.repaired, e.failed, e.fetched, e.dropped, e.waiting, e.toGo, e.scrubbed, e.dead,
 		e.lockers, e.lockWaits, e.locks, e.deadlocks, e.expired, e.untold, e.told, e.refused, e.given} {
 		out <- d
 	}
@@ -201,6 +203,7 @@ func (e *engineCollector) collectCluster(out chan<- prometheus.Metric, st replic
 	send(e.fetched, prometheus.CounterValue, c.RepairedBytes)
 	send(e.dropped, prometheus.CounterValue, c.Dropped)
 	send(e.scrubbed, prometheus.GaugeValue, c.Scrubbed)
+	send(e.dead, prometheus.GaugeValue, st.DeadChunkBytes)
 	send(e.toGo, prometheus.GaugeValue, c.BytesToGo)
 	send(e.waiting, prometheus.GaugeValue, int64(c.Waiting))
 	send(e.lockers, prometheus.GaugeValue, int64(st.Locks.Sessions))

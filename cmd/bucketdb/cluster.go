@@ -84,7 +84,7 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	fmt.Fprintf(w, "health\t%s\n", healthText(p))
+	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes))
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
 	fmt.Fprintf(w, "version\t%s\n", s.Version)
@@ -117,7 +117,7 @@ func stateText(n api.ClusterNode) string {
 	return text
 }
 
-func healthText(p api.Progress) string {
+func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	var bad []string
 	add := func(n int64, what string) {
 		if n > 0 {
@@ -130,6 +130,11 @@ func healthText(p api.Progress) string {
 	add(int64(p.ShortGroups), "chunk groups lack holders")
 	add(p.ShortChunks, "chunks lack copies")
 	add(p.ReportsToGo, "copies are being repaired")
+	for _, n := range nodes {
+		if len(bad) == 0 && len(nodes) > 1 && n.Reachable && n.Groups > 0 && n.Chunks.Compared == 0 {
+			bad = append(bad, "unknown until "+n.ID+" has checked that it has its chunks")
+		}
+	}
 	if len(bad) == 0 {
 		return "good"
 	}

@@ -120,7 +120,7 @@ func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
 			ready++
 		}
 	}
-	switch health := healthText(s.Progress); {
+	switch health := healthText(s.Progress, s.Nodes); {
 	case s.Old:
 		return fmt.Errorf("the control group does not answer node %s", s.Node)
 	case ready < nodes:

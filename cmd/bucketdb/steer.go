@@ -69,10 +69,10 @@ func (a *app) removeCommand() *cobra.Command {
 	return a.onNode(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "End a node's membership for ever",
-		Long: `End a node's membership for ever. One that runs must be empty ('bucketdb cluster drain');
-of one that is gone for good, others must have taken over everything. Where that is not so
-the command says what to wait for, and changes nothing. The node's store never comes back;
-its name may, with empty directories.`,
+		Long: `End a node's membership for ever. A node that runs must be empty ('bucketdb cluster drain').
+A node that does not answer for five seconds is marked as gone, and removed if the others have
+all of its data. Otherwise the command says what to wait for. The node's store never comes
+back; its name may, with empty directories and -join.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		if err := client.RemoveNode(ctx, args[0]); err != nil {
 			if object.IsKind(err, object.KindBusy) {
@@ -80,7 +80,7 @@ its name may, with empty directories.`,
 			}
 			return "", err
 		}
-		return fmt.Sprintf("%s is removed: stop its process; its directories can be deleted.", args[0]), nil
+		return fmt.Sprintf("%s is removed: its old directories can be deleted. On empty ones it may join again.", args[0]), nil
 	})
 }
 
@@ -190,8 +190,8 @@ func (a *app) settingsCommand() *cobra.Command {
   repair-rate      bytes a second that each node mends, and as many again that move to it: 16M.
                    It sends partitions to new replicas as fast, at 16M or more.
                    0 is what each node was started with, 64M unless a program says otherwise
-  rewrite-rate     bytes a second that each node rewrites of buckets whose storage has changed.
-                   0 is 32M
+  rewrite-rate     bytes a second that each node rewrites, of mostly dead chunks and of buckets
+                   whose storage has changed. 0 is 32M
 
 Settings hold for all nodes from the moment on at which they hear of them; none is restarted.
 
