@@ -192,7 +192,7 @@ func TestNamesAreEscapedInOutput(t *testing.T) {
 	if err := json.Unmarshal([]byte(expect("ls --json odd", 0, "")), &listed); err != nil || listed.Key != name {
 		t.Errorf("JSON has the key %q, %v", listed.Key, err)
 	}
-	for plain, want := range map[string]string{"ü 👩‍💻 \\n": "ü 👩‍💻 \\n", "\xff\t\\": `$'\xff\t\\'`, "$'a'": `$'$\'a\''`} {
+	for plain, want := range map[string]string{"ü 👩\u200d💻 \\n": "ü 👩\u200d💻 \\n", "\xff\t\\": `$'\xff\t\\'`, "$'a'": `$'$\'a\''`} {
 		if got := quoteName(plain); got != want {
 			t.Errorf("%q is printed as %s, want %s", plain, got, want)
 		}

@@ -153,7 +153,7 @@ func TestThisTestCatches(t *testing.T) {
 			t.Errorf("%v was not caught", planted)
 		}
 	}
-	if v := violations(pkg{ImportPath: module + "/server", Imports: []string{module, "io/fs", "github.com/gin-gonic/gin"}}); v != nil {
+	if v := violations(pkg{ImportPath: module + "/server/s3", Imports: []string{module, "io/fs", "github.com/gin-gonic/gin"}}); v != nil {
 		t.Error(v)
 	}
 }
