@@ -149,8 +149,11 @@ func (a *atimes) told(r api.Access) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.m[ino] == r {
+	if at, ok := a.m[ino]; at == r {
 		delete(a.m, ino)
+	} else if ok && at.Was == r.Was { // it was read again meanwhile
+		at.Was = r.At
+		a.m[ino] = at
 	}
 }
 

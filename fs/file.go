@@ -156,9 +156,11 @@ func (f *filesystem) closeFile(fl *file, write bool, giveUp error) (lost *layer,
 		return nil, true
 	}
 	f.holds.close(fl.ino)
-	if fl.isDirty() && !fl.reported {
+	switch {
+	case fl.reported:
+	case fl.isDirty():
 		f.dropped.add(giveUp)
-	} else if fl.losses > fl.told {
+	case fl.losses > fl.told:
 		f.dropped.add(fl.lost)
 	}
 	if fl.unsure != nil && fl.inFlight == nil {
@@ -516,6 +518,7 @@ func (f *filesystem) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status
 
 func (f *filesystem) flushHandle(by caller, h *handle) fuse.Status {
 	if err := f.intact(h); err != nil {
+		h.f.noteReported()
 		return status(err)
 	}
 	if !h.write {
@@ -536,6 +539,7 @@ func (f *filesystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status
 		return fuse.Status(syscall.EBADF)
 	}
 	if err := f.intact(h); err != nil {
+		h.f.noteReported()
 		return status(err)
 	}
 	return f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)
@@ -546,11 +550,15 @@ func (f *filesystem) flushFor(by caller, fl *file, told *uint64) fuse.Status {
 	defer stop()
 	err := f.confirm(ctx, fl, told)
 	if err != nil && ctx.Err() == nil {
-		fl.mu.Lock()
-		fl.reported = true
-		fl.mu.Unlock()
+		fl.noteReported()
 	}
 	return statusOfInode(err)
+}
+
+func (fl *file) noteReported() {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.reported = true
 }
 
 // Release drops a handle. Pages of a shared mapping may have come after the

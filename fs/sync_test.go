@@ -113,3 +113,18 @@ func TestUnmountReportsLostMappedWrites(t *testing.T) {
 		t.Errorf("Unmount: %v", err)
 	}
 }
+
+func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
+	dir, fake, s := mount(t, noWriteback)
+	locked, other := openFile(t, dir+"/locked"), openFile(t, dir+"/other")
+	ok(t, flockNow(locked, syscall.LOCK_EX))
+	_, err := locked.WriteString("guarded by the lock")
+	ok(t, err)
+	fake.EndSession(fake.Session())
+	ok(t, flockNow(other, syscall.LOCK_EX)) // the mount learns that the session has ended
+	if err := locked.Close(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("close: %v", err)
+	}
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 1 })
+	ok(t, s.Sync(t.Context()))
+}
