@@ -49,6 +49,7 @@ type Object struct {
 	UpdatedAt   time.Time // of the content
 	Mode        uint32    // permission bits, as the mount shows them
 	UID, GID    uint32
+	Target      string // of a symlink, which is also its content; "" for other objects
 }
 
 // IsDir reports whether it is a directory.
@@ -57,7 +58,7 @@ func (o *Object) IsDir() bool { return strings.HasSuffix(o.Key, "/") }
 func newObject(o replication.Object) *Object {
 	i := o.Inode
 	return &Object{
-		Bucket: o.Bucket, Key: o.Key, Size: i.Size, ContentType: i.ContentType, ETag: i.ETag(),
+		Bucket: o.Bucket, Key: o.Key, Size: i.Size, ContentType: i.ContentTypeAt(o.Key), Target: i.Target, ETag: i.ETag(),
 		SHA256: i.SHA256, Metadata: i.Meta, Mode: i.Mode, UID: i.UID, GID: i.GID,
 		CreatedAt: time.Unix(0, i.Btime).UTC(), UpdatedAt: time.Unix(0, i.Mtime).UTC(),
 	}

@@ -14,7 +14,8 @@ import (
 )
 
 // legalName reports whether a path can hold the name. Keys may have components
-// that none can ("", ".", longer than 255 bytes); a mount hides those.
+// that none can ("", ".", longer than 255 bytes); a node lists those
+// under aliases, and the mount hides the ones that an older node lists as they are.
 func legalName(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= object.MaxName && !strings.ContainsAny(name, "/\x00")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -369,6 +370,11 @@ func (t *notifier) handle(e api.Event) {
 		t.f.nodes.disturbed(dir)
 		if legalName(string(e.Name)) && !found {
 			t.entry(note{ino: dir, name: string(e.Name)}, object.InodeID(e.Removed), object.InodeID(e.Unlinked))
+		}
+		for _, isDir := range []bool{false, true} {
+			if alias := escape.Alias(string(e.Name), isDir); t.f.nodes.named(spot{dir, alias}) {
+				t.tell(note{ino: dir, name: alias}, always)
+			}
 		}
 		t.tell(note{ino: dir}, e.Index)
 	case e.Kind == api.EventInode:

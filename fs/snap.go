@@ -43,6 +43,13 @@ func (t *nodeTable) nameOf(ino object.InodeID) (at *spot, inUse bool) {
 	return n.name, n.file != nil || n.last != nil
 }
 
+// named reports whether the kernel may know a name.
+func (t *nodeTable) named(at spot) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.names[at] != 0
+}
+
 // uncall has a name lead to a file no more. The lock is held.
 func (t *nodeTable) uncall(ino object.InodeID, at *spot) {
 	if at != nil && t.names[*at] == ino {

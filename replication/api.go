@@ -49,8 +49,9 @@ type PutOptions struct {
 	ETag        string            // a given entity tag (an S3 MD5); "" for our own
 	Meta        map[string]string // user metadata
 	Mode        uint32            // permission bits; 0: the default (0644)
-	UID, GID    uint32
-	Mtime       time.Time // zero: now
+	UID, GID    uint32            // both 0: inherited
+	RawKey      bool              // a new key need not be UTF-8
+	Mtime       time.Time         // zero: now
 	Cond        Conditions
 	Encryption  *Encryption // nil: as the bucket says
 	// Seal, where given, completes the record of the object to be with what only its whole body tells, once

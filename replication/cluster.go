@@ -457,7 +457,11 @@ func (n *Node) takeMap() {
 		n.logged("the store's format", n.raiseLayout(layoutTells))
 	}
 	if old := n.state.Load(); s.Floor.Version >= draftsVersion && (old == nil || old.Floor != s.Floor) {
-		n.logged("the store's format", n.raiseLayout(layoutDrafts))
+		format := layoutDrafts
+		if s.Floor.Version >= namespace.UnifiedProtocol {
+			format = layoutUnified
+		}
+		n.logged("the store's format", n.raiseLayout(format))
 	}
 	n.alone.Store(len(s.Nodes) == 1)
 	n.adoptLayouts(n.state.Load(), s)

@@ -55,6 +55,9 @@ func (n *Node) endDraft(ctx context.Context, c *namespace.Publish) (*object.Inod
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline, and gets on
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
+	if err := n.hashDraft(ctx, c); err != nil {
+		return nil, err
+	}
 	file, err := inodeOf(n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		for reached := int64(0); ; {
 			r, err := n.do(ctx, c.Inode.Partition(), &namespace.Command{Token: token(ctx), Publish: c})

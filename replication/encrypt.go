@@ -272,13 +272,10 @@ func (n *Node) coverCopy(ctx context.Context, src *object.Inode, bucket string, 
 }
 
 // copyAnew stores what a reader has as another object.
-func (n *Node) copyAnew(ctx context.Context, r *Reader, bucket, key string, node object.Inode, o CopyOptions, c *cover) (*object.Inode, error) {
+func (n *Node) copyAnew(ctx context.Context, r *Reader, bucket, key string, put namespace.Put, c *cover) (*object.Inode, error) {
 	p, err := n.locate(ctx, bucket, key)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case p.isDir:
-		return nil, object.Errorf(object.KindInvalid, "a copy's key cannot end in \"/\"")
 	}
 	owner := n.spread()
 	if p.found() {
@@ -293,7 +290,7 @@ func (n *Node) copyAnew(ctx context.Context, r *Reader, bucket, key string, node
 	if err != nil {
 		return nil, err
 	}
-	return n.commitObject(ctx, bucket, key, rc, node, cond(o.Cond), false)
+	return n.commitObject(ctx, bucket, key, rc, put)
 }
 
 // copyBytes is a step of CopyRange whose data cannot be shared.

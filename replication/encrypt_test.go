@@ -211,7 +211,7 @@ func TestEncryptionOnDisk(t *testing.T) {
 	if onDisk(t, secret, dirs...) {
 		t.Error("plain bytes of an encrypted object are on the disk")
 	}
-	if l, err := readLayout(cfg.FS, cfg.MetadataPath); err != nil || l.Version != layoutEncrypts {
+	if l, err := readLayout(cfg.FS, cfg.MetadataPath); err != nil || l.Version < layoutEncrypts {
 		t.Errorf("the store's format lets programs open it that would take ciphertext for content: %+v, %v", l, err)
 	}
 	checkAtRest(t, n)
@@ -338,8 +338,8 @@ func TestWithoutMasterKeys(t *testing.T) {
 		t.Error(err)
 	}
 	wantKind(t, n.SetEncryption(ctx, "box", true), object.KindNotSupported)
-	if l, err := readLayout(n.cfg.FS, n.cfg.MetadataPath); err != nil || l.Version != layoutFirst {
-		t.Fatal(l, err)
+	if encrypted := n.state.Load().Encrypted; len(encrypted) > 0 {
+		t.Fatal(encrypted)
 	}
 	cfg := testConfig(t)
 	cfg.EncryptionKeyFile = filepath.Join(t.TempDir(), "none")

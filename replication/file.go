@@ -36,7 +36,7 @@ func (n *Node) Lookup(ctx context.Context, dir object.InodeID, name string) (*ob
 		before gone
 	)
 	err := n.retry(ctx, func() error {
-		file, sub, err := n.entry(ctx, dir, name)
+		_, file, sub, err := n.mountEntry(ctx, dir, name)
 		if err != nil {
 			return err
 		}
@@ -460,6 +460,10 @@ func (n *Node) link(ctx context.Context, ino, dir object.InodeID, name string, e
 // Unlink removes a name that does not lead to a directory.
 func (n *Node) Unlink(ctx context.Context, dir object.InodeID, name string) error {
 	_, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
+		name, err := n.ownName(ctx, dir, name)
+		if err != nil {
+			return nil, err
+		}
 		ctx = n.removingAt(ctx, dir, name, object.TypeRegular, false)
 		if p, err := n.placeOf(ctx, dir, name); err != nil || p != nil {
 			if err != nil {
@@ -475,7 +479,7 @@ func (n *Node) Unlink(ctx context.Context, dir object.InodeID, name string) erro
 // Rmdir removes an empty directory.
 func (n *Node) Rmdir(ctx context.Context, dir object.InodeID, name string) error {
 	_, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
-		file, sub, err := n.entry(ctx, dir, name)
+		name, file, sub, err := n.mountEntry(ctx, dir, name)
 		switch {
 		case err != nil:
 			return nil, err

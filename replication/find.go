@@ -27,7 +27,7 @@ type sight struct {
 // find is what a key names: a file, or under "dir/" an explicit directory.
 func (n *Node) find(ctx context.Context, bucket, key string, w want) (s sight, err error) {
 	if !amongVersions(ctx) {
-		if err := checkKey(key); err != nil {
+		if err := checkPath(key); err != nil {
 			return s, err
 		}
 	}
@@ -87,7 +87,7 @@ func (n *Node) OpenObject(ctx context.Context, bucket, key string) (r *Reader, e
 		switch {
 		case err != nil:
 			return err
-		case s.file.Whole:
+		case s.file.Whole && s.file.Inode.Type != object.TypeSymlink:
 			r = &Reader{n: n, part: n.parts[s.ino.Partition()], inode: s.file.Inode, inline: s.file.Inline}
 		default:
 			if r, err = n.openNamed(ctx, s.ino, &before); err == nil {

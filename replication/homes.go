@@ -181,7 +181,7 @@ func (n *Node) climb(ctx context.Context, dir object.InodeID, rename *namespace.
 				way = append(way, parent)
 			}
 		}
-		if len(way) > object.MaxKey {
+		if len(way) > object.MaxPath {
 			return nil, false, object.Errorf(object.KindCorrupt, "there are too many directories above inode %s: run the checker", dir)
 		}
 	}

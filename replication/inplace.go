@@ -85,7 +85,7 @@ func (n *Node) keepBefore(ctx context.Context, p *place, ino object.InodeID, cmd
 			return nil, err
 		}
 	}
-	done, err := n.spend(ctx, growth{like: ino, Usage: namespace.Usage{Bytes: was.Blocks, Inodes: 1}})
+	done, err := n.spendOnCopy(ctx, p, was)
 	if err != nil {
 		return nil, err
 	}

@@ -23,12 +23,13 @@ import (
 // before anything else is read from them, and before anything is written.
 
 const (
-	layoutVersion  = 5 // the newest that this program knows
+	layoutVersion  = 6 // the newest that this program knows
 	layoutFirst    = 1
 	layoutKeeps    = 2 // of a store that keeps versions: a program of before would not
 	layoutEncrypts = 3 // of a store with encrypted content: a program of before would take it for plain
 	layoutTells    = 4 // of a store that notes what webhooks are to be told: a program of before would change objects without a word
 	layoutDrafts   = 5 // of a store with drafts: a program of before would lose what they brought when it replays the log
+	layoutUnified  = 6 // of a store that uses protocol 8: an older program would replay its log to another state
 	layoutName     = "STORE.json"
 	lockName       = meta.LockName // the storage paths' too
 	opLayout       = vfs.Op("layout.write")

@@ -139,11 +139,13 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 	}{
 		"newer log":      {func(t *testing.T, cfg *Config) { rewrite(t, cfg.MetadataPath+"/wal/*.wal", newerLog) }, object.KindVersion, "/wal/"},
 		"newer metadata": {func(t *testing.T, cfg *Config) { rewrite(t, cfg.MetadataPath+"/badger/FORMAT", replace("1", "2")) }, object.KindVersion, "/badger was"},
-		"newer layout":   {func(t *testing.T, cfg *Config) { rewrite(t, cfg.MetadataPath+"/STORE.json", replace(": 1", ": 9")) }, object.KindVersion, "upgrade"},
-		"newer chunks":   {func(t *testing.T, cfg *Config) { rewrite(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 9")) }, object.KindVersion, "upgrade"},
-		"partitions":     {func(t *testing.T, cfg *Config) { cfg.Partitions = 4 }, object.KindInvalid, "-partitions 8"},
-		"another node":   {func(t *testing.T, cfg *Config) { cfg.NodeID = "other" }, object.KindInvalid, "-id node1"},
-		"another disk":   {func(t *testing.T, cfg *Config) { cfg.StoragePaths = []string{other} }, object.KindInvalid, "another store"},
+		"newer layout": {func(t *testing.T, cfg *Config) {
+			rewrite(t, cfg.MetadataPath+"/STORE.json", replace(`"version": `, `"version": 9`))
+		}, object.KindVersion, "upgrade"},
+		"newer chunks": {func(t *testing.T, cfg *Config) { rewrite(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 9")) }, object.KindVersion, "upgrade"},
+		"partitions":   {func(t *testing.T, cfg *Config) { cfg.Partitions = 4 }, object.KindInvalid, "-partitions 8"},
+		"another node": {func(t *testing.T, cfg *Config) { cfg.NodeID = "other" }, object.KindInvalid, "-id node1"},
+		"another disk": {func(t *testing.T, cfg *Config) { cfg.StoragePaths = []string{other} }, object.KindInvalid, "another store"},
 		"lost layout": {func(t *testing.T, cfg *Config) {
 			rewrite(t, cfg.MetadataPath+"/STORE.json", bytes.Clone) // brings it back
 			if err := os.Remove(cfg.MetadataPath + "/STORE.json"); err != nil {

@@ -42,7 +42,7 @@ func (n *Node) CreateUpload(ctx context.Context, bucket, key string, o PutOption
 }
 
 func (n *Node) createUpload(ctx context.Context, bucket, key string, o PutOptions) (Upload, error) {
-	if err := checkKey(key); err != nil {
+	if err := n.checkTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return Upload{}, err
 	}
 	p, err := n.locate(ctx, bucket, key)
@@ -274,6 +274,7 @@ func (n *Node) completeUpload(ctx context.Context, bucket, key, upload string, p
 	for _, f := range seal {
 		f(&node)
 	}
+	put := n.newPut(ctx, node, c, !rec.Inherit, false)
 	r, err := n.once(because(ctx, eventComplete), func(ctx context.Context) (*namespace.Result, error) {
 		p, err := n.locate(ctx, bucket, key)
 		if err != nil {
@@ -284,7 +285,7 @@ func (n *Node) completeUpload(ctx context.Context, bucket, key, upload string, p
 			if err != nil {
 				return nil, err
 			}
-			return n.swapStaged(ctx, &p, &namespace.Put{Dir: p.dir, Name: p.name, Node: node, Body: body, Cond: cond(c), Inherit: rec.Inherit})
+			return n.swapStaged(ctx, &p, putAt(put, &p, body))
 		})
 	})
 	if err != nil {

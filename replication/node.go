@@ -233,6 +233,7 @@ type Node struct {
 	leases   leases
 	users    users
 	quotas   quotas
+	floor    floorRaiser
 
 	reservations reservations
 	census       census

@@ -25,7 +25,7 @@ func (n *Node) Put(ctx context.Context, bucket, key string, body io.Reader, o Pu
 }
 
 func (n *Node) putObject(ctx context.Context, bucket, key string, body io.Reader, o PutOptions) (*object.Inode, error) {
-	if err := checkKey(key); err != nil {
+	if err := n.checkTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return nil, err
 	}
 	isDir := strings.HasSuffix(key, "/")
@@ -62,8 +62,7 @@ func (n *Node) putObject(ctx context.Context, bucket, key string, body io.Reader
 		}
 		return n.putMarker(ctx, bucket, key, o)
 	}
-	ino, err := n.commitObject(ctx, bucket, key, rc, objectNode(o, rc), cond(o.Cond), o.Mode == 0)
-	return ino, err
+	return n.commitObject(ctx, bucket, key, rc, n.newPut(ctx, objectNode(o, rc), o.Cond, o.Mode != 0, !o.Mtime.IsZero()))
 }
 
 func inodeOf(r *namespace.Result, err error) (*object.Inode, error) {
@@ -93,14 +92,14 @@ func objectNode(o PutOptions, rc *received) object.Inode {
 
 // commitObject gives a received body its name. Whatever happens, the body is
 // settled afterwards.
-func (n *Node) commitObject(ctx context.Context, bucket, key string, rc *received, node object.Inode, c namespace.Cond, inherit bool) (*object.Inode, error) {
+func (n *Node) commitObject(ctx context.Context, bucket, key string, rc *received, put namespace.Put) (*object.Inode, error) {
 	r, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		p, err := n.locate(ctx, bucket, key)
 		if err != nil {
 			return nil, err
 		}
 		if !p.found() {
-			if err := c.Check(nil); err != nil {
+			if err := put.Cond.Check(nil); err != nil {
 				return nil, err
 			}
 		}
@@ -108,7 +107,7 @@ func (n *Node) commitObject(ctx context.Context, bucket, key string, rc *receive
 			if err := n.adopt(ctx, rc, p.dir.Partition()); err != nil {
 				return nil, err
 			}
-			return n.swap(ctx, &p, &namespace.Put{Dir: p.dir, Name: p.name, Node: node, Body: rc.body, Cond: c, Inherit: inherit})
+			return n.swap(ctx, &p, putAt(put, &p, rc.body))
 		})
 	})
 	n.settleUpload(rc, r, err)
@@ -118,12 +117,22 @@ func (n *Node) commitObject(ctx context.Context, bucket, key string, rc *receive
 	return r.Inode, nil
 }
 
+// putAt completes a command of newPut for one attempt.
+func putAt(put namespace.Put, p *place, body namespace.Body) *namespace.Put {
+	put.Dir, put.Name, put.Body = p.dir, p.name, body
+	return &put
+}
+
 // swap applies a Put. Where its conditions, or what it inherits, are about an
 // inode of another partition, that is held as it is while the name changes. If
 // that is gone, and the name led to it all the same, an unconditional Put
 // replaces the name and inherits nothing.
 func (n *Node) swap(ctx context.Context, p *place, put *namespace.Put) (*namespace.Result, error) {
-	done, err := n.spend(ctx, n.putting(p, allocated(&put.Body)))
+	size := allocated(&put.Body)
+	if put.Origin != nil && put.Origin.Inode.Partition() == p.dir.Partition() && n.versioning(p.bucket) != nil {
+		size = 0 // the two versions are charged once
+	}
+	done, err := n.spend(ctx, n.putting(p, size))
 	if err != nil {
 		return nil, err
 	}
@@ -158,8 +167,8 @@ func (n *Node) swapHeld(ctx context.Context, p *place, put *namespace.Put, id ob
 		decider: p.dir.Partition(),
 		epoch:   p.epoch,
 		decide: func(prepared []*namespace.Result) *namespace.Decide {
-			if was := prepared[0].Inode; put.Inherit && was.Type == object.TypeRegular {
-				held.Node.Mode, held.Node.UID, held.Node.GID = was.Mode, was.UID, was.GID
+			if put.Inherit {
+				held.Ownership = put.Ownership.Replacing(&held.Node, prepared[0].Inode)
 			}
 			return &namespace.Decide{Put: &held}
 		},
@@ -266,8 +275,11 @@ func (n *Node) putMarker(ctx context.Context, bucket, key string, o PutOptions) 
 			p.dir = dir
 		}
 		return n.withParents(ctx, &p, n.spread(), func() (*namespace.Result, error) {
-			ctx := n.telling(ctx, p.bucket, p.key, eventPut, namespace.Object{})
+			ctx := n.telling(ctx, p.bucket, p.key, cause(ctx), namespace.Object{})
 			a := &namespace.SetAttr{Inode: p.dir, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
+			if err := n.honorMetadata(ctx, a); err != nil {
+				return nil, err
+			}
 			return n.do(ctx, p.dir.Partition(), &namespace.Command{Epoch: p.epoch, Token: token(ctx), SetAttr: a})
 		})
 	})
@@ -281,7 +293,7 @@ func (n *Node) putMarker(ctx context.Context, bucket, key string, o PutOptions) 
 // explicit directory: it goes when it is empty, and becomes implicit otherwise
 // (its marker goes, as in S3).
 func (n *Node) Delete(ctx context.Context, bucket, key string, c Conditions) error {
-	if err := checkKey(key); err != nil {
+	if err := checkPath(key); err != nil {
 		return object.WithOp(err, "delete", bucket, key)
 	}
 	_, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
@@ -350,7 +362,7 @@ func (n *Node) deleteMarker(ctx context.Context, p *place, c Conditions) (*names
 
 // LinkObject makes newKey a hard link to the object.
 func (n *Node) LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error {
-	if err := checkKey(newKey); err != nil {
+	if err := n.checkDestination(ctx, key, newBucket, newKey, false); err != nil {
 		return object.WithOp(err, "link", newBucket, newKey)
 	}
 	_, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
@@ -391,6 +403,7 @@ type CopyOptions struct {
 	ContentType string
 	Meta        map[string]string
 	Encryption  *Encryption // of the copy; nil: as its bucket says
+	RawKey      bool        // as in PutOptions
 	Reencrypt   bool        // with the cluster's current key, if the source has an older one
 	// Unlock, where given, is asked for the key of a source, which may be one that the client keeps; nil: it takes none.
 	Unlock func(*object.Inode) ([]byte, error)
@@ -399,7 +412,7 @@ type CopyOptions struct {
 
 func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey string, o CopyOptions) (_ *object.Inode, failed error) {
 	ctx = because(ctx, eventCopy)
-	if err := checkKey(newKey); err != nil {
+	if err := n.checkDestination(ctx, key, newBucket, newKey, o.RawKey); err != nil {
 		return nil, err
 	}
 	if r, err := n.recalled(ctx); err != nil || r != nil {
@@ -417,7 +430,8 @@ func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey st
 	if err := o.SourceCond.check(src); err != nil {
 		return nil, err
 	}
-	if bucket == newBucket && key == newKey && o.Version == "" && o.Cond.Version == 0 { // what is written meanwhile is newer
+	sameKey := bucket == newBucket && key == newKey
+	if sameKey && o.Version == "" && o.Cond.Version == 0 { // what is written meanwhile is newer
 		o.Cond.Version = src.Version
 		defer func() {
 			if object.IsKind(failed, object.KindPrecondition) && o.Cond.check(src) == nil {
@@ -425,14 +439,9 @@ func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey st
 			}
 		}()
 	}
-	if src.Type != object.TypeRegular {
-		return nil, object.Errorf(object.KindInvalid, "only regular files can be copied")
-	}
-	node := newInode(object.TypeRegular, NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID})
-	node.ContentType, node.Meta, node.SHA256, node.Xattrs = src.ContentType, src.Meta, src.SHA256, maps.Clone(src.Xattrs)
-	node.ETagValue, node.SSE = src.ETagValue, src.SSE // they are of the content, which is the same
-	if o.Replace {
-		node.ContentType, node.Meta = o.ContentType, o.Meta
+	node, err := copyNode(src, newKey, o)
+	if err != nil {
+		return nil, err
 	}
 	if o.Unlock != nil {
 		key, err := o.Unlock(src)
@@ -443,9 +452,11 @@ func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey st
 			return nil, err
 		}
 	}
-	anew, err := n.coverCopy(ctx, src, newBucket, o)
-	if err != nil {
-		return nil, err
+	var anew *anew
+	if node.Type == object.TypeRegular {
+		if anew, err = n.coverCopy(ctx, src, newBucket, o); err != nil {
+			return nil, err
+		}
 	}
 	if anew != nil {
 		node.SSE, node.SHA256 = anew.cover.sse(), anew.cover.digest(node.SHA256)
@@ -453,23 +464,27 @@ func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey st
 	if o.Seal != nil {
 		o.Seal(&node)
 	}
+	if node.IsDir() {
+		return n.putMarker(ctx, newBucket, newKey, PutOptions{Meta: node.Meta, Cond: o.Cond})
+	}
+	put := n.newCopyPut(ctx, node, o, sameKey)
 	if anew != nil {
-		return n.copyAnew(ctx, r, newBucket, newKey, node, o, anew.cover)
+		return n.copyAnew(ctx, r, newBucket, newKey, put, anew.cover)
+	}
+	if sameKey && o.Version == "" && n.unified() {
+		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
 	}
 	res, err := n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		p, err := n.locate(ctx, newBucket, newKey)
 		if err != nil {
 			return nil, err
 		}
-		if p.isDir {
-			return nil, object.Errorf(object.KindInvalid, "a copy's key cannot end in \"/\"")
-		}
 		return n.withParents(ctx, &p, src.ID.Partition(), func() (*namespace.Result, error) {
 			body, err := n.share(ctx, []*Reader{r}, p.dir.Partition())
 			if err != nil {
 				return nil, err
 			}
-			return n.swapStaged(ctx, &p, &namespace.Put{Dir: p.dir, Name: p.name, Node: node, Body: body, Cond: cond(o.Cond)})
+			return n.swapStaged(ctx, &p, putAt(put, &p, body))
 		})
 	})
 	if err != nil {
@@ -478,13 +493,38 @@ func (n *Node) copyObject(ctx context.Context, bucket, key, newBucket, newKey st
 	return res.Inode, nil
 }
 
+// copyNode is the record of a copy. The key of a directory is an empty object, so one can be copied
+// to and from an empty file.
+func copyNode(src *object.Inode, newKey string, o CopyOptions) (node object.Inode, err error) {
+	switch toDir := strings.HasSuffix(newKey, "/"); {
+	case src.Type != object.TypeRegular && src.Type != object.TypeSymlink && !src.IsDir():
+		return node, object.Errorf(object.KindInvalid, "a device, FIFO or socket cannot be copied")
+	case toDir && src.ContentLength() > 0:
+		return node, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory: only an empty object can be copied to it")
+	case toDir:
+		node = newInode(object.TypeDirectory, NewNode{Xattrs: maps.Clone(src.Xattrs)})
+	case src.IsDir():
+		node = newInode(object.TypeRegular, NewNode{Mode: 0o644})
+	default: // ETag and encryption are of the content, which is the same
+		node = newInode(src.Type, NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target, Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
+		node.SHA256, node.SSE = src.SHA256, src.SSE
+	}
+	if node.ContentType, node.Meta = src.ContentType, src.Meta; o.Replace {
+		node.ContentType, node.Meta = o.ContentType, o.Meta
+	}
+	if node.IsDir() && node.Meta == nil {
+		node.Meta = map[string]string{} // it replaces what the directory has
+	}
+	return node, nil
+}
+
 // check judges conditions here, for reads and the source of a copy.
 func (c Conditions) check(i *object.Inode) error {
 	cc := cond(c)
 	if err := cc.Check(i); err != nil {
 		return err
 	}
-	if !c.IfModifiedSince.IsZero() && i.Mtime/int64(time.Second) <= c.IfModifiedSince.Unix() {
+	if !c.IfModifiedSince.IsZero() && i.LastModified()/int64(time.Second) <= c.IfModifiedSince.Unix() {
 		return object.Errorf(object.KindPrecondition, "the source was not modified since")
 	}
 	return nil

@@ -11,19 +11,54 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// checkKey refuses keys that no door could give back.
-func checkKey(key string) error {
+// checkPath refuses a key that no file can have. Files of a mount have some that checkKey refuses.
+func checkPath(key string) error {
 	switch {
 	case key == "":
 		return object.Errorf(object.KindInvalid, "the key is empty: name an object")
-	case len(key) > object.MaxKey:
-		return object.Errorf(object.KindNameTooLong, "the key has %d bytes: %d are possible", len(key), object.MaxKey)
+	case len(key) > object.MaxPath:
+		return keyTooLong(key)
 	case strings.ContainsRune(key, 0):
 		return object.Errorf(object.KindInvalid, "the key contains a NUL byte")
-	case !utf8.ValidString(key):
-		return object.Errorf(object.KindInvalid, "the key is not valid UTF-8")
 	}
 	return nil
+}
+
+// checkKey refuses a key that a new object cannot have. With raw, it need not be UTF-8.
+func checkKey(key string, raw bool) error {
+	switch {
+	case len(key) > object.MaxKey:
+		return keyTooLong(key)
+	case !raw && !utf8.ValidString(key):
+		return object.Errorf(object.KindInvalid, "the key is not valid UTF-8")
+	}
+	return checkPath(key)
+}
+
+func keyTooLong(key string) error {
+	return object.Errorf(object.KindNameTooLong, "the key has %d bytes: %d are possible", len(key), object.MaxKey)
+}
+
+// checkTarget is checkKey, except that an existing object can be replaced whatever its key.
+func (n *Node) checkTarget(ctx context.Context, bucket, key string, raw bool) error {
+	refused := checkKey(key, raw)
+	if refused == nil {
+		return nil
+	}
+	_, err := n.find(ctx, bucket, key, wantName)
+	if object.IsKind(err, object.KindNotFound) {
+		return refused
+	}
+	return err
+}
+
+// checkDestination is checkTarget for a copy, link or rename. What only a mount could have created
+// can go to another such key.
+func (n *Node) checkDestination(ctx context.Context, source, bucket, key string, raw bool) error {
+	if checkKey(source, false) != nil {
+		return checkPath(key)
+	}
+	return n.checkTarget(ctx, bucket, key, raw)
 }
 
 // checkName refuses a name that no filesystem takes.
@@ -102,7 +137,9 @@ func (n *Node) walkTo(ctx context.Context, epoch uint64, root object.InodeID, ke
 			p.missing = comps[i : len(comps)-1]
 			return p, nil
 		}
-		p.chain = &namespace.Cascade{Parent: p.dir, Name: c, Up: p.chain}
+		if len(comps)-i <= object.MaxKey { // a log entry nests no deeper
+			p.chain = &namespace.Cascade{Parent: p.dir, Name: c, Up: p.chain}
+		}
 		p.dir = sub
 	}
 	return p, nil
@@ -263,6 +300,9 @@ func (n *Node) makeMissing(ctx context.Context, p *place, last object.PartitionI
 		now := time.Now().UnixNano()
 		node := object.Inode{Type: object.TypeDirectory, Mode: 0o755, Implicit: true, Parent: p.dir,
 			Atime: now, Mtime: now, Ctime: now, Btime: now}
+		if err := n.inheritOwner(ctx, &node); err != nil {
+			return err
+		}
 		// Not the mutation itself: it must not take the client's token.
 		ino, err := n.makeDir(withoutToken(ctx), p.dir, name, node, part, p.epoch, false)
 		if object.IsKind(err, object.KindExists) {
@@ -273,7 +313,9 @@ func (n *Node) makeMissing(ctx context.Context, p *place, last object.PartitionI
 		if err != nil {
 			return err
 		}
-		p.chain = &namespace.Cascade{Parent: p.dir, Name: name, Up: p.chain}
+		if len(p.missing) <= object.MaxKey { // as in walkTo
+			p.chain = &namespace.Cascade{Parent: p.dir, Name: name, Up: p.chain}
+		}
 		p.dir, p.missing = ino, p.missing[1:]
 	}
 	return nil

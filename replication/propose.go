@@ -42,6 +42,7 @@ func (n *Node) propose(ctx context.Context, id object.PartitionID, cmd *namespac
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
+	n.setProtocol(ctx, cmd)
 	cmd.Now, cmd.Counts = n.now().UnixNano(), true
 	data, err := cmd.Encode()
 	if err != nil {

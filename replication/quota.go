@@ -402,7 +402,7 @@ func (n *Node) written(c *namespace.Splice) growth {
 	g := growth{like: c.Inode, Usage: namespace.Usage{Bytes: int64(len(c.Data))}, less: n.overwritten(c.Inode, c.Offset, c.Length, c.Append)}
 	if less := g.less; less != nil {
 		g.less = func(ctx context.Context) (u namespace.Usage, err error) {
-			if i, err := n.GetAttr(ctx, c.Inode); err != nil || n.Keeps(i) { // what is overwritten is kept
+			if i, err := n.GetAttr(ctx, c.Inode); err != nil || n.Keeps(i) || i.Previous != 0 { // what is overwritten is kept
 				return u, unlessStale(err)
 			}
 			return less(ctx)
@@ -429,7 +429,11 @@ func (n *Node) spendMove(ctx context.Context, rn renaming, e *namespace.Entry) (
 	if err != nil {
 		return func() {}, unlessStale(err)
 	}
-	return n.spend(ctx, growth{like: rn.newDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, less: n.replaced(rn.newDir, rn.newName)})
+	g := growth{like: rn.newDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}}
+	if n.versioning(q.Bucket) == nil { // else what is replaced is kept
+		g.less = n.replaced(rn.newDir, rn.newName)
+	}
+	return n.spend(ctx, g)
 }
 
 // left is what is left of a quota, by a sum that was begun after a time; the zero time: by one that is fresh enough. What may be counted

@@ -43,8 +43,8 @@ func (r *Reader) Close() {
 	})
 }
 
-// OpenInode pins the current version of a regular file for reading. Of other
-// types only the record is there, and no bytes.
+// OpenInode pins the current version of a regular file for reading. A symlink
+// reads as its target; of other types only the record is there.
 func (n *Node) OpenInode(ctx context.Context, ino object.InodeID) (*Reader, error) {
 	return n.OpenInodeAt(ctx, ino, 0, 0)
 }
@@ -68,6 +68,9 @@ func (n *Node) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int
 	err = n.inView(ctx, p.id, func(v *namespace.View) (err error) {
 		if r.inode, err = v.Inode(ino); err != nil {
 			return err
+		}
+		if r.inode.Type == object.TypeSymlink {
+			r.inline = []byte(r.inode.Target)
 		}
 		if r.inode.Inline {
 			r.inline, err = v.Inline(ino)

@@ -42,7 +42,7 @@ func (n *Node) Rename(ctx context.Context, dir object.InodeID, name string, newD
 // RenameObject moves an object or, with keys that end in "/", a directory with
 // all that is under it, at a cost that does not depend on that.
 func (n *Node) RenameObject(ctx context.Context, bucket, key, newBucket, newKey string, f RenameFlags) error {
-	err := errors.Join(checkKey(key), checkKey(newKey))
+	err := errors.Join(checkPath(key), n.checkDestination(ctx, key, newBucket, newKey, false))
 	if err == nil {
 		_, err = n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 			return n.renameKeys(ctx, bucket, key, newBucket, newKey, f)
@@ -88,7 +88,15 @@ func (n *Node) renameKeys(ctx context.Context, bucket, key, newBucket, newKey st
 }
 
 func (n *Node) renameAny(ctx context.Context, rn renaming) (*namespace.Result, error) {
-	file, sub, err := n.entry(ctx, rn.dir, rn.name)
+	name, file, sub, err := n.mountEntry(ctx, rn.dir, rn.name)
+	if err != nil {
+		return nil, err
+	}
+	target, err := n.aliased(ctx, rn.newDir, rn.newName)
+	if rn.name = name; target != nil {
+		rn.newName = target.Name
+		rn.mount = (sub != nil) != (target.Type == object.TypeDirectory) // else an entry of the other type beside it is no obstacle
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -160,13 +168,13 @@ func (n *Node) renameFile(ctx context.Context, rn renaming, e *namespace.Entry) 
 // touchTimeout bounds what a rename waits for its last touch.
 const touchTimeout = 2 * time.Second
 
-// touch raises the ctime of what was renamed, where no entry of the rename was one of
-// its partition. POSIX leaves open whether it rises, so nothing hangs on it.
+// touch raises the ctime and the Last-Modified of what was renamed, where no entry of the rename was
+// one of its partition. The rename has happened by then, and stands if this fails.
 func (n *Node) touch(ctx context.Context, ino object.InodeID) {
 	ctx, cancel := context.WithTimeout(ctx, touchTimeout)
 	defer cancel()
-	if _, err := n.do(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino}}); err != nil {
-		n.log.Debug("the ctime of what was renamed stays", "inode", ino, "err", err)
+	if _, err := n.do(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
+		n.log.Debug("the ctime and Last-Modified of what was renamed stay", "inode", ino, "err", err)
 	}
 }
 

@@ -25,7 +25,7 @@ func (n *Node) placeIn(ctx context.Context, dir object.InodeID, name string, wan
 		return nil, err
 	}
 	p := &place{dir: dir, name: name, key: name, bucket: dir}
-	for range object.MaxKey {
+	for range object.MaxPath {
 		if p.bucket == root {
 			return p, nil
 		}
@@ -44,7 +44,7 @@ func (n *Node) placeIn(ctx context.Context, dir object.InodeID, name string, wan
 
 // rootOf is the root directory of the bucket that a directory stands in now. (Where it counts may lag behind a rename.)
 func (n *Node) rootOf(ctx context.Context, dir object.InodeID) (object.InodeID, error) {
-	for range object.MaxKey {
+	for range object.MaxPath {
 		i, err := n.GetAttr(ctx, dir)
 		if err != nil || i.Parent == object.RootInode || i.Parent == 0 {
 			return dir, err

@@ -154,6 +154,10 @@ const maxSnap = 64 << 30
 // place. The file then has a later time of birth, and is another version. That costs no data. Who was renamed meanwhile goes without.
 func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
 	ctx = withoutToken(ctx)
+	name, err := n.ownName(ctx, dir, name)
+	if err != nil {
+		return err
+	}
 	if err := n.watch(ctx, ino, dir, name); err != nil {
 		return err
 	}
@@ -166,8 +170,30 @@ func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) e
 		if err != nil || now == nil || now.ID != ino || now.Size == 0 {
 			return err
 		}
+		if enabled, _ := n.VersioningOf(p.bucket); enabled && n.Upgraded(ctx) {
+			done, err := n.spendOnCopy(ctx, p, now)
+			if err != nil {
+				return err
+			}
+			defer done()
+		}
 		return n.keepCopy(ctx, p, now, namespace.Cond{})
 	})
+}
+
+// spendOnCopy is spend for the version that keepCopy is about to make of a file.
+func (n *Node) spendOnCopy(ctx context.Context, p *place, file *object.Inode) (done func(), err error) {
+	g := growth{like: file.ID, Usage: namespace.Usage{Inodes: 1}}
+	if !n.Upgraded(ctx) {
+		g.Bytes = file.Blocks
+	}
+	g.less = func(ctx context.Context) (namespace.Usage, error) {
+		if copied, err := n.copied(ctx, p, file); copied == nil {
+			return namespace.Usage{}, err
+		}
+		return g.Usage, nil
+	}
+	return n.spend(ctx, g)
 }
 
 // keepCopy puts a copy of what a key leads to among its versions, and has the file be a later one, on a condition.
@@ -220,11 +246,7 @@ func (n *Node) snap(ctx context.Context, p *place, v *control.Versioning, ino ob
 			return err
 		}
 		_, err = n.withParents(ctx, &at, ino.Partition(), func() (*namespace.Result, error) {
-			body, err := n.share(ctx, []*Reader{r}, at.dir.Partition())
-			if err != nil {
-				return nil, err
-			}
-			return n.swapStaged(ctx, &at, &namespace.Put{Dir: at.dir, Name: at.name, Node: node, Body: body, Exclusive: true})
+			return n.putSnapshot(ctx, &at, node, r)
 		})
 		if !object.IsKind(err, object.KindExists) {
 			return err
@@ -235,6 +257,41 @@ func (n *Node) snap(ctx context.Context, p *place, v *control.Versioning, ino ob
 		}
 		node.Btime++ // the file itself stands there, for somebody who is replacing it, or was about to
 	}
+}
+
+// putSnapshot gives a copy of a file a free name. The copy is created in the file's partition, where
+// their shared bytes can be charged once.
+func (n *Node) putSnapshot(ctx context.Context, at *place, node object.Inode, r *Reader) (*namespace.Result, error) {
+	if !n.Upgraded(ctx) {
+		body, err := n.share(ctx, []*Reader{r}, at.dir.Partition())
+		if err != nil {
+			return nil, err
+		}
+		return n.swapStaged(ctx, at, &namespace.Put{Dir: at.dir, Name: at.name, Node: node, Body: body, Exclusive: true})
+	}
+	src := r.Inode()
+	node.Modified, node.ETagValue = src.LastModified(), src.ETag()
+	if err := n.inherit(ctx, &node, at.dir); err != nil {
+		return nil, err
+	}
+	part := src.ID.Partition()
+	body, err := n.share(ctx, []*Reader{r}, part)
+	if err != nil {
+		return nil, err
+	}
+	birth := &namespace.Birth{Node: node, Body: &body, Origin: &namespace.Origin{Inode: src.ID, Content: src.Content}}
+	result, err := n.transact(ctx, plan{
+		halves:  []half{{part, namespace.Half{Birth: birth}}},
+		decider: at.dir.Partition(),
+		epoch:   at.epoch,
+		decide: func(prepared []*namespace.Result) *namespace.Decide {
+			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: at.dir, Name: at.name, Inode: prepared[0].Inode.ID, Type: node.Type}}
+		},
+	})
+	if err != nil {
+		n.unstage(part, body) // this does nothing if the inode took the content
+	}
+	return result, err
 }
 
 // nowAt is what a place's name leads to, for who is about to replace it: nil where it is free. A name whose inode is gone is told as lost.
@@ -392,7 +449,7 @@ func (n *Node) DeleteMarked(ctx context.Context, bucket, key string, c Condition
 // mark makes a delete marker the latest version of a key; "" where the bucket keeps none. A deletion is not refused for want of a quota,
 // so a marker counts, and may take the bucket over it; where nothing was deleted, and there is no room, there is none.
 func (n *Node) mark(ctx context.Context, bucket, key string, deleted bool) (string, error) {
-	if strings.HasSuffix(key, "/") {
+	if strings.HasSuffix(key, "/") || !deleted && checkKey(key, true) != nil {
 		return "", nil
 	}
 	_, root, err := n.root(ctx, bucket)

@@ -116,7 +116,7 @@ func (n *Node) EndVersion(ctx context.Context, root object.InodeID, v Version) e
 // DeleteVersion removes a version for good, and tells whether it was a delete marker. Where it was the latest, the one
 // before it is the object again.
 func (n *Node) DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error) {
-	err = checkKey(key)
+	err = checkPath(key)
 	if err == nil {
 		err = n.retry(ctx, func() error { marker, err = n.deleteVersion(ctx, bucket, key, id); return err })
 	}

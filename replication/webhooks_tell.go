@@ -395,7 +395,8 @@ func (n *Node) eventOf(p *partition, h *Webhook, w *namespace.Posted) webhook.Ev
 		e.Version = n.VersionID(h.Bucket, &object.Inode{Type: object.TypeRegular, Btime: w.Born, Null: w.Null})
 	}
 	if w.Created() {
-		e.Size, e.ETag, e.ContentType = &w.Size, w.ETag, w.ContentType
+		file := object.Inode{Type: object.TypeRegular, ContentType: w.ContentType}
+		e.Size, e.ETag, e.ContentType = &w.Size, w.ETag, file.ContentTypeAt(e.Key)
 	}
 	return e
 }

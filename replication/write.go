@@ -17,6 +17,7 @@ func (n *Node) Write(ctx context.Context, ino object.InodeID, off int64, body io
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
 	}
 	var rc *received
+	body, etag := n.hashWrite(ctx, off, body, o)
 	looked, err := n.spendReserved(ctx, growth{like: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, less: n.overwritten(ino, off, max(0, o.Size), o.Append)}, false)
 	c := (*cover)(nil)
 	if err == nil {
@@ -34,7 +35,7 @@ func (n *Node) Write(ctx context.Context, ino object.InodeID, off int64, body io
 		return r.Inode, r.Offset, nil
 	}
 	sp := &namespace.Splice{Inode: ino, Cond: cond(o.Cond), Offset: off, Length: rc.body.Size, Append: o.Append, Truncate: o.Truncate,
-		Grow: rc.body.Size > 0, Content: newContentID(), Attr: setAttr(ino, o.Attr)}
+		Grow: rc.body.Size > 0, Content: newContentID(), Attr: setAttr(ino, o.Attr), ETag: etag()}
 	if rc.body.Size > 0 && len(rc.body.Extents) == 0 && !rc.body.Staged {
 		sp.Data = rc.body.Inline
 	}
@@ -113,8 +114,13 @@ func (n *Node) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, 
 	for i := range exts {
 		exts[i].Offset -= srcOff
 	}
-	return spliced(n.spliceShared(ctx, &namespace.Splice{Inode: dst, Offset: dstOff, Length: end - srcOff, Grow: true, Content: newContentID(),
-		Extents: exts, Existing: true}))
+	sp := &namespace.Splice{Inode: dst, Offset: dstOff, Length: end - srcOff, Grow: true, Content: newContentID(), Extents: exts, Existing: true}
+	if srcOff == 0 && dstOff == 0 && end == r.inode.Size && n.Upgraded(ctx) {
+		if sp.ETag, err = n.md5Of(ctx, r); err != nil {
+			return nil, 0, err
+		}
+	}
+	return spliced(n.spliceShared(ctx, sp))
 }
 
 // spliced is what an entry, maybe of an earlier attempt, wrote.

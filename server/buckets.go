@@ -235,7 +235,7 @@ func listBytes(list replication.ListPage) (sum int) {
 		sum += len(p)
 	}
 	for _, o := range list.Objects {
-		sum += perEntry + len(o.Key) + len(o.Inode.ContentType)
+		sum += perEntry + len(o.Key) + len(o.Inode.ContentType) + len(o.Inode.Target)
 		for name, value := range o.Inode.Meta {
 			sum += len(name) + len(value)
 		}

@@ -36,7 +36,7 @@ func (s *Server) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 	}
 	defer r.Close()
 	n := r.Inode()
-	if size := sizeOf(n); size == 0 || size > min(most, maxCarried) || n.Version == uint64(known) {
+	if size := n.ContentLength(); size == 0 || size > min(most, maxCarried) || n.Version == uint64(known) {
 		return s.writeJSON(c, http.StatusOK, s.shown(c, n))
 	}
 	record, err := json.Marshal(s.shown(c, n))

@@ -112,7 +112,7 @@ func JudgeRead(c replication.Conditions, n *object.Inode) error {
 	if isUnconditional(c) {
 		return nil
 	}
-	etag, modified := n.ETag(), time.Unix(0, n.Mtime).Truncate(time.Second)
+	etag, modified := n.ETag(), time.Unix(0, n.LastModified()).Truncate(time.Second)
 	switch {
 	case c.IfMatch != nil && !matches(c.IfMatch, etag):
 		return object.Errorf(object.KindPrecondition, "If-Match does not hold: the ETag is %q", etag)
@@ -145,5 +145,5 @@ func IfRangeHolds(header string, n *object.Inode) bool {
 		return header == `"`+n.ETag()+`"`
 	}
 	t, err := http.ParseTime(header)
-	return err == nil && t.Equal(time.Unix(0, n.Mtime).Truncate(time.Second))
+	return err == nil && t.Equal(time.Unix(0, n.LastModified()).Truncate(time.Second))
 }

@@ -137,7 +137,7 @@ func (s *Server) readDir(c *gin.Context) error {
 		if q.Has("all") {
 			entries, next, err = s.node.AllEntries(c.Request.Context(), dir, q.Get("cursor"), limit)
 		} else {
-			entries, next, err = s.node.ReadDir(c.Request.Context(), dir, q.Get("cursor"), limit, q.Has("plus"))
+			entries, next, err = s.node.MountEntries(c.Request.Context(), dir, q.Get("cursor"), limit, q.Has("plus"))
 		}
 		return len(entries), entryBytes(entries), err
 	})

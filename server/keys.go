@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/gin-gonic/gin"
 
@@ -22,15 +21,13 @@ func decodeKey(escaped string) (string, error) {
 	return key, checkKey(key)
 }
 
-// checkKey refuses what no key may be.
+// checkKey refuses a key that no file can have. The engine is stricter about those of new objects.
 func checkKey(key string) error {
 	switch {
 	case key == "":
 		return object.Errorf(object.KindInvalid, "the key is empty; write /objects/BUCKET/KEY")
-	case len(key) > object.MaxKey:
+	case len(key) > object.MaxPath:
 		return object.Errorf(object.KindNameTooLong, "the key has %d bytes; up to %d are allowed", len(key), object.MaxKey)
-	case !utf8.ValidString(key):
-		return object.Errorf(object.KindInvalid, "the key is not valid UTF-8")
 	case strings.IndexByte(key, 0) >= 0:
 		return object.Errorf(object.KindInvalid, "the key contains a NUL byte")
 	}

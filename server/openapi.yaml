@@ -7,7 +7,8 @@ info:
     One namespace, two ways: objects by path under /objects, files by inode number under /fs.
 
     A key is everything behind /objects/BUCKET/, byte for byte: percent-encode what a client or a proxy could tidy up (a leading
-    `/` and the second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). It is valid UTF-8 of 1 to 1024 bytes without NUL.
+    `/` and the second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). A new key is valid UTF-8 of 1 to 1024 bytes without NUL;
+    a file that a mount created is served under its path, whatever its bytes, up to 32 KiB.
     A key that ends in `/` is a directory.
 
     Every mutation may carry a token (Bucketdb-Session, Bucketdb-Seq): repeated with the same token, through any node, it happens once.
@@ -436,7 +437,7 @@ paths:
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
         - {name: plus, in: query, allowEmptyValue: true, schema: {type: string}}
-        - {name: all, in: query, allowEmptyValue: true, schema: {type: string}, description: "as plus, and with what no mount shows: a file beside a directory of its name, and a name whose file is lost, without a record"}
+        - {name: all, in: query, allowEmptyValue: true, schema: {type: string}, description: "as plus, but with every entry under its own name instead of an alias, and with a name whose file is lost, without a record"}
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/DirPage"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -965,8 +966,11 @@ components:
         size: {type: integer, format: int64}
         etag: {type: string, description: without quotes}
         sha256: {$ref: "#/components/schemas/Hex"}
-        modified: {type: string, format: date-time}
-        content_type: {type: string}
+        modified: {type: string, format: date-time, description: "the POSIX mtime, which clients can set"}
+        last_modified: {type: string, format: date-time, description: "when the content under the key last changed, as in Last-Modified"}
+        type: {type: string, enum: [symlink, fifo, socket, char, block], description: "absent for files and directories; GET and HEAD send it as Bucketdb-Type"}
+        target: {$ref: "#/components/schemas/Name"}
+        content_type: {type: string, description: "the one that was given, or else that of the key's extension"}
         meta: {$ref: "#/components/schemas/Meta"}
         inode: {$ref: "#/components/schemas/ID"}
         version: {type: integer, format: int64}
@@ -1193,7 +1197,7 @@ components:
         implicit: {type: boolean}
         content_type: {type: string}
         etag: {type: string}
-        given_etag: {type: boolean, description: the ETag was given and is not derived}
+        given_etag: {type: boolean, description: the ETag is stored with the file}
         sha256: {$ref: "#/components/schemas/Hex"}
         meta: {$ref: "#/components/schemas/Meta"}
         xattrs:

@@ -60,7 +60,7 @@ func (s *Server) hide(c *gin.Context, bucket string, list []api.Object) error {
 	refused, err := s.authority.PermitEach(c.Request.Context(), s.caller(c), auth.Read, policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}, keys)
 	for i := range refused {
 		if refused[i] != nil {
-			list[i].SHA256, list[i].ContentType, list[i].Meta = nil, "", nil
+			list[i].SHA256, list[i].ContentType, list[i].Meta, list[i].Target = nil, "", nil, ""
 		}
 	}
 	return err

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"path"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -65,7 +63,7 @@ func (s *Server) headObject(c *gin.Context) error {
 	if _, err := describe(c, obj.Inode); err != nil {
 		return err
 	}
-	s.begin(c, http.StatusOK, sizeOf(obj.Inode))
+	s.begin(c, http.StatusOK, obj.Inode.ContentLength())
 	return nil
 }
 
@@ -76,7 +74,7 @@ func (s *Server) serve(c *gin.Context, r *replication.Reader) error {
 	if err != nil {
 		return err
 	}
-	size := sizeOf(n)
+	size := n.ContentLength()
 	if len(spans) > 1 {
 		return s.serveParts(c, r, spans)
 	}
@@ -108,8 +106,8 @@ func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span)
 	if _, err := rand.Read(raw[:]); err != nil {
 		return object.WithOp(err, "get", "", "")
 	}
-	boundary, size := hex.EncodeToString(raw[:]), sizeOf(r.Inode())
-	contentType := contentTypeOf(r.Inode())
+	boundary, size := hex.EncodeToString(raw[:]), r.Inode().ContentLength()
+	contentType := contentTypeOf(typed(c.Request, r.Inode()))
 	heads := make([]string, len(spans))
 	closing := "\r\n--" + boundary + "--\r\n"
 	total := int64(len(closing))
@@ -143,13 +141,13 @@ func describe(c *gin.Context, n *object.Inode) ([]span, error) {
 	if err != nil {
 		return nil, err
 	}
-	setHeaders(out, asShown(c.Request, n))
+	setHeaders(out, typed(c.Request, n))
 	if err := JudgeRead(cond, n); err != nil {
 		return nil, err
 	}
 	header := first(in["Range"])
 	// RFC 9110 section 14.2 defines ranges for GET alone.
-	if header == "" || c.Request.Method != http.MethodGet || n.Type != object.TypeRegular || !IfRangeHolds(first(in["If-Range"]), n) {
+	if header == "" || c.Request.Method != http.MethodGet || n.Type != object.TypeRegular && n.Type != object.TypeSymlink || !IfRangeHolds(first(in["If-Range"]), n) {
 		return nil, nil
 	}
 	ranges, ok := parseRange(header)
@@ -164,15 +162,15 @@ func describe(c *gin.Context, n *object.Inode) ([]span, error) {
 	return spans, nil
 }
 
-// asShown gives a PDF without a type (files of a mount have none) its type where a browser opens it. Pictures, sound and films
-// they know by their content.
-func asShown(r *http.Request, n *object.Inode) *object.Inode {
-	if n.ContentType != "" || !strings.EqualFold(path.Ext(r.URL.Path), ".pdf") || !strings.HasPrefix(first(r.Header["Accept"]), "text/html") {
+// typed is a record with the content type that it has under the request's key.
+func typed(r *http.Request, n *object.Inode) *object.Inode {
+	contentType := n.ContentTypeAt(r.URL.Path)
+	if contentType == n.ContentType {
 		return n
 	}
-	typed := *n
-	typed.ContentType = "application/pdf"
-	return &typed
+	shown := *n
+	shown.ContentType = contentType
+	return &shown
 }
 
 func first(values []string) string {
@@ -188,7 +186,7 @@ func setHeaders(h http.Header, n *object.Inode) {
 	v := headerValues{text: make([]byte, 0, 256)}
 	v.text = append(appendETag(append(v.text, '"'), n), '"')
 	v.end("Etag")
-	v.text = time.Unix(0, n.Mtime).UTC().AppendFormat(v.text, api.TimeFormat)
+	v.text = time.Unix(0, n.LastModified()).UTC().AppendFormat(v.text, api.TimeFormat)
 	v.end("Last-Modified")
 	v.text = strconv.AppendInt(v.text, n.Mtime, 10)
 	v.end(api.HeaderMtime)
@@ -207,6 +205,13 @@ func setHeaders(h http.Header, n *object.Inode) {
 	if n.UID != 0 || n.GID != 0 {
 		h[api.HeaderUID] = []string{strconv.FormatUint(uint64(n.UID), 10)}
 		h[api.HeaderGID] = []string{strconv.FormatUint(uint64(n.GID), 10)}
+	}
+	if n.Type != object.TypeRegular && !n.IsDir() {
+		name, _ := api.Type(n.Type).MarshalText() // every stored type has one
+		h[api.HeaderType] = []string{string(name)}
+	}
+	if n.Target != "" {
+		h[api.HeaderTarget] = []string{api.EscapeKey(n.Target)}
 	}
 	for name, value := range n.Meta {
 		h[http.CanonicalHeaderKey(api.HeaderMeta+name)] = []string{value}
@@ -276,14 +281,6 @@ func contentTypeOf(n *object.Inode) string {
 		return "application/x-directory"
 	}
 	return "application/octet-stream"
-}
-
-// sizeOf is the number of bytes a reader gets.
-func sizeOf(n *object.Inode) int64 {
-	if n.Type != object.TypeRegular {
-		return 0
-	}
-	return n.Size
 }
 
 func contentRange(s span, size int64) string {

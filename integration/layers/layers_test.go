@@ -65,6 +65,7 @@ var floors = map[string]int{
 	"examples/go":           11,
 	"examples/s3":           11,
 
+	"internal/escape":               0,
 	"internal/isolate":              0,
 	"internal/textfile":             0,
 	"internal/lifecycle":            7,

@@ -22,6 +22,8 @@ type Command struct {
 	Counts bool `cbor:"5,keyasint,omitempty"`
 	// Notices are noted if the entry changes what it is to. Since version 6 of the protocol.
 	Notices []Notice `cbor:"6,keyasint,omitempty"`
+	// Protocol is UnifiedProtocol if the entry is applied by its rules, and 0 for the earlier ones.
+	Protocol uint64 `cbor:"7,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -208,7 +210,7 @@ type Token struct {
 type Cond struct {
 	Match     []string `cbor:"1,keyasint,omitempty"`
 	NoneMatch []string `cbor:"2,keyasint,omitempty"`
-	// NotAfter: the object's mtime (ns, cut to seconds) is not later. 0: no condition.
+	// NotAfter: the object's LastModified (ns, cut to seconds) is not later. 0: no condition.
 	NotAfter int64 `cbor:"3,keyasint,omitempty"`
 	// Version: the content has exactly this version. 0: no condition.
 	Version uint64 `cbor:"4,keyasint,omitempty"`
@@ -254,6 +256,10 @@ type Put struct {
 	Inode object.InodeID `cbor:"9,keyasint,omitempty"` // what the name must lead to (Tx only)
 	// Free: the name must be free, or it is to be looked at again: what it leads to has to be kept. Since version 4 of the protocol.
 	Free bool `cbor:"13,keyasint,omitempty"`
+	// Ownership replaces the owner and permissions of Node. Origin is the version before this one, of
+	// which it is a copy. Both since version 8 of the protocol.
+	Ownership *Ownership `cbor:"14,keyasint,omitempty"`
+	Origin    *Origin    `cbor:"15,keyasint,omitempty"`
 }
 
 // Body is the content of a Put, Stage or PutPart.
@@ -345,8 +351,10 @@ type SetAttr struct {
 	LegalHold *bool             `cbor:"16,keyasint,omitempty"`
 	Bypass    bool              `cbor:"17,keyasint,omitempty"`
 	// Born makes the inode younger, and sets Null: it gets a name whose versions were made later.
-	Born   int64 `cbor:"18,keyasint,omitempty"`
-	Null   bool  `cbor:"19,keyasint,omitempty"`
+	Born int64 `cbor:"18,keyasint,omitempty"`
+	Null bool  `cbor:"19,keyasint,omitempty"`
+	// Renamed: the inode has moved to another key. It has no effect before version 8 of the protocol.
+	Renamed bool `cbor:"20,keyasint,omitempty"`
 	Change       // of the size
 }
 
@@ -383,6 +391,8 @@ type Splice struct {
 	// Content is the id to use when the file has no content of its own yet.
 	Content object.ContentID `cbor:"11,keyasint"`
 	Attr    *SetAttr         `cbor:"12,keyasint,omitempty"`
+	// ETag is the MD5 of the bytes, for the case that they are the whole file. Since version 8 of the protocol.
+	ETag string `cbor:"13,keyasint,omitempty"`
 	Change
 }
 

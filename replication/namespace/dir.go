@@ -143,7 +143,7 @@ func checkCond(c *Cond, ino *object.Inode) *Result {
 		return failf(object.KindPrecondition, "the object is not the one that If-Match names")
 	case len(c.NoneMatch) > 0 && any(c.NoneMatch):
 		return failf(object.KindPrecondition, "the object is one that If-None-Match names")
-	case c.NotAfter != 0 && (ino == nil || ino.Mtime/int64(time.Second) > c.NotAfter/int64(time.Second)):
+	case c.NotAfter != 0 && (ino == nil || ino.LastModified()/int64(time.Second) > c.NotAfter/int64(time.Second)):
 		return failf(object.KindPrecondition, "the object was modified since")
 	case c.Version != 0 && (ino == nil || ino.Version != c.Version):
 		return failf(object.KindPrecondition, "the content was changed meanwhile")

@@ -27,6 +27,10 @@ type Publish struct {
 	Attr    SetAttr          `cbor:"6,keyasint"`
 	// Discard: the draft only ends.
 	Discard bool `cbor:"7,keyasint,omitempty"`
+	// ETag is the MD5 of the draft at its version ETagAt, for the case that it becomes the whole file.
+	// Since version 8 of the protocol.
+	ETag   string `cbor:"8,keyasint,omitempty"`
+	ETagAt uint64 `cbor:"9,keyasint,omitempty"`
 }
 
 // published is how far a version of a draft was laid over its file, and with which cut.
@@ -79,8 +83,8 @@ func (s *state) publish(c *Publish) *Result {
 	if bad := c.Attr.fits(&r.I); bad != nil {
 		return bad
 	}
-	done := true
-	if min(cut, r.I.Size) == 0 {
+	done, whole := true, min(cut, r.I.Size) == 0
+	if whole {
 		s.takeOver(r, d)
 	} else {
 		if r.I.Content.IsZero() {
@@ -96,6 +100,9 @@ func (s *state) publish(c *Publish) *Result {
 		r.I.Size = max(r.I.Size, last.End())
 	}
 	s.written(r)
+	if c.ETag != "" && whole && c.ETagAt == d.I.Version && r.I.Size == d.I.Size {
+		r.I.ETagValue = c.ETag
+	}
 	s.applyAttr(r, &c.Attr) // at each step: setuid goes before any new byte shows
 	s.changed(r)
 	if !done {
@@ -112,6 +119,7 @@ func (s *state) endDraft(d *inodeRec) {
 
 // takeOver gives a file the content of a draft instead of its own, whatever the size of either.
 func (s *state) takeOver(r, d *inodeRec) {
+	s.unshare(r, everything(), everything()...)
 	if !r.I.Content.IsZero() {
 		s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: garbageContent})
 	}
@@ -131,6 +139,7 @@ func (s *state) layOver(r, d *inodeRec, cut int64) (done bool) {
 	fresh, to := s.stretch(d.I.Content, []Piece{{from, object.MaxFileSize}}, object.MaxFileSize)
 	old, to := s.stretch(r.I.Content, replacedBy(fresh, cut, from, to), to)
 	if len(old) > 0 {
+		s.unshare(r, Covered(old, 0), replacedBy(fresh, cut, from, to)...)
 		r.I.Blocks -= s.cut(r.I.Content, old, replacedBy(fresh, cut, from, to)...)
 		s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: garbageSplice})
 	}

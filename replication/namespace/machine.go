@@ -167,6 +167,7 @@ type state struct {
 	term     uint64 // raft's
 	now      int64
 	counting bool // Command.Counts
+	unified  bool // Command.Protocol is at least UnifiedProtocol
 	births   uint8
 	txs      uint8
 	trash    uint8
@@ -194,7 +195,7 @@ func (s *state) apply(e group.Entry) *Result {
 		return &Result{Failed: true, Kind: object.KindOf(err), Message: err.Error(), Index: e.Index}
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
-	s.counting, s.posts, s.idle = cmd.Counts, 0, false
+	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}

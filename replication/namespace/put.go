@@ -29,20 +29,20 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	if node.Btime == 0 {
 		node.Btime = s.now
 	}
+	ownership := c.Ownership
 	if c.Inherit && old != nil && old.Inode.Partition() == s.part {
-		if was := s.inode(old.Inode); was != nil && was.I.Type == object.TypeRegular {
-			node.Mode, node.UID, node.GID = was.I.Mode, was.I.UID, was.I.GID
+		if was := s.inode(old.Inode); was != nil {
+			ownership = ownership.Replacing(&node, &was.I)
 		}
+	}
+	if ownership != nil {
+		ownership.apply(&node, &dir.I)
 	}
 	if c.Parental {
 		node.Inherit(&dir.I, c.Umasked)
 	}
-	s.attach(&node, &c.Body)
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
-	if !node.Content.IsZero() && (c.Body.Mixed || c.Body.Made != node.Scheme) {
-		s.stray(node.ID)
-	}
-	s.storeInode(&inodeRec{I: node})
+	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body))
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
 	}
@@ -52,6 +52,18 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 		s.unlinked(old.Inode)
 	}
 	return &Result{Inode: &node, Created: old == nil}
+}
+
+// storeNew stores a new inode with its content.
+func (s *state) storeNew(node *object.Inode, b *Body) *inodeRec {
+	s.attach(node, b)
+	if !node.Content.IsZero() && (b.Mixed || b.Made != node.Scheme) {
+		s.stray(node.ID)
+	}
+	s.describeNew(node)
+	r := &inodeRec{I: *node}
+	s.storeInode(r)
+	return r
 }
 
 // tmpfile makes a file without a name.
@@ -64,6 +76,7 @@ func (s *state) tmpfile(c *Tmpfile) *Result {
 	node.ID, node.Version, node.Change, node.Nlink = s.newID(), s.index, s.index, 0
 	node.Inherit(&dir.I, c.Umasked)
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
+	s.describeNew(&node)
 	s.storeInode(&inodeRec{I: node, Linkable: c.Linkable})
 	s.trashed(garbageRec{Inode: node.ID, What: garbageInode})
 	return &Result{Inode: &node}
@@ -302,6 +315,9 @@ func (s *state) move(c *Move) *Result {
 	}
 	if r := s.inode(e.Inode); r != nil {
 		s.moveTo(r, to)
+		if !c.Back {
+			s.renamed(&r.I)
+		}
 		s.changed(r)
 	} else {
 		s.follow(e.Inode, to, &from.I.Scheme, from.I.Home())

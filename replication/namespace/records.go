@@ -41,6 +41,9 @@ type inodeRec struct {
 	was     charge
 	// Published: of a draft whose Publish takes several entries.
 	Published *published `cbor:"9,keyasint,omitempty"`
+	// Next is the later version that is charged for all its bytes except Unshared, or 0.
+	Next     object.InodeID `cbor:"10,keyasint,omitempty"`
+	Unshared unshared       `cbor:"11,keyasint,omitzero"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -124,6 +127,9 @@ type Half struct {
 // Birth makes an inode without a name. Undone: the inode goes.
 type Birth struct {
 	Node object.Inode `cbor:"1,keyasint"` // ID, Version and Change are filled in when applied
+	// Body and Origin make it a copy of a file, as the version before that. Since version 8 of the protocol.
+	Body   *Body   `cbor:"2,keyasint,omitempty"`
+	Origin *Origin `cbor:"3,keyasint,omitempty"`
 }
 
 // Dead marks an empty directory so that it takes no entry. Committed: it goes.

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -83,6 +84,10 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 }
 
 func (s *state) birth(h *Birth) *Result {
+	body := cmp.Or(h.Body, &Body{})
+	if bad := s.checkBody(body); bad != nil {
+		return bad
+	}
 	n := h.Node
 	n.ID, n.Version, n.Change = s.newID(), s.index, s.index
 	if n.Btime == 0 {
@@ -92,8 +97,8 @@ func (s *state) birth(h *Birth) *Result {
 	if n.IsDir() {
 		n.Nlink = 2
 	}
-	h.Node = n // the record knows which inode to undo
-	s.storeInode(&inodeRec{I: n})
+	s.chainBefore(h.Origin, s.storeNew(&n, body))
+	h.Node, h.Body = n, nil // the record knows which inode to undo
 	return &Result{Inode: &n}
 }
 
@@ -401,6 +406,8 @@ func (s *state) finish(c *Finish) *Result {
 
 func (s *state) finishHalf(h *Half, c *Finish) {
 	switch {
+	case h.Birth != nil && !c.Committed && h.Birth.Origin != nil:
+		s.lower(h.Birth.Node.ID) // its content has to be reclaimed
 	case h.Birth != nil && !c.Committed:
 		if r := s.inode(h.Birth.Node.ID); r != nil {
 			s.dropInode(r)
@@ -474,6 +481,9 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		s.cascade(d, h.Cascade)
 	}
 	if r := s.inode(e.Inode); r != nil && !r.I.IsDir() {
+		if !h.Back {
+			s.renamed(&r.I)
+		}
 		s.changed(r)
 	}
 }

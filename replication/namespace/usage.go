@@ -37,7 +37,11 @@ func (r *inodeRec) charge() charge {
 	if r.I.Bucket == 0 || r.I.Nlink == 0 && !r.Linkable && r.I.DraftOf == 0 {
 		return charge{}
 	}
-	return charge{r.I.Bucket, Usage{Bytes: r.I.Blocks, Inodes: 1}}
+	bytes := r.I.Blocks
+	if r.Next != 0 {
+		bytes = min(bytes, r.Unshared.bytes())
+	}
+	return charge{r.I.Bucket, Usage{Bytes: bytes, Inodes: 1}}
 }
 
 func (s *state) count(c charge, times int64) {
@@ -55,6 +59,9 @@ func (s *state) count(c charge, times int64) {
 func (s *state) counted(r *inodeRec) {
 	if !r.Counted && !s.counting {
 		return // an entry of an earlier release: all replicas do the same, whatever their program
+	}
+	if r.charge().bucket != r.was.bucket {
+		s.leaveChain(r)
 	}
 	s.count(r.was, -1)
 	r.Counted, r.was = true, r.charge()

@@ -78,6 +78,9 @@ func (s *state) splice(c *Splice) *Result {
 		r.I.Size = end
 	}
 	s.written(r)
+	if c.ETag != "" && off == 0 && c.Length == r.I.Size {
+		r.I.ETagValue = c.ETag
+	}
 	if c.Attr != nil {
 		s.applyAttr(r, c.Attr)
 	}
@@ -91,7 +94,17 @@ func (s *state) written(r *inodeRec) {
 	r.I.Version, r.I.Mtime = s.index, s.now
 	r.I.ETagValue, r.I.SHA256 = "", nil
 	delete(r.I.Xattrs, object.XattrCapability)
+	s.describeWritten(&r.I)
+	s.leaveSuccessor(r, 0)
 	s.unsettled(&r.I)
+}
+
+// replaced is the range whose bytes a write of [off, end) replaces or cuts off.
+func (c *Splice) replaced(off, end int64) Piece {
+	if c.Truncate {
+		end = object.MaxFileSize
+	}
+	return Piece{off, end}
 }
 
 // spliceInline serves files whose content is, and stays, inside the metadata.
@@ -104,6 +117,7 @@ func (s *state) spliceInline(r *inodeRec, c *Splice, off, end int64) bool {
 		return false
 	}
 	old, _ := s.loadRaw(inlineKey(r.I.ID))
+	s.unshare(r, []Piece{{0, int64(len(old))}}, c.replaced(off, end))
 	buf := append([]byte(nil), old...)
 	if c.Data != nil {
 		if grow := end - int64(len(buf)); grow > 0 {
@@ -136,11 +150,9 @@ func (s *state) spliceExtents(r *inodeRec, c *Splice, off, end int64) *Result {
 		}
 		s.outgrow(r, c.Content)
 	}
-	content, to := r.I.Content, end
-	if c.Truncate {
-		to = object.MaxFileSize
-	}
+	content, to := r.I.Content, c.replaced(off, end).To
 	if c.Truncate && off == 0 && c.Length == 0 {
+		s.unshare(r, everything(), everything()...)
 		s.trashed(garbageRec{Inode: r.I.ID, Content: content, What: garbageContent})
 		r.I.Content, r.I.Blocks = object.ContentID{}, 0
 		return nil
@@ -153,9 +165,11 @@ func (s *state) spliceExtents(r *inodeRec, c *Splice, off, end int64) *Result {
 		return tooScattered(list)
 	}
 	if c.Over != nil {
+		s.unshare(r, everything(), Piece{off, to})
 		s.exchangeContent(r, c.Over)
 	}
 	if len(list) > 0 {
+		s.unshare(r, Covered(list, 0), Piece{off, to})
 		r.I.Blocks -= s.cut(content, list, Piece{off, to})
 		s.trashed(garbageRec{Inode: r.I.ID, Content: content, What: garbageSplice})
 	}
@@ -214,8 +228,12 @@ func (s *state) resize(r *inodeRec, size int64, over *Restaged) *Result {
 			return bad
 		}
 	}
+	etag, same := r.I.ETagValue, size == r.I.Size
 	r.I.Size = size
 	s.written(r)
+	if s.unified && same && etag != "" {
+		r.I.ETagValue = etag
+	}
 	return nil
 }
 
@@ -364,6 +382,8 @@ func (c *SetAttr) fits(i *object.Inode) *Result {
 
 // applyAttr sets everything but the size.
 func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
+	was := r.I
+	defer s.describeAttr(&r.I, &was, c)
 	set := func(dst, src *uint32) {
 		if src != nil {
 			*dst = *src

@@ -47,6 +47,10 @@ const (
 	HeaderUID   = "Bucketdb-Uid"
 	HeaderGID   = "Bucketdb-Gid"
 	HeaderMtime = "Bucketdb-Mtime"
+	// HeaderType marks an object that is neither a file nor a directory, with the name of its Type.
+	// HeaderTarget is a symlink's target, percent-encoded.
+	HeaderType   = "Bucketdb-Type"
+	HeaderTarget = "Bucketdb-Target"
 )
 
 // Headers of answers.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -249,7 +250,15 @@ func objectOfHeaders(bucket, key string, resp *http.Response) (Object, error) {
 		}
 		obj.Size = size
 	}
-	obj.Modified, _ = time.Parse(TimeFormat, h.Get("Last-Modified")) // replaced by the exact one below, where there is one
+	obj.LastModified, _ = time.Parse(TimeFormat, h.Get("Last-Modified"))
+	obj.Modified = obj.LastModified // unless the header below is there
+	if name := h.Get(HeaderType); name != "" {
+		target, err := url.PathUnescape(h.Get(HeaderTarget))
+		if err := errors.Join(err, obj.Type.UnmarshalText([]byte(name))); err != nil {
+			return obj, err
+		}
+		obj.Target = Name(target)
+	}
 	if ns, err := strconv.ParseInt(h.Get(HeaderMtime), 10, 64); err == nil {
 		obj.Modified = time.Unix(0, ns).UTC()
 	}

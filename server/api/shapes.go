@@ -105,14 +105,24 @@ type Object struct {
 	Meta        map[string]string `json:"meta,omitempty"`
 	Inode       ID                `json:"inode"`
 	Version     uint64            `json:"version"`
+	// LastModified is when the content under the key last changed. Modified is the POSIX mtime, which
+	// clients can set.
+	LastModified time.Time `json:"last_modified,omitzero"`
+	Type         Type      `json:"type,omitempty"`   // of what is neither a file nor a directory
+	Target       Name      `json:"target,omitempty"` // of a symlink, which is also its content
 }
 
 // ObjectOf describes an inode as the object that it is under a path.
 func ObjectOf(bucket, key string, n *object.Inode) Object {
-	return Object{
+	o := Object{
 		Bucket: Name(bucket), Key: Name(key), Size: n.Size, ETag: n.ETag(), SHA256: n.SHA256, Modified: time.Unix(0, n.Mtime).UTC(),
-		ContentType: n.ContentType, Meta: n.Meta, Inode: ID(n.ID), Version: n.Version,
+		ContentType: n.ContentTypeAt(key), Meta: n.Meta, Inode: ID(n.ID), Version: n.Version,
+		LastModified: time.Unix(0, n.LastModified()).UTC(), Target: Name(n.Target),
 	}
+	if n.Type != object.TypeRegular && !n.IsDir() {
+		o.Type = Type(n.Type)
+	}
+	return o
 }
 
 // ObjectList is a page of a bucket's keys, in byte order. Explicit directories

@@ -247,10 +247,6 @@ func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Actio
 			if now && refused[i] == nil {
 				continue
 			}
-			if len(key) > object.MaxKey { // judging it would take long, and there is no such object
-				refused[i] = object.Errorf(object.KindNameTooLong, "the key has %d bytes; up to %d are allowed", len(key), object.MaxKey)
-				continue
-			}
 			one := r
 			if one.Key = key; versions != nil && versions[i] != "" {
 				one.Version, one.Action = versions[i], strings.Replace(r.Action, "Object", "ObjectVersion", 1)
@@ -265,9 +261,26 @@ func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Actio
 	return refused, nil
 }
 
+// checkLength refuses a key that would take long to match against a policy. Only a mount creates keys
+// beyond object.MaxKey, so a caller without a role may name one only if it exists.
+func (a *Authority) checkLength(ctx context.Context, s *standing, r *policy.Request) error {
+	if len(r.Key) <= object.MaxKey || len(r.Key) <= object.MaxPath && s.role >= control.Role(Read) {
+		return nil
+	}
+	if len(r.Key) <= object.MaxPath && s.bucket != nil {
+		if _, err := a.node.StatVersion(ctx, r.Bucket, r.Key, r.Version); !object.IsKind(err, object.KindNotFound) {
+			return nil
+		}
+	}
+	return object.Errorf(object.KindNameTooLong, "the key has %d bytes; up to %d are allowed", len(r.Key), object.MaxKey)
+}
+
 // judgeObject is judge with the object's tags, which are read only if a condition needs them. If they
 // cannot be read, that is the error: the condition might have denied the request.
 func (a *Authority) judgeObject(ctx context.Context, s *standing, what Action, r *policy.Request) error {
+	if err := a.checkLength(ctx, s, r); err != nil {
+		return err
+	}
 	if s.bucket == nil || s.bucket.rules == nil || r.Key == "" {
 		r.Tags = nil
 		return s.judge(what, r)

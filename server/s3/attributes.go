@@ -138,10 +138,10 @@ func (x *call) attributes() error {
 		case "StorageClass":
 			out.StorageClass = storageClass(r)
 		case "ObjectSize":
-			size := sizeOf(n)
+			size := n.ContentLength()
 			out.ObjectSize = &size
 		}
 	}
-	x.set(headerModified, time.Unix(0, n.Mtime).UTC().Format(http.TimeFormat)) // and nothing else of what GetObject's headers tell
+	x.set(headerModified, time.Unix(0, n.LastModified()).UTC().Format(http.TimeFormat)) // and nothing else of what GetObject's headers tell
 	return x.xml(out)
 }

@@ -408,7 +408,7 @@ func (x *call) read(from source, algorithm string) (read, error) {
 	if err := x.unlock(r, headerSourceCustomer); err != nil {
 		return read{}, err
 	}
-	b := newBody(sizeOf(r.Inode()), algorithm)
+	b := newBody(r.Inode().ContentLength(), algorithm)
 	if err := r.WriteRange(x.ctx, seer(b.see), 0, b.size); err != nil {
 		return read{}, err
 	}

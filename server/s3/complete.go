@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -250,7 +251,7 @@ func (x *call) completed(n *object.Inode) error {
 		ETag     string
 		checksums
 		ChecksumType string `xml:",omitempty"`
-	}{Location: scheme + "://" + x.Request.Host + x.Request.URL.EscapedPath(), Bucket: x.bucket, Key: x.key, ETag: quote(n.ETag()), checksums: checksumsOf(r.Checksum), ChecksumType: kind})
+	}{Location: scheme + "://" + x.Request.Host + x.Request.URL.EscapedPath(), Bucket: x.bucket, Key: escape.XMLKey(x.key), ETag: quote(n.ETag()), checksums: checksumsOf(r.Checksum), ChecksumType: kind})
 }
 
 type uploadEntry struct {
@@ -277,7 +278,7 @@ func (x *call) listUploads() error {
 	prefix, delimiter := x.query.Get("prefix"), x.query.Get("delimiter")
 	after := keyMarker
 	if after != "" && commonOf(after, prefix, delimiter) == after { // a page ended with that prefix: go on behind all that it stands for
-		after, idMarker = after+"\xff", "" // no key has that byte: they are UTF-8
+		after, idMarker = after+"\xff", "" // no UTF-8 has that byte
 	}
 	uploads, err := x.uploadsBehind(after, idMarker)
 	if err != nil {

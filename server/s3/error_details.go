@@ -28,6 +28,10 @@ func (x *call) withDetails(err error) error {
 	}
 	err = x.orNoSuchBucket(x.bucket, err)
 	p, _ := describe(err)
+	if p.Code == codeNoSuchKey && len(x.key) > object.MaxKey && x.source.key == "" { // such a key is served only if a mount created it
+		err = fail(codeKeyTooLong, "")
+		p, _ = describe(err)
+	}
 	d := detailed{error: err}
 	add := func(name, value string) {
 		if value != "" && !slices.ContainsFunc(p.Facts, func(f fact) bool { return f.XMLName.Local == name }) {

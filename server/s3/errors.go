@@ -10,6 +10,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -371,7 +372,7 @@ func describe(err error) (p problem, status int) {
 		case codeNoSuchBucket:
 			p.BucketName = about.Bucket
 		case codeNoSuchKey:
-			p.Key = about.Key
+			p.Key = escape.XMLKey(about.Key)
 		}
 	}
 	v := verdictOf(p.Code)

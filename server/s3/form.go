@@ -15,7 +15,9 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -117,7 +119,7 @@ func (x *call) postObject() error {
 	if err != nil {
 		return err
 	}
-	if x.key = f.fields["key"]; x.key == "" {
+	if x.key, x.rawKey = escape.OriginalKey(f.fields["key"]), utf8.ValidString(f.fields["key"]); x.key == "" {
 		return missing("key")
 	}
 	x.g.door.Audit(x.Context, "key", x.key)
@@ -323,7 +325,7 @@ func (x *call) formDone(f *form, etag string) error {
 			Bucket   string
 			Key      string
 			ETag     string
-		}{Location: location.String(), Bucket: x.bucket, Key: x.key, ETag: etag})
+		}{Location: location.String(), Bucket: x.bucket, Key: escape.XMLKey(x.key), ETag: etag})
 	}
 	return x.empty(http.StatusNoContent)
 }

@@ -13,9 +13,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -73,6 +75,7 @@ type call struct {
 	bucket, key string
 	query       url.Values
 	operation   string
+	rawKey      bool   // the key arrived as UTF-8, so other bytes in it were escaped
 	source      source // of a copy, once the caller may read it
 
 	// The body, once text has read it.
@@ -93,6 +96,8 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 			err = fail(codeInvalidURI, "%v", err)
 		}
 	}
+	rawKey := utf8.ValidString(key)
+	key = escape.OriginalKey(key)
 	var op operation
 	if err == nil {
 		op, err = g.operation(r, bucket, key, q)
@@ -102,7 +107,7 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 		name = unknownOperation
 	}
 	return name, func(c *gin.Context) error {
-		x := &call{Context: c, g: g, node: g.door.Node(), ctx: c.Request.Context(), bucket: bucket, key: key, query: q, operation: name}
+		x := &call{Context: c, g: g, node: g.door.Node(), ctx: c.Request.Context(), bucket: bucket, key: key, query: q, operation: name, rawKey: rawKey}
 		c.Writer.Header()[headerHost] = c.Writer.Header()["Server"]
 		x.shareWithOrigin()
 		if err != nil { // whoever asks
@@ -131,6 +136,11 @@ func (x *call) admit(op operation) error {
 	}
 	if err := x.checkRequest(); err != nil {
 		return err
+	}
+	for _, name := range []string{"prefix", "delimiter", "marker", "start-after", "key-marker"} {
+		if x.query.Has(name) {
+			x.query.Set(name, escape.OriginalKey(x.query.Get(name)))
+		}
 	}
 	return x.authorize(op)
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -86,7 +87,7 @@ func (x *call) prepare(n *object.Inode) (span, error) {
 		}
 		return span{}, err
 	}
-	size := sizeOf(n)
+	size := n.ContentLength()
 	s, err := x.span(n, r, size)
 	if err != nil {
 		return s, err
@@ -220,7 +221,7 @@ func splitSource(path string) (bucket, key string, err error) {
 		return "", "", err
 	}
 	bucket, key, _ = strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	return bucket, key, nil
+	return bucket, escape.OriginalKey(key), nil
 }
 
 // sourceConditions are those that a copy puts on its source. A source that is as the client has it is refused, too: there

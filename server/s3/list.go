@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,7 +36,7 @@ func (x *call) limit(name string) (int, error) {
 func (x *call) encoding() (func(string) string, error) {
 	switch v := x.query.Get("encoding-type"); v {
 	case "":
-		return func(s string) string { return s }, nil
+		return escape.XMLKey, nil
 	case "url":
 		return encodeName, nil
 	default:
@@ -57,7 +58,7 @@ func (x *call) paged(limitName string) (limit int, encode func(string) string, b
 
 // encodeName leaves '/' and writes a space as %20, which every way to decode understands.
 func encodeName(s string) string {
-	return strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(s))
+	return strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(escape.Key(s)))
 }
 
 type owner struct {
@@ -162,7 +163,7 @@ func appendElement(b []byte, name, text string) []byte {
 
 func entryOf(key string, n *object.Inode, who *owner) entry {
 	r := recordOf(n)
-	e := entry{Key: key, LastModified: stamp(n.Mtime), ETag: quote(n.ETag()), Size: sizeOf(n), StorageClass: storageClass(r), ChecksumAlgorithm: r.algorithm(), Owner: who}
+	e := entry{Key: key, LastModified: stamp(n.LastModified()), ETag: quote(n.ETag()), Size: n.ContentLength(), StorageClass: storageClass(r), ChecksumAlgorithm: r.algorithm(), Owner: who}
 	if r.Checksum != "" {
 		e.ChecksumType = r.checksumType()
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -59,7 +60,7 @@ func (x *call) createUpload() error {
 		return fail(codeInvalidRequest, "The %s checksum type cannot be used with the %s checksum algorithm.", kind, strings.ToLower(algorithm))
 	}
 	d.record.Checksum, d.record.Whole = algorithm+":", kind == fullObject
-	up, err := x.node.CreateUpload(x.ctx, x.bucket, x.key, replication.PutOptions{Size: -1, ContentType: d.contentType, Meta: d.meta, Encryption: d.encryption, Seal: d.seal})
+	up, err := x.node.CreateUpload(x.ctx, x.bucket, x.key, replication.PutOptions{Size: -1, RawKey: x.rawKey, ContentType: d.contentType, Meta: d.meta, Encryption: d.encryption, Seal: d.seal})
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (x *call) createUpload() error {
 		Bucket   string
 		Key      string
 		UploadID string `xml:"UploadId"`
-	}{Bucket: x.bucket, Key: x.key, UploadID: up.ID})
+	}{Bucket: x.bucket, Key: escape.XMLKey(x.key), UploadID: up.ID})
 }
 
 // upload finds the one that the query names, and what S3 knows of it.
@@ -193,7 +194,7 @@ func (x *call) uploadPartCopy() error {
 	if err := judgeSource(x.sourceConditions(), src.Inode()); err != nil {
 		return err
 	}
-	offset, length, err := sourceRange(x.header("X-Amz-Copy-Source-Range"), sizeOf(src.Inode()))
+	offset, length, err := sourceRange(x.header("X-Amz-Copy-Source-Range"), src.Inode().ContentLength())
 	if err != nil {
 		return err
 	}
@@ -332,6 +333,6 @@ func (x *call) listParts() error {
 		ChecksumAlgorithm    string      `xml:",omitempty"`
 		ChecksumType         string      `xml:",omitempty"`
 		Parts                []partEntry `xml:"Part"`
-	}{Bucket: x.bucket, Key: x.key, UploadID: up.ID, Initiator: ownerOf(b), Owner: ownerOf(b), StorageClass: storageClass(r), PartNumberMarker: after,
+	}{Bucket: x.bucket, Key: escape.XMLKey(x.key), UploadID: up.ID, Initiator: ownerOf(b), Owner: ownerOf(b), StorageClass: storageClass(r), PartNumberMarker: after,
 		NextPartNumberMarker: next, MaxParts: limit, IsTruncated: truncated, ChecksumAlgorithm: algorithm, ChecksumType: kind, Parts: list})
 }

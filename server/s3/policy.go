@@ -19,6 +19,9 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fail(codeMalformedPolicy, "%v", err)
 	}
+	if p.Extended() && !x.node.Upgraded(x.ctx) {
+		return nil, fail(codeMalformedPolicy, "the policy has variables or conditions that a node of this cluster does not know: upgrade all nodes first")
+	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return nil, err

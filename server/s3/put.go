@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -41,7 +42,7 @@ func (x *call) putObject() error {
 		return err
 	}
 	x.set("Etag", quote(n.ETag()))
-	x.set("X-Amz-Object-Size", strconv.FormatInt(sizeOf(n), 10))
+	x.set("X-Amz-Object-Size", strconv.FormatInt(n.ContentLength(), 10))
 	if v := x.node.VersionOf(x.ctx, x.bucket, n); v != replication.NullVersion {
 		x.set(headerVersion, v)
 	}
@@ -53,7 +54,7 @@ func (x *call) putObject() error {
 
 // store stores a whole object, with its checksum of the algorithm that b knows at its end.
 func (x *call) store(b *body, d *description, algorithm string, cond replication.Conditions) (*object.Inode, error) {
-	o := replication.PutOptions{Size: b.size, ContentType: d.contentType, Meta: d.meta, Cond: cond, Encryption: d.encryption, Seal: func(n *object.Inode) {
+	o := replication.PutOptions{Size: b.size, RawKey: x.rawKey, ContentType: d.contentType, Meta: d.meta, Cond: cond, Encryption: d.encryption, Seal: func(n *object.Inode) {
 		n.ETagValue = hidden(d.key(), b.etag())
 		d.record.ETag, d.record.Checksum, d.record.Whole = n.ETagValue, telling(d.key(), algorithm+":"+b.sum(algorithm)), true
 		d.seal(n)
@@ -67,7 +68,7 @@ func (x *call) store(b *body, d *description, algorithm string, cond replication
 			return nil, err
 		}
 	}
-	x.g.door.Received(sizeOf(obj.Inode))
+	x.g.door.Received(obj.Inode.ContentLength())
 	return obj.Inode, nil
 }
 
@@ -137,16 +138,16 @@ func (x *call) onlyIf(key, size, modified string, c *replication.Conditions) err
 		return err
 	}
 	n := obj.Inode
-	if size != "" && size != strconv.FormatInt(sizeOf(n), 10) {
-		return tell(fail(codePreconditionFailed, "the object has %d bytes", sizeOf(n)), "Condition", "x-amz-if-match-size")
+	if size != "" && size != strconv.FormatInt(n.ContentLength(), 10) {
+		return tell(fail(codePreconditionFailed, "the object has %d bytes", n.ContentLength()), "Condition", "x-amz-if-match-size")
 	}
 	if modified != "" {
 		at, err := http.ParseTime(modified)
 		if err != nil {
 			return argument("x-amz-if-match-last-modified-time", modified, "The time is none of HTTP's.")
 		}
-		if at.Unix() != n.Mtime/int64(time.Second) {
-			return tell(fail(codePreconditionFailed, "the object was changed at %s", time.Unix(0, n.Mtime).UTC().Format(http.TimeFormat)),
+		if at.Unix() != n.LastModified()/int64(time.Second) {
+			return tell(fail(codePreconditionFailed, "the object was changed at %s", time.Unix(0, n.LastModified()).UTC().Format(http.TimeFormat)),
 				"Condition", "x-amz-if-match-last-modified-time")
 		}
 		c.IfUnmodifiedSince = at
@@ -202,7 +203,7 @@ func (x *call) copyObject() error {
 			"website redirect location or encryption attributes.")
 	}
 	o := replication.CopyOptions{Version: from.version, SourceCond: x.sourceConditions(), Cond: cond, Replace: replace, ContentType: d.contentType, Meta: d.meta,
-		Encryption: d.encryption, Reencrypt: from.bucket == x.bucket && from.key == x.key,
+		RawKey: x.rawKey, Encryption: d.encryption, Reencrypt: from.bucket == x.bucket && from.key == x.key,
 		Unlock: func(n *object.Inode) ([]byte, error) {
 			x.nameSource(from, n)
 			return x.keyFor(n, headerSourceCustomer)
@@ -214,8 +215,15 @@ func (x *call) copyObject() error {
 		}
 	}
 	var kept record
-	o.Seal = func(n *object.Inode) { kept = sealCopy(n, d, replace, replaceTags, anew) }
+	var tags []byte
+	o.Seal = func(n *object.Inode) {
+		kept = sealCopy(n, d, replace, replaceTags, anew)
+		tags = n.Xattrs[attrTags]
+	}
 	obj, err := x.node.Copy(x.ctx, from.bucket, from.key, x.bucket, x.key, o)
+	if err == nil && obj.Inode.IsDir() { // as in store
+		err = x.retag(obj.Inode, tags)
+	}
 	if err != nil {
 		if object.IsKind(err, object.KindNotModified) {
 			err = fail(codePreconditionFailed, "")
@@ -228,7 +236,7 @@ func (x *call) copyObject() error {
 	return x.xml(struct {
 		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CopyObjectResult"`
 		copyResult
-	}{copyResult: copied(obj.Inode.Mtime, obj.Inode.ETag(), kept)})
+	}{copyResult: copied(obj.Inode.LastModified(), obj.Inode.ETag(), kept)})
 }
 
 // permitTags asks whether who calls may take the tags of a copy's source along, where it has any.
@@ -356,7 +364,7 @@ const maxDeletions = 1000
 func (x *call) permitDeletions(in *deletion) ([]error, error) {
 	keys, versions := make([]string, len(in.Objects)), make([]string, len(in.Objects))
 	for i, o := range in.Objects {
-		keys[i], versions[i] = o.Key, o.VersionID
+		keys[i], versions[i] = escape.OriginalKey(o.Key), o.VersionID
 	}
 	return x.g.authority().PermitVersions(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObject", x.bucket, ""), keys, versions)
 }
@@ -364,7 +372,12 @@ func (x *call) permitDeletions(in *deletion) ([]error, error) {
 // deleteObjects deletes up to 1,000 objects. Each is a change of its own.
 func (x *call) deleteObjects() error {
 	var in deletion
-	if err := x.document("", &in); err != nil {
+	raw, err := x.text(maxXML)
+	if err != nil {
+		return err
+	}
+	// Clients send the control characters of keys as they are, although XML has none.
+	if err := decode([]byte(escape.XML(string(raw))), "", &in); err != nil {
 		return err
 	}
 	if len(in.Objects) > maxDeletions {
@@ -387,7 +400,7 @@ func (x *call) deleteObjects() error {
 		case checkVersion(o.VersionID) != nil:
 			errs[i] = checkVersion(o.VersionID)
 		default:
-			done[i], errs[i] = x.removeIf(o.Key, o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
+			done[i], errs[i] = x.removeIf(escape.OriginalKey(o.Key), o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
 		}
 	})
 	out := struct {

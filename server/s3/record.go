@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -23,7 +24,7 @@ const (
 // record is what came with a content.
 type record struct {
 	Headers map[string]string `json:"headers,omitempty"` // kept ones, by canonical name
-	// The rest is of the content with this tag. A change through another door leaves the attribute and drops the
+	// The rest is of the content with this tag. A change through another door leaves the attribute and changes the
 	// inode's tag, and so ends it.
 	ETag     string `json:"etag,omitempty"`
 	Checksum string `json:"checksum,omitempty"` // ALGORITHM:BASE64, of a composite one with -PARTS
@@ -39,6 +40,9 @@ type record struct {
 func recordOf(n *object.Inode) record {
 	r := uploadRecord(n)
 	if r.ETag == "" || r.ETag != n.ETagValue {
+		if r.ETag != "" {
+			delete(r.Headers, "Content-Encoding") // it describes the bytes that were replaced
+		}
 		return record{Headers: r.Headers}
 	}
 	return r
@@ -142,9 +146,7 @@ func (x *call) description() (d description, err error) {
 	if err := checkStorageClass(h); err != nil {
 		return d, err
 	}
-	if d.contentType = h.Get("Content-Type"); d.contentType == "" {
-		d.contentType = defaultType
-	}
+	d.contentType = h.Get("Content-Type")
 	if d.meta, err = metaOf(h); err != nil {
 		return d, err
 	}
@@ -228,9 +230,9 @@ func metaOf(h http.Header) (map[string]string, error) {
 // describeObject sets the headers that tell about an object.
 func (x *call) describeObject(n *object.Inode, r record) {
 	x.set("Etag", quote(n.ETag()))
-	x.set(headerModified, time.Unix(0, n.Mtime).UTC().Format(http.TimeFormat))
+	x.set(headerModified, time.Unix(0, n.LastModified()).UTC().Format(http.TimeFormat))
 	x.set("Accept-Ranges", "bytes")
-	x.set("Content-Type", contentTypeOf(n))
+	x.set("Content-Type", contentTypeOf(x.key, n))
 	x.set(headerStorageClass, standard)  // Amazon leaves it out; clients were seen that want it
 	for _, name := range keptHeaders() { // no others: who writes attributes through REST may have written the record
 		x.set(name, r.Headers[name])
@@ -241,6 +243,7 @@ func (x *call) describeObject(n *object.Inode, r record) {
 	for name, value := range n.Meta {
 		x.Writer.Header()[strings.ToLower(headerMeta)+name] = []string{value} // in small letters: boto3 takes the name as it is written
 	}
+	x.describeFileType(n)
 	if raw := n.Xattrs[attrTags]; len(raw) > 0 {
 		if tags, err := url.ParseQuery(string(raw)); err == nil {
 			x.set("X-Amz-Tagging-Count", strconv.Itoa(len(tags)))
@@ -248,22 +251,26 @@ func (x *call) describeObject(n *object.Inode, r record) {
 	}
 }
 
-func contentTypeOf(n *object.Inode) string {
-	switch {
-	case n.ContentType != "":
-		return n.ContentType
-	case n.IsDir():
-		return "application/x-directory"
+// describeFileType marks what is neither a file nor a directory as s3fs-fuse does: by st_mode in
+// decimal. The body of a symlink is its target.
+func (x *call) describeFileType(n *object.Inode) {
+	if n.Type == object.TypeRegular || n.IsDir() {
+		return
 	}
-	return defaultType
+	typeBits := map[object.FileType]uint32{object.TypeSymlink: 0o120000, object.TypeFIFO: 0o010000, object.TypeSocket: 0o140000,
+		object.TypeCharDevice: 0o020000, object.TypeBlockDevice: 0o060000}
+	h := x.Writer.Header()
+	h[strings.ToLower(headerMeta)+"mode"] = []string{strconv.Itoa(int(typeBits[n.Type] | n.Mode))}
+	if n.Type == object.TypeSymlink {
+		h[strings.ToLower(headerMeta)+"symlink-target"] = []string{encodeName(n.Target)}
+	}
 }
 
-// sizeOf is the number of bytes that a reader gets.
-func sizeOf(n *object.Inode) int64 {
-	if n.Type != object.TypeRegular {
-		return 0
+func contentTypeOf(key string, n *object.Inode) string {
+	if n.IsDir() {
+		return cmp.Or(n.ContentType, "application/x-directory")
 	}
-	return n.Size
+	return cmp.Or(n.ContentTypeAt(key), defaultType)
 }
 
 func quote(etag string) string { return `"` + etag + `"` }

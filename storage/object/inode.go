@@ -1,6 +1,10 @@
 package object
 
-import "maps"
+import (
+	"maps"
+	"mime"
+	"path"
+)
 
 // FileType is the type of an inode.
 type FileType uint8
@@ -22,6 +26,8 @@ const (
 	MaxName = 255
 	// MaxKey is the longest object key, in bytes, as in S3.
 	MaxKey = 1024
+	// MaxPath is the longest key by which an existing file is found. A mount can create longer keys than MaxKey.
+	MaxPath = 32 << 10
 	// MaxInline is the largest content that is kept inside the metadata, in bytes.
 	MaxInline = 16 << 10
 	// MaxNlink is the largest link count.
@@ -84,7 +90,7 @@ type Inode struct {
 	Implicit bool `cbor:"19,keyasint,omitempty"`
 
 	ContentType string            `cbor:"20,keyasint,omitempty"`
-	ETagValue   string            `cbor:"21,keyasint,omitempty"` // a given ETag (an S3 MD5); see ETag
+	ETagValue   string            `cbor:"21,keyasint,omitempty"` // empty on inodes of protocol 7; see ETag
 	SHA256      []byte            `cbor:"22,keyasint,omitempty"` // of the whole content, where known
 	Meta        map[string]string `cbor:"23,keyasint,omitempty"` // user metadata, lower-case names
 	Xattrs      map[string][]byte `cbor:"24,keyasint,omitempty"`
@@ -109,6 +115,10 @@ type Inode struct {
 	At *Spot `cbor:"33,keyasint,omitempty"`
 	// DraftOf is the file whose changes this one gathers until they are published; 0: it is no draft.
 	DraftOf InodeID `cbor:"34,keyasint,omitempty"`
+	// Modified is when the content under its key last changed, which no client can set; see LastModified.
+	Modified int64 `cbor:"35,keyasint,omitempty"`
+	// Previous is the earlier version that shares bytes with it, or 0. Overwriting those frees nothing.
+	Previous InodeID `cbor:"36,keyasint,omitempty"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
@@ -154,6 +164,38 @@ func (i *Inode) ETag() string {
 		return i.ETagValue
 	}
 	return i.ID.String() + "-" + InodeID(i.Version).String()
+}
+
+// LastModified is the Last-Modified of HTTP and S3. It is Mtime for an inode that has not changed
+// since protocol 7.
+func (i *Inode) LastModified() int64 {
+	if i.Modified != 0 {
+		return i.Modified
+	}
+	return i.Mtime
+}
+
+// ContentLength is the number of bytes that a GET returns. The content of a symlink is its target.
+func (i *Inode) ContentLength() int64 {
+	if i.Type != TypeRegular && i.Type != TypeSymlink {
+		return 0
+	}
+	return i.Size
+}
+
+// ContentTypeAt is the media type of the object under a key: the one that it was given, or else that
+// of its file type or of the key's extension. It is "" if there is none.
+func (i *Inode) ContentTypeAt(key string) string {
+	switch {
+	case i.ContentType != "" || i.IsDir():
+		return i.ContentType
+	case i.Type == TypeRegular:
+		return mime.TypeByExtension(path.Ext(key))
+	}
+	return map[FileType]string{ // as in the freedesktop.org MIME database
+		TypeSymlink: "inode/symlink", TypeFIFO: "inode/fifo", TypeSocket: "inode/socket",
+		TypeCharDevice: "inode/chardevice", TypeBlockDevice: "inode/blockdevice",
+	}[i.Type]
 }
 
 // Extent maps bytes [Offset, Offset+Length) of a content to bytes

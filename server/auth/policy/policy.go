@@ -128,7 +128,7 @@ func (p *Policy) DeniesSome() bool {
 }
 
 // like reports whether s is what a pattern says, in which * stands for anything and ? for one character. It takes at most the product of the two
-// lengths, so both are bounded: maxText, object.MaxKey, maxValue.
+// lengths, so both are bounded: maxText, object.MaxPath, maxValue.
 func like(pattern, s string) bool {
 	p, i := 0, 0
 	star, taken := -1, 0 // the last * and where what it takes ends

@@ -1,0 +1,151 @@
+package s3
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// create makes a path as a mount does, and writes its content.
+func (f *fixture) create(path, content string, node replication.NewNode) *object.Inode {
+	f.t.Helper()
+	ctx := f.t.Context()
+	at, err := f.node.Resolve(ctx, "box", "")
+	names := strings.Split(path, "/")
+	for i := 0; i < len(names) && err == nil; i++ {
+		next := replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}
+		if i == len(names)-1 {
+			next = node
+		}
+		at, _, err = f.node.Create(ctx, at.ID, names[i], next, true)
+	}
+	if err == nil && content != "" {
+		at, _, err = f.node.Write(ctx, at.ID, 0, strings.NewReader(content), replication.WriteOptions{Size: int64(len(content)), Attr: replication.SetAttr{Mtime: new(int64(1e9))}})
+	}
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return at
+}
+
+func (f *fixture) askREST(method, target string) answered {
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest(method, "http://127.0.0.1"+target, nil)
+	r.RemoteAddr = "127.0.0.1:1"
+	f.s.Handler().ServeHTTP(w, r)
+	return answered{w.Code, w.Header(), w.Body.String()}
+}
+
+func TestFilesOfAMountAsObjects(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	file := replication.NewNode{Type: object.TypeRegular, Mode: 0o644}
+	wantHeaders := func(a answered, body string, pairs ...string) {
+		t.Helper()
+		for i := 0; i < len(pairs); i += 2 {
+			if got := a.header.Get(pairs[i]); !strings.HasPrefix(got, pairs[i+1]) {
+				t.Errorf("%s is %q, want %q", pairs[i], got, pairs[i+1])
+			}
+		}
+		if a.status != http.StatusOK || a.body != body {
+			t.Errorf("%d %q, want %q", a.status, a.body, body)
+		}
+	}
+
+	f.create("app.css", "hello", file)
+	for _, a := range []answered{f.ask("GET", "/box/app.css", ""), f.askREST("GET", "/objects/box/app.css")} {
+		wantHeaders(a, "hello", "Content-Type", "text/css", "Etag", `"5d41402abc4b2a76b9719d911017c592"`)
+		if strings.Contains(a.header.Get("Last-Modified"), "1970") {
+			t.Error("Last-Modified is the POSIX mtime")
+		}
+	}
+	f.check(exchange{"GET", "/box/app.css", "", []string{"If-Modified-Since: Sat, 01 Jan 2000 00:00:00 GMT"}, 200, "hello"})
+
+	f.ask("PUT", "/box/page.html", "zipped", "Content-Encoding: gzip", "Cache-Control: no-store")
+	page, err := f.node.Stat(t.Context(), "box", "page.html")
+	if err == nil {
+		_, _, err = f.node.Write(t.Context(), page.Inode.ID, 0, strings.NewReader("<p>..."), replication.WriteOptions{Size: 6})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantHeaders(f.ask("GET", "/box/page.html", ""), "<p>...", "Content-Type", "text/html", "Cache-Control", "no-store")
+
+	f.create("latest", "", replication.NewNode{Type: object.TypeSymlink, Target: "r 5.tar"})
+	f.check(exchange{"PUT", "/box/copied", "", []string{"X-Amz-Copy-Source: box/latest"}, 200, ""})
+	for _, key := range []string{"latest", "copied"} {
+		wantHeaders(f.ask("GET", "/box/"+key, ""), "r 5.tar", "Content-Type", "inode/symlink", "X-Amz-Meta-Mode", "41471", "X-Amz-Meta-Symlink-Target", "r%205.tar")
+		wantHeaders(f.askREST("GET", "/objects/box/"+key), "r 5.tar", "Bucketdb-Type", "symlink", "Bucketdb-Target", "r%205.tar")
+	}
+
+	const empty = "d41d8cd98f00b204e9800998ecf8427e"
+	f.check([]exchange{
+		{"PUT", "/box/d/", "", []string{"X-Amz-Tagging: a=b", "X-Amz-Meta-Color: red"}, 200, ""},
+		{"PUT", "/box/e/", "", []string{"X-Amz-Copy-Source: box/d/"}, 200, empty},
+		{"GET", "/box/e/?tagging", "", nil, 200, "<Key>a</Key>"},
+		{"PUT", "/box/d/", "", []string{"X-Amz-Copy-Source: box/d/", "X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-Mode: 16832"}, 200, empty},
+		{"PUT", "/box/flat", "", []string{"X-Amz-Copy-Source: box/d/"}, 200, empty},
+		{"PUT", "/box/full/", "", []string{"X-Amz-Copy-Source: box/app.css"}, 400, "empty object"},
+	}...)
+	wantHeaders(f.ask("HEAD", "/box/e/", ""), "", "X-Amz-Meta-Color", "red", "Etag", `"`+empty)
+	if d, err := f.node.Stat(t.Context(), "box", "d/"); err != nil || d.Inode.Mode != 0o700 || d.Inode.Meta["color"] != "" {
+		t.Errorf("a directory that was copied onto itself is %+v: %v", d.Inode, err)
+	}
+}
+
+func TestNamesThatAreNoKeys(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	file := replication.NewNode{Type: object.TypeRegular, Mode: 0o644}
+	paths := []string{"caf\xe9", "caf\U0010FEE9", "bell\x07", strings.Repeat(strings.Repeat("d", 200)+"/", 6) + "deep"}
+	for _, path := range paths {
+		f.create(path, "of "+path, file)
+		if a := f.askREST("GET", "/objects/box/"+url.PathEscape(path)); a.body != "of "+path {
+			t.Errorf("REST reads %q as %d %q", path, a.status, a.body)
+		}
+	}
+
+	f.want(204, "PUT", "/box?policy", `{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/bell\u0007"}}`)
+	f.want(403, "GET", "/box/"+url.PathEscape("bell\U0010FE07"), "")
+	f.want(204, "DELETE", "/box?policy", "")
+
+	contents := map[string]bool{}
+	var keys []string
+	for marker := ""; ; { // one key a page, so that each serves as a marker
+		page, err := f.ListObjects(t.Context(), &sdk.ListObjectsInput{Bucket: aws.String("box"), Marker: &marker, MaxKeys: aws.Int32(1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(page.Contents) == 0 {
+			break
+		}
+		marker = *page.Contents[0].Key
+		keys, contents[f.get(marker)] = append(keys, marker), true
+	}
+	for _, path := range paths {
+		if !contents["of "+path] {
+			t.Errorf("%q was not read", path)
+		}
+	}
+	for _, key := range keys {
+		if !strings.HasSuffix(key, "/") {
+			f.put(key, "replaced")
+		}
+	}
+	f.put("new\U0010FEFF", "escaped")
+	f.want(200, "POST", "/box?delete", "<Delete><Object><Key>bell\x07</Key></Object></Delete>", "<Deleted>")
+	for _, key := range append(keys, "new\U0010FEFF") {
+		if !strings.HasPrefix(key, "bell") {
+			f.want(200, "POST", "/box?delete", "<Delete><Object><Key>"+key+"</Key></Object></Delete>", "<Deleted>")
+		}
+	}
+	f.want(204, "DELETE", "/box", "")
+}
