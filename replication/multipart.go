@@ -61,7 +61,7 @@ func (n *Node) createUpload(ctx context.Context, bucket, key string, o PutOption
 		return uploadOf(n.orKept(ctx, err))
 	}
 	id := newUploadID()
-	node := objectNode(o, &received{cover: c})
+	node := n.objectNode(ctx, o, &received{cover: c})
 	rec := namespace.UploadRec{Bucket: p.bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node, Inherit: o.Mode == 0}
 	return uploadOf(n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		return n.do(ctx, part, &namespace.Command{Token: token(ctx), NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}})

@@ -62,7 +62,7 @@ func (n *Node) putObject(ctx context.Context, bucket, key string, body io.Reader
 		}
 		return n.putMarker(ctx, bucket, key, o)
 	}
-	return n.commitObject(ctx, bucket, key, rc, n.newPut(ctx, objectNode(o, rc), o.Cond, o.Mode != 0, !o.Mtime.IsZero()))
+	return n.commitObject(ctx, bucket, key, rc, n.newPut(ctx, n.objectNode(ctx, o, rc), o.Cond, o.Mode != 0, !o.Mtime.IsZero()))
 }
 
 func inodeOf(r *namespace.Result, err error) (*object.Inode, error) {
@@ -73,7 +73,7 @@ func inodeOf(r *namespace.Result, err error) (*object.Inode, error) {
 }
 
 // objectNode is the record of an object to be put.
-func objectNode(o PutOptions, rc *received) object.Inode {
+func (n *Node) objectNode(ctx context.Context, o PutOptions, rc *received) object.Inode {
 	mode := o.Mode
 	if mode == 0 {
 		mode = 0o644
@@ -83,6 +83,9 @@ func objectNode(o PutOptions, rc *received) object.Inode {
 	node.SSE = rc.cover.sse()
 	if !o.Mtime.IsZero() {
 		node.Mtime = o.Mtime.UnixNano()
+		if o.ETag != "" && n.Upgraded(ctx) { // an import keeps both validators of its source
+			node.Modified = node.Mtime
+		}
 	}
 	if o.Seal != nil {
 		o.Seal(&node)

@@ -399,7 +399,7 @@ func fetch(ctx context.Context, client *api.Client, at location, w io.Writer) er
 		return orDirectory(ctx, client, at, err, advice)
 	}
 	defer r.Close()
-	if err := requireRegular(ctx, client, at, r.Length); err != nil {
+	if err := requireRegular(ctx, client, at, r.Object, r.Length); err != nil {
 		return err
 	}
 	_, err = io.Copy(unescaped(w), r)

@@ -112,7 +112,7 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 		return err
 	}
 	defer r.Close()
-	if err := requireRegular(ctx, cp.client, from, r.Length); err != nil {
+	if err := requireRegular(ctx, cp.client, from, r.Object, r.Length); err != nil {
 		return err
 	}
 	if size < 0 {
@@ -147,8 +147,13 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 	return os.Rename(tmp.Name(), path)
 }
 
-// requireRegular refuses a symlink, device or FIFO, whose body is empty.
-func requireRegular(ctx context.Context, client *api.Client, at location, length int64) error {
+// requireRegular refuses a symlink, device or FIFO. An older node does not mark them, and sends an
+// empty body.
+func requireRegular(ctx context.Context, client *api.Client, at location, obj api.Object, length int64) error {
+	if obj.Type != 0 {
+		kind, _ := obj.Type.MarshalText() // it was decoded from this
+		return errNotRegular(at.String(), string(kind))
+	}
 	if length != 0 {
 		return nil
 	}

@@ -115,7 +115,7 @@ type Inode struct {
 	At *Spot `cbor:"33,keyasint,omitempty"`
 	// DraftOf is the file whose changes this one gathers until they are published; 0: it is no draft.
 	DraftOf InodeID `cbor:"34,keyasint,omitempty"`
-	// Modified is when the content under its key last changed, which no client can set; see LastModified.
+	// Modified is when the content under its key last changed; see LastModified.
 	Modified int64 `cbor:"35,keyasint,omitempty"`
 	// Previous is the earlier version that shares bytes with it, or 0. Overwriting those frees nothing.
 	Previous InodeID `cbor:"36,keyasint,omitempty"`
