@@ -72,7 +72,7 @@ func goSDK(t *testing.T, address string, root api.Credentials, n *harness.Node) 
 	defer out.Body.Close()
 	raw, err = io.ReadAll(out.Body)
 	check(t, err)
-	if string(raw) != "by the mount" || !strings.Contains(*out.ETag, "-") {
+	if string(raw) != "by the mount" || *out.ETag != md5ETag(raw) {
 		t.Errorf("%q %s", raw, *out.ETag)
 	}
 	root.SecretKey = "guessed"
