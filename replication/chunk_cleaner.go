@@ -3,9 +3,11 @@ package replication
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -32,6 +34,7 @@ type chunkCleaner struct {
 type chunkSurvey struct {
 	applied   uint64
 	deadBytes int64
+	took      time.Duration // without the waits for other partitions
 	// unfinished: a chunk is waiting for something that this partition's log may never show, such as
 	// a deletion in another partition.
 	unfinished bool
@@ -59,11 +62,10 @@ func (c *chunkCleaner) round(ctx context.Context) (scanned time.Duration, err er
 		}
 		s, known := c.last[p.id]
 		if !known || s.unfinished || s.applied != r.machine.Applied() {
-			start := time.Now()
 			var files map[object.InodeID]map[object.ChunkID]bool
 			var failed error
 			s, files, failed = c.survey(ctx, p.id, r)
-			scanned += time.Since(start)
+			scanned += s.took
 			if failed == nil {
 				failed = c.rewriteFiles(ctx, files)
 			}
@@ -85,6 +87,7 @@ func (c *chunkCleaner) survey(ctx context.Context, id object.PartitionID, r *rep
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {
 		var uses []namespace.ChunkUse
 		var refs []int64
+		start := time.Now()
 		err := inLocalView(ctx, r, func(v *namespace.View) (err error) {
 			if uses, cursor, err = v.PartlyUsedChunks(cursor, cleanerPage); err != nil {
 				return err
@@ -92,6 +95,7 @@ func (c *chunkCleaner) survey(ctx context.Context, id object.PartitionID, r *rep
 			refs = make([]int64, len(uses))
 			return addReferences(v, uses, refs, func(object.ChunkID) bool { return true })
 		})
+		s.took += time.Since(start)
 		if err == nil {
 			err = c.addOwnersReferences(ctx, id, uses, refs)
 		}
@@ -113,7 +117,9 @@ func (c *chunkCleaner) survey(ctx context.Context, id object.PartitionID, r *rep
 			}
 		}
 	}
+	start := time.Now()
 	files, err = chosen.byFile(ctx, r)
+	s.took += time.Since(start)
 	return s, files, err
 }
 
@@ -191,8 +197,7 @@ func inLocalView(ctx context.Context, r *replica, read func(*namespace.View) err
 // rewriteFiles moves each file out of its chunks. One that fails does not hold up the others.
 func (c *chunkCleaner) rewriteFiles(ctx context.Context, files map[object.InodeID]map[object.ChunkID]bool) (first error) {
 	for file, chunks := range files {
-		// Small pieces go into the metadata, and a cluster on hold would keep the old chunks too.
-		if ctx.Err() != nil || c.node.full.Load() || c.node.keepsAll() {
+		if ctx.Err() != nil || c.node.keepsAll() { // a cluster on hold would keep the old chunks too
 			break
 		}
 		if err := c.rewriteFile(ctx, file, chunks); first == nil {
@@ -207,9 +212,13 @@ func (c *chunkCleaner) rewriteFile(ctx context.Context, file object.InodeID, chu
 		return nil // it is being compacted
 	}
 	defer c.node.scatter.give(file)
+	pick := func(_ *object.Inode, e object.Extent) bool {
+		// A small piece may end up inline, which every replica has to store.
+		return chunks[e.Chunk] && (e.Length > object.MaxInline || !c.anyReplicaFull(file.Partition()))
+	}
 	for offset := int64(0); offset >= 0; {
 		var err error
-		offset, err = c.node.rewriteFrom(ctx, file, offset, func(_ *object.Inode, e object.Extent) bool { return chunks[e.Chunk] })
+		offset, err = c.node.rewriteFrom(ctx, file, offset, pick)
 		switch {
 		case object.IsKind(err, object.KindPrecondition): // a writer came first; go on behind that range
 		case object.IsKind(err, object.KindStale), object.IsKind(err, object.KindConflict):
@@ -219,4 +228,11 @@ func (c *chunkCleaner) rewriteFile(ctx context.Context, file object.InodeID, chu
 		}
 	}
 	return nil
+}
+
+// anyReplicaFull reports whether the metadata disk of one of a partition's nodes is at its reserve.
+func (c *chunkCleaner) anyReplicaFull(id object.PartitionID) bool {
+	return slices.ContainsFunc(c.node.state.Load().Partitions[id].Replicas, func(r control.Replica) bool {
+		return c.node.isFull(string(r.ID.Node))
+	})
 }

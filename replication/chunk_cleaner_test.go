@@ -133,3 +133,24 @@ func TestChunkThatFilesShareIsNotRewritten(t *testing.T) {
 		t.Errorf("%d bytes are stored, want the one chunk", stored)
 	}
 }
+
+func TestSmallPieceIsNotMovedIntoAFullMetadataDisk(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t)
+	n := openNode(t, cfg)
+	_, err := n.CreateBucket(t.Context(), "box", "me")
+	must(t, err)
+	size := int64(100)
+	_, err = n.SetAttr(t.Context(), mustPut(t, n, "file", randomBytes(1, testChunk)).Inode.ID, SetAttr{Size: &size})
+	must(t, err)
+	checkWholeAtRest(t, n)
+	must(t, n.Close())
+
+	cfg.MetadataReserve = 1 << 50
+	n = openNode(t, cfg)
+	cleanUntil(t, n, "dead bytes to be reported", func() bool { return n.cleaner.deadBytes.Load() > 0 })
+	checkWholeAtRest(t, n)
+	if stored := liveChunkBytes(t, n); stored != testChunk {
+		t.Errorf("%d bytes are in chunks, want the old chunk", stored)
+	}
+}

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// viewsWait is how long a round waits for the readers of old metadata.
+const viewsWait = 5 * time.Second
 
 // metadataReclaimer frees the disk space of deleted metadata, in Badger's tables and in the
 // write-ahead log. Both do that by themselves only while new writes push the old data out.
@@ -25,6 +29,7 @@ type metadataReclaimer struct {
 	measured  meta.Activity // at the last measurement
 	settled   bool          // that measurement left nothing to do
 	atReserve bool          // the disk was at its reserve then
+	wanted    int64         // free bytes that a refused step needs; 0: none was refused
 }
 
 func (n *Node) newMetadataReclaimer() *metadataReclaimer {
@@ -54,6 +59,11 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 	busy := now.WrittenBytes-r.polled.WrittenBytes > r.memTable/2
 	r.polled = now
 	mayHaveDied := now.WrittenBytes - r.measured.WrittenBytes + (now.DeletedKeys-r.measured.DeletedKeys)*object.MaxInline
+	if r.wanted > 0 {
+		if free, err := r.freeBytes(); err == nil && free >= r.wanted {
+			r.wanted, r.settled = 0, false
+		}
+	}
 	if busy && !atReserve || r.settled && atReserve == r.atReserve && mayHaveDied < r.memTable/4 {
 		return nil
 	}
@@ -65,6 +75,13 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 	if atReserve {
 		compact = space.DeadBytes >= max(r.memTable/4, space.TableBytes/16)
 	}
+	if compact {
+		wait, cancel := context.WithTimeout(ctx, viewsWait)
+		defer cancel()
+		if r.db.AwaitViews(wait) != nil {
+			return nil // a check or a snapshot transfer still reads the deleted values
+		}
+	}
 	if compact || atReserve && r.wal.Stats().Bytes >= r.memTable/2 {
 		err = r.shrinkLog(ctx)
 	}
@@ -72,7 +89,7 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 		live := space.TableBytes - space.DeadBytes
 		err = r.db.Compact(ctx, func(step int64) error { return r.needFree(min(step, 2*live)) })
 	}
-	r.measured, r.settled, r.atReserve = now, err == nil, atReserve
+	r.measured, r.settled, r.atReserve = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.wanted > 0, atReserve
 	if object.IsKind(err, object.KindBusy) {
 		return nil // the next quiet round goes on
 	}
@@ -102,6 +119,7 @@ func (r *metadataReclaimer) shrinkLog(ctx context.Context) error {
 func (r *metadataReclaimer) needFree(bytes int64) error {
 	free, err := r.freeBytes()
 	if missing := bytes + 3*r.memTable - free; err == nil && missing > 0 {
+		r.wanted = free + missing
 		return object.Errorf(object.KindNoSpace, "reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
 	}
 	return err

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -126,7 +127,11 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	}
 	add(p.LostChunks, "copies of chunks LOST: nobody has them whole")
 	add(int64(p.Leaderless), "partitions without a leader")
-	add(int64(p.UnderReplicated), "partitions lack replicas")
+	lack := "partitions lack replicas"
+	if p.Done && !slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.State != "removed" && !n.Reachable }) {
+		lack += " (add a node, or lower rf with 'bucketdb cluster settings')"
+	}
+	add(int64(p.UnderReplicated), lack)
 	add(int64(p.ShortGroups), "chunk groups lack holders")
 	add(p.ShortChunks, "chunks lack copies")
 	add(p.ReportsToGo, "copies are being repaired")

@@ -80,7 +80,8 @@ type DB struct {
 	stopSpares chan struct{}
 
 	writtenBytes, deletedKeys atomic.Int64 // see Activity
-	flattening                sync.Mutex   // held while Badger's Flatten runs
+	views                     openViews
+	flattening                sync.Mutex // held while Badger's Flatten runs
 
 	closed   atomic.Bool
 	closing  sync.Once

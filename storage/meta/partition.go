@@ -77,7 +77,7 @@ func (p *Partition) Durable() uint64 {
 
 // View is a consistent snapshot. Close it soon: it holds old versions back.
 func (p *Partition) View() *Snapshot {
-	return &Snapshot{part: p, ranger: p.db.newest()}
+	return &Snapshot{part: p, counted: p.db.views.open(), ranger: p.db.newest()}
 }
 
 // Begin starts the partition's one transaction; a second Begin waits until the
@@ -135,8 +135,9 @@ func (p *Partition) dropSome() (more bool, err error) {
 
 // Snapshot is a Reader of the state at the time of View.
 type Snapshot struct {
-	part   *Partition
-	ranger ranger
+	part    *Partition
+	ranger  ranger
+	counted *atomic.Int64 // of openViews; nil once closed
 }
 
 // Get is Reader's.
@@ -161,6 +162,10 @@ func (s *Snapshot) Descend(start, end []byte, fn func(key, value []byte) (bool, 
 // Close ends the snapshot; more than once does no harm.
 func (s *Snapshot) Close() error {
 	s.ranger.discard()
+	if s.counted != nil {
+		s.counted.Add(-1)
+		s.counted = nil
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -101,4 +102,19 @@ func TestFlushMakesAnIdlePartitionDurable(t *testing.T) {
 			t.Fatalf("durable up to %d, want %d", got, applied)
 		}
 	}
+}
+
+func TestAwaitViewsWaitsForAnOpenSnapshot(t *testing.T) {
+	db := open(t, small(t.TempDir()))
+	v := db.Partition(1).View()
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 2 { // whichever generation the snapshot is in
+		if err := db.AwaitViews(canceled); err == nil {
+			t.Fatal("it returned beside an open snapshot")
+		}
+	}
+	must(t, v.Close())
+	must(t, v.Close())
+	must(t, db.AwaitViews(canceled))
 }

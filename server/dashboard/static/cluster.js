@@ -82,6 +82,8 @@ function judge({ old, nodes, progress: p }) {
   if (away) return ["warn", away.trim()];
   const full = nodes.filter((n) => n.full).map((n) => n.id);
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
+  const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
+  if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];
   if (!p.done) return ["busy", `Everything is safe. Data is moving to where it shall be: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
   return ["good", "Everything is up, and all data has all its copies."];
 }

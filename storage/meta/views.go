@@ -1,0 +1,43 @@
+package meta
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// openViews counts the open snapshots in two generations, so that one can wait for the old ones
+// while new ones keep coming.
+type openViews struct {
+	waiting    sync.Mutex // one waiter at a time
+	generation atomic.Uint32
+	count      [2]atomic.Int64
+}
+
+// open counts a snapshot in. The caller subtracts one from the counter when it closes.
+func (v *openViews) open() *atomic.Int64 {
+	counter := &v.count[v.generation.Load()%2]
+	counter.Add(1)
+	return counter
+}
+
+// AwaitViews waits until every Snapshot that was open at the call is closed. Until then a
+// compaction would keep the values that those see.
+func (db *DB) AwaitViews(ctx context.Context) error {
+	v := &db.views
+	v.waiting.Lock()
+	defer v.waiting.Unlock()
+	poll := time.NewTicker(flushPoll)
+	defer poll.Stop()
+	for range v.count {
+		for old := &v.count[(v.generation.Add(1)-1)%2]; old.Load() > 0; {
+			select {
+			case <-poll.C:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	return nil
+}
