@@ -72,7 +72,7 @@ func (n *Node) exchangeDirs(ctx context.Context, rn renaming, e, with *namespace
 			return nil, true, err
 		}
 	}
-	r, err := n.swapNames(ctx, rn, e, with, rec.Epoch, func(ctx context.Context) error { return n.raiseEpochs(ctx, rec.Epoch) })
+	r, err := n.swapNames(ctx, rn, e, with, rec.Epoch, func(ctx context.Context) error { return n.fenceMove(ctx, rec.Epoch, e, with) })
 	if err != nil || r.Recalled { // what an earlier attempt exchanged is seen to by that one, or its record's successor
 		return r, !uncertain(err), err
 	}

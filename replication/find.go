@@ -20,8 +20,9 @@ const (
 
 // sight is what a name was found to lead to.
 type sight struct {
-	ino  object.InodeID
-	file namespace.File // its Inode is nil where there was no look
+	ino   object.InodeID
+	file  namespace.File // its Inode is nil where there was no look
+	moved int64          // see lastMove
 }
 
 // find is what a key names: a file, or under "dir/" an explicit directory.
@@ -39,6 +40,9 @@ func (n *Node) find(ctx context.Context, bucket, key string, w want) (s sight, e
 		s, err = n.named(ctx, &p, w)
 		if p.dir == p.bucket && p.found() {
 			return err // no directory on the way that could have moved
+		}
+		if err == nil && w != wantName {
+			s.moved, err = n.lastMove(ctx, &p)
 		}
 		if moved := n.unmoved(ctx, &p); moved != nil {
 			return moved
@@ -99,6 +103,9 @@ func (n *Node) OpenObject(ctx context.Context, bucket, key string) (r *Reader, e
 		if err == nil && r.inode.Implicit {
 			r.Close()
 			return errNoObject()
+		}
+		if err == nil {
+			movedAt(r.inode, s.moved)
 		}
 		return err
 	})
@@ -190,6 +197,9 @@ func (n *Node) stat(ctx context.Context, bucket, key string) (rec *object.Inode,
 		}
 		if err == nil && rec.Implicit {
 			return errNoObject()
+		}
+		if err == nil {
+			movedAt(rec, s.moved)
 		}
 		return err
 	})

@@ -65,6 +65,7 @@ type lister struct {
 	page   ListPage
 	last   string
 	full   bool
+	moved  int64    // the latest rename of a directory above the entries being listed
 	seen   *moments // nil: each directory as it is when it is read will do
 	// enter, which may be nil, is called for each directory before what is in it is read.
 	enter func(*object.Inode) error
@@ -185,6 +186,7 @@ func (l *lister) entry(key string, e object.DirEntry) (more bool, err error) {
 		l.seen.gone(e.Inode, l.end())
 		return true, nil
 	}
+	movedAt(e.Attr, l.moved)
 	if e.Type != object.TypeDirectory {
 		l.emit(key, e.Attr)
 		return true, nil
@@ -204,6 +206,8 @@ func (l *lister) entry(key string, e object.DirEntry) (more bool, err error) {
 	if l.full {
 		return false, nil
 	}
+	defer func(above int64) { l.moved = above }(l.moved)
+	l.moved = max(l.moved, e.Attr.Moved)
 	return true, l.walk(e.Inode, key, e.Attr, before)
 }
 

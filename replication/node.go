@@ -226,14 +226,15 @@ type Node struct {
 	brim    atomic.Bool            // and to half of it: replicas here stand aside (takes)
 	last    atomic.Bool            // and to leastRoom: nothing that grows is taken, whoever needs it
 	// nearFull: a disk is nearly full, of metadata or of chunks (checkRoom).
-	nearFull atomic.Bool
-	own      ownTokens
-	peers    peers // what the other nodes say of themselves
-	seen     seenTxs
-	leases   leases
-	users    users
-	quotas   quotas
-	floor    floorRaiser
+	nearFull  atomic.Bool
+	own       ownTokens
+	peers     peers // what the other nodes say of themselves
+	seen      seenTxs
+	leases    leases
+	users     users
+	quotas    quotas
+	moveTimes moveTimes
+	floor     floorRaiser
 
 	reservations reservations
 	census       census

@@ -115,8 +115,26 @@ func TestChangedContentIsDescribedAnew(t *testing.T) {
 		last, from = now.LastModified(), to
 	}
 
+	for _, move := range [][2]string{{"c/", "x/y/"}, {"x/", "z/"}} {
+		must(t, n.RenameObject(ctx, "box", move[0], "box", move[1], RenameFlags{}))
+		page, err := n.List(ctx, "box", ListOptions{Prefix: move[1]})
+		must(t, err)
+		listed := page.Objects[len(page.Objects)-1]
+		r, err := n.OpenObject(ctx, "box", listed.Key)
+		must(t, err)
+		r.Close()
+		now := listed.Inode.LastModified()
+		if now <= last || now != statKey(t, n, listed.Key).LastModified() || now != r.Inode().LastModified() {
+			t.Errorf("after %s was renamed, %s has the time %d; it had %d", move[0], listed.Key, now, last)
+		}
+		last = now
+	}
+
 	file, content := createIn(t, n, root, "file", NewNode{Type: object.TypeRegular, Mode: 0o644}), randomBytes(1, 40_000)
 	wantETag("file", nil)
+	writeAt(t, n, file, 0, content[:10])
+	writeAt(t, n, file, 10, content[10:20])
+	wantETag("file", content[:20])
 	writeAt(t, n, file, 0, content)
 	wantETag("file", content)
 	writeAt(t, n, file, 0, content[:10])

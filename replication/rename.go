@@ -283,7 +283,7 @@ func (n *Node) moveDir(ctx context.Context, rn renaming, e *namespace.Entry, rec
 		halves:  halves,
 		decider: rn.newDir.Partition(),
 		epoch:   rec.Epoch,
-		fence:   func(ctx context.Context) error { return n.raiseEpochs(ctx, rec.Epoch) },
+		fence:   func(ctx context.Context) error { return n.fenceMove(ctx, rec.Epoch, e) },
 		marked:  true,
 		decide:  func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} },
 	})

@@ -32,7 +32,10 @@ func Due(since time.Time, days int32) time.Time {
 // ContentSince is when an object got its content and its name, or later: a file may have a modification time of long ago. That of its last change
 // of anything nobody can set, and a move is one.
 func ContentSince(n *object.Inode) time.Time {
-	return time.Unix(0, max(n.LastModified(), n.Btime, n.Ctime))
+	if n.Modified != 0 { // Ctime covers its changes, and Mtime is whatever a client chose
+		return time.Unix(0, max(n.Btime, n.Ctime))
+	}
+	return time.Unix(0, max(n.Mtime, n.Btime, n.Ctime))
 }
 
 // expired reports whether an object has come to its end.

@@ -355,7 +355,9 @@ type SetAttr struct {
 	Null bool  `cbor:"19,keyasint,omitempty"`
 	// Renamed: the inode has moved to another key. It has no effect before version 8 of the protocol.
 	Renamed bool `cbor:"20,keyasint,omitempty"`
-	Change       // of the size
+	// Moving only records the time in a directory that is about to be renamed. Since version 8 of the protocol.
+	Moving bool `cbor:"21,keyasint,omitempty"`
+	Change      // of the size
 }
 
 // SetXattr sets or removes one extended attribute.

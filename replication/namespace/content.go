@@ -13,6 +13,13 @@ const UnifiedProtocol = 8
 // emptyETag is the MD5 of nothing.
 const emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
 
+func md5ETag(content []byte) string {
+	sum := md5.Sum(content)
+	return hex.EncodeToString(sum[:])
+}
+
+func isMD5(etag string) bool { return len(etag) == len(emptyETag) }
+
 // opaqueETag has the shape of a multipart ETag, which S3 clients do not take for an MD5.
 func opaqueETag(i *object.Inode) string {
 	return i.ID.String() + object.InodeID(i.Version).String() + "-1"
@@ -29,8 +36,7 @@ func (s *state) describeNew(i *object.Inode) {
 	switch {
 	case i.ETagValue != "":
 	case i.Type == object.TypeSymlink:
-		sum := md5.Sum([]byte(i.Target))
-		i.ETagValue = hex.EncodeToString(sum[:])
+		i.ETagValue = md5ETag([]byte(i.Target))
 	case i.Size == 0:
 		i.ETagValue = emptyETag
 	default:

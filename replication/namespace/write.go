@@ -69,6 +69,8 @@ func (s *state) splice(c *Splice) *Result {
 	if bad := s.checkOver(r, c.Over); bad != nil {
 		return bad
 	}
+	// A program that writes a file from start to end may flush it several times on the way.
+	continues := s.unified && !c.Append && off == r.I.Size && isMD5(r.I.ETagValue)
 	if !s.spliceInline(r, c, off, end) {
 		if bad := s.spliceExtents(r, c, off, end); bad != nil {
 			return bad
@@ -80,6 +82,9 @@ func (s *state) splice(c *Splice) *Result {
 	s.written(r)
 	if c.ETag != "" && off == 0 && c.Length == r.I.Size {
 		r.I.ETagValue = c.ETag
+	} else if continues && r.I.Inline && r.I.Blocks == r.I.Size {
+		content, _ := s.loadRaw(inlineKey(r.I.ID))
+		r.I.ETagValue = md5ETag(content)
 	}
 	if c.Attr != nil {
 		s.applyAttr(r, c.Attr)
@@ -294,6 +299,11 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	if r == nil {
 		// Whoever resolved a path to it resolves again.
 		return &Result{Failed: true, Kind: object.KindStale, Message: "the file is gone", Again: c.Explicit || c.Unmark}
+	}
+	if c.Moving {
+		r.I.Moved, r.I.Modified = s.now, s.now
+		s.storeInode(r)
+		return &Result{}
 	}
 	if r.Still && (c.Mode != nil || c.UID != nil || c.GID != nil) {
 		return meet(r.Hold)

@@ -77,7 +77,11 @@ func TestFilesOfAMountAsObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantHeaders(f.ask("GET", "/box/page.html", ""), "<p>...", "Content-Type", "text/html", "Cache-Control", "no-store")
+	edited := f.ask("GET", "/box/page.html", "", "Accept-Encoding: identity")
+	wantHeaders(edited, "<p>...", "Content-Type", "text/html", "Cache-Control", "no-store")
+	if coding := edited.header.Get("Content-Encoding"); coding != "" {
+		t.Errorf("new content still has the encoding %s", coding)
+	}
 
 	f.create("latest", "", replication.NewNode{Type: object.TypeSymlink, Target: "r 5.tar"})
 	f.check(exchange{"PUT", "/box/copied", "", []string{"X-Amz-Copy-Source: box/latest"}, 200, ""})

@@ -119,6 +119,8 @@ type Inode struct {
 	Modified int64 `cbor:"35,keyasint,omitempty"`
 	// Previous is the earlier version that shares bytes with it, or 0. Overwriting those frees nothing.
 	Previous InodeID `cbor:"36,keyasint,omitempty"`
+	// Moved is when a directory was last renamed, which gave all below it new keys; 0: not since protocol 7.
+	Moved int64 `cbor:"37,keyasint,omitempty"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
