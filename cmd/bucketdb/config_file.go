@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/big"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +25,17 @@ type setting struct {
 	values []string // one, unless list is set
 	list   bool
 	null   bool
+	number bool // the file's format types the value as a number
+}
+
+// wholeNumber rewrites a number of YAML, TOML or JSON, such as 4_096, 0x1000 or 1e9, in decimal
+// digits. One that is not a whole 64-bit number stays as it is, for the flag to refuse.
+func wholeNumber(text string) string {
+	n, ok := new(big.Rat).SetString(strings.ReplaceAll(text, "_", ""))
+	if !ok || !n.IsInt() || !n.Num().IsInt64() {
+		return text
+	}
+	return n.Num().String()
 }
 
 // readConfig reads a config file whose keys are among known. Any other key is an error: a setting
@@ -105,6 +117,7 @@ func yamlSetting(name string, value *yaml.Node) (setting, error) {
 	}
 	value = resolve(value)
 	s := setting{name: name, list: value.Kind == yaml.SequenceNode, null: value.ShortTag() == "!!null"}
+	s.number = value.ShortTag() == "!!int" || value.ShortTag() == "!!float"
 	items := []*yaml.Node{value}
 	if s.list {
 		items = value.Content
@@ -138,6 +151,7 @@ func parseTOML(text []byte) (settings []setting, err error) {
 		if e.Kind != unstable.KeyValue || key.Next() {
 			return nil, errNested(s.name)
 		}
+		s.number = e.Value().Kind == unstable.Integer || e.Value().Kind == unstable.Float
 		items := []*unstable.Node{e.Value()}
 		if s.list = e.Value().Kind == unstable.Array; s.list {
 			items = nil
@@ -187,6 +201,7 @@ func parseJSON(text []byte) (settings []setting, err error) {
 
 func jsonSetting(name string, value json.RawMessage) (setting, error) {
 	s := setting{name: name, list: value[0] == '[', null: value[0] == 'n'}
+	s.number = value[0] == '-' || '0' <= value[0] && value[0] <= '9'
 	items := []json.RawMessage{value}
 	if s.list {
 		items = nil

@@ -30,6 +30,22 @@ func TestFileMeansWhatFlagsMean(t *testing.T) {
 		{"c.toml", "require-auth = true", "require-auth", []string{"true"}},
 		{"c.toml", "storage = [ # disks\n'a', # one\n\"b\"]", "storage", []string{"a", "b"}},
 		{"c.json", "\ufeff" + `{"id": 1.10}`, "id", []string{"1.10"}},
+		{"c.toml", "chunk-size = 8_388_608", "chunk-size", []string{"8M"}},
+		{"c.toml", "chunk-size = 0x800000", "chunk-size", []string{"8M"}},
+		{"c.toml", "weight = 5e1", "weight", []string{"50"}},
+		{"c.yaml", "chunk-size: 8_388_608", "chunk-size", []string{"8M"}},
+		{"c.yaml", "chunk-size: 0x800000", "chunk-size", []string{"8M"}},
+		{"c.yaml", "weight: 50.0", "weight", []string{"50"}},
+		{"c.yaml", "idle-timeout: 0.0", "idle-timeout", []string{"0s"}},
+		{"c.yaml", "id: 0x10", "id", []string{"0x10"}},
+		{"c.json", `{"max-object-size": 1e9}`, "max-object-size", []string{"1000000000"}},
+		{"c.json", `{"chunk-size": 8388608.0}`, "chunk-size", []string{"8M"}},
+		{"c.yaml", "tls-cert: ~", "tls-cert", []string{""}},
+		{"c.yaml", "audit-log: ~", "audit-log", []string{""}},
+		{"c.yaml", "join: a:1 b:2", "join", []string{"a:1", "b:2"}},
+		{"c.yaml", "join: |\n  a:1\n  b:2, c:3\n", "join", []string{"a:1", "b:2", "c:3"}},
+		{"c.toml", `allow-host = "a\tb"`, "allow-host", []string{"a", "b"}},
+		{"c.json", `{"s3-domain": ["a b", "c"]}`, "s3-domain", []string{"a", "b", "c"}},
 		{"c.JSON", `{"storage": "a,b"}`, "storage", []string{"a", "b"}},
 	} {
 		cmd, err := settled(t, env, "--config", write(t, c.file, c.text))
@@ -40,6 +56,19 @@ func TestFileMeansWhatFlagsMean(t *testing.T) {
 	cmd, err := settled(t, env, "--storage=~/a,~/b")
 	if got := valuesOf(cmd.Flags().Lookup("storage")); err != nil || !slices.Equal(got, []string{"/home/ana/a", "/home/ana/b"}) {
 		t.Errorf("on the command line: %q, %v", got, err)
+	}
+}
+
+func TestListsInTheEnvironment(t *testing.T) {
+	t.Parallel()
+	cmd, err := settled(t, envOf(map[string]string{"BUCKETDB_JOIN": "a:1 b:2\nc:3, d:4", "BUCKETDB_STORAGE": "My Data"}))
+	for flag, want := range map[string][]string{"join": {"a:1", "b:2", "c:3", "d:4"}, "storage": {"My Data"}} {
+		if got := valuesOf(cmd.Flags().Lookup(flag)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s is %q, %v; want %q", flag, got, err, want)
+		}
+	}
+	if _, err := settled(t, envOf(map[string]string{"BUCKETDB_STORAGE": "a\nb"})); err == nil || !strings.Contains(err.Error(), "several lines") {
+		t.Errorf("directories on two lines: %v", err)
 	}
 }
 
@@ -58,6 +87,11 @@ func TestAmbiguousSettingsAreRefused(t *testing.T) {
 		{"c.yaml", "id:a", "a space after the colon"},
 		{"c.yaml", "storage: |\n  a\n  b", "several lines"},
 		{"c.yaml", "storage: $HOME/data", "not expanded"},
+		{"c.yaml", "weight: 1.5", `"1.5"`},
+		{"c.yaml", "chunk-size: .inf", "not a size"},
+		{"c.json", `{"chunk-size": 1e30}`, "not a size"},
+		{"c.json", `{"chunk-size": "1e6"}`, "not a size"},
+		{"c.yaml", "metadata: ~", "null in YAML"},
 		{"c.yaml", "storage: ~", "null in YAML"},
 		{"c.yaml", "storage: ~/data", "HOME is not set"},
 		// What an earlier release made of these holds data.

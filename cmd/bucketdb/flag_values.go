@@ -41,6 +41,12 @@ func isPath(f *pflag.Flag) bool {
 	return placeholder == "FILE" || placeholder == "DIR"
 }
 
+// isDirectory reports whether a flag names a local directory.
+func isDirectory(f *pflag.Flag) bool {
+	placeholder, _ := pflag.UnquoteUsage(f)
+	return placeholder == "DIR"
+}
+
 func valuesOf(f *pflag.Flag) []string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		return slices.Clone(list.GetSlice())
@@ -48,20 +54,33 @@ func valuesOf(f *pflag.Flag) []string {
 	return []string{f.Value.String()}
 }
 
-// normaliseValue removes the spaces around the items of a list, and expands ~ in paths, which a
-// shell does not do in a file, after "=" or after a comma.
+// splitWords splits items at whitespace. A blank item stays, so that a list of blanks is not taken
+// for no list.
+func splitWords(items []string) (words []string) {
+	for _, item := range items {
+		fields := strings.Fields(item)
+		if len(fields) == 0 {
+			fields = []string{""}
+		}
+		words = append(words, fields...)
+	}
+	return words
+}
+
+// normaliseValue splits the items of a list at whitespace, but only trims those that are paths. It
+// expands ~ in paths, which a shell does not do in a file, after "=" or after a comma.
 func normaliseValue(f *pflag.Flag, env lookupEnv) (err error) {
 	list, isList := f.Value.(pflag.SliceValue)
-	if !isList && !isPath(f) {
+	if !isPath(f) {
+		if isList {
+			return list.Replace(splitWords(list.GetSlice()))
+		}
 		return nil
 	}
 	values := valuesOf(f)
 	for i, typed := range values {
 		if isList {
 			values[i] = strings.TrimSpace(typed)
-		}
-		if !isPath(f) {
-			continue
 		}
 		if values[i], err = expandHome(values[i], env); err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)

@@ -92,7 +92,7 @@ func fromEnv(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, name string) erro
 	if !ok || value == "" || f.Changed {
 		return nil
 	}
-	if err := set.Set(f.Name, value); err != nil {
+	if err := setText(f, set, value); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
@@ -104,7 +104,7 @@ func fromFile(f *pflag.Flag, set *pflag.FlagSet, s setting) error {
 		return strings.HasPrefix(v, "$") || strings.Contains(v, ",$") || strings.Contains(v, "${")
 	}
 	switch {
-	case s.null && s.values[0] == "~" && isPath(f):
+	case s.null && s.values[0] == "~" && isDirectory(f):
 		return errors.New(`~ alone is null in YAML: write "~" in quotes for the home directory, or remove the line`)
 	case s.null:
 		return nil
@@ -115,16 +115,27 @@ func fromFile(f *pflag.Flag, set *pflag.FlagSet, s setting) error {
 	case s.list && (isPath(f) || len(s.values) == 0): // an item is one path, even with a comma in it
 		f.Changed = true
 		return list.Replace(s.values)
+	case s.number && !strings.HasPrefix(f.Value.Type(), "string"):
+		return set.Set(f.Name, wholeNumber(s.values[0]))
 	}
 	for _, v := range s.values {
-		if takesList && strings.Contains(strings.TrimSpace(v), "\n") { // the flag would read the first line only
-			return errors.New("it has several lines: write a list, or separate the items by commas")
-		}
-		if err := set.Set(f.Name, v); err != nil {
+		if err := setText(f, set, v); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// setText sets a flag to a text that may have several lines, of which a list flag would read only
+// the first.
+func setText(f *pflag.Flag, set *pflag.FlagSet, text string) error {
+	switch _, takesList := f.Value.(pflag.SliceValue); {
+	case takesList && !isPath(f):
+		text = strings.Join(strings.Fields(text), " ")
+	case takesList && strings.Contains(strings.TrimSpace(text), "\n"):
+		return errors.New("it has several lines: separate the items by commas, or write a list in a config file")
+	}
+	return set.Set(f.Name, text)
 }
 
 // flagNames lists the long flags of all commands, in order.
