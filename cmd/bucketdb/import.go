@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
@@ -24,6 +25,7 @@ type importFlags struct {
 	partsFrom                     size
 	retryFor                      time.Duration
 	noTags, noLocks, noMD5        bool
+	unsigned                      bool
 }
 
 func (a *app) importCommand() *cobra.Command {
@@ -34,7 +36,8 @@ func (a *app) importCommand() *cobra.Command {
 		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into one of the same name or
 TARGET, with their content types, headers, metadata, tags and times. The credentials and region
 for the other store are found as AWS's tools find them: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, requests are anonymous.
+AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or with --no-sign-request, requests are
+anonymous.
 
 Run it again at any time: it copies what is new or newer there, and goes on where it was broken
 off. The exit code is 0 only if the copy is complete. Each object that is not is named with the
@@ -58,9 +61,12 @@ cause: it failed, is newer here, has tags that cannot be read, or has a retentio
 			}
 			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d were there\n", im.target, im.copied, im.same)
 			if im.incomplete > 0 {
-				return fmt.Errorf("%d objects are missing or incomplete in %s: the lines above say which, and why", im.incomplete, im.target)
+				err = fmt.Errorf("%d objects are missing or incomplete in %s: the lines above say which, and why", im.incomplete, im.target)
 			}
-			return nil
+			if im.denied {
+				return advise(err, deniedAdvice)
+			}
+			return err
 		}),
 	}
 	f.add(c)
@@ -68,6 +74,7 @@ cause: it failed, is newer here, has tags that cannot be read, or has a retentio
 	flags.StringVar(&f.from, "from-s3", "", "`URL` of the other store, such as http://minio:9000 (default: AWS_ENDPOINT_URL, or endpoint_url of the profile)")
 	flags.StringVar(&f.region, "region", "", "`REGION` of the bucket (default: AWS_REGION, that of the profile, or us-east-1)")
 	flags.StringVar(&f.profile, "profile", "", "`NAME` of a profile in ~/.aws (default: AWS_PROFILE)")
+	flags.BoolVar(&f.unsigned, "no-sign-request", false, "send anonymous requests to the other store, even if there are AWS credentials")
 	flags.StringVar(&f.prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
 	flags.Var(&f.partsFrom, "parts-from", "copy larger objects in parts of this `SIZE`: what a node takes in one body (its --max-object-size)")
 	flags.DurationVar(&f.retryFor, "retry-for", 10*time.Minute, "`TIME` to wait for a source that throttles or has become unreachable")
@@ -91,6 +98,7 @@ type importer struct {
 	mu                       sync.Mutex // guards what follows
 	messages                 io.Writer
 	copied, same, incomplete int64
+	denied                   bool // the source answered 403 for an object
 }
 
 // objectTries bounds the transfers of one object.
@@ -125,6 +133,8 @@ func (im *importer) run(ctx context.Context) error {
 	switch err := g.Wait(); {
 	case err != nil:
 		return goesOn(err)
+	case statusOf(listErr) == http.StatusForbidden:
+		return advise(listErr, deniedAdvice)
 	case listErr != nil:
 		return listErr
 	case !found && im.prefix != "":
@@ -148,6 +158,7 @@ func (im *importer) one(ctx context.Context, there types.Object) error {
 	switch {
 	case err != nil:
 		result.lacks = []string{plain(err)}
+		im.denied = im.denied || statusOf(err) == http.StatusForbidden
 	case result.copied:
 		im.copied++
 	default:

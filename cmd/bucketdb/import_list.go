@@ -27,16 +27,39 @@ type sourcePage struct {
 	next      string // the token or marker, if the source gave one
 }
 
+// listedKeys remembers the first and the latest keys of a listing, in bounded memory. Those are
+// the ones that sources repeat: pages overlap, or an ignored marker starts the listing over. A key
+// that was forgotten is only looked at twice.
+type listedKeys struct{ first, older, newer map[string]bool }
+
+const keysPerGeneration = 50_000
+
+// add reports whether key is new.
+func (l *listedKeys) add(key string) bool {
+	if l.first[key] || l.older[key] || l.newer[key] {
+		return false
+	}
+	if l.newer == nil || len(l.newer) == keysPerGeneration {
+		l.older, l.newer = l.newer, map[string]bool{}
+	}
+	if l.first == nil {
+		l.first = l.newer
+	}
+	l.newer[key] = true
+	return true
+}
+
 // list calls found for each object under prefix, in the source's order, which need not be sorted.
 // It returns nil only if the listing reached its end. A source that announces the end is asked
-// once more, for keys after the highest that it has listed.
+// for what follows its last key and its highest key, until that brings nothing new.
 func (s *importSource) list(ctx context.Context, prefix string, found func(types.Object)) error {
 	var (
 		at            listCursor
 		visited       = map[listCursor]bool{}
-		previous      map[string]bool // the keys of the last page that had any; pages may overlap
+		listed        listedKeys
 		last, highest string
 		ended         bool // the previous page did not say that more follows
+		verifying     bool // no new key has come since the source announced the end
 	)
 	for {
 		visited[at] = true
@@ -46,34 +69,33 @@ func (s *importSource) list(ctx context.Context, prefix string, found func(types
 			at.v1 = true
 			continue
 		case ended && statusOf(err) != http.StatusOK && saysNone(err): // there is indeed no such page
-			return nil
+			page = sourcePage{}
+		case err != nil && ended:
+			return fmt.Errorf("listing %s at the source, to verify that no key follows %q: %w", s.bucket, last, err)
 		case err != nil:
 			return fmt.Errorf("listing %s at the source: %w", s.bucket, err)
-		case ended && at == listCursor{true, highest} && !slices.ContainsFunc(page.objects, func(o types.Object) bool { return *o.Key > highest }):
-			return nil
 		}
-		keys := map[string]bool{}
 		for _, o := range page.objects {
-			if last = *o.Key; !previous[last] && !keys[last] {
+			last, highest = *o.Key, max(highest, *o.Key)
+			if listed.add(last) {
+				verifying = false
 				found(o)
 			}
-			keys[last], highest = true, max(highest, last)
 		}
-		ended = !aws.ToBool(page.truncated)
 		candidates := []listCursor{{at.v1, page.next}, {true, last}}
-		if ended {
-			candidates[1].after = highest
-			if len(keys) == 0 && page.truncated != nil {
+		if ended = !aws.ToBool(page.truncated); ended {
+			verifying = true
+			if len(page.objects) == 0 && page.truncated != nil {
 				candidates = candidates[1:] // tokens of empty last pages might never end
 			}
 		}
-		if len(keys) > 0 {
-			previous = keys
+		if verifying {
+			candidates = append(candidates, listCursor{true, highest})
 		}
 		switch i := slices.IndexFunc(candidates, func(c listCursor) bool { return c.after != "" && !visited[c] }); {
 		case i >= 0:
 			at = candidates[i]
-		case ended:
+		case verifying:
 			return nil
 		default:
 			return fmt.Errorf("the listing of %s at the source is truncated after %q, and does not continue", s.bucket, last)

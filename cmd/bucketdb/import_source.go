@@ -58,7 +58,9 @@ func (a *app) openSource(ctx context.Context, f *importFlags, bucket string) (*i
 	key, _ := a.env("AWS_ACCESS_KEY_ID")
 	secret, _ := a.env("AWS_SECRET_ACCESS_KEY")
 	token, _ := a.env("AWS_SESSION_TOKEN")
-	if key != "" && f.profile == "" {
+	if f.unsigned {
+		options = append(options, config.WithCredentialsProvider(aws.AnonymousCredentials{}))
+	} else if key != "" && f.profile == "" {
 		if secret == "" {
 			return nil, errors.New("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
 		}
@@ -91,6 +93,10 @@ func (a *app) openSource(ctx context.Context, f *importFlags, bucket string) (*i
 	})
 	return &importSource{client: client, bucket: bucket, retryFor: f.retryFor, log: logger, notice: rate.Sometimes{Interval: time.Minute}}, nil
 }
+
+// deniedAdvice is the advice for a 403 from the source.
+const deniedAdvice = "The source denies access. Check the credentials in AWS_ACCESS_KEY_ID, --profile or ~/.aws; " +
+	"--no-sign-request reads a public bucket without them."
 
 // errSourceDown ends an import: the source has served no request for --retry-for.
 var errSourceDown = errors.New("the source is throttling or unreachable")
@@ -163,15 +169,30 @@ func retryAfter(err error) time.Duration {
 // saysNone reports whether the answer to a request for tags or a lock means that there is none, or
 // that the source has no such thing. One that does not know the request may answer with the object.
 func saysNone(err error) bool {
-	if e, ok := errors.AsType[smithy.APIError](err); ok {
-		switch e.ErrorCode() {
-		case "AccessDenied", "ExpiredToken", "InvalidToken", "RequestTimeout":
-			return false
-		}
+	code := codeOf(err)
+	switch code {
+	case "AccessDenied", "ExpiredToken", "InvalidToken", "RequestTimeout", "NoSuchBucket":
+		return false
 	}
 	switch statusOf(err) {
-	case http.StatusOK, http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+	case http.StatusBadRequest, http.StatusNotFound: // without a code, it may be a proxy's
+		return code != "" && !errors.Is(err, errSourceDown)
+	case http.StatusOK, http.StatusMethodNotAllowed, http.StatusNotImplemented:
 		return !errors.Is(err, errSourceDown)
 	}
 	return false
+}
+
+// codeOf is the S3 error code in the body of the source's response; "": it has none.
+func codeOf(err error) string {
+	e, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
+		return ""
+	}
+	// For a body without a code the SDK makes one up: "UnknownError", or the text of the status.
+	status := http.StatusText(statusOf(err))
+	if e.ErrorCode() == "UnknownError" || e.ErrorCode() == strings.ReplaceAll(status, " ", "") && e.ErrorMessage() == status {
+		return ""
+	}
+	return e.ErrorCode()
 }

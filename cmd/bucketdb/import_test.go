@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -85,6 +86,17 @@ func opaqueETags(header, value string) quirk {
 	}
 }
 
+// proxyRefuses answers requests that have one of the parameters with a body that is no S3 error.
+func proxyRefuses(status int, body string, parameters ...string) quirk {
+	return func(w http.ResponseWriter, r *http.Request, _ string) bool {
+		refused := slices.ContainsFunc(parameters, r.URL.Query().Has)
+		if refused {
+			http.Error(w, body, status)
+		}
+		return refused
+	}
+}
+
 func runImport(t *testing.T, node, source, target string, flags ...string) (code int, said string) {
 	var out, errs strings.Builder
 	env := envOf(map[string]string{"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"})
@@ -128,6 +140,35 @@ func TestImportFromOddSources(t *testing.T) {
 			}
 			return writeListing(w, lastPage, md5ETag, "b", "a")
 		})},
+		"early-ends-in-directory-order": {has: "a.txt a.zip a/x", quirk: pages(func(w http.ResponseWriter, _, marker string) bool {
+			rest := []string{"a/x", "a.txt", "a.zip"}
+			rest = rest[slices.Index(rest, marker)+1:]
+			return writeListing(w, lastPage, md5ETag, rest[:min(1, len(rest))]...)
+		})},
+		"ignores-markers": {has: "a b c", quirk: pages(func(w http.ResponseWriter, token, _ string) bool {
+			if token != "" {
+				return writeListing(w, lastPage, md5ETag, "c")
+			}
+			return writeListing(w, truncatedPage+next("1"), md5ETag, "a", "b")
+		})},
+		"proxy-hides-a-page": {has: "a", fails: "listing src", quirk: pages(func(w http.ResponseWriter, _, marker string) bool {
+			if marker != "" {
+				w.WriteHeader(404)
+				return true
+			}
+			return writeListing(w, lastPage, md5ETag, "a")
+		})},
+		"proxy-hides-tags":  {has: "a b c", fails: "missing: a: its tags", quirk: proxyRefuses(404, "<html><body>Not Found<hr></body></html>", "tagging")},
+		"proxy-hides-locks": {has: "a b c", fails: "missing: a: its retention", quirk: proxyRefuses(400, "Bad Request", "object-lock", "retention")},
+		"listing-denied": {fails: "--no-sign-request", quirk: func(w http.ResponseWriter, _ *http.Request, _ string) bool {
+			return writeS3Error(w, 403, "InvalidAccessKeyId")
+		}},
+		"object-denied": {has: "a c", fails: "--no-sign-request", quirk: func(w http.ResponseWriter, _ *http.Request, key string) bool {
+			return key == "b" && writeS3Error(w, 403, "AccessDenied")
+		}},
+		"public": {has: "a b c", flags: []string{"--no-sign-request"}, quirk: func(w http.ResponseWriter, r *http.Request, _ string) bool {
+			return r.Header.Get("Authorization") != "" && writeS3Error(w, 403, "InvalidAccessKeyId")
+		}},
 		"token-after-the-end": {has: "a b c", quirk: pages(func(w http.ResponseWriter, token, _ string) bool {
 			if token != "" {
 				return writeS3Error(w, 400, "InvalidArgument")
@@ -240,6 +281,7 @@ func TestImportFromOddSources(t *testing.T) {
 			{[]string{"AWS_PROFILE=work"}, nil, []string{"=WORKKEY/", "/eu-west-3/"}},
 			{[]string{"AWS_REGION=ap-south-1", "AWS_ACCESS_KEY_ID=ENVKEY", "AWS_SECRET_ACCESS_KEY=s"}, []string{"--profile", "work"}, []string{"=WORKKEY/", "/ap-south-1/"}},
 			{nil, []string{"--from-s3", source}, nil},
+			{[]string{"AWS_PROFILE=work"}, []string{"--from-s3", source, "--no-sign-request"}, nil},
 		} {
 			cmd := exec.CommandContext(t.Context(), os.Args[0], slices.Concat([]string{"-test.run=^TestChildProcess$", "--", "import", "--endpoint", node, "src"}, c.args)...)
 			cmd.Env = append(c.env, "HOME="+home, "AWS_EC2_METADATA_DISABLED=true", "GORACE=atexit_sleep_ms=0", childEnv+"=run")
@@ -252,6 +294,22 @@ func TestImportFromOddSources(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestListedKeysAreBounded(t *testing.T) {
+	t.Parallel()
+	const n = 3*keysPerGeneration + 1
+	var listed listedKeys
+	for i := range n {
+		if !listed.add(strconv.Itoa(i)) {
+			t.Fatalf("key %d is not new", i)
+		}
+	}
+	for i, want := range map[int]bool{0: false, keysPerGeneration: true, n - 2: false, n - 1: false} {
+		if got := listed.add(strconv.Itoa(i)); got != want {
+			t.Errorf("key %d is new: %v, want %v", i, got, want)
+		}
+	}
 }
 
 func clientOf(t *testing.T, node string) *api.Client {
