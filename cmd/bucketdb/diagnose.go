@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -33,7 +34,8 @@ func (a *app) diagnoseCommand() *cobra.Command {
 		Short: "Gather what is needed to find a fault, of all nodes, into one archive",
 		Long: `Gather into one archive (.tar.gz) what is needed to find a fault: of each node that answers
 the end of its log, its settings and metrics, its view of the cluster and the partitions,
-profiles of goroutines and memory, its build and its machine.
+profiles of goroutines and memory, its build and its machine. If a node is left out, the archive
+is still written, the node is named, and the exit code is 1.
 
 Secrets are removed: the cluster's, those of users, tokens, signatures of links. Names of
 buckets, objects, users and machines are in it. Look at it before you give it away.`,
@@ -49,7 +51,7 @@ buckets, objects, users and machines are in it. Look at it before you give it aw
 			} else if err != nil {
 				return err
 			}
-			answered, err := a.diagnose(c.Context(), f)
+			answered, missing, err := a.diagnose(c.Context(), f)
 			if err = errors.Join(err, f.Close()); err == nil && answered == 0 {
 				err = errors.New("no node answered")
 			}
@@ -57,6 +59,9 @@ buckets, objects, users and machines are in it. Look at it before you give it aw
 				return errors.Join(err, os.Remove(name))
 			}
 			_, err = fmt.Fprintf(a.io.out, "%s is written, with what is known at nodes: %d. Secrets are removed, names are not: look at it before you give it away.\n", quoteName(name), answered)
+			if err == nil && len(missing) > 0 {
+				err = fmt.Errorf("the archive lacks %s", strings.Join(missing, ", "))
+			}
 			return err
 		},
 	}
@@ -65,28 +70,49 @@ buckets, objects, users and machines are in it. Look at it before you give it aw
 }
 
 // diagnose asks every node that it is told of, or hears of, and says which ones did not answer.
-func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, err error) {
+// missing has their ids, and the failed addresses that belong to no known node.
+func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing []string, err error) {
 	z := gzip.NewWriter(to)
 	w := tar.NewWriter(z)
 	asked := map[string]bool{}              // nodes, which may have several addresses
+	members := map[string]string{}          // the URL of each node of the cluster; "": it has none
+	var failed, starting []string           // URLs
 	for i := 0; i < len(a.endpoints); i++ { // it grows by what the nodes tell
-		c, err := a.diagnoseNode(ctx, a.endpoints[i], asked, w)
-		if err == nil {
-			asked[c.Node] = true
-		} else if _, err := fmt.Fprintf(a.io.err, "%s is left out: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
-			return 0, err
-		}
-		scheme, _, given := strings.Cut(a.endpoints[i], "://")
+		scheme, address, given := strings.Cut(a.endpoints[i], "://")
 		if !given {
-			scheme = "http"
+			scheme, address = "http", a.endpoints[i]
+		}
+		at := scheme + "://" + strings.TrimSuffix(address, "/")
+		c, err := a.diagnoseNode(ctx, at, asked, w)
+		if err != nil {
+			failed = append(failed, at)
+			if _, err := fmt.Fprintf(a.io.err, "%s is left out: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
+				return 0, nil, err
+			}
+		} else if asked[c.Node] = true; len(c.Nodes) == 0 {
+			starting = append(starting, at)
 		}
 		for _, n := range c.Nodes {
-			if url := scheme + "://" + n.API; n.API != "" && n.State != "removed" && !asked[n.ID] && !slices.Contains(a.endpoints, url) {
+			if n.State == "removed" || members[n.ID] != "" && n.API == "" {
+				continue
+			}
+			url := ""
+			if n.API != "" {
+				url = scheme + "://" + n.API
+			}
+			members[n.ID] = url
+			if url != "" && !asked[n.ID] && !slices.Contains(a.endpoints, url) {
 				a.endpoints = append(a.endpoints, url)
 			}
 		}
 	}
-	return len(asked), errors.Join(w.Close(), z.Close())
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		failed = slices.DeleteFunc(failed, func(url string) bool { return url == members[id] })
+		if !asked[id] && !slices.Contains(starting, members[id]) {
+			missing = append(missing, id)
+		}
+	}
+	return len(asked), append(missing, failed...), errors.Join(w.Close(), z.Close())
 }
 
 // diagnoseNode adds a directory with what one node knows, unless it was asked already. One that is only starting has no view
