@@ -18,7 +18,7 @@ var ErrPaused = errors.New("deliveries are paused")
 // pause is a target's request to be left alone.
 type pause struct {
 	until time.Time // from Retry-After; zero after 410 Gone
-	epoch uint64    // the Target.Epoch that got the 410
+	epoch uint64    // the Target.Epoch that got the response; a later one ends the pause
 }
 
 // pauses holds them by URL. It is safe for concurrent use, and the zero value is ready.
@@ -32,10 +32,11 @@ func (ps *pauses) check(t Target, now time.Time) error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	switch p, paused := ps.byURL[t.URL]; {
-	case paused && p.until.IsZero() && t.Epoch <= p.epoch:
+	case !paused || t.Epoch > p.epoch:
+	case p.until.IsZero():
 		return fmt.Errorf("%w: it answered 410 Gone; set the webhook again to resume, or remove it", ErrPaused)
 	case now.Before(p.until):
-		return fmt.Errorf("%w until %s, as its Retry-After asked", ErrPaused, p.until.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w until %s, as its Retry-After asked; set the webhook again to resume sooner", ErrPaused, p.until.UTC().Format(time.RFC3339))
 	}
 	delete(ps.byURL, t.URL)
 	return nil
@@ -56,7 +57,7 @@ func (ps *pauses) note(t Target, resp *http.Response, now time.Time) bool {
 	if ps.byURL == nil {
 		ps.byURL = map[string]pause{}
 	}
-	if old := ps.byURL[t.URL]; p.until.IsZero() || p.until.After(old.until) {
+	if old := ps.byURL[t.URL]; p.epoch > old.epoch || p.until.IsZero() || p.until.After(old.until) {
 		ps.byURL[t.URL] = p
 	}
 	return true

@@ -18,9 +18,9 @@ func TestReceiverCanPauseDeliveries(t *testing.T) {
 		now, later, setAgain bool
 	}{
 		{410, "", true, true, false},
-		{429, "3600", true, false, true},
-		{503, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat), true, false, true},
-		{503, "99999999999999999999", true, true, true},
+		{429, "3600", true, false, false},
+		{503, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat), true, false, false},
+		{503, "99999999999999999999", true, true, false},
 		{503, "soon", false, false, false},
 		{503, "Mon, 02 Jan 2006 15:04:05 GMT", false, false, false},
 		{500, "", false, false, false},

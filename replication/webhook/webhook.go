@@ -27,8 +27,8 @@ type Target struct {
 	// Authorization is the value of that header; a single word is a bearer token. "" is none.
 	Authorization string
 	Secret        []byte // messages are signed with it; empty: they are not
-	// Epoch is the version of the settings that name the target. A target that answered 410 Gone
-	// gets nothing more until it grows.
+	// Epoch is the version of the settings that name the target. A pause that the target asked
+	// for, with 410 Gone or Retry-After, ends when it grows.
 	Epoch uint64
 }
 
