@@ -279,7 +279,7 @@ func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
 	return s.noContent(c)
 }
 
-// checkTarget refuses the fields of a target that the verb would ignore.
+// checkTarget refuses the fields of a target that belong to another verb.
 func checkTarget(verb string, to api.Target) error {
 	describes := to.ContentType != "" || len(to.Meta) > 0
 	switch {
@@ -287,8 +287,6 @@ func checkTarget(verb string, to api.Target) error {
 		return object.Errorf(object.KindInvalid, "exchange is for ?rename, not ?%s", verb)
 	case verb != "copy" && (to.Replace || describes || len(to.SourceMatch) > 0):
 		return object.Errorf(object.KindInvalid, "replace, content_type, meta and source_match are for ?copy, not ?%s", verb)
-	case describes && !to.Replace:
-		return object.Errorf(object.KindInvalid, `content_type and meta need "replace": true; without it a copy has those of its source`)
 	}
 	return nil
 }
@@ -301,6 +299,9 @@ func (s *Server) copyObject(c *gin.Context, bucket, key string, to api.Target) e
 	}
 	if to.NoReplace {
 		cond.IfNoneMatch = []string{"*"}
+	}
+	if !to.Replace { // the copy has those of its source
+		to.ContentType, to.Meta = "", nil
 	}
 	meta, err := checkMeta(to.Meta)
 	if err != nil {

@@ -25,7 +25,6 @@ func TestRequestIsHonoredWholeOrRefused(t *testing.T) {
 		{400, "POST", a + "?rename", `{"key":"\udcff"}`, "", "surrogate"},
 		{400, "POST", a + "?rename", `{"key":"b","source_match":["other"]}`, "", "source_match"},
 		{400, "POST", a + "?link", `{"key":"c","exchange":true}`, "", "exchange"},
-		{400, "POST", a + "?copy", `{"key":"b","meta":{"x":"y"}}`, "", "replace"},
 		{400, "POST", a + "?copy", `{"key":"b","replace":true,"meta":{"x":"y","X":"z"}}`, "", "twice"},
 		{412, "POST", a + "?copy", `{"key":"b","no_replace":true}`, "", ""},
 		{400, "POST", a + "?rename", `{"key":"b"}`, "Content-MD5: AAAAAAAAAAAAAAAAAAAAAA==", "MD5"},
@@ -65,5 +64,16 @@ func TestRequestIsHonoredWholeOrRefused(t *testing.T) {
 	f.want(400, "PUT", a, "x", "Bucketdb-Mode: 644", "Bucketdb-Mode: 600")
 	if got := f.want(200, "GET", a, "").body + " " + f.want(200, "GET", b, "").body; got != "first second" {
 		t.Errorf("refused requests changed the objects to %q", got)
+	}
+}
+
+func TestCopyWithoutReplaceKeepsTheSourcesMetadata(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Options{})
+	f.want(201, "PUT", "/objects/assets/a", "x", "Content-Type: text/source", api.HeaderMeta+"From: source")
+	to := api.Target{Key: "b", ContentType: "text/target", Meta: map[string]string{"from": "target"}}
+	got, err := f.client.Copy(t.Context(), "assets", "a", to, api.Conditions{})
+	if err != nil || got.ContentType != "text/source" || got.Meta["from"] != "source" {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
