@@ -38,6 +38,8 @@ const (
 // dirHandle is one open directory: a listing that goes on page by page, in
 // bounded memory. Positions stay valid while it is open (seekdir).
 type dirHandle struct {
+	unmounting bool // it was opened with OpenToUnmount
+
 	ino    object.InodeID
 	parent object.InodeID                                                              // set with ask
 	ask    func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
@@ -68,7 +70,7 @@ func (f *filesystem) rewind(d *dirHandle) {
 
 // OpenDir opens a listing; nothing is asked yet.
 func (f *filesystem) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	d := &dirHandle{ino: f.inode(in.NodeId)}
+	d := &dirHandle{ino: f.inode(in.NodeId), unmounting: in.Flags&OpenToUnmount == OpenToUnmount}
 	f.rewind(d)
 	out.Fh = f.handles.add(d)
 	return fuse.OK

@@ -404,6 +404,10 @@ func (l *layer) take(all bool) *layer {
 // appends reports whether there are appended extents.
 func (l *layer) appends() bool { return len(l.extents) > 0 && l.extents[len(l.extents)-1].tail }
 
+// placed reports whether the offsets of all extents are known. That of an appended one is known
+// only if it replaces the end of the file.
+func (l *layer) placed() bool { return !l.appends() || l.endsByWrite() }
+
 // cutAt is the cut; math.MaxInt64 when there is none.
 func (l *layer) cutAt() int64 {
 	if l.cut < 0 {

@@ -212,7 +212,7 @@ func (s *sender) run() error {
 }
 
 func (s *sender) send() error {
-	if !s.l.appends() && (s.job.spill || s.fl.drafted() != nil || !s.oneRequest()) {
+	if s.l.placed() && (s.job.spill || s.fl.drafted() != nil || !s.oneRequest()) {
 		err := s.toDraft()
 		if object.IsKind(err, object.KindQuota) {
 			if all, _ := s.f.reservesAgain(s.f.ctx, s.fl); all {

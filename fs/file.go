@@ -34,7 +34,7 @@ type file struct {
 	opens    int
 	writers  int
 	unclosed int  // writers of which no descriptor was closed yet: their close will flush
-	reported bool // a close or fsync has returned an error since the last write
+	reported bool // a program has seen an error from close or fsync since the last write
 	mapped   bool // it was written through a mapping
 	dirty    *layer
 	dirtyAt  time.Time     // since when there is something dirty
@@ -46,7 +46,8 @@ type file struct {
 	settling chan struct{} // set while a change waits for appends to be sent, closed then: no more come
 	lost     error         // the last loss of appended bytes, which are not sent again
 	losses   uint64        // how many there were; each open has its own mark of those it was told
-	told     uint64        // Sync's mark
+	told     uint64        // the mark with which a new open starts
+	heard    uint64        // losses that a program, Sync or an unmount is known to have seen
 	locks    lockBook
 
 	unprivileged unprivileged
@@ -58,6 +59,7 @@ type handle struct {
 	write    bool
 	direct   bool   // it passes the kernel's pages by, and with them its care for O_SYNC and the size
 	mappable bool   // it allows a shared, writable mapping
+	opener   uint32 // the thread that opened it; 0 if that is in another pid namespace
 	unclosed bool   // it counts in the file's unclosed; under the file's lock
 	noAtime  bool   // it was opened with O_NOATIME
 	told     uint64 // losses that an fsync of this open answered; under the file's lock
@@ -160,7 +162,7 @@ func (f *filesystem) closeFile(fl *file, write bool, giveUp error) (lost *layer,
 	case fl.reported:
 	case fl.isDirty():
 		f.dropped.add(giveUp)
-	case fl.losses > fl.told:
+	case fl.losses > fl.heard:
 		f.dropped.add(fl.lost)
 	}
 	if fl.unsure != nil && fl.inFlight == nil {
@@ -272,6 +274,7 @@ func (f *filesystem) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		}
 	}
 	h := f.newHandle(n, in.Flags)
+	h.opener = in.Pid
 	h.direct = h.direct || f.unseenFollower(in, n)
 	if !h.direct && in.Flags&syscall.O_ACCMODE != syscall.O_WRONLY {
 		h.f.pages.reading(in.Pid)
@@ -495,6 +498,7 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 // openNew opens the file that was just made.
 func (f *filesystem) openNew(in *fuse.CreateIn, name string, n *object.Inode, asked uint64, out *fuse.CreateOut) {
 	h := f.newHandle(n, in.Flags)
+	h.opener = in.Pid
 	f.nodes.keepCache(n.ID, n.Version)
 	out.OpenFlags |= h.openFlags()
 	f.entry(&out.EntryOut, n, asked, f.inode(in.NodeId), name)
@@ -518,7 +522,7 @@ func (f *filesystem) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status
 
 func (f *filesystem) flushHandle(by caller, h *handle) fuse.Status {
 	if err := f.intact(h); err != nil {
-		h.f.noteReported()
+		h.f.noteReported(by)
 		return status(err)
 	}
 	if !h.write {
@@ -539,7 +543,7 @@ func (f *filesystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status
 		return fuse.Status(syscall.EBADF)
 	}
 	if err := f.intact(h); err != nil {
-		h.f.noteReported()
+		h.f.noteReported(caller{cancel, in.Pid})
 		return status(err)
 	}
 	return f.flushFor(caller{cancel, in.Pid}, h.f, &h.told)
@@ -550,15 +554,23 @@ func (f *filesystem) flushFor(by caller, fl *file, told *uint64) fuse.Status {
 	defer stop()
 	err := f.confirm(ctx, fl, told)
 	if err != nil && ctx.Err() == nil {
-		fl.noteReported()
+		fl.noteReported(by)
 	}
 	return statusOfInode(err)
 }
 
-func (fl *file) noteReported() {
+// noteReported records that a call returns an error, if the program is sure to see it. The kernel
+// discards the result of the FLUSH at exit, and an exit cannot be recognized in a thread that is not
+// visible. An error also says nothing to the other processes that share a mapping.
+func (fl *file) noteReported(by caller) {
+	if len(threadStat(by.thread)) == 0 || exiting(by.thread) {
+		return
+	}
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	fl.reported = true
+	if !fl.mapped {
+		fl.reported, fl.heard = true, fl.losses
+	}
 }
 
 // Release drops a handle. Pages of a shared mapping may have come after the

@@ -81,7 +81,7 @@ func (f *filesystem) confirm(ctx context.Context, fl *file, told *uint64) error 
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	if fl.losses > *told {
-		*told, fl.told = fl.losses, fl.losses // the end of the mount tells only what nobody was told
+		*told, fl.told = fl.losses, fl.losses
 		return fl.lost
 	}
 	return err
@@ -189,6 +189,9 @@ func (fl *file) rejoin(s *sender) (freed int64) {
 	}
 	for i := range l.extents {
 		l.extents[i].sent = s.sent[i]
+	}
+	if p := s.partial; p.bytes > 0 {
+		l.extents[p.extent] = l.extents[p.extent].rest(p.bytes)
 	}
 	if s.cutDone {
 		l.cut = -1 // what is behind it now is not ours to cut
@@ -316,11 +319,12 @@ type sender struct {
 	job     *flushJob
 	base    *object.Inode
 	sent    []bool
-	cutDone bool  // the cluster has made the layer's cut
-	grown   bool  // and the file as long as a truncate behind that did
-	all     bool  // the cluster has everything
-	split   bool  // the layer is too large for one request, although it is one extent
-	lost    error // of an append that may or may not have happened
+	partial struct{ extent, bytes int } // how much the cluster has of a split append that was then refused
+	cutDone bool                        // the cluster has made the layer's cut
+	grown   bool                        // and the file as long as a truncate behind that did
+	all     bool                        // the cluster has everything
+	split   bool                        // the layer is too large for one request, although it is one extent
+	lost    error                       // of an append that may or may not have happened
 	unsure  *unsure
 }
 
@@ -540,42 +544,51 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	if alone && s.base.Version != 0 && s.f.nodes.cachedVersion(s.fl.ino) == s.base.Version {
 		from, o.Cond.IfMatch = s.base.Version, []string{s.base.ETag()}
 	}
-	n, at, unheard, err := s.put(e, o, &from)
-	if err != nil {
-		if o.Append && (outcomeUnknown(err) || unheard) {
-			// A second one could be a second copy: it is not repeated, and the
-			// program gets the error.
-			s.sent[i], s.lost = true, err
-		}
+	n, at, sent, unheard, err := s.put(e, o, &from)
+	switch {
+	case err == nil:
+		s.sent[i] = true
+	case o.Append && (outcomeUnknown(err) || unheard):
+		// A second one could be a second copy: it is not repeated, and the
+		// program gets the error.
+		s.sent[i], s.lost = true, err
+		return err
+	case o.Append && sent > 0:
+		s.partial.extent, s.partial.bytes = i, sent
+	default:
 		return err
 	}
-	s.sent[i] = true
 	s.learned(n, from)
 	if at != e.off {
 		s.f.nodes.cacheMoved(s.fl.ino, 0, 0) // others appended too
 		s.f.notes.pages(s.fl.ino)
 	}
-	return nil
+	return err
 }
 
 // put sends an extent, in several requests if it is too large for one; the last one carries the
-// options. unheard: some of it may have been written although it failed. at is -1 if appended parts
-// are not where they were expected. from is cleared if the condition in o does not hold.
-func (s *sender) put(e extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, unheard bool, err error) {
+// options. n is the record after the last part that succeeded, and sent counts the bytes up to there.
+// unheard: the part that failed may have been written. at is -1 if appended parts are not where they
+// were expected. from is cleared if the condition in o does not hold.
+func (s *sender) put(e extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, unheard bool, err error) {
 	at = e.off
-	sent, err := s.f.inParts(e, func(part extent, last bool) (repeatable bool, err error) {
+	sent, err = s.f.inParts(e, func(part extent, last bool) (repeatable bool, err error) {
 		po := o
 		if !last {
 			po = api.WriteOptions{Append: o.Append, Cond: o.Cond, Attr: api.SetAttr{Mode: o.Attr.Mode}} // the mode may lack setuid
 		}
 		po.Size = int64(len(part.data))
+		var after *object.Inode
 		var partAt int64
-		n, partAt, unheard, err = s.putPart(part, po)
+		after, partAt, unheard, err = s.putPart(part, po)
 		if *from != 0 && s.unsure == nil && object.IsKind(err, object.KindPrecondition) {
 			*from, o.Cond.IfMatch, po.Cond.IfMatch = 0, nil, nil // somebody else wrote too; the last one wins
 			again := false
-			n, partAt, again, err = s.putPart(part, po)
+			after, partAt, again, err = s.putPart(part, po)
 			unheard = unheard || again
+		}
+		if err == nil {
+			n = after
 		}
 		if err == nil && partAt != part.off {
 			at = -1
@@ -586,11 +599,11 @@ func (s *sender) put(e extent, o api.WriteOptions, from *uint64) (n *object.Inod
 		// A layer that should change the file in one step goes through a draft instead: see run.
 		return !unheard && s.unsure == nil && !s.oneRequest(), err
 	})
-	return n, at, unheard || sent > 0 && err != nil, err
+	return n, at, sent, unheard, err
 }
 
 // oneRequest reports whether the layer is sent as one request, and so needs no draft.
-func (s *sender) oneRequest() bool { return !s.split && !s.l.appends() && s.l.single() }
+func (s *sender) oneRequest() bool { return !s.split && s.l.placed() && s.l.single() }
 
 // putPart is the request of a write. One that ends the file there is the layer's last
 // one. unheard: one of its attempts had no answer, whatever the last one was told.

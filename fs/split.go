@@ -50,6 +50,17 @@ func (e extent) partEnd(from, limit int) int {
 	return end
 }
 
+// rest is a copy of the extent without its first n bytes.
+func (e extent) rest(n int) extent {
+	rest := e.part(e.off+int64(n), e.end())
+	for _, at := range e.breaks {
+		if at > n {
+			rest.breaks = append(rest.breaks, at-n)
+		}
+	}
+	return rest
+}
+
 // noteBreak is called before a write of n bytes is appended to e. It keeps just enough boundaries
 // that each run between two of them is a single write or fits into minRequest.
 func (e *extent) noteBreak(n int) {

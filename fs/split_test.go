@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -21,7 +22,9 @@ type behindProxy struct {
 	*fstest.Fake
 	limit   int64
 	refused atomic.Int32
-	torn    atomic.Bool // an append was not of whole records
+	passed  atomic.Int32
+	failAt  atomic.Int32 // if not 0, writes that would pass are refused from this one on
+	torn    atomic.Bool  // an append was not of whole records
 }
 
 const recordSize = 1000
@@ -30,6 +33,9 @@ func (p *behindProxy) Write(ctx context.Context, ino object.InodeID, off int64, 
 	if o.Size > p.limit {
 		p.refused.Add(1)
 		return nil, 0, &object.Error{Kind: object.KindTooLarge}
+	}
+	if n, at := p.passed.Add(1), p.failAt.Load(); at > 0 && n >= at {
+		return nil, 0, &object.Error{Kind: object.KindOverload}
 	}
 	if o.Append && o.Size%recordSize != 0 {
 		p.torn.Store(true)
@@ -87,5 +93,42 @@ func TestA413ForEverySizeIsAnError(t *testing.T) {
 	}
 	if got := stored(t, proxy.Fake, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
+	}
+}
+
+func TestSplitWriteSurvivesARefusedPart(t *testing.T) {
+	data := string(testrand.Bytes(1, 300*recordSize))
+	old := strings.Repeat("o", 90*recordSize)
+	for name, tc := range map[string]struct {
+		flags int
+		want  string
+	}{
+		"append":              {os.O_APPEND, old + data},
+		"truncate and append": {os.O_TRUNC | os.O_APPEND, data},
+	} {
+		t.Run(name, func(t *testing.T) {
+			proxy := &behindProxy{Fake: fstest.NewFake("b"), limit: 100_000}
+			dir, _ := mountOn(t, proxy, noWriteback)
+			ok(t, os.WriteFile(dir+"/f", []byte(old), 0o644))
+			f, err := os.OpenFile(dir+"/f", os.O_WRONLY|tc.flags, 0)
+			ok(t, err)
+			defer f.Close()
+			for rest := bytes.NewBufferString(data); rest.Len() > 0; {
+				_, err := f.Write(rest.Next(recordSize))
+				ok(t, err)
+			}
+			proxy.failAt.Store(proxy.passed.Load() + 2)
+			if err := f.Sync(); err == nil {
+				t.Error("fsync succeeded although the second part was refused")
+			}
+			if got := stored(t, proxy.Fake, "f"); got != old && !strings.HasPrefix(tc.want, got) {
+				t.Error("the cluster shows a mix of old and new content")
+			}
+			proxy.failAt.Store(0)
+			ok(t, f.Sync())
+			if got := stored(t, proxy.Fake, "f"); got != tc.want || proxy.torn.Load() {
+				t.Errorf("the cluster has %d bytes, want %d; torn records: %t", len(got), len(tc.want), proxy.torn.Load())
+			}
+		})
 	}
 }

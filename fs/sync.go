@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -15,26 +17,81 @@ import (
 
 // This file makes the whole mount durable, and covers data that no close(2) will wait for.
 
-// FsyncDir flushes the whole mount if it is called on the root, since sync(2) and syncfs(2) do not
-// reach FUSE. Other directories need nothing: names are durable when their operation returns.
+// OpenToUnmount holds the open(2) flags with which a program that is about to unmount opens the
+// root. They have no other meaning for a directory. An fsync of that descriptor reports lost changes
+// and clears the report, so that a second attempt can succeed.
+const OpenToUnmount = syscall.O_SYNC | syscall.O_APPEND
+
+// fsyncDataOnly is FUSE_FSYNC_FDATASYNC.
+const fsyncDataOnly = 1
+
+// FsyncDir flushes the whole mount on an fsync of the root, since sync(2) and syncfs(2) do not reach
+// FUSE. Other directories, and fdatasync, need nothing: names are durable when their operation returns.
 func (f *filesystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	if in.NodeId != fuse.FUSE_ROOT_ID {
+	if in.NodeId != fuse.FUSE_ROOT_ID || in.FsyncFlags&fsyncDataOnly != 0 {
 		return fuse.OK
 	}
 	ctx, stop := f.waiting(caller{cancel, in.Pid})
 	defer stop()
-	if err := f.collectMappedPages(ctx); err != nil {
+	d, _ := f.handles.get(in.Fh).(*dirHandle)
+	unmounting := d != nil && d.unmounting
+	handles := f.handles.files()
+	mappable := slices.DeleteFunc(slices.Clone(handles), func(h *handle) bool { return !h.mappable })
+	if !unmounting {
+		mappable = possiblyMapped(mappable)
+	}
+	if err := f.collectMappedPages(ctx, mappable); err != nil {
 		return status(err)
 	}
-	return statusOfInode(f.flushAll(ctx))
+	if unmounting {
+		return statusOfInode(f.flushAll(ctx))
+	}
+	return statusOfInode(f.syncRoot(ctx, databaseFiles(in.Pid, handles)))
+}
+
+// syncRoot is flushAll for a caller that may ignore the result, so it clears no report. If own is
+// not nil, only the errors of those files are returned.
+func (f *filesystem) syncRoot(ctx context.Context, own map[*file]bool) error {
+	err := f.eachFile(func(fl *file) error {
+		err := f.flush(ctx, fl)
+		if own != nil && !own[fl] && ctx.Err() == nil {
+			return nil
+		}
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		if fl.losses > fl.heard {
+			return fl.lost
+		}
+		return err
+	})
+	if own != nil {
+		return err
+	}
+	return errors.Join(err, f.dropped.report(false))
+}
+
+// databaseFiles returns the files that a thread's process has opened for writing, or nil unless one
+// of them is open O_RDWR. Such a process syncs its data directory, and another program's error could
+// be fatal to it. O_WRONLY alone does not count: sync(1) has that when its output is redirected.
+func databaseFiles(thread uint32, handles []*handle) map[*file]bool {
+	own, database := map[*file]bool{}, false
+	for _, h := range handles {
+		if h.write && sameProcess(thread, h.opener) {
+			own[h.f], database = true, database || h.mappable
+		}
+	}
+	if !database {
+		return nil
+	}
+	return own
 }
 
 // collectMappedPages has the kernel send the dirty pages of shared mappings. Its only message for
 // that is an invalidation, which writes dirty pages back before it drops them.
-func (f *filesystem) collectMappedPages(ctx context.Context) error {
+func (f *filesystem) collectMappedPages(ctx context.Context, handles []*handle) error {
 	seen := map[*file]bool{}
-	for _, h := range f.handles.files() {
-		if fl := h.f; h.mappable && !seen[fl] {
+	for _, h := range handles {
+		if fl := h.f; !seen[fl] {
 			seen[fl] = true
 			if err := awaitKernel(ctx, fl, func() { f.notes.send(note{ino: fl.ino, pages: true}) }); err != nil {
 				return err
@@ -47,11 +104,11 @@ func (f *filesystem) collectMappedPages(ctx context.Context) error {
 // flushAll sends the changes of all files. It also reports, once, changes that were dropped
 // without any program getting an error.
 func (f *filesystem) flushAll(ctx context.Context) error {
-	err := f.eachFile(func(fl *file) error { return f.confirm(ctx, fl, &fl.told) })
+	err := f.eachFile(func(fl *file) error { return f.confirm(ctx, fl, &fl.heard) })
 	if ctx.Err() != nil {
 		return err // the caller has left, so the next one gets the report
 	}
-	return errors.Join(err, f.dropped.take())
+	return errors.Join(err, f.dropped.report(true))
 }
 
 // eachFile flushes all open files, several at a time, and returns the first error.
@@ -110,14 +167,16 @@ func (d *droppedFiles) add(cause error) {
 	}
 }
 
-// take returns an error for the files dropped since the last call, or nil.
-func (d *droppedFiles) take() error {
+// report returns an error for the files dropped since the count was last reset, or nil.
+func (d *droppedFiles) report(reset bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.count == 0 {
 		return nil
 	}
 	err := fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", d.count, d.cause)
-	d.count, d.cause = 0, nil
+	if reset {
+		d.count, d.cause = 0, nil
+	}
 	return err
 }

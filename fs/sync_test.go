@@ -6,10 +6,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
@@ -91,7 +94,48 @@ func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
 	}
 }
 
-func TestUnmountReportsLostMappedWrites(t *testing.T) {
+// syncFrom runs sync(1), which has no files open, and reports whether it succeeded.
+func syncFrom(t *testing.T, args ...string) bool {
+	t.Helper()
+	need.Command(t, "sync")
+	return exec.Command("sync", args...).Run() == nil
+}
+
+func TestFsyncOfTheRootSparesApplications(t *testing.T) {
+	dir, fake, s := mount(t, noWriteback)
+	ok(t, os.WriteFile(dir+"/other", []byte("old"), 0o644))
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
+	runtime.LockOSThread() // the thread that opens the file must outlive the test's calls
+	defer runtime.UnlockOSThread()
+	openFile(t, dir+"/db")
+	exit := withMappings(t, dir+"/other", `os.write(fd, b"new")`)
+
+	if !syncFrom(t, "-d", dir) || stored(t, fake, "other") != "old" {
+		t.Error("fdatasync of the root failed, or flushed a file")
+	}
+	fake.SetBefore(failing("write", object.KindPermission))
+	if err := syncDir(t, dir); err != nil {
+		t.Errorf("a database got another program's error: %v", err)
+	}
+	if syncFrom(t, dir) {
+		t.Error("sync succeeded while writes fail")
+	}
+	fake.SetBefore(nil)
+	exit()
+	ok(t, s.Sync(t.Context()))
+}
+
+func TestUnmountReportsLostWrites(t *testing.T) {
+	for name, statements := range map[string]string{
+		"mapped, after close": `os.close(fd); ctypes.memmove(a, b"new", 3)`,
+		"mapped, no close":    `ctypes.memmove(a, b"new", 3)`,
+		"written, no close":   `os.write(fd, b"new")`,
+	} {
+		t.Run(name, func(t *testing.T) { testUnmountReportsLoss(t, statements) })
+	}
+}
+
+func testUnmountReportsLoss(t *testing.T, statements string) {
 	fstest.RequireFUSE(t)
 	fake, dir := fstest.NewFake("b"), t.TempDir()
 	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir})
@@ -99,8 +143,13 @@ func TestUnmountReportsLostMappedWrites(t *testing.T) {
 	t.Cleanup(func() { _ = s.Unmount() })
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	fake.SetBefore(failing("write", object.KindPermission))
-	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3)`)()
+	withMappings(t, dir+"/f", statements)()
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
+
+	// An application's fsync of the root must not use up the report.
+	if err := syncDir(t, dir); !errors.Is(err, syscall.EACCES) {
+		t.Errorf("fsync of the root: %v", err)
+	}
 
 	// An attempt that fails must not use up the report.
 	busy, err := os.Open(dir)
@@ -127,4 +176,27 @@ func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
 	}
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 1 })
 	ok(t, s.Sync(t.Context()))
+}
+
+func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
+	dir, _, _ := mount(t, noWriteback)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	db := openFile(t, dir+"/db")
+	_, err := db.Write(make([]byte, os.Getpagesize()))
+	ok(t, err)
+	cached := func() uint64 {
+		var stat unix.Cachestat_t
+		if err := unix.Cachestat(uint(db.Fd()), &unix.CachestatRange{}, &stat, 0); err != nil {
+			t.Skipf("cachestat: %v", err)
+		}
+		return stat.Cache
+	}
+	// Memory pressure may take the page as well, but not every time.
+	eventually(t, "a page survives the fsync", func() bool {
+		_, err := db.ReadAt(make([]byte, 1), 0)
+		ok(t, err)
+		ok(t, syncDir(t, dir))
+		return cached() == 1
+	})
 }

@@ -36,6 +36,12 @@ func exiting(thread uint32) bool {
 	return flags&pfExiting != 0
 }
 
+// sameProcess reports whether two threads are visible and belong to one process.
+func sameProcess(a, b uint32) bool {
+	_, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d", a, b))
+	return err == nil
+}
+
 // runnable reports whether a thread runs or waits for a processor, and then for how long it has had one.
 func runnable(thread uint32) (ran time.Duration, is bool) {
 	const userAt, systemAt, tick = 11, 12, 10 * time.Millisecond // USER_HZ is 100 everywhere

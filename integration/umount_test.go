@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -9,7 +10,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
@@ -58,5 +62,42 @@ os.close(fd); ctypes.memmove(p, b"new", 3)'`)
 		if err := tc.unmount(m); err == nil || harness.Mounted(m.Dir) != tc.staysMounted {
 			t.Errorf("%s: %v; mounted: %t\n%s", name, err, harness.Mounted(m.Dir), m.Log(4<<10))
 		}
+		if tc.staysMounted {
+			check(t, tc.unmount(m)) // the first attempt has cleared the report
+		}
+	}
+}
+
+func TestUnmountOfAStoppedMountReturns(t *testing.T) {
+	t.Parallel()
+	need.Root(t)
+	need.FUSE(t)
+	n := startNode(t)
+	cli(t, n, "mb", "box")
+	helper := filepath.Join(t.TempDir(), "umount.fuse.bucketdb")
+	check(t, os.Symlink(bin(t), helper))
+	stopped := func() *harness.Mount {
+		m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", filepath.Join(t.TempDir(), "mnt"))
+		check(t, err)
+		t.Cleanup(func() { _, _ = m.Resume(), m.Detach() })
+		check(t, m.Pause())
+		return m
+	}
+
+	m := stopped()
+	out, err := exec.Command(bin(t), "umount", "--lazy", "--wait", "100ms", m.Dir).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "did not finish") || harness.Mounted(m.Dir) {
+		t.Errorf("--lazy: %v; mounted: %t\n%s", err, harness.Mounted(m.Dir), out)
+	}
+
+	m = stopped()
+	held, err := unix.Open(m.Dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	check(t, err)
+	defer unix.Close(held)
+	if out, err := exec.Command(helper, m.Dir, "-l", "-f").CombinedOutput(); err != nil || harness.Mounted(m.Dir) {
+		t.Fatalf("-l -f: %v; mounted: %t\n%s", err, harness.Mounted(m.Dir), out)
+	}
+	if err := syscall.Fstatfs(held, new(syscall.Statfs_t)); !errors.Is(err, syscall.ENOTCONN) {
+		t.Errorf("a program that still uses the mount gets %v, want ENOTCONN", err)
 	}
 }

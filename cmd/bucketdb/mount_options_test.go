@@ -91,6 +91,7 @@ func TestFromUmount(t *testing.T) {
 	for in, want := range map[string]string{
 		"/sbin/umount.fuse.bucketdb /mnt -n -t fuse.bucketdb": "umount -- /mnt",
 		"umount.fuse.bucketdb /mnt -l":                        "umount --lazy -- /mnt",
+		"umount.fuse.bucketdb /mnt -l -f":                     "umount --lazy --force -- /mnt",
 		"bucketdb ls -l":                                      "ls -l",
 	} {
 		if got := strings.Join(fromUmount(strings.Fields(in)), " "); got != want {

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -16,7 +17,8 @@ import (
 )
 
 func (a *app) umountCommand() *cobra.Command {
-	var lazy bool
+	var lazy, force bool
+	var wait time.Duration
 	c := &cobra.Command{
 		Use:     "umount DIR",
 		Aliases: []string{"unmount"},
@@ -24,9 +26,19 @@ func (a *app) umountCommand() *cobra.Command {
 		Long: `Wait until everything that was written through the mount on DIR is stored, then unmount.
 If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return flushAndUnmount(c.Context(), args[0], lazy) },
+		RunE: func(c *cobra.Command, args []string) error {
+			switch {
+			case wait <= 0 || c.Flags().Changed("wait") && (force || !lazy):
+				return usagef(c.CommandPath(), "--wait takes a positive duration, and needs --lazy without --force")
+			case force:
+				return forceUnmount(args[0], lazy)
+			}
+			return flushAndUnmount(c.Context(), args[0], lazy, wait)
+		},
 	}
 	c.Flags().BoolVar(&lazy, "lazy", false, "take the directory away now, and end the mount when its last user is gone")
+	c.Flags().DurationVar(&wait, "wait", 30*time.Second, "with --lazy, how long to wait for data to be stored before failing")
+	c.Flags().BoolVar(&force, "force", false, "abort a hung mount without waiting for its data, which may be lost (root only)")
 	return c
 }
 
@@ -40,15 +52,33 @@ func fromUmount(argv []string) []string {
 	}
 	line := []string{"umount"}
 	for _, arg := range args[1:] {
-		if arg == "-l" || arg == "-f" {
+		switch arg {
+		case "-l":
 			line = append(line, "--lazy")
+		case "-f":
+			line = append(line, "--force")
 		}
 	}
 	return append(line, "--", args[0])
 }
 
+// forceUnmount aborts the mount's connection, which releases programs that hang in it, and unmounts.
+// It asks the mount nothing.
+func forceUnmount(dir string, lazy bool) error {
+	flags := unix.MNT_FORCE
+	if lazy {
+		flags |= unix.MNT_DETACH
+	}
+	err := unix.Unmount(dir, flags)
+	if errors.Is(err, unix.EPERM) {
+		return advise(fmt.Errorf("unmount %s: %w", dir, err), "Only root can force an unmount. Do it as root, or use --lazy alone.")
+	}
+	return explainUnmount(dir, err)
+}
+
 // flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored.
-func flushAndUnmount(ctx context.Context, dir string, lazy bool) error {
+// wait bounds the flush of a lazy unmount.
+func flushAndUnmount(ctx context.Context, dir string, lazy bool, wait time.Duration) error {
 	root := holdRoot(dir)
 	if root == nil {
 		return explainUnmount(dir, unmount(ctx, dir, lazy))
@@ -58,6 +88,9 @@ func flushAndUnmount(ctx context.Context, dir string, lazy bool) error {
 		if err := unmount(ctx, dir, true); err != nil {
 			return explainUnmount(dir, err)
 		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, wait)
+		defer cancel()
 	}
 	err := flushMount(ctx, root)
 	if !lazy {
@@ -99,7 +132,7 @@ var errCannotAsk = errors.New("the mount could not be asked")
 func flushMount(ctx context.Context, root *os.File) error {
 	path, done := fmt.Sprintf("/proc/self/fd/%d", root.Fd()), make(chan error, 1)
 	go func() {
-		d, err := os.Open(path)
+		d, err := os.OpenFile(path, os.O_RDONLY|fs.OpenToUnmount, 0)
 		if err == nil {
 			err = errors.Unwrap(d.Sync()) // without the name under /proc
 			d.Close()
@@ -115,6 +148,9 @@ func flushMount(ctx context.Context, root *os.File) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return errors.New("the mount did not finish within --wait; it keeps trying while its process runs")
+		}
 		return errors.New("interrupted while waiting for it")
 	}
 }

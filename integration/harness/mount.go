@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Mount is a mount process and its directory.
@@ -108,7 +110,13 @@ func (m *Mount) Kill() error {
 }
 
 // Pause stops the mount process in its tracks (SIGSTOP); Resume lets it go on.
-func (m *Mount) Pause() error { return m.proc.cmd.Process.Signal(syscall.SIGSTOP) }
+func (m *Mount) Pause() error {
+	if err := m.proc.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	// Its threads go on answering until the last one has stopped.
+	return unix.Waitid(unix.P_PID, m.proc.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+}
 
 // Resume undoes Pause.
 func (m *Mount) Resume() error { return m.proc.cmd.Process.Signal(syscall.SIGCONT) }
