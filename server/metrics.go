@@ -99,7 +99,7 @@ func newEngineCollector(s *Server) *engineCollector {
 	}
 	return &engineCollector{
 		of:    s,
-		ready: desc("ready", "1 when the node serves."),
+		ready: desc("ready", "1 when the node serves; 0 while it starts, and 5 s after it was cut off from the majority."),
 		bytes: desc("capacity_bytes", "Bytes of the storage paths, by state (total, free).", "state"),
 		nodes: desc("capacity_inodes", "Inodes of the storage paths, by state (total, free).", "state"),
 		parts: desc("partitions", "Raft groups that this node carries."),

@@ -1,6 +1,7 @@
 package apigate
 
 import (
+	"fmt"
 	"go/token"
 	"go/types"
 	"slices"
@@ -35,8 +36,17 @@ func apiBreaks(release, current *module) (breaks []string) {
 	for i, b := range breaks {
 		breaks[i] = unmark.Replace(b)
 	}
+	breaks = slices.DeleteFunc(breaks, isNewProtocol)
 	slices.Sort(breaks)
 	return slices.Compact(breaks)
+}
+
+// isNewProtocol reports whether a change is a rise of the newest protocol version, which is how a
+// format is added.
+func isNewProtocol(change string) bool {
+	var from, to int
+	_, err := fmt.Sscanf(change, "replication/transport.MaxVersion: value changed from %d to %d", &from, &to)
+	return err == nil && to > from
 }
 
 func importPaths(m *module) names {

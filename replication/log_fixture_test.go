@@ -1,0 +1,120 @@
+package replication
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/meta"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// partitionFixture is a partition's whole log, and the records that the recording build made of it.
+type partitionFixture struct {
+	Partition object.PartitionID
+	Entries   []group.Entry
+	Records   map[string]string // in hexadecimal
+}
+
+func fixturePath(protocol uint64) string {
+	return filepath.Join("testdata", fmt.Sprintf("protocol%d.json", protocol))
+}
+
+// Replicas of different builds must make the same records of the same log. Protocol 7 is covered by
+// the data gate. With BUCKETDB_RECORD_FIXTURE=1 the test records a missing fixture first.
+func TestRecordedLogsReplayToTheSameRecords(t *testing.T) {
+	t.Parallel()
+	if _, err := os.Stat(fixturePath(transport.MaxVersion)); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
+		recordFixture(t)
+	}
+	for protocol := uint64(8); protocol <= transport.MaxVersion; protocol++ {
+		text, err := os.ReadFile(fixturePath(protocol))
+		must(t, err)
+		var partitions []partitionFixture
+		must(t, json.Unmarshal(text, &partitions))
+		db, err := meta.Open(meta.Options{InMemory: true})
+		must(t, err)
+		defer db.Close()
+		keys, size := db.MaxTxn()
+		for _, want := range partitions {
+			store := db.Partition(want.Partition)
+			machine := namespace.New(namespace.Options{Partition: want.Partition, Store: store, MaxKeys: keys, MaxBytes: size, Logger: slog.New(slog.DiscardHandler)})
+			_, err := machine.Apply(want.Entries)
+			must(t, err)
+			got := recordsOf(t, store)
+			if len(got) != len(want.Records) {
+				t.Errorf("protocol %d, partition %d: %d records, want %d", protocol, want.Partition, len(got), len(want.Records))
+			}
+			for key, value := range want.Records {
+				if got[key] != value {
+					t.Errorf("protocol %d, partition %d, key %s:\n got %s\nwant %s", protocol, want.Partition, key, got[key], value)
+				}
+			}
+		}
+	}
+}
+
+func recordsOf(t *testing.T, store *meta.Partition) map[string]string {
+	t.Helper()
+	v := store.View()
+	defer v.Close()
+	records := map[string]string{}
+	must(t, v.Ascend(nil, nil, func(key, value []byte) (bool, error) {
+		records[fmt.Sprintf("%x", key)] = fmt.Sprintf("%x", value)
+		return true, nil
+	}))
+	return records
+}
+
+// recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
+func recordFixture(t *testing.T) {
+	cfg, ctx := testConfig(t), t.Context()
+	cfg.Partitions = 2
+	n := openNode(t, cfg)
+	_, err := n.CreateBucket(ctx, "box", "me")
+	must(t, err)
+	root := boxRoot(t, n)
+	createIn(t, n, root, "drop", NewNode{Type: object.TypeDirectory, Mode: 0o2770, UID: 11, GID: 12})
+	described := map[string]string{"mtime": "1000.5", "mode": "33188", "uid": "5", "md5chksum": "x", "author": "ana"}
+	putWith(t, n, "drop/day/kept", "one", PutOptions{Meta: described})
+	putWith(t, n, "drop/folder/", "", PutOptions{})
+	_, _, err = n.Write(ctx, putWith(t, n, "drop/edited", "one", PutOptions{Meta: described}).ID, 1, strings.NewReader("x"), WriteOptions{Size: 1})
+	must(t, err)
+	writeAt(t, n, createIn(t, n, root, "whole", NewNode{Type: object.TypeRegular, Mode: 0o644}), 0, randomBytes(1, 40_000))
+	must(t, n.RenameObject(ctx, "box", "whole", "box", "drop/day/whole", RenameFlags{}))
+	must(t, n.RenameObject(ctx, "box", "drop/day/", "box", "moved/", RenameFlags{}))
+	must(t, n.SetVersioning(ctx, "box", true))
+	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
+	for i := range 3 {
+		must(t, n.Snap(ctx, file, root, "log"))
+		writeAt(t, n, file, 1000*i, bytes.Repeat([]byte("a line\n"), 3))
+	}
+	checkWholeAtRest(t, n)
+
+	var partitions []partitionFixture
+	for _, p := range n.parts {
+		f := partitionFixture{Partition: p.id, Records: recordsOf(t, n.meta.Partition(p.id))}
+		for index := uint64(1); index <= n.meta.Partition(p.id).Applied(); index++ {
+			var e raft.Log
+			must(t, n.wal.Group(p.id).GetLog(index, &e))
+			if e.Type == raft.LogCommand {
+				f.Entries = append(f.Entries, group.Entry{Index: e.Index, Term: e.Term, Data: e.Data})
+			}
+		}
+		partitions = append(partitions, f)
+	}
+	text, err := json.MarshalIndent(partitions, "", " ")
+	must(t, err)
+	must(t, os.MkdirAll("testdata", 0o755))
+	must(t, os.WriteFile(fixturePath(transport.MaxVersion), append(text, '\n'), 0o644))
+}
