@@ -217,6 +217,12 @@ func (c condition) extended() bool {
 		slices.ContainsFunc(c.want, hasVariable)
 }
 
+// selectsObjects reports whether the same request can meet the condition for one object and not for
+// another.
+func (c condition) selectsObjects() bool {
+	return strings.HasPrefix(c.key, existingTag) || c.key == "s3:versionid"
+}
+
 // narrows reports whether the condition leaves only a few of all who could come: those of some networks, or with some names.
 func (c condition) narrows() bool {
 	switch {

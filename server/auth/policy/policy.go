@@ -123,7 +123,8 @@ func (p *Policy) Denies() bool {
 // DeniesSome reports whether the policy denies something on some objects and not on all. A directory that is renamed takes what is below it out of such a rule.
 func (p *Policy) DeniesSome() bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return !s.allow && (s.resources.except || slices.ContainsFunc(s.resources.any, func(r string) bool { return r != bucketItself && r != "/*" }))
+		return !s.allow && (s.resources.except || slices.ContainsFunc(s.conditions, condition.selectsObjects) ||
+			slices.ContainsFunc(s.resources.any, func(r string) bool { return r != bucketItself && r != "/*" }))
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 )
 
 func TestVariablesInResources(t *testing.T) {
@@ -85,7 +86,7 @@ func TestFieldRepeatedInAnotherCaseIsRefused(t *testing.T) {
 func FuzzVariables(f *testing.F) {
 	f.Add("home/${aws:username}/${*}", "a*")
 	f.Fuzz(func(t *testing.T, text, user string) {
-		if checkVariables(text) != nil || strings.ContainsAny(text, "*?\xff\uFFFD") {
+		if checkVariables(text) != nil || !utf8.ValidString(text) || strings.ContainsAny(text, "*?") {
 			return
 		}
 		r := &Request{User: user}
@@ -94,4 +95,20 @@ func FuzzVariables(f *testing.F) {
 			t.Errorf("%q does not match %q", pattern, literal)
 		}
 	})
+}
+
+func TestDenyThatSelectsObjectsIsPartial(t *testing.T) {
+	t.Parallel()
+	for rest, want := range map[string]bool{
+		`*','Condition':{'StringEquals':{'s3:ExistingObjectTag/class':'secret'}}`: true,
+		`*','Condition':{'Null':{'s3:ExistingObjectTag/public':'true'}}`:          true,
+		`*','Condition':{'StringEquals':{'s3:VersionId':'v'}}`:                    true,
+		`${aws:username}/*'`: true,
+		`*','Condition':{'Bool':{'aws:SecureTransport':'false'}}`: false,
+	} {
+		p := parse(t, policyOf(`'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::box/`+rest))
+		if p.DeniesSome() != want {
+			t.Errorf("%s: want %v", rest, want)
+		}
+	}
 }
