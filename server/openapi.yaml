@@ -1197,6 +1197,7 @@ components:
         implicit: {type: boolean}
         content_type: {type: string}
         etag: {type: string}
+        last_modified: {type: string, description: "Last-Modified in nanoseconds since 1970; if absent, it is mtime"}
         given_etag: {type: boolean, description: the ETag is stored with the file}
         sha256: {$ref: "#/components/schemas/Hex"}
         meta: {$ref: "#/components/schemas/Meta"}

@@ -50,11 +50,12 @@ func (im *importer) sync(ctx context.Context, there types.Object) (imported, err
 		return imported{}, nil
 	}
 	modified, lacked := aws.ToTime(there.LastModified).UnixNano(), string(have.Xattrs[attrIncomplete])
-	same := have.Mtime >= modified && have.Size == size && have.ETag() == etagOf(there)
+	written := have.LastModified() // clients choose the mtime
+	same := written >= modified && have.Size == size && have.ETag() == etagOf(there)
 	switch {
 	case same && lacked == "":
 		return imported{}, nil
-	case !same && have.Mtime > modified:
+	case !same && written > modified:
 		return imported{}, errNewerHere
 	case !same:
 		lacked = ""

@@ -103,6 +103,7 @@ type Record struct {
 	Mtime       int64             `json:"mtime,string"`
 	Ctime       int64             `json:"ctime,string"`
 	Btime       int64             `json:"btime,string"`
+	Modified    int64             `json:"last_modified,string,omitempty"` // 0: Mtime is the Last-Modified
 	Version     uint64            `json:"version"`
 	Change      uint64            `json:"change"`
 	Inline      bool              `json:"inline,omitempty"`
@@ -129,7 +130,7 @@ func (i Inode) Record() *Record {
 	}
 	w := &Record{
 		ID: ID(n.ID), Type: Type(n.Type), Mode: n.Mode, UID: n.UID, GID: n.GID, Nlink: n.Nlink, Size: n.Size, Blocks: n.Blocks, Room: n.Room, RoomIn: ID(n.RoomIn), Keeps: n.Keeps,
-		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Version: n.Version, Change: n.Change,
+		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Modified: n.Modified, Version: n.Version, Change: n.Change,
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
 		ContentType: n.ContentType, GivenETag: n.ETagValue != "", SHA256: n.SHA256, Meta: n.Meta,
 	}
@@ -158,7 +159,7 @@ func (w *Record) Inode() *object.Inode {
 	}
 	n := &object.Inode{
 		ID: object.InodeID(w.ID), Type: object.FileType(w.Type), Mode: w.Mode, UID: w.UID, GID: w.GID, Nlink: w.Nlink, Size: w.Size,
-		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Version: w.Version, Change: w.Change,
+		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Modified: w.Modified, Version: w.Version, Change: w.Change,
 		Inline: w.Inline, Target: string(w.Target), Rdev: w.Rdev, Parent: object.InodeID(w.Parent), Implicit: w.Implicit,
 		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta,
 	}
