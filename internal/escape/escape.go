@@ -48,22 +48,26 @@ func escapeRunes(s string, escaped func(rune) bool) string {
 	return string(out)
 }
 
-// OriginalKey reverses Key and XMLKey.
+// OriginalKey reverses Key and XMLKey. A string that they cannot have produced is a key as it stands,
+// except that characters which XML lacks may be escaped in one place and not in another.
 func OriginalKey(s string) string {
 	if !strings.ContainsFunc(s, standsForByte) {
 		return s
 	}
 	var out []byte
-	for s != "" {
-		r, size := utf8.DecodeRuneInString(s)
+	for rest := s; rest != ""; {
+		r, size := utf8.DecodeRuneInString(rest)
 		if standsForByte(r) {
 			out = append(out, byte(r-firstByte))
 		} else {
-			out = append(out, s[:size]...)
+			out = append(out, rest[:size]...)
 		}
-		s = s[size:]
+		rest = rest[size:]
 	}
-	return string(out)
+	if key := string(out); XMLKey(key) == XML(s) {
+		return key
+	}
+	return s
 }
 
 const (

@@ -37,3 +37,15 @@ func FuzzAlias(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"x\U0010FE41", "a\U0010FE2Fb", "\U0010FEC3\U0010FEA9", "\xc3\U0010FEA9", "\U0010FE0A"} {
+		if got := OriginalKey(key); got != key {
+			t.Errorf("%q becomes %q", key, got)
+		}
+	}
+	if got := OriginalKey("\x01\U0010FE02\U0010FEE9"); got != "\x01\x02\xe9" {
+		t.Errorf("the mixed form becomes %q", got)
+	}
+}
