@@ -33,7 +33,7 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 		if err != nil {
 			return err
 		}
-		if have != nil && have.Type == want.Type && same(have, want) {
+		if have != nil && have.Type == want.Type && same(have, withRecordFor(want, have.ETagValue)) {
 			t.made(e, have.ID)
 			return nil
 		}
@@ -42,9 +42,9 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 		}
 	}
 	n, err := (*object.Inode)(nil), error(nil)
-	simple := usual(name) && want.Type == object.TypeRegular && isDense(e) && want.Size <= inOne && isLight(want)
+	simple := usual(name) && fitsOneBody(e) && isLight(want)
 	if simple {
-		n, err = t.whole(ctx, at, name, e)
+		n, err = t.whole(ctx, at, name, e, withRecordFor(want, want.ETagValue))
 	}
 	if !simple || object.IsKind(err, object.KindTooLarge) || taken(err) { // by a directory, perhaps
 		n, err = t.stage(ctx, at, name, e)
@@ -90,6 +90,11 @@ func same(have, want *object.Inode) bool {
 		(have.SHA256 == nil || want.SHA256 == nil || bytes.Equal(have.SHA256, want.SHA256))
 }
 
+// fitsOneBody reports whether a file's content can be sent in one request, and so keep its ETag.
+func fitsOneBody(e *Entry) bool {
+	return e.Node.Type == object.TypeRegular && isDense(e) && e.Node.Size <= inOne
+}
+
 // isDense reports a content without holes.
 func isDense(e *Entry) bool {
 	at := int64(0)
@@ -114,9 +119,8 @@ func xattrsOf(n *object.Inode) (list []api.Xattr) {
 	return list
 }
 
-// whole makes a file in one step.
-func (t *restoring) whole(ctx context.Context, at object.InodeID, name string, e *Entry) (*object.Inode, error) {
-	want := e.Node.Inode
+// whole makes a file with the content of e and the attributes of want in one step.
+func (t *restoring) whole(ctx context.Context, at object.InodeID, name string, e *Entry, want *object.Inode) (*object.Inode, error) {
 	node := api.NewNode{Type: api.Type(want.Type), Mode: want.Mode, UID: want.UID, GID: want.GID, Exclusive: true, Xattrs: xattrsOf(want), ETag: want.ETagValue}
 	o := api.WriteOptions{Size: want.Size, SHA256: want.SHA256, Attr: timesOf(want)}
 	o.Attr.ContentType, o.Attr.Meta = &want.ContentType, want.Meta
@@ -154,7 +158,14 @@ func (t *restoring) stage(ctx context.Context, at object.InodeID, name string, e
 			return nil, err
 		}
 	}
-	n, _, err = t.client.Create(ctx, at, tmp, api.NewNode{Type: api.Type(want.Type), Mode: 0o600, Rdev: want.Rdev, Target: api.Name(want.Target), Exclusive: true})
+	filled, etag := fitsOneBody(e), want.ETagValue
+	if filled {
+		n, err = t.whole(ctx, at, tmp, e, &object.Inode{Type: want.Type, Mode: 0o600, Size: want.Size, SHA256: want.SHA256, ETagValue: etag})
+	}
+	if !filled || object.IsKind(err, object.KindTooLarge) {
+		filled, etag = false, ""
+		n, _, err = t.client.Create(ctx, at, tmp, api.NewNode{Type: api.Type(want.Type), Mode: 0o600, Rdev: want.Rdev, Target: api.Name(want.Target), Exclusive: true})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -163,10 +174,12 @@ func (t *restoring) stage(ctx context.Context, at object.InodeID, name string, e
 			err = errors.Join(err, t.client.Unlink(context.WithoutCancel(ctx), at, tmp))
 		}
 	}()
-	if err := t.fill(ctx, n.ID, e); err != nil {
-		return nil, err
+	if !filled {
+		if err := t.fill(ctx, n.ID, e); err != nil {
+			return nil, err
+		}
 	}
-	if err := t.dress(ctx, n.ID, want); err != nil {
+	if err := t.dress(ctx, n.ID, withRecordFor(want, etag)); err != nil {
 		return nil, err
 	}
 	if usual(name) {

@@ -153,3 +153,24 @@ func TestNamesThatAreNoKeys(t *testing.T) {
 	}
 	f.want(204, "DELETE", "/box", "")
 }
+
+func TestContentEncodingSurvivesARestoreByAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	for name, n := range map[string]*object.Inode{"unchanged": {}, "renamed since": {Modified: 1}} {
+		record{ETag: "before the backup", Headers: map[string]string{"Content-Encoding": "gzip"}}.put(n)
+		if got := recordOf(n).Headers["Content-Encoding"]; got != "gzip" {
+			t.Errorf("%s: Content-Encoding is %q", name, got)
+		}
+	}
+}
+
+func TestResponseHeadersMayBeSentBack(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.put("k", "content")
+	for _, name := range []string{"Tagging-Count", "Expiration", "Mp-Parts-Count", "Version-Id", "Restore", "Replication-Status", "Missing-Meta"} {
+		if a := f.ask("PUT", "/box/k", "", "X-Amz-Copy-Source: box/k", "X-Amz-Metadata-Directive: REPLACE", "X-Amz-"+name+": 1"); a.status != 200 {
+			t.Errorf("%s: %d %s", name, a.status, a.body)
+		}
+	}
+}

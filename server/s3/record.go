@@ -40,7 +40,9 @@ type record struct {
 func recordOf(n *object.Inode) record {
 	r := uploadRecord(n)
 	if r.ETag == "" || r.ETag != n.ETagValue {
-		if r.ETag != "" {
+		// Only a write under protocol 8 leaves another ETag. Without one, the object may just have
+		// been restored.
+		if r.ETag != "" && n.Modified != 0 && n.ETagValue != "" {
 			delete(r.Headers, "Content-Encoding") // it describes the bytes that were replaced
 		}
 		return record{Headers: r.Headers}

@@ -172,6 +172,10 @@ func informationalHeader(header string) bool {
 		return true // the signature
 	case "api-version", "cf-id", "id-2", "request-id", "te", "user-agent":
 		return true // the client or a proxy
+	case "abort-date", "abort-rule-id", "access-point-alias", "archive-status", "bucket-arn", "bucket-region",
+		"copy-source-version-id", "delete-marker", "expiration", "missing-meta", "mp-parts-count", "object-size",
+		"replication-status", "request-charged", "restore", "tagging-count", "version-id":
+		return true // headers of responses, which s3cmd modify sends back
 	case "bucket-object-lock-token", "confirm-remove-self-bucket-access", "object-annotation-directive",
 		"optional-object-attributes", "request-payer", "server-side-encryption-bucket-key-enabled",
 		"skip-destination-validation", "transition-default-minimum-object-size":
