@@ -5,7 +5,6 @@ import (
 	"crypto/md5"
 	"encoding/hex"
 	"io"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -33,14 +32,21 @@ func (n *Node) md5Of(ctx context.Context, r *Reader) (string, error) {
 	if r.inode.Size > max(maxHashed, n.cfg.ChunkSize) || r.inode.SSE.Customer() {
 		return "", nil
 	}
-	if tag := r.inode.ETagValue; r.inode.DraftOf != 0 && tag != "" && !strings.Contains(tag, "-") {
-		return tag, nil // a file's ETag may be any that an import brought; a draft's is ours
+	if hasMD5ETag(r.Inode()) {
+		return r.inode.ETagValue, nil
 	}
 	h := md5.New()
 	if err := r.WriteRange(ctx, h, 0, r.inode.Size); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
+}
+
+// hasMD5ETag reports whether a file's ETag can be taken for its MD5. One that an import brought need
+// not be; such a file has a Last-Modified from before its creation, or none.
+func hasMD5ETag(i *object.Inode) bool {
+	sum, err := hex.DecodeString(i.ETagValue)
+	return err == nil && len(sum) == md5.Size && (i.DraftOf != 0 || i.Modified >= i.Btime)
 }
 
 // hashDraft sets the ETag of a Publish whose draft replaces all of a small file.

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"context"
 	"crypto/md5"
 	"fmt"
 	"maps"
@@ -201,4 +202,33 @@ func TestObjectsInheritOwnership(t *testing.T) {
 	must(t, n.RenameObject(ctx, "box", "drop/day/a", "box", "moved", RenameFlags{}))
 	putWith(t, n, "moved", "b", PutOptions{Meta: map[string]string{"uid": "0"}})
 	want("moved", "750 0:12 acl=true")
+}
+
+func TestRenameAdvancesLastModifiedAfterItsCallerLeft(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	before := putWith(t, n, "k", "one", PutOptions{})
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	n.touch(ctx, before.ID)
+	if after := statKey(t, n, "k"); after.LastModified() <= before.LastModified() {
+		t.Errorf("Last-Modified is still %d", after.LastModified())
+	}
+}
+
+func TestCopyRangeReusesAnETagUnlessImported(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	tag := md5Hex([]byte("other bytes")) // shows whether the content was read
+	for key, c := range map[string]struct {
+		mtime time.Time
+		want  string
+	}{"put": {want: tag}, "imported": {time.Unix(1000, 0), md5Hex([]byte("one"))}} {
+		src := putWith(t, n, key, "one", PutOptions{ETag: tag, Mtime: c.mtime})
+		dst, _, err := n.CopyRange(ctx, src.ID, 0, createIn(t, n, boxRoot(t, n), key+".copy", NewNode{Type: object.TypeRegular}), 0, 3)
+		must(t, err)
+		if dst.ETag() != c.want {
+			t.Errorf("%s: the copy has the ETag %s, want %s", key, dst.ETag(), c.want)
+		}
+	}
 }

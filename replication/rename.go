@@ -165,13 +165,17 @@ func (n *Node) renameFile(ctx context.Context, rn renaming, e *namespace.Entry) 
 	return r, err
 }
 
-// touchTimeout bounds what a rename waits for its last touch.
+// touchTimeout bounds what a rename waits for its last touch where only the ctime is at stake.
 const touchTimeout = 2 * time.Second
 
 // touch raises the ctime and the Last-Modified of what was renamed, where no entry of the rename was
 // one of its partition. The rename has happened by then, and stands if this fails.
 func (n *Node) touch(ctx context.Context, ino object.InodeID) {
-	ctx, cancel := context.WithTimeout(ctx, touchTimeout)
+	timeout := touchTimeout
+	if detached := context.WithoutCancel(ctx); n.Upgraded(detached) { // caches rely on Last-Modified
+		ctx, timeout = detached, stepTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := n.do(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
 		n.log.Debug("the ctime and Last-Modified of what was renamed stay", "inode", ino, "err", err)
