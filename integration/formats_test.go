@@ -86,7 +86,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		change         func(b []byte) []byte
 		version, says  string // besides the way out
 	}{
-		{"node", n.Metadata() + "/STORE.json", newer(`"version": 6`, `"version": 9`), "9", n.Metadata()},
+		{"node", n.Metadata() + "/STORE.json", newer(`"version": `, `"version": 9`), "9", n.Metadata()},
 		{"storage path", n.Storage() + "/STORE.json", newer(`"version": 1`, `"version": 9`), "9", n.Storage()},
 		{"metadata", n.Metadata() + "/badger/FORMAT", newer("1", "2"), "2", n.Metadata() + "/badger"},
 		{"log", n.Metadata() + "/wal/*.wal", checksummed(64, endian.LittleEndian, func(b []byte) { endian.LittleEndian.PutUint32(b[8:], 2) }), "2", n.Metadata() + "/wal"},
@@ -140,7 +140,7 @@ func TestMemberOfANewerFormat(t *testing.T) {
 		name, pattern string
 		change        func(b []byte) []byte
 	}{
-		{"node", old.Metadata() + "/STORE.json", newer(`"version": 6`, `"version": 9`)},
+		{"node", old.Metadata() + "/STORE.json", newer(`"version": `, `"version": 9`)},
 		{"identity", old.Metadata() + "/CLUSTER.json", newer(`"version": 1`, `"version": 2`)},
 		{"replica records", old.Metadata() + "/REPLICAS", next},
 		{"log", old.Metadata() + "/wal/*.wal", checksummed(64, endian.LittleEndian, func(b []byte) { endian.LittleEndian.PutUint32(b[8:], 2) })},
