@@ -232,3 +232,27 @@ func verifyWebhook(t *testing.T, f recordFixture) {
 		f.webhooks.await(t, "s3:ObjectCreated:Put "+f.bucket+"/"+key)
 	}
 }
+
+// A released node cannot parse such a policy, and would deny everything in the bucket.
+func TestMixedClusterRefusesExtendedPolicies(t *testing.T) {
+	c, s := startReleasedCluster(t)
+	gateway, bucket := c.Nodes[0], "box"
+	check(t, gateway.Stop())
+	gateway.Binary = bin(t)
+	check(t, gateway.Start(t.Context()))
+	check(t, c.Settled(t.Context(), gateway, 3, settleTime))
+	_, err := s.s3.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket})
+	check(t, err)
+	put := func(rest string) error {
+		policy := `{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*",
+			"Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/` + rest + `}}`
+		_, err := s.s3.PutBucketPolicy(t.Context(), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: &policy})
+		return err
+	}
+	check(t, put(`*"`))
+	for _, rest := range []string{`${aws:username}/*"`, `*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}`} {
+		err := put(rest)
+		wantS3ErrorCode(t, rest, err, "MalformedPolicy")
+		wantWords(t, fmt.Sprint(err), "upgrade all nodes first")
+	}
+}
