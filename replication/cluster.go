@@ -463,6 +463,7 @@ func (n *Node) takeMap() {
 		}
 		n.logged("the store's format", n.raiseLayout(format))
 	}
+	n.net.SetFloor(s.Floor.Version)
 	n.alone.Store(len(s.Nodes) == 1)
 	n.adoptLayouts(n.state.Load(), s)
 	n.access.Update(s.Epoch, table)

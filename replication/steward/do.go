@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -124,19 +126,37 @@ func (s *Steward) copy(ctx context.Context, list []control.Action) error {
 	return s.cfg.Copy(ctx, moves)
 }
 
-// perform does actions in order. What is refused because the map has moved on is
-// no failure; any other error ends it: what follows may have relied on it.
+// perform does actions in order, and stops at a failure: what follows may have relied on it.
+// Placements that follow each other are of different replicas, so they share commits.
 func (s *Steward) perform(ctx context.Context, list []control.Action) error {
-	for _, a := range list {
-		err := s.act(ctx, a)
-		switch {
-		case err == nil:
-			s.log.Info("done", "what", describe(a))
-		case object.IsKind(err, object.KindConflict), object.IsKind(err, object.KindStale):
-			s.log.Debug("the map has moved on", "what", describe(a), "error", err)
-		default:
-			return object.Errorf(object.KindOf(err), "%s: %w", describe(a), err)
+	for len(list) > 0 {
+		together := 1
+		for together < min(len(list), maxJobs) && isPlacement(list[0]) && isPlacement(list[together]) {
+			together++
 		}
+		var g errgroup.Group
+		for _, a := range list[:together] {
+			g.Go(func() error { return s.performOne(ctx, a) })
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+		list = list[together:]
+	}
+	return nil
+}
+
+func isPlacement(a control.Action) bool { return a.Verb == control.Propose && a.Command.Place != nil }
+
+// performOne does an action. A refusal because the map has moved on is no failure.
+func (s *Steward) performOne(ctx context.Context, a control.Action) error {
+	switch err := s.act(ctx, a); {
+	case err == nil:
+		s.log.Info("done", "what", describe(a))
+	case object.IsKind(err, object.KindConflict), object.IsKind(err, object.KindStale):
+		s.log.Debug("the map has moved on", "what", describe(a), "error", err)
+	default:
+		return object.Errorf(object.KindOf(err), "%s: %w", describe(a), err)
 	}
 	return nil
 }

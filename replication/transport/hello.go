@@ -109,6 +109,9 @@ func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 	if _, err := n.agree(answer); err != nil {
 		return err
 	}
+	if err := n.checkFloor(w, r, answer); err != nil {
+		return err
+	}
 	if w.under == "" {
 		w.peer = answer.peer
 	} else if answer.peer.Node != w.peer.Node || answer.peer.Cluster != w.peer.Cluster {
@@ -159,6 +162,9 @@ func (n *Node) welcome(w *wire, br *bufio.Reader) (hello, error) {
 // admit decides whether the dialler may stay.
 func (n *Node) admit(w *wire, h hello) error {
 	if _, err := n.agree(h); err != nil {
+		return err
+	}
+	if err := n.checkFloor(w, h.role, h); err != nil {
 		return err
 	}
 	if w.under != "" && (h.peer.Node != w.peer.Node || h.peer.Cluster != w.peer.Cluster) {

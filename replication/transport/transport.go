@@ -151,11 +151,12 @@ type Node struct {
 	http        *http.Server
 	httpIn      *connQueue
 	httpHandler *atomic.Pointer[http.Handler]
-	inbound     atomic.Int64 // bytes of raft requests not handled yet
-	beatDue     atomic.Bool  // a timer sends what heartbeats have gathered
-	forged      logged       // raft requests in another node's name
-	pace        *pace        // of the snapshots that are sent
-	refused     atomic.Int64 // the clock when a refused connection was last logged
+	inbound     atomic.Int64  // bytes of raft requests not handled yet
+	beatDue     atomic.Bool   // a timer sends what heartbeats have gathered
+	forged      logged        // raft requests in another node's name
+	pace        *pace         // of the snapshots that are sent
+	floor       atomic.Uint64 // see SetFloor
+	refused     atomic.Int64  // the clock when a refused connection was last logged
 
 	handshakes handshakes
 
