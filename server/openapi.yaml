@@ -671,7 +671,7 @@ paths:
       operationId: removeNode
       summary: End a node's membership for ever
       description: |
-        Refused (409, Busy) while the node has what the cluster needs: one that runs must have been drained, of one that is gone everything must be elsewhere. Its store never
+        Refused (409, Busy) while the node has what the cluster needs: one that runs must have been drained; one that is silent for five seconds is marked as gone, and everything it has must be elsewhere. Its store never
         comes back; its id may, with empty directories.
       responses: {"204": {description: It is removed}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/nodes/{node}/drain:
