@@ -42,9 +42,9 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 		}
 	}
 	n, err := (*object.Inode)(nil), error(nil)
-	simple := usual(name) && fitsOneBody(e) && isLight(want)
+	simple := usual(name) && fitsOneBody(e) && isLight(want) && !needsNewETag(want)
 	if simple {
-		n, err = t.whole(ctx, at, name, e, withRecordFor(want, want.ETagValue))
+		n, err = t.whole(ctx, at, name, e, want)
 	}
 	if !simple || object.IsKind(err, object.KindTooLarge) || taken(err) { // by a directory, perhaps
 		n, err = t.stage(ctx, at, name, e)
@@ -158,12 +158,12 @@ func (t *restoring) stage(ctx context.Context, at object.InodeID, name string, e
 			return nil, err
 		}
 	}
-	filled, etag := fitsOneBody(e), want.ETagValue
+	filled := fitsOneBody(e)
 	if filled {
-		n, err = t.whole(ctx, at, tmp, e, &object.Inode{Type: want.Type, Mode: 0o600, Size: want.Size, SHA256: want.SHA256, ETagValue: etag})
+		n, err = t.whole(ctx, at, tmp, e, &object.Inode{Type: want.Type, Mode: 0o600, Size: want.Size, SHA256: want.SHA256, ETagValue: want.ETagValue})
 	}
 	if !filled || object.IsKind(err, object.KindTooLarge) {
-		filled, etag = false, ""
+		filled = false
 		n, _, err = t.client.Create(ctx, at, tmp, api.NewNode{Type: api.Type(want.Type), Mode: 0o600, Rdev: want.Rdev, Target: api.Name(want.Target), Exclusive: true})
 	}
 	if err != nil {
@@ -175,11 +175,11 @@ func (t *restoring) stage(ctx context.Context, at object.InodeID, name string, e
 		}
 	}()
 	if !filled {
-		if err := t.fill(ctx, n.ID, e); err != nil {
+		if n, err = t.fill(ctx, n, e); err != nil {
 			return nil, err
 		}
 	}
-	if err := t.dress(ctx, n.ID, withRecordFor(want, etag)); err != nil {
+	if err := t.dress(ctx, n.ID, withRecordFor(want, n.ETagValue)); err != nil {
 		return nil, err
 	}
 	if usual(name) {
@@ -197,18 +197,17 @@ func taken(err error) bool {
 	return object.IsKind(err, object.KindExists) || object.IsKind(err, object.KindIsDirectory)
 }
 
-// fill writes a file's content, and leaves its holes.
-func (t *restoring) fill(ctx context.Context, id object.InodeID, e *Entry) error {
+// fill writes a file's content, and leaves its holes. It returns the file as it is then.
+func (t *restoring) fill(ctx context.Context, n *object.Inode, e *Entry) (*object.Inode, error) {
 	for i := range e.Pieces {
-		if err := t.write(ctx, id, e.Pieces[i:i+1]); err != nil {
-			return err
+		if err := t.write(ctx, n.ID, e.Pieces[i:i+1]); err != nil {
+			return nil, err
 		}
 	}
 	if e.Node.Type != object.TypeRegular {
-		return nil
+		return n, nil
 	}
-	_, err := t.client.SetAttr(ctx, id, api.SetAttr{Size: &e.Node.Size}) // it may end in a hole
-	return err
+	return t.client.SetAttr(ctx, n.ID, api.SetAttr{Size: &e.Node.Size}) // it may end in a hole
 }
 
 // write writes one piece of a file.

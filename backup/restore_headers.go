@@ -10,9 +10,9 @@ import (
 // attrS3 is the record in which the S3 gateway keeps an object's headers.
 const attrS3 = "trusted.bucketdb.s3"
 
-// withRecordFor returns the attributes for a restored file that has the given ETag; "" is one that the
-// server chooses. The gateway drops Content-Encoding from a record that names another ETag, so where
-// the ETag is not kept, the record is reduced to its headers.
+// withRecordFor returns the attributes for a restored file that has the given ETag; "" is none that is
+// stored. The gateway drops Content-Encoding from a record that names another ETag, so where the ETag
+// is not kept, the record is reduced to its headers and the new ETag.
 func withRecordFor(n *object.Inode, etag string) *object.Inode {
 	var record struct {
 		Headers map[string]string `json:"headers"`
@@ -24,7 +24,7 @@ func withRecordFor(n *object.Inode, etag string) *object.Inode {
 	if n.ETagValue != "" && (n.ETagValue == etag || n.ETagValue != record.ETag) { // kept, or outdated before the backup
 		return n
 	}
-	record.ETag = ""
+	record.ETag = etag
 	raw, err := json.Marshal(record)
 	if err != nil {
 		return n
@@ -34,3 +34,6 @@ func withRecordFor(n *object.Inode, etag string) *object.Inode {
 	out.Xattrs[attrS3] = raw
 	return &out
 }
+
+// needsNewETag reports whether a file's record has to name an ETag that the server has yet to choose.
+func needsNewETag(n *object.Inode) bool { return n.ETagValue == "" && withRecordFor(n, "") != n }

@@ -157,7 +157,10 @@ func (im *importer) describe(ctx context.Context, there types.Object, got *s3.Ge
 		}
 	}
 	if len(headers) > 0 {
-		raw, err := json.Marshal(map[string]map[string]string{"headers": headers})
+		raw, err := json.Marshal(struct {
+			Headers map[string]string `json:"headers"`
+			ETag    string            `json:"etag,omitempty"` // Content-Encoding ends with this content
+		}{headers, o.ETag})
 		if err != nil {
 			return o, lacks, err
 		}

@@ -29,6 +29,27 @@ func TestImportKeepsANewerWriteWithAnOldMtime(t *testing.T) {
 	}
 }
 
+func TestImportTiesContentEncodingToTheContent(t *testing.T) {
+	t.Parallel()
+	node, source := aloneNode(t), fakeSource(t, func(w http.ResponseWriter, _ *http.Request, key string) bool {
+		if key == "a" {
+			w.Header().Set("Content-Encoding", "br")
+		}
+		return false
+	})
+	if code, said := runImport(t, node, source, "box"); code != exitOK {
+		t.Fatal(said)
+	}
+	n, err := clientOf(t, node).Attributes(t.Context(), "box", "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := `{"headers":{"Content-Encoding":"br"},"etag":"` + n.ETag() + `"}`
+	if got := string(n.Xattrs["trusted.bucketdb.s3"]); got != want {
+		t.Errorf("the record is %s, want %s", got, want)
+	}
+}
+
 func TestRestoreKeepsETagsAndContentEncoding(t *testing.T) {
 	t.Parallel()
 	const attr, headers = "trusted.bucketdb.s3", `{"headers":{"Content-Encoding":"gzip"}`
@@ -58,7 +79,6 @@ func TestRestoreKeepsETagsAndContentEncoding(t *testing.T) {
 		want[key] = headers + `,"etag":"` + n.ETag() + `"}`
 		check(c.SetXattr(ctx, n.ID, attr, []byte(want[key]), false, false))
 	}
-	want["sparse"] = headers + "}" // its ETag is new
 	dir := filepath.Join(t.TempDir(), "backup")
 	for _, args := range [][]string{{"create", dir, "box"}, {"restore", dir, "box", "--as", "again"}} {
 		var out strings.Builder
@@ -69,6 +89,9 @@ func TestRestoreKeepsETagsAndContentEncoding(t *testing.T) {
 	for key, record := range want {
 		n, err := c.Attributes(ctx, "again", key)
 		check(err)
+		if key == "sparse" { // its ETag is new
+			record = headers + `,"etag":"` + n.ETag() + `"}`
+		}
 		if string(n.Xattrs[attr]) != record || key != "sparse" && n.ETag() != "tag-2" {
 			t.Errorf("%s has the ETag %s and the record %s", key, n.ETag(), n.Xattrs[attr])
 		}

@@ -1,6 +1,8 @@
 package s3
 
 import (
+	"crypto/rand"
+	"encoding/hex"
 	"encoding/xml"
 	"net/http"
 	"slices"
@@ -202,9 +204,11 @@ func (x *call) copyObject() error {
 		return fail(codeInvalidRequest, "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, "+
 			"website redirect location or encryption attributes.")
 	}
+	var src *object.Inode
 	o := replication.CopyOptions{Version: from.version, SourceCond: x.sourceConditions(), Cond: cond, Replace: replace, ContentType: d.contentType, Meta: d.meta,
 		RawKey: x.rawKey, Encryption: d.encryption, Reencrypt: from.bucket == x.bucket && from.key == x.key,
 		Unlock: func(n *object.Inode) ([]byte, error) {
+			src = n
 			x.nameSource(from, n)
 			return x.keyFor(n, headerSourceCustomer)
 		}}
@@ -217,7 +221,7 @@ func (x *call) copyObject() error {
 	var kept record
 	var tags []byte
 	o.Seal = func(n *object.Inode) {
-		kept = sealCopy(n, d, replace, replaceTags, anew)
+		kept = sealCopy(n, src, d, replace, replaceTags, anew)
 		tags = n.Xattrs[attrTags]
 	}
 	obj, err := x.node.Copy(x.ctx, from.bucket, from.key, x.bucket, x.key, o)
@@ -281,14 +285,14 @@ func (x *call) wantedSum(from source, algorithm string, c *replication.Condition
 }
 
 // sealCopy changes what the copy has from its source. A redirect is never copied.
-func sealCopy(n *object.Inode, d description, replace, replaceTags bool, anew read) record {
+func sealCopy(n, src *object.Inode, d description, replace, replaceTags bool, anew read) record {
 	r := recordOf(n)
 	tags := n.Xattrs[attrTags]
 	if replace {
 		r.Headers = d.record.Headers
 	} else {
 		headers := map[string]string{}
-		for name, value := range r.Headers {
+		for name, value := range recordOf(src).Headers { // only src tells whether it was written to
 			if name != headerRedirect && name != headerStorageClass {
 				headers[name] = value
 			}
@@ -310,6 +314,12 @@ func sealCopy(n *object.Inode, d description, replace, replaceTags bool, anew re
 		n.ETagValue = hidden(key, n.ETagValue)
 		r.ETag, r.Checksum, r.Sums = n.ETagValue, "", nil
 	}
+	if r.Headers["Content-Encoding"] != "" { // it ends with the content that the record names
+		if n.ETagValue == "" {
+			n.ETagValue = randomETag()
+		}
+		r.ETag = n.ETagValue
+	}
 	r.Upload = ""
 	if replaceTags {
 		tags = d.tags
@@ -317,6 +327,13 @@ func sealCopy(n *object.Inode, d description, replace, replaceTags bool, anew re
 	d.record, d.tags = r, tags
 	d.seal(n)
 	return r
+}
+
+// randomETag has the shape of a multipart ETag, which clients do not take for an MD5.
+func randomETag() string {
+	var id [16]byte
+	rand.Read(id[:])
+	return hex.EncodeToString(id[:]) + "-1"
 }
 
 // directive says whether a copy takes something from the request instead of from its source.
