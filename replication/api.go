@@ -57,6 +57,9 @@ type PutOptions struct {
 	// Seal, where given, completes the record of the object to be with what only its whole body tells, once
 	// that was read; that of an upload is sealed when it is begun.
 	Seal func(*object.Inode)
+	// HasMode, HasUID and HasGID mark Mode, UID and GID as given even if they are 0. If only one of
+	// UID and GID is marked, the other is inherited.
+	HasMode, HasUID, HasGID bool
 }
 
 // Object is one object by its path.

@@ -62,7 +62,11 @@ func (n *Node) createUpload(ctx context.Context, bucket, key string, o PutOption
 	}
 	id := newUploadID()
 	node := n.objectNode(ctx, o, &received{cover: c})
-	rec := namespace.UploadRec{Bucket: p.bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node, Inherit: o.Mode == 0}
+	given := o.explicit()
+	if n.Upgraded(ctx) {
+		given.noteOwner(&node)
+	}
+	rec := namespace.UploadRec{Bucket: p.bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node, Inherit: !given.mode}
 	return uploadOf(n.once(ctx, func(ctx context.Context) (*namespace.Result, error) {
 		return n.do(ctx, part, &namespace.Command{Token: token(ctx), NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}})
 	}))
@@ -268,13 +272,16 @@ func (n *Node) completeUpload(ctx context.Context, bucket, key, upload string, p
 	if err != nil {
 		return nil, err
 	}
-	node := rec.Node
+	node, given := uploadNode(rec)
 	now := time.Now().UnixNano()
-	node.Atime, node.Mtime, node.Ctime, node.Btime = now, now, now, now
+	node.Atime, node.Ctime, node.Btime = now, now, now
+	if !given.mtime {
+		node.Mtime = now
+	}
 	for _, f := range seal {
 		f(&node)
 	}
-	put := n.newPut(ctx, node, c, !rec.Inherit, false)
+	put := n.newPut(ctx, node, c, given)
 	r, err := n.once(because(ctx, eventComplete), func(ctx context.Context) (*namespace.Result, error) {
 		p, err := n.locate(ctx, bucket, key)
 		if err != nil {

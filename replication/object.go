@@ -62,7 +62,7 @@ func (n *Node) putObject(ctx context.Context, bucket, key string, body io.Reader
 		}
 		return n.putMarker(ctx, bucket, key, o)
 	}
-	return n.commitObject(ctx, bucket, key, rc, n.newPut(ctx, n.objectNode(ctx, o, rc), o.Cond, o.Mode != 0, !o.Mtime.IsZero()))
+	return n.commitObject(ctx, bucket, key, rc, n.newPut(ctx, n.objectNode(ctx, o, rc), o.Cond, o.explicit()))
 }
 
 func inodeOf(r *namespace.Result, err error) (*object.Inode, error) {
@@ -75,7 +75,7 @@ func inodeOf(r *namespace.Result, err error) (*object.Inode, error) {
 // objectNode is the record of an object to be put.
 func (n *Node) objectNode(ctx context.Context, o PutOptions, rc *received) object.Inode {
 	mode := o.Mode
-	if mode == 0 {
+	if !o.explicit().mode {
 		mode = 0o644
 	}
 	node := newInode(object.TypeRegular, NewNode{Mode: mode, UID: o.UID, GID: o.GID})
@@ -280,7 +280,7 @@ func (n *Node) putMarker(ctx context.Context, bucket, key string, o PutOptions) 
 		return n.withParents(ctx, &p, n.spread(), func() (*namespace.Result, error) {
 			ctx := n.telling(ctx, p.bucket, p.key, cause(ctx), namespace.Object{})
 			a := &namespace.SetAttr{Inode: p.dir, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
-			if err := n.honorMetadata(ctx, a); err != nil {
+			if err := n.honorAttributes(ctx, a, o); err != nil {
 				return nil, err
 			}
 			return n.do(ctx, p.dir.Partition(), &namespace.Command{Epoch: p.epoch, Token: token(ctx), SetAttr: a})

@@ -95,8 +95,9 @@ func putOptions(h http.Header, size int64, cond replication.Conditions) (o repli
 	o.Mode = uint32(number(api.HeaderMode, 8, 12))
 	o.UID = uint32(number(api.HeaderUID, 10, 32))
 	o.GID = uint32(number(api.HeaderGID, 10, 32))
-	if ns := number(api.HeaderMtime, 10, 63); ns > 0 {
-		o.Mtime = time.Unix(0, int64(ns))
+	o.HasMode, o.HasUID, o.HasGID = h.Get(api.HeaderMode) != "", h.Get(api.HeaderUID) != "", h.Get(api.HeaderGID) != ""
+	if h.Get(api.HeaderMtime) != "" {
+		o.Mtime = time.Unix(0, int64(number(api.HeaderMtime, 10, 63)))
 	}
 	return o, err
 }

@@ -6,8 +6,9 @@ info:
   description: |
     One namespace, two ways: objects by path under /objects, files by inode number under /fs.
 
-    A key is everything behind /objects/BUCKET/, byte for byte: percent-encode what a client or a proxy could tidy up (a leading
-    `/` and the second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). A new key is valid UTF-8 of 1 to 1024 bytes without NUL;
+    A key is everything behind /objects/BUCKET/, byte for byte: percent-encode what an HTTP client could tidy up (a leading
+    `/` and the second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). A proxy may rewrite the path all the
+    same: see Bucketdb-Path below. A new key is valid UTF-8 of 1 to 1024 bytes without NUL;
     a file that a mount created is served under its path, whatever its bytes, up to 32 KiB.
     A key that ends in `/` is a directory.
 

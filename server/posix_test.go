@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -112,5 +114,53 @@ func TestSeekAndGrow(t *testing.T) {
 	}
 	if _, err := c.Seek(ctx, n.ID, 1, 0, true); !object.IsKind(err, object.KindInvalid) {
 		t.Errorf("blocks of nothing: %v", err)
+	}
+}
+
+func TestAttributeHeaders(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Options{})
+	ctx := t.Context()
+	f.want(201, "PUT", "/objects/assets/home/", "", "Bucketdb-Uid: 7", "Bucketdb-Gid: 8")
+	for i, c := range []struct {
+		headers  []string
+		uid, gid uint32
+		mode     int   // -1: the default
+		mtime    int64 // -1: now
+	}{
+		{nil, 7, 8, -1, -1},
+		{[]string{"Bucketdb-Uid: 0"}, 0, 8, -1, -1},
+		{[]string{"Bucketdb-Uid: 5"}, 5, 8, -1, -1},
+		{[]string{"Bucketdb-Gid: 5", "Bucketdb-Mode: 750", "Bucketdb-Mtime: 1000"}, 7, 5, 0o750, 1000},
+		{[]string{"Bucketdb-Uid: 0", "Bucketdb-Gid: 0", "Bucketdb-Mode: 0", "Bucketdb-Mtime: 0"}, 0, 0, 0, 0},
+		{[]string{"Bucketdb-Uid: 0", "Bucketdb-Mtime: 1000", api.HeaderMeta + "Uid: 3", api.HeaderMeta + "Gid: 4", api.HeaderMeta + "Mtime: 9"}, 0, 4, -1, 1000},
+	} {
+		file, dir, parts := fmt.Sprint("home/file", i), fmt.Sprint("home/dir", i, "/"), fmt.Sprint("home/parts", i)
+		f.want(201, "PUT", "/objects/assets/"+file, "x", c.headers...)
+		f.want(201, "PUT", "/objects/assets/"+dir, "", c.headers...)
+		var up api.Upload
+		if err := json.Unmarshal([]byte(f.want(201, "POST", "/objects/assets/"+parts+"?uploads", "", c.headers...).body), &up); err != nil {
+			t.Fatal(err)
+		}
+		part, err := f.client.PutPart(ctx, "assets", parts, up.ID, 1, strings.NewReader("x"), 1)
+		if err == nil {
+			_, err = f.client.CompleteUpload(ctx, "assets", parts, up.ID, []api.Part{part}, api.Conditions{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for key, mode := range map[string]int{file: 0o644, dir: 0o755, parts: 0o644} {
+			n, err := f.client.Attributes(ctx, "assets", key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.mode >= 0 {
+				mode = c.mode
+			}
+			rightTime := n.Mtime == c.mtime || c.mtime < 0 && n.Mtime > 1e18
+			if n.UID != c.uid || n.GID != c.gid || int(n.Mode) != mode || !rightTime || n.LastModified() < 1e18 || len(n.Xattrs) > 0 {
+				t.Errorf("%s with %q: owner %d:%d, mode %o, mtime %d, Last-Modified %d, xattrs %q", key, c.headers, n.UID, n.GID, n.Mode, n.Mtime, n.LastModified(), n.Xattrs)
+			}
+		}
 	}
 }

@@ -86,6 +86,8 @@ func (x *call) keyFor(n *object.Inode, prefix string) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case n.IsDir(): // its PUT may have come with a key, but it has no content to encrypt
+		return nil, nil
 	case !n.SSE.Customer() && key != nil:
 		return nil, fail(codeInvalidRequest, "The encryption parameters are not applicable to this object.")
 	case !n.SSE.Customer():

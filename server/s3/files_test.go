@@ -1,14 +1,18 @@
 package s3
 
 import (
+	"crypto/md5"
+	"encoding/base64"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -162,6 +166,63 @@ func TestContentEncodingSurvivesARestoreByAnEarlierRelease(t *testing.T) {
 			t.Errorf("%s: Content-Encoding is %q", name, got)
 		}
 	}
+}
+
+func TestContentEncodingOfACopyEndsWithItsContent(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	wantCoding := func(key, want string) {
+		t.Helper()
+		if a := f.ask("HEAD", "/box/"+key, ""); a.status != http.StatusOK || a.header.Get("Content-Encoding") != want {
+			t.Errorf("%s: %d with Content-Encoding %q, want %q", key, a.status, a.header.Get("Content-Encoding"), want)
+		}
+	}
+	file := f.create("file", "packed", replication.NewNode{Type: object.TypeRegular, Mode: 0o644})
+	f.check(exchange{"PUT", "/box/page", "", []string{"X-Amz-Copy-Source: box/file", "X-Amz-Metadata-Directive: REPLACE", "Content-Encoding: br"}, 200, ""},
+		exchange{"PUT", "/box/before", "", []string{"X-Amz-Copy-Source: box/page"}, 200, ""})
+	wantCoding("page", "br")
+	wantCoding("before", "br")
+
+	page, err := f.node.Stat(t.Context(), "box", "page")
+	if err == nil {
+		_, _, err = f.node.Write(t.Context(), page.Inode.ID, 0, strings.NewReader("plain!"), replication.WriteOptions{Size: 6})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.check(exchange{"PUT", "/box/after", "", []string{"X-Amz-Copy-Source: box/page"}, 200, ""})
+	wantCoding("page", "")
+	wantCoding("after", "")
+
+	file.ETagValue = "" // as an earlier release wrote it
+	n := *file
+	r := sealCopy(&n, file, description{record: record{Headers: map[string]string{"Content-Encoding": "br"}}}, true, false, read{})
+	if r.ETag == "" || r.ETag != n.ETagValue {
+		t.Errorf("the copy has the ETag %q, and its record names %q", n.ETagValue, r.ETag)
+	}
+}
+
+func TestLocksAndKeysForADirectory(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.versioned(types.BucketVersioningStatusEnabled)
+	f.want(200, "PUT", "/box?object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>")
+	until := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	key := make([]byte, 32)
+	sum := md5.Sum(key)
+	customer := []string{headerCustomer + "Algorithm: AES256", headerCustomer + "Key: " + base64.StdEncoding.EncodeToString(key),
+		headerCustomer + "Key-Md5: " + base64.StdEncoding.EncodeToString(sum[:])}
+	const refused = "a directory cannot be locked"
+	f.check([]exchange{
+		{"PUT", "/box/d/", "", []string{headerLegalHold + ": OFF"}, 200, ""},
+		{"PUT", "/box/e/", "", []string{headerLockMode + ": COMPLIANCE", headerLockUntil + ": " + until}, 501, refused},
+		{"PUT", "/box/e/", "", []string{headerLegalHold + ": ON", "X-Amz-Copy-Source: box/d/"}, 501, refused},
+		{"GET", "/box/e/", "", nil, 404, ""},
+		{"PUT", "/box/secret/", "", customer, 200, ""},
+		{"GET", "/box/secret/", "", customer, 200, ""},
+	}...)
+	f.want(501, "PUT", "/box/d/?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>", refused)
+	f.want(501, "PUT", "/box/d/?retention", "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>"+until+"</RetainUntilDate></Retention>", refused)
 }
 
 func TestResponseHeadersMayBeSentBack(t *testing.T) {

@@ -72,7 +72,19 @@ func (x *call) lockOf(h http.Header) (*object.Retention, error) {
 			return nil, err
 		}
 	}
-	return l, x.lockable("ObjectLockConfiguration")
+	if err := x.lockable("ObjectLockConfiguration"); err != nil {
+		return nil, err
+	}
+	return l, x.refuseDirectoryLock(l, &l.Hold)
+}
+
+// refuseDirectoryLock refuses to lock a key that ends in "/": it has no versions that a lock could keep.
+func (x *call) refuseDirectoryLock(retain *object.Retention, hold *bool) error {
+	locks := retain != nil && retain.Mode != object.NoRetention || hold != nil && *hold
+	if locks && strings.HasSuffix(x.key, "/") {
+		return fail(codeNotImplemented, "a directory cannot be locked: lock the objects in it")
+	}
+	return nil
 }
 
 // future refuses a time that is over.
@@ -319,6 +331,9 @@ func (x *call) putLegalHold() error {
 func (x *call) relock(retain *object.Retention, hold *bool) error {
 	n, err := x.locked()
 	if err != nil {
+		return err
+	}
+	if err := x.refuseDirectoryLock(retain, hold); err != nil {
 		return err
 	}
 	ctx, err := x.bypass(x.key)
