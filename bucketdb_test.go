@@ -209,6 +209,17 @@ func TestCopyRenameDelete(t *testing.T) {
 	}
 }
 
+func TestLastModifiedIsNotTheMtime(t *testing.T) {
+	t.Parallel()
+	db := store(t)
+	check(t, db.PutObject("box", "k", []byte("x"), &bucketdb.PutObjectOptions{Metadata: map[string]string{"mtime": "1000"}}))
+	page, err := db.ListObjects("box", "", 0)
+	check(t, err)
+	if o := page.Objects[0]; o.UpdatedAt.Unix() != 1000 || o.LastModified.Year() < 2020 {
+		t.Errorf("%+v", o)
+	}
+}
+
 func TestListing(t *testing.T) {
 	db := store(t)
 	keys := []string{"a", "a/b", "a/c/d", "b", "z"}

@@ -46,10 +46,12 @@ type Object struct {
 	SHA256      []byte // of the whole content; nil where it is not known
 	Metadata    map[string]string
 	CreatedAt   time.Time
-	UpdatedAt   time.Time // of the content
+	UpdatedAt   time.Time // the POSIX mtime, which clients can set; see LastModified
 	Mode        uint32    // permission bits, as the mount shows them
 	UID, GID    uint32
 	Target      string // of a symlink, which is also its content; "" for other objects
+	// LastModified is when the content under the key last changed, as HTTP and S3 report it.
+	LastModified time.Time
 }
 
 // IsDir reports whether it is a directory.
@@ -61,6 +63,7 @@ func newObject(o replication.Object) *Object {
 		Bucket: o.Bucket, Key: o.Key, Size: i.Size, ContentType: i.ContentTypeAt(o.Key), Target: i.Target, ETag: i.ETag(),
 		SHA256: i.SHA256, Metadata: i.Meta, Mode: i.Mode, UID: i.UID, GID: i.GID,
 		CreatedAt: time.Unix(0, i.Btime).UTC(), UpdatedAt: time.Unix(0, i.Mtime).UTC(),
+		LastModified: time.Unix(0, i.LastModified()).UTC(),
 	}
 }
 

@@ -91,6 +91,13 @@ func TestUnmountOfAStoppedMountReturns(t *testing.T) {
 	}
 
 	m = stopped()
+	check(t, m.Kill())
+	out, err = exec.Command(bin(t), "umount", m.Dir).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "may be lost") || harness.Mounted(m.Dir) {
+		t.Errorf("a dead mount: %v; mounted: %t\n%s", err, harness.Mounted(m.Dir), out)
+	}
+
+	m = stopped()
 	held, err := unix.Open(m.Dir, unix.O_PATH|unix.O_CLOEXEC, 0)
 	check(t, err)
 	defer unix.Close(held)

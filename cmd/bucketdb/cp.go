@@ -305,8 +305,7 @@ func (cp *copier) within(ctx context.Context, source, target string) error {
 	to = to.into(cp.nameOf(from))
 	copyTo := func(from, to location) error {
 		return cp.start(from.String(), to.String(), func() error {
-			_, err := cp.client.Copy(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key)}, api.Conditions{})
-			return orDirectory(ctx, cp.client, from, err, adviceRecursive)
+			return orDirectory(ctx, cp.client, from, cp.copyObject(ctx, from, to), adviceRecursive)
 		})
 	}
 	if !tree {
@@ -327,6 +326,29 @@ func (cp *copier) within(ctx context.Context, source, target string) error {
 		cp.makeDir(ctx, to)
 	}
 	return err
+}
+
+// copyObject copies one object inside the store, with its mode and mtime if -p asks for them.
+func (cp *copier) copyObject(ctx context.Context, from, to location) error {
+	var keep api.SetAttr
+	if cp.preserve {
+		source, err := cp.client.Attributes(ctx, from.bucket, from.key)
+		if err != nil {
+			return err
+		}
+		keep.Mtime = &source.Mtime
+		if source.Type == object.TypeRegular {
+			keep.Mode = new(source.Mode & uint32(os.ModePerm))
+		}
+	}
+	made, err := cp.client.Copy(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key)}, api.Conditions{})
+	if err != nil || !cp.preserve {
+		return err
+	}
+	if _, err := cp.client.SetAttr(ctx, object.InodeID(made.Inode), keep); err != nil {
+		return fmt.Errorf("%s was copied, but without its mode and time: %w", to, err)
+	}
+	return nil
 }
 
 // below calls do for each object and explicit directory below dir, with its key relative to dir.

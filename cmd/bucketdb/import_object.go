@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -40,21 +41,19 @@ func (im *importer) sync(ctx context.Context, there types.Object) (imported, err
 	}
 	have, err := im.to.Attributes(ctx, im.target, key)
 	switch {
+	case isDir && (err == nil || object.IsKind(err, object.KindNotFound)):
+		return im.syncDir(ctx, there, have)
 	case object.IsKind(err, object.KindNotFound):
 		return im.copy(ctx, there, api.Conditions{IfNoneMatch: []string{"*"}}, "")
 	case err != nil:
 		return imported{}, err
-	case isDir && have.Implicit:
-		return im.copy(ctx, there, api.Conditions{}, "")
-	case isDir:
-		return imported{}, nil
 	}
 	modified, lacked := aws.ToTime(there.LastModified).UnixNano(), string(have.Xattrs[attrIncomplete])
 	written := have.LastModified() // clients choose the mtime
 	same := written >= modified && have.Size == size && have.ETag() == etagOf(there)
 	switch {
 	case same && lacked == "":
-		return imported{}, nil
+		return imported{}, im.applyMtime(ctx, there, have) // an earlier run may have ended before that
 	case !same && written > modified:
 		return imported{}, errNewerHere
 	case !same:
@@ -69,10 +68,6 @@ func etagOf(o types.Object) string { return strings.Trim(aws.ToString(o.ETag), `
 // the same content, which stays if no more can be brought now.
 func (im *importer) copy(ctx context.Context, there types.Object, cond api.Conditions, lacked string) (imported, error) {
 	key, size := *there.Key, aws.ToInt64(there.Size)
-	if strings.HasSuffix(key, "/") { // some stores list directories that cannot be fetched
-		_, err := im.to.Put(ctx, im.target, key, nil, api.PutOptions{Mtime: aws.ToTime(there.LastModified)})
-		return imported{copied: true}, err
-	}
 	got, err := im.get(ctx, there, 0, min(size, im.inOne))
 	if err != nil {
 		return imported{}, err
@@ -104,7 +99,32 @@ func (im *importer) copy(ctx context.Context, there types.Object, cond api.Condi
 		o.Size, o.Cond = size, cond
 		_, err = im.to.Put(ctx, im.target, key, body, o)
 	}
+	if err == nil && statedMtime(o.Meta) != nil {
+		var have *object.Inode
+		if have, err = im.to.Attributes(ctx, im.target, key); err == nil {
+			err = im.applyMtime(ctx, there, have)
+		}
+	}
 	return imported{copied: true, lacks: lacks.reasons}, err
+}
+
+// statedMtime is the mtime that rclone or s3fs-fuse recorded in user metadata, or nil.
+func statedMtime(meta map[string]string) *int64 {
+	return namespace.ParsePOSIXMetadata(meta, false).Mtime
+}
+
+// applyMtime gives an imported file the mtime in its metadata. That takes a second request, because
+// a PUT sets the mtime and Last-Modified to the same time. A cluster that is still being upgraded
+// stores only one of them, which has to stay the Last-Modified.
+func (im *importer) applyMtime(ctx context.Context, there types.Object, have *object.Inode) error {
+	mtime := statedMtime(have.Meta)
+	if mtime == nil || *mtime == have.Mtime || have.Modified == 0 || have.Mtime != aws.ToTime(there.LastModified).UnixNano() {
+		return nil
+	}
+	if _, err := im.to.SetAttr(ctx, have.ID, api.SetAttr{Mtime: mtime}); err != nil {
+		return fmt.Errorf("the mtime in its metadata: %w", err)
+	}
+	return nil
 }
 
 // get fetches n bytes of the object that was listed.
@@ -233,6 +253,9 @@ func (im *importer) parts(ctx context.Context, there types.Object, all *whole, f
 	obj, err := im.to.CompleteUpload(ctx, im.target, key, up.ID, done, cond)
 	if err != nil {
 		return err
+	}
+	if mtime := statedMtime(o.Meta); mtime != nil && *mtime == obj.Modified.UnixNano() {
+		return nil // setting another mtime would rewrite the metadata, too
 	}
 	at := o.Mtime.UnixNano()
 	_, err = im.to.SetAttr(ctx, object.InodeID(obj.Inode), api.SetAttr{Mtime: &at})

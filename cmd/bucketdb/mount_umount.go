@@ -33,7 +33,7 @@ If something cannot be stored, fail and leave it mounted; --lazy unmounts in any
 			case force:
 				return forceUnmount(args[0], lazy)
 			}
-			return flushAndUnmount(c.Context(), args[0], lazy, wait)
+			return a.flushAndUnmount(c.Context(), args[0], lazy, wait)
 		},
 	}
 	c.Flags().BoolVar(&lazy, "lazy", false, "take the directory away now, and end the mount when its last user is gone")
@@ -76,9 +76,9 @@ func forceUnmount(dir string, lazy bool) error {
 	return explainUnmount(dir, err)
 }
 
-// flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored.
-// wait bounds the flush of a lazy unmount.
-func flushAndUnmount(ctx context.Context, dir string, lazy bool, wait time.Duration) error {
+// flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored,
+// or the mount was dead already, of which it warns. wait bounds the flush of a lazy unmount.
+func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait time.Duration) error {
 	root := holdRoot(dir)
 	if root == nil {
 		return explainUnmount(dir, unmount(ctx, dir, lazy))
@@ -93,6 +93,10 @@ func flushAndUnmount(ctx context.Context, dir string, lazy bool, wait time.Durat
 		defer cancel()
 	}
 	err := flushMount(ctx, root)
+	if errors.Is(err, unix.ENOTCONN) {
+		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", quoteName(dir))
+		err = nil
+	}
 	if !lazy {
 		if err != nil && !errors.Is(err, errCannotAsk) {
 			return advise(fmt.Errorf("unmount %s: not all of its data is stored: %w", dir, err),
@@ -139,8 +143,8 @@ func flushMount(ctx context.Context, root *os.File) error {
 		} else {
 			err = fmt.Errorf("%w: %w", errCannotAsk, errors.Unwrap(err))
 		}
-		if errors.Is(err, unix.ENOTCONN) || errors.Is(err, errCannotAsk) && errors.Is(err, unix.ESTALE) {
-			err = nil // its process or its directory is gone: there is nothing left to store
+		if errors.Is(err, errCannotAsk) && errors.Is(err, unix.ESTALE) {
+			err = nil // its directory is gone: there is nothing left to store
 		}
 		done <- err
 	}()

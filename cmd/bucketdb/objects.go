@@ -98,7 +98,7 @@ func (a *app) listObjects(ctx context.Context, client *api.Client, at location, 
 		case obj.ETag == "":
 			_, err = fmt.Fprintf(a.io.out, "%19s  %14s  %s\n", "", "DIR", quoteName(obj.Key))
 		default:
-			_, err = fmt.Fprintf(a.io.out, "%s  %14d  %s\n", obj.Modified.Local().Format(time.DateTime), obj.Size, quoteName(obj.Key))
+			_, err = fmt.Fprintf(a.io.out, "%s  %14s  %s\n", obj.Modified.Local().Format(time.DateTime), sizeOrType(obj), quoteName(obj.Key))
 		}
 		if err != nil {
 			return err
@@ -108,6 +108,23 @@ func (a *app) listObjects(ctx context.Context, client *api.Client, at location, 
 		return errNoMatch(at)
 	}
 	return nil
+}
+
+// sizeOrType is the size column of a listing: for what is not a file, its type, such as SYMLINK.
+func sizeOrType(obj api.Object) string {
+	if obj.Type == 0 {
+		return fmt.Sprint(obj.Size)
+	}
+	name, _ := obj.Type.MarshalText() // it was decoded from this
+	return strings.ToUpper(string(name))
+}
+
+// writtenAt is an object's Last-Modified. Older nodes and delete markers report only the mtime.
+func writtenAt(obj api.Object) time.Time {
+	if obj.LastModified.IsZero() {
+		return obj.Modified
+	}
+	return obj.LastModified
 }
 
 func (a *app) mvCommand() *cobra.Command {
@@ -312,7 +329,9 @@ func (a *app) statCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat BUCKET[/KEY]",
 		Short: "Describe a bucket or an object",
-		Args:  cobra.ExactArgs(1),
+		Long: "Describe a bucket or an object. \"modified\" is the file's mtime, which programs can set;\n" +
+			"\"last-modified\" is when it was written, as HTTP and S3 report it. \"target\" is a symlink's.",
+		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			at, err := parseRemote("bucketdb stat", args[0])
 			if err != nil {
@@ -349,6 +368,8 @@ func describe(obj api.Object) [][2]string {
 		{"bucket", string(obj.Bucket)}, {"key", string(obj.Key)},
 		{"size", fmt.Sprintf("%d (%s)", obj.Size, bytesText(uint64(obj.Size)))},
 		{"modified", obj.Modified.Local().Format(time.RFC3339Nano)},
+		{"last-modified", writtenAt(obj).Local().Format(time.RFC3339)},
+		{"target", string(obj.Target)},
 		{"type", obj.ContentType}, {"etag", obj.ETag}, {"sha256", fmt.Sprintf("%x", []byte(obj.SHA256))},
 	}
 	for _, name := range slices.Sorted(maps.Keys(obj.Meta)) {

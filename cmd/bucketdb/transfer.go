@@ -97,7 +97,10 @@ func (cp *copier) uploadParts(ctx context.Context, f io.ReaderAt, size int64, to
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	_, err = cp.client.CompleteUpload(ctx, to.bucket, to.key, up.ID, parts, api.Conditions{})
+	made, err := cp.client.CompleteUpload(ctx, to.bucket, to.key, up.ID, parts, api.Conditions{})
+	if err == nil && !o.Mtime.IsZero() { // completing an upload sets the mtime to now
+		_, err = cp.client.SetAttr(ctx, object.InodeID(made.Inode), api.SetAttr{Mtime: new(o.Mtime.UnixNano())})
+	}
 	return err
 }
 

@@ -88,14 +88,14 @@ func (a *app) printVersion(v api.Version, asJSON bool) error {
 	if asJSON {
 		return a.printJSON(v)
 	}
-	size, latest := fmt.Sprint(v.Object.Size), ""
+	size, latest := sizeOrType(v.Object), ""
 	if v.Marker {
 		size = "DELETED"
 	}
 	if v.Latest {
 		latest = "*"
 	}
-	_, err := fmt.Fprintf(a.io.out, "%s  %14s  %-17s%1s  %s\n", v.Object.Modified.Local().Format(time.DateTime), size, v.ID, latest, quoteName(v.Object.Key))
+	_, err := fmt.Fprintf(a.io.out, "%s  %14s  %-17s%1s  %s\n", writtenAt(v.Object).Local().Format(time.DateTime), size, v.ID, latest, quoteName(v.Object.Key))
 	return err
 }
 
