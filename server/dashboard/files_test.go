@@ -6,8 +6,10 @@ import (
 	"image"
 	"image/png"
 	"strings"
+	"testing"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // given puts objects without a type into the bucket, as a mount does.
@@ -58,4 +60,44 @@ func (p *page) previews() {
 	p.do(show("files/photos/seen/"), press("a.png"), until(`document.querySelector(".preview img")?.naturalWidth === 37`),
 		press("Next"), until(`document.querySelector(".preview audio")?.duration === 2`),
 		press("Next"), until(`document.querySelector(".preview iframe")?.contentDocument?.contentType === "application/pdf"`), press("Close"), show("files/photos/"))
+}
+
+// The dashboard marks a symlink, and reads, copies and deletes names that are not UTF-8.
+func TestEcosystemNamesFromAMount(t *testing.T) {
+	p, ctx := open(t, ""), t.Context()
+	p.begin()
+	p.given(map[string]string{"raw/é/ok": "1"})
+	dir, err := p.client.Resolve(ctx, "photos", "raw/é")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sub, _, err := p.client.Make(ctx, dir.ID, "d\xff", api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const name = "\xe9💀%41\xed\xa0\x80.txt"
+	if _, err := p.client.CreateWith(ctx, sub.ID, name, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}, strings.NewReader("latin"), api.WriteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := p.client.Make(ctx, dir.ID, "link", api.NewNode{Type: api.Type(object.TypeSymlink), Mode: 0o777, Target: "ok"}); err != nil {
+		t.Fatal(err)
+	}
+	click := func(match string) step {
+		return until(`((a) => a && (a.click(), true))([...document.querySelectorAll(".row a")].find((a) => a.innerText.` + match + `))`)
+	}
+	p.do(show("files/photos/raw/"), press("é"), until(`document.querySelector('.size[title="Link to ok"]')?.innerText === "symlink"`),
+		click(`startsWith("d")`), click(`endsWith(".txt")`), until(`document.querySelector("pre")?.innerText === "latin"`), press("Close"),
+		show("files/photos/raw/"), press("Actions for é"), press("Copy…"), write("field-folder", "raw/to"), press("Copy"),
+		until(`document.querySelector(".job [role=status]")`))
+	if _, err := p.client.Head(ctx, "photos", "raw/to/é/d\xff/"+name, api.Conditions{}); err != nil {
+		t.Errorf("the copy: %v; the page shows %q", err, look[string](p, "document.body.innerText"))
+	}
+	p.do(show("files/photos/"), press("Actions for raw"), press("Delete…"), press("Delete"),
+		until(`![...document.querySelectorAll(".row a")].some((a) => a.innerText === "raw")`), until(`!document.querySelector(".job")`))
+	if list, err := p.client.List(ctx, "photos", api.ListOptions{Prefix: "raw/"}); err != nil || len(list.Objects) != 0 {
+		t.Errorf("after the folder was deleted: %+v, %v", list, err)
+	}
+	if said := p.said(); len(said) > 0 {
+		t.Errorf("the browser's console says: %q", said)
+	}
 }

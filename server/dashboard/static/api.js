@@ -1,4 +1,5 @@
 // The REST API as the page uses it. GET /openapi.json describes it.
+import { encodeKey } from "./keys.js";
 
 // Problem is an answer that is an error: what happened, and what to do about it.
 export class Problem extends Error {
@@ -60,5 +61,5 @@ export async function send(method, path, value, options) {
 
 // objectPath is the URL of an object. Every slash of the key is escaped: browsers would tidy up the rest.
 export function objectPath(bucket, key) {
-  return `/objects/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
+  return `/objects/${encodeURIComponent(bucket)}/${encodeKey(key)}`;
 }

@@ -7,6 +7,7 @@ import { eventsView } from "./events.js";
 import { filesView } from "./files.js";
 import { offerInterrupted } from "./interrupted.js";
 import { forgetAll } from "./kept.js";
+import { decodeKey } from "./keys.js";
 
 // views: each function gets the rest of the address and who is logged in, and returns { element, close }.
 const views = [
@@ -25,7 +26,7 @@ const page = h("div"); // what changes with a login; uploads and messages stand 
 
 // route shows the view that the address names, else the first one that is allowed.
 function route() {
-  const [name, ...rest] = location.hash.slice(1).split("/").map(decodeURIComponent);
+  const [name, ...rest] = location.hash.slice(1).split("/").map(decodeKey);
   const allowed = views.filter((v) => v.needs(login));
   const view = allowed.find((v) => v.name === name) ?? allowed[0];
   for (const link of document.querySelectorAll("nav a")) {
@@ -38,7 +39,7 @@ function route() {
   main.replaceChildren(open?.element ?? h("p", { class: "empty" }, "You may see nothing here yet. Ask an owner of this cluster for access to a bucket."));
 }
 
-// safely is decodeURIComponent's error, and any other of a view, as a message.
+// routeSafely shows a view's error as a message.
 function routeSafely() {
   try {
     route();

@@ -2,6 +2,7 @@
 import { get, objectPath, request, send } from "./api.js";
 import { ask, field, h, say } from "./dom.js";
 import { bytes, when } from "./format.js";
+import { encodeKey, fromWire, toWire } from "./keys.js";
 
 const lives = [["3600", "An hour"], ["86400", "A day"], ["604800", "A week"]];
 
@@ -52,26 +53,26 @@ export async function describe(bucket, row, done) {
 export async function versions(bucket, row, done) {
   const list = [];
   for (let cursor = ""; cursor !== null && list.length < 200;) {
-    const page = await get(`/buckets/${encodeURIComponent(bucket)}/versions?${new URLSearchParams({ prefix: row.key, ...(cursor && { cursor }) })}`);
-    list.push(...page.versions.filter((v) => v.object.key === row.key && !v.marker));
-    cursor = page.versions.at(-1)?.object.key === row.key ? (page.cursor ?? null) : null;
+    const page = await get(`/buckets/${encodeURIComponent(bucket)}/versions?prefix=${encodeKey(row.key)}${cursor && `&cursor=${encodeURIComponent(cursor)}`}`);
+    list.push(...page.versions.filter((v) => fromWire(v.object.key) === row.key && !v.marker));
+    cursor = fromWire(page.versions.at(-1)?.object.key ?? "") === row.key ? (page.cursor ?? null) : null;
   }
-  const choices = list.map((v) => [v.id, `${when(v.object.modified)}, ${bytes(v.object.size)}${v.latest ? " (now)" : ""}`]);
+  const choices = list.map((v) => [v.id, `${when(v.object.last_modified ?? v.object.modified)}, ${bytes(v.object.size)}${v.latest ? " (now)" : ""}`]);
   const path = (id) => `${objectPath(bucket, row.key)}?version=${encodeURIComponent(id)}`;
   const link = h("a", { download: row.name }, "Download it");
   const show = (event) => { link.href = path(event.target.value); };
   link.href = path(choices[0][0]);
   const back = await ask({ title: `Versions of ${row.name}`, action: "Bring it back", fields: [
     field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, "What is there now is kept as a version, too."), h("p", {}, link)],
-  submit: ({ id }) => send("POST", `${objectPath(bucket, row.key)}?copy&version=${encodeURIComponent(id)}`, { key: row.key }) });
+  submit: ({ id }) => send("POST", `${objectPath(bucket, row.key)}?copy&version=${encodeURIComponent(id)}`, { key: toWire(row.key) }) });
   if (back) done();
 }
 
 // undelete brings back what was deleted a moment ago: it takes back the deletion itself.
 export async function undelete(bucket, key) {
-  const { versions } = await get(`/buckets/${encodeURIComponent(bucket)}/versions?${new URLSearchParams({ prefix: key, limit: 1 })}`);
+  const { versions } = await get(`/buckets/${encodeURIComponent(bucket)}/versions?prefix=${encodeKey(key)}&limit=1`);
   const [last] = versions;
-  if (last?.object.key !== key || !last.marker) throw new Error(`${key} is there, or no version of it is`);
+  if (!last || fromWire(last.object.key) !== key || !last.marker) throw new Error(`${key} is there, or no version of it is`);
   await send("DELETE", `${objectPath(bucket, key)}?version=${encodeURIComponent(last.id)}`);
 }
 

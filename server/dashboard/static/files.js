@@ -5,6 +5,7 @@ import { describe, share, undelete, versions } from "./details.js";
 import { ask, complain, field, h, icon, menu, say, sentence } from "./dom.js";
 import { bytes, count, when } from "./format.js";
 import { forEach } from "./jobs.js";
+import { encodeKey, fromField, toWire } from "./keys.js";
 import { Listing, walk } from "./listing.js";
 import { kindOf, preview } from "./preview.js";
 import { scroller } from "./scroller.js";
@@ -12,7 +13,7 @@ import { chosen, dropped, upload } from "./upload.js";
 
 // address is where a folder is shown.
 export function address(bucket, folder = "") {
-  return `#files/${[bucket, ...folder.split("/")].map(encodeURIComponent).join("/")}`;
+  return `#files/${[bucket, ...folder.split("/")].map(encodeKey).join("/")}`;
 }
 
 export function filesView([bucket, ...path], login) {
@@ -95,7 +96,6 @@ function folderView(bucket, folder, login) {
   }
 
   function draw(row, i) {
-    if (!row.name) return [icon("file"), h("span", { class: "name note" }, "A name that is not UTF-8: a mount can open it")];
     const box = h("input", { type: "checkbox", "aria-label": `Select ${row.name}`, checked: picked.has(row.key), onchange: () => {
       if (box.checked) picked.set(row.key, row);
       else picked.delete(row.key);
@@ -105,7 +105,7 @@ function folderView(bucket, folder, login) {
     const open = (event) => { event.preventDefault(); look(at, row, i); };
     return [box, icon(row.folder ? "folder" : kindOf(row)),
       row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name) : h("a", { class: "name", href: objectPath(bucket, row.key), onclick: open }, row.name),
-      h("span", { class: "size" }, row.folder ? "" : bytes(row.size)), h("span", { class: "date" }, row.folder ? "" : when(row.modified)),
+      h("span", { class: "size", title: row.target ? `Link to ${row.target}` : null }, row.folder ? "" : row.type ?? bytes(row.size)), h("span", { class: "date" }, row.folder ? "" : when(row.modified)),
       menu(`Actions for ${row.name}`, () => [
         !row.folder && ["Download", () => download(bucket, row)],
         !row.folder && ["Share…", () => share(bucket, row, login.required).catch(complain)],
@@ -144,7 +144,7 @@ function folderView(bucket, folder, login) {
 
   async function rename(row) {
     const done = await ask({ title: `Rename ${row.name}`, action: "Rename", fields: [field("New name", { name: "name", value: row.name, required: true, pattern: "[^\\/]+", title: "a name without /" })],
-      submit: ({ name }) => send("POST", `${objectPath(bucket, row.key)}?rename`, { key: folder + name + (row.folder ? "/" : ""), no_replace: true }) });
+      submit: ({ name }) => send("POST", `${objectPath(bucket, row.key)}?rename`, { key: toWire(folder + fromField(name, row.name) + (row.folder ? "/" : "")), no_replace: true }) });
     if (done) changed();
   }
 
@@ -152,7 +152,7 @@ function folderView(bucket, folder, login) {
   async function relocate(rows, how) {
     const { buckets } = await get("/buckets");
     const what = rows.length === 1 ? rows[0].name : `${rows.length} items`;
-    const targetOf = (to) => to.folder.replace(/^\/+|\/+$/g, "").replace(/.$/, "$&/");
+    const targetOf = (to) => fromField(to.folder, folder).replace(/^\/+|\/+$/g, "").replace(/.$/, "$&/");
     const submit = (to) => { // a copy would meet its own copies, without end
       if (to.bucket === bucket && rows.some((r) => r.folder && targetOf(to).startsWith(r.key))) throw new Problem(0, { message: "a folder cannot go into itself", hint: "choose another one" });
     };
@@ -168,7 +168,7 @@ function folderView(bucket, folder, login) {
         else for await (const o of walk(bucket, row.key, signal)) yield [o.key, `${target}${row.name}/${o.key.slice(row.key.length)}`];
       }
     };
-    const move = ([from, key]) => send("POST", `${objectPath(bucket, from)}?rename`, { bucket: to.bucket, key, no_replace: true });
+    const move = ([from, key]) => send("POST", `${objectPath(bucket, from)}?rename`, { bucket: to.bucket, key: toWire(key), no_replace: true });
     await (how === "move" ? forEach(`Move ${what}`, "moved", all, move) : copy(what, all, to.bucket));
     picked.clear();
     showTools();
@@ -178,8 +178,10 @@ function folderView(bucket, folder, login) {
   // copy replaces nothing without a question. pairs are [from, to].
   async function copy(what, pairs, toBucket, over = false) {
     const taken = [], headers = over ? {} : { "If-None-Match": "*" };
-    const one = ([from, key]) => key.endsWith("/") ? send("PUT", objectPath(toBucket, key))
-      : send("POST", `${objectPath(bucket, from)}?copy`, { bucket: toBucket, key }, { headers }).catch((error) => {
+    const makeFolder = (from, key) => (toWire(key) === key ? send("PUT", objectPath(toBucket, key))
+      : send("POST", `${objectPath(bucket, from)}?copy`, { bucket: toBucket, key: toWire(key) })); // PUT refuses a new key that is not UTF-8
+    const one = ([from, key]) => key.endsWith("/") ? makeFolder(from, key)
+      : send("POST", `${objectPath(bucket, from)}?copy`, { bucket: toBucket, key: toWire(key) }, { headers }).catch((error) => {
         if (error.status !== 412) throw error;
         taken.push([from, key]);
         return false;

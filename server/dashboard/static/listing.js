@@ -1,5 +1,6 @@
 // A folder as a list that may be endless: pages are fetched as they are looked at, and given up again when they are far away.
 import { get } from "./api.js";
+import { encodeKey, fromWire } from "./keys.js";
 
 const pageSize = 1000;
 const keepPages = 12; // with their rows; of the others only where they begin is known
@@ -8,7 +9,7 @@ export class Listing {
   // changed is called when there is more to show, failed with what went wrong.
   constructor(bucket, folder, start, { changed, failed }) {
     Object.assign(this, { folder, changed, failed, done: false, ending: new AbortController() });
-    this.path = `/buckets/${encodeURIComponent(bucket)}/objects?delimiter=%2F&limit=${pageSize}&prefix=${encodeURIComponent(folder + start)}`;
+    this.path = `/buckets/${encodeURIComponent(bucket)}/objects?delimiter=%2F&limit=${pageSize}&prefix=${encodeKey(folder + start)}`;
     this.pages = [{ cursor: "", first: 0, length: 0, rows: null, used: 0, loading: false }];
     this.clock = 0;
     this.load(0);
@@ -79,23 +80,32 @@ export class Listing {
 // rowsOf puts folders and objects of a page in the order of their names.
 function rowsOf({ objects, prefixes = [] }, folder) {
   const rows = new Map();
-  for (const key of prefixes) rows.set(key, { key, folder: true });
-  for (const o of objects) if (o.key !== folder && !rows.has(o.key)) rows.set(o.key, typeof o.key === "string" && o.key.endsWith("/") ? { key: o.key, folder: true } : o);
+  for (const key of prefixes.map(fromWire)) rows.set(key, { key, folder: true });
+  for (const o of objects.map(decoded)) if (o.key !== folder && !rows.has(o.key)) rows.set(o.key, o.key.endsWith("/") ? { key: o.key, folder: true } : o);
   const sorted = [...rows.values()].map((row) => ({ ...row, name: nameOf(row.key, folder) }));
   return sorted.sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
 }
 
-// nameOf is what a row is called; "": its name is no text, and only the mount can use it.
+// nameOf is what a row is called.
 function nameOf(key, folder) {
-  return typeof key === "string" ? key.slice(folder.length).replace(/\/$/, "") || "/" : "";
+  return key.slice(folder.length).replace(/\/$/, "") || "/";
+}
+
+/**
+ * decoded is a listed object with its names as strings.
+ * @param {{key: import("./keys.js").WireName, target?: import("./keys.js").WireName}} object
+ * @returns {{key: string, target: string}} with its other fields
+ */
+function decoded(object) {
+  return { ...object, key: fromWire(object.key), target: fromWire(object.target ?? "") };
 }
 
 // walk goes through every object below a folder, in the order of keys.
 export async function* walk(bucket, folder, signal) {
   let cursor = "";
   do {
-    const answer = await get(`/buckets/${encodeURIComponent(bucket)}/objects?limit=${pageSize}&prefix=${encodeURIComponent(folder)}${cursor && `&cursor=${encodeURIComponent(cursor)}`}`, { signal });
-    yield* answer.objects;
+    const answer = await get(`/buckets/${encodeURIComponent(bucket)}/objects?limit=${pageSize}&prefix=${encodeKey(folder)}${cursor && `&cursor=${encodeURIComponent(cursor)}`}`, { signal });
+    yield* answer.objects.map(decoded);
     cursor = answer.cursor ?? "";
   } while (cursor);
 }

@@ -12,7 +12,7 @@ const endings = {
   "text": /\.(txt|md|log|csv|tsv|json|ya?ml|toml|xml|html?|css|m?js|ts|go|rs|c|h|cc|py|sh|sql|ini|conf|env|diff|patch)$|(^|\/)[^.]*(README|LICENSE|Makefile|Dockerfile)$/i,
 };
 
-// kindOf goes by the type, and by the name where nobody said one: files of a mount have none.
+// kindOf goes by the content type, and by the name if the type is missing or says too little.
 export function kindOf(row) {
   const type = row.content_type || "application/octet-stream";
   if (type === "application/pdf" || !row.content_type && /\.pdf$/i.test(row.key)) return "pdf";
@@ -26,7 +26,7 @@ export function kindOf(row) {
 export function preview(bucket, row, previous, next) {
   const url = objectPath(bucket, row.key);
   const place = h("div", { class: "picture" });
-  const facts = { Size: bytes(row.size), Changed: when(row.modified), Type: row.content_type || "unknown", ETag: row.etag, "SHA-256": row.sha256, ...row.meta };
+  const facts = { "Link to": row.target, Size: bytes(row.size), Changed: when(row.modified), Type: row.content_type || "unknown", ETag: row.etag, "SHA-256": row.sha256, ...row.meta };
   const go = (show) => { dialog.close(); show(); };
   const step = (label, name, show) => h("button", { class: "plain", "aria-label": label, disabled: !show, onclick: () => go(show) }, icon(name));
   const close = h("button", { class: "plain", "aria-label": "Close", onclick: () => dialog.close() }, icon("close"));

@@ -4,6 +4,7 @@ import { sentence } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { job } from "./jobs.js";
 import { checksum, find, forget, keep, partsOf } from "./kept.js";
+import { encodeKey } from "./keys.js";
 import { change } from "./session.js";
 
 const partSize = 16 << 20; // larger files go in parts
@@ -139,7 +140,7 @@ class Sending {
 
   // taken asks before all the parts are sent in vain.
   async taken(signal) {
-    const { objects } = await get(`/buckets/${encodeURIComponent(this.bucket)}/objects?limit=1&prefix=${encodeURIComponent(this.key)}`, { signal });
+    const { objects } = await get(`/buckets/${encodeURIComponent(this.bucket)}/objects?limit=1&prefix=${encodeKey(this.key)}`, { signal });
     return objects[0]?.key === this.key;
   }
 
