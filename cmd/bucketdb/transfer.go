@@ -98,7 +98,7 @@ func (cp *copier) uploadParts(ctx context.Context, f io.ReaderAt, size int64, to
 		return err
 	}
 	made, err := cp.client.CompleteUpload(ctx, to.bucket, to.key, up.ID, parts, api.Conditions{})
-	if err == nil && !o.Mtime.IsZero() { // completing an upload sets the mtime to now
+	if err == nil && !o.Mtime.IsZero() && !made.Modified.Equal(o.Mtime) { // an older node sets it to now
 		_, err = cp.client.SetAttr(ctx, object.InodeID(made.Inode), api.SetAttr{Mtime: new(o.Mtime.UnixNano())})
 	}
 	return err
