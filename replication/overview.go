@@ -183,7 +183,7 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	out.Empty = out.Replicas == 0 && out.Groups == 0
 	if planned := s.Planned >= s.Inputs && out.PlannedReplicas+out.PlannedGroups > 0; leaves && planned && c.Life != control.NodeRemoved {
 		if out.PlannedReplicas == 0 && shards == out.PlannedGroups {
-			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon's shards that no other node can take: add a node; or, where no bucket is kept so any more, stop this one, and remove it when it is gone", shards)
+			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon's shards that no other node can take: add a node; or, where no bucket is kept so any more, stop this one, then remove it", shards)
 			return out
 		}
 		out.Note = fmt.Sprintf("keeps %d replicas and %d chunk groups that no other node can take: add a node, or keep fewer copies (the replication factor, and the buckets' storage)", out.PlannedReplicas, out.PlannedGroups)
