@@ -174,6 +174,8 @@ func TestBoundIsSharedAndWhatIsUsedStays(t *testing.T) {
 		t.Fatalf("the other one has %d bytes", n)
 	}
 	long := time.Now().Add(-time.Hour)
+	// Beside the blocks there are two files of ours, and a sweep overlooks the block being written.
+	const allowed = MinSize + 2*pageSize + blockSize + pageSize
 	for i := range uint64(2 * MinSize / blockSize) {
 		of, body := made(i+1, blockSize)
 		c := []*Cache{one, two}[i%2]
@@ -185,8 +187,8 @@ func TestBoundIsSharedAndWhatIsUsedStays(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%8 == 0 {
-			if now := diskUse(t, dir); now > MinSize+2*pageSize { // and the two files of ours
-				t.Fatalf("%d bytes are on disk, %d allowed", now, MinSize)
+			if now := diskUse(t, dir); now > allowed {
+				t.Fatalf("%d bytes are on disk, %d allowed", now, allowed)
 			}
 		}
 	}

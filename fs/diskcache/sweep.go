@@ -25,7 +25,8 @@ const (
 )
 
 // usage is a file with the bytes that all who share the directory have put there. It is right but for what a killed
-// process had under way, and what was put twice; each sweep sets it right.
+// process had under way, and what was put twice; each sweep sets it right. A sweep overlooks the
+// blocks that are being written, so the cache may exceed its bound by those until the next one.
 type usage struct {
 	mu sync.Mutex // the file's lock does not keep out who has the same descriptor
 	f  *os.File

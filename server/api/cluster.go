@@ -217,7 +217,8 @@ func (c *Client) Drain(ctx context.Context, node string, undo bool) error {
 
 // RemoveNode ends a node's membership for ever; KindBusy says what to wait for.
 func (c *Client) RemoveNode(ctx context.Context, node string) error {
-	return c.doJSON(ctx, &call{op: "remove", method: "DELETE", path: nodePath(node)}, nil)
+	// The answer takes over five seconds when the node is silent.
+	return c.doJSON(ctx, &call{op: "remove", method: "DELETE", path: nodePath(node), slow: true}, nil)
 }
 
 // ChangeNode changes a node's weight or zone.
