@@ -99,7 +99,9 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 	delete(written, "d0/before-n1")
 	disks[1].full.Store(nil)
 	disks[2].full.Store(nil)
-	waitFor(t, "growth to go on", func() bool { return put(nodes[2], 0, "more") == nil })
+	waitFor(t, "every node to know of the room", func() bool {
+		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.isFull("n2") || n.isFull("n3") })
+	})
 	all("after")
 	waitFor(t, "the full node to catch up", func() bool { return same(nodes[0], nodes[2]) && same(nodes[0], nodes[1]) })
 }
