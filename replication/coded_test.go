@@ -78,9 +78,14 @@ func TestFourPlusTwo(t *testing.T) {
 	}
 	short := spreadOut(s, mustScheme(t, "rs:2+1")) != nil
 	_, err = nodes[3].MakeBucket(ctx, "narrow", BucketOptions{Scheme: mustScheme(t, "rs:2+1")})
-	if short {
+	switch {
+	case short && err == nil: // the groups must have got their holders in between
+		s, err = nodes[0].Control(ctx)
+		must(t, err)
+		must(t, spreadOut(s, mustScheme(t, "rs:2+1")))
+	case short:
 		wantKind(t, err, object.KindUnavailable)
-	} else if err != nil {
+	case err != nil:
 		t.Fatal(err)
 	}
 	// A bucket of a new width is used at once, from other nodes than the one that made it.

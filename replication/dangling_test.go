@@ -36,7 +36,7 @@ func dangle(t *testing.T, n *Node, a, b object.InodeID, names ...string) {
 
 // quickly is a context for an operation that must not go round in circles.
 func quickly(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

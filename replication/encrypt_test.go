@@ -105,11 +105,14 @@ func onDisk(t *testing.T, text string, dirs ...string) (found bool) {
 	t.Helper()
 	for _, dir := range dirs {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() {
-				return err
+			if err == nil && d.Type().IsRegular() {
+				var b []byte
+				b, err = os.ReadFile(path)
+				found = found || bytes.Contains(b, []byte(text))
 			}
-			b, err := os.ReadFile(path)
-			found = found || bytes.Contains(b, []byte(text))
+			if path != dir && os.IsNotExist(err) { // the running node removed or renamed it
+				return nil
+			}
 			return err
 		})
 		if err != nil {

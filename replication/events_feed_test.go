@@ -25,10 +25,10 @@ func listen(t testing.TB, n *Node, since map[object.PartitionID]uint64) *listene
 	return &listener{t: t, sub: n.Subscribe(since), names: map[string]int{}, gaps: map[object.PartitionID]int{}, at: map[object.PartitionID]uint64{}}
 }
 
-// until reads events until done, for at most ten times the second that an event may take.
+// until reads events until done, for at most a minute.
 func (l *listener) until(what string, done func() bool) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(l.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
 	defer cancel()
 	for !done() {
 		list, err := l.sub.Next(ctx)

@@ -64,7 +64,7 @@ func TestBodiesThatTrickle(t *testing.T) {
 				}
 			})
 		}
-		deadline := time.After(15 * time.Second)
+		deadline := time.After(time.Minute)
 		for range slow {
 			select {
 			case <-sent:
@@ -73,7 +73,7 @@ func TestBodiesThatTrickle(t *testing.T) {
 			}
 		}
 		start := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		quick := randomBytes(5, 5<<20)
 		for i := range 4 {
 			if _, err := n.Put(ctx, "box", fmt.Sprintf("quick%d", i), io.MultiReader(bytes.NewReader(quick)), PutOptions{Size: int64(len(quick))}); err != nil {

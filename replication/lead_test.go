@@ -15,6 +15,32 @@ func ledBy(t *testing.T, n *Node, p object.PartitionID) {
 	waitFor(t, "the leadership of "+n.cfg.NodeID, func() bool { return n.parts[p].led() != nil })
 }
 
+// ledAsPlanned waits until each partition of a settled cluster has come to its preferred leader.
+func ledAsPlanned(t *testing.T, nodes []*Node) {
+	t.Helper()
+	s, err := nodes[0].Control(t.Context())
+	must(t, err)
+	for p := range object.PartitionID(len(s.Partitions)) {
+		for _, n := range nodes {
+			if n.cfg.NodeID == string(s.Target.Of(p)[0]) {
+				ledBy(t, n, p)
+			}
+		}
+	}
+}
+
+// transferAgain is TransferLeadership, repeated while a node that runs answers too late.
+func transferAgain(t *testing.T, by *Node, p object.PartitionID, to string, keep time.Duration) (leader string, err error) {
+	t.Helper()
+	eventually(t, "a transfer of the leadership", func() error {
+		if leader, err = by.TransferLeadership(t.Context(), p, to, keep); passing(err) || object.IsKind(err, object.KindBusy) {
+			return err
+		}
+		return nil
+	})
+	return leader, err
+}
+
 // TestTransferLeadership: a person moves the leadership of partitions, the control group's
 // too, through any node. It stays where it was moved for as long as was asked, then goes
 // back to the preferred replica; a silent node gets none.
@@ -32,9 +58,7 @@ func TestTransferLeadership(t *testing.T) {
 		t.Fatal(err)
 	}
 	preferred := func(p object.PartitionID) *Node { return byName[string(s.Target.Of(p)[0])] }
-	for p := range object.PartitionID(len(s.Partitions)) {
-		ledBy(t, preferred(p), p)
-	}
+	ledAsPlanned(t, nodes)
 
 	// Two partitions go to the same node, one for long and one for a moment, so that the
 	// same rounds of that node decide about both.
@@ -57,7 +81,7 @@ func TestTransferLeadership(t *testing.T) {
 			if keep == time.Millisecond && i > 0 {
 				break // it may be on its way back
 			}
-			if leader, err := by.TransferLeadership(ctx, p, "n3", keep); err != nil || leader != "n3" {
+			if leader, err := transferAgain(t, by, p, "n3", keep); err != nil || leader != "n3" {
 				t.Fatalf("partition %d through %s: %q, %v", p, by.cfg.NodeID, leader, err)
 			}
 			if keep == time.Hour && to.parts[p].led() == nil {
@@ -72,17 +96,21 @@ func TestTransferLeadership(t *testing.T) {
 
 	// Whoever it is, without a name; and back by command.
 	was := preferred(two[1])
-	leader, err := to.TransferLeadership(ctx, two[1], "", 0)
+	leader, err := transferAgain(t, to, two[1], "", 0)
 	if err != nil || byName[leader] == nil || byName[leader] == was {
 		t.Fatalf("%q, %v", leader, err)
 	}
-	if leader, err = to.TransferLeadership(ctx, two[1], was.cfg.NodeID, 0); err != nil || leader != was.cfg.NodeID {
+	if leader, err = transferAgain(t, to, two[1], was.cfg.NodeID, 0); err != nil || leader != was.cfg.NodeID {
 		t.Fatalf("%q, %v", leader, err)
 	}
 
 	// An attempt whose answer was lost has moved it: the next one does not carry it back.
 	asked := "n9"
-	if leader, err = to.handOnce(ctx, transfer{two[1], "", time.Hour}, &asked); err != nil || leader != was.cfg.NodeID || was.parts[two[1]].led() == nil {
+	waitFor(t, "n3 to know the new leader", func() bool {
+		leader, err = to.handOnce(ctx, transfer{two[1], "", time.Hour}, &asked)
+		return !passing(err)
+	})
+	if err != nil || leader != was.cfg.NodeID || was.parts[two[1]].led() == nil {
 		t.Errorf("moved on to %q, %v", leader, err)
 	}
 

@@ -123,6 +123,7 @@ func TestLocksOfThreeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	settled(t, c.nodes[0])
+	ledAsPlanned(t, c.nodes) // a new leader does not keep the order of a queue
 	x, y := apart(t, c.nodes[0])
 	f, g := newFile(t, c.nodes[0], x, "f", "x").ID, newFile(t, c.nodes[0], y, "g", "x").ID
 	k := exclusive(1, 0, 9)

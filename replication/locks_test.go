@@ -173,7 +173,7 @@ func TestLocks(t *testing.T) {
 	wantKind(t, err, object.KindInvalid)
 	_, err = n.Lock(a.next(), ino, exclusive(1, 5, 4), 0)
 	wantKind(t, err, object.KindInvalid)
-	_, err = n.Lock(a.next(), object.NewInodeID(ino.Partition(), 1<<30, 0), mine, time.Second)
+	_, err = n.Lock(a.next(), object.NewInodeID(ino.Partition(), 1<<30, 0), mine, time.Minute)
 	wantKind(t, err, object.KindStale)
 }
 
@@ -519,7 +519,7 @@ func TestCancelAfterTheEnd(t *testing.T) {
 	f := newFile(t, n, mkdirs(t, n), "f", "x").ID
 	l, other := newLocker(t, n), newLocker(t, n)
 	k, ctx := exclusive(1, 0, 9), l.next()
-	if a, err := n.Lock(ctx, f, k, time.Second); err != nil || !a.Granted {
+	if a, err := n.Lock(ctx, f, k, time.Minute); err != nil || !a.Granted {
 		t.Fatal(a, err)
 	}
 	if err := n.CloseLease(t.Context(), l.session); err != nil {

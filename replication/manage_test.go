@@ -45,7 +45,7 @@ func TestSteerAlone(t *testing.T) {
 	t.Parallel()
 	n := openNode(t, testConfig(t))
 	ctx := t.Context()
-	o := viewed(t, n, "everything in place", func(o *Overview) bool { return o.Progress.Done() && o.Progress.Leaderless == 0 })
+	o := viewed(t, n, "everything in place", func(o *Overview) bool { return !o.Old && o.Progress.Done() && o.Progress.Leaderless == 0 })
 	me := nodeIn(o, n.cfg.NodeID)
 	if o.Old || !me.Reachable || !me.Ready || me.Usage.TotalBytes == 0 || me.Leads != len(o.Partitions) || me.Replicas != len(o.Partitions) || me.Empty || me.Note != "" {
 		t.Errorf("%+v of %d partitions", me, len(o.Partitions))
@@ -75,7 +75,7 @@ func TestSteerAlone(t *testing.T) {
 	if err := n.SetZone(ctx, n.cfg.NodeID, "cellar"); err != nil {
 		t.Fatal(err)
 	}
-	o = viewed(t, n, "the plan for that", func(o *Overview) bool { return o.Progress.Planned })
+	o = viewed(t, n, "the plan for that", func(o *Overview) bool { return !o.Old && o.Progress.Planned })
 	if me := nodeIn(o, n.cfg.NodeID); me.Weight != 7 || me.Zone != "cellar" {
 		t.Errorf("%+v", me)
 	}

@@ -494,9 +494,7 @@ func TestCorruptFilesRepaired(t *testing.T) {
 	}
 	untilChunks(t, nodes[1], "the end of the scrub that the first damage began", func(st ChunkStatus) bool { return st.Scrubbed != 0 && st.Corrupt >= int64(len(list)) })
 	eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].places, nodes) })
-	if st := nodes[1].ChunkStatus(); st.Corrupt < int64(len(list)) || st.Repaired < int64(len(list)) {
-		t.Fatalf("%+v after damage to %d chunks", st, len(list))
-	}
+	untilChunks(t, nodes[1], "every repair to be counted", func(st ChunkStatus) bool { return st.Repaired >= int64(len(list)) })
 	wrote.check(t, nodes[1])
 }
 

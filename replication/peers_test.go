@@ -213,6 +213,7 @@ func TestFullDataDisk(t *testing.T) {
 	t.Parallel()
 	disk := &smallDisk{FS: roomy{vfs.OS()}}
 	nodes := twoNodes(t, func(_ int, cfg *Config) { cfg.FS, cfg.Partitions, cfg.Logger = disk, 4, nil })
+	placed(t, nodes[0], 2, nodes...) // every put needs both nodes, which notice the full disk at different times
 	body := randomBytes(1, 200_000)
 	mustPut(t, nodes[1], "a/old", body)
 	op := chunk.OpUsage
@@ -291,6 +292,10 @@ func TestClocksApart(t *testing.T) {
 	waitFor(t, "a warning", func() bool {
 		text := strings.Join(heard.all(), "\n")
 		return strings.Contains(text, "clock") && strings.Contains(text, "n2")
+	})
+	waitFor(t, "the first node to compare clocks", func() bool { // the warning may be the third node's
+		nodes[0].tellPeers()
+		return nodes[0].peers.worst() > maxSkew
 	})
 	if worst := nodes[0].peers.worst(); worst < 59*time.Minute || worst > 61*time.Minute {
 		t.Errorf("an hour is measured as %v", worst)
@@ -388,6 +393,7 @@ func TestSweepWithClockAhead(t *testing.T) {
 				}
 				n.step.Store(&step)
 				_ = n.Rename(context.Background(), a, name, b, name, RenameFlags{})
+				undriven(t, n)
 				n.step.Store(nil)
 				return open() > 0
 			})

@@ -19,10 +19,12 @@ func used(t *testing.T, n *Node, bucket string) BucketUsage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	u, err := n.BucketUsage(t.Context(), b)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var u BucketUsage
+	waitFor(t, "every partition to report its usage in time", func() bool {
+		u, err = n.BucketUsage(t.Context(), b)
+		return !passing(err)
+	})
+	must(t, err)
 	return u
 }
 
@@ -117,6 +119,7 @@ func TestUsageOfBuckets(t *testing.T) {
 func TestQuota(t *testing.T) {
 	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 8)
+	ledAsPlanned(t, nodes) // a sum does not wait long for a partition between two leaders
 	n, ctx := nodes[0], t.Context()
 	mkBox(t, n, "box", object.DefaultScheme)
 	mkBox(t, n, "other", object.DefaultScheme)
@@ -187,6 +190,7 @@ func TestQuota(t *testing.T) {
 func TestQuotaUnderConcurrency(t *testing.T) {
 	t.Parallel()
 	nodes := nodesOf(t, 3, 3, 8)
+	ledAsPlanned(t, nodes) // a sum does not wait long for a partition between two leaders
 	ctx := t.Context()
 	mkBox(t, nodes[0], "box", object.DefaultScheme)
 	const size, fit = 1000, 60

@@ -44,7 +44,13 @@ func checkRanges(t *testing.T, nodes []*Node) {
 		if err := n.chunks.Delete(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
 		}
-		if list, err := n.differing(t.Context(), c.ID.Owner); err != nil || len(list) != 1 || list[0] != int(c.ID.Upload[0]) {
+		var list []int
+		var err error
+		waitFor(t, "the owner's leader to answer", func() bool { // until then all ranges differ
+			list, err = n.differing(t.Context(), c.ID.Owner)
+			return len(list) < ranges
+		})
+		if err != nil || len(list) != 1 || list[0] != int(c.ID.Upload[0]) {
 			t.Fatalf("ranges %d differ, %v went: %v", list, c.ID, err)
 		}
 		if left, err := n.compare(t.Context()); left || err != nil {

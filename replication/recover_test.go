@@ -118,6 +118,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 	if _, err := Inspect(t.Context(), cfgs[0]); !object.IsKind(err, object.KindBusy) {
 		t.Errorf("a running node is inspected: %v", err)
 	}
+	complete(t, nodes) // a put is acknowledged before its third copy arrives
 	level(t, nodes...)
 	closeAll(t, nodes...)
 
@@ -169,6 +170,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 		all = append(all, joinNode(t, n, id))
 	}
 	inForce(t, n, 3, 3)
+	placed(t, n, 3, all...)
 	for _, n := range all {
 		getSome(t, n, "early", 20)
 		getSome(t, n, "late", 20)
@@ -188,7 +190,11 @@ func TestRecoverKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	inForce(t, nodes[0], 3, 3)
+	placed(t, nodes[0], 3, nodes...)
 	putSome(t, nodes[0], "k", 20)
+	// The two others can acknowledge a put before the first node has its chunks and its entry.
+	complete(t, nodes)
+	level(t, nodes...)
 	cfgs := []Config{nodes[0].cfg, nodes[1].cfg, nodes[2].cfg}
 	// As kill -9 leaves them, but for what the disk has: copies of the open directories.
 	copied := testConfig(t)
@@ -197,7 +203,6 @@ func TestRecoverKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	level(t, nodes...)
 	closeAll(t, nodes...)
 	cfg := cfgs[0]
 	cfg.MetadataPath, cfg.StoragePaths = copied.MetadataPath, copied.StoragePaths

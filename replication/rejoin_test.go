@@ -16,6 +16,7 @@ func TestWipedNodeRejoinsAfterRemove(t *testing.T) {
 	nodes := threeNodes(t)
 	first, data := nodes[0], randomBytes(1, 200_000)
 	settled(t, first)
+	placed(t, first, 3, nodes...)
 	_, err := first.CreateBucket(t.Context(), "box", "me")
 	must(t, err)
 	must(t, putAgain(t, first, "box", "file", data))

@@ -454,8 +454,11 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 		return r == nil
 	})
 	n.step.Store(nil)
-	if lost < 20 {
-		t.Fatalf("only %d entries were lost", lost)
+	mu.Lock() // background work may still be in the hook
+	total := lost
+	mu.Unlock()
+	if total < 20 {
+		t.Fatalf("only %d entries were lost", total)
 	}
 	for key, body := range bodies {
 		o, err := n.Stat(ctx, "box", key)

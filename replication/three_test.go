@@ -60,6 +60,7 @@ func TestThreeNodes(t *testing.T) {
 	}
 	round(0)
 	settled(t, nodes[2])
+	placed(t, nodes[2], 3, nodes...)
 	round(1)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatal(err)

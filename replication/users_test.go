@@ -26,15 +26,25 @@ func TestUsersEverywhere(t *testing.T) {
 		if err := first.AddKey(ctx, "ana", id, "the-secret-"+id, ""); err != nil {
 			t.Fatal(err)
 		}
-		if u, err := second.UsersNow(ctx); err != nil || u.ByKey[id] == nil {
-			t.Fatalf("the new key %s: %+v, %v", id, u, err)
-		}
+		waitFor(t, "the new key "+id, func() bool {
+			began := time.Now()
+			u, err := second.UsersNow(ctx)
+			// Only a node that waited for the control group in vain may answer with what it knew.
+			if err != nil || u.ByKey[id] == nil && time.Since(began) < usersPatience {
+				t.Fatalf("the new key %s: %+v, %v", id, u, err)
+			}
+			return u.ByKey[id] != nil
+		})
 	}
 	if err := first.AddKey(ctx, "ana", "one", "the-secret-one", ""); !object.IsKind(err, object.KindExists) {
 		t.Errorf("a key twice: %v", err)
 	}
+	began := time.Now()
 	if err := first.RemoveKey(ctx, "ana", "one"); err != nil {
 		t.Fatal(err)
+	}
+	if time.Since(began) >= usersPatience { // it may have given up reading the change back
+		waitFor(t, "the removal to be applied", func() bool { return first.users.known.Load().ByKey["one"] == nil })
 	}
 	if u, err := first.Users(ctx); err != nil || u.ByKey["one"] != nil || u.ByKey["two"] == nil {
 		t.Errorf("the node that removed the key: %+v, %v", u, err)
