@@ -17,6 +17,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
+// stallIdle is the idle timeout under test. An answer is held for up to half of it, and must
+// be written in the rest.
+const stallIdle = 4 * time.Second
+
 // stallListener accepts connections on which the machine stands still before
 // each answer until the read deadline that is set has passed, if one is near.
 type stallListener struct{ net.Listener }
@@ -59,7 +63,7 @@ func (c *stallConn) Read(p []byte) (int, error) {
 
 func (c *stallConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
-	for time.Until(c.deadline) > 0 && time.Until(c.deadline) <= drainTimeout || !c.deadline.IsZero() && time.Until(c.deadline) <= 0 {
+	for time.Until(c.deadline) > 0 && time.Until(c.deadline) <= stallIdle || !c.deadline.IsZero() && time.Until(c.deadline) <= 0 {
 		c.passed.Wait()
 	}
 	c.mu.Unlock()
@@ -71,7 +75,7 @@ func (c *stallConn) Write(p []byte) (int, error) {
 // one of ten benches).
 func TestStallBeforeAnAnswerCostsNoLaterRequest(t *testing.T) {
 	// Not parallel: the requests must arrive within the short timeout.
-	f := newFixture(t, Options{IdleTimeout: 400 * time.Millisecond})
+	f := newFixture(t, Options{IdleTimeout: stallIdle})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

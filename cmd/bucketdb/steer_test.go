@@ -184,8 +184,12 @@ func TestDrainWaits(t *testing.T) {
 		"vanished":   {[]api.ClusterNode{{ID: "other"}}, 1, "no node"},
 	} {
 		d.say(tc.answers...)
+		timeout := "1m"
+		if name == "too long" {
+			timeout = "2s"
+		}
 		began := time.Now()
-		code, out, errs := command(t, srv.URL, "cluster", "drain", "n3", "-timeout", "2s")
+		code, out, errs := command(t, srv.URL, "cluster", "drain", "n3", "-timeout", timeout)
 		if code != tc.code || !strings.Contains(out+errs, tc.says) {
 			t.Errorf("%s: %d after %v, %s%s", name, code, time.Since(began), out, errs)
 		}

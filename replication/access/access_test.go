@@ -24,7 +24,7 @@ func TestReadsSeeWrites(t *testing.T) {
 	for range 3 {
 		for _, w := range c.all {
 			v++
-			c.must(w.do(within(t, 10*time.Second), write(id, v)))
+			c.must(w.again(within(t, time.Minute), write(id, v)))
 			for _, r := range c.all {
 				if got, err := r.read(within(t, 10*time.Second), id); err != nil || got != v {
 					t.Fatalf("written %d at %s, read %d at %s: %v", v, w.id, got, r.id, err)
@@ -148,7 +148,7 @@ func TestMap(t *testing.T) {
 	_, err = c.all[1].do(ctx, write(id, 1))
 	wantNotNow(t, "a leader that nobody may use", err)
 	must(t, a.Attach(part, Replica{ID: "a", Group: a.group, Machine: a.machine.Machine}))
-	c.must(c.all[1].do(within(t, 10*time.Second), write(id, 2)))
+	c.must(c.all[1].again(within(t, time.Minute), write(id, 2)))
 
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -172,7 +172,7 @@ func TestHalfState(t *testing.T) {
 	c := start(t)
 	b := c.all[1]
 	id := c.file("f")
-	c.must(b.do(within(t, 10*time.Second), write(id, 5)))
+	c.must(b.again(within(t, time.Minute), write(id, 5)))
 	m := b.machine.Machine
 	m.swaps.Add(1)
 	began := time.Now()
@@ -218,7 +218,7 @@ func TestViewsElsewhereEnd(t *testing.T) {
 	c := start(t)
 	d := c.all[3]
 	id := c.file("f")
-	c.must(d.do(within(t, 10*time.Second), write(id, 1)))
+	c.must(d.again(within(t, time.Minute), write(id, 1)))
 	s, err := d.Snapshot(t.Context(), part)
 	must(t, err)
 	count := func() (n int, err error) {

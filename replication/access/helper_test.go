@@ -150,6 +150,7 @@ type cluster struct {
 	step    time.Duration // ReadWait
 	wait    time.Duration // ProposeWait and RepeatWait
 	longest time.Duration // ProposeWait, when it is more
+	files   atomic.Int32  // made by file, each in its own session
 }
 
 func must(t testing.TB, err error) {
@@ -220,7 +221,7 @@ func startWith(t testing.TB, wait time.Duration) *cluster {
 		}
 	})
 	c.lead(c.all[0])
-	c.must(c.all[0].do(within(t, 10*time.Second), &namespace.Command{Init: &namespace.Init{}}))
+	c.must(c.all[0].again(within(t, time.Minute), &namespace.Command{Init: &namespace.Init{}}))
 	return c
 }
 
@@ -389,7 +390,8 @@ func (n *node) again(ctx context.Context, cmd *namespace.Command) (*namespace.Re
 // file makes a file of the root directory.
 func (c *cluster) file(name string) object.InodeID {
 	c.t.Helper()
-	r := c.must(c.leader().do(within(c.t, time.Minute), &namespace.Command{Put: &namespace.Put{Dir: object.RootInode, Name: name, Exclusive: true,
+	once := &namespace.Token{Session: object.UploadID{2, byte(c.files.Add(1))}, Seq: 1}
+	r := c.must(c.leader().again(within(c.t, time.Minute), &namespace.Command{Token: once, Put: &namespace.Put{Dir: object.RootInode, Name: name, Exclusive: true,
 		Node: object.Inode{Type: object.TypeRegular, Mode: 0o644}, Body: namespace.Body{Size: 8, Inline: make([]byte, 8)}}}))
 	return r.Inode.ID
 }

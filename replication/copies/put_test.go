@@ -246,8 +246,9 @@ func TestNewMap(t *testing.T) {
 	// In the joint epoch both sets need their quorum.
 	in[1].proxy.Die()
 	out[0].proxy.Die()
-	_, _, err = putIn(t.Context(), in[0], id, Copies(3), data)
+	_, released, err := putIn(t.Context(), in[0], id, Copies(3), data)
 	wantKind(t, err, object.KindUnavailable)
+	within(t, "the release", released) // else our own disk may store it after the deletion below
 	// The move is over, the old holders dropped it; who does not know yet follows.
 	final, err := joint.Finish(3, g)
 	must(t, err)
@@ -339,7 +340,7 @@ func TestOverload(t *testing.T) {
 
 // TestBusyDisk: a holder whose disks are slow, but move, is waited for.
 func TestBusyDisk(t *testing.T) {
-	const stall = time.Second
+	const stall = 3 * time.Second
 	c := startOn(&cluster{t: t, stall: stall}, 2, 2)
 	gate := make(chan struct{})
 	c.nodes[0].disk.Set(chunk.OpSync, vfs.Rule{Block: gate})

@@ -164,12 +164,13 @@ func TestBadCopies(t *testing.T) {
 	ch := c.put(c.nodes[0], id, Copies(3), data)
 	c.nodes[0].damage(t, id)
 	must(t, c.nodes[1].local.Delete(t.Context(), id))
-	for _, n := range c.nodes {
-		wantRead(t, n, ch, data, 0, len(data))
-	}
-	if m := c.missing(); !slices.Contains(m, "n0") || !slices.Contains(m, "n1") {
-		t.Errorf("missed: %v", m)
-	}
+	eventually(t, "both are reported", func() bool { // a hedged read may end before it meets a bad copy
+		for _, n := range c.nodes {
+			wantRead(t, n, ch, data, 0, len(data))
+		}
+		m := c.missing()
+		return slices.Contains(m, "n0") && slices.Contains(m, "n1")
+	})
 	if _, quorum, err := c.nodes[2].store.Survey(t.Context(), ch); err != nil || quorum {
 		t.Errorf("one good copy of three is a quorum: %v", err)
 	}

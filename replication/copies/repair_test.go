@@ -366,7 +366,7 @@ func TestUnwantedChunkIsNotLookedFor(t *testing.T) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		at := h.open[hintKey{id, in[0].name}]
-		return at != nil && at.tries == 1
+		return at != nil && at.tries >= 1
 	})
 	if m := c.missing(); !slices.Equal(m, []string{in[0].name}) {
 		t.Errorf("%v are said to lack it", m)

@@ -12,8 +12,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// lasts is the lease period of the nodes that talk over real connections.
-const lasts = time.Second
+// lasts is the lease period of the nodes that talk over real connections. A lease outlives a
+// stall of two thirds of it.
+const lasts = 3 * time.Second
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -225,6 +226,7 @@ func (c *cluster) read(t *testing.T, pin *Pin, v uint64, until func() bool) (los
 // TestCutOffReader: a node with a reader is cut off. Nothing goes under the
 // reader while it reads, it ends within a period, and then reclaiming goes on.
 func TestCutOffReader(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	pin, v := c.open(t, 2)
 	other, kept := c.open(t, 1)
@@ -269,6 +271,7 @@ func TestCutOffReader(t *testing.T) {
 
 // TestLeaderCannotAsk: a node renews its lease, but the leader cannot ask it.
 func TestLeaderCannotAsk(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	pin, v := c.open(t, 2)
 	c.write()
@@ -283,13 +286,14 @@ func TestLeaderCannotAsk(t *testing.T) {
 
 // TestNewLeader: a reader outlives its leader, and the next one.
 func TestNewLeader(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	pin, v := c.open(t, 2)
 	c.write()
 	for leader := range 3 {
+		start := time.Now()
 		c.term.Add(1)
 		c.leader.Store(int32(leader))
-		start := time.Now()
 		free := func() bool { // what nobody has
 			f, err := c.tables[leader].Partition(0).Free(t.Context(), []Item{{Inode: 2, At: 1}})
 			return err == nil && f[0] || time.Since(start) > 20*lasts

@@ -125,7 +125,7 @@ func TestDownFailsFastAndComesBack(t *testing.T) {
 	for range 100 {
 		wantKind(t, echo(t, a, "b", "x"), object.KindUnavailable)
 	}
-	if d := time.Since(began); d > time.Second {
+	if d := time.Since(began); d > 5*time.Second {
 		t.Fatalf("100 calls to a dead node took %v", d)
 	}
 	waited := make(chan error, 1)

@@ -71,12 +71,10 @@ func TestRepeatDoesNotOvertakeEntries(t *testing.T) {
 		logs[n.opt.Node] = l
 		reps = append(reps, startReplica(t, n, 1, names(2), "", func(c *raft.Config) {
 			c.Logger = hclog.New(&hclog.LoggerOptions{Name: n.opt.Node, Level: hclog.Debug, Output: l})
-			if n.opt.Node == "n2" {
-				c.HeartbeatTimeout, c.ElectionTimeout = 5*time.Second, 5*time.Second // n1 leads
-			}
+			calm(c)
 		}))
 	}
-	eventually(t, "n1 leads", func() bool { return reps[0].r.State() == raft.Leader })
+	elect(t, reps)
 	must(t, reps[0].r.Apply([]byte("x"), 0).Error())
 	eventually(t, "a pipeline", func() bool { return strings.Contains(logs["n1"].String(), "pipelining replication") })
 	refused := func() int { return strings.Count(logs["n2"].String(), "failed to get previous log") }

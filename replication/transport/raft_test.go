@@ -157,6 +157,19 @@ func startClusterWith(t testing.TB, groups, nodes int, setup func(*raft.Config),
 	return c
 }
 
+// calm sets timeouts under which a stall of the machine deposes no leader.
+func calm(c *raft.Config) {
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 5*time.Second, 5*time.Second, 5*time.Second
+}
+
+// elect makes the first of a new group's replicas its leader without waiting for a timeout.
+func elect(t testing.TB, reps []*replica) {
+	t.Helper()
+	to, from := reps[0].g.n.opt.Node, reps[1].g.n.opt.Node
+	must(t, reps[1].g.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &raft.TimeoutNowRequest{RPCHeader: headerFrom(from, from)}, &raft.TimeoutNowResponse{}))
+	eventually(t, to+" leads", func() bool { return reps[0].r.State() == raft.Leader })
+}
+
 // leader waits for a group's leader.
 func (c *cluster) leader(t testing.TB, g int) *replica {
 	t.Helper()
@@ -257,7 +270,8 @@ func TestCutGroups(t *testing.T) {
 // TestCatchUp cuts a follower off for a while; it is back soon after the wire is.
 func TestCatchUp(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, 3, NewSecret())
+	c := startClusterWith(t, 1, 3, calm, NewSecret())
+	elect(t, c.reps[0])
 	lead := c.leader(t, 0)
 	var follower int
 	for i, r := range c.reps[0] {
@@ -281,14 +295,15 @@ func TestCatchUp(t *testing.T) {
 	c.book.set(name, addr)
 	eventually(t, "the follower catches up", func() bool { return c.reps[0][follower].fsm.has("last") })
 	d := time.Since(began)
-	if t.Logf("caught up in %v", d); d > 3*time.Second {
+	if t.Logf("caught up in %v", d); d > 8*time.Second { // raft alone backs off for up to 10 s
 		t.Fatal("that is too slow")
 	}
 }
 
 func TestLeadershipTransferAndSnapshot(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, 3, NewSecret())
+	c := startClusterWith(t, 1, 3, calm, NewSecret())
+	elect(t, c.reps[0])
 	lead := c.leader(t, 0)
 	must(t, lead.r.LeadershipTransfer().Error())
 	eventually(t, "another leader", func() bool { _, id := lead.r.LeaderWithID(); return id != "" && string(id) != lead.g.n.opt.Node })

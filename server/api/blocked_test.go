@@ -134,7 +134,7 @@ func TestBlockedBodyEndsWithTheContext(t *testing.T) {
 				body := newBlockedReader(strings.Repeat("x", 100))
 				ctx, cancel := context.WithCancel(context.Background())
 				if kind == object.KindTimeout {
-					ctx, cancel = context.WithTimeout(context.Background(), 1200*time.Millisecond) // longer than the wait for 100-continue
+					ctx, cancel = context.WithTimeout(context.Background(), 4*time.Second) // longer than the wait for 100-continue and a stall
 				}
 				defer cancel()
 				before := runtime.NumGoroutine()

@@ -44,13 +44,13 @@ func TestSlowCallsAreNotBrokenOff(t *testing.T) {
 	var asked atomic.Int64
 	slow := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" && asked.Add(1) == 1 {
-			<-time.After(700 * time.Millisecond) // the answer is that slow; short calls have 500 ms
+			<-time.After(2500 * time.Millisecond) // the answer is that slow; short calls have 2 s
 		}
 		_, _ = w.Write([]byte(`{}`))
 	}
 	c := newTestClient(t, slow, slow)
 	urls := []string{c.nodes.urls[0].String(), c.nodes.urls[1].String()}
-	c, err := NewClient(urls, ClientOptions{RetryFor: 2 * time.Second})
+	c, err := NewClient(urls, ClientOptions{RetryFor: 8 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -112,7 +112,7 @@ func TestBodyThatANodeDoesNotTakeGoesElsewhere(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer good.Close()
-	c, err := NewClient([]string{silent, good.URL}, ClientOptions{AnswerTimeout: 20 * time.Second, IdleTimeout: time.Second})
+	c, err := NewClient([]string{silent, good.URL}, ClientOptions{AnswerTimeout: 20 * time.Second, IdleTimeout: 3 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +199,7 @@ func TestLargeBodiesHaveTimeToBecomeDurable(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer srv.Close()
-	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{RetryFor: 2 * time.Second})
+	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{RetryFor: 2 * time.Second, IdleTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func TestLongUploadIsSentAgain(t *testing.T) {
 		_, _ = io.WriteString(w, "{}")
 	}))
 	defer srv.Close()
-	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{RetryFor: time.Second})
+	c, err := NewClient([]string{srv.URL, srv.URL}, ClientOptions{RetryFor: time.Second, AnswerTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

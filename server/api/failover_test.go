@@ -60,12 +60,12 @@ func hungAndGood(t *testing.T) (endpoints []string, calls *atomic.Int32) {
 
 func TestHungNodeIsLeft(t *testing.T) {
 	endpoints, calls := hungAndGood(t)
-	c, err := NewClient(endpoints, ClientOptions{RetryFor: time.Second})
+	c, err := NewClient(endpoints, ClientOptions{RetryFor: 8 * time.Second}) // each node has 2 s to answer
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for range 3 {
 		if _, err := c.Cluster(ctx); err != nil {
@@ -85,14 +85,18 @@ func TestDeadlineOfTheCallerLeavesTheHungNode(t *testing.T) {
 	}
 	defer c.Close()
 	ctx, cancel := context.WithCancel(context.Background())
-	time.AfterFunc(30*time.Millisecond, cancel)
-	if _, err := c.Cluster(ctx); !object.IsKind(err, object.KindCanceled) {
+	defer cancel()
+	canceled := make(chan error, 1)
+	go func(ctx context.Context) { _, err := c.Cluster(ctx); canceled <- err }(ctx)
+	eventually(t, "the call to arrive", func() bool { return calls.Load() == 1 })
+	cancel()
+	if err := <-canceled; !object.IsKind(err, object.KindCanceled) {
 		t.Errorf("canceled: %v", err)
 	}
 	if c.nodes.first() != 0 {
 		t.Error("the caller's cancel moved the client to another node")
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), time.Second) // it must arrive by then, also on a busy machine
+	ctx, cancel = context.WithTimeout(context.Background(), 3*time.Second) // it must arrive by then, also on a busy machine
 	defer cancel()
 	if _, err := c.Cluster(ctx); !object.IsKind(err, object.KindTimeout) {
 		t.Errorf("deadline: %v", err)
