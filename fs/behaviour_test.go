@@ -83,7 +83,9 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	ok(t, unix.Fsetxattr(int(f.Fd()), object.XattrACL, acl.Encode(), 0))
 	ok(t, f.Close())
 	calls := fake.Calls()
-	delete(calls, "events")
+	for _, background := range []string{"events", "hold", "release"} {
+		delete(calls, background)
+	}
 	if fmt.Sprint(calls) != "map[create:1 lookup:1 write:1]" {
 		t.Fatalf("requests: %v", calls)
 	}
@@ -129,10 +131,16 @@ func TestErrorOnClose(t *testing.T) {
 func TestWriteMemoryIsBounded(t *testing.T) {
 	const memory = 16 << 20
 	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes = memory })
-	var inFlight, most atomic.Int64
+	var inFlight atomic.Int64
+	var begun, overlapped atomic.Bool
 	fake.SetBefore(func(_ context.Context, op string) error {
 		if op == "write" {
-			most.Store(max(most.Load(), inFlight.Add(1)))
+			if inFlight.Add(1) > 1 {
+				overlapped.Store(true)
+			}
+			if !begun.Swap(true) { // the first request lasts until another one joins it
+				within(10*time.Second, overlapped.Load)
+			}
 			time.Sleep(time.Millisecond)
 			inFlight.Add(-1)
 		}
@@ -149,10 +157,8 @@ func TestWriteMemoryIsBounded(t *testing.T) {
 	if _, peak := fs.WriteMemory(s); peak > memory/2+1<<20 {
 		t.Fatalf("%d bytes were buffered, %d allowed", peak, memory/2)
 	}
-	if used, _ := fs.WriteMemory(s); used != 0 {
-		t.Fatalf("%d bytes are still accounted for", used)
-	}
-	if most.Load() < 2 {
+	eventually(t, "no bytes are accounted for", func() bool { used, _ := fs.WriteMemory(s); return used == 0 })
+	if !overlapped.Load() {
 		t.Error("extents were never sent in parallel")
 	}
 	got, err := os.ReadFile(filepath.Join(dir, "f1"))
@@ -366,7 +372,7 @@ func TestSmallFileIsOneRequest(t *testing.T) {
 
 // Page cache is kept over an open when nobody else wrote.
 func TestKeepsPages(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
+	dir, fake, s := mount(t, nil)
 	fake.PutRaw(root(t, fake), "f", bytes.Repeat([]byte("x"), 50_000))
 	reads := func() int {
 		_, err := os.ReadFile(filepath.Join(dir, "f"))
@@ -375,7 +381,7 @@ func TestKeepsPages(t *testing.T) {
 		return calls["read"] + calls["content"]
 	}
 	// The beginning of the stream, and what it tells of the new file, drop pages.
-	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
+	eventually(t, "all events are heard", func() bool { return fake.Heard() && fs.Told(s) })
 	eventually(t, "the pages are kept", func() bool { return reads() == 0 })
 	n := 0
 	for range 5 {

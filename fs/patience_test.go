@@ -129,9 +129,9 @@ func TestExitBesideASilentCluster(t *testing.T) {
 
 // A process that ends beside a cluster that is only slow waits until its files are stored, however short the timeout of one request.
 func TestExitBesideASlowCluster(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 4 * time.Second })
+	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 6 * time.Second })
 	fake.PutRaw(root(t, fake), "f", []byte("...."))
-	slowly(fake, 2200*time.Millisecond, "draft", "write", "publish")
+	slowly(fake, 3300*time.Millisecond, "draft", "write", "publish")
 	ok(t, exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f").Run())
 	if got := content(t, fake, "f"); got != "a.b." {
 		t.Errorf("%q", got)

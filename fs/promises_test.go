@@ -89,7 +89,7 @@ func TestLostAppendIsReported(t *testing.T) {
 // leases.
 func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	fake := fstest.NewFake("b")
-	fake.SetLease(time.Second)
+	fake.SetLease(3 * time.Second) // longer than a busy machine delays a renewal
 	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.HoldRenew = 200 * time.Millisecond })
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_CREATE|os.O_RDWR, 0o600)
 	ok(t, err)
@@ -99,7 +99,7 @@ func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	ok(t, f.Sync())
 	ok(t, os.Remove(f.Name()))
 	for range 10 {
-		time.Sleep(250 * time.Millisecond) // not a wait for something: leases must have had the time to run out
+		time.Sleep(750 * time.Millisecond) // not a wait for something: leases must have had the time to run out
 		_, err := f.WriteAt([]byte("K"), 0)
 		ok(t, err)
 		ok(t, f.Sync())

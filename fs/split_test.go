@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -86,11 +87,12 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 
 func TestA413ForEverySizeIsAnError(t *testing.T) {
 	proxy := &behindProxy{Fake: fstest.NewFake("b"), limit: 100}
-	dir, _ := mountOn(t, proxy, noWriteback)
+	dir, s := mountOn(t, proxy, noWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	if err := os.WriteFile(dir+"/f", make([]byte, 100_000), 0o644); !errors.Is(err, syscall.EFBIG) {
 		t.Errorf("got %v, want EFBIG", err)
 	}
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 }) // or the unmount would try to flush it
 	if got := stored(t, proxy.Fake, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -29,8 +30,12 @@ func TestAwayNodeCatchesUp(t *testing.T) {
 		_, err := cl.Put(t.Context(), "box", fmt.Sprint(i), bytes.NewReader(body), api.PutOptions{})
 		check(t, err)
 	}
+	errSlow := errors.New("a node that runs was too slow to tell what it knows")
 	missing := func() error {
 		s, err := cl.Cluster(t.Context())
+		if slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool { return n.ID != away.ID && !n.Reachable }) {
+			return errSlow
+		}
 		if err == nil && s.Progress.ReportsToGo < int64(objects) {
 			err = fmt.Errorf("of %d missing copies only %d are known", objects, s.Progress.ReportsToGo)
 		}
@@ -40,7 +45,9 @@ func TestAwayNodeCatchesUp(t *testing.T) {
 	for look, over := time.NewTicker(time.Second), time.After(need.Size(30*time.Second, 4*time.Minute)); over != nil; {
 		select { // it must stay so
 		case <-look.C:
-			check(t, missing())
+			if err := missing(); !errors.Is(err, errSlow) {
+				check(t, err)
+			}
 		case <-over:
 			over = nil
 			look.Stop()

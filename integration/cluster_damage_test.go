@@ -194,7 +194,7 @@ func TestFullDisk(t *testing.T) {
 	bodies := map[string][]byte{}
 	put := func(n *harness.Node, key string, size int) error {
 		body := bytes.Repeat([]byte(fmt.Sprintf("%016x", rand.Uint64())), size/16)
-		_, err := client(t, n, api.ClientOptions{Retries: -1}).Put(t.Context(), "kept", key, bytes.NewReader(body), api.PutOptions{Size: int64(size)})
+		_, err := client(t, n, api.ClientOptions{}).Put(t.Context(), "kept", key, bytes.NewReader(body), api.PutOptions{Size: int64(size)})
 		if err == nil {
 			bodies[key] = body
 		}
@@ -244,7 +244,7 @@ func TestFullDisk(t *testing.T) {
 	})
 	check(t, victim.Start(t.Context()))
 	check(t, c.Settled(t.Context(), victim, 3, settleTime))
-	check(t, harness.Poll(t.Context(), settleTime, func() error { return put(c.Nodes[0], "d0/room", 128<<10) })) // all have heard that the others have room again
+	check(t, harness.Poll(t.Context(), settleTime, func() error { return put(c.Nodes[0], "d0/room", 128<<10) })) // the first node has heard that the others have room again
 	stored, refused := 0, 0
 	for i := range 60 {
 		switch err := put(c.Nodes[i%3], fmt.Sprintf("d%d/disk", i), 128<<10); {

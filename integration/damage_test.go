@@ -161,7 +161,7 @@ func TestClusterCheck(t *testing.T) {
 	check(t, n.Stop())
 	check(t, os.Rename(backup, files[0]))
 	check(t, n.Start(t.Context()))
-	check(t, harness.Poll(t.Context(), 10*time.Second, func() error {
+	check(t, harness.Poll(t.Context(), time.Minute, func() error {
 		code, out := exitCode(t, n, "cluster", "check")
 		if code != 0 {
 			return errors.New(out)

@@ -85,6 +85,16 @@ func fences(text string) (list []fence) {
 	return list
 }
 
+// statusOnceGood prints the first status of a cluster whose health is good, or the last one after some
+// minutes. A copy on its way, a change of leader or a node that is slow to answer each spoil it for a moment.
+const statusOnceGood = `for _ in $(seq 600); do
+	shown=$(bucketdb cluster status)
+	if grep -q '^health  *good$' <<<"$shown"; then break; fi
+	sleep 0.2
+done
+echo "$shown"
+`
+
 // runPage runs the blocks of a page and looks at what they print.
 func runPage(t *testing.T, root string, blocks []fence) {
 	dir := t.TempDir()
@@ -103,7 +113,7 @@ func runPage(t *testing.T, root string, blocks []fence) {
 			commands.WriteString(said + b.text)
 		case b.info == "sh cluster":
 			start = "run_cluster.sh"
-			commands.WriteString(said + b.text)
+			commands.WriteString(said + strings.ReplaceAll(b.text, "bucketdb cluster status\n", statusOnceGood))
 		case b.info == "sh setup":
 			setup += b.text
 		case b.info == "python example":

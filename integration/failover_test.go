@@ -55,11 +55,10 @@ func threeServed(t *testing.T) []*served {
 	for i := range 3 {
 		api, err := net.Listen("tcp", "127.0.0.1:0")
 		check(t, err)
-		peer, err := net.Listen("tcp", "127.0.0.1:0")
+		peer, err := harness.FreeAddress()
 		check(t, err)
-		cfg := replication.Config{NodeID: fmt.Sprintf("n%d", i+1), API: api.Addr().String(), Peer: peer.Addr().String(), LeasePeriod: lease,
+		cfg := replication.Config{NodeID: fmt.Sprintf("n%d", i+1), API: api.Addr().String(), Peer: peer, LeasePeriod: lease,
 			MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 256 << 10, BufferMemory: 32 << 20}
-		peer.Close()
 		if i == 0 {
 			founder = cfg.Peer
 		} else {

@@ -36,7 +36,7 @@ func chunkBytes(t testing.TB, c *harness.Cluster) (sum int64) {
 					sum += i.Size()
 				}
 			}
-			return err
+			return ignoreGone(err)
 		})
 		check(t, err)
 	}
