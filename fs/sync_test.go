@@ -188,7 +188,7 @@ func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
 	cached := func() uint64 {
 		var stat unix.Cachestat_t
 		if err := unix.Cachestat(uint(db.Fd()), &unix.CachestatRange{}, &stat, 0); err != nil {
-			t.Skipf("cachestat: %v", err)
+			need.Skip(t, "the page cache cannot be inspected without cachestat (Linux 6.5): %v", err)
 		}
 		return stat.Cache
 	}
