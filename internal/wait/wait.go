@@ -1,0 +1,38 @@
+// Package wait has the two things that background loops and retries share: a sleep that a context
+// ends, and a wake-up that never blocks.
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d. It returns ctx's error if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) error { return Signal(nil).Sleep(ctx, d) }
+
+// A Signal wakes one goroutine. Wake-ups that arrive while it is busy collapse into one.
+type Signal chan struct{}
+
+// NewSignal returns a Signal with no wake-up pending.
+func NewSignal() Signal { return make(Signal, 1) }
+
+// Notify wakes the goroutine that receives from s, now or when it next does. It never blocks.
+func (s Signal) Notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// Sleep waits for d or for a wake-up. It returns ctx's error if ctx ends first.
+func (s Signal) Sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-s:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
