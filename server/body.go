@@ -266,7 +266,7 @@ func token(h http.Header) (t replication.Token, err error) {
 	if id == "" {
 		return t, nil
 	}
-	if t.Session, err = object.ParseUploadID(id); err != nil {
+	if t.Session, err = object.ParseClientID(id); err != nil {
 		return t, object.Errorf(object.KindInvalid, "%s: %w", api.HeaderSession, err)
 	}
 	if t.Seq, err = strconv.ParseUint(h.Get(api.HeaderSeq), 10, 64); err != nil || t.Seq == 0 || t.Session.IsZero() {

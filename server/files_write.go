@@ -107,7 +107,7 @@ func (s *Server) tmpfile(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	session, err := object.ParseUploadID(in.Session)
+	session, err := object.ParseClientID(in.Session)
 	if err != nil {
 		return err
 	}
@@ -384,12 +384,12 @@ func (s *Server) accessed(c *gin.Context) error {
 }
 
 // holdOrRelease reads which files of which session are meant.
-func (s *Server) holdOrRelease(c *gin.Context, op string, do func(context.Context, object.UploadID, []object.InodeID) error) error {
+func (s *Server) holdOrRelease(c *gin.Context, op string, do func(context.Context, object.ClientID, []object.InodeID) error) error {
 	ctx, in, err := request[api.HoldRequest](c, s)
 	if err != nil {
 		return err
 	}
-	session, err := object.ParseUploadID(in.Session)
+	session, err := object.ParseClientID(in.Session)
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // lease is how the session of a path is registered or renewed.
-func (s *Server) lease(c *gin.Context, op string, do func(context.Context, object.UploadID) (time.Duration, error)) error {
-	session, err := object.ParseUploadID(c.Param("session"))
+func (s *Server) lease(c *gin.Context, op string, do func(context.Context, object.ClientID) (time.Duration, error)) error {
+	session, err := object.ParseClientID(c.Param("session"))
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *Server) renewLease(c *gin.Context) error {
 
 // closeLease is DELETE /fs/sessions/:session.
 func (s *Server) closeLease(c *gin.Context) error {
-	session, err := object.ParseUploadID(c.Param("session"))
+	session, err := object.ParseClientID(c.Param("session"))
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *Server) waitForLock(c *gin.Context) error {
 
 // lockAnswer tells a session what came of its question. A lock in the way has its session's id for that one alone: who
 // knows the id can end the session, and use up its tokens.
-func (s *Server) lockAnswer(c *gin.Context, session object.UploadID, a replication.LockAnswer, err error, op string) error {
+func (s *Server) lockAnswer(c *gin.Context, session object.ClientID, a replication.LockAnswer, err error, op string) error {
 	if err != nil {
 		return object.WithOp(err, op, "", "")
 	}
@@ -117,7 +117,7 @@ func (s *Server) lockAnswer(c *gin.Context, session object.UploadID, a replicati
 	if a.Conflict != nil {
 		l := *a.Conflict
 		if l.Session != session {
-			l.Session = object.UploadID{}
+			l.Session = object.ClientID{}
 		}
 		told := api.LockOf(l)
 		out.Conflict = &told
@@ -136,7 +136,7 @@ func (s *Server) cancelLock(c *gin.Context) error {
 		return err
 	}
 	granted, err := s.node.CancelLock(ctx, ino)
-	return s.lockAnswer(c, object.UploadID{}, replication.LockAnswer{Granted: granted}, err, "cancel lock")
+	return s.lockAnswer(c, object.ClientID{}, replication.LockAnswer{Granted: granted}, err, "cancel lock")
 }
 
 // lockInQuery reads the inode and the lock of a path and a query.

@@ -89,7 +89,7 @@ type Partitions struct {
 	views    *remote.Server
 	spool    *spool
 	suspects suspects
-	process  object.UploadID // random: tells views of this process from those before it
+	process  object.IncarnationID // random: tells views of this process from those before it
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc

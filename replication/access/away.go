@@ -18,10 +18,10 @@ type away struct {
 	*remote.Reader
 	p     *Partitions
 	pt    *partition
-	lead  bool            // who leads is asked first, else the nearest
-	node  string          // that has it; "" until the first read found one
-	of    object.UploadID // that node's process
-	ended bool            // only its node is still to hear of it
+	lead  bool                 // who leads is asked first, else the nearest
+	node  string               // that has it; "" until the first read found one
+	of    object.IncarnationID // that node's process
+	ended bool                 // only its node is still to hear of it
 }
 
 var _ remote.Snapshot = (*away)(nil)
@@ -90,7 +90,7 @@ func (a *away) ask(ctx context.Context, node string, round int, request []byte) 
 	if len(b) < viewHeader {
 		return nil, object.Errorf(object.KindInternal, "node %s: an answer about a view of %d bytes is none", node, len(b))
 	}
-	a.of = object.UploadID(b[1:viewHeader])
+	a.of = object.IncarnationID(b[1:viewHeader])
 	return b[viewHeader:], nil
 }
 

@@ -113,14 +113,14 @@ type roundKey struct{}
 // viewHeader is in front of each request and answer about views: the round, and
 // the process that has the view, zero for one that is yet to be opened. Numbers of
 // views begin anew with each process.
-const viewHeader = 1 + len(object.UploadID{})
+const viewHeader = 1 + len(object.IncarnationID{})
 
 // serveViews answers a remote.Reader.
 func (p *Partitions) serveViews(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	if len(request) < viewHeader {
 		return nil, object.Errorf(object.KindInvalid, "a request for a view of %d bytes is none", len(request))
 	}
-	round, of, rest := request[0], object.UploadID(request[1:viewHeader]), request[viewHeader:]
+	round, of, rest := request[0], object.IncarnationID(request[1:viewHeader]), request[viewHeader:]
 	if !of.IsZero() && of != p.process {
 		return nil, object.Errorf(object.KindUnavailable, "node %s was restarted, and its views have ended: read again", p.cfg.Self)
 	}
@@ -131,7 +131,7 @@ func (p *Partitions) serveViews(ctx context.Context, _ transport.Peer, request [
 	return viewMessage(round, p.process, b), nil
 }
 
-func viewMessage(round byte, of object.UploadID, rest []byte) []byte {
+func viewMessage(round byte, of object.IncarnationID, rest []byte) []byte {
 	return append(append(append(make([]byte, 0, viewHeader+len(rest)), round), of[:]...), rest...)
 }
 

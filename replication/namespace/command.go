@@ -198,7 +198,7 @@ func (c *Prepare) grows() bool {
 
 // Token is a client's exactly-once token.
 type Token struct {
-	Session object.UploadID `cbor:"1,keyasint"`
+	Session object.ClientID `cbor:"1,keyasint"`
 	Seq     uint64          `cbor:"2,keyasint"`
 	Ack     uint64          `cbor:"3,keyasint,omitempty"`
 	// Fence names the attempt, from the second on: a partition that was fenced
@@ -412,8 +412,8 @@ type CompactExtents struct {
 
 // Stage adds extents to a content that belongs to no inode yet.
 type Stage struct {
-	Owner object.UploadID `cbor:"1,keyasint"` // the coordinator's incarnation
-	Body  Body            `cbor:"2,keyasint"`
+	Owner object.IncarnationID `cbor:"1,keyasint"` // the coordinator's incarnation
+	Body  Body                 `cbor:"2,keyasint"`
 }
 
 // Unstage gives a staged content up.
@@ -561,24 +561,24 @@ type RaiseEpoch struct {
 // BeginRename takes the control group's rename record; it fails with the
 // record while another one is active and not the one in Settled.
 type BeginRename struct {
-	Nonce   object.UploadID `cbor:"1,keyasint"`
-	Dir     object.InodeID  `cbor:"2,keyasint"`
-	Name    string          `cbor:"3,keyasint"`
-	Settled object.UploadID `cbor:"4,keyasint"`
-	Inode   object.InodeID  `cbor:"5,keyasint"`
-	NewDir  object.InodeID  `cbor:"6,keyasint"`
-	NewName string          `cbor:"7,keyasint"`
-	Back    object.InodeID  `cbor:"8,keyasint,omitempty"` // as in DirRename
+	Nonce   object.TxID    `cbor:"1,keyasint"`
+	Dir     object.InodeID `cbor:"2,keyasint"`
+	Name    string         `cbor:"3,keyasint"`
+	Settled object.TxID    `cbor:"4,keyasint"`
+	Inode   object.InodeID `cbor:"5,keyasint"`
+	NewDir  object.InodeID `cbor:"6,keyasint"`
+	NewName string         `cbor:"7,keyasint"`
+	Back    object.InodeID `cbor:"8,keyasint,omitempty"` // as in DirRename
 }
 
 // EndRename gives the record back.
 type EndRename struct {
-	Nonce object.UploadID `cbor:"1,keyasint"`
+	Nonce object.TxID `cbor:"1,keyasint"`
 }
 
 // EndSession forgets a client's session.
 type EndSession struct {
-	Session object.UploadID `cbor:"1,keyasint"`
+	Session object.ClientID `cbor:"1,keyasint"`
 	// Since: it stays when it was seen (ns) at or after it. 0: it goes.
 	Since int64 `cbor:"2,keyasint,omitempty"`
 }

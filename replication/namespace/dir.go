@@ -261,7 +261,7 @@ func (s *state) beginRename(c *BeginRename) *Result {
 		// is that of paths resolved before the first rename.
 		rec = DirRename{Epoch: max(rec.Epoch, 1) + 1, Nonce: c.Nonce, Dir: c.Dir, Name: c.Name, Active: true,
 			Inode: c.Inode, NewDir: c.NewDir, NewName: c.NewName, Back: c.Back}
-		if c.Settled != (object.UploadID{}) {
+		if c.Settled != (object.TxID{}) {
 			rec.Epoch++
 		}
 		s.store([]byte{keyRename}, &rec)

@@ -108,19 +108,19 @@ func markKey(first object.PartitionID) []byte {
 	return binary.BigEndian.AppendUint16([]byte{keyMark}, uint16(first))
 }
 
-func sessionKey(s object.UploadID) []byte { return append([]byte{keySession}, s[:]...) }
+func sessionKey(s object.ClientID) []byte { return append([]byte{keySession}, s[:]...) }
 
-func resultKey(s object.UploadID, seq uint64) []byte {
+func resultKey(s object.ClientID, seq uint64) []byte {
 	return be64(append([]byte{keyResult}, s[:]...), seq)
 }
 
 func locksKey(i object.InodeID) []byte { return be64([]byte{keyLocks}, uint64(i)) }
 
-func lockerKey(s object.UploadID, i object.InodeID) []byte {
+func lockerKey(s object.ClientID, i object.InodeID) []byte {
 	return be64(append([]byte{keyLocker}, s[:]...), uint64(i))
 }
 
-func leaseKey(s object.UploadID) []byte { return append([]byte{keyLease}, s[:]...) }
+func leaseKey(s object.ClientID) []byte { return append([]byte{keyLease}, s[:]...) }
 
 func uploadKey(u object.UploadID) []byte { return append([]byte{keyUpload}, u[:]...) }
 

@@ -28,7 +28,7 @@ type leaseRec struct {
 // begins, and no session that was ended begins again (KindSessionEnded); to every other
 // state it comes from the one before. What is there already, or gone, is passed over.
 type SetLease struct {
-	Sessions []object.UploadID `cbor:"1,keyasint"`
+	Sessions []object.ClientID `cbor:"1,keyasint"`
 	State    LeaseState        `cbor:"2,keyasint,omitempty"` // 0: they go (once they are fenced)
 	// Term, where it is not 0: only in an entry of that raft term. Who ends what was not
 	// renewed knows so of the term in which it led, and of no later one.
@@ -37,7 +37,7 @@ type SetLease struct {
 
 // EndSessions fences sessions: no later entry with a token of theirs does anything here.
 type EndSessions struct {
-	Sessions []object.UploadID `cbor:"1,keyasint"`
+	Sessions []object.ClientID `cbor:"1,keyasint"`
 }
 
 // maxLeases bounds the sessions of one entry.
@@ -60,7 +60,7 @@ func (s *state) setLease(c *SetLease) *Result {
 	return &Result{}
 }
 
-func (s *state) setLeaseOf(session object.UploadID, to LeaseState) *Result {
+func (s *state) setLeaseOf(session object.ClientID, to LeaseState) *Result {
 	var rec leaseRec
 	has := s.load(leaseKey(session), &rec)
 	switch to {
@@ -99,7 +99,7 @@ func (s *state) endSessions(c *EndSessions) *Result {
 	return &Result{}
 }
 
-func (s *state) sessionEnded(session object.UploadID) bool {
+func (s *state) sessionEnded(session object.ClientID) bool {
 	var rec sessionRec
 	return s.load(sessionKey(session), &rec) && rec.Ended
 }
@@ -113,7 +113,7 @@ func errEnded() *Result {
 const endedSeen = int64(time.Hour)
 
 // refuseEnded is the answer to an entry of a session that was ended.
-func (s *state) refuseEnded(session object.UploadID, rec *sessionRec) *Result {
+func (s *state) refuseEnded(session object.ClientID, rec *sessionRec) *Result {
 	if s.now-rec.Seen > endedSeen {
 		rec.Seen = s.now
 		s.store(sessionKey(session), rec)
@@ -125,13 +125,13 @@ func (s *state) refuseEnded(session object.UploadID, rec *sessionRec) *Result {
 
 // Lease is one session's.
 type Lease struct {
-	Session object.UploadID
+	Session object.ClientID
 	State   LeaseState
 	Began   time.Time
 }
 
 // Lease is the state of a session's lease, 0 when there is none; of a view of partition 0.
-func (v *View) Lease(session object.UploadID) (LeaseState, error) {
+func (v *View) Lease(session object.ClientID) (LeaseState, error) {
 	var rec leaseRec
 	_, err := v.load(leaseKey(session), &rec)
 	return rec.State, err
@@ -144,13 +144,13 @@ func (v *View) Leases(fn func(Lease)) error {
 		if err := codec.dec.Unmarshal(b, &rec); err != nil {
 			return false, object.Errorf(object.KindCorrupt, "lease %x cannot be read: %w", k, err)
 		}
-		fn(Lease{Session: object.UploadID(k[1:17]), State: rec.State, Began: time.Unix(0, rec.Began)})
+		fn(Lease{Session: object.ClientID(k[1:17]), State: rec.State, Began: time.Unix(0, rec.Began)})
 		return true, nil
 	})
 }
 
 // SessionEnded reports whether the partition refuses a session's entries.
-func (v *View) SessionEnded(session object.UploadID) (bool, error) {
+func (v *View) SessionEnded(session object.ClientID) (bool, error) {
 	var rec sessionRec
 	_, err := v.load(sessionKey(session), &rec)
 	return rec.Ended, err

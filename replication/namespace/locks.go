@@ -44,7 +44,7 @@ type CancelLock struct {
 // DropLocks drops the locks of sessions, a bounded number of them; Done in its result:
 // nothing is left.
 type DropLocks struct {
-	Sessions []object.UploadID `cbor:"1,keyasint"`
+	Sessions []object.ClientID `cbor:"1,keyasint"`
 }
 
 func (s *state) locks(id object.InodeID) []object.Lock {
@@ -76,8 +76,8 @@ func (s *state) setLocks(id object.InodeID, old, list []object.Lock) {
 }
 
 // lockers are the sessions that have locks, each once, in order.
-func lockers(list []object.Lock) []object.UploadID {
-	out := make([]object.UploadID, len(list))
+func lockers(list []object.Lock) []object.ClientID {
+	out := make([]object.ClientID, len(list))
 	for i, l := range list {
 		out[i] = l.Session
 	}
@@ -85,7 +85,7 @@ func lockers(list []object.Lock) []object.UploadID {
 	return slices.Compact(out)
 }
 
-func compareSessions(a, b object.UploadID) int { return bytes.Compare(a[:], b[:]) }
+func compareSessions(a, b object.ClientID) int { return bytes.Compare(a[:], b[:]) }
 
 func (s *state) freed(id object.InodeID) { s.unlocks = append(s.unlocks, id) }
 
@@ -211,7 +211,7 @@ func (v *View) lockFault(id object.InodeID, k []byte) (string, error) {
 		return "", err
 	}
 	if k[0] == keyLocker {
-		session := object.UploadID(k[1:17])
+		session := object.ClientID(k[1:17])
 		if !slices.ContainsFunc(list, func(l object.Lock) bool { return l.Session == session }) {
 			return fmt.Sprintf("session %s is said to have a lock that is not on record", session), nil
 		}
@@ -234,7 +234,7 @@ func (v *View) lockFault(id object.InodeID, k []byte) (string, error) {
 }
 
 // HasLocks reports whether a session has locks in this partition.
-func (v *View) HasLocks(session object.UploadID) (some bool, err error) {
+func (v *View) HasLocks(session object.ClientID) (some bool, err error) {
 	prefix := append([]byte{keyLocker}, session[:]...)
 	err = v.snap.Ascend(prefix, after(prefix), func(_, _ []byte) (bool, error) {
 		some = true

@@ -92,8 +92,8 @@ const (
 type stagedRec struct {
 	// Owner is the coordinator's incarnation: a staged content whose owner has
 	// ended is garbage.
-	Owner object.UploadID `cbor:"1,keyasint"`
-	Size  int64           `cbor:"2,keyasint"`
+	Owner object.IncarnationID `cbor:"1,keyasint"`
+	Size  int64                `cbor:"2,keyasint"`
 }
 
 // txRec is one participant's record of a transaction. The first participant's
@@ -249,10 +249,10 @@ type PartRec struct {
 // DirRename is the record in the control group that serialises directory
 // renames over the whole cluster.
 type DirRename struct {
-	Epoch uint64          `cbor:"1,keyasint"`
-	Nonce object.UploadID `cbor:"2,keyasint"`
-	Dir   object.InodeID  `cbor:"3,keyasint"`
-	Name  string          `cbor:"4,keyasint"`
+	Epoch uint64         `cbor:"1,keyasint"`
+	Nonce object.TxID    `cbor:"2,keyasint"`
+	Dir   object.InodeID `cbor:"3,keyasint"`
+	Name  string         `cbor:"4,keyasint"`
 	// Active: it has not ended yet; a successor settles it first.
 	Active bool `cbor:"5,keyasint"`
 	// What moves where: a successor sets the parent pointer.

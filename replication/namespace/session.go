@@ -87,7 +87,7 @@ const maxDropped = 1024
 // dropResults drops the results behind one sequence up to another, and returns
 // how far it came. What lies before is gone: walking over the store's tombstones
 // of it each time would cost more with every mutation.
-func (s *state) dropResults(session object.UploadID, behind, upTo uint64) uint64 {
+func (s *state) dropResults(session object.ClientID, behind, upTo uint64) uint64 {
 	var keys [][]byte
 	s.scan(resultKey(session, behind+1), resultKey(session, upTo+1), func(k, _ []byte) bool {
 		keys = append(keys, append([]byte(nil), k...))

@@ -392,7 +392,7 @@ func (v *View) Knows(id object.ChunkID) (live, releasing bool, err error) {
 // Staged is a content that is staged, and the incarnation that stages it.
 type Staged struct {
 	Content object.ContentID
-	Owner   object.UploadID
+	Owner   object.IncarnationID
 }
 
 // Staged lists up to limit staged contents behind one.
@@ -474,14 +474,14 @@ func (v *View) Result(t Token) (*Result, error) {
 
 // IdleSessions looks at up to limit sessions behind one and lists those that
 // were not seen since a time (ns). last: where to go on; zero at the end.
-func (v *View) IdleSessions(since int64, behind object.UploadID, limit int) (list []object.UploadID, last object.UploadID, err error) {
+func (v *View) IdleSessions(since int64, behind object.ClientID, limit int) (list []object.ClientID, last object.ClientID, err error) {
 	looked := 0
 	err = v.snap.Ascend(after(sessionKey(behind)), []byte{keySession + 1}, func(k, b []byte) (bool, error) {
 		var r sessionRec
 		if err := codec.dec.Unmarshal(b, &r); err != nil {
 			return false, err
 		}
-		id := object.UploadID(k[1:17])
+		id := object.ClientID(k[1:17])
 		if r.Seen < since {
 			list = append(list, id)
 		}

@@ -19,7 +19,7 @@ type Partition struct {
 	mu    sync.Mutex                   // guards what follows; never held with contacts.mu
 	pins  map[object.InodeID]*versions // none without a pin
 	spare []*versions                  // to be used again
-	holds map[object.InodeID]map[object.UploadID]hold
+	holds map[object.InodeID]map[object.ClientID]hold
 	lease lease
 	used  bool // since the lease was last renewed
 
@@ -47,7 +47,7 @@ type hold struct {
 func newPartition(t *Table, id object.PartitionID) *Partition {
 	return &Partition{t: t, id: id, turn: make(chan struct{}, 1),
 		pins:  map[object.InodeID]*versions{},
-		holds: map[object.InodeID]map[object.UploadID]hold{},
+		holds: map[object.InodeID]map[object.ClientID]hold{},
 		contacts: contacts{
 			start: t.start,
 			nodes: map[string]time.Duration{},
@@ -152,7 +152,7 @@ func (p *Partition) lostLease() error {
 // Hold keeps an inode for a session, for a period from now. sure: it has held it
 // all the time, nothing is to be done. Else look whether the inode is there: if it
 // has no name any more, in a view after a Keep entry. Then call Sure. Errors as Pin's.
-func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object.UploadID) (sure bool, err error) {
+func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object.ClientID) (sure bool, err error) {
 	for {
 		p.mu.Lock()
 		if p.valid() {
@@ -167,11 +167,11 @@ func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object
 	}
 }
 
-func (p *Partition) hold(ino object.InodeID, session object.UploadID) (sure bool) {
+func (p *Partition) hold(ino object.InodeID, session object.ClientID) (sure bool) {
 	p.used = true
 	m := p.holds[ino]
 	if m == nil {
-		m = map[object.UploadID]hold{}
+		m = map[object.ClientID]hold{}
 		p.holds[ino] = m
 	}
 	now := p.t.o.Clock()
@@ -186,7 +186,7 @@ func (p *Partition) hold(ino object.InodeID, session object.UploadID) (sure bool
 
 // Sure notes that a held inode was seen after Hold. KindUnavailable: the hold was
 // lost meanwhile; begin anew.
-func (p *Partition) Sure(ino object.InodeID, session object.UploadID) error {
+func (p *Partition) Sure(ino object.InodeID, session object.ClientID) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h, ok := p.holds[ino][session]
@@ -199,7 +199,7 @@ func (p *Partition) Sure(ino object.InodeID, session object.UploadID) error {
 }
 
 // Release ends a hold.
-func (p *Partition) Release(ino object.InodeID, session object.UploadID) {
+func (p *Partition) Release(ino object.InodeID, session object.ClientID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.holds[ino]

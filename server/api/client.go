@@ -43,7 +43,7 @@ type ClientOptions struct {
 	// it is used, which follows no redirect.
 	HTTPClient *http.Client
 	// Session names this client in the tokens of its mutations; zero: a random one.
-	Session object.UploadID
+	Session object.ClientID
 	// RootCAs are the authorities whose certificates are believed under https; nil: the system's.
 	RootCAs *x509.CertPool
 	// Authorize adds credentials to each attempt of each request; nil: none.
@@ -198,13 +198,13 @@ func parseEndpoint(s string) (*url.URL, error) {
 }
 
 // Session is the id that this client's mutations, holds and locks carry now.
-func (c *Client) Session() object.UploadID { return c.session.Load().uid }
+func (c *Client) Session() object.ClientID { return c.session.Load().uid }
 
 // NewSession goes on under another session, after one was ended (KindSessionEnded). What
 // was begun before, Kept and Locking included, stays with the old one, which does nothing
 // more; its locks are lost, and its holds end with their lease: tell the cluster of open files anew.
 func (c *Client) NewSession() error {
-	var id object.UploadID
+	var id object.ClientID
 	if _, err := rand.Read(id[:]); err != nil {
 		return object.WithOp(err, "new session", "", "")
 	}

@@ -61,7 +61,7 @@ func LockOf(l object.Lock) Lock {
 func (l Lock) Object() (out object.Lock, err error) {
 	out = object.Lock{Class: object.LockClass(l.Class), Owner: l.Owner, Exclusive: l.Exclusive, First: l.First, Last: l.Last, PID: l.PID}
 	if l.Session != "" {
-		if out.Session, err = object.ParseUploadID(l.Session); err != nil {
+		if out.Session, err = object.ParseClientID(l.Session); err != nil {
 			return out, err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // session numbers a client's mutations and knows which of them nobody will
 // retry any more. It is safe for concurrent use.
 type session struct {
-	uid object.UploadID
+	uid object.ClientID
 	id  string // as it is on the wire
 
 	mu   sync.Mutex // guards what follows
@@ -20,7 +20,7 @@ type session struct {
 	done map[uint64]struct{} // those above ack that are done with
 }
 
-func newSession(id object.UploadID) *session {
+func newSession(id object.ClientID) *session {
 	return &session{uid: id, id: id.String(), done: map[uint64]struct{}{}}
 }
 

@@ -1,9 +1,10 @@
 package chunk
 
 import (
-	"container/list"
 	"errors"
 	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -22,48 +23,48 @@ type chunkFile struct {
 	cached bool // likewise
 }
 
-// fileCache keeps the files read last open, least recently used first out. A
-// file that leaves the cache is closed when its last user is done.
+// fileCache keeps the most recently read files open. A file that leaves the cache is closed when
+// its last user releases it.
 type fileCache struct {
 	limit int
 
 	mu    sync.Mutex // guards what follows
-	order *list.List // of *chunkFile, most recent first
-	byID  map[object.ChunkID]*list.Element
-	// evictions counts calls of evict: a file that was opened before one may be
-	// of a deleted chunk, and is not taken in after it.
+	files *simplelru.LRU[object.ChunkID, *chunkFile]
+	// evictions counts calls of evict. A file opened before one may belong to a deleted chunk, so
+	// add does not cache it.
 	evictions uint64
 }
 
 func newFileCache(limit int) *fileCache {
-	return &fileCache{limit: limit, order: list.New(), byID: map[object.ChunkID]*list.Element{}}
+	// add evicts by itself, so that it can close the file outside the lock.
+	files, _ := simplelru.NewLRU[object.ChunkID, *chunkFile](max(limit, 0)+1, nil) // the size is positive
+	return &fileCache{limit: limit, files: files}
 }
 
-// get returns the cached file of id, in use until release; where there is none,
-// it returns the mark to hand to add.
+// get returns the cached file of id, in use until release. On a miss it returns the mark to pass
+// to add.
 func (c *fileCache) get(id object.ChunkID) (*chunkFile, uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.byID[id]
-	if e == nil {
+	f, ok := c.files.Get(id)
+	if !ok {
 		return nil, c.evictions
 	}
-	c.order.MoveToFront(e)
-	f := e.Value.(*chunkFile)
 	f.users++
 	return f, 0
 }
 
-// add takes in a file that was opened after get gave mark. It is in use until release.
+// add caches a file that was opened after get returned mark. It is in use until release.
 func (c *fileCache) add(f *chunkFile, mark uint64) {
 	c.mu.Lock()
 	f.users++
 	var out *chunkFile
-	if c.limit > 0 && mark == c.evictions && c.byID[f.id] == nil {
+	if c.limit > 0 && mark == c.evictions && !c.files.Contains(f.id) {
 		f.cached = true
-		c.byID[f.id] = c.order.PushFront(f)
-		if c.order.Len() > c.limit {
-			out = c.remove(c.order.Back())
+		c.files.Add(f.id, f)
+		if c.files.Len() > c.limit {
+			_, oldest, _ := c.files.GetOldest()
+			out = c.remove(oldest)
 		}
 	}
 	c.mu.Unlock()
@@ -72,10 +73,9 @@ func (c *fileCache) add(f *chunkFile, mark uint64) {
 	}
 }
 
-// remove takes e out, and returns its file if the caller is to close it.
-func (c *fileCache) remove(e *list.Element) *chunkFile {
-	f := c.order.Remove(e).(*chunkFile)
-	delete(c.byID, f.id)
+// remove drops f from the cache, and returns it if the caller must close it.
+func (c *fileCache) remove(f *chunkFile) *chunkFile {
+	c.files.Remove(f.id)
 	f.cached = false
 	if f.users > 0 {
 		return nil
@@ -99,8 +99,8 @@ func (c *fileCache) evict(id object.ChunkID) {
 	c.mu.Lock()
 	c.evictions++
 	var out *chunkFile
-	if e := c.byID[id]; e != nil {
-		out = c.remove(e)
+	if f, ok := c.files.Peek(id); ok {
+		out = c.remove(f)
 	}
 	c.mu.Unlock()
 	if out != nil {
@@ -111,15 +111,15 @@ func (c *fileCache) evict(id object.ChunkID) {
 func (c *fileCache) len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.order.Len()
+	return c.files.Len()
 }
 
 func (c *fileCache) close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var errs []error
-	for c.order.Len() > 0 {
-		if f := c.remove(c.order.Front()); f != nil {
+	for _, f := range c.files.Values() {
+		if c.remove(f) != nil {
 			errs = append(errs, f.Close())
 		}
 	}

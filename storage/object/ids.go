@@ -89,6 +89,33 @@ func ParseUploadID(s string) (u UploadID, err error) {
 	return u, nil
 }
 
+// These ids are random and have the form of an UploadID. They are aliases, because released
+// signatures spell them UploadID.
+type (
+	// ClientID identifies the session of one client process. It owns the client's idempotency
+	// tokens, open-file references, locks and lease.
+	ClientID = UploadID
+	// IncarnationID identifies one run of a node's process.
+	IncarnationID = UploadID
+	// FenceID identifies the one attempt of a request that may still commit.
+	FenceID = UploadID
+	// TxID identifies one two-phase commit.
+	TxID = UploadID
+	// ClusterID identifies a cluster.
+	ClusterID = UploadID
+	// StoreID identifies a node's data directory.
+	StoreID = UploadID
+)
+
+// ParseClientID reads what ClientID.String wrote.
+func ParseClientID(s string) (ClientID, error) {
+	id, err := ParseUploadID(s)
+	if err != nil {
+		return id, Errorf(KindInvalid, "%q is not a session id (32 hexadecimal digits)", s)
+	}
+	return id, nil
+}
+
 // ContentID names what a file holds: its extents are kept under it. It is
 // unique and random; a replaced file gets a new one.
 type ContentID [16]byte

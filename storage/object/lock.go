@@ -24,7 +24,7 @@ const LastByte = math.MaxInt64
 type Lock struct {
 	Class LockClass `cbor:"1,keyasint"`
 	// Session and Owner are who: the client, and the kernel's lock owner at that client.
-	Session   UploadID `cbor:"2,keyasint"`
+	Session   ClientID `cbor:"2,keyasint"`
 	Owner     uint64   `cbor:"3,keyasint"`
 	Exclusive bool     `cbor:"4,keyasint,omitempty"`
 	First     int64    `cbor:"5,keyasint"` // byte, from 0
