@@ -11,7 +11,8 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// TestReference: rest-reference.md says for people what the document says that nodes serve. BUCKETDB_WRITE_DOCS=1 writes it anew.
+// TestReference checks that rest-reference.md matches the OpenAPI document that nodes serve.
+// BUCKETDB_WRITE_DOCS=1 regenerates it.
 func TestReference(t *testing.T) {
 	const path = "rest-reference.md"
 	doc, err := openapi3.NewLoader().LoadFromFile("../server/openapi.yaml")
@@ -25,13 +26,19 @@ func TestReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Errorf("docs/rest-reference.md is not what openapi.yaml says (%v). Write it anew: BUCKETDB_WRITE_DOCS=1 go test ./docs", err)
+		t.Errorf("docs/rest-reference.md does not match openapi.yaml (%v). Regenerate it: BUCKETDB_WRITE_DOCS=1 go test ./docs", err)
 	}
 }
 
 func reference(doc *openapi3.T) string {
 	var b strings.Builder
-	b.WriteString("# REST reference\n\nMade from the OpenAPI document that every node serves at `/openapi.json`. [REST](rest.md) is the guide.\n")
+	b.WriteString("# REST reference\n\nGenerated from the OpenAPI document that every node serves at " +
+		"`/openapi.json`. [REST](rest.md) is the guide.\n\n## Common parameters\n\n")
+	for _, name := range slices.Sorted(maps.Keys(doc.Components.Parameters)) {
+		if p := doc.Components.Parameters[name].Value; p.Description != "" {
+			listItem(&b, "`"+p.Name+"`", p.Description)
+		}
+	}
 	paths := doc.Paths.Map()
 	for _, tag := range doc.Tags {
 		fmt.Fprintf(&b, "\n## %s\n", tag.Description)
@@ -58,30 +65,54 @@ func reference(doc *openapi3.T) string {
 			listItem(&b, "`"+field+"` "+typeName(of), of.Value.Description)
 		}
 	}
+	return wrap(b.String())
+}
+
+// wrap breaks the lines of a page at maxColumns, and indents the continuations of list items.
+func wrap(page string) string {
+	var b strings.Builder
+	for line := range strings.Lines(page) {
+		indent := ""
+		if strings.HasPrefix(line, "* ") {
+			indent = "  "
+		}
+		for len(line) > maxColumns+1 {
+			cut := strings.LastIndex(line[:maxColumns+1], " ")
+			if cut <= len(indent) {
+				break
+			}
+			b.WriteString(line[:cut] + "\n")
+			line = indent + line[cut+1:]
+		}
+		b.WriteString(line)
+	}
 	return b.String()
 }
 
-// operationText tells of an operation what it does, takes and answers.
+// operationText describes an operation, its parameters and its responses. Common parameters and
+// those without a description are only named.
 func operationText(op *openapi3.Operation) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s.\n\n", op.Summary)
-	if op.Description != "" {
-		fmt.Fprintf(&b, "%s\n\n", strings.TrimSpace(op.Description))
-	}
+	description := strings.Join(strings.Fields(op.Description), " ")
+	fmt.Fprintf(&b, "%s\n\n", strings.TrimSpace(op.Summary+". "+description))
+	names := map[string][]string{}
 	for _, p := range op.Parameters {
-		kind := ""
-		if p.Value.In == "header" {
-			kind = " (header)"
+		if name := "`" + p.Value.Name + "`"; p.Ref != "" || p.Value.Description == "" {
+			names[p.Value.In] = append(names[p.Value.In], name)
+		} else {
+			listItem(&b, p.Value.In+" "+name, p.Value.Description)
 		}
-		listItem(&b, "`"+p.Value.Name+"`"+kind, p.Value.Description)
+	}
+	for _, in := range slices.Sorted(maps.Keys(names)) {
+		listItem(&b, in, strings.Join(names[in], ", "))
 	}
 	if op.RequestBody != nil {
 		listItem(&b, "body", bodyTypes(op.RequestBody.Value.Content))
 	}
-	answers := op.Responses.Map()
-	for _, status := range slices.Sorted(maps.Keys(answers)) {
-		if status != "default" { // a Problem
-			listItem(&b, status, strings.TrimSuffix(*answers[status].Value.Description+": "+bodyTypes(answers[status].Value.Content), ": "))
+	responses := op.Responses.Map()
+	for _, status := range slices.Sorted(maps.Keys(responses)) {
+		if r := responses[status].Value; status != "default" { // the default is a Problem
+			listItem(&b, status, strings.TrimSuffix(*r.Description+": "+bodyTypes(r.Content), ": "))
 		}
 	}
 	return b.String()

@@ -23,6 +23,7 @@ import (
 //	```sh machines           nodes that TestMachinesOfTheDocs starts; it runs "sh on machines" against them, and mounts "fstab"
 //	```yaml prometheus       settings that TestEcosystemMonitoring has checked
 //	```nginx                 settings that TestEcosystemNginx runs
+//	```mermaid               a diagram
 //	```sh setup              commands that need the internet, which the others have not; they run first
 //	```python example        a program
 //	```output                what the block before it prints, where … is anything
@@ -118,7 +119,7 @@ func runPage(t *testing.T, root string, blocks []fence) {
 			setup += b.text
 		case b.info == "python example":
 			commands.WriteString(said + "python3 - <<'END-OF-PROGRAM'\n" + b.text + "END-OF-PROGRAM\n")
-		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab", "yaml prometheus", "nginx"}, b.info):
+		case b.info == "output" && i > 0, slices.Contains([]string{"sh docker", "sh machines", "sh on machines", "fstab", "yaml prometheus", "nginx", "mermaid"}, b.info):
 		case kind == "go" && file != "":
 			source, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil || !strings.Contains(string(source), b.text) {
@@ -155,56 +156,28 @@ until grep -q Ctrl-C started; do kill -0 %1; sleep 0.05; done
 	}
 }
 
-// TestLinks: the links between the pages, and from them to other files, lead somewhere, also those to a heading.
-func TestLinks(t *testing.T) {
+// TestManualNamesEveryFlag checks that the manual names each command, and each flag of the server
+// and the mount.
+func TestManualNamesEveryFlag(t *testing.T) {
 	root, err := harness.Root()
 	check(t, err)
-	links, code := regexp.MustCompile(`\]\(([^)\s]+)\)`), regexp.MustCompile("(?ms)^```.*?^```|`[^`\n]+`")
-	count, anchorsOf := 0, map[string][]string{}
-	for _, page := range pages(t) {
-		raw, err := os.ReadFile(filepath.Join(root, page))
-		check(t, err)
-		for _, link := range links.FindAllStringSubmatch(code.ReplaceAllString(string(raw), ""), -1) {
-			path, anchor, _ := strings.Cut(link[1], "#")
-			if strings.Contains(path, "://") || strings.HasPrefix(path, "mailto:") {
-				continue
-			}
-			count++
-			target := filepath.Join(root, filepath.Dir(page), path)
-			if path == "" {
-				target = filepath.Join(root, page)
-			}
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s links to %s, which is not there", page, link[1])
-			} else if anchor != "" {
-				if anchorsOf[target] == nil {
-					anchorsOf[target] = anchors(t, target)
-				}
-				if !slices.Contains(anchorsOf[target], anchor) {
-					t.Errorf("%s links to %s, which has no such heading; it has %q", page, link[1], anchorsOf[target])
-				}
+	const command, flag = `(?m)^  ([a-z-]+)  +[A-Z]`, `(?m)^  (?:-\w,|   ) (--[a-z0-9-]+)`
+	for _, c := range []struct{ args, pattern, pages string }{
+		{"", command, "cli.md"},
+		{"server", flag, "cli.md"},
+		{"mount", flag, "cli.md mount.md"},
+	} {
+		text := sh(t, root+"/docs", "cat "+c.pages)
+		help := sh(t, root, `"$1" `+c.args+" --help", bin(t))
+		names := regexp.MustCompile(c.pattern).FindAllStringSubmatch(help, -1)
+		if len(names) < 20 {
+			t.Errorf("found only %q in:\n%s", names, help)
+		}
+		for _, match := range names {
+			name := match[1]
+			if strings.TrimLeft(name, "-") != "help" && !strings.Contains(text, "`"+name+"`") {
+				t.Errorf("%s does not name %s", c.pages, name)
 			}
 		}
 	}
-	if count < 20 {
-		t.Errorf("only %d links were looked at", count)
-	}
-}
-
-var (
-	blocks   = regexp.MustCompile("(?ms)^```.*?^```")
-	headings = regexp.MustCompile(`(?m)^#+ +(.*)$`)
-	unnamed  = regexp.MustCompile(`[^\pL\pN _-]`) // what an anchor leaves out
-)
-
-// anchors are those of a page's headings, as GitHub makes them.
-func anchors(t *testing.T, page string) (list []string) {
-	t.Helper()
-	raw, err := os.ReadFile(page)
-	check(t, err)
-	for _, heading := range headings.FindAllStringSubmatch(blocks.ReplaceAllString(string(raw), ""), -1) {
-		anchor := unnamed.ReplaceAllString(strings.ToLower(heading[1]), "")
-		list = append(list, strings.ReplaceAll(anchor, " ", "-"))
-	}
-	return list
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Raft's timing, as measured in RAFT.md.
+// Raft's timing; docs/design.md, "Raft", has the reasons.
 const (
 	heartbeatTimeout = time.Second
 	commitTimeout    = 500 * time.Millisecond

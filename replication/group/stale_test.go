@@ -55,7 +55,7 @@ func (d *reader) verify(ctx context.Context, acked *atomic.Uint64) {
 	}
 }
 
-// TestNoStaleRead is the experiment of RAFT.md: a leader is cut off in the middle of
+// TestNoStaleRead checks the sent-after rule: a leader is cut off in the middle of
 // everything, so that acknowledgements of it are on their way; another is elected
 // and commits; the first goes on. It must not answer from the past, not even when
 // the old acknowledgements arrive.

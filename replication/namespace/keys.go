@@ -8,7 +8,7 @@ import (
 )
 
 // Keys, relative to the partition; all integers big-endian, so that byte order
-// is numeric order. DESIGN.md beside package replication lists what stands
+// is numeric order. DESIGN.md lists what stands
 // under each.
 const (
 	keyDentry  = 'd' // directory(8) fragment(2) stored name → dentryRec

@@ -72,7 +72,7 @@ func durableSum(db *DB) (sum uint64) {
 	return sum
 }
 
-// TestUncleanExit is RAFT.md's experiment: a process dies without Close, and
+// TestUncleanExit checks the crash recovery of DESIGN.md: a process dies without Close, and
 // the database opens with exactly the prefix that its tables hold.
 func TestUncleanExit(t *testing.T) {
 	dir := t.TempDir()
