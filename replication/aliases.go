@@ -2,111 +2,135 @@ package replication
 
 import (
 	"context"
-	"slices"
-	"strings"
+	"io"
+	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/escape"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/check"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/events"
+	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
 )
 
-// Keys can make entries that no path can name: "", ".", "..", names of more than 255 bytes, and a file
-// beside a directory of the same name. A mount sees each under an alias, which the operations by
-// directory and name resolve unless an entry has that very name.
+// The types of a node's API are defined, and documented, by the subsystems that use them.
+type (
+	Token         = types.Token
+	Conditions    = types.Conditions
+	PutOptions    = types.PutOptions
+	Object        = types.Object
+	Bucket        = types.Bucket
+	ListOptions   = types.ListOptions
+	ListPage      = types.ListPage
+	NewNode       = types.NewNode
+	SetAttr       = types.SetAttr
+	Access        = types.Access
+	WriteOptions  = types.WriteOptions
+	RenameFlags   = types.RenameFlags
+	Part          = types.Part
+	PartOptions   = types.PartOptions
+	Upload        = types.Upload
+	Usage         = types.Usage
+	ChunkStatus   = types.ChunkStatus
+	Encryption    = types.Encryption
+	CopyOptions   = types.CopyOptions
+	Quota         = types.Quota
+	BucketOptions = types.BucketOptions
+	Retention     = types.Retention
+	Webhook       = types.Webhook
 
-// MountEntries is ReadDir with an alias for each entry that no path can name.
-func (n *Node) MountEntries(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
-	entries, next, err := n.readPage(ctx, dir, cursor, limit, plus, false)
-	if err != nil {
-		return nil, "", err
-	}
-	dirs := map[string]bool{}
-	for _, e := range entries {
-		if e.Type == object.TypeDirectory {
-			dirs[e.Name] = true
-		}
-	}
-	for i, e := range entries {
-		isDir := e.Type == object.TypeDirectory
-		shadowed := !isDir && dirs[e.Name]
-		if !isDir && next != "" && next < e.Name+"/" { // the directory would be on a later page
-			sub, err := n.subdir(ctx, dir, e.Name)
-			if err != nil {
-				return nil, "", err
-			}
-			shadowed = sub != 0
-		}
-		if shadowed || checkName(e.Name) != nil {
-			entries[i].Name = escape.Alias(e.Name, isDir)
-		}
-	}
-	return slices.DeleteFunc(entries, func(e object.DirEntry) bool { return plus && e.Attr == nil }), next, nil
+	Event        = events.Event
+	EventKind    = events.Kind
+	Subscription = events.Subscription
+
+	LockStatus = locks.Status
+	LockAnswer = locks.Answer
+
+	NodeStatus      = admin.NodeStatus
+	Settings        = admin.Settings
+	Overview        = admin.Overview
+	PlacedPartition = admin.PlacedPartition
+	ReplicaStatus   = admin.ReplicaStatus
+	GroupsOfWidth   = admin.GroupsOfWidth
+	Progress        = admin.Progress
+
+	ProblemKind = check.ProblemKind
+	Problem     = check.Problem
+	CheckReport = check.Report
+
+	BucketUsage    = quota.BucketUsage
+	ReserveOptions = quota.ReserveOptions
+	Reservation    = quota.Reservation
+
+	Reader = content.Reader
+
+	Rewriting = buckets.Rewriting
+
+	Version        = history.Version
+	VersionOptions = history.VersionOptions
+	VersionPage    = history.VersionPage
+
+	WebhookStatus = outbox.Status
+)
+
+// So are its constants.
+const (
+	DefaultListLimit = types.DefaultListLimit
+	MaxListLimit     = types.MaxListLimit
+
+	EventEntry = events.KindEntry
+	EventInode = events.KindInode
+	EventGap   = events.KindGap
+
+	ProblemMissing    = check.ProblemMissing
+	ProblemReferences = check.ProblemReferences
+	ProblemNames      = check.ProblemNames
+	ProblemStray      = check.ProblemStray
+	ProblemUnchecked  = check.ProblemUnchecked
+	ProblemLocks      = check.ProblemLocks
+	ProblemUsage      = check.ProblemUsage
+	MaxProblems       = check.MaxProblems
+
+	DefaultCompression = content.DefaultCompression
+
+	DefaultKeepLead = admin.DefaultKeepLead
+	MaxKeepLead     = admin.MaxKeepLead
+	MaxZone         = admin.MaxZone
+	MaxWeight       = admin.MaxWeight
+
+	MaxLockWait = locks.MaxWait
+
+	NullVersion = versions.NullVersion
+)
+
+// ProblemKinds returns all kinds of problems, in their order.
+func ProblemKinds() []ProblemKind { return check.ProblemKinds() }
+
+// Unsummed wraps a body whose SHA-256 the node need not compute. At the body's end, sum returns the
+// one that the caller knows by then, or nil. It is not for parts of a multipart upload.
+func Unsummed(r io.Reader, sum func() []byte) io.Reader { return content.Unsummed(r, sum) }
+
+// VersionTime returns when a version was created, or zero for NullVersion.
+func VersionTime(id string) time.Time { return versions.VersionTime(id) }
+
+// Inspect reports what a stopped node has of its cluster, for a recovery. Like Recover and
+// Recovering, it uses only MetadataPath, FS and Logger of cfg.
+func Inspect(ctx context.Context, cfg Config) (*recovery.Report, error) {
+	return datadir.Inspect(ctx, cfg.dir())
 }
 
-// aliased is the entry that a name is the alias of, or nil.
-func (n *Node) aliased(ctx context.Context, dir object.InodeID, alias string) (*namespace.Entry, error) {
-	stem, partial, ok := escape.AliasStem(alias)
-	if !ok {
-		return nil, nil
-	}
-	if file, sub, err := n.entry(ctx, dir, alias); err != nil || file != nil || sub != nil {
-		return nil, err
-	}
-	name, err := stem, error(nil)
-	if partial {
-		if name, err = n.completeStem(ctx, dir, stem, alias); err != nil {
-			return nil, err
-		}
-	}
-	file, sub, err := n.entry(ctx, dir, name)
-	switch {
-	case alias == escape.Alias(name, false):
-		return file, err
-	case alias == escape.Alias(name, true) && checkName(name) != nil: // a kernel allows a directory one name
-		return sub, err
-	}
-	return nil, err
+// Recover carries out a recovery plan on a stopped node. After an error or a crash, call it again
+// with the same plan until it succeeds; the node does not start meanwhile.
+func Recover(ctx context.Context, cfg Config, plan *recovery.Plan) error {
+	return datadir.Recover(ctx, cfg.dir(), plan)
 }
 
-// completeStem finds the name that begins with stem and has an alias. It returns stem if there is none.
-func (n *Node) completeStem(ctx context.Context, dir object.InodeID, stem, alias string) (string, error) {
-	for from := stem; ; {
-		_, entries, stored, err := n.readDir(ctx, nil, dir, from, DefaultListLimit, false, false)
-		for _, e := range entries {
-			if !strings.HasPrefix(e.Name, stem) {
-				return stem, nil
-			}
-			if escape.Alias(e.Name, e.Type == object.TypeDirectory) == alias {
-				return e.Name, nil
-			}
-		}
-		if err != nil || len(entries) < DefaultListLimit {
-			return stem, err
-		}
-		from = stored[len(stored)-1] + "\x00"
-	}
-}
-
-// ownName is the name that an alias stands for, or name itself if it is none.
-func (n *Node) ownName(ctx context.Context, dir object.InodeID, name string) (string, error) {
-	e, err := n.aliased(ctx, dir, name)
-	if e != nil {
-		name = e.Name
-	}
-	return name, err
-}
-
-// mountEntry is entry for a name that may be an alias. It also returns the entry's own name.
-func (n *Node) mountEntry(ctx context.Context, dir object.InodeID, name string) (own string, file, sub *namespace.Entry, err error) {
-	e, err := n.aliased(ctx, dir, name)
-	switch {
-	case err != nil:
-		return "", nil, nil, err
-	case e == nil:
-		file, sub, err = n.entry(ctx, dir, name)
-		return name, file, sub, err
-	case e.Type == object.TypeDirectory:
-		return e.Name, nil, e, nil
-	}
-	return e.Name, e, nil, nil
-}
+// Recovering returns the plan that was begun on a stopped node and has not ended, or nil.
+func Recovering(cfg Config) (*recovery.Plan, error) { return datadir.Recovering(cfg.dir()) }

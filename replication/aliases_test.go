@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,7 +19,7 @@ func removeAll(t *testing.T, n *Node, dir object.InodeID) (contents []string) {
 		all, cursor = append(all, page...), next
 	}
 	for _, e := range all {
-		must(t, checkName(e.Name))
+		must(t, paths.CheckName(e.Name))
 		if i, err := n.Lookup(ctx, dir, e.Name); err != nil || i.ID != e.Inode {
 			t.Fatalf("%q leads to %+v, not to what was listed: %v", e.Name, i, err)
 		}

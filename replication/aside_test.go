@@ -10,15 +10,17 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // flipLog flips a bit in the middle of what each segment of a stopped node's log holds.
 func flipLog(t testing.TB, n *Node) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(n.logPath(), "*.wal"))
+	files, err := filepath.Glob(filepath.Join(n.dir.WALPath(), "*.wal"))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no log in %s: %v", n.logPath(), err)
+		t.Fatalf("no log in %s: %v", n.dir.WALPath(), err)
 	}
 	for _, name := range files {
 		b, err := os.ReadFile(name)
@@ -67,7 +69,7 @@ func TestDamagedLogIsReplaced(t *testing.T) {
 			t.Errorf("%s has %q", dir, got)
 		}
 	}
-	if kept, err := filepath.Glob(filepath.Join(victim.cfg.MetadataPath, asideName+"1", "*.wal")); err != nil || len(kept) == 0 {
+	if kept, err := filepath.Glob(filepath.Join(victim.cfg.MetadataPath, datadir.QuarantinePrefix+"1", "*.wal")); err != nil || len(kept) == 0 {
 		t.Errorf("the damaged log is not kept: %v", err)
 	}
 
@@ -87,8 +89,8 @@ func TestDamagedLogIsReplaced(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"1", "2"} {
-		if !strings.Contains(strings.Join(heard.all(), "\n"), "set aside here at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status) directory="+filepath.Join(cfg.MetadataPath, asideName+name)) {
-			t.Errorf("nothing reminds of %s%s: %q", asideName, name, heard.all())
+		if !strings.Contains(strings.Join(heard.all(), "\n"), "set aside here at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status) directory="+filepath.Join(cfg.MetadataPath, datadir.QuarantinePrefix+name)) {
+			t.Errorf("nothing reminds of %s%s: %q", datadir.QuarantinePrefix, name, heard.all())
 		}
 	}
 }
@@ -126,12 +128,12 @@ func TestDamagedLogOfOneNode(t *testing.T) {
 	flipLog(t, n)
 	for range 2 {
 		_, err := Open(t.Context(), cfg)
-		wantKind(t, err, object.KindCorrupt)
+		assert.Kind(t, err, object.KindCorrupt)
 		if !strings.Contains(err.Error(), "from a backup") {
 			t.Errorf("the error does not say what to do: %v", err)
 		}
 	}
-	if list, _ := filepath.Glob(filepath.Join(cfg.MetadataPath, asideName+"*")); len(list) > 0 {
+	if list, _ := filepath.Glob(filepath.Join(cfg.MetadataPath, datadir.QuarantinePrefix+"*")); len(list) > 0 {
 		t.Errorf("the log was moved to %v", list)
 	}
 }

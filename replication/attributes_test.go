@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -65,11 +66,11 @@ func TestAttributesAreBounded(t *testing.T) {
 	if _, err := n.SetAttr(ctx, o.Inode.ID, SetAttr{Meta: map[string]string{"a": half}}); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, n.SetXattr(ctx, o.Inode.ID, "user.b", []byte(half), false, false), object.KindNoSpace)
+	assert.Kind(t, n.SetXattr(ctx, o.Inode.ID, "user.b", []byte(half), false, false), object.KindNoSpace)
 	if err := n.SetXattr(ctx, o.Inode.ID, "user.b", []byte(half[:1000]), false, false); err != nil {
 		t.Fatal(err)
 	}
 	_, err = n.SetAttr(ctx, o.Inode.ID, SetAttr{Meta: map[string]string{"a": half, "c": half[:len(half)-1000]}})
-	wantKind(t, err, object.KindTooLarge)
+	assert.Kind(t, err, object.KindTooLarge)
 	checkAtRest(t, n)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/check"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -101,7 +102,7 @@ func TestDamageOfARealStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k := range problemKinds {
+	for _, k := range ProblemKinds() {
 		if k != ProblemUnchecked && k != ProblemLocks && !slices.ContainsFunc(want.Problems, func(p Problem) bool { return p.Kind == k }) {
 			t.Errorf("no problem of kind %s: %v", k, want.Problems)
 		}
@@ -111,8 +112,8 @@ func TestDamageOfARealStore(t *testing.T) {
 			t.Errorf("%s is not in %v", path, want.Problems)
 		}
 	}
-	for _, limits := range []checkLimits{small, {sums: 2, rows: 5}, {sums: 1 << 10, rows: 3}} {
-		got, err := n.checkWithin(t.Context(), limits)
+	for _, limits := range []check.Limits{smallCheck, {Sums: 2, Rows: 5}, {Sums: 1 << 10, Rows: 3}} {
+		got, err := n.checker.CheckWithin(t.Context(), limits)
 		if err != nil || !slices.Equal(got.Problems, want.Problems) {
 			t.Errorf("within %+v: %v\nfound  %v\nwanted %v", limits, err, got.Problems, want.Problems)
 		}
@@ -198,7 +199,7 @@ func TestCheckOfLocks(t *testing.T) {
 // checkLocks wants a problem with locks for each pattern, and no others.
 func checkLocks(t *testing.T, n *Node, want []string) {
 	t.Helper()
-	r, err := n.checkWithin(t.Context(), whole)
+	r, err := n.checker.CheckWithin(t.Context(), wholeCheck)
 	if err != nil {
 		t.Fatal(err)
 	}

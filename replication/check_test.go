@@ -5,7 +5,9 @@ import (
 	"math/rand"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/check"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -16,7 +18,7 @@ func checkWholeAtRest(t testing.TB, n *Node) *CheckReport {
 	var r *CheckReport
 	waitFor(t, "the store to come to rest", func() bool {
 		var err error
-		if r, err = n.checkWithin(t.Context(), whole); err != nil {
+		if r, err = n.checker.CheckWithin(t.Context(), wholeCheck); err != nil {
 			t.Fatal(err)
 		}
 		return r.Open == 0 && r.Garbage == 0
@@ -34,7 +36,7 @@ func checkAtRest(t testing.TB, n *Node) *CheckReport {
 	t.Helper()
 	r := checkWholeAtRest(t, n)
 	waitFor(t, "the store to come to rest", func() bool {
-		sliced, err := n.checkWithin(t.Context(), small)
+		sliced, err := n.checker.CheckWithin(t.Context(), smallCheck)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,17 +53,17 @@ func checkAtRest(t testing.TB, n *Node) *CheckReport {
 func settleAll(t testing.TB, n *Node) {
 	t.Helper()
 	waitFor(t, "open transactions to be settled", func() bool {
-		if err := n.sweep(0); err != nil {
+		if err := n.coord.SweepTransactions(0); err != nil {
 			t.Fatal(err)
 		}
-		r, err := n.checkWithin(t.Context(), whole)
+		r, err := n.checker.CheckWithin(t.Context(), wholeCheck)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r.Open == 0
 	})
 	// What the crashed coordinator staged is nobody's now.
-	if err := n.dropStaged(nobody); err != nil {
+	if err := n.gc.DropStaged(nobody); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -118,13 +120,12 @@ func TestRandomNamespaceKeepsInvariants(t *testing.T) {
 	checkAtRest(t, n)
 }
 
-// The names cross the wire.
-func TestProblemKindNamesAreStable(t *testing.T) {
-	t.Parallel()
-	if got := fmt.Sprint(ProblemKinds()); got != "[missing-data references names stray-data not-checked locks usage]" {
-		t.Error(got)
-	}
-}
-
 // nobody stages contents: they are all given up.
 func nobody() (map[object.UploadID]bool, error) { return nil, nil }
+
+var (
+	// wholeCheck has more memory than any test's store needs.
+	wholeCheck = check.Limits{Hold: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
+	// smallCheck has less, and compares every id in detail.
+	smallCheck = check.Limits{Sums: 16, Rows: 40, All: true}
+)

@@ -13,8 +13,8 @@ const testChunk = 64 << 10 // testConfig's
 // liveChunkBytes is the logical size of all chunks that have references.
 func liveChunkBytes(t *testing.T, n *Node) (sum int64) {
 	t.Helper()
-	for _, p := range n.parts {
-		v, err := p.here.Load().machine.Local()
+	for _, p := range n.coord.Partitions {
+		v, err := p.Local().Machine.Local()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestMostlyDeadChunksAreRewritten(t *testing.T) {
 				before, err := n.Resolve(t.Context(), bucket, key)
 				must(t, err)
 
-				cleanUntil(t, n, "dead bytes to be reported", func() bool { return n.cleaner.deadBytes.Load() > 0 })
+				cleanUntil(t, n, "dead bytes to be reported", func() bool { return n.rewriter.DeadBytes.Load() > 0 })
 				cleanUntil(t, n, "the chunks to be rewritten", func() bool { return liveChunkBytes(t, n) <= 2*used })
 				r, err := n.OpenObject(t.Context(), bucket, key)
 				must(t, err)
@@ -100,7 +100,7 @@ func TestMostlyDeadChunksAreRewritten(t *testing.T) {
 				r.Close()
 				must(t, n.Delete(t.Context(), bucket, key, Conditions{}))
 				checkWholeAtRest(t, n)
-				cleanUntil(t, n, "no dead bytes to be reported", func() bool { return n.cleaner.deadBytes.Load() == 0 })
+				cleanUntil(t, n, "no dead bytes to be reported", func() bool { return n.rewriter.DeadBytes.Load() == 0 })
 			})
 		}
 	}
@@ -109,7 +109,7 @@ func TestMostlyDeadChunksAreRewritten(t *testing.T) {
 func cleanUntil(t *testing.T, n *Node, what string, done func() bool) {
 	t.Helper()
 	waitFor(t, what, func() bool {
-		_, err := n.cleaner.round(t.Context())
+		_, err := n.rewriter.CleanOnce(t.Context())
 		must(t, err)
 		return done()
 	})
@@ -126,7 +126,7 @@ func TestChunkThatFilesShareIsNotRewritten(t *testing.T) {
 	}
 	must(t, n.Delete(ctx, "box", "source", Conditions{}))
 	checkWholeAtRest(t, n)
-	_, err := n.cleaner.round(ctx)
+	_, err := n.rewriter.CleanOnce(ctx)
 	must(t, err)
 	checkWholeAtRest(t, n)
 	if stored := liveChunkBytes(t, n); stored != testChunk {
@@ -148,7 +148,7 @@ func TestSmallPieceIsNotMovedIntoAFullMetadataDisk(t *testing.T) {
 
 	cfg.MetadataReserve = 1 << 50
 	n = openNode(t, cfg)
-	cleanUntil(t, n, "dead bytes to be reported", func() bool { return n.cleaner.deadBytes.Load() > 0 })
+	cleanUntil(t, n, "dead bytes to be reported", func() bool { return n.rewriter.DeadBytes.Load() > 0 })
 	checkWholeAtRest(t, n)
 	if stored := liveChunkBytes(t, n); stored != testChunk {
 		t.Errorf("%d bytes are in chunks, want the old chunk", stored)

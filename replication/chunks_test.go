@@ -13,6 +13,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -38,12 +41,12 @@ type trio struct {
 // newTrio opens a node of the configuration among the three.
 func newTrio(t *testing.T, cfg Config) *trio {
 	t.Helper()
-	secret, addrs, places := transport.NewSecret(), &sync.Map{}, &places{}
+	secret, addrs, places := transport.NewSecret(), &sync.Map{}, &chunks.Placement{}
 	l, err := placement.NewLayout([]placement.Node{{ID: "node1", Weight: 1}, {ID: "b", Weight: 1}, {ID: "c", Weight: 1}}, 3, 8, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	places.adopt(l)
+	places.Adopt(l)
 	wire := func(name string) *transport.Node {
 		w, err := transport.Open(transport.Options{Cluster: "test", Node: name, Secrets: []transport.Secret{secret}, Resolve: func(to string) (string, error) {
 			if a, ok := addrs.Load(to); ok {
@@ -67,7 +70,7 @@ func newTrio(t *testing.T, cfg Config) *trio {
 		return p
 	}
 	ours := wire("node1")
-	cfg.net = &chunkNet{places: places, client: ours.HTTPClient}
+	cfg.net = &chunks.Network{Places: places, Client: ours.HTTPClient}
 	tr := &trio{Node: openNode(t, cfg)}
 	t.Cleanup(func() { _ = ours.Close() })
 	listen("node1", ours, tr.copies)
@@ -75,7 +78,7 @@ func newTrio(t *testing.T, cfg Config) *trio {
 		h, w := &holder{}, wire(name)
 		var err error
 		if h.local, err = chunk.Open(chunk.Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, Logger: slog.New(slog.DiscardHandler)}); err == nil {
-			h.store, err = copies.New(copies.Options{Self: name, Local: h.local, Locate: places.locate, Client: w.HTTPClient, Live: tr.wanted})
+			h.store, err = copies.New(copies.Options{Self: name, Local: h.local, Locate: places.Locate, Client: w.HTTPClient, Live: tr.repair.IsReferenced})
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -102,13 +105,13 @@ func (tr *trio) refs(t *testing.T, ino object.InodeID) (list []copies.Chunk) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	err = r.extents(t.Context(), 0, r.inode.Size, func(e object.Extent) error {
-		return tr.inView(t.Context(), e.Chunk.Owner, func(v *namespace.View) error {
+	err = content.EachExtent(t.Context(), r, 0, r.Inode().Size, func(e object.Extent) error {
+		return tr.coord.InView(t.Context(), e.Chunk.Owner, func(v *namespace.View) error {
 			c, live, err := v.Chunk(e.Chunk)
 			if err == nil && (!live || !bytes.Equal(c.SHA256, e.SHA256[:]) || c.Length != e.ChunkLength || c.Scheme != e.Scheme) {
 				t.Fatalf("the owner knows %+v (live: %v) of %+v", c, live, e)
 			}
-			list = append(list, chunkOf(&e))
+			list = append(list, content.ChunkOf(&e))
 			return err
 		})
 	})
@@ -187,7 +190,7 @@ func TestThreeCopies(t *testing.T) {
 	tr.c.proxy.Die()
 	before := countChunks(t, tr.Node)
 	_, err := tr.Put(t.Context(), "box", "third", bytes.NewReader(body), PutOptions{Size: int64(len(body))})
-	wantKind(t, err, object.KindUnavailable)
+	assert.Kind(t, err, object.KindUnavailable)
 	if n := countChunks(t, tr.Node); n != before {
 		t.Fatalf("%d chunks, there were %d before the put that failed", n, before)
 	}
@@ -336,29 +339,6 @@ func TestAHungHolderLeavesMemory(t *testing.T) {
 		t.Fatal("not what was put")
 	}
 	tr.c.proxy.Resume()
-}
-
-func TestPlaces(t *testing.T) {
-	t.Parallel()
-	p := &places{}
-	layout := func(epoch uint64, id placement.NodeID) *placement.Layout {
-		l, err := placement.NewLayout([]placement.Node{{ID: id, Weight: 1}}, 3, 4, epoch)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return l
-	}
-	_, err := p.locate(object.ChunkID{}, copies.Copies(3))
-	wantKind(t, err, object.KindUnavailable)
-	for _, l := range []*placement.Layout{layout(4, "a"), layout(6, "b"), layout(5, "c")} {
-		p.adopt(l)
-	}
-	site, err := p.locate(object.ChunkID{}, copies.Copies(3))
-	if err != nil || site.Since != 6 || site.Shard("b") < 0 || site.Shard("c") >= 0 {
-		t.Fatal("the newest layout is not in force", site, err)
-	}
-	_, err = p.locate(object.ChunkID{}, copies.Scheme{Data: 4, Parity: 2})
-	wantKind(t, err, object.KindUnavailable)
 }
 
 // TestCheckAtEveryHolder: a check looks for each chunk at every node that is to hold it,

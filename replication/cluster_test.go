@@ -11,6 +11,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -34,7 +38,7 @@ func TestClusterOfOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		me := state.Node(control.NodeID(n.cfg.NodeID))
-		if me == nil || me.State() != control.NodeUp || me.API != api || me.Incarnation != control.Incarnation(n.incarnation) {
+		if me == nil || me.State() != control.NodeUp || me.API != api || me.Incarnation != control.Incarnation(n.cluster.Incarnation) {
 			t.Fatalf("%+v", me)
 		}
 		if before != nil && (state.Cluster != before.Cluster || state.Epoch < before.Epoch || me.Store != before.Nodes[0].Store) {
@@ -66,13 +70,13 @@ func TestOtherClustersLayout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := n.store
+	l := n.dir.Identity
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, cluster := range []string{newUploadID().String(), "no id"} {
+	for _, cluster := range []string{types.RandomID().String(), "no id"} {
 		l.Cluster = cluster
-		if err := writeLayout(vfs.OS(), cfg.MetadataPath, &l); err != nil {
+		if err := datadir.WriteIdentity(vfs.OS(), cfg.MetadataPath, &l); err != nil {
 			t.Fatal(err)
 		}
 		n, err := Open(t.Context(), cfg)
@@ -111,7 +115,7 @@ func TestRecordsAreGone(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	_, err = Open(ctx, cfg)
-	if wantKind(t, err, object.KindCorrupt); !strings.Contains(err.Error(), steward.IdentityName) {
+	if assert.Kind(t, err, object.KindCorrupt); !strings.Contains(err.Error(), steward.IdentityName) {
 		t.Errorf("no way out is named: %v", err)
 	}
 	remove(steward.IdentityName)
@@ -125,9 +129,9 @@ func TestRecordsAreGone(t *testing.T) {
 func TestControlGroupFailsWhileOpening(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
-	cfg.opened = func(r *replica) {
-		if r.group.ID() == object.Control {
-			r.group.Fail(errors.New("its state cannot be stored (test)"))
+	cfg.opened = func(r *coord.Replica) {
+		if r.Group.ID() == object.Control {
+			r.Group.Fail(errors.New("its state cannot be stored (test)"))
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -136,7 +140,7 @@ func TestControlGroupFailsWhileOpening(t *testing.T) {
 	if err == nil {
 		_ = n.Close()
 	}
-	if wantKind(t, err, object.KindUnavailable); ctx.Err() != nil || !strings.Contains(err.Error(), "(test)") {
+	if assert.Kind(t, err, object.KindUnavailable); ctx.Err() != nil || !strings.Contains(err.Error(), "(test)") {
 		t.Errorf("%v", err)
 	}
 }
@@ -159,7 +163,7 @@ func TestFoundedStoreDoesNotJoin(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	_, err = Open(ctx, cfg)
-	wantKind(t, err, object.KindExists)
+	assert.Kind(t, err, object.KindExists)
 }
 
 // TestJoinerWithOtherPartitions: it is refused before anything is recorded, and told what
@@ -177,7 +181,7 @@ func TestJoinerWithOtherPartitions(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	_, err := Open(ctx, joiner(cfg.Partitions+1))
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 	if want := fmt.Sprintf("-partitions %d", cfg.Partitions); !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "empty directories") {
 		t.Errorf("%v: it does not say %q on empty directories", err, want)
 	}
@@ -199,9 +203,9 @@ func TestStartBesideAJoiningReplica(t *testing.T) {
 	nodes := members(t, 2, func(_ int, cfg *Config) { cfg.ReplicationFactor = 1 })
 	inForce(t, nodes[0], 2, 1)
 	n := nodes[1]
-	var p *partition
-	for _, q := range n.parts {
-		if q.here.Load() == nil {
+	var p *coord.Partition
+	for _, q := range n.coord.Partitions {
+		if q.Local() == nil {
 			p = q
 		}
 	}
@@ -209,17 +213,17 @@ func TestStartBesideAJoiningReplica(t *testing.T) {
 		t.Fatal("every partition has a replica at n2")
 	}
 	name := control.ReplicaID{Node: "n2", Generation: 1000}
-	if _, err := (host{n}).Open(t.Context(), p.id, name, steward.Join); err != nil {
+	if _, err := n.host.Open(t.Context(), p.ID, name, steward.Join); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := (host{n}).Close(p.id, name); err != nil {
+		if err := n.host.Close(p.ID, name); err != nil {
 			t.Error(err)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	if err := n.settleIn(ctx); err != nil {
+	if err := n.awaitState(ctx); err != nil {
 		t.Errorf("the start waits: %v", err)
 	}
 }

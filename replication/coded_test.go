@@ -14,6 +14,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -66,7 +68,7 @@ func TestFourPlusTwo(t *testing.T) {
 	coded := mustScheme(t, "rs:4+2")
 	for _, text := range []string{"rs:5+2", "replicated:7"} {
 		_, err := nodes[3].MakeBucket(ctx, "big", BucketOptions{Scheme: mustScheme(t, text)})
-		wantKind(t, err, object.KindInvalid)
+		assert.Kind(t, err, object.KindInvalid)
 		if m := err.Error(); !strings.Contains(m, "7 nodes") || !strings.Contains(m, "the cluster has 6") {
 			t.Fatal(m)
 		}
@@ -76,15 +78,15 @@ func TestFourPlusTwo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	short := spreadOut(s, mustScheme(t, "rs:2+1")) != nil
+	short := buckets.SpreadOut(s, mustScheme(t, "rs:2+1")) != nil
 	_, err = nodes[3].MakeBucket(ctx, "narrow", BucketOptions{Scheme: mustScheme(t, "rs:2+1")})
 	switch {
 	case short && err == nil: // the groups must have got their holders in between
 		s, err = nodes[0].Control(ctx)
 		must(t, err)
-		must(t, spreadOut(s, mustScheme(t, "rs:2+1")))
+		must(t, buckets.SpreadOut(s, mustScheme(t, "rs:2+1")))
 	case short:
-		wantKind(t, err, object.KindUnavailable)
+		assert.Kind(t, err, object.KindUnavailable)
 	case err != nil:
 		t.Fatal(err)
 	}
@@ -117,7 +119,7 @@ func TestFourPlusTwo(t *testing.T) {
 		o := overhead()
 		for _, n := range nodes {
 			if o > 1.53 { // a put was tried again: what the first try left goes with the next audit
-				if err := n.audit(ctx); err != nil {
+				if err := n.orphans.AuditOnce(ctx); err != nil {
 					t.Log(err)
 				}
 			}
@@ -173,7 +175,7 @@ func TestFourPlusTwo(t *testing.T) {
 		// Five shards are needed for a write, and four nodes are left.
 		b := body(0)
 		_, err := left[0].Put(ctx, "box", "more", bytes.NewReader(b), PutOptions{Size: int64(len(b))})
-		wantKind(t, err, object.KindUnavailable)
+		assert.Kind(t, err, object.KindUnavailable)
 		if round == len(pairs)-1 {
 			break
 		}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -61,11 +63,11 @@ func (c *crew) settle() {
 	c.t.Helper()
 	eventually(c.t, "open transactions to be settled", func() error {
 		for _, n := range c.up() {
-			if err := n.sweep(0); err != nil {
+			if err := n.coord.SweepTransactions(0); err != nil {
 				return err
 			}
 		}
-		r, err := c.up()[0].checkWithin(c.t.Context(), whole)
+		r, err := c.up()[0].checker.CheckWithin(c.t.Context(), wholeCheck)
 		if err == nil && r.Open > 0 {
 			err = fmt.Errorf("%d are open", r.Open)
 		}
@@ -77,7 +79,7 @@ func (c *crew) settle() {
 func (c *crew) check() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		if err := n.dropStaged(n.incarnations); err != nil {
+		if err := n.gc.DropStaged(n.gc.Incarnations); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -96,13 +98,13 @@ func (c *crew) handTo(id object.PartitionID, to *Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var why error
-	for attempt := 0; to.parts[id].led() == nil; attempt++ {
+	for attempt := 0; to.coord.Partitions[id].Led() == nil; attempt++ {
 		for _, n := range c.up() {
-			if r := n.parts[id].led(); r != nil && n != to {
-				why = r.group.TransferLeadership(ctx, to.parts[id].here.Load().id.String())
+			if r := n.coord.Partitions[id].Led(); r != nil && n != to {
+				why = r.Group.TransferLeadership(ctx, to.coord.Partitions[id].Local().ID.String())
 			}
 		}
-		if err := pause(ctx, attempt); err != nil {
+		if err := background.Backoff(ctx, attempt); err != nil {
 			return errors.Join(err, why)
 		}
 	}
@@ -124,7 +126,7 @@ func (c *crew) outcome(op crashOp, tr crashTree, tok Token, answer error) {
 		}
 		happened = was
 	}
-	if answer != nil && !uncertain(answer) {
+	if answer != nil && !types.IsIndeterminate(answer) {
 		return // the client would not send it again
 	}
 	tok.Retry = true
@@ -137,7 +139,7 @@ func (c *crew) outcome(op crashOp, tr crashTree, tok Token, answer error) {
 	}
 }
 
-func newToken() Token { return Token{Session: newUploadID(), Seq: 1} }
+func newToken() Token { return Token{Session: types.RandomID(), Seq: 1} }
 
 // TestCoordinatorVanishesAtEveryStep: the coordinator of each two-partition operation
 // vanishes before each of its steps and is closed. The two others settle what it left;
@@ -188,10 +190,10 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 		a := &list[i]
 		var count atomic.Int32
 		step := vanishing(&count, crashAt)
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		a.answer = a.op.do(WithToken(c.t.Context(), a.tok), n, a.tr)
 		undriven(c.t, n)
-		n.step.Store(nil)
+		n.coord.Hooks.BeforePropose.Store(nil)
 		switch crashed := count.Load() >= int32(crashAt); {
 		case crashed:
 			longer = append(longer, a.op)
@@ -203,7 +205,7 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 		}
 	}
 	gone := func(object.PartitionID) error { return errCrash }
-	n.step.Store(&gone) // what it would do in the background
+	n.coord.Hooks.BeforePropose.Store(&gone) // what it would do in the background
 	if err := n.Close(); err != nil {
 		c.t.Fatal(err)
 	}
@@ -282,12 +284,12 @@ func (c *crew) lead(op crashOp, closeAt, turn int) bool {
 		}
 		return nil
 	}
-	n.step.Store(&step)
+	n.coord.Hooks.BeforePropose.Store(&step)
 	tok := newToken()
 	began := time.Now()
 	answer := op.do(WithToken(c.t.Context(), tok), n, tr)
 	undriven(c.t, n)
-	n.step.Store(nil)
+	n.coord.Hooks.BeforePropose.Store(nil)
 	closing.Wait()
 	if failed != nil {
 		c.t.Fatal(failed)

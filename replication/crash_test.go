@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -193,7 +195,7 @@ func (op *crashOp) outcome(ctx context.Context, n *Node, tr crashTree, answer er
 		return false, fmt.Errorf("%s came about in part: %q, which was %q and should be %q", op.name, got, op.before, op.after)
 	case answer == nil && got != op.after:
 		return false, fmt.Errorf("%s succeeded and did not happen: %q", op.name, got)
-	case answer != nil && !uncertain(answer) && got != op.before:
+	case answer != nil && !types.IsIndeterminate(answer) && got != op.before:
 		return true, fmt.Errorf("%s happened (%q) and answered: %w", op.name, got, answer)
 	}
 	return got == op.after, nil
@@ -232,7 +234,9 @@ func vanishing(count *atomic.Int32, crashAt int) func(object.PartitionID) error 
 // undriven waits until the node drives no transaction.
 func undriven(t testing.TB, n *Node) {
 	t.Helper()
-	waitFor(t, "driven transactions", func() bool { n.live.mu.Lock(); defer n.live.mu.Unlock(); return len(n.live.done) == 0 })
+	waitFor(t, "driven transactions", func() bool {
+		return coord.ActiveTransactions(n.coord) == 0
+	})
 }
 
 // crashOnce runs op with a crash before its crashAt-th entry; false: it has fewer.
@@ -245,10 +249,10 @@ func crashOnce(t *testing.T, op crashOp, crashAt int) bool {
 
 	var count atomic.Int32
 	step := vanishing(&count, crashAt)
-	n.step.Store(&step)
+	n.coord.Hooks.BeforePropose.Store(&step)
 	err := op.do(ctx, n, tr)
 	undriven(t, n)
-	n.step.Store(nil)
+	n.coord.Hooks.BeforePropose.Store(nil)
 	if count.Load() < int32(crashAt) {
 		if err != nil {
 			t.Fatalf("without a crash: %v", err)

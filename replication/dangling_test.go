@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,7 +24,7 @@ func dangle(t *testing.T, n *Node, a, b object.InodeID, names ...string) {
 			t.Fatal(err)
 		}
 		lower := &namespace.Decide{Tx: namespace.TxID{First: a.Partition(), Seq: 1<<60 + uint64(f.ID)%1e6 + uint64(i)}, Lower: &namespace.Lower{Inode: f.ID}}
-		r, err := n.propose(ctx, b.Partition(), &namespace.Command{Decide: lower})
+		r, err := n.coord.Propose(ctx, b.Partition(), &namespace.Command{Decide: lower})
 		if err = errors.Join(err, r.Err()); err != nil {
 			t.Fatal(err)
 		}
@@ -162,12 +163,12 @@ func TestNameOfAGoneDirectoryCanBeDropped(t *testing.T) {
 			name := fmt.Sprint(name, i)
 			d := mkdirs(t, n, "a", name)
 			// Its inode goes, as rmdir makes it go, and the name stays.
-			r, err := n.propose(ctx, d.Partition(), &namespace.Command{Prepare: &namespace.Prepare{Decider: d.Partition(),
+			r, err := n.coord.Propose(ctx, d.Partition(), &namespace.Command{Prepare: &namespace.Prepare{Decider: d.Partition(),
 				Halves: []namespace.Half{{Dead: &namespace.Dead{Dir: d}}}}})
 			if err = errors.Join(err, r.Err()); err != nil {
 				t.Fatal(err)
 			}
-			r, err = n.propose(ctx, d.Partition(), &namespace.Command{Finish: &namespace.Finish{Tx: r.Tx, Committed: true}})
+			r, err = n.coord.Propose(ctx, d.Partition(), &namespace.Command{Finish: &namespace.Finish{Tx: r.Tx, Committed: true}})
 			if err = errors.Join(err, r.Err()); err != nil {
 				t.Fatal(err)
 			}
@@ -183,5 +184,5 @@ func TestNameOfAGoneDirectoryCanBeDropped(t *testing.T) {
 	if err != nil || parent.Nlink != 2 {
 		t.Errorf("the parent has %d links, %v", parent.Nlink, err)
 	}
-	wantKind(t, n.Rmdir(ctx, a, "never"), object.KindNotFound)
+	assert.Kind(t, n.Rmdir(ctx, a, "never"), object.KindNotFound)
 }

@@ -11,6 +11,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -44,7 +48,7 @@ func scribble(t *testing.T, n *Node, rng *rand.Rand, ino object.InodeID, model [
 			for i := 0; i < len(p); i += 3 {
 				sp.Extents = append(sp.Extents, object.Extent{Offset: int64(i), Length: 3, Data: p[i : i+3]})
 			}
-			_, err := n.do(t.Context(), ino.Partition(), splice(&object.Inode{ID: ino}, sp))
+			_, err := n.coord.Apply(t.Context(), ino.Partition(), splice(&object.Inode{ID: ino}, sp))
 			must(t, err)
 			model, off = over(model, off, p), off+len(p)+rng.Intn(3)
 		}
@@ -84,7 +88,7 @@ func TestPublishAgainstAModel(t *testing.T) {
 		reader.Close()
 		wantUsage(t, n, "box", empty.Plus(BucketUsage{Bytes: bytesOfExtents(t, n, f.ID), Inodes: 1}))
 		_, err = n.Publish(ctx, f.ID, d.ID, 0, a)
-		wantKind(t, err, object.KindStale)
+		assert.Kind(t, err, object.KindStale)
 		must(t, n.Unlink(ctx, dir, "f"))
 	}
 	noChunksLeft(t, n)
@@ -94,14 +98,14 @@ func bytesOfExtents(t *testing.T, n *Node, ino object.InodeID) (sum int64) {
 	r, err := n.OpenInode(t.Context(), ino)
 	must(t, err)
 	defer r.Close()
-	must(t, r.extents(t.Context(), 0, r.inode.Size, func(e object.Extent) error { sum += e.Length; return nil }))
+	must(t, content.EachExtent(t.Context(), r, 0, r.Inode().Size, func(e object.Extent) error { sum += e.Length; return nil }))
 	return sum
 }
 
 func noChunksLeft(t *testing.T, n *Node) {
 	t.Helper()
 	eventually(t, "no chunk to be left", func() error {
-		if left := files(t, n); len(left) > 0 {
+		if left := countFiles(t, n); len(left) > 0 {
 			return fmt.Errorf("%d are", len(left))
 		}
 		return nil
@@ -130,9 +134,9 @@ func TestPublishInSteps(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		_, err = n.Publish(asking, f.ID, d.ID, 0, SetAttr{})
-		n.step.Store(nil)
+		n.coord.Hooks.BeforePropose.Store(nil)
 		if leave(); leaves == "node" {
 			writeAt(t, n, d.ID, 1, []byte("late"))
 			model = over(model, 1, []byte("late"))
@@ -156,10 +160,10 @@ func TestDraftIsItsFiles(t *testing.T) {
 	writeAt(t, n, d.ID, 0, randomBytes(1, 100_000))
 	for _, wrong := range []object.InodeID{d.ID, f.ID, other.ID, 0} {
 		_, err = n.Publish(ctx, other.ID, wrong, 0, SetAttr{})
-		wantKind(t, err, object.KindStale)
+		assert.Kind(t, err, object.KindStale)
 	}
 	_, err = n.Draft(ctx, d.ID)
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 	if _, err = n.Link(ctx, d.ID, dir, "name"); err == nil {
 		t.Error("a draft got a name")
 	}
@@ -187,12 +191,12 @@ func TestAbandonedDraftGoes(t *testing.T) {
 	writeAt(t, n, d.ID, 0, randomBytes(1, 100_000))
 	wantUsage(t, n, "box", before.Plus(BucketUsage{Bytes: 100_000, Inodes: 1}))
 	noChunksLeft(t, n)
-	if kept := time.Since(written); kept < draftLeases*cfg.LeasePeriod {
+	if kept := time.Since(written); kept < gc.DraftLeases*cfg.LeasePeriod {
 		t.Errorf("it was kept for %v only", kept)
 	}
 	wantUsage(t, n, "box", before)
 	_, err = n.Publish(ctx, f.ID, d.ID, 0, SetAttr{})
-	wantKind(t, err, object.KindStale)
+	assert.Kind(t, err, object.KindStale)
 }
 
 // A program of before would pass over the entries of drafts when it replays the log: it must refuse the store.
@@ -201,7 +205,7 @@ func TestFirstDraftRaisesTheFormat(t *testing.T) {
 	n, ctx := nodeOf(t, 1)
 	_, err := n.Draft(ctx, newFile(t, n, mkdirs(t, n, "d"), "f", "").ID)
 	must(t, err)
-	if l, err := readLayout(n.cfg.FS, n.cfg.MetadataPath); err != nil || l.Version <= layoutTells {
+	if l, err := datadir.ReadIdentity(n.cfg.FS, n.cfg.MetadataPath); err != nil || l.Version <= 4 {
 		t.Errorf("%+v, %v", l, err)
 	}
 }
@@ -225,8 +229,8 @@ func TestPublishThatDoesNotGetOnEnds(t *testing.T) {
 		}
 		return err
 	}
-	n.step.Store(&step)
+	n.coord.Hooks.BeforePropose.Store(&step)
 	_, err = n.Publish(ctx, f.ID, d.ID, 0, SetAttr{})
-	n.step.Store(nil)
-	wantKind(t, err, object.KindConflict)
+	n.coord.Hooks.BeforePropose.Store(nil)
+	assert.Kind(t, err, object.KindConflict)
 }

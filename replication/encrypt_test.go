@@ -13,6 +13,9 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -58,10 +61,10 @@ func ciphersOf(t *testing.T, n *Node, ino object.InodeID) string {
 	}
 	defer r.Close()
 	found := map[string]bool{}
-	if len(r.inline) > 0 {
+	if len(r.Inline) > 0 {
 		found["-"] = true
 	}
-	err = r.extents(t.Context(), 0, r.inode.Size, func(e object.Extent) error {
+	err = content.EachExtent(t.Context(), r, 0, r.Inode().Size, func(e object.Extent) error {
 		if e.Cipher == nil {
 			found["-"] = true
 		} else {
@@ -179,7 +182,7 @@ func TestEncryptedBucket(t *testing.T) {
 	if got := readInode(t, n, made["put"]); !bytes.Equal(got, want) {
 		t.Error("what was written in place reads otherwise")
 	}
-	if err := n.compactFile(ctx, made["put"]); err != nil {
+	if err := n.content.CompactFile(ctx, made["put"]); err != nil {
 		t.Fatal(err)
 	}
 	if got := readInode(t, n, made["put"]); !bytes.Equal(got, want) {
@@ -214,7 +217,7 @@ func TestEncryptionOnDisk(t *testing.T) {
 	if onDisk(t, secret, dirs...) {
 		t.Error("plain bytes of an encrypted object are on the disk")
 	}
-	if l, err := readLayout(cfg.FS, cfg.MetadataPath); err != nil || l.Version < layoutEncrypts {
+	if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version < 3 {
 		t.Errorf("the store's format lets programs open it that would take ciphertext for content: %+v, %v", l, err)
 	}
 	checkAtRest(t, n)
@@ -336,12 +339,12 @@ func TestWithoutMasterKeys(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	_, err := n.Put(ctx, "box", "a", strings.NewReader("a"), PutOptions{Size: 1, Encryption: &Encryption{}})
-	wantKind(t, err, object.KindNotSupported)
+	assert.Kind(t, err, object.KindNotSupported)
 	if !strings.Contains(err.Error(), "--encryption-key-file") {
 		t.Error(err)
 	}
-	wantKind(t, n.SetEncryption(ctx, "box", true), object.KindNotSupported)
-	if encrypted := n.state.Load().Encrypted; len(encrypted) > 0 {
+	assert.Kind(t, n.SetEncryption(ctx, "box", true), object.KindNotSupported)
+	if encrypted := n.cluster.State().Encrypted; len(encrypted) > 0 {
 		t.Fatal(encrypted)
 	}
 	cfg := testConfig(t)
@@ -374,8 +377,8 @@ func TestCustomerKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		var b bytes.Buffer
-		wantKind(t, r.WriteRange(ctx, &b, 0, int64(size)), object.KindPermission)
-		wantKind(t, r.Unlock(other), object.KindPermission)
+		assert.Kind(t, r.WriteRange(ctx, &b, 0, int64(size)), object.KindPermission)
+		assert.Kind(t, r.Unlock(other), object.KindPermission)
 		if b.Len() > 0 {
 			t.Error("ciphertext was handed out")
 		}
@@ -389,22 +392,22 @@ func TestCustomerKeys(t *testing.T) {
 
 		ino, size := o.Inode.ID, int64(0)
 		_, _, err = n.Write(ctx, ino, 0, strings.NewReader("x"), WriteOptions{Size: 1})
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		_, err = n.SetAttr(ctx, ino, SetAttr{Size: &size})
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		_, err = n.Punch(ctx, ino, 0, 10, false)
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		_, _, err = n.CopyRange(ctx, ino, 0, mustCreate(t, n, "box", name+".copy"), 0, 10)
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		_, err = n.Copy(ctx, "box", name, "box", "copy", CopyOptions{})
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		_, err = n.Copy(ctx, "box", name, "box", "copy", CopyOptions{Unlock: with(other)})
-		wantKind(t, err, object.KindPermission)
+		assert.Kind(t, err, object.KindPermission)
 		c, err := n.Copy(ctx, "box", name, "safe", "copy", CopyOptions{Unlock: with(key)})
 		if err != nil || ciphersOf(t, n, c.Inode.ID) != "one" || !bytes.Equal(readInode(t, n, c.Inode.ID), body) {
 			t.Error("a copy is not its source", err)
 		}
-		if err := n.compactFile(ctx, ino); err != nil {
+		if err := n.content.CompactFile(ctx, ino); err != nil {
 			t.Error(err)
 		}
 	}
@@ -429,11 +432,11 @@ func TestEncryptionOnThreeNodes(t *testing.T) {
 		}
 	}
 	err := nodes[0].SetEncryption(ctx, "box", true)
-	if wantKind(t, err, object.KindConflict); !strings.Contains(err.Error(), "node n3") {
+	if assert.Kind(t, err, object.KindConflict); !strings.Contains(err.Error(), "node n3") {
 		t.Error(err)
 	}
 	_, err = nodes[0].Put(ctx, "box", "k", bytes.NewReader(body), PutOptions{Size: -1, Encryption: &Encryption{}})
-	wantKind(t, err, object.KindConflict)
+	assert.Kind(t, err, object.KindConflict)
 	inForce(t, nodes[0], 3, 3)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatal(err)
@@ -447,7 +450,7 @@ func TestEncryptionOnThreeNodes(t *testing.T) {
 	for i := range 4 {
 		bucket := bucket(i)
 		_, err := nodes[2].Put(ctx, bucket, "k", bytes.NewReader(body), PutOptions{Size: -1})
-		wantKind(t, err, object.KindNotSupported)
+		assert.Kind(t, err, object.KindNotSupported)
 		o, err := nodes[(i+1)%2].Put(ctx, bucket, "k", bytes.NewReader(body), PutOptions{Size: -1})
 		if err != nil {
 			t.Fatal(err)
@@ -504,7 +507,7 @@ func TestCopyOverItselfLosesNoWrite(t *testing.T) {
 		}
 	}
 	_, err := n.Copy(ctx, "box", "k", "box", "k", o)
-	wantKind(t, err, object.KindConflict)
+	assert.Kind(t, err, object.KindConflict)
 	if got := mustGet(t, n, "k"); string(got) != "newer" {
 		t.Fatalf("%d bytes are there", len(got))
 	}

@@ -7,8 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
+	"github.com/skshohagmiah/bucketdb/replication/internal/events"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -58,9 +57,9 @@ func (l *listener) has(names []string) func() bool {
 
 // lacking are the partitions of which a node has no replica.
 func lacking(n *Node) (list []object.PartitionID) {
-	for _, p := range n.parts {
-		if p.here.Load() == nil {
-			list = append(list, p.id)
+	for _, p := range n.coord.Partitions {
+		if p.Local() == nil {
+			list = append(list, p.ID)
 		}
 	}
 	return list
@@ -128,9 +127,7 @@ func TestEventsOfPartitionsElsewhere(t *testing.T) {
 	l.until("events after the node came back", l.has(put(again)))
 	l.sub.Close()
 	waitFor(t, "the end of feeds", func() bool {
-		nodes[1].hub.mu.Lock()
-		defer nodes[1].hub.mu.Unlock()
-		return nodes[1].hub.subs == 0
+		return events.Subscribers(nodes[1].events) == 0
 	})
 }
 
@@ -139,83 +136,24 @@ func TestEventsOfPartitionsElsewhere(t *testing.T) {
 func TestFeedFallsBack(t *testing.T) {
 	t.Parallel()
 	n, _ := newNode(t)
-	h := n.hub
-	_, dir, err := n.root(t.Context(), "box")
+	_, dir, err := n.paths.Root(t.Context(), "box")
 	if err != nil {
 		t.Fatal(err)
 	}
 	root := dir.Partition()
-	seen := n.parts[root].here.Load().machine.Applied()
+	seen := n.coord.Partitions[root].Local().Machine.Applied()
 	mustPut(t, n, "a", []byte("x"))
-	a, _ := n.feedNow(&feedAsk{Parts: []feedPart{{ID: uint16(root), Now: true}, {ID: 60000, Index: 3}}})
+	a, _ := n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Now: true}, {ID: 60000, Index: 3}}})
 	if len(a.Absent) != 1 || a.Absent[0] != 60000 || len(a.Gaps) != 1 || a.Gaps[0].Index <= seen || len(a.Events) != 0 {
 		t.Errorf("from now on: %+v", a)
 	}
-	a, _ = n.feedNow(&feedAsk{Parts: []feedPart{{ID: uint16(root), Index: seen}}})
+	a, _ = n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
 	if len(a.Gaps) != 0 || len(a.Events) == 0 || a.Events[0].Index <= seen {
 		t.Errorf("behind a position: %+v", a)
 	}
-	h.mu.Lock()
-	h.lost[root] = seen + 1
-	h.mu.Unlock()
-	b, _ := n.feedNow(&feedAsk{Parts: []feedPart{{ID: uint16(root), Index: seen}}})
+	events.ForgetUpTo(n.events, root, seen+1)
+	b, _ := n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
 	if len(b.Gaps) != 1 || b.Gaps[0].Index != seen+1 {
 		t.Errorf("behind a position that is lost: %+v", b)
-	}
-
-	to := newHub()
-	to.subs, to.term = 1, 1
-	to.last[root] = seen
-	to.fed(1, a)
-	k := len(to.ring)
-	to.fed(1, a)
-	to.fed(2, b)
-	if k == 0 || len(to.ring) != k {
-		t.Errorf("%d events became %d", k, len(to.ring))
-	}
-	to.fed(1, &feedAnswer{Gaps: []feedPart{{ID: uint16(root), Index: seen + 1000}}})
-	if e := to.ring[len(to.ring)-1]; e.Kind != EventGap || e.Index != seen+1000 {
-		t.Errorf("%+v", e)
-	}
-}
-
-func FuzzFeed(f *testing.F) {
-	ask := feedAsk{Parts: []feedPart{{ID: 3, Index: 7}}}
-	good, err := cbor.Marshal(&feedAnswer{Gaps: []feedPart{{ID: 3}}, Events: []feedEvent{{Part: 3, Kind: EventInode, Name: []byte{0xff}}}})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(good)
-	other, _ := cbor.Marshal(&ask)
-	f.Add(other)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if a, err := decodeFeedAnswer(b, &ask); err == nil {
-			h := newHub()
-			h.subs = 1
-			h.fed(0, &a)
-			for _, e := range h.ring {
-				if e.Partition != 3 {
-					t.Errorf("%+v", e)
-				}
-			}
-		}
-		if a, err := decodeFeedAsk(b); err == nil && len(a.Parts) > object.MaxPartitions {
-			t.Error(len(a.Parts))
-		}
-	})
-}
-
-// Who told until now may be cut off from its leader, and then has no news: who leads is asked as
-// soon as that is known.
-func TestEventsComeFromTheLeader(t *testing.T) {
-	t.Parallel()
-	can := []string{"a", "b", "c"}
-	for _, c := range []struct {
-		can                 []string
-		leader, until, want string
-	}{{can, "c", "b", "c"}, {can, "", "b", "b"}, {can, "shunned", "b", "b"}, {can, "", "", "a"}, {can, "", "shunned", "a"}, {nil, "c", "b", ""}} {
-		if got := teller(c.can, c.leader, c.until); got != c.want {
-			t.Errorf("of %v, where %q leads and %q told: %q, want %q", c.can, c.leader, c.until, got, c.want)
-		}
 	}
 }

@@ -201,11 +201,11 @@ func TestNameShowsOnlyItsOwn(t *testing.T) {
 				calls := 0
 				once := func(f func()) {
 					do := func() {
-						n.between.Store(nil)
+						n.coord.Hooks.BetweenReads.Store(nil)
 						calls++
 						f()
 					}
-					n.between.Store(&do)
+					n.coord.Hooks.BetweenReads.Store(&do)
 				}
 				// Only changed: it is shown.
 				once(func() { write(id) })
@@ -219,7 +219,7 @@ func TestNameShowsOnlyItsOwn(t *testing.T) {
 					write(id)
 				})
 				err := look(key)
-				n.between.Store(nil)
+				n.coord.Hooks.BetweenReads.Store(nil)
 				if calls == 0 && what == "stat" {
 					return // one look: nothing can come between
 				}

@@ -5,6 +5,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -33,30 +38,34 @@ func TestHomesOfAMove(t *testing.T) {
 	want("a bucket's root", box, box)
 	want("the top", object.RootInode, object.RootInode)
 	for _, moved := range []bool{false, true} {
-		cmd := &namespace.BeginRename{Nonce: newUploadID(), Inode: d, Dir: box, Name: "d", NewDir: other.Root, NewName: "d"}
-		rec, err := n.beginRename(ctx, cmd)
+		cmd := &namespace.BeginRename{Nonce: types.RandomID(), Inode: d, Dir: box, Name: "d", NewDir: other.Root, NewName: "d"}
+		rec, err := n.rename.BeginRename(ctx, cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
 		want("a rename has begun, and nothing happened yet", deep, box)
 		if moved { // and its coordinator dies before the parent pointer follows
-			file, sub, err := n.entry(ctx, box, "d")
+			file, sub, err := n.paths.Entries(ctx, box, "d")
 			if err != nil || sub == nil {
 				t.Fatal(file, sub, err)
 			}
-			rn := renaming{dir: box, name: "d", newDir: other.Root, newName: "d", mount: true}
+			rn := rename.Request{Dir: box, Name: "d", NewDir: other.Root, NewName: "d", Mount: true}
 			put := &namespace.PutDentry{Dir: other.Root, Name: "d", Inode: d, Type: object.TypeDirectory, Mount: true}
-			if _, err := n.transact(ctx, plan{halves: []half{rn.moving(sub)}, decider: other.Root.Partition(), epoch: rec.Epoch, marked: true,
-				fence:  func(c context.Context) error { return n.raiseEpochs(c, rec.Epoch) },
-				decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} }}); err != nil {
+			if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.Moving(sub)}, Decider: other.Root.Partition(), Epoch: rec.Epoch, KeepsRecord: true,
+				BeforeDecide: func(c context.Context) error { return n.rename.RaiseEpochs(c, rec.Epoch) },
+				Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} }}); err != nil {
 				t.Fatal(err)
 			}
 			want("it has happened, and nobody told the directory", deep, box, other.Root)
 		}
 		x := mkdirs(t, n, "x")
 		want("beside it", x, box)
-		if n.homes.roots[x] != box || moved && n.homes.roots[deep] != 0 {
-			t.Errorf("remembered while a rename has not ended: %v", n.homes.roots)
+		epoch, err := n.paths.CurrentEpoch(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ofX, ofDeep := paths.CachedBucket(n.paths, epoch, x), paths.CachedBucket(n.paths, epoch, deep); ofX != box || moved && ofDeep != 0 {
+			t.Errorf("remembered while a rename has not ended: %v, %v", ofX, ofDeep)
 		}
 		if err := n.Rename(ctx, box, "x", box, "y", RenameFlags{}); err != nil { // settles the one before
 			t.Fatal(err)
@@ -78,7 +87,7 @@ func TestTokenMovesOneDirectory(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	box, sub := mkdirs(t, n), mkdirs(t, n, "sub")
-	once := WithToken(ctx, Token{Session: newUploadID(), Seq: 1})
+	once := WithToken(ctx, Token{Session: types.RandomID(), Seq: 1})
 	for _, name := range []string{"first", "second"} {
 		d := mkdirs(t, n, "d")
 		if err := n.Rename(once, box, "d", sub, name, RenameFlags{}); err != nil {
@@ -103,18 +112,18 @@ func TestVersionsHaveNoHome(t *testing.T) {
 		mustPut(t, n, "dir/a", []byte(body))
 	}
 	dir := mkdirs(t, n)
-	for _, name := range []string{versionsDir, "dir"} {
+	for _, name := range []string{paths.VersionsDir, "dir"} {
 		var err error
-		if dir, err = n.subdir(withVersions(ctx), dir, name); err != nil || dir == 0 {
+		if dir, err = n.paths.WithVersions().Subdir(ctx, dir, name); err != nil || dir == 0 {
 			t.Fatalf("%q: %v, %v", name, dir, err)
 		}
 		_, err = n.DirHomes(ctx, dir)
-		wantKind(t, err, object.KindStale)
+		assert.Kind(t, err, object.KindStale)
 	}
-	list, _, err := n.readPage(withVersions(ctx), dir, "", 10, false, false)
+	list, _, err := n.paths.WithVersions().ReadPage(ctx, dir, "", 10, false, false)
 	if err != nil || len(list) != 1 {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	_, err = n.FileHomes(ctx, list[0].Inode, object.Spot{Dir: dir, Name: list[0].Name})
-	wantKind(t, err, object.KindStale)
+	assert.Kind(t, err, object.KindStale)
 }

@@ -11,8 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 )
 
 // roomyNode has memory for eight chunks of 1 MiB.
@@ -96,11 +95,9 @@ func TestBodiesThatTrickle(t *testing.T) {
 // wantNoMemoryLost checks that all room was given back.
 func wantNoMemoryLost(t *testing.T, n *Node) {
 	t.Helper()
-	if !n.bufs.sem.TryAcquire(n.bufs.total) {
+	if !content.BuffersAreFree(n.content) {
 		t.Error("memory of bodies was not given back")
-		return
 	}
-	n.bufs.sem.Release(n.bufs.total)
 }
 
 // TestMemoryIsGivenBack: whatever ends a body, its memory is free again.
@@ -163,21 +160,3 @@ func TestUnsummed(t *testing.T) {
 }
 
 func sum256(b []byte) []byte { s := sha256.Sum256(b); return s[:] }
-
-// TestCutsFitOneEntry: a write in place is one entry, however scarce memory is.
-func TestCutsFitOneEntry(t *testing.T) {
-	t.Parallel()
-	n := roomyNode(t)
-	limit := namespace.MaxExtents * n.cfg.ChunkSize
-	for _, c := range []struct {
-		size, max int64
-		cut       int
-		want      bool
-	}{{10 << 20, limit, 200, true}, {10 << 20, limit, 246, false}, {-1, limit, 0, true}, {-1, limit, 128, false}, {limit, limit, 0, false}, {10 << 30, 20 << 30, 255, true}} {
-		in := newIntake(n, &received{}, failing{}, nil, c.size, c.max)
-		in.batch = make([]*object.Extent, c.cut)
-		if got := in.mayCut(); got != c.want {
-			t.Errorf("%+v: %v", c, got)
-		}
-	}
-}

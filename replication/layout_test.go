@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -88,8 +90,8 @@ func copyTree(t *testing.T, from, to string) {
 	}
 }
 
-// rewrite changes the files that match, until the test ends.
-func rewrite(t *testing.T, pattern string, change func(b []byte) []byte) {
+// rewriteFile changes the files that match, until the test ends.
+func rewriteFile(t *testing.T, pattern string, change func(b []byte) []byte) {
 	t.Helper()
 	paths, err := filepath.Glob(pattern)
 	if err != nil || len(paths) == 0 {
@@ -129,7 +131,7 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 	t.Parallel()
 	store := killedStore(t)
 	other := t.TempDir()
-	if err := writeLayout(vfs.OS(), other, &layout{Version: layoutVersion, Store: "another"}); err != nil {
+	if err := datadir.WriteIdentity(vfs.OS(), other, &datadir.Identity{Version: datadir.FormatNewest, Store: "another"}); err != nil {
 		t.Fatal(err)
 	}
 	for name, tc := range map[string]struct {
@@ -137,17 +139,19 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 		kind   object.Kind
 		says   string
 	}{
-		"newer log":      {func(t *testing.T, cfg *Config) { rewrite(t, cfg.MetadataPath+"/wal/*.wal", newerLog) }, object.KindVersion, "/wal/"},
-		"newer metadata": {func(t *testing.T, cfg *Config) { rewrite(t, cfg.MetadataPath+"/badger/FORMAT", replace("1", "2")) }, object.KindVersion, "/badger was"},
+		"newer log":      {func(t *testing.T, cfg *Config) { rewriteFile(t, cfg.MetadataPath+"/wal/*.wal", newerLog) }, object.KindVersion, "/wal/"},
+		"newer metadata": {func(t *testing.T, cfg *Config) { rewriteFile(t, cfg.MetadataPath+"/badger/FORMAT", replace("1", "2")) }, object.KindVersion, "/badger was"},
 		"newer layout": {func(t *testing.T, cfg *Config) {
-			rewrite(t, cfg.MetadataPath+"/STORE.json", replace(`"version": `, `"version": 9`))
+			rewriteFile(t, cfg.MetadataPath+"/STORE.json", replace(`"version": `, `"version": 9`))
 		}, object.KindVersion, "upgrade"},
-		"newer chunks": {func(t *testing.T, cfg *Config) { rewrite(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 9")) }, object.KindVersion, "upgrade"},
+		"newer chunks": {func(t *testing.T, cfg *Config) {
+			rewriteFile(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 9"))
+		}, object.KindVersion, "upgrade"},
 		"partitions":   {func(t *testing.T, cfg *Config) { cfg.Partitions = 4 }, object.KindInvalid, "-partitions 8"},
 		"another node": {func(t *testing.T, cfg *Config) { cfg.NodeID = "other" }, object.KindInvalid, "-id node1"},
 		"another disk": {func(t *testing.T, cfg *Config) { cfg.StoragePaths = []string{other} }, object.KindInvalid, "another store"},
 		"lost layout": {func(t *testing.T, cfg *Config) {
-			rewrite(t, cfg.MetadataPath+"/STORE.json", bytes.Clone) // brings it back
+			rewriteFile(t, cfg.MetadataPath+"/STORE.json", bytes.Clone) // brings it back
 			if err := os.Remove(cfg.MetadataPath + "/STORE.json"); err != nil {
 				t.Fatal(err)
 			}
@@ -194,28 +198,28 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 func TestFormatsAreThoseOfTheirPackages(t *testing.T) {
 	t.Parallel()
 	store := killedStore(t)
-	n := &Node{cfg: store}
-	if err := n.cfg.complete(); err != nil {
+	if err := store.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.checkFormats(); err != nil {
+	n := &Node{cfg: store, dir: store.dir()}
+	if err := n.dir.CheckFormats(); err != nil {
 		t.Fatal(err)
 	}
-	rewrite(t, n.logPath()+"/*.wal", func(b []byte) []byte {
+	rewriteFile(t, n.dir.WALPath()+"/*.wal", func(b []byte) []byte {
 		return newerLog(b)
 	})
-	_, err := wal.Open(wal.Options{Dir: n.logPath()})
-	wantKind(t, err, object.KindVersion)
-	wantKind(t, n.checkFormats(), object.KindVersion)
+	_, err := wal.Open(wal.Options{Dir: n.dir.WALPath()})
+	assert.Kind(t, err, object.KindVersion)
+	assert.Kind(t, n.dir.CheckFormats(), object.KindVersion)
 
-	rewrite(t, n.metaPath()+"/"+meta.FormatName, func(b []byte) []byte {
+	rewriteFile(t, filepath.Join(n.cfg.MetadataPath, "badger")+"/"+meta.FormatName, func(b []byte) []byte {
 		if string(b) != "1\n" || meta.FormatVersion != 1 {
 			t.Errorf("the metadata's format is %q", b)
 		}
 		return []byte("2\n")
 	})
-	_, err = meta.Open(meta.Options{Dir: n.metaPath()})
-	wantKind(t, err, object.KindVersion)
+	_, err = meta.Open(meta.Options{Dir: filepath.Join(n.cfg.MetadataPath, "badger")})
+	assert.Kind(t, err, object.KindVersion)
 }
 
 // disks keeps what lies under /disks in a filesystem that can lose its power.
@@ -234,18 +238,26 @@ func (d disks) of(name string) vfs.FS {
 func (d disks) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	return d.of(name).OpenFile(op, name, flag, perm)
 }
-func (d disks) Rename(op vfs.Op, from, to string) error     { return d.of(from).Rename(op, from, to) }
-func (d disks) Remove(op vfs.Op, name string) error         { return d.of(name).Remove(op, name) }
-func (d disks) SyncDir(op vfs.Op, name string) error        { return d.of(name).SyncDir(op, name) }
+
+func (d disks) Rename(op vfs.Op, from, to string) error { return d.of(from).Rename(op, from, to) }
+
+func (d disks) Remove(op vfs.Op, name string) error { return d.of(name).Remove(op, name) }
+
+func (d disks) SyncDir(op vfs.Op, name string) error { return d.of(name).SyncDir(op, name) }
+
 func (d disks) Lock(op vfs.Op, s string) (io.Closer, error) { return d.of(s).Lock(op, s) }
+
 func (d disks) MkdirAll(op vfs.Op, name string, perm fs.FileMode) error {
 	return d.of(name).MkdirAll(op, name, perm)
 }
+
 func (d disks) ReadDir(op vfs.Op, name string) ([]fs.DirEntry, error) {
 	return d.of(name).ReadDir(op, name)
 }
+
 func (d disks) Stat(op vfs.Op, name string) (fs.FileInfo, error) { return d.of(name).Stat(op, name) }
-func (d disks) Usage(op vfs.Op, name string) (vfs.Usage, error)  { return d.of(name).Usage(op, name) }
+
+func (d disks) Usage(op vfs.Op, name string) (vfs.Usage, error) { return d.of(name).Usage(op, name) }
 
 // A storage path some levels down is still there after a power cut, with what
 // was acknowledged in it.
@@ -260,7 +272,7 @@ func TestStoragePathThatWasMadeSurvivesAPowerCut(t *testing.T) {
 	}
 	mustPut(t, n, "large", randomBytes(1, 300000))
 	left := d.pc.Crash(nil)
-	if l, err := readLayout(left, cfg.StoragePaths[0]); err != nil || l == nil {
+	if l, err := datadir.ReadIdentity(left, cfg.StoragePaths[0]); err != nil || l == nil {
 		t.Errorf("the storage path is gone: %v, %v", l, err)
 	}
 	s, err := chunk.Open(chunk.Options{FS: left, Dirs: cfg.StoragePaths, Logger: cfg.Logger})
@@ -314,10 +326,10 @@ func TestPowerCutWhileAStoreIsMade(t *testing.T) {
 	pc := vfs.NewPowerCut()
 	cfg := testConfig(t)
 	cfg.FS, cfg.MetadataPath, cfg.StoragePaths = pc, "/ssd/meta", []string{"/hdd/chunks"}
-	n := &Node{cfg: cfg}
-	if err := n.cfg.complete(); err != nil {
+	if err := cfg.complete(); err != nil {
 		t.Fatal(err)
 	}
+	n := &Node{cfg: cfg, dir: cfg.dir()}
 	for _, d := range []string{"/ssd", "/hdd"} { // mount points
 		if err := pc.MkdirAll("x", d, 0o755); err != nil {
 			t.Fatal(err)
@@ -326,14 +338,14 @@ func TestPowerCutWhileAStoreIsMade(t *testing.T) {
 	if err := pc.SyncDir("x", "/"); err != nil {
 		t.Fatal(err)
 	}
-	if err := pc.MkdirAll("x", n.metaPath(), 0o755); err != nil { // as meta.Open does
+	if err := pc.MkdirAll("x", filepath.Join(n.cfg.MetadataPath, "badger"), 0o755); err != nil { // as meta.Open does
 		t.Fatal(err)
 	}
-	if err := n.openLayout(); err != nil {
+	if err := n.dir.Claim(); err != nil {
 		t.Fatal(err)
 	}
-	n.cfg.FS = pc.Crash(nil)
-	if _, err := n.survey(); err != nil {
+	n.dir.FS = pc.Crash(nil)
+	if _, err := n.dir.Validate(); err != nil {
 		t.Error("after the cut:", err)
 	}
 }

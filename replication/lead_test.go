@@ -5,14 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // ledBy waits until a node leads a partition.
 func ledBy(t *testing.T, n *Node, p object.PartitionID) {
 	t.Helper()
-	waitFor(t, "the leadership of "+n.cfg.NodeID, func() bool { return n.parts[p].led() != nil })
+	waitFor(t, "the leadership of "+n.cfg.NodeID, func() bool { return n.coord.Partitions[p].Led() != nil })
 }
 
 // ledAsPlanned waits until each partition of a settled cluster has come to its preferred leader.
@@ -33,7 +34,7 @@ func ledAsPlanned(t *testing.T, nodes []*Node) {
 func transferAgain(t *testing.T, by *Node, p object.PartitionID, to string, keep time.Duration) (leader string, err error) {
 	t.Helper()
 	eventually(t, "a transfer of the leadership", func() error {
-		if leader, err = by.TransferLeadership(t.Context(), p, to, keep); passing(err) || object.IsKind(err, object.KindBusy) {
+		if leader, err = by.TransferLeadership(t.Context(), p, to, keep); types.IsTransient(err) || object.IsKind(err, object.KindBusy) {
 			return err
 		}
 		return nil
@@ -84,13 +85,13 @@ func TestTransferLeadership(t *testing.T) {
 			if leader, err := transferAgain(t, by, p, "n3", keep); err != nil || leader != "n3" {
 				t.Fatalf("partition %d through %s: %q, %v", p, by.cfg.NodeID, leader, err)
 			}
-			if keep == time.Hour && to.parts[p].led() == nil {
+			if keep == time.Hour && to.coord.Partitions[p].Led() == nil {
 				t.Fatalf("n3 does not lead partition %d, though it was said to", p)
 			}
 		}
 	}
 	ledBy(t, preferred(two[1]), two[1])
-	if to.parts[two[0]].led() == nil {
+	if to.coord.Partitions[two[0]].Led() == nil {
 		t.Error("the leadership that was to stay for an hour went back with the other")
 	}
 
@@ -107,10 +108,10 @@ func TestTransferLeadership(t *testing.T) {
 	// An attempt whose answer was lost has moved it: the next one does not carry it back.
 	asked := "n9"
 	waitFor(t, "n3 to know the new leader", func() bool {
-		leader, err = to.handOnce(ctx, transfer{two[1], "", time.Hour}, &asked)
-		return !passing(err)
+		leader, err = to.admin.TryTransfer(ctx, admin.Transfer{Partition: two[1], To: "", Keep: time.Hour}, &asked)
+		return !types.IsTransient(err)
 	})
-	if err != nil || leader != was.cfg.NodeID || was.parts[two[1]].led() == nil {
+	if err != nil || leader != was.cfg.NodeID || was.coord.Partitions[two[1]].Led() == nil {
 		t.Errorf("moved on to %q, %v", leader, err)
 	}
 
@@ -118,7 +119,7 @@ func TestTransferLeadership(t *testing.T) {
 		t.Fatal(err)
 	}
 	for p := range object.PartitionID(len(s.Partitions)) { // n2 led some
-		waitFor(t, "another leader", func() bool { return nodes[0].parts[p].led() != nil || to.parts[p].led() != nil })
+		waitFor(t, "another leader", func() bool { return nodes[0].coord.Partitions[p].Led() != nil || to.coord.Partitions[p].Led() != nil })
 	}
 	for what, try := range map[string]struct {
 		p    object.PartitionID
@@ -142,42 +143,5 @@ func TestTransferLeadership(t *testing.T) {
 		} else if !object.IsKind(err, try.kind) || !strings.Contains(err.Error(), try.says) {
 			t.Errorf("%s: %v", what, err)
 		}
-	}
-}
-
-// TestMayLead: what the control state alone says about who may be given the leadership.
-func TestMayLead(t *testing.T) {
-	t.Parallel()
-	in := func(node string, st control.ReplicaState) control.Replica {
-		return control.Replica{ID: control.ReplicaID{Node: control.NodeID(node)}, State: st}
-	}
-	s := &control.State{Partitions: []control.Partition{
-		{Replicas: []control.Replica{in("a", control.InForce), in("b", control.Joining), in("c", control.InForce)}},
-		{ID: 1, Replicas: []control.Replica{in("a", control.InForce), in("c", control.InForce), in("d", control.InForce)}},
-	}}
-	for _, id := range []control.NodeID{"a", "b", "c", "d", "e"} {
-		s.Nodes = append(s.Nodes, control.Node{ID: id, Life: control.NodeUp, Weight: 100})
-	}
-	s.Nodes[2].Draining, s.Nodes[3].Gone = true, true
-	for _, try := range []struct {
-		p    object.PartitionID
-		to   string
-		kind object.Kind
-		says string
-	}{
-		{0, "b", object.KindInvalid, "choose one of a"},  // joining
-		{0, "e", object.KindInvalid, "no replica"},       // nothing there
-		{1, "c", object.KindBusy, "draining"},            //
-		{1, "d", object.KindBusy, "gone"},                //
-		{1, "x", object.KindNotFound, "cluster nodes"},   //
-		{0, "", object.KindInvalid, "no other replica"},  // a alone is up and in force
-		{2, "a", object.KindNotFound, "no partition 2:"}, //
-	} {
-		if err := mayLead(s, try.p, try.to); !object.IsKind(err, try.kind) || !strings.Contains(err.Error(), try.says) {
-			t.Errorf("partition %d to %q: %v", try.p, try.to, err)
-		}
-	}
-	if err := mayLead(s, 1, "a"); err != nil {
-		t.Error(err)
 	}
 }

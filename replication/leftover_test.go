@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -19,26 +22,26 @@ func TestAllIdleSessionsEndInOneRound(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
-	long := newUploadID() // one with more results than one entry drops
-	for i := range 2*tidyBatch + 1100 {
+	long := types.RandomID() // one with more results than one entry drops
+	for i := range 2*coord.ScanBatch + 1100 {
 		s := long
 		if i >= 1100 {
-			s = newUploadID()
+			s = types.RandomID()
 		}
 		c := &namespace.Command{Token: &namespace.Token{Session: s, Seq: uint64(i + 1)}, SetXattr: &namespace.SetXattr{Inode: d, Name: "x", Value: []byte("x")}}
-		if _, err := n.do(ctx, d.Partition(), c); err != nil {
+		if _, err := n.coord.Apply(ctx, d.Partition(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	since := time.Now()
-	alive := WithToken(ctx, Token{Session: newUploadID(), Seq: 1})
+	alive := WithToken(ctx, Token{Session: types.RandomID(), Seq: 1})
 	if err := n.SetXattr(alive, d, "y", []byte("y"), false, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.endIdleSessions(since); err != nil {
+	if err := n.gc.EndIdleSessions(since); err != nil {
 		t.Fatal(err)
 	}
-	v := n.parts[d.Partition()].here.Load().machine.View()
+	v := n.coord.Partitions[d.Partition()].Local().Machine.View()
 	defer v.Close()
 	left, _, err := v.IdleSessions(time.Now().UnixNano(), object.UploadID{}, 1000)
 	if err != nil || len(left) != 1 {
@@ -55,9 +58,9 @@ func TestSessionThatComesBack(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodeOf(t, 1)
 	d := mkdirs(t, n, "d")
-	s := newUploadID()
+	s := types.RandomID()
 	do := func(seq uint64) (*namespace.Result, error) {
-		return n.do(ctx, d.Partition(), &namespace.Command{Token: &namespace.Token{Session: s, Seq: seq}, SetXattr: &namespace.SetXattr{Inode: d, Name: "x", Value: []byte("x")}})
+		return n.coord.Apply(ctx, d.Partition(), &namespace.Command{Token: &namespace.Token{Session: s, Seq: seq}, SetXattr: &namespace.SetXattr{Inode: d, Name: "x", Value: []byte("x")}})
 	}
 	for seq := uint64(1); seq <= 1100; seq++ {
 		if _, err := do(seq); err != nil {
@@ -65,15 +68,15 @@ func TestSessionThatComesBack(t *testing.T) {
 		}
 	}
 	end := &namespace.Command{EndSession: &namespace.EndSession{Session: s, Since: time.Now().UnixNano()}}
-	if r, err := n.propose(ctx, d.Partition(), end); err != nil || r.Done {
+	if r, err := n.coord.Propose(ctx, d.Partition(), end); err != nil || r.Done {
 		t.Fatal(r, err)
 	}
 	_, err := do(1)
-	wantKind(t, err, object.KindConflict)
+	assert.Kind(t, err, object.KindConflict)
 	if _, err := do(1101); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := n.propose(ctx, d.Partition(), end); err != nil || !r.Done {
+	if r, err := n.coord.Propose(ctx, d.Partition(), end); err != nil || !r.Done {
 		t.Fatal(r, err)
 	}
 	if r, err := do(1101); err != nil || !r.Recalled {
@@ -88,7 +91,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 	if _, err := n.CreateBucket(ctx, "gone", "me"); err != nil {
 		t.Fatal(err)
 	}
-	for i := range tidyBatch + 50 {
+	for i := range coord.ScanBatch + 50 {
 		for _, bucket := range []string{"box", "gone"} {
 			if _, err := n.CreateUpload(ctx, bucket, fmt.Sprint(i), PutOptions{}); err != nil {
 				t.Fatal(err)
@@ -98,16 +101,16 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 	if err := n.DeleteBucket(ctx, "gone"); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.endUploads(); err != nil {
+	if err := n.multipart.AbortAbandoned(); err != nil {
 		t.Fatal(err)
 	}
 	left := map[string]int{}
-	v := n.parts[1].here.Load().machine.View()
+	v := n.coord.Partitions[1].Local().Machine.View()
 	defer v.Close()
 	if err := v.Uploads(object.UploadID{}, func(_ object.UploadID, r namespace.UploadRec) bool { left[r.Name]++; return true }); err != nil {
 		t.Fatal(err)
 	}
-	if left["gone"] != 0 || left["box"] != tidyBatch+50 {
+	if left["gone"] != 0 || left["box"] != coord.ScanBatch+50 {
 		t.Fatal(left)
 	}
 }
@@ -127,7 +130,7 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFile(t, n, mkdirs(t, n), "f", "x")
-	n.patience.Store(int64(100 * time.Millisecond))
+	n.coord.Hooks.Timeout.Store(int64(100 * time.Millisecond))
 	back := make(chan struct{})
 	faulty.Set("wal.append.sync", vfs.Rule{Block: back})
 	ended := make(chan error)
@@ -141,7 +144,7 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 	for range 3 {
 		select {
 		case err := <-ended:
-			wantKind(t, err, object.KindTimeout)
+			assert.Kind(t, err, object.KindTimeout)
 		case <-time.After(20 * time.Second):
 			close(back)
 			t.Fatal("a change waits for the disk without end")
@@ -175,28 +178,25 @@ func TestStagedContentInDoubtGoes(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		_, err := n.Copy(ctx, "box", "a/f", "box", fmt.Sprintf("copy%d", crashAt), CopyOptions{})
-		n.step.Store(nil)
+		n.coord.Hooks.BeforePropose.Store(nil)
 		if err != nil && !errors.Is(err, errCrash) {
 			t.Fatal(err)
 		}
 	}
-	n.leftovers.mu.Lock()
-	doubts := len(n.leftovers.list)
-	n.leftovers.mu.Unlock()
-	if doubts == 0 {
+	if coord.DeferredStaging(n.coord) == 0 {
 		t.Fatal("no entry was in doubt")
 	}
-	if err := n.dropLeftovers(time.Now()); err != nil {
+	if err := n.coord.DropDeferredStaging(time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range n.parts {
-		v := p.here.Load().machine.View()
+	for _, p := range n.coord.Partitions {
+		v := p.Local().Machine.View()
 		staged, err := v.Staged(object.ContentID{}, 100)
 		v.Close()
 		if err != nil || len(staged) > 0 {
-			t.Fatalf("partition %d still stages %v, %v", p.id, staged, err)
+			t.Fatalf("partition %d still stages %v, %v", p.ID, staged, err)
 		}
 	}
 	settleAll(t, n)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,10 +21,10 @@ func intercept(t *testing.T, n *Node, fn func(cmd *namespace.Command, send func(
 		if err != nil {
 			return nil, err
 		}
-		return fn(cmd, func() (*namespace.Result, error) { return n.access.Propose(ctx, id, entry) })
+		return fn(cmd, func() (*namespace.Result, error) { return n.coord.Access.Propose(ctx, id, entry) })
 	}
-	n.sender.Store(&sender)
-	lift = func() { n.sender.Store(nil) }
+	n.coord.Hooks.Propose.Store(&sender)
+	lift = func() { n.coord.Hooks.Propose.Store(nil) }
 	t.Cleanup(lift)
 	return lift
 }
@@ -43,17 +44,17 @@ func TestDamagedParentsEndARename(t *testing.T) {
 	box := mkdirs(t, n)
 	mkdirs(t, n, "d")
 	for _, back := range []int{2, 4, 6} { // the parent of p2 is a directory below it, or itself
-		if _, err := n.do(ctx, ids[2].Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ids[2], Parent: ids[back]}}); err != nil {
+		if _, err := n.coord.Apply(ctx, ids[2].Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ids[2], Parent: ids[back]}}); err != nil {
 			t.Fatal(err)
 		}
 		for _, to := range ids[2:] {
-			wantKind(t, n.Rename(ctx, box, "d", to, "d", RenameFlags{}), object.KindCorrupt)
+			assert.Kind(t, n.Rename(ctx, box, "d", to, "d", RenameFlags{}), object.KindCorrupt)
 		}
 	}
 	if err := n.Rename(ctx, box, "d", ids[1], "d", RenameFlags{}); err != nil {
 		t.Error("above the damage: ", err)
 	}
-	wantKind(t, n.Rename(ctx, box, "p0", ids[1], "x", RenameFlags{}), object.KindLoop)
+	assert.Kind(t, n.Rename(ctx, box, "p0", ids[1], "x", RenameFlags{}), object.KindLoop)
 }
 
 // TestRecalledMkdir: the retry of a mkdir answers with the directory that the first attempt
@@ -135,10 +136,10 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 			if !lost.Load() || !object.IsKind(err, object.KindUnavailable) {
 				t.Errorf("%s, the entry comes: %v: %v, want a KindUnavailable", name, comes, err)
 			}
-			if err := n.sweep(0); err != nil {
+			if err := n.coord.SweepTransactions(0); err != nil {
 				t.Error(err)
 			}
-			if got := content(t, n, f.ID); got != "text" {
+			if got := fileContent(t, n, f.ID); got != "text" {
 				t.Errorf("%s: %q", name, got)
 			}
 			for _, gone := range []struct {
@@ -163,7 +164,7 @@ func TestSettledRenameFollowsItsBucket(t *testing.T) {
 	n, ctx := newNode(t)
 	coded := mustScheme(t, "replicated:2")
 	a, b := apart(t, n)
-	if _, err := n.do(ctx, b.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{b}, Scheme: coded}}); err != nil {
+	if _, err := n.coord.Apply(ctx, b.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{b}, Scheme: coded}}); err != nil {
 		t.Fatal(err)
 	}
 	d, _, err := n.Create(ctx, a, "d", NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
@@ -206,7 +207,7 @@ func TestRenamedFileFollowsItsBucket(t *testing.T) {
 	a, b := apart(t, n)
 	kept := func(dir object.InodeID, scheme object.Scheme) {
 		t.Helper()
-		if _, err := n.do(ctx, dir.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{dir}, Scheme: scheme}}); err != nil {
+		if _, err := n.coord.Apply(ctx, dir.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{dir}, Scheme: scheme}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -272,7 +273,7 @@ func TestSteeringHappensOnce(t *testing.T) {
 		first, second := attempts(ctx)
 		err := n.SetZone(first, n.cfg.NodeID, "wrong")
 		if !answered {
-			wantKind(t, err, object.KindTimeout)
+			assert.Kind(t, err, object.KindTimeout)
 			err = n.SetZone(second, n.cfg.NodeID, "wrong")
 		}
 		if err != nil || zone() != "wrong" {
@@ -286,7 +287,7 @@ func TestSteeringHappensOnce(t *testing.T) {
 		if cmd == nil {
 			t.Fatal("the command has no token")
 		}
-		if _, err := n.propose(ctx, object.Control, cmd); err != nil {
+		if _, err := n.coord.Propose(ctx, object.Control, cmd); err != nil {
 			t.Fatal(err)
 		}
 		if z := zone(); z != "" {
@@ -322,11 +323,11 @@ func TestStraysGoWhenTheirNodeIsBack(t *testing.T) {
 	var cfgs [2]Config
 	nodes := twoNodes(t, func(i int, cfg *Config) { cfgs[i] = *cfg })
 	a, b := nodes[0], nodes[1]
-	id := object.ChunkID{Owner: 3, Upload: b.newUpload()}
+	id := object.ChunkID{Owner: 3, Upload: b.orphans.NewUploadID()}
 	if _, err := b.copies.PutPieces(t.Context(), id, copies.SchemeOf(object.DefaultScheme), [][]byte{randomBytes(1, 1000)}, func() {}); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the chunk at the other node", func() bool { return len(files(t, a)) > 0 })
+	waitFor(t, "the chunk at the other node", func() bool { return len(countFiles(t, a)) > 0 })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -337,5 +338,5 @@ func TestStraysGoWhenTheirNodeIsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = again.Close() })
-	waitFor(t, "the strays to go", func() bool { return len(files(t, a)) == 0 })
+	waitFor(t, "the strays to go", func() bool { return len(countFiles(t, a)) == 0 })
 }

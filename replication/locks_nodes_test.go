@@ -14,6 +14,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,7 +26,7 @@ func leaderOf(t testing.TB, nodes []*Node, id object.PartitionID) (leader *Node)
 	t.Helper()
 	eventually(t, fmt.Sprintf("a leader of partition %d", id), func() error {
 		for _, n := range nodes {
-			if !n.closing.Load() && n.parts[id].led() != nil {
+			if !n.closing.Load() && n.coord.Partitions[id].Led() != nil {
 				leader = n
 				return nil
 			}
@@ -86,7 +89,7 @@ func exclusion(t *testing.T, nodes []*Node, ino object.InodeID, rounds int) {
 					if err == nil {
 						break
 					}
-					if !passing(err) {
+					if !types.IsTransient(err) {
 						return err
 					}
 				}
@@ -157,9 +160,9 @@ func TestLocksOfThreeNodes(t *testing.T) {
 	t.Run("crowd", func(t *testing.T) {
 		leader := leaderOf(t, c.nodes, f.Partition())
 		away := c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n != leader })]
-		room := away.lockPolls
-		away.lockPolls = nil // which takes none
-		defer func() { away.lockPolls = room }()
+		room := away.locks.RemoteWaits
+		away.locks.RemoteWaits = nil // which takes none
+		defer func() { away.locks.RemoteWaits = room }()
 		holder := newLocker(t, leader)
 		holder.lock(f, k)
 		var waiters []*locker
@@ -188,13 +191,13 @@ func TestLocksOfThreeNodes(t *testing.T) {
 		holder, w := newLocker(t, others[0]), newLocker(t, others[1])
 		holder.lock(f, k)
 		var stops atomic.Int32
-		leader.net.HandleCall(methodLockWait, func(ctx context.Context, p transport.Peer, ask []byte) ([]byte, error) {
+		leader.cluster.Net.HandleCall(cluster.MethodLockWait, func(ctx context.Context, p transport.Peer, ask []byte) ([]byte, error) {
 			if stops.Add(1) == 1 {
 				return nil, &object.Error{Kind: object.KindCanceled, Err: context.Canceled}
 			}
-			return leader.serveLockWait(ctx, p, ask)
+			return leader.locks.ServeLockWait(ctx, p, ask)
 		})
-		defer leader.net.HandleCall(methodLockWait, leader.serveLockWait)
+		defer leader.cluster.Net.HandleCall(cluster.MethodLockWait, leader.locks.ServeLockWait)
 		done := w.waits(f, k)
 		queued(t, c.nodes, f, 1)
 		undecided(t, done)
@@ -203,7 +206,7 @@ func TestLocksOfThreeNodes(t *testing.T) {
 			t.Fatal(granted, err)
 		}
 		holder.unlock(f, k) // the queue is looked at
-		wantKind(t, decided(t, "a wait that its client canceled", done), object.KindCanceled)
+		assert.Kind(t, decided(t, "a wait that its client canceled", done), object.KindCanceled)
 	})
 
 	// The leader of f goes while two wait; those at the other nodes get their turns.
@@ -260,8 +263,8 @@ func TestLocksOfThreeNodes(t *testing.T) {
 	if err := decided(t, "the lock of who was lost", waits); err != nil {
 		t.Fatal(err)
 	}
-	if count, _ := fenced(t, left[0], lost.session); count != len(left[0].parts) {
-		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(left[0].parts))
+	if count, _ := fenced(t, left[0], lost.session); count != len(left[0].coord.Partitions) {
+		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(left[0].coord.Partitions))
 	}
 	leaseGone(t, left[0], lost.session)
 	ended(t, lost, g, x, y)

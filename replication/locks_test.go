@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -27,7 +29,7 @@ type locker struct {
 // newLocker is a client whose session has a lease.
 func newLocker(t testing.TB, n *Node) *locker {
 	t.Helper()
-	l := &locker{t: t, n: n, session: newUploadID()}
+	l := &locker{t: t, n: n, session: types.RandomID()}
 	if lease, err := n.OpenLease(t.Context(), l.session); err != nil || lease != n.cfg.LeasePeriod {
 		t.Fatal(lease, err)
 	}
@@ -62,7 +64,7 @@ func (l *locker) unlock(ino object.InodeID, k object.Lock) {
 func (l *locker) wait(ctx context.Context, n *Node, ino object.InodeID, k object.Lock) error {
 	for {
 		a, err := n.Lock(ctx, ino, k, MaxLockWait)
-		if err != nil && !passing(err) || a.Granted {
+		if err != nil && !types.IsTransient(err) || a.Granted {
 			return err
 		}
 	}
@@ -81,15 +83,9 @@ func queued(t testing.TB, nodes []*Node, ino object.InodeID, want int) {
 	eventually(t, fmt.Sprintf("%d who wait", want), func() error {
 		got := 0
 		for _, n := range nodes {
-			n.waiters.mu.Lock()
-			if q := n.waiters.at[ino]; q != nil && !n.closing.Load() {
-				for _, p := range q.places {
-					if p.polls > 0 && !p.decided {
-						got++
-					}
-				}
+			if !n.closing.Load() {
+				got += locks.Waiters(n.locks, ino)
 			}
-			n.waiters.mu.Unlock()
 		}
 		if got != want {
 			return fmt.Errorf("there are %d", got)
@@ -164,17 +160,17 @@ func TestLocks(t *testing.T) {
 	}
 	b.lock(ino, theirs) // so the late attempt of a took nothing
 
-	stranger := &locker{t: t, n: n, session: newUploadID()}
+	stranger := &locker{t: t, n: n, session: types.RandomID()}
 	_, err = n.Lock(stranger.next(), ino, mine, 0)
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 	_, err = n.RenewLease(t.Context(), stranger.session)
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 	_, err = n.Lock(t.Context(), ino, mine, 0)
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 	_, err = n.Lock(a.next(), ino, exclusive(1, 5, 4), 0)
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 	_, err = n.Lock(a.next(), object.NewInodeID(ino.Partition(), 1<<30, 0), mine, time.Minute)
-	wantKind(t, err, object.KindStale)
+	assert.Kind(t, err, object.KindStale)
 }
 
 // TestLockWaits: those who wait get it in the order in which they came, as soon as it is
@@ -211,7 +207,7 @@ func TestLockWaits(t *testing.T) {
 		}
 	}
 	_, err := n.Lock(quit, ino, k, time.Minute)
-	wantKind(t, err, object.KindCanceled)
+	assert.Kind(t, err, object.KindCanceled)
 	for i, l := range append([]*locker{holder}, all...) {
 		for _, c := range done[i:] {
 			undecided(t, c)
@@ -240,9 +236,7 @@ func TestLockWaits(t *testing.T) {
 		}
 	}
 	waitFor(t, "the queue to be forgotten", func() bool {
-		n.waiters.mu.Lock()
-		defer n.waiters.mu.Unlock()
-		return len(n.waiters.at) == 0
+		return !locks.HasQueues(n.locks)
 	})
 }
 
@@ -254,9 +248,7 @@ func TestLockWaitNamesWhatIsInTheWay(t *testing.T) {
 	k := exclusive(1, 0, 9)
 	holder, l := newLocker(t, n), newLocker(t, n)
 	holder.lock(ino, k)
-	n.waiters.mu.Lock()
-	n.waiters.at[ino] = &lockQueue{running: true} // a pass that never comes to an end
-	n.waiters.mu.Unlock()
+	locks.StallQueue(n.locks, ino)
 	a, err := n.Lock(l.next(), ino, k, 100*time.Millisecond)
 	if err != nil || a.Granted || a.Conflict == nil || a.Conflict.Session != holder.session {
 		t.Fatalf("%+v, %v", a, err)
@@ -279,7 +271,7 @@ func deadlocked(t *testing.T, nodes []*Node, inos []object.InodeID, ls []*locker
 		}
 	}
 	last := len(ls) - 1
-	wantKind(t, decided(t, "who closed the circle", done[last]), object.KindDeadlock)
+	assert.Kind(t, decided(t, "who closed the circle", done[last]), object.KindDeadlock)
 	for i := last - 1; i >= 0; i-- { // each waits for the one behind it
 		undecided(t, done[i])
 		ls[i+1].unlock(inos[i+1], k)
@@ -313,7 +305,7 @@ func TestDeadlockIsBroken(t *testing.T) {
 	first := ls[0].waits(inos[0], exclusive(1, 0, 9))
 	queued(t, []*Node{n}, inos[0], 2)
 	second := ls[1].waits(inos[0], exclusive(1, 0, 9))
-	wantKind(t, decided(t, "the second who wants to write", second), object.KindDeadlock)
+	assert.Kind(t, decided(t, "the second who wants to write", second), object.KindDeadlock)
 	undecided(t, first)
 	ls[1].unlock(inos[0], read)
 	if err := decided(t, "the first who wants to write", first); err != nil {
@@ -326,84 +318,12 @@ func TestDeadlockIsBroken(t *testing.T) {
 	}
 }
 
-// TestCycles: a way back is found where there is one, and only there; of a cycle that is
-// seen twice only what stood in both looks counts.
-func TestCycles(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
-		const owners = 6
-		var edges []lockEdge
-		reach := [owners][owners]bool{}
-		for i := range rapid.IntRange(1, 8).Draw(t, "edges") {
-			e := lockEdge{Seq: uint64(i), Since: rapid.Int64Range(0, 3).Draw(t, "since"), Who: lockOwner{Owner: rapid.Uint64Range(0, owners-1).Draw(t, "who")}}
-			for _, to := range rapid.SliceOfNDistinct(rapid.Uint64Range(0, owners-1), 0, 3, rapid.ID[uint64]).Draw(t, "for") {
-				if to != e.Who.Owner {
-					e.For = append(e.For, lockOwner{Owner: to})
-					reach[e.Who.Owner][to] = true
-				}
-			}
-			edges = append(edges, e)
-		}
-		for k := range owners {
-			for i := range owners {
-				for j := range owners {
-					reach[i][j] = reach[i][j] || reach[i][k] && reach[k][j]
-				}
-			}
-		}
-		victims, some := 0, false
-		for i := range edges {
-			from := &edges[i]
-			want := slices.ContainsFunc(from.For, func(w lockOwner) bool { return reach[w.Owner][from.Who.Owner] })
-			way := cycle(edges, from)
-			if (way != nil) != want {
-				t.Fatalf("from %+v: way %v, want one: %v, in %+v", from, way, want, edges)
-			}
-			some = some || want
-			for j, e := range way { // from the end to the beginning
-				next := from.Who
-				if j > 0 {
-					next = way[j-1].Who
-				}
-				if !slices.Contains(e.For, next) {
-					t.Fatalf("%+v does not wait for %+v", e, next)
-				}
-			}
-			if way != nil && way[len(way)-1] != from {
-				t.Fatalf("the way begins with %+v", way[len(way)-1])
-			}
-			if way != nil && slices.MaxFunc(way, younger) == from {
-				victims++
-			}
-		}
-		if some && victims == 0 {
-			t.Fatalf("nobody gives way in %+v", edges)
-		}
-		if got := standing(edges, edges); len(got) != len(edges) {
-			t.Fatal("what is the same in both looks stood")
-		}
-		moved := slices.Clone(edges)
-		for i := range moved {
-			moved[i].Since++
-		}
-		if got := standing(edges, moved); len(got) != 0 {
-			t.Fatal("who began to wait anew did not wait all the time")
-		}
-	})
-}
-
 // silent makes the leader believe that it has not heard of a session for long.
 func silent(t testing.TB, nodes []*Node, s object.UploadID) {
 	t.Helper()
 	eventually(t, "a leader that knows the session", func() error {
 		for _, n := range nodes {
-			n.leases.mu.Lock()
-			_, knows := n.leases.heard[s]
-			if knows && !n.closing.Load() {
-				n.leases.heard[s] = time.Now().Add(-2 * n.cfg.LeasePeriod)
-			}
-			n.leases.mu.Unlock()
-			if knows && !n.closing.Load() && n.parts[object.Control].led() != nil {
+			if !n.closing.Load() && locks.Silence(n.locks, s) && n.coord.Partitions[object.Control].Led() != nil {
 				return nil
 			}
 		}
@@ -414,8 +334,8 @@ func silent(t testing.TB, nodes []*Node, s object.UploadID) {
 // fenced are the partitions that refuse a session, and whether its locks on some inodes are gone.
 func fenced(t testing.TB, n *Node, s object.UploadID, inos ...object.InodeID) (count, dropped int) {
 	t.Helper()
-	for id := range n.ids(object.Control) {
-		if err := n.inView(t.Context(), id, func(v *namespace.View) error {
+	for id := range n.coord.PartitionIDs(object.Control) {
+		if err := n.coord.InView(t.Context(), id, func(v *namespace.View) error {
 			ended, err := v.SessionEnded(s)
 			if ended {
 				count++
@@ -426,7 +346,7 @@ func fenced(t testing.TB, n *Node, s object.UploadID, inos ...object.InodeID) (c
 		}
 	}
 	for _, ino := range inos {
-		if err := n.inView(t.Context(), ino.Partition(), func(v *namespace.View) error {
+		if err := n.coord.InView(t.Context(), ino.Partition(), func(v *namespace.View) error {
 			list, err := v.Locks(ino)
 			if !slices.ContainsFunc(list, func(l object.Lock) bool { return l.Session == s }) {
 				dropped++
@@ -442,7 +362,7 @@ func fenced(t testing.TB, n *Node, s object.UploadID, inos ...object.InodeID) (c
 func leaseGone(t testing.TB, n *Node, s object.UploadID) {
 	t.Helper()
 	eventually(t, "the session to be over", func() error {
-		return n.inView(t.Context(), object.Control, func(v *namespace.View) error {
+		return n.coord.InView(t.Context(), object.Control, func(v *namespace.View) error {
 			if state, err := v.Lease(s); err != nil || state != 0 {
 				return fmt.Errorf("it is in state %d: %w", state, err)
 			}
@@ -455,18 +375,18 @@ func leaseGone(t testing.TB, n *Node, s object.UploadID) {
 func ended(t testing.TB, l *locker, ino object.InodeID, dirs ...object.InodeID) {
 	t.Helper()
 	_, err := l.n.RenewLease(t.Context(), l.session)
-	wantKind(t, err, object.KindSessionEnded)
+	assert.Kind(t, err, object.KindSessionEnded)
 	_, err = l.n.OpenLease(t.Context(), l.session)
-	wantKind(t, err, object.KindSessionEnded)
+	assert.Kind(t, err, object.KindSessionEnded)
 	_, err = l.n.Lock(l.next(), ino, exclusive(8, 50, 60), 0)
-	wantKind(t, err, object.KindSessionEnded)
+	assert.Kind(t, err, object.KindSessionEnded)
 	_, _, err = l.n.Write(l.next(), ino, 0, strings.NewReader("late"), WriteOptions{Size: 4})
-	wantKind(t, err, object.KindSessionEnded)
+	assert.Kind(t, err, object.KindSessionEnded)
 	for _, dir := range dirs {
 		_, _, err = l.n.Create(l.next(), dir, "late", NewNode{Type: object.TypeDirectory}, true)
-		wantKind(t, err, object.KindSessionEnded)
+		assert.Kind(t, err, object.KindSessionEnded)
 		_, err := l.n.CreateWith(l.next(), dir, "late", NewNode{}, strings.NewReader("late"), WriteOptions{Size: 4})
-		wantKind(t, err, object.KindSessionEnded)
+		assert.Kind(t, err, object.KindSessionEnded)
 	}
 }
 
@@ -489,15 +409,15 @@ func TestLostSession(t *testing.T) {
 	if err := decided(t, "the lock of who was lost", waits); err != nil {
 		t.Fatal(err)
 	}
-	if count, _ := fenced(t, n, lost.session); count != len(n.parts) {
-		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(n.parts))
+	if count, _ := fenced(t, n, lost.session); count != len(n.coord.Partitions) {
+		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(n.coord.Partitions))
 	}
 	leaseGone(t, n, lost.session)
 	ended(t, lost, f, x, y)
 	if _, err := n.RenewLease(t.Context(), next.session); err != nil {
 		t.Fatal(err)
 	}
-	if content(t, n, f) != "x" {
+	if fileContent(t, n, f) != "x" {
 		t.Fatal("who was lost wrote")
 	}
 	next.unlock(f, k)
@@ -531,7 +451,7 @@ func TestCancelAfterTheEnd(t *testing.T) {
 	if granted {
 		t.Fatal("two own the lock")
 	}
-	wantKind(t, err, object.KindSessionEnded)
+	assert.Kind(t, err, object.KindSessionEnded)
 }
 
 // TestKnownSessionsAge: a node that remembers a session asks again before the marks of its
@@ -547,20 +467,16 @@ func TestKnownSessionsAge(t *testing.T) {
 	}
 	leaseGone(t, n, l.session)
 	_, err := n.Lock(l.next(), f, k, 0)
-	wantKind(t, err, object.KindSessionEnded)
-	if err := n.endIdleSessions(time.Now().Add(time.Hour)); err != nil { // a day later
+	assert.Kind(t, err, object.KindSessionEnded)
+	if err := n.gc.EndIdleSessions(time.Now().Add(time.Hour)); err != nil { // a day later
 		t.Fatal(err)
 	}
-	n.leases.mu.Lock()
-	if at, ok := n.leases.known[l.session]; ok {
-		n.leases.known[l.session] = at.Add(-sessionIdle)
-	}
-	n.leases.mu.Unlock()
+	locks.AgeRegistration(n.locks, l.session, gc.SessionIdle)
 	a, err := n.Lock(l.next(), f, k, 0)
 	if a.Granted {
 		t.Fatal("a session without a lease has a lock")
 	}
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 }
 
 // TestCrashWhileASessionEnds: whoever ends a session vanishes after each of its entries in
@@ -586,12 +502,12 @@ func TestCrashWhileASessionEnds(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		if err := n.CloseLease(t.Context(), l.session); err != nil {
 			t.Fatal(err)
 		}
 		gone := func() (gone bool) {
-			if err := n.inView(t.Context(), object.Control, func(v *namespace.View) error {
+			if err := n.coord.InView(t.Context(), object.Control, func(v *namespace.View) error {
 				state, err := v.Lease(l.session)
 				gone = state == 0
 				return err
@@ -602,17 +518,17 @@ func TestCrashWhileASessionEnds(t *testing.T) {
 		}
 		waitFor(t, "the crash, or the end", func() bool { return left.Load() < 0 || gone() })
 		count, dropped := fenced(t, n, l.session, f, g)
-		if dropped > 0 && count != len(n.parts) {
-			t.Fatalf("crash %d: %d of 2 locks are free while %d of %d partitions refuse their owner", crash, dropped, count, len(n.parts))
+		if dropped > 0 && count != len(n.coord.Partitions) {
+			t.Fatalf("crash %d: %d of 2 locks are free while %d of %d partitions refuse their owner", crash, dropped, count, len(n.coord.Partitions))
 		}
-		if count == len(n.parts) {
+		if count == len(n.coord.Partitions) {
 			full++
 		}
 		over = left.Load() >= 0
-		n.step.Store(nil)
-		n.leases.succeeded() // the next round need not wait
+		n.coord.Hooks.BeforePropose.Store(nil)
+		locks.ResetBackoff(n.locks) // the next round need not wait
 		leaseGone(t, n, l.session)
-		if count, dropped := fenced(t, n, l.session, f, g); count != len(n.parts) || dropped != 2 {
+		if count, dropped := fenced(t, n, l.session, f, g); count != len(n.coord.Partitions) || dropped != 2 {
 			t.Fatalf("crash %d: %d partitions refuse the session, %d of its locks are free", crash, count, dropped)
 		}
 		ended(t, l, f, x, y)
@@ -622,51 +538,5 @@ func TestCrashWhileASessionEnds(t *testing.T) {
 	}
 	if full < 3 {
 		t.Fatalf("only %d crashes came after the fence", full)
-	}
-}
-
-// TestLeaseTable: what was heard counts in the term in which it was heard; what is being
-// ended is not heard any more.
-func TestLeaseTable(t *testing.T) {
-	t.Parallel()
-	var l leases
-	a, b := object.UploadID{1}, object.UploadID{2}
-	const lease = time.Hour
-	old := func(s object.UploadID) { l.heard[s] = time.Now().Add(-2 * lease) }
-	if err := l.hear(1, a); err != nil {
-		t.Fatal(err)
-	}
-	old(a)
-	if got := l.expire(1, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{a}) {
-		t.Fatalf("ended: %v", got)
-	}
-	wantKind(t, l.hear(1, a), object.KindSessionEnded)
-	if err := l.hear(1, b); err != nil {
-		t.Fatal(err)
-	}
-	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease); len(got) != 0 {
-		t.Fatalf("a new leader, who has heard nothing yet, ends %v", got)
-	}
-	if err := l.hear(2, a); err != nil {
-		t.Fatal("a new leader has decided nothing", err)
-	}
-	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{b}) {
-		t.Fatalf("ended: %v", got)
-	}
-	// Who looked at the term before it became another one, or none, undoes nothing.
-	for _, term := range []uint64{0, 1} {
-		wantKind(t, l.hear(term, a), object.KindUnavailable)
-		if got := l.expire(term, []object.UploadID{a, b}, lease); len(got) != 0 {
-			t.Fatalf("ended in term %d: %v", term, got)
-		}
-	}
-	wantKind(t, l.hear(2, b), object.KindSessionEnded)
-	old(a)
-	old(b)
-	l.expire(2, nil, lease)
-	if len(l.heard)+len(l.ended) != 0 {
-		t.Fatalf("remembered for ever: %v, %v", l.heard, l.ended)
 	}
 }

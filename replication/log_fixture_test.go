@@ -102,11 +102,11 @@ func recordFixture(t *testing.T) {
 	checkWholeAtRest(t, n)
 
 	var partitions []partitionFixture
-	for _, p := range n.parts {
-		f := partitionFixture{Partition: p.id, Records: recordsOf(t, n.meta.Partition(p.id))}
-		for index := uint64(1); index <= n.meta.Partition(p.id).Applied(); index++ {
+	for _, p := range n.coord.Partitions {
+		f := partitionFixture{Partition: p.ID, Records: recordsOf(t, n.meta.Partition(p.ID))}
+		for index := uint64(1); index <= n.meta.Partition(p.ID).Applied(); index++ {
 			var e raft.Log
-			must(t, n.wal.Group(p.id).GetLog(index, &e))
+			must(t, n.wal.Group(p.ID).GetLog(index, &e))
 			if e.Type == raft.LogCommand {
 				f.Entries = append(f.Entries, group.Entry{Index: e.Index, Term: e.Term, Data: e.Data})
 			}

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,8 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/placement"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -92,11 +92,11 @@ func TestRates(t *testing.T) {
 	hold := func(n *Node, repair, rewrite, snapshots int64) {
 		t.Helper()
 		eventually(t, "the rates at "+n.cfg.NodeID, func() error {
-			m := &n.moves
-			if m.fetch.Rate() != repair || m.mend.Rate() != repair || m.read.Rate() != readFactor*repair || m.scrub.Rate() != repair/scrubShare || m.rewrite.Rate() != rewrite {
-				return fmt.Errorf("fetch %d, mend %d, read %d, scrub %d, rewrite %d; want %d and %d", m.fetch.Rate(), m.mend.Rate(), m.read.Rate(), m.scrub.Rate(), m.rewrite.Rate(), repair, rewrite)
+			m := &n.repair.Moves
+			if m.Fetch.Rate() != repair || m.Repair.Rate() != repair || m.Read.Rate() != chunks.ReadFactor*repair || m.Scrub.Rate() != repair/chunks.ScrubShare || n.content.RewritePacer.Rate() != rewrite {
+				return fmt.Errorf("fetch %d, mend %d, read %d, scrub %d, rewrite %d; want %d and %d", m.Fetch.Rate(), m.Repair.Rate(), m.Read.Rate(), m.Scrub.Rate(), n.content.RewritePacer.Rate(), repair, rewrite)
 			}
-			if rate := n.net.SnapshotRate(); rate != snapshots {
+			if rate := n.cluster.Net.SnapshotRate(); rate != snapshots {
 				return fmt.Errorf("snapshots are sent at %d, not %d", rate, snapshots)
 			}
 			return nil
@@ -155,40 +155,6 @@ func TestConfigureTogether(t *testing.T) {
 	}
 }
 
-// TestDrainFromShards: who is needed for Reed-Solomon's number of shards alone is told another way to go.
-func TestDrainFromShards(t *testing.T) {
-	t.Parallel()
-	s := &control.State{Target: control.Target{Data: placement.NewMap(0)}, Nodes: []control.Node{{ID: "n5", Life: control.NodeUp, Draining: true}}}
-	for _, c := range []struct {
-		data int
-		says string
-	}{{3, "stop this one"}, {0, "keep fewer copies"}} {
-		slots := [][]control.NodeID{{"n1", "n2", "n3", "n4", "n5"}}
-		s.Layouts = []*control.Layout{{Layout: &placement.Layout{Width: 5, Groups: []placement.Group{{Holders: slots[0]}}}, Schemes: []int{c.data}, Target: slots}}
-		if n := nodeStatus(s, &s.Nodes[0]); !strings.Contains(n.Note, c.says) || n.Empty {
-			t.Errorf("%d data shards: %+v", c.data, n)
-		}
-	}
-}
-
-// TestNotesOfFullNodes: a nearly full node says what that means where others have room; one that drains does not, since
-// a note is taken for what keeps the drain from its end.
-func TestNotesOfFullNodes(t *testing.T) {
-	t.Parallel()
-	near := heard{factSheet: factSheet{NearFull: true}}
-	for what, c := range map[string]struct {
-		state string
-		other heard
-		says  bool
-	}{"up": {"up", heard{}, true}, "draining": {"draining", heard{}, false}, "all are": {"up", near, false}, "the other is silent": {"up", heard{err: errors.New("no answer")}, false}} {
-		o := &Overview{Nodes: []NodeStatus{{ID: "n1", State: c.state}, {ID: "n2", State: "up"}}}
-		o.addFacts(map[string]heard{"n1": near, "n2": c.other})
-		if strings.Contains(o.Nodes[0].Note, "nearly full") != c.says {
-			t.Errorf("%s: %q", what, o.Nodes[0].Note)
-		}
-	}
-}
-
 // TestDrainNeedsRoom: a drain that nobody has room for is told as such, and can be taken
 // back; without a majority the overview shows what the node last heard, soon.
 func TestDrainNeedsRoom(t *testing.T) {
@@ -230,7 +196,7 @@ func TestDrainNeedsRoom(t *testing.T) {
 	if err != nil || !o.Old || nodeIn(o, "n2").Reachable || nodeIn(o, "n2").Error == "" || o.Progress.UnderReplicated == 0 {
 		t.Errorf("without a majority: %+v, %v", o, err)
 	}
-	if took := time.Since(began); took > 10*(controlFor+factsFor) {
+	if took := time.Since(began); took > 10*(admin.ControlTimeout+peers.InfoTimeout) {
 		t.Errorf("it took %v", took)
 	}
 }

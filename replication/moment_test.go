@@ -132,8 +132,8 @@ func TestPageIsOfOneMoment(t *testing.T) {
 			m.change()
 		}
 	}
-	n.between.Store(&between)
-	defer n.between.Store(nil)
+	n.coord.Hooks.BetweenReads.Store(&between)
+	defer n.coord.Hooks.BetweenReads.Store(nil)
 	changed, cut := 0, 0
 	for range need.Size(150, 3000) {
 		o := ListOptions{Limit: []int{2, 7, 1000}[m.r.Intn(3)]}
@@ -199,20 +199,20 @@ func TestPageBesideHalfARename(t *testing.T) {
 	between := func() {
 		switch looks++; looks {
 		case 2: // "a/" was read
-			n.step.Store(&step)
+			n.coord.Hooks.BeforePropose.Store(&step)
 			go func() { done <- n.Rename(ctx, from, "f", to, "f", RenameFlags{}) }()
 			<-halfway
 		case others + 3: // all were read, and looked at again
-			n.step.Store(nil)
+			n.coord.Hooks.BeforePropose.Store(nil)
 			close(goOn)
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		}
 	}
-	n.between.Store(&between)
+	n.coord.Hooks.BetweenReads.Store(&between)
 	list := keys(t, n, ListOptions{})
-	n.between.Store(nil)
+	n.coord.Hooks.BetweenReads.Store(nil)
 	if looks < others+3 {
 		t.Errorf("only %d looks: the page was taken for one of one moment", looks)
 		close(goOn)

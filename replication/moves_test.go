@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,9 +19,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
-	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -48,8 +49,8 @@ func placed(t testing.TB, n *Node, holders int, nodes ...*Node) *control.State {
 			}
 		}
 		for _, x := range nodes {
-			if x.adopted() < s.Epoch {
-				return fmt.Errorf("%s has adopted epoch %d of %d", x.cfg.NodeID, x.adopted(), s.Epoch)
+			if x.repair.AdoptedEpoch() < s.Epoch {
+				return fmt.Errorf("%s has adopted epoch %d of %d", x.cfg.NodeID, x.repair.AdoptedEpoch(), s.Epoch)
 			}
 			if !slices.ContainsFunc(s.Layout(3).Groups, func(g placement.Group) bool { return slices.Contains(g.Holders, placement.NodeID(x.cfg.NodeID)) }) {
 				return fmt.Errorf("%s holds nothing", x.cfg.NodeID)
@@ -72,8 +73,8 @@ func count(list []placement.NodeID, id placement.NodeID) (n int) {
 // liveChunks are all that the owners have.
 func liveChunks(t testing.TB, n *Node) (list []namespace.ChunkRef) {
 	t.Helper()
-	for id := range n.ids(firstData) {
-		if err := n.inView(t.Context(), id, func(v *namespace.View) error {
+	for id := range n.coord.PartitionIDs(coord.FirstData) {
+		if err := n.coord.InView(t.Context(), id, func(v *namespace.View) error {
 			some, err := v.Chunks(object.ChunkID{}, 1<<20)
 			list = append(list, some...)
 			return err
@@ -85,9 +86,9 @@ func liveChunks(t testing.TB, n *Node) (list []namespace.ChunkRef) {
 }
 
 // missingAt says which copies of live chunks are not at their holders, whole.
-func missingAt(list []namespace.ChunkRef, places *places, nodes []*Node) error {
+func missingAt(list []namespace.ChunkRef, places *chunks.Placement, nodes []*Node) error {
 	for _, c := range list {
-		site, err := places.locate(c.ID, copies.SchemeOf(c.Scheme))
+		site, err := places.Locate(c.ID, copies.SchemeOf(c.Scheme))
 		if err != nil {
 			return err
 		}
@@ -110,14 +111,14 @@ func complete(t testing.TB, nodes []*Node) []namespace.ChunkRef {
 	if len(list) == 0 {
 		t.Fatal("no chunks at all")
 	}
-	eventually(t, "all chunks at their holders", func() error { return missingAt(list, nodes[0].places, nodes) })
+	eventually(t, "all chunks at their holders", func() error { return missingAt(list, nodes[0].repair.Places, nodes) })
 	return list
 }
 
 // objects are what a test wrote, by key.
-type objects map[string]string
+type objectSet map[string]string
 
-func (o objects) put(t testing.TB, n *Node, key string, size int) {
+func (o objectSet) put(t testing.TB, n *Node, key string, size int) {
 	t.Helper()
 	b := strings.Repeat(key+"|", size/len(key)+1)[:size]
 	if _, err := n.Put(t.Context(), "box", key, strings.NewReader(b), PutOptions{Size: int64(size)}); err != nil {
@@ -126,7 +127,7 @@ func (o objects) put(t testing.TB, n *Node, key string, size int) {
 	o[key] = b
 }
 
-func (o objects) check(t testing.TB, n *Node) {
+func (o objectSet) check(t testing.TB, n *Node) {
 	t.Helper()
 	for key, want := range o {
 		r, err := n.OpenObject(t.Context(), "box", key)
@@ -150,7 +151,7 @@ func TestChunksMove(t *testing.T) {
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
 	}
-	wrote := objects{}
+	wrote := objectSet{}
 	for i := range 20 {
 		wrote.put(t, first, fmt.Sprintf("alone/%d", i), 150_000)
 	}
@@ -187,7 +188,7 @@ func TestChunksMove(t *testing.T) {
 }
 
 // trioOf is three nodes with every chunk group at its place, and count objects of some chunks.
-func trioOf(t *testing.T, objects objects, count int) []*Node {
+func trioOf(t *testing.T, objects objectSet, count int) []*Node {
 	t.Helper()
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -207,7 +208,7 @@ func trioOf(t *testing.T, objects objects, count int) []*Node {
 // and who holds a chunk no more drops it.
 func TestFourthNode(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	trio := trioOf(t, wrote, need.Size(120, 400)) // enough for chance to spread them evenly
 	still, total := map[object.ChunkID]bool{}, int64(0)
 	for _, c := range liveChunks(t, trio[0]) {
@@ -217,9 +218,9 @@ func TestFourthNode(t *testing.T) {
 	before := fetched(trio)
 	ctx, stop := context.WithCancel(t.Context())
 	load, lctx := errgroup.WithContext(ctx)
-	added := make([]objects, len(trio))
+	added := make([]objectSet, len(trio))
 	for w, n := range trio {
-		added[w] = objects{}
+		added[w] = objectSet{}
 		load.Go(func() error {
 			for i := 0; ctx.Err() == nil; i++ {
 				key, b := fmt.Sprintf("load/%d/%d", w, i), strings.Repeat(fmt.Sprint(w, i), 20_000)
@@ -248,7 +249,7 @@ func TestFourthNode(t *testing.T) {
 	moved := fetched(nodes) - before
 	var mine, others int64
 	for _, c := range list {
-		site, err := fourth.places.locate(c.ID, copies.SchemeOf(c.Scheme))
+		site, err := fourth.repair.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -267,7 +268,7 @@ func TestFourthNode(t *testing.T) {
 	}
 	eventually(t, "nobody to keep what is not his", func() error {
 		for _, n := range nodes {
-			if left, err := n.dropMoved(t.Context()); left || err != nil {
+			if left, err := n.repair.DropMoved(t.Context()); left || err != nil {
 				return fmt.Errorf("%s keeps some: %v", n.cfg.NodeID, err)
 			}
 		}
@@ -301,7 +302,7 @@ func checkDrop(t *testing.T, nodes []*Node, c namespace.ChunkRef) {
 	var in []*Node
 	var out *Node
 	for _, n := range nodes {
-		if n.holdsNow(placement.NodeID(n.cfg.NodeID), c) {
+		if n.repair.StoresNow(placement.NodeID(n.cfg.NodeID), c) {
 			in = append(in, n)
 		} else {
 			out = n
@@ -318,23 +319,23 @@ func checkDrop(t *testing.T, nodes []*Node, c namespace.ChunkRef) {
 		t.Fatal(err)
 	}
 	damageFile(t, in[1], c.ID) // one of three is good now
-	if _, err := out.dropMoved(t.Context()); err != nil {
+	if _, err := out.repair.DropMoved(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if ok, err := out.chunks.Has(c.ID); err != nil || !ok {
 		t.Fatalf("a copy was dropped of which one holder has another: %v", err)
 	}
-	if left, err := in[0].compare(t.Context()); left || err != nil {
+	if left, err := in[0].repair.CompareOnce(t.Context()); left || err != nil {
 		t.Fatalf("left %v, %v", left, err)
 	}
 	eventually(t, "the drop, now that two have it", func() error {
-		left, err := out.dropMoved(t.Context())
+		left, err := out.repair.DropMoved(t.Context())
 		if ok, _ := out.chunks.Has(c.ID); ok || left || err != nil {
 			return fmt.Errorf("there %v, left %v: %v", ok, left, err)
 		}
 		return nil
 	})
-	eventually(t, "the damaged copy whole again", func() error { return missingAt([]namespace.ChunkRef{c}, out.places, nodes) })
+	eventually(t, "the damaged copy whole again", func() error { return missingAt([]namespace.ChunkRef{c}, out.repair.Places, nodes) })
 	checkPush(t, in, out, c, data)
 }
 
@@ -351,7 +352,7 @@ func checkPush(t *testing.T, in []*Node, out *Node, c namespace.ChunkRef, data [
 		}
 	}
 	eventually(t, "the drop, after the chunk was brought to its holders", func() error {
-		left, err := out.dropMoved(t.Context())
+		left, err := out.repair.DropMoved(t.Context())
 		if ok, _ := out.chunks.Has(c.ID); ok || left || err != nil {
 			return fmt.Errorf("there %v, left %v: %v", ok, left, err)
 		}
@@ -416,7 +417,7 @@ func readBack(ctx context.Context, n *Node, key, want string) error {
 // empty one, and the chunks are three times there again.
 func TestGoneNodeReplaced(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	nodes := trioOf(t, wrote, need.Size(30, 300))
 	if err := nodes[2].Close(); err != nil {
 		t.Fatal(err)
@@ -428,7 +429,7 @@ func TestGoneNodeReplaced(t *testing.T) {
 	}
 	set := s.Settings
 	set.GoneAfter = 3 * time.Second
-	if r, err := nodes[0].propose0(t.Context(), &control.Command{Configure: &set}); err != nil || r.Err() != nil {
+	if r, err := nodes[0].coord.ProposeControl(t.Context(), &control.Command{Configure: &set}); err != nil || r.Err() != nil {
 		t.Fatal(err, r.Err())
 	}
 	nodes[2] = joinNode(t, nodes[0], "n4")
@@ -436,7 +437,7 @@ func TestGoneNodeReplaced(t *testing.T) {
 		s := placed(t, nodes[0], 3, nodes...)
 		for _, l := range s.Layouts {
 			for i, g := range l.Groups {
-				if holds(g, "n3") {
+				if chunks.HasSlot(g, "n3") {
 					return fmt.Errorf("group %d is on %q", i, g.Holders)
 				}
 			}
@@ -447,7 +448,7 @@ func TestGoneNodeReplaced(t *testing.T) {
 	wrote.check(t, nodes[2])
 	// As long as it is on record it counts for the control group's majority.
 	eventually(t, "the removal of the node that is gone", func() error {
-		r, err := nodes[0].propose0(t.Context(), &control.Command{Remove: &control.Remove{Node: "n3"}})
+		r, err := nodes[0].coord.ProposeControl(t.Context(), &control.Command{Remove: &control.Remove{Node: "n3"}})
 		if err != nil {
 			return err
 		}
@@ -481,7 +482,7 @@ func TestGoneNodeReplaced(t *testing.T) {
 // scrub finds every one, and they come back whole from the others.
 func TestCorruptFilesRepaired(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	nodes := trioOf(t, wrote, need.Size(40, 700))
 	list := liveChunks(t, nodes[0])
 	testrand.New(t).Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
@@ -489,11 +490,11 @@ func TestCorruptFilesRepaired(t *testing.T) {
 	for _, c := range list {
 		damageFile(t, nodes[1], c.ID)
 	}
-	if err := missingAt(list[:1], nodes[1].places, nodes[1:2]); err == nil {
+	if err := missingAt(list[:1], nodes[1].repair.Places, nodes[1:2]); err == nil {
 		t.Fatal("the damage did nothing")
 	}
 	untilChunks(t, nodes[1], "the end of the scrub that the first damage began", func(st ChunkStatus) bool { return st.Scrubbed != 0 && st.Corrupt >= int64(len(list)) })
-	eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].places, nodes) })
+	eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].repair.Places, nodes) })
 	untilChunks(t, nodes[1], "every repair to be counted", func(st ChunkStatus) bool { return st.Repaired >= int64(len(list)) })
 	wrote.check(t, nodes[1])
 }
@@ -519,7 +520,7 @@ func damageFile(t testing.TB, n *Node, id object.ChunkID) {
 // TestMissingFilesFound: the comparison fetches what was removed behind the node's back.
 func TestMissingFilesFound(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	nodes := trioOf(t, wrote, need.Size(20, 200))
 	list := liveChunks(t, nodes[0])
 	for i, c := range list {
@@ -529,10 +530,10 @@ func TestMissingFilesFound(t *testing.T) {
 			}
 		}
 	}
-	if left, err := nodes[2].compare(t.Context()); left || err != nil {
+	if left, err := nodes[2].repair.CompareOnce(t.Context()); left || err != nil {
 		t.Fatalf("left %v, %v", left, err)
 	}
-	if err := missingAt(list, nodes[2].places, nodes); err != nil {
+	if err := missingAt(list, nodes[2].repair.Places, nodes); err != nil {
 		t.Fatal(err)
 	}
 	if st := nodes[2].ChunkStatus(); st.UnderReplicated != 0 || st.Compared == 0 || st.Repaired < int64(len(list)/2) {
@@ -543,7 +544,7 @@ func TestMissingFilesFound(t *testing.T) {
 // TestMoverStopped: a node that is stopped while chunks come to it goes on where it was.
 func TestMoverStopped(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -591,7 +592,7 @@ func TestMoverStopped(t *testing.T) {
 // and what it takes over that way is all there is.
 func TestMoverMemory(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	first := joinNode(t, nil, "n1")
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
@@ -606,57 +607,13 @@ func TestMoverMemory(t *testing.T) {
 	second := openMember(t, cfg)
 	nodes := []*Node{first, second}
 	placed(t, first, 2, nodes...)
-	if err := missingAt(list, first.places, nodes); err != nil {
+	if err := missingAt(list, first.repair.Places, nodes); err != nil {
 		t.Fatal(err) // the move had ended
 	}
 	wrote.check(t, second)
-	most, pages := second.moves.most.Load(), second.moves.pages.Load()
+	most, pages := second.repair.Moves.Most.Load(), second.repair.Moves.Pages.Load()
 	if most == 0 || most > page || pages < int64(len(list)/page) {
 		t.Fatalf("%d chunks moved in %d pages, up to %d at a time; pages have %d", len(list), pages, most, page)
-	}
-}
-
-// TestMoverReadsNamesOnce: a holder that has little of what moves among many others is not asked to read all its names
-// again for each page that the others fill.
-func TestMoverReadsNamesOnce(t *testing.T) {
-	t.Parallel()
-	const names, most = 1000, 60
-	n := &Node{}
-	n.moves.page = most
-	id := func(i int) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: uint32(i + 1)} }
-	read := map[control.NodeID]int{}
-	var mu sync.Mutex
-	ask := func(_ context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, _ error) {
-		mu.Lock()
-		defer mu.Unlock()
-		for i := int(sel.After.Ordinal); i < names && len(ids) < sel.Max && (sel.End == object.ChunkID{} || id(i).Compare(sel.End) <= 0); i++ {
-			if read[node]++; node != "thin" || i%200 == 7 {
-				ids = append(ids, id(i))
-			}
-		}
-		return ids, nil
-	}
-	todo := map[int]*taking{0: {from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
-	seen, pages := map[object.ChunkID]bool{}, 0
-	for p := (page{last: false, ahead: map[control.NodeID]*holderList{}}); !p.last; pages++ {
-		p = page{after: p.end, last: true, ahead: p.ahead}
-		for _, again := range []bool{false, true} {
-			todo[0].settled = map[object.ChunkID]bool{}
-			if err := n.listOld(t.Context(), ask, 1, todo, &p, again); err != nil {
-				t.Fatal(err)
-			}
-			for id := range todo[0].fresh {
-				seen[id] = true
-			}
-		}
-	}
-	if len(seen) != names || pages < names/most || pages > 2*names/most+2 {
-		t.Errorf("%d of %d chunks in %d pages", len(seen), names, pages)
-	}
-	for node, times := range read {
-		if times > 4*names { // twice at most for the pages, and once to compare
-			t.Errorf("%s read %d names, and has %d", node, times, names)
-		}
 	}
 }
 
@@ -668,7 +625,7 @@ func TestUploadAcrossMove(t *testing.T) {
 	if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
 	}
-	orphan := object.ChunkID{Owner: 1, Upload: newUploadID()} // of a process that is no more
+	orphan := object.ChunkID{Owner: 1, Upload: types.RandomID()} // of a process that is no more
 	if _, err := first.copies.PutPieces(t.Context(), orphan, copies.Copies(3), [][]byte{[]byte("left behind")}, func() {}); err != nil {
 		t.Fatal(err)
 	}
@@ -703,7 +660,7 @@ func TestUploadAcrossMove(t *testing.T) {
 		return nil
 	})
 	waiting := map[int]bool{}
-	l := first.places.byWidth[3].Load()
+	l := first.repair.Places.ByWidth[3].Load()
 	for _, id := range onDisk() {
 		waiting[l.Group(id)] = true
 	}
@@ -728,7 +685,7 @@ func TestUploadAcrossMove(t *testing.T) {
 	nodes := []*Node{first, second}
 	placed(t, first, 2, nodes...)
 	complete(t, nodes)
-	objects{"slow": body}.check(t, second)
+	objectSet{"slow": body}.check(t, second)
 }
 
 // parts is a body that comes in parts.

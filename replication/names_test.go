@@ -10,6 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -44,7 +48,7 @@ func newFile(t testing.TB, n *Node, dir object.InodeID, name, content string) *o
 	return ino
 }
 
-func content(t testing.TB, n *Node, ino object.InodeID) string {
+func fileContent(t testing.TB, n *Node, ino object.InodeID) string {
 	t.Helper()
 	r, err := n.OpenInode(t.Context(), ino)
 	if err != nil {
@@ -74,7 +78,7 @@ func TestRenameOfFilesAcrossPartitions(t *testing.T) {
 	a, b := apart(t, n)
 	f := newFile(t, n, a, "f", "one")
 	g := newFile(t, n, b, "g", "two")
-	wantKind(t, n.Rename(ctx, a, "f", b, "g", RenameFlags{NoReplace: true}), object.KindExists)
+	assert.Kind(t, n.Rename(ctx, a, "f", b, "g", RenameFlags{NoReplace: true}), object.KindExists)
 	if err := n.Rename(ctx, a, "f", b, "g", RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +86,7 @@ func TestRenameOfFilesAcrossPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	ino, err := n.Lookup(ctx, b, "g")
-	if err != nil || ino.ID != f.ID || content(t, n, ino.ID) != "one" {
+	if err != nil || ino.ID != f.ID || fileContent(t, n, ino.ID) != "one" {
 		t.Fatal(ino, err)
 	}
 	waitFor(t, "the replaced inode to go", func() bool {
@@ -94,7 +98,7 @@ func TestRenameOfFilesAcrossPartitions(t *testing.T) {
 	if err := n.Rename(ctx, a, "h", b, "g", RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
-	if got := content(t, n, h.ID); got != "three" {
+	if got := fileContent(t, n, h.ID); got != "three" {
 		t.Fatal(got)
 	}
 	waitFor(t, "the inode of the other partition to go", func() bool {
@@ -104,7 +108,7 @@ func TestRenameOfFilesAcrossPartitions(t *testing.T) {
 	if err := n.Unlink(ctx, b, "g"); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, n.Unlink(ctx, b, "g"), object.KindNotFound)
+	assert.Kind(t, n.Unlink(ctx, b, "g"), object.KindNotFound)
 }
 
 func TestHardLinksAcrossPartitions(t *testing.T) {
@@ -116,7 +120,7 @@ func TestHardLinksAcrossPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := n.Link(ctx, f.ID, b, "g")
-	wantKind(t, err, object.KindExists)
+	assert.Kind(t, err, object.KindExists)
 	ino, err := n.GetAttr(ctx, f.ID)
 	if err != nil || ino.Nlink != 2 {
 		t.Fatalf("nlink %d, %v", ino.Nlink, err)
@@ -124,7 +128,7 @@ func TestHardLinksAcrossPartitions(t *testing.T) {
 	if err := n.Unlink(ctx, a, "f"); err != nil {
 		t.Fatal(err)
 	}
-	if got := content(t, n, f.ID); got != "content" {
+	if got := fileContent(t, n, f.ID); got != "content" {
 		t.Fatal(got)
 	}
 	if err := n.Unlink(ctx, b, "g"); err != nil {
@@ -135,7 +139,7 @@ func TestHardLinksAcrossPartitions(t *testing.T) {
 		return object.IsKind(err, object.KindStale)
 	})
 	_, err = n.Link(ctx, f.ID, b, "h")
-	wantKind(t, err, object.KindStale)
+	assert.Kind(t, err, object.KindStale)
 }
 
 func TestDirectories(t *testing.T) {
@@ -144,14 +148,14 @@ func TestDirectories(t *testing.T) {
 	a, b := apart(t, n)
 	newFile(t, n, a, "f", "x")
 	root := mkdirs(t, n)
-	wantKind(t, n.Rmdir(ctx, root, "a"), object.KindNotEmpty)
-	wantKind(t, n.Unlink(ctx, root, "a"), object.KindIsDirectory)
-	wantKind(t, n.Rmdir(ctx, a, "f"), object.KindNotDirectory)
+	assert.Kind(t, n.Rmdir(ctx, root, "a"), object.KindNotEmpty)
+	assert.Kind(t, n.Unlink(ctx, root, "a"), object.KindIsDirectory)
+	assert.Kind(t, n.Rmdir(ctx, a, "f"), object.KindNotDirectory)
 	_, _, err := n.Create(ctx, a, "f", NewNode{Type: object.TypeDirectory}, true)
-	wantKind(t, err, object.KindExists)
+	assert.Kind(t, err, object.KindExists)
 	sub := mkdirs(t, n, "a", "sub", "deep")
 	// Over an empty directory, into another one, never below itself.
-	wantKind(t, n.Rename(ctx, root, "a", sub, "x", RenameFlags{}), object.KindLoop)
+	assert.Kind(t, n.Rename(ctx, root, "a", sub, "x", RenameFlags{}), object.KindLoop)
 	mkdirs(t, n, "target")
 	if err := n.Rename(ctx, root, "a", root, "target", RenameFlags{}); err != nil {
 		t.Fatal(err)
@@ -185,7 +189,7 @@ func TestRmdirAgainstCreate(t *testing.T) {
 		}()
 		wg.Wait()
 		if putErr != nil {
-			wantKind(t, putErr, object.KindStale)
+			assert.Kind(t, putErr, object.KindStale)
 		}
 		if (rmErr == nil) == (putErr == nil) {
 			t.Fatalf("rmdir: %v, create: %v: exactly one must succeed", rmErr, putErr)
@@ -332,7 +336,7 @@ func TestCopySharesChunks(t *testing.T) {
 		}
 		off += m
 	}
-	if got := content(t, n, f.ID); got != "head"+string(want[100:100+1<<20]) {
+	if got := fileContent(t, n, f.ID); got != "head"+string(want[100:100+1<<20]) {
 		t.Fatal("copied range differs")
 	}
 	for _, k := range []string{"again/h", "part"} {
@@ -367,7 +371,7 @@ func TestMultipart(t *testing.T) {
 		parts = append(parts, p)
 	}
 	_, err = n.CompleteUpload(ctx, "box", "big/file", up.ID, []Part{parts[1], parts[0]}, Conditions{})
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 	list, err := n.Uploads(ctx, "box", "", "", 0)
 	if err != nil || len(list) != 1 || list[0].Key != "big/file" {
 		t.Fatal(list, err)
@@ -380,7 +384,7 @@ func TestMultipart(t *testing.T) {
 		t.Fatal("the object differs from its parts")
 	}
 	_, err = n.CompleteUpload(ctx, "box", "big/file", up.ID, parts, Conditions{})
-	wantKind(t, err, object.KindNotFound)
+	assert.Kind(t, err, object.KindNotFound)
 	if err := n.Delete(ctx, "box", "big/file", Conditions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +395,7 @@ func TestTokenMakesRetriesExactlyOnce(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	f := newFile(t, n, mkdirs(t, n), "f", "")
-	session := newUploadID()
+	session := types.RandomID()
 	for seq := uint64(1); seq <= 20; seq++ {
 		for try := range 3 {
 			ctx := WithToken(ctx, Token{Session: session, Seq: seq, Ack: seq - 1, Retry: try > 0})
@@ -401,7 +405,7 @@ func TestTokenMakesRetriesExactlyOnce(t *testing.T) {
 			}
 		}
 	}
-	if got := content(t, n, f.ID); got != strings.Repeat("x", 20) {
+	if got := fileContent(t, n, f.ID); got != strings.Repeat("x", 20) {
 		t.Fatal(got)
 	}
 	a, b := apart(t, n)
@@ -418,15 +422,15 @@ func TestBucketsAndNames(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	_, err := n.CreateBucket(ctx, "box", "x")
-	wantKind(t, err, object.KindBucketExists)
+	assert.Kind(t, err, object.KindBucketExists)
 	for _, bad := range []string{"", "ab", "Upper", "a..b", "-ab", "under_score"} {
 		_, err := n.CreateBucket(ctx, bad, "x")
-		wantKind(t, err, object.KindInvalid)
+		assert.Kind(t, err, object.KindInvalid)
 	}
 	_, err = n.Put(ctx, "none", "k", strings.NewReader("x"), PutOptions{Size: 1})
-	wantKind(t, err, object.KindBucketNotFound)
+	assert.Kind(t, err, object.KindBucketNotFound)
 	mustPut(t, n, "k", nil)
-	wantKind(t, n.DeleteBucket(ctx, "box"), object.KindNotEmpty)
+	assert.Kind(t, n.DeleteBucket(ctx, "box"), object.KindNotEmpty)
 	if err := n.Delete(ctx, "box", "k", Conditions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -437,7 +441,7 @@ func TestBucketsAndNames(t *testing.T) {
 		t.Fatal(list, err)
 	}
 	_, err = n.GetAttr(ctx, object.NewInodeID(999, 1, 0))
-	wantKind(t, err, object.KindStale)
+	assert.Kind(t, err, object.KindStale)
 }
 
 func TestMarkersAndSiblings(t *testing.T) {
@@ -454,13 +458,13 @@ func TestMarkersAndSiblings(t *testing.T) {
 		t.Fatal("the mount must see the directory", err)
 	}
 	_, _, err = n.Create(ctx, root, "a", NewNode{Type: object.TypeRegular}, true)
-	wantKind(t, err, object.KindExists)
+	assert.Kind(t, err, object.KindExists)
 	entries, _, err := n.ReadDir(ctx, root, "", 0, true)
 	if err != nil || len(entries) != 1 || !entries[0].Attr.IsDir() {
 		t.Fatal(entries, err)
 	}
 	_, err = n.Stat(ctx, "box", "a/")
-	wantKind(t, err, object.KindNotFound)
+	assert.Kind(t, err, object.KindNotFound)
 	mustPut(t, n, "a/", nil)
 	if err := n.Delete(ctx, "box", "a/x", Conditions{}); err != nil {
 		t.Fatal(err)
@@ -512,34 +516,34 @@ func TestRenameIntoWhatVanished(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	mustPut(t, n, "a", []byte("here"))
-	from, err := n.locate(ctx, "box", "a")
+	from, err := n.paths.Locate(ctx, "box", "a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	to, key := from, ""
-	for i := 0; to.dir.Partition() == from.dir.Partition(); i++ {
+	for i := 0; to.Dir.Partition() == from.Dir.Partition(); i++ {
 		key = fmt.Sprintf("dir%d/b", i)
 		mustPut(t, n, key, []byte("there"))
-		if to, err = n.locate(ctx, "box", key); err != nil {
+		if to, err = n.paths.Locate(ctx, "box", key); err != nil {
 			t.Fatal(err)
 		}
 	}
-	file, _, err := n.entry(ctx, from.dir, "a")
+	file, _, err := n.paths.Entries(ctx, from.Dir, "a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Delete(ctx, "box", key, Conditions{}); err != nil { // and dir with it
 		t.Fatal(err)
 	}
-	rn := renaming{dir: from.dir, name: "a", newDir: to.dir, newName: "b", epoch: to.epoch}
-	if _, err := n.renameFile(ctx, rn, file); !errors.Is(err, errAgain) {
+	rn := rename.Request{Dir: from.Dir, Name: "a", NewDir: to.Dir, NewName: "b", Epoch: to.Epoch}
+	if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !errors.Is(err, coord.ErrAgain) {
 		t.Errorf("into a directory that vanished: %v", err)
 	}
-	if _, _, err := n.entryUnder(ctx, to.epoch, to.dir, "b"); !errors.Is(err, errAgain) {
+	if _, _, err := n.paths.EntriesUnder(ctx, to.Epoch, to.Dir, "b"); !errors.Is(err, coord.ErrAgain) {
 		t.Errorf("out of a directory that vanished: %v", err)
 	}
-	rn.epoch = 0 // by number, as a mount names it
-	if _, err := n.renameFile(ctx, rn, file); !object.IsKind(err, object.KindStale) {
+	rn.Epoch = 0 // by number, as a mount names it
+	if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !object.IsKind(err, object.KindStale) {
 		t.Errorf("into a directory by number: %v", err)
 	}
 	if err := n.RenameObject(ctx, "box", "a", "box", key, RenameFlags{}); err != nil {
@@ -559,15 +563,15 @@ func TestRenameOfWhatMovedThere(t *testing.T) {
 	n, ctx := newNode(t)
 	a, b := apart(t, n)
 	newFile(t, n, a, "f", "one")
-	seen, _, err := n.entry(ctx, a, "f")
+	seen, _, err := n.paths.Entries(ctx, a, "f")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Rename(ctx, a, "f", b, "g", RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
-	_, err = n.renameFile(ctx, renaming{dir: a, name: "f", newDir: b, newName: "g"}, seen)
-	wantKind(t, err, object.KindNotFound)
+	_, err = n.rename.MoveFile(ctx, coord.Mutation{}, rename.Request{Dir: a, Name: "f", NewDir: b, NewName: "g"}, seen)
+	assert.Kind(t, err, object.KindNotFound)
 	// Of a file that has both names, it does nothing.
 	g, err := n.Lookup(ctx, b, "g")
 	if err != nil {
@@ -577,7 +581,7 @@ func TestRenameOfWhatMovedThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = n.Link(ctx, g.ID, b, "g")
-	wantKind(t, err, object.KindExists)
+	assert.Kind(t, err, object.KindExists)
 	if err := n.Rename(ctx, a, "f", b, "g", RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}

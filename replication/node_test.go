@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -131,13 +132,6 @@ func readAll(t testing.TB, r *Reader) []byte {
 
 func randomBytes(seed int64, n int) []byte {
 	return testrand.Bytes(uint64(seed), n)
-}
-
-func wantKind(t testing.TB, err error, k object.Kind) {
-	t.Helper()
-	if !object.IsKind(err, k) {
-		t.Fatalf("got error %v, want %v", err, k)
-	}
 }
 
 func keys(t testing.TB, n *Node, o ListOptions) (list []string) {
@@ -372,12 +366,12 @@ func TestBodyThatBreaksOffLeavesNothing(t *testing.T) {
 	for _, size := range []int64{1000000, -1} {
 		body := io.MultiReader(bytes.NewReader(randomBytes(1, 500000)), errReader{io.ErrUnexpectedEOF})
 		_, err := n.Put(ctx, "box", "x/f", body, PutOptions{Size: size})
-		wantKind(t, err, object.KindIncomplete)
+		assert.Kind(t, err, object.KindIncomplete)
 	}
 	_, err := n.Put(ctx, "box", "x/f", bytes.NewReader(randomBytes(1, 500000)), PutOptions{Size: 600000})
-	wantKind(t, err, object.KindIncomplete)
+	assert.Kind(t, err, object.KindIncomplete)
 	_, err = n.Put(ctx, "box", "x/f", bytes.NewReader(randomBytes(1, 500000)), PutOptions{Size: 400000})
-	wantKind(t, err, object.KindTooLarge)
+	assert.Kind(t, err, object.KindTooLarge)
 	if got := keys(t, n, ListOptions{}); len(got) != 0 {
 		t.Fatal(got)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -139,7 +140,7 @@ func putAgain(t testing.TB, n *Node, bucket, key string, body []byte) error {
 	tok := newToken()
 	for attempt := 0; ; attempt++ {
 		_, err := n.Put(WithToken(t.Context(), tok), bucket, key, bytes.NewReader(body), PutOptions{Size: int64(len(body))})
-		if !uncertain(err) && !object.IsKind(err, object.KindUnavailable) || attempt == 9 {
+		if !types.IsIndeterminate(err) && !object.IsKind(err, object.KindUnavailable) || attempt == 9 {
 			return err
 		}
 		tok.Retry = true

@@ -79,18 +79,18 @@ func TestInheritedModeStandsStill(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
 	ino := strayFile(t, n)
-	r, err := n.propose(ctx, ino.Partition(), &namespace.Command{Prepare: &namespace.Prepare{Decider: object.Control,
+	r, err := n.coord.Propose(ctx, ino.Partition(), &namespace.Command{Prepare: &namespace.Prepare{Decider: object.Control,
 		Halves: []namespace.Half{{Hold: &namespace.Hold{Inode: ino, Still: true}}}}})
 	if err != nil || r.Failed {
 		t.Fatal(r, err)
 	}
 	mode, atime := uint32(0o600), int64(1)
 	chmod := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Mode: &mode}}
-	if r, err := n.propose(ctx, ino.Partition(), chmod); err != nil || r.Meet == nil {
+	if r, err := n.coord.Propose(ctx, ino.Partition(), chmod); err != nil || r.Meet == nil {
 		t.Fatal("a mode was changed under a successor's eyes:", r, err)
 	}
 	touch := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Atime: &atime}}
-	if r, err := n.propose(ctx, ino.Partition(), touch); err != nil || r.Failed {
+	if r, err := n.coord.Propose(ctx, ino.Partition(), touch); err != nil || r.Failed {
 		t.Fatal("what nobody inherits was held up:", r, err)
 	}
 	// A chmod settles a transaction that nobody drives, and goes through.

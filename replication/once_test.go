@@ -12,13 +12,15 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // attempts are the contexts of a mutation's first and second attempt.
 func attempts(ctx context.Context) (first, second context.Context) {
-	t := Token{Session: newUploadID(), Seq: 1}
+	t := Token{Session: types.RandomID(), Seq: 1}
 	first = WithToken(ctx, t)
 	t.Retry = true
 	return first, WithToken(ctx, t)
@@ -89,10 +91,10 @@ func TestRetriedChangeByPathKeepsItsRefusal(t *testing.T) {
 	n, ctx := newNode(t)
 	o := mustPut(t, n, "k", []byte("old"))
 	first, second := attempts(ctx)
-	wantKind(t, n.RemoveXattr(first, o.Inode.ID, "user.x"), object.KindNoAttr)
+	assert.Kind(t, n.RemoveXattr(first, o.Inode.ID, "user.x"), object.KindNoAttr)
 	mustPut(t, n, "k", []byte("new"))
 	_, err := n.Stat(second, "box", "k")
-	wantKind(t, err, object.KindNoAttr)
+	assert.Kind(t, err, object.KindNoAttr)
 }
 
 // The first attempt's entry is on its way to one partition while its retry
@@ -103,26 +105,26 @@ func TestLateAttemptIsFenced(t *testing.T) {
 	a, b := apart(t, n)
 	f, g := newFile(t, n, a, "f", "f"), newFile(t, n, b, "g", "g")
 	_, second := attempts(ctx)
-	tok := token(second)
+	tok := mutationOf(second).LogToken()
 	late := &namespace.Command{Token: tok, Splice: &namespace.Splice{Inode: f.ID, Append: true, Length: 1, Data: []byte("!"), Grow: true}}
 	if _, _, err := n.Write(second, g.ID, 0, strings.NewReader("!"), WriteOptions{Size: 1, Append: true}); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := n.propose(ctx, a.Partition(), late); err != nil || !r.Fenced {
+	if r, err := n.coord.Propose(ctx, a.Partition(), late); err != nil || !r.Fenced {
 		t.Fatalf("the late entry came to %+v, %v", r, err)
 	}
-	if content(t, n, f.ID) != "f" || content(t, n, g.ID) != "g!" {
-		t.Fatal(content(t, n, f.ID), content(t, n, g.ID))
+	if fileContent(t, n, f.ID) != "f" || fileContent(t, n, g.ID) != "g!" {
+		t.Fatal(fileContent(t, n, f.ID), fileContent(t, n, g.ID))
 	}
 	// And the other way round: it was in time, and the retry finds its result.
 	_, second = attempts(ctx)
-	late.Token = token(second)
-	if _, err := n.propose(ctx, a.Partition(), late); err != nil {
+	late.Token = mutationOf(second).LogToken()
+	if _, err := n.coord.Propose(ctx, a.Partition(), late); err != nil {
 		t.Fatal(err)
 	}
 	ino, _, err := n.Write(second, g.ID, 0, strings.NewReader("!"), WriteOptions{Size: 1, Append: true})
-	if err != nil || ino.ID != f.ID || content(t, n, f.ID) != "f!" || content(t, n, g.ID) != "g!" {
-		t.Fatal(ino, err, content(t, n, f.ID), content(t, n, g.ID))
+	if err != nil || ino.ID != f.ID || fileContent(t, n, f.ID) != "f!" || fileContent(t, n, g.ID) != "g!" {
+		t.Fatal(ino, err, fileContent(t, n, f.ID), fileContent(t, n, g.ID))
 	}
 	// Two retries at once, and a third when both are over.
 	first, second := attempts(ctx)
@@ -141,7 +143,7 @@ func TestLateAttemptIsFenced(t *testing.T) {
 	if _, _, err := n.Write(first, f.ID, 0, strings.NewReader("?"), WriteOptions{Size: 1, Append: true}); err != nil && !object.IsKind(err, object.KindConflict) {
 		t.Error(err)
 	}
-	if got := content(t, n, f.ID) + content(t, n, g.ID); strings.Count(got, "?") != 1 {
+	if got := fileContent(t, n, f.ID) + fileContent(t, n, g.ID); strings.Count(got, "?") != 1 {
 		t.Fatal(got)
 	}
 }
@@ -266,7 +268,7 @@ func TestDoubtOutlivesLaterRefusals(t *testing.T) {
 			return nil, err
 		}
 		if cmd.Put == nil {
-			return n.access.Propose(ctx, id, entry)
+			return n.coord.Access.Propose(ctx, id, entry)
 		}
 		if puts++; puts == 1 { // no answer to the first attempt; to the second: the directory has to be found anew
 			late, at = slices.Clone(entry), id
@@ -274,32 +276,20 @@ func TestDoubtOutlivesLaterRefusals(t *testing.T) {
 		}
 		return nil, object.Errorf(object.KindUnavailable, "nobody leads")
 	}
-	n.sender.Store(&sender)
-	ctx := WithToken(context.Background(), Token{Session: newUploadID(), Seq: 1})
+	n.coord.Hooks.Propose.Store(&sender)
+	ctx := WithToken(context.Background(), Token{Session: types.RandomID(), Seq: 1})
 	_, err := n.Put(ctx, "box", "late", bytes.NewReader(body), PutOptions{Size: int64(len(body))})
-	wantKind(t, err, object.KindTimeout)
-	n.sender.Store(nil)
+	assert.Kind(t, err, object.KindTimeout)
+	n.coord.Hooks.Propose.Store(nil)
 	if puts != 2 {
 		t.Fatalf("%d entries", puts)
 	}
-	if r, err := n.access.Propose(t.Context(), at, late); err != nil || r.Err() != nil {
+	if r, err := n.coord.Access.Propose(t.Context(), at, late); err != nil || r.Err() != nil {
 		t.Fatal(r, err)
 	}
 	if got := mustGet(t, n, "late"); !bytes.Equal(got, body) {
 		t.Errorf("%d bytes", len(got))
 	}
-
-	// Where a kept answer followed, the late entry does nothing: the doubt is over.
-	d := &doubts{}
-	in := context.WithValue(t.Context(), doubtsKey{}, d)
-	cmd := &namespace.Command{Token: &namespace.Token{Session: newUploadID(), Seq: 1}}
-	certain := object.Errorf(object.KindConflict, "no")
-	noteDoubt(in, 3, cmd, &namespace.Result{Again: true, Doubtful: true})
-	wantKind(t, d.unless(certain), object.KindTimeout)
-	noteDoubt(in, 4, cmd, &namespace.Result{})
-	wantKind(t, d.unless(certain), object.KindTimeout)
-	noteDoubt(in, 3, cmd, &namespace.Result{Failed: true, Kind: object.KindConflict})
-	wantKind(t, d.unless(certain), object.KindConflict)
 }
 
 // TestEndedSessionIsFencedEverywhere: a session is being ended, and one partition does not
@@ -311,10 +301,10 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 	x, _ := apart(t, n)
 	f := newFile(t, n, x, "f", "x").ID
 	first, second := attempts(t.Context())
-	end := &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: []object.UploadID{token(first).Session}}}
-	for id := range n.ids(object.Control) {
+	end := &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: []object.UploadID{mutationOf(first).LogToken().Session}}}
+	for id := range n.coord.PartitionIDs(object.Control) {
 		if id != f.Partition() {
-			if _, err := n.propose(t.Context(), id, end); err != nil {
+			if _, err := n.coord.Propose(t.Context(), id, end); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -322,7 +312,7 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 	var late []byte
 	var asked atomic.Int32
 	all := make(chan struct{}) // the other partitions have answered
-	send := n.access.ProposeRepeatable
+	send := n.coord.Access.ProposeRepeatable
 	slow := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
 		c, err := namespace.DecodeCommand(entry)
 		switch {
@@ -330,7 +320,7 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 			return nil, err
 		case id != f.Partition():
 			r, err := send(ctx, id, entry)
-			if c.Fence != nil && int(asked.Add(1)) == len(n.parts)-1 {
+			if c.Fence != nil && int(asked.Add(1)) == len(n.coord.Partitions)-1 {
 				close(all)
 			}
 			return r, err
@@ -348,19 +338,19 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 		_, _, err := n.Write(ctx, f, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
 		return err
 	}
-	n.sender.Store(&slow)
-	wantKind(t, write(first), object.KindTimeout)
-	wantKind(t, write(second), object.KindTimeout) // open
-	n.sender.Store(nil)
+	n.coord.Hooks.Propose.Store(&slow)
+	assert.Kind(t, write(first), object.KindTimeout)
+	assert.Kind(t, write(second), object.KindTimeout) // open
+	n.coord.Hooks.Propose.Store(nil)
 	if late == nil {
 		t.Fatal("the first attempt sent nothing")
 	}
 	// It is asked, and takes the fence: it is known now that nothing came, or will come, of it.
-	wantKind(t, write(second), object.KindSessionEnded)
+	assert.Kind(t, write(second), object.KindSessionEnded)
 	if r, err := send(t.Context(), f.Partition(), late); err != nil || !r.Fenced {
 		t.Fatalf("the late entry came to %+v, %v", r, err)
 	}
-	if got := content(t, n, f); got != "x" {
+	if got := fileContent(t, n, f); got != "x" {
 		t.Fatal(got)
 	}
 }
@@ -371,21 +361,21 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 func TestLostAnswerWithoutAToken(t *testing.T) {
 	t.Parallel()
 	n := twoNodes(t, func(_ int, cfg *Config) { cfg.Partitions, cfg.Logger = 4, nil })[0]
-	waitFor(t, "the first node to know the second", func() bool { return !n.alone.Load() })
+	waitFor(t, "the first node to know the second", func() bool { return !n.cluster.Alone() })
 	lost := 0
 	sender := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
 		cmd, err := namespace.DecodeCommand(entry)
 		if err != nil {
 			return nil, err
 		}
-		r, err := n.access.ProposeRepeatable(ctx, id, entry)
+		r, err := n.coord.Access.ProposeRepeatable(ctx, id, entry)
 		if cmd.Put != nil && err == nil && cmd.Token != nil { // as ProposeRepeatable does where nobody answered
 			lost++
-			r, err = n.access.ProposeRepeatable(ctx, id, entry)
+			r, err = n.coord.Access.ProposeRepeatable(ctx, id, entry)
 		}
 		return r, err
 	}
-	n.sender.Store(&sender)
+	n.coord.Hooks.Propose.Store(&sender)
 	for i := range 3 {
 		body := []byte(fmt.Sprint("x", i))
 		o := PutOptions{Size: int64(len(body)), Cond: Conditions{IfNoneMatch: []string{"*"}}}
@@ -396,20 +386,9 @@ func TestLostAnswerWithoutAToken(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 		_, err := n.Put(t.Context(), "box", fmt.Sprint("k", i), bytes.NewReader(body), o)
-		wantKind(t, err, object.KindPrecondition)
+		assert.Kind(t, err, object.KindPrecondition)
 	}
 	if lost < 6 {
 		t.Errorf("%d entries had a token", lost)
-	}
-
-	var own ownTokens
-	a, b := own.take(), own.take()
-	own.done(a, nil)
-	if again := own.take(); a.Session == b.Session || again.Session != a.Session || again.Seq != 2 || again.Ack != 1 {
-		t.Errorf("%+v, then %+v", a, again)
-	}
-	own.done(b, object.Errorf(object.KindTimeout, "who knows"))
-	if len(own.free) != 0 {
-		t.Error("a token is used again whose entry may come yet")
 	}
 }

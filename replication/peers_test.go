@@ -12,6 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -26,8 +31,8 @@ type smallDisk struct {
 func (d *smallDisk) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 	u, err := d.FS.Usage(op, dir)
 	if p := d.full.Load(); p != nil && *p == op {
-		if u.FreeBytes = 1; op == opSpace {
-			u.FreeBytes = 2 * leastRoom
+		if u.FreeBytes = 1; op == diskspace.OpRead {
+			u.FreeBytes = 2 * diskspace.MinFree
 		}
 	}
 	return u, err
@@ -70,9 +75,9 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 			}
 		}
 	}
-	applied := func(n *Node, p int) uint64 { return n.parts[p].here.Load().machine.Applied() }
+	applied := func(n *Node, p int) uint64 { return n.coord.Partitions[p].Local().Machine.Applied() }
 	same := func(a, b *Node) bool {
-		for p := range a.parts {
+		for p := range a.coord.Partitions {
 			if applied(a, p) != applied(b, p) {
 				return false
 			}
@@ -80,12 +85,14 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 		return true
 	}
 	all("before")
-	op := opSpace
+	op := diskspace.OpRead
 	disks[2].full.Store(&op)
-	waitFor(t, "the others to hear of it", func() bool { return nodes[0].isFull("n3") && nodes[1].isFull("n3") && nodes[2].brim.Load() })
+	waitFor(t, "the others to hear of it", func() bool {
+		return nodes[0].peers.IsFull("n3") && nodes[1].peers.IsFull("n3") && nodes[2].disks.AtHalfReserve.Load()
+	})
 	all("one is full")
 	waitFor(t, "the full node to lead nothing", func() bool {
-		return !slices.ContainsFunc(nodes[2].parts, func(p *partition) bool { return p.led() != nil })
+		return !slices.ContainsFunc(nodes[2].coord.Partitions, func(p *coord.Partition) bool { return p.Led() != nil })
 	})
 	all("it leads nothing")
 	if same(nodes[0], nodes[2]) {
@@ -100,7 +107,7 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 	disks[1].full.Store(nil)
 	disks[2].full.Store(nil)
 	waitFor(t, "every node to know of the room", func() bool {
-		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.isFull("n2") || n.isFull("n3") })
+		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.peers.IsFull("n2") || n.peers.IsFull("n3") })
 	})
 	all("after")
 	waitFor(t, "the full node to catch up", func() bool { return same(nodes[0], nodes[2]) && same(nodes[0], nodes[1]) })
@@ -120,10 +127,10 @@ func TestFullNodeIsNeeded(t *testing.T) {
 	if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
 	}
-	op := opSpace
+	op := diskspace.OpRead
 	disk.full.Store(&op)
 	waitFor(t, "the full node to stand aside", func() bool {
-		return nodes[0].isFull("n3") && nodes[1].isFull("n3") && nodes[2].brim.Load() && nodes[2].dispensable(1)
+		return nodes[0].peers.IsFull("n3") && nodes[1].peers.IsFull("n3") && nodes[2].disks.AtHalfReserve.Load() && nodes[2].admission.Dispensable(1)
 	})
 	for i := range 32 {
 		mustPut(t, nodes[i%3], fmt.Sprintf("d%d/f", i), []byte("x"))
@@ -164,12 +171,12 @@ func TestFullVoterStopsGrowth(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	op := opSpace
+	op := diskspace.OpRead
 	disk.full.Store(&op)
-	waitFor(t, "the first node to hear of it", func() bool { return nodes[0].peers.fullAt("n2") && nodes[1].full.Load() })
+	waitFor(t, "the first node to hear of it", func() bool { return nodes[0].peers.IsFull("n2") && nodes[1].disks.AtReserve.Load() })
 	for i := range 8 {
 		for _, n := range nodes {
-			wantKind(t, put(n, i), object.KindNoSpace)
+			assert.Kind(t, put(n, i), object.KindNoSpace)
 		}
 		if got := mustGet(t, nodes[0], fmt.Sprintf("d%d/f", i)); string(got) != "x" {
 			t.Errorf("%q", got)
@@ -187,24 +194,6 @@ func TestFullVoterStopsGrowth(t *testing.T) {
 		}
 		return true
 	})
-}
-
-// TestFullNewsEnds: a node that says nothing any more holds nobody up.
-func TestFullNewsEnds(t *testing.T) {
-	t.Parallel()
-	var p peers
-	p.isFull("n2", true)
-	if !p.fullAt("n2") || p.fullAt("n3") || !p.some.Load() {
-		t.Error("what a node says is not noted")
-	}
-	p.full["n2"] = time.Now().Add(-time.Millisecond)
-	if p.fullAt("n2") {
-		t.Error("old news counts")
-	}
-	p.isFull("n2", false)
-	if p.some.Load() {
-		t.Error("news are kept")
-	}
 }
 
 // TestFullDataDisk: a node whose data disks are at their reserve takes no new chunks from
@@ -294,10 +283,10 @@ func TestClocksApart(t *testing.T) {
 		return strings.Contains(text, "clock") && strings.Contains(text, "n2")
 	})
 	waitFor(t, "the first node to compare clocks", func() bool { // the warning may be the third node's
-		nodes[0].tellPeers()
-		return nodes[0].peers.worst() > maxSkew
+		nodes[0].peers.Exchange()
+		return nodes[0].peers.MaxClockSkew() > peers.MaxSkew
 	})
-	if worst := nodes[0].peers.worst(); worst < 59*time.Minute || worst > 61*time.Minute {
+	if worst := nodes[0].peers.MaxClockSkew(); worst < 59*time.Minute || worst > 61*time.Minute {
 		t.Errorf("an hour is measured as %v", worst)
 	}
 	want, writes := map[string][]byte{}, 0
@@ -340,16 +329,6 @@ func TestClocksApart(t *testing.T) {
 	off.Store(0)
 	read("right again")
 	round("right again, and written", 50_000)
-
-	var p peers
-	for _, c := range []struct {
-		ahead, give time.Duration
-		off, news   bool
-	}{{time.Second, 0, false, false}, {-6 * time.Second, 2 * time.Second, false, false}, {-8 * time.Second, 2 * time.Second, true, true}, {-time.Hour, 0, true, false}, {0, 0, false, true}} {
-		if off, news := p.clock("n", c.ahead, c.give); off != c.off || news != c.news {
-			t.Errorf("%+v: %v %v", c, off, news)
-		}
-	}
 }
 
 // TestSweepWithClockAhead: what a coordinator left whose clock is an hour ahead does not
@@ -375,9 +354,7 @@ func TestSweepWithClockAhead(t *testing.T) {
 				return r.Open
 			}
 			waitFor(t, "the sweep at the start, which settles whatever it finds", func() bool {
-				n.seen.mu.Lock()
-				defer n.seen.mu.Unlock()
-				return n.seen.since != nil
+				return coord.HasSwept(n.coord)
 			})
 			attempt := 0
 			waitFor(t, "a transaction to be left open", func() bool {
@@ -391,17 +368,17 @@ func TestSweepWithClockAhead(t *testing.T) {
 					}
 					return nil
 				}
-				n.step.Store(&step)
+				n.coord.Hooks.BeforePropose.Store(&step)
 				_ = n.Rename(context.Background(), a, name, b, name, RenameFlags{})
 				undriven(t, n)
-				n.step.Store(nil)
+				n.coord.Hooks.BeforePropose.Store(nil)
 				return open() > 0
 			})
 			ahead.Store(0)
-			if err := n.sweep(time.Hour); err != nil || open() == 0 {
+			if err := n.coord.SweepTransactions(time.Hour); err != nil || open() == 0 {
 				t.Fatalf("settled at first sight (%v)", err)
 			}
-			waitFor(t, "the transaction to be settled", func() bool { return n.sweep(10*time.Millisecond) == nil && open() == 0 })
+			waitFor(t, "the transaction to be settled", func() bool { return n.coord.SweepTransactions(10*time.Millisecond) == nil && open() == 0 })
 		})
 	}
 }
@@ -417,32 +394,23 @@ func TestSessionsStayWhileClocksDisagree(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := mkdirs(t, n, "d")
-	s := newUploadID()
+	s := types.RandomID()
 	if err := n.SetXattr(WithToken(t.Context(), Token{Session: s, Seq: 1}), d, "y", []byte("y"), false, false); err != nil {
 		t.Fatal(err)
 	}
 	kept := func() bool {
-		v := n.parts[d.Partition()].here.Load().machine.View()
+		v := n.coord.Partitions[d.Partition()].Local().Machine.View()
 		defer v.Close()
 		list, _, err := v.IdleSessions(time.Now().Add(time.Hour).UnixNano(), object.UploadID{}, 10)
 		return err == nil && len(list) == 1
 	}
 	ahead.Store(int64(48 * time.Hour))
-	n.peers.clock("n2", -48*time.Hour, 0)
-	if n.tidySessions(); !kept() {
+	peers.SetClockSkew(n.peers, "n2", -48*time.Hour)
+	if n.gc.ExpireSessions(); !kept() {
 		t.Error("a session ended by a clock that nobody shares")
 	}
-	n.peers.clock("n2", 0, 0)
-	if n.tidySessions(); kept() {
+	peers.SetClockSkew(n.peers, "n2", 0)
+	if n.gc.ExpireSessions(); kept() {
 		t.Error("an idle session stays")
 	}
-}
-
-func FuzzPeerNews(f *testing.F) {
-	f.Add([]byte{0xa0})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, err := decodeNews(b); err != nil {
-			wantKind(t, err, object.KindInvalid)
-		}
-	})
 }

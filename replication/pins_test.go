@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -50,22 +53,21 @@ func TestReaderWithoutItsPinEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range []*Reader{r, sure} {
-		r.pin.Release() // as if its node had been waited for in vain
-		r.leased = false
+		content.DropPin(r) // as if its node had been waited for in vain
 	}
 	chunks := countChunks(t, n)
 	write()
 	waitFor(t, "the old version to go", func() bool { return countChunks(t, n) == chunks })
 	var b bytes.Buffer
-	wantKind(t, r.WriteRange(ctx, &b, 0, int64(len(big))), object.KindUnavailable)
+	assert.Kind(t, r.WriteRange(ctx, &b, 0, int64(len(big))), object.KindUnavailable)
 	if err := sure.WriteRange(ctx, &b, 0, int64(len(big))); err == nil {
 		t.Fatal("a version that is gone was read")
 	}
 	if b.Len() > 0 {
 		t.Fatalf("%d bytes of a version that is gone", b.Len())
 	}
-	_, _, err = r.page(ctx, 0, int64(len(big)))
-	wantKind(t, err, object.KindUnavailable)
+	_, _, err = content.ExtentPage(ctx, r, 0, int64(len(big)))
+	assert.Kind(t, err, object.KindUnavailable)
 	fresh, err := n.OpenInode(ctx, f.ID)
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +102,7 @@ func TestRangeThatComesWithTheRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		known += len(r.ahead.list)
+		known += content.PrefetchedExtents(r)
 		for _, off := range []int64{from, rnd.Int64N(size)} { // what was said, and something else
 			length := 1 + rnd.Int64N(size)
 			var b bytes.Buffer
@@ -122,7 +124,7 @@ func TestOpenFileKeepsNoOldVersions(t *testing.T) {
 	n, ctx := longLeases(t)
 	d := mkdirs(t, n, "a")
 	f := newFile(t, n, d, "f", "")
-	s := newUploadID()
+	s := types.RandomID()
 	if err := n.Hold(ctx, s, []object.InodeID{f.ID}); err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +149,7 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 	n, ctx := longLeases(t)
 	d := mkdirs(t, n, "a")
 	f, g := newFile(t, n, d, "f", "kept"), newFile(t, n, d, "g", "gone")
-	other, mine := newUploadID(), newUploadID()
+	other, mine := types.RandomID(), types.RandomID()
 	both := []object.InodeID{f.ID, g.ID}
 	if err := n.Hold(ctx, other, both); err != nil {
 		t.Fatal(err)
@@ -158,9 +160,9 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 		}
 	}
 	// A leader has listed them, and asked all nodes.
-	p := n.parts[f.ID.Partition()]
-	seen := p.here.Load().machine.Applied()
-	v := p.here.Load().machine.View()
+	p := n.coord.Partitions[f.ID.Partition()]
+	seen := p.Local().Machine.Applied()
+	v := p.Local().Machine.View()
 	list, err := v.Garbage(0, 0, 100)
 	v.Close()
 	if err != nil || len(list) != 2 {
@@ -170,14 +172,14 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 	if err := n.Hold(ctx, mine, []object.InodeID{f.ID}); err != nil {
 		t.Fatal(err)
 	}
-	spared, err := n.reclaimItems(p, &namespace.Reclaim{Items: list, Seen: seen})
+	spared, err := n.gc.ReclaimItems(p, &namespace.Reclaim{Items: list, Seen: seen})
 	if err != nil || !spared {
 		t.Fatal(spared, err)
 	}
-	if content(t, n, f.ID) != "kept" {
+	if fileContent(t, n, f.ID) != "kept" {
 		t.Fatal("a held file changed")
 	}
-	wantKind(t, n.Hold(ctx, mine, both), object.KindStale)
+	assert.Kind(t, n.Hold(ctx, mine, both), object.KindStale)
 	if err := n.Release(ctx, other, both); err != nil {
 		t.Fatal(err)
 	}
@@ -194,21 +196,21 @@ func TestGarbageSharesEntries(t *testing.T) {
 	for i := range files {
 		newFile(t, n, d, fmt.Sprint(i), "")
 	}
-	p := n.parts[d.Partition()].here.Load()
-	waitFor(t, "reclaiming to begin", func() bool { return n.parts[d.Partition()].pins.Wait() <= 0 })
-	before, start := p.machine.Applied(), time.Now()
+	p := n.coord.Partitions[d.Partition()].Local()
+	waitFor(t, "reclaiming to begin", func() bool { return n.coord.Partitions[d.Partition()].Pins.Wait() <= 0 })
+	before, start := p.Machine.Applied(), time.Now()
 	for i := range files {
 		if err := n.Unlink(ctx, d, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	waitFor(t, "the garbage to go", func() bool {
-		v := p.machine.View()
+		v := p.Machine.View()
 		defer v.Close()
 		list, err := v.Garbage(0, 0, 1)
 		return err == nil && len(list) == 0
 	})
-	more, slow := p.machine.Applied()-before-files, uint64(time.Since(start)/(20*time.Millisecond))
+	more, slow := p.Machine.Applied()-before-files, uint64(time.Since(start)/(20*time.Millisecond))
 	if more > files/2+slow { // it was one for nearly each; a busy machine shares less
 		t.Errorf("%d unlinks took %d entries more", files, more)
 	}
@@ -223,22 +225,22 @@ func TestHoldsBesideALostPartition(t *testing.T) {
 	var lost, there object.InodeID
 	for i := 0; lost == 0 || there == 0; i++ {
 		f := newFile(t, n, mkdirs(t, n, fmt.Sprint("d", i)), "f", "").ID
-		if n.parts[f.Partition()].here.Load() != nil {
+		if n.coord.Partitions[f.Partition()].Local() != nil {
 			there = f
-		} else if nodes[2].parts[f.Partition()].here.Load() != nil {
+		} else if nodes[2].coord.Partitions[f.Partition()].Local() != nil {
 			lost = f
 		}
 	}
 	if err := nodes[2].Close(); err != nil {
 		t.Fatal(err)
 	}
-	session := newUploadID()
+	session := types.RandomID()
 	short, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := n.Hold(short, session, []object.InodeID{lost, there}); err == nil {
 		t.Error("all are said to be held")
 	}
-	if sure, err := n.parts[there.Partition()].pins.Hold(ctx, there, session); err != nil || !sure {
+	if sure, err := n.coord.Partitions[there.Partition()].Pins.Hold(ctx, there, session); err != nil || !sure {
 		t.Errorf("the file that is there was not held: %v", err)
 	}
 }

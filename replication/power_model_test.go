@@ -107,7 +107,7 @@ func readModel(t *testing.T, n *Node, dir object.InodeID) *powerModel {
 				continue
 			}
 			if seen[e.Inode] == nil {
-				seen[e.Inode] = &powerFile{[]byte(content(t, n, e.Inode)), string(e.Attr.Xattrs["user.x"]), e.Attr.Mode}
+				seen[e.Inode] = &powerFile{[]byte(fileContent(t, n, e.Inode)), string(e.Attr.Xattrs["user.x"]), e.Attr.Mode}
 			}
 			m.files[name] = seen[e.Inode]
 		}

@@ -113,14 +113,14 @@ func (r *powerRun) work(rnd *rand.Rand) bool {
 
 // rest waits until released chunks are dropped, and lets go of old segments.
 func (r *powerRun) rest(n *Node) error {
-	for _, p := range n.parts {
-		if err := p.here.Load().group.Compact(); err != nil {
+	for _, p := range n.coord.Partitions {
+		if err := p.Local().Group.Compact(); err != nil {
 			return err
 		}
 	}
 	waitFor(r.t, "the garbage to go", func() bool {
-		for _, p := range n.parts {
-			v := p.here.Load().machine.View()
+		for _, p := range n.coord.Partitions {
+			v := p.Local().Machine.View()
 			garbage, err := v.Garbage(0, 0, 1)
 			released, err2 := v.Released(1)
 			v.Close()
@@ -153,7 +153,7 @@ func (r *powerRun) recover(there string) (*Node, error) {
 		return nil, err
 	}
 	r.nodes = append(r.nodes, n)
-	return n, n.audit(r.ctx)
+	return n, n.orphans.AuditOnce(r.ctx)
 }
 
 // verify starts the node once more and compares.
@@ -175,7 +175,7 @@ func (r *powerRun) verify(there string) {
 		c.verify(r.t, n)
 	}
 	settleAll(r.t, n)
-	if err := n.audit(r.t.Context()); err != nil {
+	if err := n.orphans.AuditOnce(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
 	checkAtRest(r.t, n)

@@ -169,7 +169,7 @@ func (c *powerClient) xattr(name, value string) step {
 }
 
 func (c *powerClient) compact(name string) step {
-	return c.on(name, func(*powerFile) {}, func(ctx context.Context, ino object.InodeID) error { return c.n.compactFile(ctx, ino) })
+	return c.on(name, func(*powerFile) {}, func(ctx context.Context, ino object.InodeID) error { return c.n.content.CompactFile(ctx, ino) })
 }
 
 func (c *powerClient) mkdir(name string) step {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -62,8 +64,8 @@ func TestProtocol8StartsWithTheFloor(t *testing.T) {
 	must(t, old.Close())
 
 	n := openNode(t, cfg)
-	waitFor(t, "the node's versions to be on record", func() bool { return n.state.Load().AllSpeak(8) })
-	if n.unified() {
+	waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(8) })
+	if n.cluster.Unified() {
 		t.Error("the floor rose without a write")
 	}
 	after, err := n.SetAttr(ctx, before.ID, SetAttr{Mtime: new(int64(5))})
@@ -74,7 +76,7 @@ func TestProtocol8StartsWithTheFloor(t *testing.T) {
 	if i := putWith(t, n, "new", "a", PutOptions{Meta: meta}); i.UID != 7 {
 		t.Errorf("protocol 8 stored %+v", i)
 	}
-	if l, err := readLayout(cfg.FS, cfg.MetadataPath); err != nil || l.Version != layoutUnified {
+	if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version != 6 {
 		t.Errorf("the directory format is %+v: %v", l, err)
 	}
 }
@@ -103,7 +105,7 @@ func TestChangedContentIsDescribedAnew(t *testing.T) {
 		t.Errorf("after an edit: %+v", edited)
 	}
 	_, _, err = n.Write(ctx, first.ID, 0, strings.NewReader("x"), WriteOptions{Size: 1, Cond: Conditions{IfUnmodifiedSince: time.Unix(3000, 0)}})
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 
 	// Within a partition, to another, and from one that is not the inode's.
 	last, from := edited.LastModified(), "k"
@@ -210,7 +212,7 @@ func TestRenameAdvancesLastModifiedAfterItsCallerLeft(t *testing.T) {
 	before := putWith(t, n, "k", "one", PutOptions{})
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
-	n.touch(ctx, before.ID)
+	n.rename.Touch(ctx, before.ID)
 	if after := statKey(t, n, "k"); after.LastModified() <= before.LastModified() {
 		t.Errorf("Last-Modified is still %d", after.LastModified())
 	}

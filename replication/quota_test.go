@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,7 +23,7 @@ func used(t *testing.T, n *Node, bucket string) BucketUsage {
 	var u BucketUsage
 	waitFor(t, "every partition to report its usage in time", func() bool {
 		u, err = n.BucketUsage(t.Context(), b)
-		return !passing(err)
+		return !types.IsTransient(err)
 	})
 	must(t, err)
 	return u

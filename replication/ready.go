@@ -28,17 +28,17 @@ func (n *Node) Ready() error {
 // knowsControlLeader reports whether the control group has a leader that this node hears from. A
 // leader that loses its majority steps down, and a follower forgets a silent leader.
 func (n *Node) knowsControlLeader() bool {
-	r := n.parts[object.Control].here.Load()
+	r := n.coord.Partitions[object.Control].Local()
 	if r == nil {
 		return false
 	}
-	_, known := r.group.Leader()
+	_, known := r.Group.Leader()
 	return known
 }
 
 // watchControlLeader counts the consecutive checks that find no leader.
 func (n *Node) watchControlLeader() {
-	n.every(leaderCheckEvery, func() {
+	n.background.Every(leaderCheckEvery, func() {
 		if n.knowsControlLeader() {
 			n.leaderless.Store(0)
 		} else {

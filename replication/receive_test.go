@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,9 +36,9 @@ func TestBodiesByHowTheirReaderEnds(t *testing.T) {
 					t.Fatalf("%s, %d bytes: the content differs", name, size)
 				}
 			}
-			wantKind(t, put(int64(size)+1), object.KindIncomplete)
+			assert.Kind(t, put(int64(size)+1), object.KindIncomplete)
 			if size > 0 {
-				wantKind(t, put(int64(size)-1), object.KindTooLarge)
+				assert.Kind(t, put(int64(size)-1), object.KindTooLarge)
 			}
 		}
 	}
@@ -51,7 +52,7 @@ func TestBodiesByHowTheirReaderEnds(t *testing.T) {
 		}
 		for _, declared := range []int64{-1, limit + 1} {
 			_, err := n.Put(ctx, "box", "k", bytes.NewReader(make([]byte, limit+1)), PutOptions{Size: declared})
-			wantKind(t, err, object.KindTooLarge)
+			assert.Kind(t, err, object.KindTooLarge)
 		}
 		if _, err := n.Put(ctx, "box", fmt.Sprint(limit), bytes.NewReader(make([]byte, limit)), PutOptions{Size: -1}); err != nil {
 			t.Fatal(err)

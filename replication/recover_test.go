@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -140,7 +141,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 	}
 
 	n := openMember(t, cfgs[0])
-	if now, err := n.Settings(t.Context()); err != nil || !now.Hold || !n.keepsAll() {
+	if now, err := n.Settings(t.Context()); err != nil || !now.Hold || !n.cluster.GCPaused() {
 		t.Errorf("after a recovery the data of chunks may be dropped: %+v, %v", now, err)
 	}
 	getSome(t, n, "early", 20)
@@ -338,11 +339,11 @@ func TestRecoverSeveral(t *testing.T) {
 func level(t testing.TB, nodes ...*Node) {
 	t.Helper()
 	waitFor(t, "all replicas to have the same", func() bool {
-		for id := range nodes[0].parts {
+		for id := range nodes[0].coord.Partitions {
 			applied := map[uint64]bool{}
 			for _, n := range nodes {
-				if r := n.parts[id].here.Load(); r != nil {
-					applied[r.machine.Applied()] = true
+				if r := n.coord.Partitions[id].Local(); r != nil {
+					applied[r.Machine.Applied()] = true
 				}
 			}
 			if len(applied) != 1 {
@@ -431,7 +432,7 @@ func TestRecoverStoppedAnywhere(t *testing.T) {
 			cfg.FS = f
 			stop := Recover(t.Context(), cfg, p)
 			cfg.FS = nil
-			if _, begun := os.Stat(filepath.Join(cfg.MetadataPath, recoveryName)); begun == nil {
+			if _, begun := os.Stat(filepath.Join(cfg.MetadataPath, datadir.RecoveryName)); begun == nil {
 				if n, err := Open(t.Context(), cfg); !object.IsKind(err, object.KindBusy) || !strings.Contains(err.Error(), "--force") {
 					t.Errorf("%s: a node starts in the middle: %v", op, err)
 					if n != nil {

@@ -11,6 +11,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/multipart"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -36,7 +42,7 @@ func nodeWith(t *testing.T, cfg Config) (*Node, context.Context) {
 
 // once is a context with a token of its own.
 func once(ctx context.Context) context.Context {
-	return WithToken(ctx, Token{Session: newUploadID(), Seq: 1})
+	return WithToken(ctx, Token{Session: types.RandomID(), Seq: 1})
 }
 
 func TestTokenIsTheMutationsNotItsParents(t *testing.T) {
@@ -107,7 +113,7 @@ func TestOverwriteOfAScatteredFile(t *testing.T) {
 		}
 	}
 	want := []byte(strings.Repeat("x", 17000) + strings.Repeat(string(piece), 400))
-	if got := content(t, n, f.ID); got != string(want) {
+	if got := fileContent(t, n, f.ID); got != string(want) {
 		t.Fatal("content differs after the appends")
 	}
 	big := bytes.Repeat(randomBytes(10, 16<<10), 200)
@@ -115,14 +121,14 @@ func TestOverwriteOfAScatteredFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	copy(want[100:], big)
-	if got := content(t, n, f.ID); got != string(want) {
+	if got := fileContent(t, n, f.ID); got != string(want) {
 		t.Fatal("content differs after the overwrite")
 	}
 	size := int64(1000)
 	if _, err := n.SetAttr(ctx, f.ID, SetAttr{Size: &size}); err != nil {
 		t.Fatal(err)
 	}
-	if got := content(t, n, f.ID); got != string(want[:1000]) {
+	if got := fileContent(t, n, f.ID); got != string(want[:1000]) {
 		t.Fatal("content differs after the cut")
 	}
 	checkAtRest(t, n)
@@ -138,20 +144,20 @@ func TestEntryTooLargeForTheStore(t *testing.T) {
 	for i := range 3000 { // 12 MiB of inline bytes: far over any one transaction
 		list = append(list, object.Extent{Offset: int64(i) * 4096, Length: 4096, Data: make([]byte, 4096)})
 	}
-	_, err := n.do(ctx, d.Partition(), &namespace.Command{PutPart: &namespace.PutPart{Body: namespace.Body{Extents: list}}})
-	wantKind(t, err, object.KindNotFound) // the operation itself refuses first
+	_, err := n.coord.Apply(ctx, d.Partition(), &namespace.Command{PutPart: &namespace.PutPart{Body: namespace.Body{Extents: list}}})
+	assert.Kind(t, err, object.KindNotFound) // the operation itself refuses first
 	up, err := n.CreateUpload(ctx, "box", "a/m", PutOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	part, id, err := parseUploadName(up.ID)
+	part, id, err := multipart.ParseUploadName(up.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = n.do(ctx, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: namespace.PartRec{Number: 1},
-		Body: namespace.Body{Content: newContentID(), Extents: list}}})
-	wantKind(t, err, object.KindTooLarge)
-	if got := content(t, n, before.ID); got != "x" {
+	_, err = n.coord.Apply(ctx, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: namespace.PartRec{Number: 1},
+		Body: namespace.Body{Content: types.NewContentID(), Extents: list}}})
+	assert.Kind(t, err, object.KindTooLarge)
+	if got := fileContent(t, n, before.ID); got != "x" {
 		t.Fatal(got)
 	}
 	newFile(t, n, d, "after", "y")
@@ -202,7 +208,7 @@ func TestTmpfileLeavesNothing(t *testing.T) {
 	n, ctx := nodeWith(t, cfg)
 	d := mkdirs(t, n, "a")
 	f := newFile(t, n, d, "tmp", "x")
-	s := newUploadID()
+	s := types.RandomID()
 	if err := n.Hold(ctx, s, []object.InodeID{f.ID}); err != nil {
 		t.Fatal(err)
 	}
@@ -234,24 +240,24 @@ func TestCompletionOfAnEndedUpload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	part, id, _, err := n.upload(ctx, "box", "m", up.ID)
+	part, id, _, err := n.multipart.Find(ctx, "box", "m", up.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// A second completion has looked the parts up, and is slow.
-	sources, err := n.chosenParts(ctx, part, id, []Part{p1})
+	sources, err := n.multipart.ChosenParts(ctx, part, id, []Part{p1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.CompleteUpload(ctx, "box", "m", up.ID, []Part{p1}, Conditions{}); err != nil {
 		t.Fatal(err)
 	}
-	p, err := n.locate(ctx, "box", "m")
+	p, err := n.paths.Locate(ctx, "box", "m")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = n.shareParts(ctx, part, id, sources, p.dir.Partition())
-	wantKind(t, err, object.KindNotFound)
+	_, err = n.multipart.ShareParts(ctx, part, id, sources, p.Dir.Partition())
+	assert.Kind(t, err, object.KindNotFound)
 	if !bytes.Equal(mustGet(t, n, "m"), body) {
 		t.Fatal("the object changed")
 	}
@@ -269,17 +275,17 @@ func TestUploadOfManyPartsEndsWhateverHappens(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	part, id, _, err := n.upload(ctx, "box", "m", up.ID)
+	part, id, _, err := n.multipart.Find(ctx, "box", "m", up.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The coordinator vanishes after the first entry of the abort.
-	if _, err := n.do(ctx, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}}); err != nil {
+	if _, err := n.coord.Apply(ctx, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = n.PutPart(ctx, "box", "m", up.ID, 1, strings.NewReader("late"), 4)
-	wantKind(t, err, object.KindNotFound)
-	if err := n.endUploads(); err != nil {
+	assert.Kind(t, err, object.KindNotFound)
+	if err := n.multipart.AbortAbandoned(); err != nil {
 		t.Fatal(err)
 	}
 	if r := checkAtRest(t, n); r.Extents != 0 {
@@ -307,14 +313,14 @@ func TestParentPointerAfterACrash(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		_ = n.Rename(ctx, old.ID, "d", x, "d", RenameFlags{})
-		n.step.Store(nil)
+		n.coord.Hooks.BeforePropose.Store(nil)
 		// Whatever came about, x must not move below d if d is below x.
 		err = n.Rename(ctx, root, "x", d, "x", RenameFlags{})
 		inX, lookErr := n.Lookup(ctx, x, "d")
 		if lookErr == nil && inX.ID == d {
-			wantKind(t, err, object.KindLoop)
+			assert.Kind(t, err, object.KindLoop)
 			if err := n.Rename(ctx, x, "d", old.ID, "d", RenameFlags{}); err != nil {
 				t.Fatal(err)
 			}
@@ -338,7 +344,7 @@ func TestEpochFencesStalePaths(t *testing.T) {
 	root := mkdirs(t, n)
 	for i := range 3 { // the first rename of a store, and later ones
 		mustPut(t, n, "a/b/c", []byte("one"))
-		p, err := n.locate(ctx, "box", "a/b/c")
+		p, err := n.paths.Locate(ctx, "box", "a/b/c")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -346,8 +352,8 @@ func TestEpochFencesStalePaths(t *testing.T) {
 		if err := n.Rename(ctx, root, "a", root, to, RenameFlags{}); err != nil {
 			t.Fatal(err)
 		}
-		r, err := n.propose(ctx, p.dir.Partition(), &namespace.Command{Epoch: p.epoch, Put: &namespace.Put{Dir: p.dir, Name: p.name,
-			Node: newInode(object.TypeRegular, NewNode{}), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
+		r, err := n.coord.Propose(ctx, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
+			Node: dentries.NewInode(object.TypeRegular, NewNode{}), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
 		if err != nil || !r.Again {
 			t.Fatalf("a stale path was taken: %+v, %v", r, err)
 		}
@@ -358,11 +364,11 @@ func TestRefusedPutLeavesNoDirectories(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	_, err := n.Put(ctx, "box", "x/y", strings.NewReader("x"), PutOptions{Size: 1, Cond: Conditions{IfMatch: []string{"abc"}}})
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 	mustPut(t, n, "f", []byte("f"))
-	wantKind(t, n.RenameObject(ctx, "box", "f/", "box", "p/q/", RenameFlags{}), object.KindNotFound)
+	assert.Kind(t, n.RenameObject(ctx, "box", "f/", "box", "p/q/", RenameFlags{}), object.KindNotFound)
 	_, err = n.Copy(ctx, "box", "f", "box", "p/q/r", CopyOptions{Cond: Conditions{IfMatch: []string{"abc"}}})
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 	if err := n.Delete(ctx, "box", "f", Conditions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -408,14 +414,14 @@ func TestWriteOfAsManyChunksAsOneEntryHolds(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err := n.Write(ctx, f.ID, 0, bytes.NewReader(make([]byte, max+1)), WriteOptions{Size: -1})
-	wantKind(t, err, object.KindTooLarge)
+	assert.Kind(t, err, object.KindTooLarge)
 }
 
 // The second attempt's body is not the one that was committed.
 func TestRetriedUploadLeavesNoChunks(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodeOf(t, 2)
-	session := newUploadID()
+	session := types.RandomID()
 	body := randomBytes(1, 300000)
 	for try := range 3 {
 		c := WithToken(ctx, Token{Session: session, Seq: 1, Retry: try == 2})
@@ -446,9 +452,9 @@ func TestMetadataReserve(t *testing.T) {
 	cfg.MetadataReserve = 1 << 60
 	n = openNode(t, cfg)
 	_, err = n.Put(ctx, "box", "new", strings.NewReader("new"), PutOptions{Size: 3})
-	wantKind(t, err, object.KindNoSpace)
+	assert.Kind(t, err, object.KindNoSpace)
 	_, _, err = n.Create(ctx, mkdirs(t, n), "dir", NewNode{Type: object.TypeDirectory}, true)
-	wantKind(t, err, object.KindNoSpace)
+	assert.Kind(t, err, object.KindNoSpace)
 	if got := string(mustGet(t, n, "d/old")); got != "old" {
 		t.Fatal(got)
 	}
@@ -484,13 +490,13 @@ func TestCompactionHoweverTheFileGrew(t *testing.T) {
 		}
 		// The one that runs in the background may be at the same extents.
 		waitFor(t, "a compaction to come through", func() bool {
-			err := n.compactFile(ctx, f.ID)
+			err := n.content.CompactFile(ctx, f.ID)
 			if err != nil && !object.IsKind(err, object.KindPrecondition) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			return err == nil
 		})
-		if got := content(t, n, f.ID); got != string(model) {
+		if got := fileContent(t, n, f.ID); got != string(model) {
 			t.Fatalf("%s: the content differs after compaction", name)
 		}
 		r, err := n.OpenInode(ctx, f.ID)
@@ -498,7 +504,7 @@ func TestCompactionHoweverTheFileGrew(t *testing.T) {
 			t.Fatal(err)
 		}
 		left, inline := 0, 0
-		if err := r.extents(ctx, 0, r.inode.Size, func(e object.Extent) error { left++; inline += len(e.Data); return nil }); err != nil {
+		if err := content.EachExtent(ctx, r, 0, r.Inode().Size, func(e object.Extent) error { left++; inline += len(e.Data); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		r.Close()
@@ -510,7 +516,7 @@ func TestCompactionHoweverTheFileGrew(t *testing.T) {
 		if _, err := n.SetAttr(ctx, f.ID, SetAttr{Size: &size}); err != nil {
 			t.Fatalf("%s: cut: %v", name, err)
 		}
-		if got := content(t, n, f.ID); got != string(model[:1000]) {
+		if got := fileContent(t, n, f.ID); got != string(model[:1000]) {
 			t.Fatalf("%s: the content differs after the cut", name)
 		}
 	}
@@ -531,9 +537,9 @@ func TestCrashWhileEpochsRise(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		_ = n.Rename(ctx, root, "a", root, "b", RenameFlags{})
-		n.step.Store(nil)
+		n.coord.Hooks.BeforePropose.Store(nil)
 		settleAll(t, n)
 		for i := range 16 {
 			mustPut(t, n, fmt.Sprintf("a/%d/y", i), []byte("y"))
@@ -549,7 +555,7 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 	cfg.Partitions, cfg.LeasePeriod = 2, 3*time.Second // each renewal must come in time, also on a busy machine
 	n, ctx := nodeWith(t, cfg)
 	d := mkdirs(t, n, "a")
-	session := newUploadID()
+	session := types.RandomID()
 	f, g := newFile(t, n, d, "f", "f"), newFile(t, n, d, "g", "g")
 	gone := newFile(t, n, d, "gone", "x")
 	if err := n.Unlink(ctx, d, "gone"); err != nil {
@@ -557,7 +563,7 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 	}
 	waitFor(t, "the inode to go", func() bool { _, err := n.GetAttr(ctx, gone.ID); return err != nil })
 	all := []object.InodeID{gone.ID, f.ID, g.ID}
-	wantKind(t, n.Hold(ctx, session, all), object.KindStale)
+	assert.Kind(t, n.Hold(ctx, session, all), object.KindStale)
 	for _, name := range []string{"f", "g"} {
 		if err := n.Unlink(ctx, d, name); err != nil {
 			t.Fatal(err)
@@ -565,10 +571,10 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 	}
 	until := time.Now().Add(3 * n.cfg.LeasePeriod)
 	waitFor(t, "several lease periods", func() bool {
-		wantKind(t, n.Hold(ctx, session, all), object.KindStale)
+		assert.Kind(t, n.Hold(ctx, session, all), object.KindStale)
 		return time.Now().After(until)
 	})
-	if content(t, n, f.ID) != "f" || content(t, n, g.ID) != "g" {
+	if fileContent(t, n, f.ID) != "f" || fileContent(t, n, g.ID) != "g" {
 		t.Fatal("a held file changed")
 	}
 	// And without renewing they go.
@@ -579,16 +585,16 @@ func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodeOf(t, 2)
 	_, err := n.Put(ctx, "box", "a/b/", strings.NewReader(""), PutOptions{Cond: Conditions{IfMatch: []string{"x"}}})
-	wantKind(t, err, object.KindPrecondition)
+	assert.Kind(t, err, object.KindPrecondition)
 	if _, err := n.Resolve(ctx, "box", "a"); !object.IsKind(err, object.KindNotFound) {
 		t.Fatal("a refused marker made a directory")
 	}
 	// A crash between the directories and the object.
-	p, err := n.locate(ctx, "box", "c/d/e/f")
+	p, err := n.paths.Locate(ctx, "box", "c/d/e/f")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.makeMissing(ctx, &p, n.spread()); err != nil {
+	if err := n.dentries.MakeMissing(ctx, coord.Mutation{}, &p, n.coord.RandomPartition()); err != nil {
 		t.Fatal(err)
 	}
 	// A marker that is deleted while its last child goes.
@@ -598,7 +604,7 @@ func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
 	if err := n.Delete(ctx, "box", "m/x", Conditions{}); err != nil {
 		t.Fatal(err)
 	}
-	r, err := n.propose(ctx, dir.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
+	r, err := n.coord.Propose(ctx, dir.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
 	if err != nil || !r.Again {
 		t.Fatal("an empty directory became implicit", err)
 	}

@@ -51,7 +51,7 @@ func speaking(t *testing.T, cfg Config, lowest, highest uint64) (*Node, error) {
 // still there when the right release is started on it. Releases that share a version mix.
 func TestOtherReleases(t *testing.T) {
 	t.Parallel()
-	wrote := objects{}
+	wrote := objectSet{}
 	nodes := trioOf(t, wrote, 9)
 	first := nodes[0]
 	stopped := func(n *Node) Config {

@@ -7,35 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-func TestStorable(t *testing.T) {
-	t.Parallel()
-	three, coded := copies.Scheme{Data: 1, Parity: 2}, copies.Scheme{Data: 4, Parity: 2}
-	for _, c := range []struct {
-		room   []uint64
-		scheme copies.Scheme
-		want   uint64
-	}{
-		{[]uint64{12}, three, 12},
-		{[]uint64{12, 6}, three, 6}, // both are needed
-		{[]uint64{12, 12, 12}, three, 12},
-		{[]uint64{0, 12, 12}, three, 12}, // a quorum has room
-		{[]uint64{0, 0, 12}, three, 0},
-		{[]uint64{0, 0, 0}, three, 0},
-		{[]uint64{12, 12, 12, 12, 12, 12}, three, 24},
-		{[]uint64{6, 6, 6, 6, 900}, three, 12}, // one copy of everything, and room left
-		{[]uint64{1, 2, 900}, copies.Scheme{Data: 1}, 903},
-		{[]uint64{12, 12, 12, 12, 12, 12}, coded, 48},
-		{[]uint64{0, 0, 12, 12, 12, 12}, coded, 0},
-	} {
-		if got := storable(c.room, c.scheme); got != c.want {
-			t.Errorf("%v take %d as %v, want %d", c.room, got, c.scheme, c.want)
-		}
-	}
-}
 
 // Reserved room is its session's alone, at whatever node others ask; writes use it up, and what is not renewed lapses.
 func TestReservations(t *testing.T) {
@@ -49,11 +25,11 @@ func TestReservations(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range nodes {
-		waitFor(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes > 0 })
+		waitFor(t, "the quota to be known", func() bool { return n.cluster.Quota(b.Root).Bytes > 0 })
 	}
 	file := newFile(t, n, b.Root, "file", "").ID
 	session := func() func() context.Context {
-		token := Token{Session: newUploadID()}
+		token := Token{Session: types.RandomID()}
 		return func() context.Context { token.Seq++; return WithToken(t.Context(), token) }
 	}
 	mine, theirs := session(), session()
@@ -76,34 +52,28 @@ func TestReservations(t *testing.T) {
 	}
 	for _, o := range []ReserveOptions{{Least: -1}, {Least: 2, Most: 1}, {Most: 1 << 62}} {
 		_, err := n.Reserve(mine(), b.Root, o)
-		wantKind(t, err, object.KindInvalid)
+		assert.Kind(t, err, object.KindInvalid)
 	}
 	_, err = n.Reserve(t.Context(), b.Root, ReserveOptions{})
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 
 	wantReserved(mine, n, 20*kib, 100*kib, Reservation{Bytes: 30 * kib}) // and an eighth of the rest
 	wantReserved(mine, n, 101*kib, 101*kib, Reservation{Bytes: 30 * kib, Quota: true})
 	wantReserved(mine, n, 60*kib, 60*kib, Reservation{Bytes: 60 * kib})
-	until := func(at time.Time) {
-		n.reservations.mu.Lock()
-		defer n.reservations.mu.Unlock()
-		for _, r := range n.reservations.all {
-			r.until = at
-		}
-	}
+	until := func(at time.Time) { quota.SetReservationExpiry(n.quota, at) }
 	until(time.Now().Add(time.Hour)) // however slow this machine is
 	waitFor(t, "another session to be refused", func() bool {
 		defer func() { reserve(theirs(), nodes[1], 0, 0) }()
 		return reserve(theirs(), nodes[1], 41*kib, 41*kib) == Reservation{Quota: true, Contested: true}
 	})
-	wantKind(t, putSize(nodes[2], t.Context(), "box", "other", 41*kib), object.KindQuota)
+	assert.Kind(t, putSize(nodes[2], t.Context(), "box", "other", 41*kib), object.KindQuota)
 	if err := putSize(nodes[2], t.Context(), "box", "other", 40*kib); err != nil {
 		t.Fatal(err)
 	}
 	if err := write(50 * kib); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, write(11*kib), object.KindQuota)
+	assert.Kind(t, write(11*kib), object.KindQuota)
 	wantReserved(mine, n, 11*kib, 11*kib, Reservation{Bytes: 10 * kib, Quota: true}) // what was written is not granted again
 
 	until(time.Now())
@@ -131,7 +101,7 @@ func TestReservations(t *testing.T) {
 	if _, err := n.SetQuota(t.Context(), "box", Quota{Bytes: 95 * kib}); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, write(10*kib), object.KindQuota) // what an earlier quota granted is void
+	assert.Kind(t, write(10*kib), object.KindQuota) // what an earlier quota granted is void
 }
 
 // A node whose last sum of a bucket was far from the end does not overlook a reservation of the last room.
@@ -145,7 +115,7 @@ func TestReservationAfterPlenty(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			waitFor(t, "the quota to be known", func() bool { return n.quotaOf(b.Root).Bytes == bytes })
+			waitFor(t, "the quota to be known", func() bool { return n.cluster.Quota(b.Root).Bytes == bytes })
 		}
 		return b
 	}
@@ -154,30 +124,11 @@ func TestReservationAfterPlenty(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := bound(1000).Root
-	b := nodes[0].quotas.budget(root)
-	b.mu.Lock()
-	b.summed = time.Time{} // as a second later
-	b.mu.Unlock()
-	r, _, err := nodes[1].reservations.ask(reservationKey{newUploadID(), root}, 900, 1000, false)
+	quota.ForgetUsage(nodes[0].quota, root) // as a second later
+	decide, err := quota.RequestReservation(nodes[1].quota, root, 900, 1000)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nodes[1].reservations.grant(r, 900, 0) // until then it does not lapse
-	wantKind(t, putSize(nodes[0], t.Context(), "box", "second", 500), object.KindQuota)
-}
-
-func TestReservationsAreBounded(t *testing.T) {
-	t.Parallel()
-	var rs reservations
-	for bucket := range object.InodeID(maxReservations/maxOfABucket + 1) {
-		granted := 0
-		for range maxOfABucket + 1 {
-			if _, _, err := rs.ask(reservationKey{newUploadID(), bucket}, 1, 0, true); err == nil {
-				granted++
-			}
-		}
-		if want := min(maxOfABucket, maxReservations-int(bucket)*maxOfABucket); granted != want {
-			t.Fatalf("bucket %d has %d, want %d", bucket, granted, want)
-		}
-	}
+	defer decide() // until then it does not lapse
+	assert.Kind(t, putSize(nodes[0], t.Context(), "box", "second", 500), object.KindQuota)
 }

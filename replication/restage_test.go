@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -19,7 +20,7 @@ func perforate(t *testing.T, n *Node, dir object.InodeID, name string, count int
 	f := newFile(t, n, dir, name, "xy")
 	model := append([]byte("xy"), make([]byte, 2*count)...)
 	for done := 0; done < count; {
-		sp := &namespace.Splice{Inode: f.ID, Offset: 2 + int64(2*done), Grow: true, Content: newContentID()}
+		sp := &namespace.Splice{Inode: f.ID, Offset: 2 + int64(2*done), Grow: true, Content: types.NewContentID()}
 		for i := range min(namespace.MaxExtents, count-done) {
 			b := byte(1 + (done+i)%250)
 			sp.Extents = append(sp.Extents, object.Extent{Offset: int64(2 * i), Length: 1, Data: []byte{b}})
@@ -27,7 +28,7 @@ func perforate(t *testing.T, n *Node, dir object.InodeID, name string, count int
 		}
 		sp.Length = int64(2 * len(sp.Extents))
 		done += len(sp.Extents)
-		if _, err := n.do(t.Context(), f.ID.Partition(), &namespace.Command{Splice: sp}); err != nil {
+		if _, err := n.coord.Apply(t.Context(), f.ID.Partition(), &namespace.Command{Splice: sp}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -38,10 +39,10 @@ func perforate(t *testing.T, n *Node, dir object.InodeID, name string, count int
 // entry may: the file is restaged first.
 func inSteps(ctx context.Context, n *Node, cmd *namespace.Command) error {
 	part := cmd.Target().Partition()
-	if err := n.gather(ctx, part, cmd, &namespace.Result{Failed: true, Scattered: true, Pieces: true}, 0); err != nil {
+	if err := n.content.Consolidate(ctx, part, cmd, &namespace.Result{Failed: true, Scattered: true, Pieces: true}, 0); err != nil {
 		return err
 	}
-	_, err := n.do(ctx, part, cmd)
+	_, err := n.coord.Apply(ctx, part, cmd)
 	return err
 }
 
@@ -50,7 +51,7 @@ func cutTo(f *object.Inode, size int64) *namespace.Command {
 }
 
 func splice(f *object.Inode, sp namespace.Splice) *namespace.Command {
-	sp.Inode, sp.Content = f.ID, newContentID()
+	sp.Inode, sp.Content = f.ID, types.NewContentID()
 	sp.Length = max(sp.Length, int64(len(sp.Data)))
 	return &namespace.Command{Splice: &sp}
 }
@@ -102,7 +103,7 @@ func TestFileOfManyPiecesIsCutAndOverwrittenWhole(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if got := content(t, n, f.ID); got != string(want) {
+		if got := fileContent(t, n, f.ID); got != string(want) {
 			t.Fatalf("%s: the content differs afterwards (%d and %d bytes)", name, len(got), len(want))
 		}
 		if !bytes.Equal(readAll(t, r), old) {
@@ -133,14 +134,14 @@ func TestCrashWhileAFileOfManyPiecesIsCut(t *testing.T) {
 			}
 			return nil
 		}
-		n.step.Store(&step)
+		n.coord.Hooks.BeforePropose.Store(&step)
 		err := inSteps(ctx, n, cutTo(f, size))
-		n.step.Store(nil)
-		switch got := content(t, n, f.ID); {
+		n.coord.Hooks.BeforePropose.Store(nil)
+		switch got := fileContent(t, n, f.ID); {
 		case err == nil && got != string(model[:size]), err != nil && got != string(model):
 			t.Fatalf("crash at %d, %v: the content is neither the old nor the new one", crashAt, err)
 		}
-		if err := n.dropStaged(nobody); err != nil { // as the next incarnation does
+		if err := n.gc.DropStaged(nobody); err != nil { // as the next incarnation does
 			t.Fatal(err)
 		}
 		if err == nil {
@@ -190,7 +191,7 @@ func TestWritersWhileAFileOfManyPiecesIsCut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := content(t, n, f.ID); got != string(model[:size]) {
+	if got := fileContent(t, n, f.ID); got != string(model[:size]) {
 		t.Fatal("the content differs")
 	}
 	checkAtRest(t, n)

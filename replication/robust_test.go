@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
@@ -26,7 +27,7 @@ import (
 // recordSecond puts a second node on record that never comes and holds nothing.
 func recordSecond(t testing.TB, n *Node) {
 	t.Helper()
-	r, err := n.propose0(t.Context(), &control.Command{Join: &control.Join{Node: "n2", Store: control.StoreID(newUploadID()), Incarnation: control.Incarnation(newUploadID()),
+	r, err := n.coord.ProposeControl(t.Context(), &control.Command{Join: &control.Join{Node: "n2", Store: control.StoreID(types.RandomID()), Incarnation: control.Incarnation(types.RandomID()),
 		API: "127.0.0.1:1", Peer: freeAddress(t), Weight: defaultWeight, Versions: control.Versions{Min: transport.MinVersion, Max: transport.MaxVersion}}})
 	if err == nil {
 		err = r.Err()
@@ -43,7 +44,7 @@ func recordSecond(t testing.TB, n *Node) {
 // wipeLogs removes the logs of partitions of a store that is closed.
 func wipeLogs(t testing.TB, n *Node, ids ...object.PartitionID) {
 	t.Helper()
-	l, err := wal.Open(wal.Options{Dir: n.logPath()})
+	l, err := wal.Open(wal.Options{Dir: n.dir.WALPath()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +89,7 @@ func TestOnlyReplicaIsNotLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	backup := filepath.Join(t.TempDir(), "log")
-	copyLog(t, backup, n.logPath())
+	copyLog(t, backup, n.dir.WALPath())
 	for _, lost := range [][]object.PartitionID{{3}, {object.Control, 3}} {
 		wipeLogs(t, n, lost...)
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -104,7 +105,7 @@ func TestOnlyReplicaIsNotLost(t *testing.T) {
 			t.Errorf("it waited for others that have nothing: %v", err)
 		}
 		cancel()
-		copyLog(t, n.logPath(), backup)
+		copyLog(t, n.dir.WALPath(), backup)
 	}
 	n = openNode(t, cfg)
 	for _, dir := range strings.Split("abcdefghijklmnop", "") {
@@ -150,9 +151,9 @@ func TestOneOpeningAtATime(t *testing.T) {
 	faulty := vfs.NewFaulty(roomy{vfs.OS()})
 	cfg.FS = faulty
 	n := openNode(t, cfg)
-	p, h := n.parts[3], host{n}
-	id := p.here.Load().id
-	if err := h.Close(p.id, id); err != nil {
+	p := n.coord.Partitions[3]
+	id := p.Local().ID
+	if err := n.host.Close(p.ID, id); err != nil {
 		t.Fatal(err)
 	}
 	back := make(chan struct{})
@@ -167,22 +168,22 @@ func TestOneOpeningAtATime(t *testing.T) {
 		}
 	}
 	open := func(ctx context.Context) error {
-		_, err := h.open(ctx, p.id, id, steward.Resume)
+		_, err := n.host.TryOpen(ctx, p.ID, id, steward.Resume)
 		return err
 	}
 	try("the disk hangs", open)
 	waitFor(t, "the opening to reach the disk", func() bool { return faulty.Count("group.id") > before })
 	try("a second opening", open)
-	try("dropping what is being opened", func(ctx context.Context) error { return h.Drop(ctx, p.id, id) })
+	try("dropping what is being opened", func(ctx context.Context) error { return n.host.Drop(ctx, p.ID, id) })
 	if got := faulty.Count("group.id") - before; got != 1 {
 		t.Errorf("%d openings at once", got)
 	}
 	close(back)
 	faulty.Clear()
-	if _, err := h.open(t.Context(), p.id, id, steward.Resume); err != nil {
+	if _, err := n.host.TryOpen(t.Context(), p.ID, id, steward.Resume); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.here.Load().group.WaitReady(t.Context()); err != nil {
+	if err := p.Local().Group.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -195,8 +196,11 @@ type warnings struct {
 }
 
 func (w *warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
-func (w *warnings) WithAttrs([]slog.Attr) slog.Handler           { return w }
-func (w *warnings) WithGroup(string) slog.Handler                { return w }
+
+func (w *warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
+
+func (w *warnings) WithGroup(string) slog.Handler { return w }
+
 func (w *warnings) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(a slog.Attr) bool { text += " " + a.String(); return true })
@@ -266,8 +270,8 @@ func TestStopWarnsOfNothing(t *testing.T) {
 	}
 }
 
-// files counts the chunk files of nodes.
-func files(t testing.TB, nodes ...*Node) (list []object.ChunkID) {
+// countFiles counts the chunk files of nodes.
+func countFiles(t testing.TB, nodes ...*Node) (list []object.ChunkID) {
 	t.Helper()
 	for _, n := range nodes {
 		owners, err := n.chunks.Partitions()
@@ -292,7 +296,7 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 	audit := func() {
 		t.Helper()
 		for _, n := range nodes {
-			if err := n.audit(t.Context()); err != nil {
+			if err := n.orphans.AuditOnce(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -307,9 +311,9 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 	if _, err := w.Write(body[:200_000]); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "chunks of the upload", func() bool { return len(files(t, nodes...)) > 0 })
+	waitFor(t, "chunks of the upload", func() bool { return len(countFiles(t, nodes...)) > 0 })
 	audit()
-	if len(files(t, nodes...)) == 0 {
+	if len(countFiles(t, nodes...)) == 0 {
 		t.Error("chunks of an upload in flight were dropped")
 	}
 	if _, err := w.Write(body[200_000:]); err != nil {
@@ -324,7 +328,7 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 	// Chunks are counted, not their files: copies may still be on their way to the node that has just joined.
 	chunks := func() int {
 		set := map[object.ChunkID]bool{}
-		for _, id := range files(t, nodes...) {
+		for _, id := range countFiles(t, nodes...) {
 			set[id] = true
 		}
 		return len(set)
@@ -339,13 +343,13 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 		}
 		return id
 	}
-	orphan(b.newUpload()) // a process that runs, and does not upload it
-	orphan(newUploadID()) // one that has ended
-	own := a.newUpload()  // this one
-	a.active.set(own, true)
+	orphan(b.orphans.NewUploadID()) // a process that runs, and does not upload it
+	orphan(types.RandomID())        // one that has ended
+	own := a.orphans.NewUploadID()  // this one
+	a.orphans.BeginUpload(own)
 	orphan(own)
 	audit()
-	a.active.set(own, false)
+	a.orphans.EndUpload(own)
 	if got := chunks(); got <= kept {
 		t.Error("the audit dropped what its own node uploads")
 	}
@@ -355,32 +359,13 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 		t.Errorf("%d chunks, want %d", got, kept)
 	}
 	// Who does not answer may be uploading.
-	silent := orphan(b.newUpload())
-	if err := b.net.Close(); err != nil {
+	silent := orphan(b.orphans.NewUploadID())
+	if err := b.cluster.Net.Close(); err != nil {
 		t.Fatal(err)
 	}
 	spared := map[object.UploadID]bool{}
-	a.askUploads(t.Context(), &control.Node{ID: "n2", Incarnation: control.Incarnation(b.incarnation)}, []object.UploadID{silent.Upload}, spared)
+	a.orphans.AskUploads(t.Context(), &control.Node{ID: "n2", Incarnation: control.Incarnation(b.cluster.Incarnation)}, []object.UploadID{silent.Upload}, spared)
 	if !spared[silent.Upload] {
 		t.Error("uploads of a node that does not answer are not spared")
 	}
-}
-
-func FuzzUploads(f *testing.F) {
-	f.Add(make([]byte, 17), uint8(1))
-	f.Add([]byte{}, uint8(0))
-	n := &Node{}
-	n.active.uploads = map[object.UploadID]bool{}
-	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
-		if list, err := decodeUploads(b, control.Incarnation{}, int(count)); err == nil && len(list) != int(count) {
-			t.Errorf("%d answers about %d uploads", len(list), count)
-		}
-		answer, err := n.serveUploads(t.Context(), transport.Peer{}, b)
-		if err != nil {
-			return
-		}
-		if _, err := decodeUploads(answer, control.Incarnation{}, len(b)/16); err != nil {
-			t.Error(err)
-		}
-	})
 }

@@ -13,6 +13,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -43,7 +47,7 @@ func schemesIn(t testing.TB, n *Node, ino object.InodeID) (list []object.Scheme)
 		t.Fatal(err)
 	}
 	defer r.Close()
-	err = r.extents(t.Context(), 0, r.inode.Size, func(e object.Extent) error {
+	err = content.EachExtent(t.Context(), r, 0, r.Inode().Size, func(e object.Extent) error {
 		if e.Data == nil && !slices.Contains(list, e.Scheme) {
 			list = append(list, e.Scheme)
 		}
@@ -113,7 +117,7 @@ func writers(t *testing.T, n *Node, bucket string, body []byte) (made map[string
 	o, err := n.CompleteUpload(ctx, bucket, up.Key, up.ID, []Part{part}, Conditions{})
 	check("other/multipart", o.Inode, err)
 
-	dir, err := n.mkdir(ctx, b.Root, "dir", NewNode{Type: object.TypeDirectory, Mode: 0o755})
+	dir, err := n.files.Mkdir(ctx, coord.Mutation{}, b.Root, "dir", NewNode{Type: object.TypeDirectory, Mode: 0o755})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +140,7 @@ func writers(t *testing.T, n *Node, bucket string, body []byte) (made map[string
 			t.Fatal(err)
 		}
 	}
-	if err := n.compactFile(ctx, ino.ID); err != nil {
+	if err := n.content.CompactFile(ctx, ino.ID); err != nil {
 		t.Fatal(err)
 	}
 	return made
@@ -167,7 +171,7 @@ func TestEveryWriteHasItsBucketsScheme(t *testing.T) {
 			r.Close()
 		}
 	}
-	if left, err := n.countStrays(ctx); err != nil || left != 0 {
+	if left, err := n.rewriter.CountPending(ctx); err != nil || left != 0 {
 		t.Fatal(left, "strays", err)
 	}
 	checkAtRest(t, n)
@@ -180,20 +184,20 @@ func TestSchemesThatCannotBe(t *testing.T) {
 	for _, text := range []string{"rs:4+2", "rs:2+1", "replicated:4"} {
 		s := mustScheme(t, text)
 		_, err := n.MakeBucket(ctx, "other", BucketOptions{Scheme: s})
-		wantKind(t, err, object.KindInvalid)
+		assert.Kind(t, err, object.KindInvalid)
 		if m := err.Error(); !strings.Contains(m, "the cluster has 1") || !strings.Contains(m, "add nodes") {
 			t.Fatal(m)
 		}
 		_, err = n.SetScheme(ctx, "box", s)
-		wantKind(t, err, object.KindInvalid)
+		assert.Kind(t, err, object.KindInvalid)
 	}
 	if _, err := n.Bucket(ctx, "other"); !object.IsKind(err, object.KindBucketNotFound) {
 		t.Fatal("a bucket was made", err)
 	}
 	_, err := n.SetScheme(ctx, "none", object.DefaultScheme)
-	wantKind(t, err, object.KindBucketNotFound)
+	assert.Kind(t, err, object.KindBucketNotFound)
 	_, err = n.SetScheme(ctx, "box", object.Scheme(0xffff))
-	wantKind(t, err, object.KindInvalid)
+	assert.Kind(t, err, object.KindInvalid)
 }
 
 // TestDataFollowsTheSetting: everything that is there gets into chunks of the new
@@ -324,8 +328,8 @@ func acrossBuckets(t *testing.T, n *Node, body []byte, one, two object.Scheme) {
 // oldChunks counts the chunks on record that are kept otherwise than the buckets' settings.
 func oldChunks(t *testing.T, n *Node, s object.Scheme) (count int) {
 	t.Helper()
-	for id := range n.ids(firstData) {
-		err := n.inView(t.Context(), id, func(v *namespace.View) error {
+	for id := range n.coord.PartitionIDs(coord.FirstData) {
+		err := n.coord.InView(t.Context(), id, func(v *namespace.View) error {
 			return n.chunks.Each(t.Context(), id, object.ChunkID{}, func(c object.ChunkID) error {
 				ref, live, err := v.Chunk(c)
 				if live && ref.Scheme == s {
@@ -392,15 +396,15 @@ func TestNoWriteIsLostToARewrite(t *testing.T) {
 
 // strays rewrites all strays that there are now; those that change meanwhile stay.
 func strays(t *testing.T, n *Node) {
-	for id := range n.ids(firstData) {
+	for id := range n.coord.PartitionIDs(coord.FirstData) {
 		var list []namespace.Stray
-		err := n.inView(t.Context(), id, func(v *namespace.View) (err error) {
-			list, err = v.Strays(0, strayCount)
+		err := n.coord.InView(t.Context(), id, func(v *namespace.View) (err error) {
+			list, err = v.Strays(0, rewrite.MaxCounted)
 			return err
 		})
 		for _, s := range list {
 			if err == nil {
-				err = n.rewriteStray(t.Context(), s)
+				err = n.rewriter.Reencode(t.Context(), s)
 			}
 			if object.IsKind(err, object.KindPrecondition) {
 				err = nil
@@ -439,12 +443,12 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 		lost++
 		return object.Errorf(object.KindTimeout, "the coordinator vanished")
 	}
-	n.step.Store(&vanish)
+	n.coord.Hooks.BeforePropose.Store(&vanish)
 	waitFor(t, "the rewriting", func() bool {
-		for _, p := range n.parts {
-			if r := p.led(); r != nil {
-				_, _ = n.walkAll(p, r)
-				_, _ = n.rewriteStrays(p, r, map[object.InodeID]time.Time{})
+		for _, p := range n.coord.Partitions {
+			if r := p.Led(); r != nil {
+				_, _ = n.rewriter.WalkAll(p, r)
+				_, _ = n.rewriter.ReencodePartition(p, r, map[object.InodeID]time.Time{})
 			}
 		}
 		r, err := n.Rewriting(ctx, b)
@@ -453,7 +457,7 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 		}
 		return r == nil
 	})
-	n.step.Store(nil)
+	n.coord.Hooks.BeforePropose.Store(nil)
 	mu.Lock() // background work may still be in the hook
 	total := lost
 	mu.Unlock()
@@ -466,7 +470,7 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 			t.Error(key, "is another, or kept otherwise", err)
 		}
 	}
-	if err := n.audit(ctx); err != nil {
+	if err := n.orphans.AuditOnce(ctx); err != nil {
 		t.Fatal(err)
 	}
 	checkAtRest(t, n)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -34,7 +35,7 @@ func TestScrubGoesOn(t *testing.T) {
 	damageFile(t, n, list[len(list)-1].ID)
 	cfg.RepairRate = 1024 // minutes for a chunk
 	restart()
-	poke(n.suspect)
+	n.repair.ScrubSoon()
 	untilChunks(t, n, "a scrub under way", func(st ChunkStatus) bool { return st.Scrubbing > 0 && st.Corrupt == 0 })
 	cfg.RepairRate = 0
 	restart()
@@ -77,7 +78,7 @@ func TestUnreadableChunk(t *testing.T) {
 	}
 	bad.Store(info)
 	damageFile(t, n, list[len(list)-1].ID)
-	if err := n.scrubChunks(t.Context(), 0); err != nil {
+	if err := n.repair.ScrubChunks(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "both replaced", func() error {
@@ -91,13 +92,13 @@ func TestUnreadableChunk(t *testing.T) {
 // TestBacklog: all that is to be repaired is counted, not only what is on its way; and a loss stays told while nobody can look again.
 func TestBacklog(t *testing.T) {
 	t.Parallel()
-	nodes := trioOf(t, objects{}, 10)
+	nodes := trioOf(t, objectSet{}, 10)
 	n, list := nodes[2], liveChunks(t, nodes[0])
 	rate := func(to int64) {
 		if _, err := n.Configure(t.Context(), func(s *Settings) { s.RepairRate = to }); err != nil {
 			t.Fatal(err)
 		}
-		untilChunks(t, n, "the rate", func(ChunkStatus) bool { return n.moves.mend.Rate() == to })
+		untilChunks(t, n, "the rate", func(ChunkStatus) bool { return n.repair.Moves.Repair.Rate() == to })
 	}
 	rate(64 << 10) // a chunk a second
 	for i, gone := range [][]namespace.ChunkRef{list[len(list)-1:], list[len(list)-1:], list} {
@@ -107,13 +108,13 @@ func TestBacklog(t *testing.T) {
 			}
 		}
 	}
-	poke(n.moves.compare)
-	untilChunks(t, n, "all counted", func(st ChunkStatus) bool { return st.UnderReplicated > 3*fetchers && st.BytesToGo > 500_000 })
+	n.repair.Moves.Compare.Notify()
+	untilChunks(t, n, "all counted", func(st ChunkStatus) bool { return st.UnderReplicated > 3*chunks.Fetchers && st.BytesToGo > 500_000 })
 	rate(DefaultRepairRate)
 	untilChunks(t, n, "all but one fetched", func(st ChunkStatus) bool { return st.UnderReplicated == 0 && st.BytesToGo == 0 && st.Lost == 1 })
 	ended, end := context.WithCancel(t.Context())
 	end()
-	if _, err := n.compare(ended); err == nil || n.ChunkStatus().Lost != 1 {
+	if _, err := n.repair.CompareOnce(ended); err == nil || n.ChunkStatus().Lost != 1 {
 		t.Errorf("%+v, %v", n.ChunkStatus(), err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/secrets"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -22,8 +23,8 @@ func opened(t *testing.T, cfg Config) (secret, token string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	if len(n.secrets) > 0 {
-		secret = n.secrets[0].Reveal()
+	if len(n.secrets.Current) > 0 {
+		secret = n.secrets.Current[0].Reveal()
 	}
 	return secret, n.JoinToken(), n.Close()
 }
@@ -32,7 +33,7 @@ func TestTheSecretIsMadeOnceAndKept(t *testing.T) {
 	t.Parallel()
 	// All addresses of this machine: others could come.
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "0.0.0.0:0", Advertise: "127.0.0.1"}
-	path := filepath.Join(cfg.MetadataPath, secretName)
+	path := filepath.Join(cfg.MetadataPath, secrets.FileName)
 	first, token, err := opened(t, cfg)
 	if err != nil || first == "" || token != first {
 		t.Fatalf("the first start has the token %q of %q: %v", token, first, err)
@@ -100,11 +101,11 @@ func TestSecretsThatAreGiven(t *testing.T) {
 	}
 	cfg.Secret, cfg.SecretFile = "", filepath.Join(t.TempDir(), "secrets")
 	for text, want := range map[string]string{
-		"":                               "is empty",
-		"bdb1-nonsense":                  "the cluster's secret",
-		"# nothing but a comment\n\n":    "no secret in it",
-		given + "\nhello\n":              "the cluster's secret",
-		strings.Repeat("x", secretLimit): "",
+		"":                                       "is empty",
+		"bdb1-nonsense":                          "the cluster's secret",
+		"# nothing but a comment\n\n":            "no secret in it",
+		given + "\nhello\n":                      "the cluster's secret",
+		strings.Repeat("x", secrets.MaxFileSize): "",
 	} {
 		if err := os.WriteFile(cfg.SecretFile, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -134,7 +135,7 @@ func TestTheSecretThatWasChangedLast(t *testing.T) {
 	t.Parallel()
 	first, second, third := transport.NewSecret().Reveal(), transport.NewSecret().Reveal(), transport.NewSecret().Reveal()
 	cfg := Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 2, Peer: "127.0.0.1:0", Secret: first}
-	file := filepath.Join(cfg.MetadataPath, secretName)
+	file := filepath.Join(cfg.MetadataPath, secrets.FileName)
 	starts := func(when, text, want string) {
 		t.Helper()
 		cfg.Secret = text
@@ -146,7 +147,7 @@ func TestTheSecretThatWasChangedLast(t *testing.T) {
 			t.Errorf("%s: CLUSTER.json has another (%v)", when, err)
 		}
 		if b, err := os.ReadFile(file); err != nil || string(b) != want+"\n" {
-			t.Errorf("%s: %s has another (%v)", when, secretName, err)
+			t.Errorf("%s: %s has another (%v)", when, secrets.FileName, err)
 		}
 	}
 	starts("the first start", first, first)
@@ -235,7 +236,7 @@ func TestAddressesThatOthersReach(t *testing.T) {
 		}
 	}
 	for a, want := range map[string]bool{"127.0.0.1:1": true, "localhost:1": true, "[::1]:1": true, ":1": false, "0.0.0.0:1": false, "10.0.0.1:1": false, "name:1": false, "nonsense": false} {
-		if onLoopback(a) != want {
+		if secrets.OnLoopback(a) != want {
 			t.Errorf("%q: %v", a, !want)
 		}
 	}
@@ -253,7 +254,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 		for _, s := range secrets {
 			text += s.Reveal() + "\n"
 		}
-		if err := vfs.WriteBytes(vfs.OS(), opSecret, file, 0o600, []byte(text)); err != nil {
+		if err := vfs.WriteBytes(vfs.OS(), "test", file, 0o600, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -273,7 +274,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 	}()
 	trusts := func(n *Node, want ...transport.Secret) func() bool {
 		return func() bool {
-			kept, err := n.keptSecrets(&steward.Identity{})
+			kept, err := n.secrets.Stored(&steward.Identity{})
 			return err == nil && len(kept) == len(want) && kept[0] == want[0]
 		}
 	}

@@ -6,82 +6,83 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/steward"
-	"github.com/skshohagmiah/bucketdb/storage/chunk"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// usageFor bounds the question to the disks: one that hangs in the kernel never answers.
-const usageFor = 2 * time.Second
+// Status is what GET /cluster shows.
+type Status struct {
+	Node       string
+	Version    string
+	Started    time.Time
+	Ready      bool
+	Usage      Usage
+	Partitions []PartitionStatus
 
-// Usage is the capacity of the disks. KindTimeout: one does not answer. However many ask
-// meanwhile, one question is under way.
-func (n *Node) Usage(ctx context.Context) (Usage, error) {
-	ctx, cancel := context.WithTimeout(ctx, usageFor)
-	defer cancel()
-	select {
-	case r := <-n.asking.DoChan("usage", func() (any, error) { return n.usage() }):
-		if r.Err != nil {
-			return Usage{}, r.Err
-		}
-		return r.Val.(Usage), nil
-	case <-ctx.Done():
-		return Usage{}, object.Errorf(object.KindTimeout, "a disk of the storage paths does not say how full it is: look whether it hangs: %w", ctx.Err())
-	}
+	Chunks ChunkStatus // of this node
+	// DeadChunkBytes estimates the bytes of live chunks that no file uses, before replication, in
+	// the partitions that this node leads.
+	DeadChunkBytes int64
+
+	Locks LockStatus
+	// Webhooks is what this node told, and has to tell.
+	Webhooks WebhookStatus
+
+	// What follows is of the map that this node has, perhaps not the newest; nodes that
+	// are not given up count as there.
+	Cluster  string // its id
+	Epoch    uint64 // of the map
+	Nodes    []NodeStatus
+	Progress Progress
+	Settings Settings
 }
 
-// chunkOverhead is not told as free: chunks have headers and take whole blocks, and who is told that bytes fit counts on it.
-const chunkOverhead = 4 << 20
+// PartitionStatus is one Raft group.
+type PartitionStatus struct {
+	ID      object.PartitionID
+	Leader  string
+	Term    uint64
+	Applied uint64
+	Durable uint64
+}
 
-func (n *Node) usage() (Usage, error) {
-	disks, err := n.chunks.Usage()
-	if err != nil {
-		return Usage{}, err
+// describe are those of this node. Without a figure for its disks it is not ready.
+func (n *Node) describe(ctx context.Context) peers.Info {
+	f := peers.Info{Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil, Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(), Keys: n.keys.Prints(), Versioned: n.cluster.SettingsDigest()}
+	var err error
+	if f.Usage, err = n.disks.Usage(ctx); err != nil {
+		n.background.LogFailure("the disks' usage", err)
+		f.Ready = false
 	}
-	meta, err := n.cfg.FS.Usage(opSpace, n.cfg.MetadataPath)
-	if err != nil {
-		return Usage{}, err
-	}
-	var u Usage
-	seen := map[uint64]bool{}
-	for _, d := range disks {
-		if seen[d.Device] {
-			continue // two paths on one disk
+	for _, p := range n.coord.Partitions {
+		if r := p.Led(); r != nil {
+			f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
 		}
-		seen[d.Device] = true
-		u.TotalBytes += d.TotalBytes
-		u.FreeBytes += d.FreeBytes
-		held := uint64(chunk.DefaultReserve + chunkOverhead)
-		if d.Device == meta.Device {
-			held += uint64(max(0, n.cfg.MetadataReserve))
-		}
-		u.held += min(held, d.FreeBytes)
-		u.TotalInodes += d.TotalInodes
-		u.FreeInodes += d.FreeInodes
 	}
-	return u, nil
+	return f
 }
 
 // Status is a picture of this node.
 func (n *Node) Status(ctx context.Context) (Status, error) {
-	u, err := n.Usage(ctx)
+	u, err := n.disks.Usage(ctx)
 	if err != nil {
 		return Status{}, err
 	}
 	s := Status{Node: n.cfg.NodeID, Version: version(), Started: n.started, Ready: n.Ready() == nil, Usage: u}
-	for _, p := range n.parts {
-		r := p.here.Load()
+	for _, p := range n.coord.Partitions {
+		r := p.Local()
 		if r == nil {
 			continue // others show it
 		}
-		leader, _ := r.group.Leader()
-		st := r.group.Stats()
-		s.Partitions = append(s.Partitions, PartitionStatus{ID: p.id, Leader: leader, Term: st.Term, Applied: r.machine.Applied(), Durable: r.machine.Durable()})
+		leader, _ := r.Group.Leader()
+		st := r.Group.Stats()
+		s.Partitions = append(s.Partitions, PartitionStatus{ID: p.ID, Leader: leader, Term: st.Term, Applied: r.Machine.Applied(), Durable: r.Machine.Durable()})
 	}
-	s.Chunks = n.ChunkStatus()
-	s.DeadChunkBytes = n.cleaner.deadBytes.Load()
-	s.Locks = n.lockStatus()
-	s.Webhooks = n.webhookStatus()
+	s.Chunks = n.repair.Status()
+	s.DeadChunkBytes = n.rewriter.DeadBytes.Load()
+	s.Locks = n.locks.Status()
+	s.Webhooks = n.outbox.Status()
 	n.clusterStatus(&s)
 	return s, nil
 }
@@ -89,23 +90,15 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 // clusterStatus adds what this node has of the control state, perhaps not the
 // newest: a node in trouble shows what it can.
 func (n *Node) clusterStatus(s *Status) {
-	state := n.state.Load()
+	state := n.cluster.State()
 	if state == nil {
 		return
 	}
-	o := overviewOf(state, func(id control.NodeID) bool {
+	o := admin.OverviewOf(state, func(id control.NodeID) bool {
 		c := state.Node(id)
 		return c != nil && !c.Gone && c.Life != control.NodeRemoved
 	})
 	s.Cluster, s.Epoch, s.Nodes, s.Progress, s.Settings = o.Cluster, o.Epoch, o.Nodes, o.Progress, o.Settings
-}
-
-// ClusterID names the cluster that this node belongs to, for as long as it runs.
-func (n *Node) ClusterID() string {
-	if s := n.state.Load(); s != nil {
-		return steward.ClusterName(s.Header.Cluster)
-	}
-	return ""
 }
 
 func version() string {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,7 +16,7 @@ func TestTmpfile(t *testing.T) {
 	cfg.LeasePeriod = 5 * time.Second // nothing renews the session, which must last until the links are made
 	n, ctx := nodeWith(t, cfg)
 	tr := plant(t, n, "")
-	session := newUploadID()
+	session := types.RandomID()
 	nameless := func(linkable bool) *object.Inode {
 		t.Helper()
 		ino, err := n.Tmpfile(ctx, session, tr.a, NewNode{Mode: 0o600}, linkable)

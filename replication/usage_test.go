@@ -20,7 +20,7 @@ func TestUsageOfAHungDisk(t *testing.T) {
 		_, err := n.Usage(t.Context())
 		return object.IsKind(err, object.KindTimeout)
 	})
-	if f := n.facts(t.Context()); f.Ready {
+	if f := n.describe(t.Context()); f.Ready {
 		t.Error("a node whose disk hangs is ready")
 	}
 	close(gate)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/users"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -30,7 +31,7 @@ func TestUsersEverywhere(t *testing.T) {
 			began := time.Now()
 			u, err := second.UsersNow(ctx)
 			// Only a node that waited for the control group in vain may answer with what it knew.
-			if err != nil || u.ByKey[id] == nil && time.Since(began) < usersPatience {
+			if err != nil || u.ByKey[id] == nil && time.Since(began) < users.RefreshTimeout {
 				t.Fatalf("the new key %s: %+v, %v", id, u, err)
 			}
 			return u.ByKey[id] != nil
@@ -43,8 +44,8 @@ func TestUsersEverywhere(t *testing.T) {
 	if err := first.RemoveKey(ctx, "ana", "one"); err != nil {
 		t.Fatal(err)
 	}
-	if time.Since(began) >= usersPatience { // it may have given up reading the change back
-		waitFor(t, "the removal to be applied", func() bool { return first.users.known.Load().ByKey["one"] == nil })
+	if time.Since(began) >= users.RefreshTimeout { // it may have given up reading the change back
+		waitFor(t, "the removal to be applied", func() bool { return users.Cached(first.users).ByKey["one"] == nil })
 	}
 	if u, err := first.Users(ctx); err != nil || u.ByKey["one"] != nil || u.ByKey["two"] == nil {
 		t.Errorf("the node that removed the key: %+v, %v", u, err)
@@ -60,17 +61,13 @@ func TestUsersEverywhere(t *testing.T) {
 	if err := first.Close(); err != nil { // and with it the majority
 		t.Fatal(err)
 	}
-	aged := func(by time.Duration) {
-		k := *second.users.known.Load()
-		k.asked, k.tried = time.Now().Add(-by), time.Now().Add(-by)
-		second.users.known.Store(&k)
-	}
-	aged(2 * usersFresh)
+	aged := func(by time.Duration) { users.SetAge(second.users, by) }
+	aged(2 * users.RefreshAfter)
 	if u, err := second.Users(ctx); err != nil || u.ByKey["two"] == nil {
 		t.Errorf("a node that was cut off a moment ago: %+v, %v", u, err)
 	}
-	second.patience.Store(int64(time.Second))
-	aged(2 * usersKept)
+	second.coord.Hooks.Timeout.Store(int64(time.Second))
+	aged(2 * users.MaxAge)
 	if u, err := second.Users(ctx); err == nil {
 		t.Errorf("a node that was cut off long ago still knows %+v", u)
 	}

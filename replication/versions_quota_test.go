@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -42,7 +43,7 @@ func TestVersionsAreChargedOnceForSharedBytes(t *testing.T) {
 	}
 	wantBytes(size + 21 + 20_000)
 	_, _, err = n.Write(ctx, file, 50_000, bytes.NewReader(make([]byte, 20_000)), WriteOptions{Size: 20_000})
-	wantKind(t, err, object.KindQuota)
+	assert.Kind(t, err, object.KindQuota)
 	_, err = n.Copy(ctx, "box", "log", "box", "log", CopyOptions{Replace: true, ContentType: "text/plain"})
 	must(t, err)
 	wantBytes(size + 21 + 20_000)

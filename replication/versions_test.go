@@ -10,6 +10,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -199,25 +202,25 @@ func TestVersionsAreHidden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, cursor := range []string{"", versionsDir, "\x00"} {
+	for _, cursor := range []string{"", paths.VersionsDir, "\x00"} {
 		if list, _, err := n.ReadDir(ctx, b.Root, cursor, 10, true); err != nil || len(list) != 1 {
 			t.Errorf("behind %q: %+v, %v", cursor, list, err)
 		}
 	}
-	for _, o := range []ListOptions{{}, {Prefix: versionsDir}, {Prefix: versionsDir + "/"}, {After: versionsDir}, {After: versionsDir + "/a"}, {Delimiter: "/"}, {Prefix: "\x00"}} {
+	for _, o := range []ListOptions{{}, {Prefix: paths.VersionsDir}, {Prefix: paths.VersionsDir + "/"}, {After: paths.VersionsDir}, {After: paths.VersionsDir + "/a"}, {Delimiter: "/"}, {Prefix: "\x00"}} {
 		if page, err := n.List(ctx, "box", o); err != nil || len(page.Prefixes) != 0 || len(page.Objects) > 1 || len(page.Objects) == 1 && page.Objects[0].Key != "f" {
 			t.Errorf("%+v: %+v, %v", o, page, err)
 		}
 	}
-	old := versionsDir + "/f\x00" + versionName(1, kindNumbered)
+	old := paths.VersionsDir + "/f\x00" + versions.FormatName(1, versions.KindNumbered)
 	for what, f := range map[string]func() error{
-		"look it up":  func() error { _, err := n.Lookup(ctx, b.Root, versionsDir); return err },
-		"resolve it":  func() error { _, err := n.Resolve(ctx, "box", versionsDir); return err },
+		"look it up":  func() error { _, err := n.Lookup(ctx, b.Root, paths.VersionsDir); return err },
+		"resolve it":  func() error { _, err := n.Resolve(ctx, "box", paths.VersionsDir); return err },
 		"resolve one": func() error { _, err := n.Resolve(ctx, "box", old); return err },
 		"get one":     func() error { _, err := n.Stat(ctx, "box", old); return err },
-		"remove it":   func() error { return n.Rmdir(ctx, b.Root, versionsDir) },
-		"move it":     func() error { return n.Rename(ctx, b.Root, versionsDir, b.Root, "mine", RenameFlags{}) },
-		"unlink it":   func() error { return n.Unlink(ctx, b.Root, versionsDir) },
+		"remove it":   func() error { return n.Rmdir(ctx, b.Root, paths.VersionsDir) },
+		"move it":     func() error { return n.Rename(ctx, b.Root, paths.VersionsDir, b.Root, "mine", RenameFlags{}) },
+		"unlink it":   func() error { return n.Unlink(ctx, b.Root, paths.VersionsDir) },
 	} {
 		if f() == nil {
 			t.Errorf("one can %s", what)
@@ -603,5 +606,5 @@ func TestMarkersAndQuotas(t *testing.T) {
 	if err := meta("1"); err != nil {
 		t.Error(err)
 	}
-	wantKind(t, meta("2"), object.KindQuota)
+	assert.Kind(t, meta("2"), object.KindQuota)
 }

@@ -19,8 +19,8 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -170,7 +170,7 @@ func (r *receiver) tell(t *testing.T, n *Node, bucket string, change func(*Webho
 func TestWebhookHearsOfEveryChange(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
 	mustPut(t, n, "before", []byte("1"))
 	root, err := n.Resolve(ctx, "box", "")
@@ -283,9 +283,9 @@ func TestWebhookHearsOfEveryChange(t *testing.T) {
 		{func() { deleteLatest(t, n, "v") }, []string{"ObjectCreated:Copy v 1"}}, // the one before it is the object again
 		{func() { deleteLatest(t, n, "v") }, []string{"ObjectRemoved:Delete v"}},
 	} {
-		n.outboxes.quiet.Store(int64(time.Hour)) // however long it takes, a file is told as the step leaves it
+		n.outbox.Outboxes.Quiet.Store(int64(time.Hour)) // however long it takes, a file is told as the step leaves it
 		step.do()
-		n.outboxes.quiet.Store(0)
+		n.outbox.Outboxes.Quiet.Store(0)
 		r.wait(t, step.want...)
 	}
 
@@ -297,9 +297,9 @@ func TestWebhookHearsOfEveryChange(t *testing.T) {
 	mustPut(t, n, "in/2.jpg", nil)
 	r.wait(t, "ObjectCreated:Put in/1.jpg 0", "ObjectCreated:Put in/2.jpg 0")
 	empty := func() error {
-		for _, p := range n.parts {
-			if list, err := n.outboxesOf(p); err != nil || len(list) > 0 {
-				return fmt.Errorf("partition %d: %v waits, %w", p.id, list, err)
+		for _, p := range n.coord.Partitions {
+			if list, err := n.outbox.OutboxesOf(p); err != nil || len(list) > 0 {
+				return fmt.Errorf("partition %d: %v waits, %w", p.ID, list, err)
 			}
 		}
 		return nil
@@ -372,11 +372,11 @@ func TestWebhookReceiverIsAway(t *testing.T) {
 	if !slices.Equal(order, want) {
 		t.Fatalf("%q, want %q", order, want)
 	}
-	n.dropWebhooks(time.Now())
+	n.buckets.DropEndedWebhooks(time.Now())
 	if n.Webhook(b.Root) == nil {
 		t.Fatal("the webhook went with its bucket")
 	}
-	n.dropWebhooks(time.Now().Add(8 * 24 * time.Hour))
+	n.buckets.DropEndedWebhooks(time.Now().Add(8 * 24 * time.Hour))
 	eventually(t, "the end of the webhook, and its secrets", func() error {
 		if h := n.Webhook(b.Root); h != nil {
 			return fmt.Errorf("%+v", h)
@@ -393,7 +393,7 @@ func TestWebhookRefusesAKey(t *testing.T) {
 	r.refuse = "hot"
 	r.tell(t, n, "box", nil)
 	var hot, others []string
-	for i := range tellBatch + 10 {
+	for i := range outbox.Batch + 10 {
 		mustPut(t, n, "hot", make([]byte, i))
 		hot = append(hot, fmt.Sprint("ObjectCreated:Put hot ", i))
 	}
@@ -428,8 +428,8 @@ func TestOutboxIsBounded(t *testing.T) {
 	for _, refuses := range []bool{false, true} {
 		n, ctx := newNode(t)
 		const most = 20
-		n.outboxes.most.Store(most)
-		n.outboxes.roundFor.Store(int64(10 * time.Millisecond))
+		n.outbox.Outboxes.Most.Store(most)
+		n.outbox.Outboxes.RoundFor.Store(int64(10 * time.Millisecond))
 		r := newReceiver(t)
 		if refuses {
 			r.refuse = "key"
@@ -459,8 +459,8 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 	want := map[string]bool{}
 	for round, victim := range c.nodes[:2] {
 		r.down.Store(true)
-		for _, p := range victim.parts { // so that it is the one who knows what is to be told
-			must(t, c.handTo(p.id, victim))
+		for _, p := range victim.coord.Partitions { // so that it is the one who knows what is to be told
+			must(t, c.handTo(p.ID, victim))
 		}
 		put := func(through *Node, name string) {
 			for i := range 4 {
@@ -496,7 +496,7 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 	})
 	eventually(t, "empty outboxes", func() error {
 		for _, n := range c.nodes {
-			if w := n.webhookStatus().Waiting; w > 0 {
+			if w := n.outbox.Status().Waiting; w > 0 {
 				return fmt.Errorf("%d wait at %s", w, n.cfg.NodeID)
 			}
 		}
@@ -511,23 +511,23 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 func TestWebhookHearsOfWhatHappened(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
 	r.tell(t, n, "box", nil)
 	// told waits until nothing is left to tell, and returns the names of the events that came.
 	told := func() (names []string) {
 		t.Helper()
-		n.outboxes.quiet.Store(0)
-		defer n.outboxes.quiet.Store(int64(time.Hour)) // a file is told as the operation leaves it
+		n.outbox.Outboxes.Quiet.Store(0)
+		defer n.outbox.Outboxes.Quiet.Store(int64(time.Hour)) // a file is told as the operation leaves it
 		eventually(t, "empty outboxes", func() error {
-			for _, p := range n.parts {
-				v, err := p.here.Load().machine.Local()
+			for _, p := range n.coord.Partitions {
+				v, err := p.Local().Machine.Local()
 				must(t, err)
 				defer v.Close()
 				files, err := v.Unsettled(0, 1)
 				must(t, err)
 				if list, err := v.Outboxes(); err != nil || len(list)+len(files) > 0 {
-					return fmt.Errorf("partition %d: %v %v, %w", p.id, list, files, err)
+					return fmt.Errorf("partition %d: %v %v, %w", p.ID, list, files, err)
 				}
 			}
 			return nil
@@ -559,12 +559,12 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 			told()
 			var count atomic.Int32
 			step := vanishing(&count, crashAt)
-			n.step.Store(&step)
+			n.coord.Hooks.BeforePropose.Store(&step)
 			answer := op.do(ctx, n, tr)
 			undriven(t, n)
-			n.step.Store(nil)
+			n.coord.Hooks.BeforePropose.Store(nil)
 			crashed = count.Load() >= int32(crashAt)
-			must(t, n.sweep(0))
+			must(t, n.coord.SweepTransactions(0))
 			happened, err := op.outcome(ctx, n, tr, answer)
 			must(t, err)
 			got := strings.Join(told(), " ")
@@ -579,8 +579,8 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 func TestWebhookDoesNotRefuseClients(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outboxes.settleEvery.Store(int64(10 * time.Millisecond))
-	n.outboxes.quiet.Store(0)
+	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.Quiet.Store(0)
 	r := newReceiver(t)
 	mustPut(t, n, "up/dir/old", []byte("1"))
 	mustPut(t, n, "up/dir/moves", []byte("12"))
@@ -589,7 +589,7 @@ func TestWebhookDoesNotRefuseClients(t *testing.T) {
 	dir, err := n.Resolve(ctx, "box", "up/dir/")
 	must(t, err)
 	above := func(parent object.InodeID) {
-		_, err := n.do(ctx, dir.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir.ID, Parent: parent}})
+		_, err := n.coord.Apply(ctx, dir.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir.ID, Parent: parent}})
 		must(t, err)
 	}
 	above(object.NewInodeID(dir.ID.Partition(), 1<<30, 0)) // which is not there
@@ -610,29 +610,6 @@ func TestWebhookDoesNotRefuseClients(t *testing.T) {
 	r.wait(t, "ObjectCreated:Put up/dir/before 3", "ObjectCreated:Put up/dir/new 0", "ObjectCreated:Put up/dir/sub/ 0", "ObjectRemoved:Delete up/dir/old",
 		"ObjectRemoved:Delete up/dir/moves", "ObjectCreated:Copy up/dir/moved 2")
 	checkAtRest(t, n)
-}
-
-// TestMountsAreQuieter: a file that a program goes on writing on a mount is not told as a half.
-func TestMountsAreQuieter(t *testing.T) {
-	t.Parallel()
-	if most := fs.DefaultWritebackDelay * 5 / 4; quietFor <= most {
-		t.Fatalf("mounts keep what is written for up to %v, and a file is told after %v", most, quietFor)
-	}
-}
-
-// TestOverdue: what is too old, or too much, is given up, the oldest first.
-func TestOverdue(t *testing.T) {
-	t.Parallel()
-	now := time.Now()
-	list := make([]namespace.Posted, 3)
-	for i := range list {
-		list[i].Time = now.Add(time.Duration(i)*time.Minute - maxNoticeAge - 90*time.Second).UnixNano()
-	}
-	for _, test := range []struct{ count, want int }{{3, 2}, {maxOutbox, 2}, {maxOutbox + 2, 2}, {maxOutbox + 3, 3}, {maxOutbox + 9, 3}} {
-		if got := overdue(list, int64(test.count), maxOutbox, now); got != test.want {
-			t.Errorf("of %d: %d, want %d", test.count, got, test.want)
-		}
-	}
 }
 
 // TestWebhookIsRefused: what could not be told, or would be told to nobody.

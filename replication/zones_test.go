@@ -15,7 +15,7 @@ func TestZoneAtTheJoin(t *testing.T) {
 	nodes := members(t, 3, func(i int, cfg *Config) { cfg.Zone, cfg.Weight = zones[i], uint32(10*(i+1)) })
 	last := nodes[2]
 	eventually(t, "every node knows the zones", func() error {
-		s := last.state.Load()
+		s := last.cluster.State()
 		for i := range s.Nodes {
 			if len(s.Nodes) != 3 || s.Nodes[i].Zone != zones[i] || s.Nodes[i].Weight != uint32(10*(i+1)) {
 				return fmt.Errorf("%+v", s.Nodes)
@@ -23,12 +23,12 @@ func TestZoneAtTheJoin(t *testing.T) {
 		}
 		return nil
 	})
-	s := last.state.Load()
-	if last.distance(s, "n1") != 0 || last.distance(s, "n2") != 1 || last.distance(s, "n3") != 0 || last.distance(s, "n9") != 1 {
+	s := last.cluster.State()
+	if last.cluster.Distance(s, "n1") != 0 || last.cluster.Distance(s, "n2") != 1 || last.cluster.Distance(s, "n3") != 0 || last.cluster.Distance(s, "n9") != 1 {
 		t.Error("the distances are wrong")
 	}
 	places := []access.Place{{Node: "n2"}, {Node: "n1"}, {Node: "n3"}}
-	if last.nearFirst(s, places); places[0].Node != "n1" || places[2].Node != "n2" {
+	if last.cluster.NearFirst(s, places); places[0].Node != "n1" || places[2].Node != "n2" {
 		t.Errorf("asked in this order: %v", places)
 	}
 	if err := last.SetZone(t.Context(), "n3", "b"); err != nil {
@@ -39,7 +39,7 @@ func TestZoneAtTheJoin(t *testing.T) {
 	}
 	last = openMember(t, last.cfg)
 	eventually(t, "the zone that was set", func() error {
-		if z := last.state.Load().Node("n3").Zone; z != "b" {
+		if z := last.cluster.State().Node("n3").Zone; z != "b" {
 			return fmt.Errorf("it is %q", z)
 		}
 		return nil

@@ -1,0 +1,69 @@
+// Package chunks keeps this node's chunk files complete and in the right place. It takes over
+// chunk groups that move here, repairs missing and damaged chunks, drops those that moved away,
+// and scrubs the disks.
+package chunks
+
+import (
+	"log/slog"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+// Deps is everything that a Manager uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Orphans    *orphans.Auditor
+	Log        *slog.Logger
+	Store      *chunk.Store
+
+	BufferMemory int64
+	FS           vfs.FS
+	Join         []string
+	MetadataPath string
+	RepairRate   int64
+
+	StoreID string // sets the time of the first scrub
+	// Net and MovePage replace the cluster's network and pageChunks in tests.
+	Net      *Network
+	MovePage int
+}
+
+// Manager is safe for concurrent use.
+type Manager struct {
+	Deps
+	// Copies reads and writes chunks at all their replica nodes.
+	Copies *copies.Store
+	// Places is where chunks belong.
+	Places *Placement
+	Moves  Moves
+
+	damaged chan object.ChunkID // quarantined chunks that await repair
+	suspect wait.Signal         // requests a scrub
+}
+
+// open returns a manager that locates no chunk until BeginServing.
+func Open(d Deps) (*Manager, error) {
+	mgr := &Manager{Deps: d, damaged: make(chan object.ChunkID, maxDamaged), suspect: wait.NewSignal()}
+	mgr.Moves.open(d.RepairRate, d.MovePage)
+	return mgr, mgr.openCopies()
+}
+
+// BeginServing is called once the node has adopted a map that is newer than its start.
+func (mgr *Manager) BeginServing() { mgr.Places.shut.Store(false) }
+
+// ScrubSoon starts a scrub, because a disk has shown damage.
+func (mgr *Manager) ScrubSoon() { mgr.suspect.Notify() }
+
+// VerifiedGroups returns the moving chunk groups of which this node has every chunk.
+func (mgr *Manager) VerifiedGroups() []control.GroupKey { return mgr.Moves.list() }

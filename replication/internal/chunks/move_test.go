@@ -1,0 +1,56 @@
+package chunks
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// TestMoverReadsNamesOnce: a holder that has little of what moves among many others is not asked to read all its names
+// again for each page that the others fill.
+func TestMoverReadsNamesOnce(t *testing.T) {
+	t.Parallel()
+	const names, most = 1000, 60
+	mgr := &Manager{}
+	mgr.Moves.page = most
+	id := func(i int) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: uint32(i + 1)} }
+	read := map[control.NodeID]int{}
+	var mu sync.Mutex
+	ask := func(_ context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, _ error) {
+		mu.Lock()
+		defer mu.Unlock()
+		for i := int(sel.After.Ordinal); i < names && len(ids) < sel.Max && (sel.End == object.ChunkID{} || id(i).Compare(sel.End) <= 0); i++ {
+			if read[node]++; node != "thin" || i%200 == 7 {
+				ids = append(ids, id(i))
+			}
+		}
+		return ids, nil
+	}
+	todo := map[int]*taking{0: {from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
+	seen, pages := map[object.ChunkID]bool{}, 0
+	for p := (page{last: false, ahead: map[control.NodeID]*holderList{}}); !p.last; pages++ {
+		p = page{after: p.end, last: true, ahead: p.ahead}
+		for _, again := range []bool{false, true} {
+			todo[0].settled = map[object.ChunkID]bool{}
+			if err := mgr.listOld(t.Context(), ask, 1, todo, &p, again); err != nil {
+				t.Fatal(err)
+			}
+			for id := range todo[0].fresh {
+				seen[id] = true
+			}
+		}
+	}
+	if len(seen) != names || pages < names/most || pages > 2*names/most+2 {
+		t.Errorf("%d of %d chunks in %d pages", len(seen), names, pages)
+	}
+	for node, times := range read {
+		if times > 4*names { // twice at most for the pages, and once to compare
+			t.Errorf("%s read %d names, and has %d", node, times, names)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package content
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Seek is the first offset from off on that has data, or that has none (hole): the end of the file is one. It goes by blocks
+// of so many bytes, from 1 on: one with any data is data. KindRange where off is not in the file, or no data follows.
+func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
+	if block < 1 || block > object.MaxFileSize {
+		return 0, object.Errorf(object.KindInvalid, "a block of %d bytes: give from 1 to %d", block, int64(object.MaxFileSize))
+	}
+	r, err := store.OpenInode(ctx, ino)
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	size := r.inode.Size
+	if off < 0 || off >= size {
+		return 0, object.Errorf(object.KindRange, "offset %d is not in the file, which has %d bytes", off, size)
+	}
+	for at := off - off%block; at < size; {
+		list, reach, err := ExtentPage(ctx, r, at, size)
+		if err != nil {
+			return 0, err
+		}
+		for from, to := range blocksOfData(list, block) {
+			switch gap := from > off; {
+			case to <= off:
+			case gap == hole:
+				return off, nil
+			case gap:
+				return from, nil
+			default:
+				off = to
+			}
+		}
+		at = reach
+	}
+	if hole {
+		return min(off, size), nil
+	}
+	return 0, object.Errorf(object.KindRange, "no data follows in the file")
+}
+
+// blocksOfData are the ranges of whole blocks in which extents have data, in order; they may overlap. What is kept
+// inline has zeros in place of its holes, so there a block of zeros is taken for one, as lseek(2) allows.
+func blocksOfData(list []object.Extent, block int64) iter.Seq2[int64, int64] {
+	return func(yield func(from, to int64) bool) {
+		for _, e := range list {
+			from, to := e.Offset-e.Offset%block, (e.End()+block-1)/block*block
+			if block == 1 || e.Data == nil || e.Cipher != nil || e.End() > object.MaxInline {
+				if !yield(from, to) {
+					return
+				}
+				continue
+			}
+			for ; from < to; from += block {
+				part := e.Data[max(from, e.Offset)-e.Offset : min(from+block, e.End())-e.Offset]
+				if slices.ContainsFunc(part, func(b byte) bool { return b != 0 }) && !yield(from, from+block) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package content
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Adopt makes a received body fit for a partition that does not own its
+// chunks (somebody else made the directory meanwhile): it is staged there, with
+// references at the owner.
+func (store *Store) Adopt(ctx context.Context, rc *Received, part object.PartitionID) error {
+	if part == rc.Owner || len(rc.chunks) == 0 {
+		return nil
+	}
+	if rc.Body.Staged {
+		return object.Errorf(object.KindConflict, "the directory was made elsewhere meanwhile: send the object again")
+	}
+	st := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
+	_, err := store.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
+		Operations: RefOperations(rc.Body.Extents, []object.PartitionID{rc.Owner}, true),
+		Decider:    part,
+		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Stage: st} },
+	})
+	if err != nil {
+		if types.IsIndeterminate(err) {
+			rc.indeterminate = true
+			store.Coord.DeferUnstage(part, rc.Body.Content)
+		}
+		return err
+	}
+	rc.Body.Extents, rc.Body.Staged, rc.Owner = nil, true, part
+	return nil
+}
+
+// FinishStaged drops a staged content unless the entry with this outcome took it.
+func (store *Store) FinishStaged(part object.PartitionID, body namespace.Body, r *namespace.Result, err error) {
+	switch {
+	case err != nil && types.IsIndeterminate(err):
+		store.Coord.DeferUnstage(part, body.Content)
+	case err != nil || r.Recalled:
+		store.Unstage(part, body)
+	}
+}
+
+// Share stages, in a partition, a content that is the readers' contents one
+// after another, and moves no data.
+func (store *Store) Share(ctx context.Context, sources []*Reader, part object.PartitionID) (namespace.Body, error) {
+	body := namespace.Body{Content: types.NewContentID()}
+	for _, r := range sources {
+		if err := store.shareOne(ctx, r, part, &body); err != nil {
+			store.Unstage(part, body)
+			return body, err
+		}
+	}
+	return body, nil
+}
+
+func (store *Store) shareOne(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body) error {
+	base := body.Size
+	if base == 0 && r.inode.Content.IsZero() && r.inode.Size == int64(len(r.Inline)) && len(r.Inline) > 0 {
+		body.Inline, body.Size = r.Inline, r.inode.Size // of a single small source
+		return nil
+	}
+	if len(body.Inline) > 0 {
+		return object.Errorf(object.KindInternal, "a small part stands before another")
+	}
+	if err := store.sharePages(ctx, r, part, body, base, 0, r.inode.Size); err != nil {
+		return err
+	}
+	body.Size += r.inode.Size
+	return nil
+}
+
+// sharePages stages [off, end) of a reader's content, shifted by base.
+func (store *Store) sharePages(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body, base, off, end int64) error {
+	for off < end {
+		exts, reach, err := ExtentPage(ctx, r, off, end)
+		if err == nil {
+			err = store.StageShared(ctx, part, body, base, exts)
+		}
+		if err != nil {
+			return err
+		}
+		off = reach
+	}
+	return nil
+}
+
+// StageShared stages extents of committed chunks, shifted by base.
+func (store *Store) StageShared(ctx context.Context, part object.PartitionID, body *namespace.Body, base int64, exts []object.Extent) error {
+	if len(exts) == 0 {
+		return nil
+	}
+	for i := range exts {
+		exts[i].Offset += base
+		body.Shares(&exts[i])
+	}
+	st := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: body.Content, Extents: exts, Staged: body.Staged, Existing: true}}
+	var err error
+	if owners := ForeignOwners(exts, part); len(owners) > 0 {
+		_, err = store.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: RefOperations(exts, owners, false), Decider: part, FinishLazily: true,
+			Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Stage: st} }})
+	} else {
+		_, err = store.Coord.Apply(ctx, part, &namespace.Command{Stage: st})
+	}
+	if err == nil {
+		body.Staged = true
+	} else if types.IsIndeterminate(err) {
+		store.Coord.DeferUnstage(part, body.Content)
+	}
+	return err
+}
+
+// Unstage gives a staged content up.
+func (store *Store) Unstage(part object.PartitionID, body namespace.Body) {
+	if !body.Staged {
+		return
+	}
+	ctx, cancel := store.Background.Detached()
+	defer cancel()
+	if _, err := store.Coord.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
+		store.Log.Warn("a staged content is left to the sweeper", "content", body.Content, "err", err)
+	}
+}
+
+// ForeignOwners are the owners of the extents' chunks besides part, each once.
+func ForeignOwners(exts []object.Extent, part object.PartitionID) (owners []object.PartitionID) {
+	seen := map[object.PartitionID]bool{part: true}
+	for _, e := range exts {
+		if e.Data == nil && !seen[e.Chunk.Owner] {
+			seen[e.Chunk.Owner] = true
+			owners = append(owners, e.Chunk.Owner)
+		}
+	}
+	return owners
+}
+
+// RefOperations takes one reference on each foreign chunk at its owner.
+func RefOperations(exts []object.Extent, owners []object.PartitionID, fresh bool) (halves []coord.Operation) {
+	for _, o := range owners {
+		refs := &namespace.Refs{New: fresh}
+		seen := map[object.ChunkID]bool{}
+		for _, e := range exts {
+			if e.Data == nil && e.Chunk.Owner == o && !seen[e.Chunk] {
+				seen[e.Chunk] = true
+				refs.Chunks = append(refs.Chunks, namespace.RefOf(&e))
+			}
+		}
+		halves = append(halves, coord.Operation{Partition: o, Do: namespace.Half{Refs: refs}})
+	}
+	return halves
+}

@@ -1,0 +1,21 @@
+package content
+
+// The cluster tests of package replication reach private state through these functions.
+
+// DropPin releases a reader's pin without its knowledge, as if its node had been cut off.
+func DropPin(r *Reader) {
+	r.pin.Release()
+	r.leased = false
+}
+
+// PrefetchedExtents returns how many extents a reader got with the file's record.
+func PrefetchedExtents(r *Reader) int { return len(r.ahead.list) }
+
+// BuffersAreFree reports whether no body holds any of the buffer budget.
+func BuffersAreFree(store *Store) bool {
+	if !store.bufs.sem.TryAcquire(store.bufs.total) {
+		return false
+	}
+	store.bufs.sem.Release(store.bufs.total)
+	return true
+}

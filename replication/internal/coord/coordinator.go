@@ -1,0 +1,87 @@
+// Package coord is how a node talks to partitions, wherever their leaders are. It proposes
+// entries, opens linearizable views, makes mutations idempotent, and runs two-phase commits. It
+// knows nothing of paths or bytes.
+//
+// Every change goes through Propose. Apply adds waiting for transactions that are in the way,
+// Commit marks the entry that decides a client's mutation, and Transact commits across partitions.
+// Idempotent wraps the whole of a mutation.
+package coord
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/pins"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Deps is everything that a Coordinator uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Log        *slog.Logger
+
+	DataPartitions int
+
+	Pins *pins.Table
+	// ControlFailed is called when a proposal fails because the local replica of the control group has
+	// failed. It returns the error to report.
+	ControlFailed func(error) error
+}
+
+// Coordinator is safe for concurrent use.
+type Coordinator struct {
+	Deps
+	// Access routes entries and reads to leaders, and Restager prepares fragmented files. Both depend
+	// on the coordinator, so the node sets them after New, before it runs or serves anything.
+	Access   *access.Partitions
+	Restager Restager
+	// Partitions is indexed by id. The first is the control group.
+	Partitions []*Partition
+	Hooks      Hooks
+
+	live      liveTxs
+	seen      seenTxs
+	leftovers leftovers
+	ownTokens ownTokens
+	floor     floorRaiser
+}
+
+// Restager handles a change that would replace more extents than one entry may.
+type Restager interface {
+	// Consolidate prepares the file of a command that was refused with r for another attempt.
+	Consolidate(ctx context.Context, id object.PartitionID, cmd *namespace.Command, r *namespace.Result, attempt int) error
+	// FinishRestaged drops what Consolidate staged, unless the command took it.
+	FinishRestaged(id object.PartitionID, cmd *namespace.Command, r *namespace.Result, err error)
+}
+
+// Hooks let tests inject faults.
+type Hooks struct {
+	// BeforePropose runs before each entry. An error simulates a coordinator that crashed.
+	BeforePropose atomic.Pointer[func(object.PartitionID) error]
+	// Propose replaces Access.Propose, to lose requests or responses.
+	Propose atomic.Pointer[func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error)]
+	// BetweenReads runs between two reads that a concurrent change may separate.
+	BetweenReads atomic.Pointer[func()]
+	// Timeout is the result of Coordinator.Timeout.
+	Timeout atomic.Int64
+}
+
+// New returns a coordinator whose partitions have no local replicas yet.
+func New(d Deps) *Coordinator {
+	co := &Coordinator{Deps: d}
+	co.Hooks.Timeout.Store(int64(proposeTimeout))
+	co.live.done = map[namespace.TxID]chan struct{}{}
+	for id := range co.PartitionIDs(object.Control) {
+		co.Partitions = append(co.Partitions, &Partition{
+			ID: id, Pins: d.Pins.Partition(id), GarbageAdded: wait.NewSignal(), NoticeAdded: wait.NewSignal(),
+		})
+	}
+	return co
+}

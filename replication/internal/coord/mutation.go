@@ -1,0 +1,73 @@
+package coord
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Mutation is everything that steers one change besides its arguments. The zero value is a change
+// that the node makes on its own: it has no token and notifies nobody.
+type Mutation struct {
+	// Token makes the change idempotent. Only the entry that commits the change carries it.
+	Token types.Token
+	// Notices are the webhook events that this entry adds to the outbox.
+	Notices []namespace.Notice
+	// Event is the webhook event of an object that the change stores; "" is a plain PUT.
+	Event string
+	// BypassGovernance lets the change override object locks in governance mode.
+	BypassGovernance bool
+	// UnderKey, if set, makes a change in place conditional on that key naming the file.
+	UnderKey *ObjectKey
+	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,
+	// and no quota refuses it.
+	InVersions bool
+
+	fence  object.FenceID // of this attempt, once every partition refuses the earlier ones
+	doubts *doubts
+}
+
+// ObjectKey names an object.
+type ObjectKey struct{ Bucket, Key string }
+
+// NewSessionToken returns the first token of a new session.
+func NewSessionToken() types.Token { return types.Token{Session: types.RandomID(), Seq: 1} }
+
+// SideStep returns the mutation for a step that prepares or follows m's commit, and so must use
+// neither its token nor its notices.
+func (m Mutation) SideStep() Mutation {
+	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions}
+}
+
+// WithNotice returns m with one more webhook event.
+func (m Mutation) WithNotice(n namespace.Notice) Mutation {
+	m.Notices = append(slices.Clip(m.Notices), n)
+	return m
+}
+
+// LogToken returns the token as a log entry carries it, or nil if m has none.
+func (m Mutation) LogToken() *namespace.Token {
+	t := m.Token
+	if t.Session.IsZero() {
+		return nil
+	}
+	out := &namespace.Token{Session: t.Session, Seq: t.Seq, Ack: t.Ack}
+	if !m.fence.IsZero() {
+		out.Fence = m.fence[:]
+	}
+	return out
+}
+
+// isRetry reports whether the client may have sent the token before.
+func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZero() }
+
+// stamp makes cmd the entry that commits m.
+func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
+	cmd.Token = m.LogToken()
+	if m.Notices != nil && cmd.Names() {
+		cmd.Notices = m.Notices
+	}
+	return cmd
+}

@@ -1,0 +1,67 @@
+package coord
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// RequireProtocol makes sure that all members speak a version of the protocol, and all who come later; else KindVersion.
+func (co *Coordinator) RequireProtocol(ctx context.Context, version uint64) error {
+	switch s := co.Cluster.State(); {
+	case s != nil && s.Floor.Version >= version:
+		return nil
+	case s != nil && !s.AllSpeak(version):
+		return object.Errorf(object.KindVersion, "a node does not speak version %d of the protocol: upgrade all of them first", version)
+	}
+	if err := co.Administer(ctx, Mutation{}, "require version", &control.Command{RaiseFloor: &control.Floor{Version: version}}); err != nil {
+		return err
+	}
+	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Floor.Version >= version }) // the store's format rises with it
+}
+
+const (
+	// raiseTimeout bounds how long a write waits for the protocol floor to rise, and raiseBackoff is
+	// for how long writes then go on by the earlier rules.
+	raiseTimeout = 10 * time.Second
+	raiseBackoff = time.Minute
+)
+
+// floorRaiser lets one write at a time raise the protocol floor.
+type floorRaiser struct {
+	mu     sync.Mutex // guards failed; held during an attempt
+	failed time.Time
+}
+
+// Upgraded reports whether the cluster uses version 8 of the protocol. If all members speak that, it
+// raises the floor first, after which no older node can join or return.
+func (co *Coordinator) Upgraded(ctx context.Context) bool {
+	if s := co.Cluster.State(); s == nil || co.Cluster.Unified() || !s.AllSpeak(namespace.UnifiedProtocol) {
+		return co.Cluster.Unified()
+	}
+	co.floor.mu.Lock()
+	defer co.floor.mu.Unlock()
+	if time.Since(co.floor.failed) >= raiseBackoff {
+		own, cancel := context.WithTimeout(co.Background.Context(), raiseTimeout)
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		if err := co.RequireProtocol(own, namespace.UnifiedProtocol); err != nil && ctx.Err() == nil {
+			co.floor.failed = time.Now()
+			co.Background.LogFailure("raising the protocol version", err)
+		}
+	}
+	return co.Cluster.Unified()
+}
+
+// setProtocol chooses the rules by which a command is applied. Only a client's change raises the
+// floor, so a cluster that was upgraded but not written to can still be downgraded.
+func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
+	changes := c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil || c.Prepare != nil
+	if co.Cluster.Unified() || changes && co.Upgraded(ctx) {
+		c.Protocol = namespace.UnifiedProtocol
+	}
+}

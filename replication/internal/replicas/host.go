@@ -1,0 +1,221 @@
+// Package replicas opens, closes and drops this node's Raft replicas for the reconciler (package
+// steward), and decides what a replica that cannot be opened means for the node's start.
+package replicas
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
+	"github.com/skshohagmiah/bucketdb/replication/wal"
+	"github.com/skshohagmiah/bucketdb/storage/meta"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+// Deps is everything that a Host uses.
+type Deps struct {
+	Dir     *datadir.Dir
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+	Log     *slog.Logger
+	Meta    *meta.DB
+	WAL     *wal.Log
+
+	FS vfs.FS
+
+	// NewMachine returns the state machine of a replica that is about to be opened.
+	NewMachine func(*coord.Partition) *access.Machine
+	// These are the callbacks of group.Config.
+	OnLeader  func(p *coord.Partition, leads bool, term uint64)
+	OnMembers func()
+	OnRestore func(p *coord.Partition, applied uint64)
+	// Opened, if set, is called with each replica that was opened.
+	Opened func(*coord.Replica)
+}
+
+// Host implements steward.Host.
+type Host struct {
+	Deps
+	// tokens has a semaphore for each partition, taken while its stores are opened or dropped. An
+	// attempt that was given up keeps it until the disk responds.
+	tokens  []chan struct{}
+	opening sync.WaitGroup // counts attempts, including those that were given up
+
+	whyMu       sync.Mutex // guards why
+	why         error      // the first reason why the node cannot start
+	stopOpening context.CancelFunc
+}
+
+// New returns a host with no open replica.
+func New(d Deps) *Host {
+	h := &Host{Deps: d}
+	for range d.Coord.Partitions {
+		h.tokens = append(h.tokens, make(chan struct{}, 1))
+	}
+	return h
+}
+
+// beginOpening takes the partition's opening token. The opening that was given up
+// before goes on beside whatever comes next, on the same files: it has to end first.
+func (h *Host) beginOpening(ctx context.Context, p *coord.Partition) error {
+	select {
+	case h.tokens[p.ID] <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return object.Errorf(object.KindTimeout, "partition %d: an earlier attempt to open it has not ended; check the disk: %w", p.ID, ctx.Err())
+	case <-h.WAL.Failed():
+		return object.Errorf(object.KindUnavailable, "partition %d did not start, the log failed: check the disk, then restart: %w", p.ID, h.WAL.Err())
+	}
+}
+
+// openGroup opens a group, and gives up when the log fails meanwhile: raft
+// knows no way back from a term that it cannot store (its caller waits for
+// good) and panics where it cannot read its log. Where no group comes of it, failed is called
+// once when nothing goes on any more, which may be after openGroup returned.
+func (h *Host) openGroup(ctx context.Context, cfg group.Config, failed func() error) (*group.Group, error) {
+	type opened struct {
+		g   *group.Group
+		err error
+	}
+	done := make(chan opened, 1)
+	h.opening.Add(1)
+	go func() {
+		defer h.opening.Done()
+		var o opened
+		defer func() {
+			if p := recover(); p != nil {
+				o.err = object.Errorf(object.KindUnavailable, "partition %d cannot read its log (%v): check the disk, then restart", cfg.ID, p)
+			}
+			done <- o
+		}()
+		o.g, o.err = group.Open(cfg)
+	}()
+	var err error
+	select {
+	case o := <-done:
+		if o.err != nil {
+			return nil, errors.Join(o.err, failed())
+		}
+		return o.g, nil
+	case <-ctx.Done():
+		err = object.Errorf(object.KindTimeout, "partition %d did not start: %w", cfg.ID, ctx.Err())
+	case <-h.WAL.Failed():
+		err = object.Errorf(object.KindUnavailable, "partition %d did not start, the log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
+	}
+	h.opening.Add(1)
+	go func() {
+		defer h.opening.Done()
+		if o := <-done; o.g != nil { // too late
+			_ = o.g.Close()
+		}
+		_ = failed()
+	}()
+	return nil, err
+}
+
+// openingWait is how long a node that closes waits for groups whose opening it has
+// given up: on a disk that hangs they never end.
+const openingWait = 5 * time.Second
+
+// AwaitOpenings waits until nothing opens a group any more: it would go on on stores
+// that are closed.
+func (h *Host) AwaitOpenings() {
+	over := make(chan struct{})
+	go func() {
+		h.opening.Wait()
+		close(over)
+	}()
+	select {
+	case <-over:
+	case <-time.After(openingWait):
+	}
+}
+
+// Open implements steward.Host.
+func (h *Host) Open(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
+	g, err := h.TryOpen(ctx, id, name, how)
+	if err != nil {
+		return nil, h.unopened(ctx, id, name, err)
+	}
+	return g, nil
+}
+
+// TryOpen is Open without the judgment of a failure.
+func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
+	p, err := h.Coord.Partition(id)
+	if err != nil {
+		return nil, err
+	}
+	if h.WAL.Err() != nil {
+		return nil, object.Errorf(object.KindUnavailable, "the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
+	}
+	if err := h.beginOpening(ctx, p); err != nil {
+		return nil, err
+	}
+	r := &coord.Replica{ID: name, Machine: h.NewMachine(p)}
+	link, err := h.Cluster.Net.Group(id)
+	if err != nil {
+		<-h.tokens[p.ID]
+		return nil, err
+	}
+	r.Group, err = h.openGroup(ctx, group.Config{
+		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine, Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
+		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
+		OnLeader:  func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
+		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
+		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
+	}, func() error { defer func() { <-h.tokens[p.ID] }(); return link.Close() })
+	if err != nil {
+		return nil, err
+	}
+	defer func() { <-h.tokens[p.ID] }()
+	if err := h.Coord.Access.Attach(id, access.Replica{ID: name.String(), Group: r.Group, Machine: r.Machine}); err != nil {
+		return nil, errors.Join(err, r.Group.Close())
+	}
+	p.SetLocal(r)
+	if h.Opened != nil {
+		h.Opened(r)
+	}
+	if id == object.Control {
+		h.Cluster.NotifyChanged()
+	}
+	return r.Group, nil
+}
+
+// Close implements steward.Host.
+func (h *Host) Close(id object.PartitionID, name control.ReplicaID) error {
+	p, err := h.Coord.Partition(id)
+	if err != nil {
+		return err
+	}
+	r := p.Local()
+	if r == nil || r.ID != name {
+		return nil
+	}
+	h.Coord.Access.Detach(id)
+	p.SetLocal(nil)
+	return r.Group.Close()
+}
+
+// Drop implements steward.Host.
+func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.ReplicaID) error {
+	p, err := h.Coord.Partition(id)
+	if err != nil {
+		return err
+	}
+	if err := h.beginOpening(ctx, p); err != nil { // not while an opening that was given up reads it
+		return err
+	}
+	defer func() { <-h.tokens[p.ID] }()
+	return group.Destroy(ctx, h.FS, h.Dir.ReplicaPath(), h.WAL.Group(id), id, h.Meta.Partition(id).DropAll)
+}

@@ -1,0 +1,215 @@
+package rewrite
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// cleanerIdleFactor is how many times as long as a round's scans the cleaner then waits.
+	cleanerIdleFactor = 50
+	// cleanerPage is how many records one view reads.
+	cleanerPage = 4096
+	// cleanerBatch bounds the chunks that one round rewrites in a partition, and so the memory.
+	cleanerBatch = 1 << 16
+)
+
+// chunkSurvey is the outcome of a partition's scan.
+type chunkSurvey struct {
+	applied   uint64
+	deadBytes int64
+	took      time.Duration // without the waits for other partitions
+	// unfinished: a chunk is waiting for something that this partition's log may never show, such as
+	// a deletion in another partition.
+	unfinished bool
+}
+
+// victims are the chunks to move each content out of.
+type victims map[object.ContentID]map[object.ChunkID]bool
+
+func (rw *Rewriter) RunCleaner() {
+	for pause := rw.ReclaimEvery; rw.Background.Sleep(pause); {
+		scanned, err := rw.CleanOnce(rw.Background.Context())
+		rw.Background.LogFailure("rewriting mostly dead chunks", err)
+		pause = max(rw.ReclaimEvery, cleanerIdleFactor*scanned)
+	}
+}
+
+// CleanOnce cleans every partition that has changed, and returns the time that it spent scanning.
+func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err error) {
+	surveys, dead := map[object.PartitionID]chunkSurvey{}, int64(0)
+	for _, p := range rw.Coord.Partitions {
+		r := p.Led()
+		if r == nil {
+			continue
+		}
+		s, known := rw.lastSurveys[p.ID]
+		if !known || s.unfinished || s.applied != r.Machine.Applied() {
+			var files map[object.InodeID]map[object.ChunkID]bool
+			var failed error
+			s, files, failed = rw.surveyChunks(ctx, p.ID, r)
+			scanned += s.took
+			if failed == nil {
+				failed = rw.rewriteFiles(ctx, files)
+			}
+			s.unfinished = s.unfinished || failed != nil
+			err = errors.Join(err, failed)
+		}
+		surveys[p.ID] = s
+		dead += s.deadBytes
+	}
+	rw.lastSurveys = surveys
+	rw.DeadBytes.Store(dead)
+	return scanned, err
+}
+
+// surveyChunks scans a partition, and returns the chunks to move each file out of.
+func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *coord.Replica) (s chunkSurvey, files map[object.InodeID]map[object.ChunkID]bool, err error) {
+	s.applied = r.Machine.Applied()
+	chosen, count := victims{}, 0
+	for cursor, more := []byte(nil), true; more; more = cursor != nil {
+		var uses []namespace.ChunkUse
+		var refs []int64
+		start := time.Now()
+		err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+			if uses, cursor, err = v.PartlyUsedChunks(cursor, cleanerPage); err != nil {
+				return err
+			}
+			refs = make([]int64, len(uses))
+			return addReferences(v, uses, refs, func(object.ChunkID) bool { return true })
+		})
+		s.took += time.Since(start)
+		if err == nil {
+			err = rw.addOwnersReferences(ctx, id, uses, refs)
+		}
+		if err != nil {
+			return s, nil, err
+		}
+		for i, u := range uses {
+			// Assume that the other references use as much of the chunk as this content's do.
+			all := max(refs[i], u.Extents)
+			dead := max(0, u.Length-u.Used*all/u.Extents)
+			s.deadBytes += dead * u.Extents / all
+			s.unfinished = s.unfinished || 2*u.Used < u.Length
+			if 2*dead > u.Length && count < cleanerBatch {
+				if chosen[u.Content] == nil {
+					chosen[u.Content] = map[object.ChunkID]bool{}
+				}
+				chosen[u.Content][u.Chunk] = true
+				count++
+			}
+		}
+	}
+	start := time.Now()
+	files, err = chosen.byFile(ctx, r)
+	s.took += time.Since(start)
+	return s, files, err
+}
+
+// addOwnersReferences adds to refs what the owners count of the chunks of other partitions.
+func (rw *Rewriter) addOwnersReferences(ctx context.Context, here object.PartitionID, uses []namespace.ChunkUse, refs []int64) error {
+	asked := map[object.PartitionID]bool{here: true}
+	for _, u := range uses {
+		owner := u.Chunk.Owner
+		if asked[owner] {
+			continue
+		}
+		asked[owner] = true
+		var counts []int64
+		err := rw.Coord.InView(ctx, owner, func(v *namespace.View) error {
+			counts = make([]int64, len(uses)) // the view may be tried again
+			return addReferences(v, uses, counts, func(id object.ChunkID) bool { return id.Owner == owner })
+		})
+		if err != nil {
+			return err
+		}
+		for i, count := range counts {
+			refs[i] += count
+		}
+	}
+	return nil
+}
+
+func addReferences(v *namespace.View, uses []namespace.ChunkUse, refs []int64, wanted func(object.ChunkID) bool) error {
+	for i, u := range uses {
+		if !wanted(u.Chunk) {
+			continue
+		}
+		count, err := v.ChunkReferences(u.Chunk)
+		if err != nil {
+			return err
+		}
+		refs[i] += count
+	}
+	return nil
+}
+
+// byFile finds the files that have the contents. A content without a file is garbage, a draft or
+// a part of an upload, and is left alone.
+func (chosen victims) byFile(ctx context.Context, r *coord.Replica) (map[object.InodeID]map[object.ChunkID]bool, error) {
+	files := map[object.InodeID]map[object.ChunkID]bool{}
+	for next, more := object.InodeID(0), true; more && len(files) < len(chosen); more = next != 0 {
+		err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+			next, err = v.EachFileContent(next, cleanerPage, func(file object.InodeID, content object.ContentID) {
+				if chunks := chosen[content]; chunks != nil {
+					files[file] = chunks
+				}
+			})
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+// rewriteFiles moves each file out of its chunks. One that fails does not hold up the others.
+func (rw *Rewriter) rewriteFiles(ctx context.Context, files map[object.InodeID]map[object.ChunkID]bool) (first error) {
+	for file, chunks := range files {
+		if ctx.Err() != nil || rw.Cluster.GCPaused() { // a cluster on hold would keep the old chunks too
+			break
+		}
+		if err := rw.rewriteFile(ctx, file, chunks); first == nil {
+			first = err
+		}
+	}
+	return first
+}
+
+func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks map[object.ChunkID]bool) error {
+	if !rw.Content.TryLockFile(file) {
+		return nil // it is being compacted
+	}
+	defer rw.Content.UnlockFile(file)
+	pick := func(_ *object.Inode, e object.Extent) bool {
+		// A small piece may end up inline, which every replica has to store.
+		return chunks[e.Chunk] && (e.Length > object.MaxInline || !rw.anyReplicaFull(file.Partition()))
+	}
+	for offset := int64(0); offset >= 0; {
+		var err error
+		offset, err = rw.Content.RewriteFrom(ctx, file, offset, pick)
+		switch {
+		case object.IsKind(err, object.KindPrecondition): // a writer came first; go on behind that range
+		case object.IsKind(err, object.KindStale), object.IsKind(err, object.KindConflict):
+			return nil // deleted, or part of a transaction
+		case err != nil:
+			return err
+		}
+	}
+	return nil
+}
+
+// anyReplicaFull reports whether the metadata disk of one of a partition's nodes is at its reserve.
+func (rw *Rewriter) anyReplicaFull(id object.PartitionID) bool {
+	return slices.ContainsFunc(rw.Cluster.State().Partitions[id].Replicas, func(r control.Replica) bool {
+		return rw.Peers.IsFull(string(r.ID.Node))
+	})
+}

@@ -1,0 +1,136 @@
+// Package buckets creates and deletes buckets, and changes their settings.
+package buckets
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/sse"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Service is safe for concurrent use.
+type Service struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Peers      *peers.Tracker
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Listing    *listing.Service
+	Encryption *encryption.Policy
+	Dentries   *dentries.Editor
+	Keys       *sse.File
+}
+
+// CreateBucket makes an empty bucket with default settings. KindBucketExists when
+// the name is taken.
+func (svc *Service) CreateBucket(ctx context.Context, mut coord.Mutation, name, owner string) (types.Bucket, error) {
+	return svc.MakeBucket(ctx, mut, name, types.BucketOptions{Owner: owner})
+}
+
+// MakeBucket makes an empty bucket. KindBucketExists when the name is taken,
+// KindInvalid for a name that is none, or when the cluster has too few nodes to
+// keep data as the options say.
+func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions) (types.Bucket, error) {
+	ino, err := svc.MakeRoot(ctx, mut, name, o, types.NewNode{Mode: 0o755})
+	if err != nil {
+		return types.Bucket{}, object.WithOp(err, "create bucket", name, "")
+	}
+	return paths.AsBucket(name, ino), nil
+}
+
+func (svc *Service) MakeRoot(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions, node types.NewNode) (*object.Inode, error) {
+	if err := paths.CheckBucketName(name); err != nil {
+		return nil, err
+	}
+	compression, err := content.CompressionAttr(o.Compression)
+	if err != nil {
+		return nil, err
+	}
+	if err := svc.provide(ctx, o.Scheme); err != nil {
+		return nil, err
+	}
+	var ino *object.Inode
+	rec := dentries.NewInode(object.TypeDirectory, node)
+	rec.Parent, rec.Scheme = object.RootInode, o.Scheme
+	rec.Meta = map[string]string{paths.MetaOwner: o.Owner}
+	if compression != nil {
+		rec.Xattrs = map[string][]byte{content.AttrCompression: compression}
+	}
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (r *namespace.Result, err error) {
+		ino, err = svc.Dentries.MakeDir(ctx, mut, object.RootInode, name, rec, svc.Coord.RandomPartition(), 0, true)
+		return nil, err
+	})
+	if object.IsKind(err, object.KindExists) {
+		return nil, object.Errorf(object.KindBucketExists, "the bucket %s exists", name)
+	}
+	if err == nil && ino == nil { // an earlier attempt's result
+		return svc.Dentries.ReplayedDir(ctx, r, rec)
+	}
+	return ino, err
+}
+
+// DeleteBucket deletes an empty bucket. KindNotEmpty when it has entries.
+func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name string) error {
+	root := object.InodeID(0)
+	if s := svc.Cluster.State(); s != nil && len(s.Quotas)+len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) > 0 {
+		if b, err := svc.Paths.Bucket(ctx, name); err == nil {
+			root = b.Root
+		}
+	}
+	err := svc.Dentries.Rmdir(ctx, mut, object.RootInode, name)
+	if object.IsKind(err, object.KindNotEmpty) && svc.clearImplicit(ctx, name) {
+		err = svc.Dentries.Rmdir(ctx, mut, object.RootInode, name)
+	}
+	if object.IsKind(err, object.KindNotFound) {
+		err = object.Errorf(object.KindBucketNotFound, "there is no bucket %s", name)
+	}
+	if err == nil {
+		svc.dropQuota(ctx, root)
+		svc.dropVersioning(ctx, root)
+		svc.dropEncryption(ctx, root)
+		svc.endWebhook(ctx, root)
+	}
+	return object.WithOp(err, "delete bucket", name, "")
+}
+
+// clearImplicit removes what a crash between making implicit directories and
+// the object they were for left behind: directories that no listing shows. True
+// when the bucket lists nothing, and so may be empty now.
+func (svc *Service) clearImplicit(ctx context.Context, name string) bool {
+	page, err := svc.Listing.List(ctx, name, types.ListOptions{Limit: 1})
+	if err != nil || len(page.Objects) > 0 {
+		return false
+	}
+	b, err := svc.Paths.Bucket(ctx, name)
+	return err == nil && svc.clearBelow(ctx, b.Root, nil) == nil
+}
+
+func (svc *Service) clearBelow(ctx context.Context, dir object.InodeID, chain *namespace.Cascade) error {
+	_, entries, _, err := svc.Paths.WithVersions().ReadEntries(ctx, nil, dir, "", types.MaxListLimit, true, false)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.Attr == nil || !e.Attr.IsDir() || !e.Attr.Implicit {
+			continue
+		}
+		below := &namespace.Cascade{Parent: dir, Name: e.Name, Up: chain}
+		if err := svc.clearBelow(ctx, e.Inode, below); err != nil {
+			return err
+		}
+		svc.Dentries.PruneImplicit(&paths.Location{Dir: e.Inode, Ancestors: below})
+	}
+	return nil
+}

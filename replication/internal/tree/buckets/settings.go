@@ -1,0 +1,177 @@
+package buckets
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// SetCompression says how what is written in a bucket from now on is compressed: "zstd", "snappy", "none" or DefaultCompression, else
+// KindInvalid. Other nodes follow within a second. What is there stays as it is.
+func (svc *Service) SetCompression(ctx context.Context, mut coord.Mutation, bucket, name string) error {
+	value, err := content.CompressionAttr(name)
+	var b types.Bucket
+	if err == nil {
+		b, err = svc.Paths.Bucket(ctx, bucket)
+	}
+	if err != nil {
+		return object.WithOp(err, "set compression", bucket, "")
+	}
+	_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		set := &namespace.SetXattr{Inode: b.Root, Name: content.AttrCompression, Value: value, Remove: value == nil}
+		return svc.Coord.Commit(ctx, mut, b.Root.Partition(), &namespace.Command{SetXattr: set})
+	})
+	if value == nil && object.IsKind(err, object.KindNoAttr) {
+		err = nil
+	}
+	if err == nil {
+		svc.Content.NoteCompression(b.Root, string(value))
+	}
+	return object.WithOp(err, "set compression", bucket, "")
+}
+
+// SetEncryption has what is written in a bucket from now on encrypted, through whichever door, or no longer. What is there stays as it is.
+func (svc *Service) SetEncryption(ctx context.Context, mut coord.Mutation, bucket string, on bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil && on {
+		if _, err = svc.Keys.Current(); err == nil {
+			err = svc.Peers.CheckEncryptionKey(ctx)
+		}
+	}
+	if err == nil {
+		err = svc.Encryption.Set(ctx, mut, b.Root, !on)
+	}
+	return object.WithOp(err, "set encryption", bucket, "")
+}
+
+// dropEncryption forgets that of a bucket that is gone.
+func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
+	if root != 0 && svc.Cluster.Encrypts(root) {
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop encryption", &control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
+		svc.Background.LogFailure("the encryption of a bucket that was deleted", err)
+	}
+}
+
+// SetQuota bounds what a bucket holds, or no longer; one that it is over already refuses what
+// grows, and removes nothing. Other nodes know of it in a moment.
+func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err != nil {
+		return types.Bucket{}, err
+	}
+	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root, Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes}}}
+	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
+		// What nobody counted yet is counted by a walk.
+		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(), &namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
+	}
+	if err == nil {
+		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
+			now, _ := s.Quota(b.Root)
+			return now.Bytes == q.Bytes && now.Inodes == q.Inodes
+		})
+	}
+	if err != nil {
+		return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
+	}
+	b.Quota = q
+	return b, nil
+}
+
+// dropQuota forgets that of a bucket that is gone. A quota that stays after a crash bounds nothing: no other
+// bucket ever gets the number.
+func (svc *Service) dropQuota(ctx context.Context, root object.InodeID) {
+	if root != 0 && svc.Cluster.Quota(root) != (types.Quota{}) {
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop quota", &control.Command{SetQuota: &control.SetQuota{Bucket: root}})
+		svc.Background.LogFailure("the quota of a bucket that was deleted", err)
+	}
+}
+
+// SetVersioning has a bucket keep what is replaced or deleted, or no longer: what it has kept stays.
+func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucket string, enabled bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set versioning", &control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
+	}
+	if err == nil {
+		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
+			v := s.Versioning(b.Root)
+			return v != nil && v.Enabled() == enabled || v == nil && !enabled
+		})
+	}
+	if err == nil {
+		err = svc.Peers.AwaitSettings(ctx)
+	}
+	return object.WithOp(err, "set versioning", bucket, "")
+}
+
+// dropVersioning forgets that of a bucket that is gone.
+func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
+	if svc.Cluster.Versioning(root) != nil {
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop versioning", &control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
+		svc.Background.LogFailure("the versioning of a bucket that was deleted", err)
+	}
+}
+
+// SetLocks lets objects of a bucket that keeps versions be locked, from now on and for ever, and sets how long new ones are.
+func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket string, r types.Retention) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set object lock", &control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
+	}
+	if err == nil {
+		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool { v := s.Versioning(b.Root); return v != nil && v.Locks && v.Retain == r })
+	}
+	if err == nil {
+		err = svc.Peers.AwaitSettings(ctx)
+	}
+	return object.WithOp(err, "set object lock", bucket, "")
+}
+
+// SetWebhook has somebody told of each change in a bucket that begins after this has returned, or with nil nobody any more: what
+// waits is not told then. KindInvalid: it cannot be; KindVersion: a node is of a release that would not tell.
+func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket string, h *types.Webhook) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil && h != nil {
+		named := *h
+		named.Name, h = bucket, &named
+		err = h.Validate()
+	}
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
+	}
+	if err == nil {
+		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
+			now := s.Webhook(b.Root)
+			return (now == nil) == (h == nil) && (h == nil || now.Same(h))
+		})
+	}
+	if err == nil {
+		err = svc.Peers.AwaitSettings(ctx)
+	}
+	return object.WithOp(err, "set webhook", bucket, "")
+}
+
+// endWebhook has that of a bucket that was deleted last until all is told.
+func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
+	if svc.Cluster.Webhook(root) != nil {
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "end webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
+		svc.Background.LogFailure("the webhook of a bucket that was deleted", err)
+	}
+}
+
+// DropEndedWebhooks takes those away whose buckets were deleted long ago, where this node leads the control group.
+func (svc *Service) DropEndedWebhooks(now time.Time) {
+	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions[object.Control].Led() != nil {
+		for _, h := range s.Webhooks {
+			if h.Over(now) {
+				svc.Background.LogFailure("the webhook of a bucket that was deleted", svc.Coord.Administer(svc.Background.Context(), coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
+			}
+		}
+	}
+}

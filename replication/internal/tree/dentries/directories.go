@@ -1,0 +1,246 @@
+// Package dentries makes and removes names, with one entry where one partition is involved and a
+// two-phase commit otherwise. Objects, files, versions and renames are built on it.
+package dentries
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Editor is safe for concurrent use.
+type Editor struct {
+	Background *background.Runner
+	Coord      *coord.Coordinator
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Notices    *notices.Notifier
+}
+
+// NewInode is the record of a node to be made, stamped with the clock.
+func NewInode(t object.FileType, node types.NewNode) object.Inode {
+	now := time.Now().UnixNano()
+	i := object.Inode{Type: t, Mode: node.Mode & 0o7777, UID: node.UID, GID: node.GID, Rdev: node.Rdev, Target: node.Target,
+		Xattrs: node.Xattrs, ETagValue: node.ETag, Atime: now, Mtime: now, Ctime: now, Btime: now}
+	if t == object.TypeSymlink {
+		i.Mode, i.Size = 0o777, int64(len(node.Target))
+	}
+	return i
+}
+
+// ReplayedDir is the directory that an earlier attempt of the same token made, wherever it is by
+// now. One that was removed since is told as it was asked for: the mkdir succeeded.
+func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, asked object.Inode) (*object.Inode, error) {
+	ino, err := ed.Coord.GetAttr(ctx, r.Made)
+	if object.IsKind(err, object.KindStale) {
+		asked.ID = r.Made
+		return &asked, nil
+	}
+	return ino, err
+}
+
+// Rmdir removes an empty directory.
+func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
+	_, err := ed.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		name, file, sub, err := ed.Paths.MountEntry(ctx, dir, name)
+		switch {
+		case err != nil:
+			return nil, err
+		case sub == nil && file != nil:
+			return nil, object.Errorf(object.KindNotDirectory, "it is not a directory")
+		case sub == nil:
+			return nil, object.Errorf(object.KindNotFound, "no such directory")
+		}
+		mut = ed.Notices.ForUnlink(ctx, mut, dir, name, object.TypeDirectory, false)
+		return ed.RemoveDir(ctx, mut, dir, name, sub.Inode, 0, nil, true)
+	})
+	return err
+}
+
+func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, epoch uint64, up *namespace.Cascade, mount bool) (*namespace.Result, error) {
+	drop := coord.Transaction{
+		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
+		Decider:    dir.Partition(),
+		Epoch:      epoch,
+		Decide: func([]*namespace.Result) *namespace.Decide {
+			return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: dir, Name: name, Inode: ino, Mount: mount, Cascade: up}}
+		},
+	}
+	r, err := ed.Coord.Transact(ctx, mut, drop)
+	if !object.IsKind(err, object.KindStale) {
+		return r, err
+	}
+	if lost, gerr := ed.Coord.IsGone(ctx, ino); gerr != nil || !lost {
+		return r, err
+	}
+	// Either somebody else was faster, and the name is gone too; or it leads to an
+	// inode that is gone: then there is nothing to mark, and the name can go.
+	drop.Operations = []coord.Operation{{Partition: dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}}
+	return ed.Coord.Transact(ctx, mut, drop)
+}
+
+// inheritOwner gives an implicit directory the owner, the group and the default ACL of its parent.
+func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
+	if !ed.Coord.Upgraded(ctx) {
+		return nil
+	}
+	parent, err := ed.Coord.GetAttr(ctx, dir.Parent)
+	if err == nil {
+		namespace.InheritOwner(dir, parent)
+	}
+	return types.IgnoreStale(err) // creating the directory fails then
+}
+
+// MakeMissing makes the implicit directories of a place; the last of them in
+// partition last, so that it owns chunks that were uploaded for it.
+func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID) error {
+	for len(p.Missing) > 0 {
+		part := ed.Coord.RandomPartition()
+		if len(p.Missing) == 1 {
+			part = last
+		}
+		name := p.Missing[0]
+		now := time.Now().UnixNano()
+		node := object.Inode{Type: object.TypeDirectory, Mode: 0o755, Implicit: true, Parent: p.Dir,
+			Atime: now, Mtime: now, Ctime: now, Btime: now}
+		resolver := ed.Paths
+		if mut.InVersions {
+			resolver = resolver.WithVersions()
+		} else if err := ed.inheritOwner(ctx, &node); err != nil {
+			return err
+		}
+		// Not the mutation itself: it must not take the client's token.
+		ino, err := ed.makeDir(ctx, mut.SideStep(), p.Dir, name, node, part, p.Epoch, false)
+		if object.IsKind(err, object.KindExists) {
+			if ino, err = resolver.Subdir(ctx, p.Dir, name); err == nil && ino == 0 {
+				return coord.Again(object.Errorf(object.KindConflict, "a directory vanished meanwhile"))
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if len(p.Missing) <= object.MaxKey { // as in walkTo
+			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: name, Up: p.Ancestors}
+		}
+		p.Dir, p.Missing = ino, p.Missing[1:]
+	}
+	return nil
+}
+
+// WithParents runs op with the place's missing directories made, the last of
+// them in partition last; what was made for an op that fails goes again.
+func (ed *Editor) WithParents(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error)) (*namespace.Result, error) {
+	if p.Found() {
+		return op()
+	}
+	err := ed.MakeMissing(ctx, mut, p, last)
+	var r *namespace.Result
+	if err == nil {
+		r, err = op()
+	}
+	if err != nil {
+		ed.PruneImplicit(p)
+	}
+	return r, err
+}
+
+// PruneImplicit removes implicit directories of a place that an operation made, or came
+// to, and left empty: they exist for their entries only.
+func (ed *Editor) PruneImplicit(p *paths.Location) {
+	ctx, cancel := ed.Background.Detached()
+	defer cancel()
+	dir := p.Dir
+	for c := p.Ancestors; c != nil; c = c.Up {
+		_, err := ed.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
+			Operations: []coord.Operation{{Partition: dir.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: dir, Implicit: true}}}},
+			Decider:    c.Parent.Partition(),
+			Decide: func([]*namespace.Result) *namespace.Decide {
+				return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: c.Parent, Name: c.Name, Inode: dir, Cascade: c.Up}}
+			},
+		})
+		if err != nil {
+			return
+		}
+		dir = c.Parent
+	}
+}
+
+// makeDir is mkdir: the inode first, then the dentry, which decides.
+func (ed *Editor) makeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (object.InodeID, error) {
+	ino, err := ed.MakeDir(ctx, mut, dir, name, node, part, epoch, mount)
+	if err != nil {
+		return 0, err
+	}
+	return ino.ID, nil
+}
+
+func (ed *Editor) MakeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (*object.Inode, error) {
+	if err := ed.Inherit(ctx, &node, dir); err != nil {
+		return nil, err
+	}
+	done, err := ed.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}, Exempt: mut.InVersions})
+	if err != nil {
+		return nil, ed.Quota.PreferExists(ctx, err, dir, name)
+	}
+	defer done()
+	var born *object.Inode
+	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
+		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node}}}},
+		Decider:      dir.Partition(),
+		Epoch:        epoch,
+		FinishLazily: true,
+		Decide: func(prepared []*namespace.Result) *namespace.Decide {
+			born = prepared[0].Inode
+			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: born.ID, Type: object.TypeDirectory, Mount: mount}
+			if dir != object.RootInode {
+				put.Inherits, put.Like, put.Home = true, node.Scheme, &node.Bucket
+			}
+			return &namespace.Decide{PutDentry: put}
+		},
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Recalled:
+		return ed.ReplayedDir(ctx, r, node)
+	}
+	return born, nil
+}
+
+// Inherit gives the record of a directory that is to be made the scheme of its parent, and its bucket.
+// A parent that is gone is for the transaction to find.
+func (ed *Editor) Inherit(ctx context.Context, node *object.Inode, parent object.InodeID) error {
+	if parent == object.RootInode {
+		return nil // a bucket: it has its own
+	}
+	d, err := ed.Coord.GetAttr(ctx, parent)
+	switch {
+	case object.IsKind(err, object.KindStale):
+		return nil
+	case err != nil:
+		return err
+	}
+	node.Scheme, node.Bucket = d.Scheme, d.Home()
+	return nil
+}
+
+// InheritMode gives a new directory what it has of its parent's mode and ACL, as
+// they are just before it is made.
+func (ed *Editor) InheritMode(ctx context.Context, node *object.Inode, parent object.InodeID, umasked uint32) error {
+	d, err := ed.Coord.GetAttr(ctx, parent)
+	if object.IsKind(err, object.KindStale) {
+		return nil // what is made there is refused
+	}
+	if err == nil {
+		node.Inherit(d, umasked)
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+package files
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxAccessed bounds the reads that one entry notes.
+const maxAccessed = 1000
+
+// Accessed notes when files were read last, where they have the atime still that was seen
+// then. It changes nothing else of them. Those that are gone are passed over.
+func (svc *Service) Accessed(ctx context.Context, reads []types.Access) error {
+	byPart := map[object.PartitionID][]namespace.Access{}
+	for _, a := range reads {
+		id := a.Inode.Partition()
+		byPart[id] = append(byPart[id], namespace.Access{Inode: a.Inode, Was: a.Was, At: a.At})
+	}
+	for id, all := range byPart {
+		if _, err := svc.Coord.Partition(id); err != nil {
+			return err
+		}
+		for list := range slices.Chunk(all, maxAccessed) {
+			if _, err := svc.Coord.Apply(ctx, id, &namespace.Command{Accessed: &namespace.Accessed{Reads: list}}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// SetAttr changes attributes, and the size, in one step. See also UnderKey.
+func (svc *Service) SetAttr(ctx context.Context, mut coord.Mutation, ino object.InodeID, a types.SetAttr) (*object.Inode, error) {
+	if a.Size != nil {
+		if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
+			return nil, err
+		}
+	}
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.inPlace(ctx, mut, ino, &namespace.Command{SetAttr: setAttr(ino, a)})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r.Inode, nil
+}
+
+func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
+	return &namespace.SetAttr{Inode: ino, Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime,
+		ContentType: a.ContentType, Meta: a.Meta, SetMeta: a.Meta != nil}
+}
+
+// SetXattr sets an extended attribute; create and replace as XATTR_CREATE and XATTR_REPLACE.
+func (svc *Service) SetXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string, value []byte, create, replace bool) error {
+	return svc.attr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Value: value, Create: create, Replace: replace})
+}
+
+// RemoveXattr removes an extended attribute; KindNoAttr when there is none.
+func (svc *Service) RemoveXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string) error {
+	return svc.attr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Remove: true})
+}
+
+func (svc *Service) attr(ctx context.Context, mut coord.Mutation, c *namespace.SetXattr) error {
+	if c.Name == "" || len(c.Name) > object.MaxName {
+		return object.Errorf(object.KindInvalid, "an attribute's name has 1 to %d bytes", object.MaxName)
+	}
+	c.ACL = c.Name == object.XattrACL || c.Name == object.XattrDefaultACL
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.inPlace(ctx, mut, c.Inode, &namespace.Command{SetXattr: c})
+	})
+	return err
+}
+
+// Relock changes the lock of a file: its mode and time, its legal hold, or both. KindPermission: the lock that it has forbids it.
+func (svc *Service) Relock(ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool) error {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}})
+	})
+	return err
+}

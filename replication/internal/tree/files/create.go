@@ -1,0 +1,267 @@
+// Package files changes files by inode ID, as a mount does: create, link, unlink, attributes,
+// writes in place and drafts.
+package files
+
+import (
+	"context"
+	"io"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Service is safe for concurrent use.
+type Service struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	OpenFiles  *openfiles.Service
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Notices    *notices.Notifier
+	Dentries   *dentries.Editor
+	Versions   *versions.Keeper
+	Buckets    *buckets.Service
+
+	ChunkSize int64
+}
+
+// Create makes a new node (mkdir, mknod, symlink, open with O_CREAT). When the
+// name is taken: exclusive, or not a regular file → KindExists; else the
+// inode that is there, with created=false.
+func (svc *Service) Create(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool) (*object.Inode, bool, error) {
+	if err := checkNode(name, node); err != nil {
+		return nil, false, err
+	}
+	if node.Type == object.TypeDirectory {
+		ino, err := svc.Mkdir(ctx, mut, dir, name, node)
+		return ino, err == nil, err
+	}
+	c := (*content.Cipher)(nil)
+	if node.Type == object.TypeRegular {
+		var err error
+		if c, err = svc.Encryption.ForInode(ctx, dir); err != nil {
+			return nil, false, err
+		}
+	}
+	for attempt := 0; ; attempt++ {
+		rec := dentries.NewInode(node.Type, node)
+		rec.SSE = c.SSE()
+		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, namespace.Body{})
+		if err == nil {
+			return r.Inode, true, nil
+		}
+		if !object.IsKind(err, object.KindExists) || exclusive || node.Type != object.TypeRegular {
+			return nil, false, err
+		}
+		ino, lerr := paths.RejectDangling(svc.Paths.Lookup(ctx, dir, name))
+		switch {
+		case object.IsKind(lerr, object.KindNotFound) && attempt < 10 && mut.LogToken() == nil:
+			continue // it went between the two
+		case lerr != nil:
+			return nil, false, lerr
+		case ino.IsDir():
+			return nil, false, object.Errorf(object.KindExists, "a directory of this name exists")
+		}
+		return ino, false, nil
+	}
+}
+
+func checkNode(name string, node types.NewNode) error {
+	if err := paths.CheckName(name); err != nil {
+		return err
+	}
+	switch {
+	case node.Type < object.TypeRegular || node.Type > object.TypeBlockDevice:
+		return object.Errorf(object.KindInvalid, "there is no file type %d", node.Type)
+	case node.Type == object.TypeSymlink && (node.Target == "" || len(node.Target) > object.MaxSymlink):
+		return object.Errorf(object.KindInvalid, "a symlink's target has 1 to %d bytes", object.MaxSymlink)
+	}
+	return nil
+}
+
+// put is the exclusive create of a mount.
+func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32, body namespace.Body) (*namespace.Result, error) {
+	if dir == object.RootInode {
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+	}
+	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: body.Size, Inodes: 1}})
+		if err != nil {
+			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
+		}
+		defer done()
+		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil { // told once it is quiet: most of it may be yet to come
+			node.At = svc.Notices.WatchedName(p)
+		}
+		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{
+			Put: &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true, Mount: true, Parental: true, Umasked: umasked}})
+	})
+}
+
+func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode) (*object.Inode, error) {
+	if dir == object.RootInode {
+		ino, err := svc.Buckets.MakeRoot(ctx, mut, name, types.BucketOptions{}, node)
+		if object.IsKind(err, object.KindBucketExists) {
+			err = object.Errorf(object.KindExists, "the bucket exists")
+		}
+		return ino, err
+	}
+	var ino *object.Inode
+	rec := dentries.NewInode(object.TypeDirectory, node)
+	rec.Parent = dir
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (_ *namespace.Result, err error) {
+		rec := rec // what it inherits is looked at anew at each try
+		if err := svc.Dentries.InheritMode(ctx, &rec, dir, node.Umasked); err != nil {
+			return nil, err
+		}
+		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
+			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
+		}
+		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Coord.RandomPartition(), 0, true)
+		return nil, err
+	})
+	if err == nil && ino == nil {
+		return svc.Dentries.ReplayedDir(ctx, r, rec)
+	}
+	return ino, err
+}
+
+// CreateWith creates a regular file with its whole content and attributes in
+// one step, durable when it returns. KindExists when the name is taken.
+func (svc *Service) CreateWith(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader, o types.WriteOptions) (*object.Inode, error) {
+	node.Type = object.TypeRegular
+	if err := checkNode(name, node); err != nil {
+		return nil, err
+	}
+	if err := svc.Quota.Check(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, o.Size), Inodes: 1}}); err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	c, err := svc.Encryption.ForInode(ctx, dir)
+	rc := (*content.Received)(nil)
+	if err == nil {
+		rc, err = svc.Content.Receive(ctx, dir.Partition(), dir, body, o.Size, object.MaxFileSize, c)
+	}
+	if err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	rec := dentries.NewInode(object.TypeRegular, node)
+	overlay(&rec, o.Attr)
+	rec.SHA256, rec.SSE = rc.SHA256, c.SSE()
+	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body)
+	svc.Content.FinishUpload(rc, r, err)
+	if err != nil {
+		return nil, err
+	}
+	return r.Inode, nil
+}
+
+// overlay applies the attributes that travel with a new file.
+func overlay(i *object.Inode, a types.SetAttr) {
+	set := func(dst, src *uint32) {
+		if src != nil {
+			*dst = *src
+		}
+	}
+	set(&i.Mode, a.Mode)
+	set(&i.UID, a.UID)
+	set(&i.GID, a.GID)
+	if a.Atime != nil {
+		i.Atime = *a.Atime
+	}
+	if a.Mtime != nil {
+		i.Mtime = *a.Mtime
+	}
+	if a.ContentType != nil {
+		i.ContentType = *a.ContentType
+	}
+	if a.Meta != nil {
+		i.Meta = a.Meta
+	}
+}
+
+// Link gives an inode one more name.
+func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string) (*object.Inode, error) {
+	if err := paths.CheckName(name); err != nil {
+		return nil, err
+	}
+	if dir == object.RootInode {
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+	}
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
+		return svc.Dentries.Link(ctx, mut, ino, dir, name, 0, true)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if r.Inode == nil {
+		return svc.Coord.GetAttr(ctx, ino)
+	}
+	return r.Inode, nil
+}
+
+// Unlink removes a name that does not lead to a directory.
+func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		name, err := svc.Paths.RealName(ctx, dir, name)
+		if err != nil {
+			return nil, err
+		}
+		mut = svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false)
+		if p, err := svc.Paths.LocateVersioned(ctx, dir, name); err != nil || p != nil {
+			if err != nil {
+				return nil, err
+			}
+			return svc.Versions.Unlink(ctx, mut, p)
+		}
+		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}})
+	})
+	return err
+}
+
+// Tmpfile makes a regular file without a name, which the session holds, in the
+// partition of the directory that it inherits of. Link gives it one, if linkable.
+func (svc *Service) Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool) (*object.Inode, error) {
+	if dir == object.RootInode {
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+	}
+	done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	c, err := svc.Encryption.ForInode(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	rec := dentries.NewInode(object.TypeRegular, node)
+	rec.SSE = c.SSE()
+	cmd := &namespace.Command{Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
+	for range openfiles.MaxAttempts {
+		r, err := svc.Coord.Apply(ctx, dir.Partition(), cmd)
+		if err != nil {
+			return nil, err
+		}
+		// Garbage until it is held: it may be gone by then.
+		if err = svc.OpenFiles.Hold(ctx, session, []object.InodeID{r.Inode.ID}); !object.IsKind(err, object.KindStale) {
+			return r.Inode, err
+		}
+	}
+	return nil, object.Errorf(object.KindUnavailable, "a file without a name was gone each time before it could be held: the node is slow, try again")
+}

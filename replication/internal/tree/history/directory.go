@@ -1,0 +1,141 @@
+package history
+
+import (
+	"context"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A mount knows directories by number, and versions stand under paths: what follows finds the earlier versions of a directory's files.
+
+// pathIn is a name of a directory as a key of its bucket. KindNotFound: the bucket never kept versions.
+func (svc *Service) pathIn(ctx context.Context, dir object.InodeID, name string) (bucket string, p *paths.Location, err error) {
+	err = svc.Coord.Retry(ctx, func() error {
+		if p, err = svc.Paths.LocateVersioned(ctx, dir, name); err != nil {
+			return err
+		}
+		if p == nil {
+			return object.Errorf(object.KindNotFound, "the directory is in no bucket that keeps versions: turn that on with bucketdb bucket versioning BUCKET on")
+		}
+		bucket, err = svc.Paths.DirName(ctx, object.RootInode, p.Bucket)
+		return err
+	})
+	return bucket, p, err
+}
+
+// EarlierFiles lists the files of a directory that have earlier versions, removed ones too, in order of their names: each with the number of
+// the latest of those versions. next is the after of the next page, "" at the end. KindNotFound: its bucket never kept versions.
+func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after string, limit int) (list []object.DirEntry, next string, err error) {
+	bucket, p, err := svc.pathIn(ctx, dir, "")
+	if err != nil {
+		return nil, "", err
+	}
+	from := ""
+	if after != "" {
+		from = after + "\x00\xff"
+	}
+	for seen := after; ; {
+		var stored []string
+		err := svc.Coord.Retry(ctx, func() error {
+			at, err := svc.Versions.Locate(ctx, p.Bucket, p.Key, "")
+			if stored = nil; err != nil || !at.Found() {
+				return err
+			}
+			_, _, stored, err = svc.Paths.WithVersions().ReadEntries(ctx, nil, at.Dir, from, types.DefaultListLimit, false, false)
+			if object.IsKind(err, object.KindStale) {
+				return nil // the last one went meanwhile, and the directory with it
+			}
+			return err
+		})
+		if err != nil {
+			return nil, "", err
+		}
+		for _, s := range stored {
+			name, version, _ := strings.Cut(s, "\x00") // of a directory there is no second part
+			_, kind, ok := versions.ParseName(version)
+			if k := (versions.Noncurrent{Kind: kind}); !ok || k.IsMarker() || name == seen {
+				continue
+			}
+			versions, _, err := svc.earlier(ctx, bucket, p.Key+name, "", 1)
+			if err != nil {
+				return nil, "", err
+			}
+			if seen = name; len(versions) > 0 {
+				list = append(list, object.DirEntry{Dentry: object.Dentry{Name: name, Inode: versions[0].Inode.ID, Type: object.TypeRegular}})
+			}
+			if len(list) == limit {
+				return list, name, nil
+			}
+		}
+		if len(stored) < types.DefaultListLimit {
+			return list, "", nil
+		}
+		from = stored[len(stored)-1] + "\x00"
+		if name, _, _ := strings.Cut(from, "\x00"); name == seen {
+			from = name + "\x00\xff" // its other versions, which may be many
+		}
+	}
+}
+
+// EarlierVersions lists the versions of a file before the one that its name leads to, the latest first, each under its id and with its
+// record; of a removed file all. next is the after of the next page, "" at the end. KindNotFound: its bucket never kept versions.
+func (svc *Service) EarlierVersions(ctx context.Context, dir object.InodeID, name, after string, limit int) (list []object.DirEntry, next string, err error) {
+	bucket, p, err := svc.pathIn(ctx, dir, name)
+	if err != nil {
+		return nil, "", err
+	}
+	versions, next, err := svc.earlier(ctx, bucket, p.Key, after, limit)
+	for _, v := range versions {
+		list = append(list, object.DirEntry{Dentry: object.Dentry{Name: v.ID, Inode: v.Inode.ID, Type: v.Inode.Type}, Attr: v.Inode})
+	}
+	return list, next, err
+}
+
+// EarlierVersion finds one of EarlierVersions by its id. KindNotFound: there is none.
+func (svc *Service) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
+	_, p, err := svc.pathIn(ctx, dir, name)
+	if err != nil {
+		return nil, err
+	}
+	k, err := svc.Versions.Find(ctx, p.Bucket, p.Key, id)
+	if err == nil && (k == nil || k.IsMarker()) {
+		err = types.ErrNoVersion()
+	}
+	if err != nil {
+		return nil, err
+	}
+	i, err := svc.Coord.GetAttr(ctx, k.Inode)
+	if object.IsKind(err, object.KindStale) {
+		err = types.ErrNoVersion()
+	}
+	return i, err
+}
+
+// earlier has up to limit versions of a key that it does not lead to, without delete markers.
+func (svc *Service) earlier(ctx context.Context, bucket, key, after string, limit int) (list []Version, next string, err error) {
+	o := VersionOptions{Prefix: key, Delimiter: "/", Limit: limit}
+	for next = after; ; {
+		if next != "" {
+			o.After, o.AfterID = key, next
+		}
+		page, err := svc.List(ctx, bucket, o)
+		if err != nil {
+			return nil, "", err
+		}
+		for _, v := range page.Versions {
+			if v.Key == key && !v.Latest && !v.Marker {
+				list = append(list, v)
+			}
+		}
+		if next = ""; page.Next == key {
+			next = page.NextID
+		}
+		if len(list) > 0 || next == "" {
+			return list, next, nil
+		}
+	}
+}

@@ -1,0 +1,229 @@
+package multipart
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// AbortAbandoned gives up multipart uploads that ended half way, or whose bucket is gone.
+func (svc *Service) AbortAbandoned() error {
+	for _, p := range svc.Coord.Partitions[1:] {
+		r := p.Led()
+		for after, more := (object.UploadID{}), r != nil; more; {
+			var ids []object.UploadID
+			var recs []namespace.UploadRec
+			v, err := r.Machine.Local()
+			if err != nil {
+				return err
+			}
+			err = v.Uploads(after, func(id object.UploadID, r namespace.UploadRec) bool {
+				ids, recs = append(ids, id), append(recs, r)
+				return len(ids) < coord.ScanBatch
+			})
+			v.Close()
+			if err != nil {
+				return err
+			}
+			for i, id := range ids {
+				if err := svc.endUploadIfOver(p.ID, id, &recs[i]); err != nil {
+					return err
+				}
+			}
+			if more = len(ids) == coord.ScanBatch; more {
+				after = ids[len(ids)-1]
+			}
+		}
+	}
+	return nil
+}
+
+func (svc *Service) endUploadIfOver(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
+	if !r.Ended {
+		if _, err := svc.Coord.GetAttr(svc.Background.Context(), r.Bucket); !object.IsKind(err, object.KindStale) {
+			return err
+		}
+	}
+	return svc.endUpload(part, id)
+}
+
+// CompleteUpload makes the object from the parts, in the given order (numbers
+// ascending; ETags, where given, must be the parts'). No data is moved. seal changes
+// the record of the object to be, as in PutOptions.
+func (svc *Service) CompleteUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions, seal ...func(*object.Inode)) (types.Object, error) {
+	ino, err := svc.completeUpload(ctx, mut, bucket, key, upload, parts, c, seal)
+	if err != nil {
+		return types.Object{}, object.WithOp(err, "complete upload", bucket, key)
+	}
+	return types.Object{Bucket: bucket, Key: key, Inode: ino}, nil
+}
+
+func (svc *Service) completeUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions, seal []func(*object.Inode)) (*object.Inode, error) {
+	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
+		if err == nil {
+			err = r.Err()
+		}
+		return coord.InodeOf(r, err)
+	}
+	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
+	if err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	sources, err := svc.ChosenParts(ctx, part, id, parts)
+	if err != nil {
+		return nil, err
+	}
+	node, given := objects.UploadInode(rec)
+	now := time.Now().UnixNano()
+	node.Atime, node.Ctime, node.Btime = now, now, now
+	if !given.Mtime {
+		node.Mtime = now
+	}
+	for _, f := range seal {
+		f(&node)
+	}
+	put := svc.Objects.NewPut(ctx, node, c, given)
+	mut.Event = notices.EventComplete
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		p, err := svc.Paths.Locate(ctx, bucket, key)
+		if err != nil {
+			return nil, err
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, part, func() (*namespace.Result, error) {
+			body, err := svc.ShareParts(ctx, part, id, sources, p.Dir.Partition())
+			if err != nil {
+				return nil, err
+			}
+			return svc.Objects.PutStaged(ctx, mut, &p, objects.PutAt(put, &p, body))
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := svc.endUpload(part, id); err != nil {
+		svc.Log.Warn("a completed upload's parts are left behind", "upload", upload, "err", err)
+	}
+	return r.Inode, nil
+}
+
+// ChosenParts are the records of the parts that a completion names.
+func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id object.UploadID, parts []types.Part) ([]namespace.PartRec, error) {
+	if len(parts) == 0 {
+		return nil, object.Errorf(object.KindInvalid, "no parts are named: list those to put together")
+	}
+	recs, err := svc.partRecs(ctx, part, id, 0, namespace.MaxParts)
+	if err != nil {
+		return nil, err
+	}
+	byNumber := map[int]namespace.PartRec{}
+	for _, r := range recs {
+		byNumber[r.Number] = r
+	}
+	var out []namespace.PartRec
+	for i, p := range parts {
+		r, ok := byNumber[p.Number]
+		switch {
+		case i > 0 && p.Number <= parts[i-1].Number:
+			return nil, object.Errorf(object.KindInvalid, "part %d is named behind part %d: name them in ascending order", p.Number, parts[i-1].Number)
+		case !ok:
+			return nil, object.Errorf(object.KindInvalid, "part %d was not uploaded", p.Number)
+		case p.ETag != "" && strings.Trim(p.ETag, `"`) != r.ETag:
+			return nil, object.Errorf(object.KindInvalid, "part %d is not the one with ETag %s: it was replaced", p.Number, p.ETag)
+		}
+		out = append(out, r)
+	}
+	return out, nil
+}
+
+// ShareParts stages the parts' extents one after another. The upload keeps the
+// parts, and so their chunks, until it ends.
+func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id object.UploadID, parts []namespace.PartRec, part object.PartitionID) (body namespace.Body, err error) {
+	body.Content = types.NewContentID()
+	var batch []object.Extent
+	flush := func() error {
+		err := svc.Content.StageShared(ctx, part, &body, 0, batch)
+		batch = batch[:0:0]
+		return err
+	}
+	defer func() {
+		if err != nil {
+			svc.Content.Unstage(part, body)
+		}
+	}()
+	data := 0
+	for _, pr := range parts {
+		covered := int64(0)
+		for off := int64(0); off < pr.Size; {
+			var exts []object.Extent
+			next := int64(-1)
+			err := svc.Coord.InView(ctx, from, func(v *namespace.View) (err error) {
+				if err := v.HasPart(id, pr.Number, pr.Content); err != nil {
+					return err // completed, aborted or replaced meanwhile
+				}
+				exts, next, err = v.Extents(pr.Content, ^uint64(0)-1, off, pr.Size, namespace.MaxExtents/2)
+				return err
+			})
+			if err != nil {
+				return body, err
+			}
+			for _, e := range exts {
+				if e.Offset != covered {
+					return body, object.Errorf(object.KindCorrupt, "part %d has a gap at %d: upload it again", pr.Number, covered)
+				}
+				covered = e.End()
+				if len(batch) == namespace.MaxExtents || data+len(e.Data) > 256<<10 {
+					if err := flush(); err != nil {
+						return body, err
+					}
+					data = 0
+				}
+				e.Offset += body.Size
+				data += len(e.Data)
+				batch = append(batch, e)
+			}
+			if off = next; next < 0 {
+				break
+			}
+		}
+		if covered != pr.Size {
+			return body, object.Errorf(object.KindCorrupt, "part %d ends at %d of %d bytes: upload it again", pr.Number, covered, pr.Size)
+		}
+		body.Size += pr.Size
+	}
+	return body, flush()
+}
+
+func (svc *Service) endUpload(part object.PartitionID, id object.UploadID) error {
+	ctx, cancel := svc.Background.Detached()
+	defer cancel()
+	_, err := svc.endUploadFor(ctx, coord.Mutation{}, part, id)
+	return err
+}
+
+func (svc *Service) endUploadFor(ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID) (*namespace.Result, error) {
+	for {
+		r, err := svc.Coord.Commit(ctx, mut, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}})
+		if err != nil || !r.Partial {
+			return r, err
+		}
+	}
+}
+
+// AbortUpload forgets an upload and its parts.
+func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string) error {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		part, id, _, err := svc.Find(ctx, bucket, key, upload)
+		if err != nil {
+			return nil, err
+		}
+		return svc.endUploadFor(ctx, mut, part, id)
+	})
+	return object.WithOp(err, "abort upload", bucket, key)
+}

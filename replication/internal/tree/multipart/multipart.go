@@ -1,0 +1,274 @@
+// Package multipart runs multipart uploads. Completing one shares the chunks of its parts and
+// moves no data.
+package multipart
+
+import (
+	"context"
+	"encoding/hex"
+	"io"
+	"log/slog"
+	"sort"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Service is safe for concurrent use.
+type Service struct {
+	Background *background.Runner
+	Coord      *coord.Coordinator
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Dentries   *dentries.Editor
+	Objects    *objects.Service
+	Log        *slog.Logger
+
+	MaxObjectSize int64
+}
+
+// A multipart upload lives in the partition that its chunks belong to, which
+// its id names: four hexadecimal digits, then the upload's own id.
+
+func uploadName(p object.PartitionID, id object.UploadID) string {
+	return hex.EncodeToString([]byte{byte(p >> 8), byte(p)}) + id.String()
+}
+
+func ParseUploadName(s string) (p object.PartitionID, id object.UploadID, err error) {
+	bad := object.Errorf(object.KindNotFound, "no such multipart upload")
+	if len(s) < 4 {
+		return 0, id, bad
+	}
+	v, err := strconv.ParseUint(s[:4], 16, 16)
+	if err != nil {
+		return 0, id, bad
+	}
+	if id, err = object.ParseUploadID(s[4:]); err != nil {
+		return 0, id, bad
+	}
+	return object.PartitionID(v), id, nil
+}
+
+// CreateUpload begins a multipart upload.
+func (svc *Service) CreateUpload(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (types.Upload, error) {
+	up, err := svc.createUpload(ctx, mut, bucket, key, o)
+	return up, object.WithOp(err, "create upload", bucket, key)
+}
+
+func (svc *Service) createUpload(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (types.Upload, error) {
+	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
+		return types.Upload{}, err
+	}
+	p, err := svc.Paths.Locate(ctx, bucket, key)
+	if err != nil {
+		return uploadOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	if p.IsDir {
+		return types.Upload{}, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory and takes no body")
+	}
+	part := p.Dir.Partition()
+	if !p.Found() {
+		part = svc.Coord.RandomPartition()
+	}
+	c, err := svc.Encryption.ForObject(ctx, bucket, o.Encryption)
+	if err != nil {
+		return uploadOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	id := types.RandomID()
+	node := svc.Objects.NewInode(ctx, o, &content.Received{Cipher: c})
+	given := objects.ExplicitIn(o)
+	if svc.Coord.Upgraded(ctx) {
+		given.NoteOwner(&node)
+	}
+	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node, Inherit: !given.Mode}
+	return uploadOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}})
+	}))
+}
+
+// uploadOf is the upload that an entry began, maybe that of an earlier attempt.
+func uploadOf(r *namespace.Result, err error) (types.Upload, error) {
+	if err != nil {
+		return types.Upload{}, err
+	}
+	if r.Upload == nil {
+		return types.Upload{}, object.Errorf(object.KindConflict, "the token was used for another change")
+	}
+	u := asUpload(r.Upload.Part, r.Upload.ID, r.Upload.Rec)
+	u.Inode = &r.Upload.Rec.Node
+	return u, nil
+}
+
+func asUpload(part object.PartitionID, id object.UploadID, r namespace.UploadRec) types.Upload {
+	return types.Upload{ID: uploadName(part, id), Bucket: r.Name, Key: r.Key, Started: time.Unix(0, r.Started)}
+}
+
+// Upload describes an upload under way.
+func (svc *Service) Upload(ctx context.Context, bucket, key, upload string) (types.Upload, error) {
+	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
+	if err != nil {
+		return types.Upload{}, object.WithOp(err, "upload", bucket, key)
+	}
+	u := asUpload(part, id, *rec)
+	u.Inode = &rec.Node
+	return u, nil
+}
+
+// Find finds an upload and checks that it is the one for this key.
+func (svc *Service) Find(ctx context.Context, bucket, key, name string) (part object.PartitionID, id object.UploadID, rec *namespace.UploadRec, err error) {
+	if part, id, err = ParseUploadName(name); err != nil {
+		return
+	}
+	err = svc.Coord.InView(ctx, part, func(v *namespace.View) (err error) {
+		rec, err = v.Upload(id)
+		return err
+	})
+	if object.IsKind(err, object.KindStale) || err == nil && (rec.Key != key || rec.Name != bucket) {
+		err = object.Errorf(object.KindNotFound, "no such multipart upload of this key")
+	}
+	return
+}
+
+// PutPart stores or replaces one part. size -1: unknown.
+func (svc *Service) PutPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, size int64) (types.Part, error) {
+	return svc.StorePart(ctx, mut, bucket, key, upload, number, body, types.PartOptions{Size: size})
+}
+
+// StorePart is PutPart for who gives the part an entity tag of its own.
+func (svc *Service) StorePart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
+	p, err := svc.putPart(ctx, mut, bucket, key, upload, number, body, o)
+	return p, object.WithOp(err, "put part", bucket, key)
+}
+
+func (svc *Service) putPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
+	if number < 1 || number > namespace.MaxParts {
+		return types.Part{}, object.Errorf(object.KindInvalid, "part numbers go from 1 to %d", namespace.MaxParts)
+	}
+	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
+	if err != nil {
+		return partOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	if err := svc.Quota.Check(ctx, quota.Growth{In: rec.Bucket, Usage: namespace.Usage{Bytes: max(0, o.Size)}}); err != nil {
+		return types.Part{}, err
+	}
+	c, err := svc.Content.PartCipher(rec.Node.SSE, o.Key)
+	if err != nil {
+		return types.Part{}, err
+	}
+	rc, err := svc.Content.Receive(ctx, part, rec.Bucket, body, o.Size, svc.MaxObjectSize, c)
+	if err != nil {
+		return types.Part{}, err
+	}
+	if len(rc.Body.Inline) > 0 { // a part is a content, whatever its size
+		rc.Body.Content = types.NewContentID()
+		rc.Body.Extents = []object.Extent{{Length: rc.Body.Size, Data: rc.Body.Inline}}
+		rc.Body.Inline = nil
+	}
+	made := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: time.Now().UnixNano()}
+	if o.Seal != nil {
+		p := asPart(made)
+		o.Seal(&p)
+		made.ETag, made.Checksum = p.ETag, p.Checksum
+	} else {
+		made.ETag = hex.EncodeToString(rc.SHA256[:16])
+	}
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: made, Body: rc.Body}})
+	})
+	svc.Content.FinishUpload(rc, r, err)
+	return partOf(r, err)
+}
+
+// partOf is the part that an entry put, maybe that of an earlier attempt.
+func partOf(r *namespace.Result, err error) (types.Part, error) {
+	if err != nil {
+		return types.Part{}, err
+	}
+	if r.Part == nil {
+		return types.Part{}, object.Errorf(object.KindConflict, "the token was used for another change")
+	}
+	return asPart(*r.Part), nil
+}
+
+func asPart(r namespace.PartRec) types.Part {
+	return types.Part{Number: r.Number, Size: r.Size, ETag: r.ETag, SHA256: r.SHA256, Checksum: r.Checksum, Modified: time.Unix(0, r.Mtime)}
+}
+
+// Parts lists up to limit parts behind a number.
+func (svc *Service) Parts(ctx context.Context, bucket, key, upload string, after, limit int) ([]types.Part, error) {
+	part, id, _, err := svc.Find(ctx, bucket, key, upload)
+	if err != nil {
+		return nil, object.WithOp(err, "list parts", bucket, key)
+	}
+	recs, err := svc.partRecs(ctx, part, id, after, limit)
+	list := make([]types.Part, len(recs))
+	for i, r := range recs {
+		list[i] = asPart(r)
+	}
+	return list, err
+}
+
+func (svc *Service) partRecs(ctx context.Context, part object.PartitionID, id object.UploadID, after, limit int) (recs []namespace.PartRec, err error) {
+	if limit <= 0 || limit > namespace.MaxParts {
+		limit = types.DefaultListLimit
+	}
+	err = svc.Coord.InView(ctx, part, func(v *namespace.View) (err error) {
+		recs, err = v.Parts(id, after, limit)
+		return err
+	})
+	return recs, err
+}
+
+// Uploads lists up to limit uploads of a bucket in key order, behind a key.
+func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, limit int) ([]types.Upload, error) {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	if limit <= 0 || limit > types.MaxListLimit {
+		limit = types.DefaultListLimit
+	}
+	var list []types.Upload
+	for part := range svc.Coord.PartitionIDs(coord.FirstData) {
+		err := svc.Coord.InView(ctx, part, func(v *namespace.View) error {
+			return v.Uploads(object.UploadID{}, func(id object.UploadID, r namespace.UploadRec) bool {
+				if !r.Ended && r.Bucket == b.Root && strings.HasPrefix(r.Key, prefix) && r.Key > after {
+					u := asUpload(part, id, r)
+					u.Inode = &r.Node
+					list = append(list, u)
+				}
+				if len(list) >= 2*limit { // keep the first ones only: bounded memory
+					list = firstUploads(list, limit)
+				}
+				return true
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return firstUploads(list, limit), nil
+}
+
+func firstUploads(list []types.Upload, limit int) []types.Upload {
+	sort.Slice(list, func(i, j int) bool {
+		if list[i].Key != list[j].Key {
+			return list[i].Key < list[j].Key
+		}
+		return list[i].ID < list[j].ID
+	})
+	return list[:min(len(list), limit)]
+}

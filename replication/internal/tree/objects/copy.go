@@ -1,0 +1,194 @@
+package objects
+
+import (
+	"context"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// copyAnew stores what a reader has as another object.
+func (svc *Service) copyAnew(ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher) (*object.Inode, error) {
+	p, err := svc.Paths.Locate(ctx, bucket, key)
+	if err != nil {
+		return nil, err
+	}
+	owner := svc.Coord.RandomPartition()
+	if p.Found() {
+		owner = p.Dir.Partition()
+	}
+	if err := svc.Quota.Check(ctx, svc.putting(&p, r.Inode().Size)); err != nil {
+		return nil, err
+	}
+	body, stop := content.Stream(ctx, r)
+	defer stop()
+	rc, err := svc.Content.Receive(ctx, owner, p.Dir, body, r.Inode().Size, object.MaxFileSize, c)
+	if err != nil {
+		return nil, err
+	}
+	return svc.commitObject(ctx, mut, bucket, key, rc, put)
+}
+
+// LinkObject makes newKey a hard link to the object.
+func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string) error {
+	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false); err != nil {
+		return object.WithOp(err, "link", newBucket, newKey)
+	}
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		src, err := svc.Paths.Find(ctx, bucket, key, paths.WantName)
+		if err != nil {
+			return nil, err
+		}
+		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
+		if err != nil {
+			return nil, err
+		}
+		if p.IsDir {
+			return nil, object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\"")
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
+			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Epoch, false)
+		})
+	})
+	return object.WithOp(err, "link", bucket, key)
+}
+
+// Copy makes newKey a copy that shares chunks and moves no data.
+func (svc *Service) Copy(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions) (types.Object, error) {
+	ino, err := svc.copyObject(ctx, mut, bucket, key, newBucket, newKey, o)
+	if err != nil {
+		return types.Object{}, object.WithOp(err, "copy", bucket, key)
+	}
+	return types.Object{Bucket: newBucket, Key: newKey, Inode: ino}, nil
+}
+
+func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions) (_ *object.Inode, failed error) {
+	mut.Event = notices.EventCopy
+	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, o.RawKey); err != nil {
+		return nil, err
+	}
+	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
+		if err == nil {
+			err = r.Err()
+		}
+		return coord.InodeOf(r, err) // the source may be gone by now
+	}
+	r, err := svc.Versions.OpenVersion(ctx, bucket, key, o.Version)
+	if err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	defer r.Close()
+	src := r.Inode()
+	if err := checkConditions(o.SourceCond, src); err != nil {
+		return nil, err
+	}
+	sameKey := bucket == newBucket && key == newKey
+	if sameKey && o.Version == "" && o.Cond.Version == 0 { // what is written meanwhile is newer
+		o.Cond.Version = src.Version
+		defer func() {
+			if object.IsKind(failed, object.KindPrecondition) && checkConditions(o.Cond, src) == nil {
+				failed = object.Errorf(object.KindConflict, "the object was changed while it was copied over itself: try again")
+			}
+		}()
+	}
+	node, err := copyNode(src, newKey, o)
+	if err != nil {
+		return nil, err
+	}
+	if o.Unlock != nil {
+		key, err := o.Unlock(src)
+		if err == nil && key != nil {
+			err = r.Unlock(key)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	var anew *encryption.Reencryption
+	if node.Type == object.TypeRegular {
+		if anew, err = svc.Encryption.ForCopy(ctx, src, newBucket, o); err != nil {
+			return nil, err
+		}
+	}
+	if anew != nil {
+		node.SSE, node.SHA256 = anew.Cipher.SSE(), anew.Cipher.Digest(node.SHA256)
+	}
+	if o.Seal != nil {
+		o.Seal(&node)
+	}
+	if node.IsDir() {
+		return svc.putMarker(ctx, mut, newBucket, newKey, types.PutOptions{Meta: node.Meta, Cond: o.Cond})
+	}
+	put := svc.newCopyPut(ctx, node, o, sameKey)
+	if anew != nil {
+		return svc.copyAnew(ctx, mut, r, newBucket, newKey, put, anew.Cipher)
+	}
+	if sameKey && o.Version == "" && svc.Cluster.Unified() {
+		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
+	}
+	res, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
+		if err != nil {
+			return nil, err
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, src.ID.Partition(), func() (*namespace.Result, error) {
+			body, err := svc.Content.Share(ctx, []*content.Reader{r}, p.Dir.Partition())
+			if err != nil {
+				return nil, err
+			}
+			return svc.PutStaged(ctx, mut, &p, PutAt(put, &p, body))
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return res.Inode, nil
+}
+
+// copyNode is the record of a copy. The key of a directory is an empty object, so one can be copied
+// to and from an empty file.
+func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node object.Inode, err error) {
+	switch toDir := strings.HasSuffix(newKey, "/"); {
+	case src.Type != object.TypeRegular && src.Type != object.TypeSymlink && !src.IsDir():
+		return node, object.Errorf(object.KindInvalid, "a device, FIFO or socket cannot be copied")
+	case toDir && src.ContentLength() > 0:
+		return node, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory: only an empty object can be copied to it")
+	case toDir:
+		node = dentries.NewInode(object.TypeDirectory, types.NewNode{Xattrs: maps.Clone(src.Xattrs)})
+	case src.IsDir():
+		node = dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o644})
+	default: // ETag and encryption are of the content, which is the same
+		node = dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target, Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
+		node.SHA256, node.SSE = src.SHA256, src.SSE
+	}
+	if node.ContentType, node.Meta = src.ContentType, src.Meta; o.Replace {
+		node.ContentType, node.Meta = o.ContentType, o.Meta
+	}
+	if node.IsDir() && node.Meta == nil {
+		node.Meta = map[string]string{} // it replaces what the directory has
+	}
+	return node, nil
+}
+
+// checkConditions judges conditions here, for reads and the source of a copy.
+func checkConditions(c types.Conditions, i *object.Inode) error {
+	cc := types.LogConditions(c)
+	if err := cc.Check(i); err != nil {
+		return err
+	}
+	if !c.IfModifiedSince.IsZero() && i.LastModified()/int64(time.Second) <= c.IfModifiedSince.Unix() {
+		return object.Errorf(object.KindPrecondition, "the source was not modified since")
+	}
+	return nil
+}

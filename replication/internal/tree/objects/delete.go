@@ -1,0 +1,61 @@
+package objects
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Delete removes the name; KindNotFound when there is none. Under "dir/" an
+// explicit directory: it goes when it is empty, and becomes implicit otherwise
+// (its marker goes, as in S3).
+func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions) error {
+	if err := paths.CheckPath(key); err != nil {
+		return object.WithOp(err, "delete", bucket, key)
+	}
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		p, err := svc.Paths.Locate(ctx, bucket, key)
+		if err != nil {
+			return nil, err
+		}
+		if !p.Found() {
+			return nil, types.ErrNoObject()
+		}
+		if p.IsDir {
+			return svc.deleteMarker(ctx, mut, &p, c)
+		}
+		return svc.deleteFile(ctx, mut, &p, types.LogConditions(c))
+	})
+	return object.WithOp(err, "delete", bucket, key)
+}
+
+func (svc *Service) deleteFile(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
+	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
+	if v := svc.Cluster.Versioning(p.Bucket); v != nil {
+		return svc.Versions.Delete(ctx, mut, p, c, v)
+	}
+	return svc.Dentries.Unlink(ctx, mut, p, c)
+}
+
+func (svc *Service) deleteMarker(ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions) (*namespace.Result, error) {
+	dir, err := svc.Paths.Subdir(ctx, p.Dir, p.Name)
+	if err != nil {
+		return nil, err
+	}
+	if dir == 0 {
+		return nil, types.ErrNoObject()
+	}
+	if cc := types.LogConditions(c); !cc.Empty() {
+		return nil, object.Errorf(object.KindNotSupported, "a directory cannot be deleted on a condition")
+	}
+	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
+	r, err := svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, p.Epoch, p.Ancestors, false)
+	if !object.IsKind(err, object.KindNotEmpty) {
+		return r, err
+	}
+	return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: p.Epoch, SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
+}

@@ -1,0 +1,119 @@
+package objects
+
+import (
+	"context"
+	"maps"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Explicit tells which attributes of a new object the client set.
+type Explicit struct{ Mode, uid, gid, Mtime bool }
+
+func ExplicitIn(o types.PutOptions) Explicit {
+	return Explicit{Mode: o.HasMode || o.Mode != 0, uid: o.HasUID, gid: o.HasGID, Mtime: !o.Mtime.IsZero()}
+}
+
+// over replaces what user metadata states with the attributes of node that were set explicitly.
+func (e Explicit) over(stated namespace.POSIXMetadata, node *object.Inode) namespace.POSIXMetadata {
+	both := !e.uid && !e.gid && (node.UID != 0 || node.GID != 0)
+	if e.Mode {
+		stated.Mode = &node.Mode
+	}
+	if e.uid || both {
+		stated.UID = &node.UID
+	}
+	if e.gid || both {
+		stated.GID = &node.GID
+	}
+	if e.Mtime {
+		stated.Mtime = &node.Mtime
+	}
+	return stated
+}
+
+// attrExplicitOwner lists which of "uid" and "gid" were given when an upload began. Only the upload's
+// record has it, since version 8 of the protocol.
+const attrExplicitOwner = "trusted.bucketdb.explicit-owner"
+
+// NoteOwner records in an upload's node which parts of the owner were given.
+func (e Explicit) NoteOwner(node *object.Inode) {
+	var given []string
+	if e.uid {
+		given = append(given, "uid")
+	}
+	if e.gid {
+		given = append(given, "gid")
+	}
+	if given != nil {
+		xattrs := map[string][]byte{}
+		maps.Copy(xattrs, node.Xattrs)
+		xattrs[attrExplicitOwner] = []byte(strings.Join(given, ","))
+		node.Xattrs = xattrs
+	}
+}
+
+// UploadInode returns the node of an upload, without the note of noteOwner, and what of it was given.
+func UploadInode(rec *namespace.UploadRec) (object.Inode, Explicit) {
+	node := rec.Node
+	given := string(node.Xattrs[attrExplicitOwner])
+	node.Xattrs = maps.Clone(node.Xattrs)
+	delete(node.Xattrs, attrExplicitOwner)
+	return node, Explicit{Mode: !rec.Inherit, uid: strings.Contains(given, "uid"), gid: strings.Contains(given, "gid"),
+		Mtime: node.Mtime != node.Btime} // newInode makes them equal
+}
+
+// NewPut is the command that stores an object under a key, without place and body. The attributes of
+// node that the client set explicitly take precedence over those in its user metadata.
+func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Conditions, given Explicit) namespace.Put {
+	put := namespace.Put{Node: node, Cond: types.LogConditions(c), Inherit: !given.Mode}
+	if !svc.Coord.Upgraded(ctx) {
+		return put
+	}
+	stated := given.over(namespace.ParsePOSIXMetadata(node.Meta, false), &node)
+	if stated.Mtime != nil {
+		put.Node.Mtime = *stated.Mtime
+	}
+	put.Inherit, put.Ownership = true, &namespace.Ownership{Mode: stated.Mode, UID: stated.UID, GID: stated.GID}
+	return put
+}
+
+// newCopyPut is newPut for a copy, whose node has the source's attributes. A copy to another key is
+// owned as a new object is; one onto its own key keeps its owner.
+func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.CopyOptions, sameKey bool) namespace.Put {
+	if !svc.Coord.Upgraded(ctx) || sameKey && !o.Replace {
+		return namespace.Put{Node: node, Cond: types.LogConditions(o.Cond)}
+	}
+	node.Mode &= 0o1777
+	node.Xattrs = maps.Clone(node.Xattrs)
+	delete(node.Xattrs, object.XattrCapability)
+	uid, gid := node.UID, node.GID
+	node.UID, node.GID = 0, 0
+	put := svc.NewPut(ctx, node, o.Cond, Explicit{})
+	if sameKey {
+		put.Node.UID, put.Node.GID, put.Inherit, put.Ownership.Inherited = uid, gid, false, true
+	}
+	return put
+}
+
+// honorAttributes has the PUT of a directory's key set the attributes that its options or its user
+// metadata state.
+func (svc *Service) honorAttributes(ctx context.Context, a *namespace.SetAttr, o types.PutOptions) error {
+	given := object.Inode{Mode: o.Mode & 0o7777, UID: o.UID, GID: o.GID, Mtime: o.Mtime.UnixNano()}
+	stated := ExplicitIn(o).over(namespace.ParsePOSIXMetadata(o.Meta, true), &given)
+	if stated == (namespace.POSIXMetadata{}) || !svc.Coord.Upgraded(ctx) {
+		return nil
+	}
+	a.UID, a.GID, a.Mtime = stated.UID, stated.GID, stated.Mtime
+	if stated.Mode == nil {
+		return nil
+	}
+	dir, err := svc.Coord.GetAttr(ctx, a.Inode)
+	if err == nil { // setgid stays, as with chmod(1)
+		a.Mode = new(*stated.Mode | dir.Mode&object.ModeSetgid)
+	}
+	return types.IgnoreStale(err)
+}

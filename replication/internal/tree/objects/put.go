@@ -1,0 +1,224 @@
+// Package objects changes whole objects by key: put, copy, link and delete.
+//
+// A put first makes the body durable (package content), and then commits one entry that makes the
+// key name a new inode.
+package objects
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Service is safe for concurrent use.
+type Service struct {
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Notices    *notices.Notifier
+	Dentries   *dentries.Editor
+	Versions   *versions.Keeper
+
+	MaxObjectSize int64
+}
+
+// Put stores the whole body as the object's new content: a new inode that one
+// step swaps in. An error of body stores nothing and is returned. A key that
+// ends in "/" makes an explicit directory and takes no body.
+func (svc *Service) Put(ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions) (types.Object, error) {
+	ino, err := svc.putObject(ctx, mut, bucket, key, body, o)
+	if err != nil {
+		return types.Object{}, object.WithOp(err, "put", bucket, key)
+	}
+	return types.Object{Bucket: bucket, Key: key, Inode: ino}, nil
+}
+
+func (svc *Service) putObject(ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions) (*object.Inode, error) {
+	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
+		return nil, err
+	}
+	isDir := strings.HasSuffix(key, "/")
+	owner, like := svc.Coord.RandomPartition(), object.RootInode // of no chunks, where the body is small: it is not looked for
+	if isDir || o.Size < 0 || o.Size > object.MaxInline {
+		p, err := svc.Paths.Locate(ctx, bucket, key)
+		if err != nil {
+			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		}
+		// The chunks belong to the partition that the object's directory lives in,
+		// or will live in; what is missing will be like the directory above it.
+		if like = p.Dir; p.Found() {
+			owner = p.Dir.Partition()
+		}
+		if err := svc.Quota.Check(ctx, svc.putting(&p, max(0, o.Size))); err != nil {
+			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		}
+	}
+	c, err := (*content.Cipher)(nil), error(nil)
+	if !isDir {
+		c, err = svc.Encryption.ForObject(ctx, bucket, o.Encryption)
+	}
+	rc := (*content.Received)(nil)
+	if err == nil {
+		rc, err = svc.Content.Receive(ctx, owner, like, body, o.Size, svc.MaxObjectSize, c)
+	}
+	if err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	if isDir {
+		svc.Content.Discard(rc)
+		if rc.Body.Size > 0 {
+			return nil, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory and takes no body")
+		}
+		return svc.putMarker(ctx, mut, bucket, key, o)
+	}
+	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)))
+}
+
+// NewInode is the record of an object to be put.
+func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *content.Received) object.Inode {
+	mode := o.Mode
+	if !ExplicitIn(o).Mode {
+		mode = 0o644
+	}
+	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: mode, UID: o.UID, GID: o.GID})
+	node.ContentType, node.ETagValue, node.Meta, node.SHA256 = o.ContentType, o.ETag, o.Meta, rc.Cipher.Digest(rc.SHA256)
+	node.SSE = rc.Cipher.SSE()
+	if !o.Mtime.IsZero() {
+		node.Mtime = o.Mtime.UnixNano()
+		if o.ETag != "" && svc.Coord.Upgraded(ctx) { // an import keeps both validators of its source
+			node.Modified = node.Mtime
+		}
+	}
+	if o.Seal != nil {
+		o.Seal(&node)
+	}
+	return node
+}
+
+// commitObject gives a received body its name. Whatever happens, the body is
+// settled afterwards.
+func (svc *Service) commitObject(ctx context.Context, mut coord.Mutation, bucket, key string, rc *content.Received, put namespace.Put) (*object.Inode, error) {
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		p, err := svc.Paths.Locate(ctx, bucket, key)
+		if err != nil {
+			return nil, err
+		}
+		if !p.Found() {
+			if err := put.Cond.Check(nil); err != nil {
+				return nil, err
+			}
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, rc.Owner, func() (*namespace.Result, error) {
+			if err := svc.Content.Adopt(ctx, rc, p.Dir.Partition()); err != nil {
+				return nil, err
+			}
+			return svc.swap(ctx, mut, &p, PutAt(put, &p, rc.Body))
+		})
+	})
+	svc.Content.FinishUpload(rc, r, err)
+	if err != nil {
+		return nil, err
+	}
+	return r.Inode, nil
+}
+
+// PutAt completes a command of newPut for one attempt.
+func PutAt(put namespace.Put, p *paths.Location, body namespace.Body) *namespace.Put {
+	put.Dir, put.Name, put.Body = p.Dir, p.Name, body
+	return &put
+}
+
+// swap applies a Put. Where its conditions, or what it inherits, are about an
+// inode of another partition, that is held as it is while the name changes. If
+// that is gone, and the name led to it all the same, an unconditional Put
+// replaces the name and inherits nothing.
+func (svc *Service) swap(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
+	size := quota.Allocated(&put.Body)
+	if put.Origin != nil && put.Origin.Inode.Partition() == p.Dir.Partition() && svc.Cluster.Versioning(p.Bucket) != nil {
+		size = 0 // the two versions are charged once
+	}
+	done, err := svc.Quota.Charge(ctx, svc.putting(p, size))
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	mut = svc.Notices.ForKey(mut, p.Bucket, p.Key, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
+	put.Node.At = svc.Notices.WatchedName(p)
+	if v := svc.Cluster.Versioning(p.Bucket); v != nil {
+		return svc.Versions.Replace(ctx, mut, p, put, v)
+	}
+	return svc.Dentries.Put(ctx, mut, p, put)
+}
+
+// putting is the growth of a bucket that gets an object of a size in a place.
+func (svc *Service) putting(p *paths.Location, size int64) quota.Growth {
+	g := quota.Growth{In: p.Dir, Usage: namespace.Usage{Bytes: size, Inodes: 1}}
+	if p.Found() && !p.IsDir && svc.Cluster.Versioning(p.Bucket) == nil { // else what is replaced is kept
+		g.Freed = svc.Quota.FreedByReplacing(p.Dir, p.Name)
+	}
+	return g
+}
+
+// PutStaged is swap with a content that was staged for it, which goes when the
+// swap did not happen.
+func (svc *Service) PutStaged(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
+	r, err := svc.swap(ctx, mut, p, put)
+	svc.Content.FinishStaged(p.Dir.Partition(), put.Body, r, err)
+	return r, err
+}
+
+// putMarker makes a directory explicit, and makes it first if it is missing.
+func (svc *Service) putMarker(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
+	c := types.LogConditions(o.Cond)
+	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		p, err := svc.Paths.Locate(ctx, bucket, key)
+		if err != nil {
+			return nil, err
+		}
+		dir := object.InodeID(0)
+		if p.Found() {
+			if dir, err = svc.Paths.Subdir(ctx, p.Dir, p.Name); err != nil {
+				return nil, err
+			}
+		}
+		if dir == 0 {
+			if err := c.Check(nil); err != nil {
+				return nil, err
+			}
+			p.Missing = append(slices.Clone(p.Missing), p.Name)
+		} else {
+			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: p.Name, Up: p.Ancestors}
+			p.Dir = dir
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			mut := svc.Notices.ForKey(mut, p.Bucket, p.Key, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
+			a := &namespace.SetAttr{Inode: p.Dir, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
+			if err := svc.honorAttributes(ctx, a, o); err != nil {
+				return nil, err
+			}
+			return svc.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, SetAttr: a})
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r.Inode, nil
+}

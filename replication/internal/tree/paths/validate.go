@@ -1,0 +1,93 @@
+package paths
+
+import (
+	"context"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// CheckPath refuses a key that no file can have. Files of a mount have some that checkKey refuses.
+func CheckPath(key string) error {
+	switch {
+	case key == "":
+		return object.Errorf(object.KindInvalid, "the key is empty: name an object")
+	case len(key) > object.MaxPath:
+		return keyTooLong(key)
+	case strings.ContainsRune(key, 0):
+		return object.Errorf(object.KindInvalid, "the key contains a NUL byte")
+	}
+	return nil
+}
+
+// CheckKey refuses a key that a new object cannot have. With raw, it need not be UTF-8.
+func CheckKey(key string, raw bool) error {
+	switch {
+	case len(key) > object.MaxKey:
+		return keyTooLong(key)
+	case !raw && !utf8.ValidString(key):
+		return object.Errorf(object.KindInvalid, "the key is not valid UTF-8")
+	}
+	return CheckPath(key)
+}
+
+func keyTooLong(key string) error {
+	return object.Errorf(object.KindNameTooLong, "the key has %d bytes: %d are possible", len(key), object.MaxKey)
+}
+
+// CheckTarget is checkKey, except that an existing object can be replaced whatever its key.
+func (res *Resolver) CheckTarget(ctx context.Context, bucket, key string, raw bool) error {
+	refused := CheckKey(key, raw)
+	if refused == nil {
+		return nil
+	}
+	_, err := res.Find(ctx, bucket, key, WantName)
+	if object.IsKind(err, object.KindNotFound) {
+		return refused
+	}
+	return err
+}
+
+// CheckDestination is checkTarget for a copy, link or rename. What only a mount could have created
+// can go to another such key.
+func (res *Resolver) CheckDestination(ctx context.Context, source, bucket, key string, raw bool) error {
+	if CheckKey(source, false) != nil {
+		return CheckPath(key)
+	}
+	return res.CheckTarget(ctx, bucket, key, raw)
+}
+
+// CheckName refuses a name that no filesystem takes.
+func CheckName(name string) error {
+	switch {
+	case name == "" || name == "." || name == "..":
+		return object.Errorf(object.KindInvalid, "%q is not the name of a file", name)
+	case len(name) > object.MaxName:
+		return object.Errorf(object.KindNameTooLong, "the name has %d bytes: %d are possible", len(name), object.MaxName)
+	case strings.ContainsAny(name, "/\x00"):
+		return object.Errorf(object.KindInvalid, "a name contains neither \"/\" nor NUL")
+	}
+	return nil
+}
+
+// CheckBucketName applies S3's rules for bucket names.
+func CheckBucketName(name string) error {
+	bad := func(why string) error {
+		return object.Errorf(object.KindInvalid, "%q is not a bucket name: %s (3 to 63 of a-z, 0-9, \"-\" and \".\", beginning and ending with a letter or digit)", name, why)
+	}
+	if len(name) < 3 || len(name) > 63 {
+		return bad("wrong length")
+	}
+	for i := range len(name) {
+		c := name[i]
+		alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+		if !alnum && (i == 0 || i == len(name)-1 || c != '-' && c != '.') {
+			return bad("wrong character")
+		}
+	}
+	if strings.Contains(name, "..") || strings.Contains(name, ".-") || strings.Contains(name, "-.") {
+		return bad("\".\" must stand between letters or digits")
+	}
+	return nil
+}

@@ -1,0 +1,260 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/admission"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/check"
+	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/events"
+	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
+	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
+	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/replicas"
+	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/multipart"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/internal/users"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// subsystems are the parts of a node. Each uses only parts that are listed before it.
+type subsystems struct {
+	background *background.Runner
+	cluster    *cluster.Member
+	coord      *coord.Coordinator
+	host       *replicas.Host
+	disks      *diskspace.Monitor
+	events     *events.Service
+	users      *users.Service
+	openFiles  *openfiles.Service
+	locks      *locks.Manager
+	peers      *peers.Tracker
+	admission  *admission.Control
+	admin      *admin.Service
+	orphans    *orphans.Auditor
+	repair     *chunks.Manager
+	checker    *check.Service
+	gc         *gc.Collector
+	content    *content.Store
+	paths      *paths.Resolver
+	listing    *listing.Service
+	quota      *quota.Enforcer
+	encryption *encryption.Policy
+	notices    *notices.Notifier
+	dentries   *dentries.Editor
+	versions   *versions.Keeper
+	rename     *rename.Service
+	objects    *objects.Service
+	multipart  *multipart.Service
+	history    *history.Service
+	buckets    *buckets.Service
+	files      *files.Service
+	outbox     *outbox.Dispatcher
+	rewriter   *rewrite.Rewriter
+}
+
+// wire builds the subsystems on the open stores. It starts nothing.
+func (n *Node) wire() error {
+	if err := n.wireCoordinator(); err != nil {
+		return err
+	}
+	if err := n.wireChunks(); err != nil {
+		return err
+	}
+	n.wireServices()
+	n.wireTree()
+	n.host = replicas.New(replicas.Deps{
+		Dir: n.dir, Cluster: n.cluster, Coord: n.coord, Log: n.log, Meta: n.meta, WAL: n.wal,
+		FS:         n.cfg.FS,
+		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.opened,
+		OnMembers: func() { n.steward.Wake() },
+	})
+	return nil
+}
+
+func (n *Node) wireCoordinator() error {
+	n.cluster = &cluster.Member{
+		NodeID: n.cfg.NodeID, Incarnation: types.RandomID(), Standalone: n.cfg.Peer == "",
+		Clock: n.cfg.clock, Changed: wait.NewSignal(),
+	}
+	if err := n.openPins(); err != nil {
+		return err
+	}
+	n.coord = coord.New(coord.Deps{
+		Background: n.background, Cluster: n.cluster, Log: n.log,
+		DataPartitions: n.cfg.Partitions,
+		Pins:           n.pins,
+		ControlFailed:  func(err error) error { return n.host.ControlFailed(err) },
+	})
+	return nil
+}
+
+// wireChunks builds what looks after this node's chunk files.
+func (n *Node) wireChunks() (err error) {
+	n.orphans = &orphans.Auditor{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
+		Store: n.chunks,
+		Wake:  wait.NewSignal(),
+		DeleteLocal: func(ctx context.Context, ids []object.ChunkID) error {
+			return n.copies.DeleteHere(ctx, ids)
+		},
+	}
+	n.repair, err = chunks.Open(chunks.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
+		Log: n.log, Store: n.chunks, BufferMemory: n.cfg.BufferMemory, FS: n.cfg.FS,
+		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, RepairRate: n.cfg.RepairRate,
+		StoreID: n.dir.Identity.Store, Net: n.cfg.net, MovePage: n.cfg.movePage,
+	})
+	if err != nil {
+		return err
+	}
+	n.copies = n.repair.Copies
+	n.checker = &check.Service{
+		Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans, Copies: n.copies,
+		Store:  n.chunks,
+		Places: n.repair.Places,
+	}
+	return nil
+}
+
+// wireServices builds what needs no names.
+func (n *Node) wireServices() {
+	n.disks = &diskspace.Monitor{
+		Background: n.background, Log: n.log, Store: n.chunks, FS: n.cfg.FS,
+		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
+	}
+	n.events = events.New(events.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord,
+	})
+	n.users = users.New(users.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord,
+	})
+	n.openFiles = &openfiles.Service{Coord: n.coord}
+	n.locks = locks.New(locks.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
+		LeasePeriod: n.cfg.LeasePeriod,
+	})
+	n.peers = &peers.Tracker{
+		Background: n.background, Cluster: n.cluster, Disks: n.disks, Keys: n.keys, Log: n.log,
+		Describe: n.describe,
+	}
+	n.admission = &admission.Control{
+		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,
+		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
+	}
+	n.admin = &admin.Service{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
+		Peers: n.peers, Admission: n.admission, Log: n.log,
+		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
+	}
+	n.gc = &gc.Collector{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
+		Peers: n.peers, Copies: n.copies, Log: n.log, Meta: n.meta, WAL: n.wal, FS: n.cfg.FS,
+		LeasePeriod: n.cfg.LeasePeriod, MemTable: n.cfg.memTable,
+		MetadataPath: n.cfg.MetadataPath, ReclaimEvery: n.cfg.reclaimEvery,
+	}
+	n.content = content.New(content.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
+		Copies: n.copies, Keys: n.keys, Log: n.log, ChunkSize: n.cfg.ChunkSize,
+	}, n.cfg.BufferMemory, n.cfg.rewriteRate)
+	n.coord.Restager = n.content
+}
+
+// wireTree builds the operations on the namespace, and the workers that walk it.
+func (n *Node) wireTree() {
+	n.paths = paths.New(paths.Deps{Cluster: n.cluster, Coord: n.coord, Content: n.content})
+	n.listing = &listing.Service{Coord: n.coord, Paths: n.paths}
+	n.quota = quota.New(quota.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
+		Content: n.content, Paths: n.paths,
+	})
+	n.encryption = &encryption.Policy{
+		Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
+		Keys: n.keys,
+	}
+	n.notices = &notices.Notifier{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
+	}
+	n.dentries = &dentries.Editor{
+		Background: n.background, Coord: n.coord, Paths: n.paths, Quota: n.quota,
+		Notices: n.notices,
+	}
+	n.versions = &versions.Keeper{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content,
+		Paths: n.paths, Quota: n.quota, Notices: n.notices, Dentries: n.dentries,
+	}
+	n.rename = rename.New(rename.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
+		Quota: n.quota, Notices: n.notices, Dentries: n.dentries, Versions: n.versions,
+		Log: n.log,
+	})
+	n.objects = &objects.Service{
+		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Quota: n.quota,
+		Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries,
+		Versions: n.versions, MaxObjectSize: n.cfg.MaxObjectSize,
+	}
+	n.multipart = &multipart.Service{
+		Background: n.background, Coord: n.coord, Content: n.content, Paths: n.paths,
+		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Objects: n.objects,
+		Log: n.log, MaxObjectSize: n.cfg.MaxObjectSize,
+	}
+	n.history = &history.Service{
+		Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Listing: n.listing,
+		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Rename: n.rename,
+		Objects: n.objects,
+	}
+	n.buckets = &buckets.Service{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
+		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
+		Dentries: n.dentries, Keys: n.keys,
+	}
+	n.files = &files.Service{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
+		Content: n.content, Paths: n.paths, Quota: n.quota, Encryption: n.encryption,
+		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
+		ChunkSize: n.cfg.ChunkSize,
+	}
+	n.outbox = outbox.New(outbox.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
+		Notices: n.notices, Versions: n.versions, Log: n.log,
+	})
+	n.rewriter = &rewrite.Rewriter{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
+		Content: n.content, Listing: n.listing, Log: n.log, ReclaimEvery: n.cfg.reclaimEvery,
+	}
+}
+
+// handleCalls makes the subsystems answer other nodes.
+func (n *Node) handleCalls() {
+	n.events.HandleCalls()
+	n.locks.HandleCalls()
+	n.peers.HandleCalls()
+	n.admin.HandleCalls()
+	n.orphans.HandleCalls()
+	n.repair.HandleCalls()
+	n.quota.HandleCalls()
+}
