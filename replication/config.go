@@ -14,9 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// reclaimEvery is the default of Config.reclaimEvery.
-const reclaimEvery = 10 * time.Second
-
 // Defaults of a Config.
 const (
 	DefaultPartitions    = 64
@@ -24,78 +21,91 @@ const (
 	DefaultMaxObjectSize = 5 << 30
 	DefaultLeasePeriod   = 30 * time.Second
 	DefaultBufferMemory  = 96 << 20
-	// DefaultMetadataReserve is room for Badger's memtables, whose files are
-	// mapped sparsely: a full disk would end the process, not fail a write.
+	// DefaultMetadataReserve leaves space for Badger's memtables. Their files are sparse and
+	// mapped, so a full disk would end the process rather than fail a write.
 	DefaultMetadataReserve = 512 << 20
 	DefaultRepairRate      = 64 << 20
-	// MaxReplicationFactor is the largest of a cluster.
+	// MaxReplicationFactor is the largest replication factor of a cluster.
 	MaxReplicationFactor = placement.MaxReplicas
 )
 
-// Config of a Node. Zero fields take the defaults.
+const (
+	// chunkGroups is the number of chunk groups, the unit in which chunks move between nodes. It is
+	// fixed when a cluster is founded.
+	chunkGroups = 1024
+	// defaultWeight lets other nodes have smaller shares.
+	defaultWeight = 100
+	// These are the defaults of the Config fields with the same names.
+	reclaimEvery = 10 * time.Second
+	rewriteRate  = 32 << 20
+)
+
+// Config configures a Node. Zero fields take the defaults.
 type Config struct {
-	NodeID    string   // default "node1"
-	API       string   // where clients reach this node, host:port; "" nowhere
-	Peer      string   // where this node listens for others, host:port; "": nowhere, it stays alone
-	Advertise string   // where others reach this node, a host or host:port; "": at Peer, or at this machine's only address
-	Join      []string // a new store joins the cluster of one of these, host:port; none: it is a cluster of its own
-	// Secret of the cluster, one a line while they are changed, the current one first;
-	// or SecretFile, which is followed. Both "": what the store keeps, or a new one.
+	NodeID string // default "node1"
+	// API is the host:port at which clients reach this node, if any.
+	API string
+	// Peer is the host:port at which this node listens for other nodes. Without it, the node stays
+	// alone.
+	Peer string
+	// Advertise is the host or host:port at which other nodes reach this one. The default is Peer,
+	// or this machine's only address.
+	Advertise string
+	// Join lists nodes, as host:port, whose cluster a new store joins. Without any it founds one.
+	Join []string
+	// Secret is the cluster's secret; during a rotation one per line, the current one first.
+	// SecretFile is a file with the same text, which the node watches. Without either, the node
+	// uses the stored secret or creates one.
 	Secret, SecretFile string
-	// EncryptionKeyFile has the master keys of server-side encryption, as package sse reads them; it is followed. "": nothing is encrypted.
+	// EncryptionKeyFile has the master keys of server-side encryption, in the format of package
+	// sse. The node watches it.
 	EncryptionKeyFile string
-	// Closed: clients are asked for credentials, so that a cluster that this node founds on loopback has a secret, too. Without
-	// one every program of the machine comes in through Peer.
+	// Closed means that clients need credentials. A cluster that this node founds then gets a
+	// secret even on loopback, because any local program could otherwise come in through Peer.
 	Closed bool
-	// ReplicationFactor is that of a cluster that this node founds; 0: 3. It is a setting of the cluster afterwards.
+	// ReplicationFactor is the initial setting of a cluster that this node founds; default 3.
 	ReplicationFactor int
-	// Zone names what fails together with this node, and Weight its share of the data beside others of
-	// 100, which 0 stands for. They count when it founds or joins a cluster; then SetZone and SetWeight do.
+	// Zone is this node's failure domain, and Weight its share of the data; default 100. Both apply
+	// when the node founds or joins a cluster. Later, use SetZone and SetWeight.
 	Zone          string
 	Weight        uint32
-	MetadataPath  string   // Badger, the WAL, secrets
-	StoragePaths  []string // one directory a disk, for chunks
-	Partitions    int      // data partitions; fixed when the store is made
-	ChunkSize     int64    // bytes
-	MaxObjectSize int64    // bytes of one body
-	Compression   string   // "none", "snappy", "zstd"
-	// LeasePeriod is how long what a reader or an open file needs is kept
-	// without a sign of life, and how long a new leader reclaims nothing.
+	MetadataPath  string   // for Badger, the WAL and the secrets
+	StoragePaths  []string // for chunks, one directory per disk
+	Partitions    int      // data partitions; fixed when the store is created
+	ChunkSize     int64    // in bytes
+	MaxObjectSize int64    // in bytes, of one request body
+	Compression   string   // "none", "snappy" or "zstd"
+	// LeasePeriod is how long pins and locks last without renewal, and how long a new leader waits
+	// before it reclaims garbage.
 	LeasePeriod time.Duration
-	// BufferMemory bounds the memory of bodies in flight, in bytes.
+	// BufferMemory bounds the memory of request bodies in flight, in bytes.
 	BufferMemory int64
-	// MetadataReserve is the free space, in bytes, on the disk of MetadataPath
-	// below which nothing is taken that grows; deleting goes on. Negative: none.
+	// MetadataReserve is the free space, in bytes, on the disk of MetadataPath below which only
+	// changes that free space are accepted. A negative value means no reserve.
 	MetadataReserve int64
-	// RepairRate bounds, in bytes a second, what this node fetches to mend chunks, and as
-	// much again to take over those that move to it, unless the cluster's settings do.
+	// RepairRate limits, in bytes per second, what this node fetches to repair chunks, and
+	// separately what it fetches to take over chunks. A cluster setting overrides it.
 	RepairRate int64
-	// Waiting is told what Open waits for, in words for people, whenever that changes; it must not
-	// block, and may be called from several goroutines. nil: nobody asks.
+	// Waiting, if set, receives a sentence on what Open is waiting for whenever that changes. It
+	// must not block, and may be called from several goroutines.
 	Waiting func(what string)
 	FS      vfs.FS // default vfs.OS()
 	Logger  *slog.Logger
 
-	// walSegment is the length of a log segment; in tests, to have many. memTable is
-	// the size of the metadata's memtables: large ones take the race detector long.
-	walSegment, memTable int64
-	movePage             int // pageChunks; in tests, to have many pages
-	// rewriteRate bounds the rewriting of data whose bucket's scheme changed, in bytes a second.
-	rewriteRate int64
-	// reclaimEvery is the shortest pause between two searches for dead space.
-	reclaimEvery time.Duration
-	// clock, in tests, is this node's, which may be wrong.
-	clock func() time.Time
-	// opened, in tests, gets each replica that was opened.
-	opened func(*coord.Replica)
-	// net is how chunks get to other nodes; nil: there are none.
-	net *chunks.Network
-	// groups is the number of chunk groups, in tests less than chunkGroups.
-	groups int
-	// versions of the protocol between nodes, in tests others than this program's.
-	versions [2]uint64
+	// Only tests set the fields below.
+
+	walSegment, memTable int64         // sizes in bytes
+	movePage             int           // chunks in one page of a move
+	rewriteRate          int64         // bytes per second
+	reclaimEvery         time.Duration // the shortest pause between two searches for dead space
+	clock                func() time.Time
+	opened               func(*coord.Replica) // receives each replica that was opened
+	net                  *chunks.Network      // replaces the cluster's
+	groups               int                  // replaces chunkGroups
+	versions             [2]uint64            // the oldest and the newest node protocol
 }
 
+// complete fills in the defaults, and validates the result.
 func (c *Config) complete() error {
 	def := func(v *int64, d int64) {
 		if *v == 0 {
@@ -140,21 +150,18 @@ func (c *Config) complete() error {
 	case c.ChunkSize < 64<<10 || c.ChunkSize > 64<<20:
 		return object.Errorf(object.KindInvalid, "ChunkSize is %d: give 64 KiB to 64 MiB", c.ChunkSize)
 	case c.RepairRate < 1<<10:
-		return object.Errorf(object.KindInvalid, "RepairRate is %d: give at least 1024 bytes a second, or damage is mended too late", c.RepairRate)
+		return object.Errorf(object.KindInvalid, "RepairRate is %d: give at least 1024 bytes per second, or repairs take too long", c.RepairRate)
 	case c.Weight > MaxWeight:
 		return object.Errorf(object.KindInvalid, "Weight is %d: give 1 to %d", c.Weight, MaxWeight)
 	case c.ReplicationFactor < 0 || c.ReplicationFactor > placement.MaxReplicas:
 		return object.Errorf(object.KindInvalid, "ReplicationFactor is %d: give 1 to %d", c.ReplicationFactor, placement.MaxReplicas)
 	case c.Peer == "" && len(c.Join) > 0:
-		return object.Errorf(object.KindInvalid, "a node that joins others must be reached by them: give the address of its port for other nodes (-http)")
+		return object.Errorf(object.KindInvalid, "a node that joins a cluster needs a peer address: set one with --http")
 	case c.BufferMemory < 2*c.ChunkSize:
 		return object.Errorf(object.KindInvalid, "BufferMemory is %d: give at least two chunks (%d)", c.BufferMemory, 2*c.ChunkSize)
 	}
 	return nil
 }
-
-// rewriteRate is Config.rewriteRate, for each node.
-const rewriteRate = 32 << 20
 
 func (c *Config) defaultEnvironment() {
 	if c.FS == nil {

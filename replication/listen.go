@@ -9,14 +9,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// bind opens the port for other nodes, and says where they reach it.
+// bind opens the peer port, if there is one, and sets peerAddress.
 func (n *Node) bind(ctx context.Context) (net.Listener, error) {
 	if n.cfg.Peer == "" {
 		return nil, nil
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", n.cfg.Peer)
 	if err != nil {
-		return nil, object.Errorf(object.KindUnavailable, "the port for other nodes, %s, does not open (another process may use it): choose another address with -http: %w", n.cfg.Peer, err)
+		return nil, object.Errorf(object.KindUnavailable, "cannot open the port for other nodes, %s (another process may be using it): "+
+			"choose another address with --http: %w", n.cfg.Peer, err)
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.Peer)
 	bound := l.Addr().(*net.TCPAddr)
@@ -40,7 +41,7 @@ func reachedAt(host string, port int) string {
 	return net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(port))
 }
 
-// ownAddress is the machine's only address that others can reach.
+// ownAddress returns this machine's only address that other machines can reach.
 func ownAddress() (string, error) {
 	list, err := net.InterfaceAddrs()
 	if err != nil {
@@ -53,7 +54,19 @@ func ownAddress() (string, error) {
 		}
 	}
 	if len(found) != 1 {
-		return "", object.Errorf(object.KindInvalid, "this machine has %d addresses (%s): say with --advertise at which of them, or under which name, other nodes reach this one", len(found), strings.Join(found, ", "))
+		return "", object.Errorf(object.KindInvalid, "this machine has %d addresses (%s): "+
+			"use --advertise to give the address or name at which other nodes reach this one", len(found), strings.Join(found, ", "))
 	}
 	return found[0], nil
+}
+
+// apiAddress returns where clients reach this node. If the API listens on all interfaces, that is
+// the host at which other nodes reach it.
+func (n *Node) apiAddress() string {
+	host, port, err := net.SplitHostPort(n.cfg.API)
+	at, _, atErr := net.SplitHostPort(n.peerAddress)
+	if ip := net.ParseIP(host); err != nil || atErr != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
+		return n.cfg.API
+	}
+	return net.JoinHostPort(at, port)
 }

@@ -77,7 +77,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.keys, err = sse.OpenFile(cfg.EncryptionKeyFile, n.log); err != nil {
 		return nil, err
 	}
-	n.reportWaiting("it reads its log and its metadata", nil)
+	n.reportWaiting("the node is reading its log and its metadata", nil)
 	quarantined, err := n.openStores()
 	if err != nil {
 		return nil, err

@@ -6,12 +6,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CreateBucket makes an empty bucket with default settings.
+// CreateBucket creates a bucket with the default settings.
 func (n *Node) CreateBucket(ctx context.Context, name, owner string) (Bucket, error) {
 	return n.buckets.CreateBucket(ctx, mutationOf(ctx), name, owner)
 }
 
-// MakeBucket makes an empty bucket.
+// MakeBucket creates a bucket.
 func (n *Node) MakeBucket(ctx context.Context, name string, o BucketOptions) (Bucket, error) {
 	return n.buckets.MakeBucket(ctx, mutationOf(ctx), name, o)
 }
@@ -21,82 +21,82 @@ func (n *Node) DeleteBucket(ctx context.Context, name string) error {
 	return n.buckets.DeleteBucket(ctx, mutationOf(ctx), name)
 }
 
-// Bucket describes one bucket.
+// Bucket describes a bucket.
 func (n *Node) Bucket(ctx context.Context, name string) (Bucket, error) {
 	return n.paths.Bucket(ctx, name)
 }
 
-// Buckets lists all buckets in name order, without their Xattrs.
+// Buckets lists all buckets by name, without their Xattrs.
 func (n *Node) Buckets(ctx context.Context) ([]Bucket, error) {
 	return n.paths.Buckets(ctx)
 }
 
-// BucketUsage is what a bucket holds now; an error: a partition does not tell.
+// BucketUsage returns the bytes and inodes that a bucket uses.
 func (n *Node) BucketUsage(ctx context.Context, b Bucket) (BucketUsage, error) {
 	return n.quota.BucketUsage(ctx, b)
 }
 
-// SetQuota bounds what a bucket holds, or no longer; one that it is over already refuses what grows, and removes nothing.
+// SetQuota sets a bucket's quota.
 func (n *Node) SetQuota(ctx context.Context, bucket string, q Quota) (Bucket, error) {
 	return n.buckets.SetQuota(ctx, mutationOf(ctx), bucket, q)
 }
 
-// Reserve sets how much room in the bucket of a directory is kept for the session of ctx's token, for 10 s.
+// Reserve reserves space in a directory's bucket, for 10 s, for the session of ctx's token.
 func (n *Node) Reserve(ctx context.Context, dir object.InodeID, o ReserveOptions) (Reservation, error) {
 	return n.quota.Reserve(ctx, mutationOf(ctx), dir, o)
 }
 
-// UsageAt is the capacity of the cluster as an inode has it (0: none), in bytes of files: what the disks of all nodes take of data that is kept as there, and no more than its bucket's quota.
+// UsageAt returns the cluster's capacity for files that are stored like an inode (0: by default).
 func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
 	return n.quota.UsageAt(ctx, ino)
 }
 
-// Room is about how many bytes more fit the bucket of a file; false: there is plenty.
+// Room estimates the free bytes of a file's bucket. few is false if there are plenty.
 func (n *Node) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
 	return n.quota.Room(ctx, ino)
 }
 
-// QuotaRoom is Room by the quota alone of a bucket, named by its root directory.
+// QuotaRoom is Room by the bucket's quota alone.
 func (n *Node) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool) {
 	return n.quota.QuotaRoom(ctx, bucket)
 }
 
-// SetScheme changes how a bucket's data is kept: what is written from now on at once, what is there in the background (see Rewriting).
+// SetScheme sets how a bucket's data is stored. Existing data follows in the background.
 func (n *Node) SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (Bucket, error) {
 	return n.buckets.SetScheme(ctx, mutationOf(ctx), bucket, scheme)
 }
 
-// Rewriting tells how far the rewriting of a bucket's data is; nil: it has ended.
+// Rewriting returns the progress of re-encoding a bucket, or nil if that has ended.
 func (n *Node) Rewriting(ctx context.Context, b Bucket) (*Rewriting, error) {
 	return n.buckets.Rewriting(ctx, b)
 }
 
-// Encrypts reports whether what is written in a bucket is encrypted, as this node knows it.
+// Encrypts reports whether new data in a bucket is encrypted.
 func (n *Node) Encrypts(root object.InodeID) bool {
 	return n.cluster.Encrypts(root)
 }
 
-// SetEncryption has what is written in a bucket from now on encrypted, through whichever door, or no longer.
+// SetEncryption turns the encryption of new data in a bucket on or off.
 func (n *Node) SetEncryption(ctx context.Context, bucket string, on bool) error {
 	return n.buckets.SetEncryption(ctx, mutationOf(ctx), bucket, on)
 }
 
-// SetCompression says how what is written in a bucket from now on is compressed: "zstd", "snappy", "none" or DefaultCompression, else KindInvalid.
+// SetCompression sets the compression of new data in a bucket.
 func (n *Node) SetCompression(ctx context.Context, bucket, name string) error {
 	return n.buckets.SetCompression(ctx, mutationOf(ctx), bucket, name)
 }
 
-// Webhook is what this node knows of a bucket's, named by its root directory; nil: it has none.
+// Webhook returns a bucket's webhook, or nil. Callers must not modify it.
 func (n *Node) Webhook(root object.InodeID) *Webhook {
 	return n.cluster.Webhook(root)
 }
 
-// SetWebhook has somebody told of each change in a bucket that begins after this has returned, or with nil nobody any more: what waits is not told then.
+// SetWebhook sets a bucket's webhook, or with nil removes it.
 func (n *Node) SetWebhook(ctx context.Context, bucket string, h *Webhook) error {
 	return n.buckets.SetWebhook(ctx, mutationOf(ctx), bucket, h)
 }
 
-// Watches reports whether somebody is to be told of changes of a file's content: who is about to make some through its number says by Snap first which name led there.
+// Watches reports whether a webhook reports changes of a file. Call Snap before making any.
 func (n *Node) Watches(i *object.Inode) bool {
 	return n.cluster.Watches(i)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// OpenObject pins the object's current version for reading.
+// OpenObject pins the current version of an object for reading.
 func (n *Node) OpenObject(ctx context.Context, bucket, key string) (r *Reader, err error) {
 	return n.paths.OpenObject(ctx, bucket, key)
 }
@@ -17,22 +17,22 @@ func (n *Node) Stat(ctx context.Context, bucket, key string) (Object, error) {
 	return n.paths.Stat(ctx, mutationOf(ctx), bucket, key)
 }
 
-// Put stores the whole body as the object's new content: a new inode that one step swaps in.
+// Put stores a body under a key, atomically.
 func (n *Node) Put(ctx context.Context, bucket, key string, body io.Reader, o PutOptions) (Object, error) {
 	return n.objects.Put(ctx, mutationOf(ctx), bucket, key, body, o)
 }
 
-// Delete removes the name; KindNotFound when there is none.
+// Delete removes a key.
 func (n *Node) Delete(ctx context.Context, bucket, key string, c Conditions) error {
 	return n.objects.Delete(ctx, mutationOf(ctx), bucket, key, c)
 }
 
-// LinkObject makes newKey a hard link to the object.
+// LinkObject makes newKey a hard link to an object.
 func (n *Node) LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error {
 	return n.objects.LinkObject(ctx, mutationOf(ctx), bucket, key, newBucket, newKey)
 }
 
-// Copy makes newKey a copy that shares chunks and moves no data.
+// Copy copies an object by sharing its chunks.
 func (n *Node) Copy(ctx context.Context, bucket, key, newBucket, newKey string, o CopyOptions) (Object, error) {
 	return n.objects.Copy(ctx, mutationOf(ctx), bucket, key, newBucket, newKey, o)
 }
@@ -47,37 +47,42 @@ func (n *Node) CreateUpload(ctx context.Context, bucket, key string, o PutOption
 	return n.multipart.CreateUpload(ctx, mutationOf(ctx), bucket, key, o)
 }
 
-// Upload describes an upload under way.
+// Upload describes a multipart upload.
 func (n *Node) Upload(ctx context.Context, bucket, key, upload string) (Upload, error) {
 	return n.multipart.Upload(ctx, bucket, key, upload)
 }
 
-// PutPart stores or replaces one part.
+// PutPart stores or replaces a part. A size of -1 is unknown.
 func (n *Node) PutPart(ctx context.Context, bucket, key, upload string, number int, body io.Reader, size int64) (Part, error) {
 	return n.multipart.PutPart(ctx, mutationOf(ctx), bucket, key, upload, number, body, size)
 }
 
-// StorePart is PutPart for who gives the part an entity tag of its own.
+// StorePart is PutPart with options.
 func (n *Node) StorePart(ctx context.Context, bucket, key, upload string, number int, body io.Reader, o PartOptions) (Part, error) {
 	return n.multipart.StorePart(ctx, mutationOf(ctx), bucket, key, upload, number, body, o)
 }
 
-// Parts lists up to limit parts behind a number.
+// Parts lists up to limit parts after a part number.
 func (n *Node) Parts(ctx context.Context, bucket, key, upload string, after, limit int) ([]Part, error) {
 	return n.multipart.Parts(ctx, bucket, key, upload, after, limit)
 }
 
-// Uploads lists up to limit uploads of a bucket in key order, behind a key.
+// Uploads lists up to limit multipart uploads of a bucket after a key.
 func (n *Node) Uploads(ctx context.Context, bucket, prefix, after string, limit int) ([]Upload, error) {
 	return n.multipart.Uploads(ctx, bucket, prefix, after, limit)
 }
 
-// CompleteUpload makes the object from the parts, in the given order (numbers ascending; ETags, where given, must be the parts').
+// CompleteUpload creates the object from the given parts.
 func (n *Node) CompleteUpload(ctx context.Context, bucket, key, upload string, parts []Part, c Conditions, seal ...func(*object.Inode)) (Object, error) {
 	return n.multipart.CompleteUpload(ctx, mutationOf(ctx), bucket, key, upload, parts, c, seal...)
 }
 
-// AbortUpload forgets an upload and its parts.
+// AbortUpload drops a multipart upload and its parts.
 func (n *Node) AbortUpload(ctx context.Context, bucket, key, upload string) error {
 	return n.multipart.AbortUpload(ctx, mutationOf(ctx), bucket, key, upload)
+}
+
+// RenameObject moves an object, or with keys that end in "/" a whole directory.
+func (n *Node) RenameObject(ctx context.Context, bucket, key, newBucket, newKey string, f RenameFlags) error {
+	return n.rename.RenameObject(ctx, mutationOf(ctx), bucket, key, newBucket, newKey, f)
 }

@@ -20,7 +20,8 @@ func (n *Node) Ready() error {
 		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
 	}
 	if n.leaderless.Load() >= cutOffAfter && !n.knowsControlLeader() {
-		return object.Errorf(object.KindUnavailable, "the node is cut off from the majority of the cluster: check that the other nodes run and that it can reach them")
+		return object.Errorf(object.KindUnavailable, "the node is cut off from the majority of the cluster: "+
+			"check that the other nodes are running and that it can reach them")
 	}
 	return nil
 }

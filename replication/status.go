@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Status is what GET /cluster shows.
+// Status describes one node, and the cluster as that node sees it.
 type Status struct {
 	Node       string
 	Version    string
@@ -26,11 +26,11 @@ type Status struct {
 	DeadChunkBytes int64
 
 	Locks LockStatus
-	// Webhooks is what this node told, and has to tell.
+	// Webhooks counts the events that this node has delivered, or has yet to.
 	Webhooks WebhookStatus
 
-	// What follows is of the map that this node has, perhaps not the newest; nodes that
-	// are not given up count as there.
+	// The fields below come from the map that this node has adopted, which may be stale. Every node
+	// that is not marked as gone counts as reachable.
 	Cluster  string // its id
 	Epoch    uint64 // of the map
 	Nodes    []NodeStatus
@@ -38,7 +38,7 @@ type Status struct {
 	Settings Settings
 }
 
-// PartitionStatus is one Raft group.
+// PartitionStatus describes the local replica of one Raft group.
 type PartitionStatus struct {
 	ID      object.PartitionID
 	Leader  string
@@ -47,12 +47,16 @@ type PartitionStatus struct {
 	Durable uint64
 }
 
-// describe are those of this node. Without a figure for its disks it is not ready.
+// describe returns the info that other nodes get. A node whose disks do not respond is not ready.
 func (n *Node) describe(ctx context.Context) peers.Info {
-	f := peers.Info{Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil, Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(), Keys: n.keys.Prints(), Versioned: n.cluster.SettingsDigest()}
+	f := peers.Info{
+		Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil,
+		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
+		Keys: n.keys.Prints(), Versioned: n.cluster.SettingsDigest(),
+	}
 	var err error
 	if f.Usage, err = n.disks.Usage(ctx); err != nil {
-		n.background.LogFailure("the disks' usage", err)
+		n.background.LogFailure("measuring the disks", err)
 		f.Ready = false
 	}
 	for _, p := range n.coord.Partitions {
@@ -63,7 +67,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 	return f
 }
 
-// Status is a picture of this node.
+// Status describes this node without calling any other.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	u, err := n.disks.Usage(ctx)
 	if err != nil {
@@ -73,7 +77,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	for _, p := range n.coord.Partitions {
 		r := p.Local()
 		if r == nil {
-			continue // others show it
+			continue
 		}
 		leader, _ := r.Group.Leader()
 		st := r.Group.Stats()
@@ -87,8 +91,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// clusterStatus adds what this node has of the control state, perhaps not the
-// newest: a node in trouble shows what it can.
+// clusterStatus adds what the adopted state shows, so that even a node without a quorum can report.
 func (n *Node) clusterStatus(s *Status) {
 	state := n.cluster.State()
 	if state == nil {

@@ -38,6 +38,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
+	"github.com/skshohagmiah/bucketdb/replication/pins"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -257,4 +259,30 @@ func (n *Node) handleCalls() {
 	n.orphans.HandleCalls()
 	n.repair.HandleCalls()
 	n.quota.HandleCalls()
+}
+
+// openPins creates the table of what readers and open files need. A standalone node calls no peer.
+func (n *Node) openPins() (err error) {
+	o := pins.Options{Node: n.cfg.NodeID, Period: n.cfg.LeasePeriod, Partitions: n.cfg.Partitions + 1, Logger: n.log}
+	if !n.cluster.Standalone {
+		o.Call = n.callPins
+		o.Leader = func(id object.PartitionID) (string, bool) { return n.coord.Access.Leader(id) }
+		o.Leads = func(ctx context.Context, id object.PartitionID) (uint64, error) {
+			return n.coord.ConfirmLeadership(ctx, id)
+		}
+		o.Find = func(ctx context.Context, id object.PartitionID) error { return n.coord.Access.FindLeader(ctx, id) }
+	}
+	n.pins, err = pins.New(o)
+	return err
+}
+
+// callPins calls a node, which may be this one.
+func (n *Node) callPins(ctx context.Context, node string, method uint16, request []byte) ([]byte, error) {
+	switch {
+	case node != n.cfg.NodeID:
+		return n.cluster.Net.Call(ctx, node, method, request)
+	case method == pins.MethodLease:
+		return n.pins.HandleLease(ctx, transport.Peer{Node: node}, request)
+	}
+	return n.pins.HandlePins(ctx, transport.Peer{Node: node}, request)
 }

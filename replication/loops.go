@@ -3,9 +3,6 @@ package replication
 import (
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/access"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -42,61 +39,18 @@ func (n *Node) startLoops() {
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 }
 
-// watchLog fails every partition when the log cannot be written any more.
+// watchLog fails every local replica when the WAL can no longer be written.
 func (n *Node) watchLog() {
 	select {
 	case <-n.background.Context().Done():
 	case <-n.wal.Failed():
-		n.log.Error("the write-ahead log failed: this node serves no longer; check the disk and restart it", "err", n.wal.Err())
+		n.log.Error("the write-ahead log failed: this node has stopped serving; check the disk and restart it", "err", n.wal.Err())
 		_ = n.host.AbortStart(object.Errorf(object.KindUnavailable, "the write-ahead log failed: check the disk, then restart: %w", n.wal.Err()))
 		for _, p := range n.coord.Partitions {
 			if r := p.Local(); r != nil {
 				r.Group.Fail(n.wal.Err())
 			}
 		}
-	}
-}
-
-// newMachine makes the state machine of a replica that is about to be opened.
-func (n *Node) newMachine(p *coord.Partition) *access.Machine {
-	keys, bytes := n.meta.MaxTxn()
-	store := n.meta.Partition(p.ID)
-	n.events.Start(p.ID, store.Applied())
-	o := namespace.Options{Partition: p.ID, Store: store, MaxKeys: keys, MaxBytes: bytes, Logger: n.log,
-		OnApply: func(events []namespace.Event, garbage bool) {
-			n.events.Publish(p.ID, events)
-			if garbage {
-				p.WakeGC()
-			}
-		},
-		OnStray: p.WakeRewriter, OnUnlock: n.locks.OnUnlock, OnNotice: func() { p.NoticeAdded.Notify() }}
-	p.WakeRewriter() // what was there before
-	if p.ID == object.Control {
-		o.OnControl = n.cluster.NotifyChanged
-	}
-	return access.NewMachine(o)
-}
-
-// onLeader hears that this node leads a partition, or no more. What others need may be
-// known to who led before alone, so nothing is reclaimed for a while.
-func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
-	if leads {
-		p.Pins.Lead(term)
-	}
-	p.WakeGC()
-	p.NoticeAdded.Notify()
-	n.locks.OnLeaderChange(p.ID)
-	n.steward.Wake()
-}
-
-// onRestore hears that a replica's state was replaced by its leader's.
-func (n *Node) onRestore(p *coord.Partition, applied uint64) {
-	n.events.Gap(p.ID, applied)
-	p.WakeGC()
-	p.NoticeAdded.Notify()
-	p.WakeRewriter()
-	if p.ID == object.Control {
-		n.cluster.NotifyChanged()
 	}
 }
 

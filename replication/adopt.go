@@ -1,0 +1,64 @@
+package replication
+
+import (
+	"cmp"
+
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// followState adopts each new control state, until the node closes.
+func (n *Node) followState() {
+	for {
+		select {
+		case <-n.background.Context().Done():
+			return
+		case <-n.cluster.Changed:
+			n.adoptState()
+			n.users.Refresh()
+			n.steward.Wake()
+		}
+	}
+}
+
+// adoptState hands the state of the local control replica to every subsystem that depends on it.
+func (n *Node) adoptState() {
+	n.adopting.Lock()
+	defer n.adopting.Unlock()
+	s, err := n.coord.ControlState(n.background.Context(), false)
+	if err != nil {
+		if !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindUnavailable) {
+			n.background.LogFailure("reading the cluster map", err)
+		}
+		return
+	}
+	if old := n.cluster.State(); old != nil && old.Epoch > s.Epoch {
+		return // the local replica is being rebuilt
+	}
+	table := make(map[object.PartitionID][]access.Place, len(s.Partitions))
+	for i := range s.Partitions {
+		id := object.PartitionID(i)
+		table[id] = nil // the partition exists even if no replica is usable
+		for _, r := range s.Replicas(id) {
+			if !r.Lost && r.State != control.Joining && r.State != control.Removed {
+				table[id] = append(table[id], access.Place{Node: string(r.ID.Node), Replica: r.ID.String()})
+			}
+		}
+		n.cluster.NearFirst(s, table[id])
+	}
+	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(n.cluster.State(), s))
+	n.cluster.Net.SetFloor(s.Floor.Version)
+	n.cluster.SetAlone(len(s.Nodes) == 1)
+	n.repair.AdoptPlacement(n.cluster.State(), s)
+	n.coord.Access.Update(s.Epoch, table)
+	n.repair.SetRates(s)
+	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, n.cfg.rewriteRate))
+	n.cluster.Adopt(s)
+	if len(s.Webhooks) > 0 { // a webhook may have been set or removed while events wait
+		for _, p := range n.coord.Partitions {
+			p.NoticeAdded.Notify()
+		}
+	}
+	n.events.ReplicasChanged()
+}

@@ -1,0 +1,52 @@
+package replication
+
+import (
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// newMachine returns the state machine of a replica that is about to be opened. Its callbacks wake
+// the subsystems that act on applied entries.
+func (n *Node) newMachine(p *coord.Partition) *access.Machine {
+	keys, bytes := n.meta.MaxTxn()
+	store := n.meta.Partition(p.ID)
+	n.events.Start(p.ID, store.Applied())
+	o := namespace.Options{Partition: p.ID, Store: store, MaxKeys: keys, MaxBytes: bytes, Logger: n.log,
+		OnApply: func(events []namespace.Event, garbage bool) {
+			n.events.Publish(p.ID, events)
+			if garbage {
+				p.WakeGC()
+			}
+		},
+		OnStray: p.WakeRewriter, OnUnlock: n.locks.OnUnlock, OnNotice: p.NoticeAdded.Notify}
+	p.WakeRewriter() // work may be left from the last run
+	if p.ID == object.Control {
+		o.OnControl = n.cluster.NotifyChanged
+	}
+	return access.NewMachine(o)
+}
+
+// onLeader runs when this node gains or loses a partition's leadership. A new leader reclaims
+// nothing for a while, because only its predecessor may know what other nodes have pinned.
+func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
+	if leads {
+		p.Pins.Lead(term)
+	}
+	p.WakeGC()
+	p.NoticeAdded.Notify()
+	n.locks.OnLeaderChange(p.ID)
+	n.steward.Wake()
+}
+
+// onRestore runs when a replica's state was replaced by a snapshot from its leader.
+func (n *Node) onRestore(p *coord.Partition, applied uint64) {
+	n.events.Gap(p.ID, applied)
+	p.WakeGC()
+	p.NoticeAdded.Notify()
+	p.WakeRewriter()
+	if p.ID == object.Control {
+		n.cluster.NotifyChanged()
+	}
+}
