@@ -116,7 +116,7 @@ const MaxProblems = 1000
 //
 // It takes up to 64 MiB, whatever the store holds: all metadata is walked once
 // and summed up, and walked again only for the ids that the sums do not clear,
-// once for each 256 Ki of them (DESIGN.md, "The check"). It ends with ctx.
+// once for each 256 Ki of them (DESIGN.md). It ends with ctx.
 func (svc *Service) Check(ctx context.Context) (*Report, error) {
 	return svc.CheckWithin(ctx, defaultLimits())
 }

@@ -24,7 +24,7 @@ import (
 
 // How a chunk group comes to this node: the control leader makes it joint, this node
 // adopts that, lists what the old holders have, fetches and verifies it, and says so.
-// CLUSTER.md, Moving a chunk group, has the argument.
+// See replication/copies/DESIGN.md, "Moves".
 
 const (
 	// Fetchers are the chunks that are fetched, or read through, side by side.

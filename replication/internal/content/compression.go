@@ -12,7 +12,7 @@ import (
 )
 
 // A bucket's compression is an attribute of its root directory, and reaches the disks in the ids of its chunks.
-// DESIGN.md, "Compression", says why.
+// storage/DESIGN.md, "Chunk files", says why.
 
 const (
 	// compressionTTL is how long a node goes by what it has read of a bucket's compression, and how long a write waits to read it.

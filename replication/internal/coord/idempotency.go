@@ -19,7 +19,7 @@ func InodeOf(r *namespace.Result, err error) (*object.Inode, error) {
 	return r.Inode, nil
 }
 
-// Exactly once: DESIGN.md has the argument.
+// replication/DESIGN.md, "Idempotency", has the protocol.
 
 // StoredResult is the kept result of a token that may have been sent before. A
 // retry may resolve to other partitions than the first attempt did, so all are asked.

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// How much the disks of all nodes take, and what is reserved at each (reserve.go). DESIGN.md, "Room", has the protocol.
+// How much the disks of all nodes take, and what is reserved at each (reserve.go). See DESIGN.md.
 
 const (
 	// censusWait is for how long a node is waited for. One that missed it is asked on, and not waited for until it has answered.

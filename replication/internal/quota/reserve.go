@@ -14,7 +14,7 @@ import (
 )
 
 // A mount answers write(2) before it sends the bytes. Where room is scarce it reserves theirs first, at the node that it asks, which
-// keeps that in its memory and tells the others. DESIGN.md, "Room", has the protocol.
+// keeps that in its memory and tells the others. See DESIGN.md.
 
 const (
 	// reservationLease is for how long a reservation lasts that is not asked for again.

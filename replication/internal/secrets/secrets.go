@@ -58,7 +58,7 @@ const (
 
 // find finds the secrets that this node trusts, the current one first: those it
 // is given, else those it was given before (cluster.secret under the metadata path). A text that
-// the last start was given already is no news: what was changed since counts (DESIGN.md).
+// the last start was given already is no news: what was changed since counts.
 // A node that founds a cluster makes one if it can be reached from other machines or asks its clients for
 // credentials. None is left to other nodes on loopback, which talk in the clear then, and to a node alone.
 // It writes nothing; fresh: they have to be kept.

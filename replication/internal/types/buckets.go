@@ -36,7 +36,7 @@ type BucketOptions struct {
 type Retention = control.Retention
 
 // The entry that changes what a key leads to notes what the bucket's webhook is to be told, and the partition's leader tells it
-// (webhooks_tell.go). DESIGN.md, "Webhooks", has the argument.
+// (package outbox).
 
 // Webhook is who is told of changes in a bucket.
 type Webhook = control.Webhook

@@ -97,7 +97,7 @@ type Upload struct {
 }
 
 // Bodies are encrypted where they are cut into chunks, and decrypted where extents are read; what lies between knows
-// ciphertext alone. DESIGN.md, "Encryption", has the argument.
+// ciphertext alone. See ../content/DESIGN.md, "Encryption".
 
 // Encryption is what a request asks of a content that it stores.
 type Encryption struct {

@@ -13,7 +13,7 @@ import (
 
 // inPlace applies a command that changes a file in place. Where it is one of what a key names, that is
 // judged in the same entry, or, for a file that lives in another partition than its name, the name
-// is held as it is while the file changes (DESIGN.md).
+// is held as it is while the file changes (../DESIGN.md).
 func (svc *Service) inPlace(ctx context.Context, mut coord.Mutation, ino object.InodeID, cmd *namespace.Command) (*namespace.Result, error) {
 	at := mut.UnderKey
 	if at == nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // moments tells whether what a page shows of several directories, which are read one after
-// the other, stood there at one moment (DESIGN.md, "A page of a listing"). Time is counted in
+// the other, stood there at one moment (../DESIGN.md, "Listings"). Time is counted in
 // steps of its own. It outlives the first reading of a page: what did not change since then is known
 // for longer. A nil one judges nothing.
 type moments struct {

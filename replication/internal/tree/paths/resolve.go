@@ -247,7 +247,7 @@ func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
 }
 
 // A bucket that keeps versions gives what a key leads to a second name before the key leads elsewhere: a hard link under
-// VersionsDir of the bucket's root directory, at the key's own path. DESIGN.md, "Versions", has the argument.
+// VersionsDir of the bucket's root directory, at the key's own path. See ../DESIGN.md, "Versions".
 
 // VersionsDir holds them. No key and no name of a client has a NUL in it, so nobody else gets there.
 const VersionsDir = "\x00versions"
