@@ -212,7 +212,7 @@ func TestPositionalChangeWhileAppendFails(t *testing.T) {
 			<-asked
 			appendElsewhere(t, fake, ino, "other\n")
 			go func() { _, err := g.WriteAt([]byte("M"), 14); changed <- err }()
-			eventually(t, "the write waits for what is appended before it", func() bool { return fs.Settling(s) == 1 })
+			eventually(t, "the write waits for what is appended before it", func() bool { return fs.Draining(s) == 1 })
 			close(answer)
 			if err := <-synced; !object.IsKind(err, kind) {
 				t.Fatalf("Sync: %v", err)

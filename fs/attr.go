@@ -3,20 +3,29 @@ package fs
 import (
 	"context"
 	"math"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// blockSize is what st_blksize says: stdio reads and writes that much at a
-// time, and each is a round trip through the kernel.
+// attrManager reads and changes attributes, and converts them for the kernel.
+type attrManager struct {
+	*core
+	lastRoot atomic.Pointer[object.Inode] // the fallback for rootAttr
+}
+
+// blockSize is st_blksize. stdio reads and writes in this unit, and each call is a round trip
+// through the kernel.
 const blockSize = 64 << 10
 
-// typeBits is the file type as st_mode has it.
+// typeBits returns the st_mode bits of a file type.
 func typeBits(t object.FileType) uint32 {
 	switch t {
 	case object.TypeDirectory:
@@ -35,7 +44,7 @@ func typeBits(t object.FileType) uint32 {
 	return syscall.S_IFREG
 }
 
-// typeOf is typeBits' inverse; false: there is no such type.
+// typeOf is the inverse of typeBits. It reports false for an unknown type.
 func typeOf(mode uint32) (object.FileType, bool) {
 	for t := object.TypeRegular; t <= object.TypeBlockDevice; t++ {
 		if typeBits(t) == mode&syscall.S_IFMT {
@@ -45,30 +54,30 @@ func typeOf(mode uint32) (object.FileType, bool) {
 	return 0, mode&syscall.S_IFMT == 0
 }
 
-// attr writes the record as the kernel takes it.
-func (f *filesystem) attr(a *fuse.Attr, n *object.Inode) {
+// fillAttr converts an inode to the kernel's attributes, and records what the kernel is given.
+func (am *attrManager) fillAttr(a *fuse.Attr, n *object.Inode) {
 	*a = fuse.Attr{
 		Ino: uint64(n.ID), Size: uint64(n.Size), Blocks: uint64(n.Blocks+511) / 512, Blksize: blockSize,
 		Mode: typeBits(n.Type) | n.Mode&0o7777, Nlink: n.Nlink, Rdev: n.Rdev,
-		Owner: fuse.Owner{Uid: f.owner(n), Gid: f.group(n)},
+		Owner: fuse.Owner{Uid: am.owner(n), Gid: am.group(n)},
 	}
 	a.Atime, a.Atimensec = splitTime(n.Atime)
 	a.Mtime, a.Mtimensec = splitTime(n.Mtime)
-	a.Ctime, a.Ctimensec = splitTime(f.nodes.telling(n))
+	a.Ctime, a.Ctimensec = splitTime(am.nodes.NoteReply(n))
 	if n.Type == object.TypeSymlink {
 		a.Size = uint64(len(n.Target))
 	}
-	f.nodes.saw(n.ID, a)
+	am.nodes.SetLastAttr(n.ID, a)
 }
 
-// stat is attr for the answers by which programs look at a file.
-func (f *filesystem) stat(a *fuse.Attr, n *object.Inode) {
-	f.notes.beforeSize(n)
-	f.nodes.shown(n)
-	f.attr(a, n)
+// fillStat is fillAttr for the replies that programs see through stat(2).
+func (am *attrManager) fillStat(a *fuse.Attr, n *object.Inode) {
+	am.inval.beforeSize(n)
+	am.nodes.NoteStat(n)
+	am.fillAttr(a, n)
 }
 
-// splitTime rounds down, so that times before 1970 are right too.
+// splitTime rounds down, so that times before 1970 convert correctly.
 func splitTime(ns int64) (sec uint64, nsec uint32) {
 	s, r := ns/1e9, ns%1e9
 	if r < 0 {
@@ -77,8 +86,8 @@ func splitTime(ns int64) (sec uint64, nsec uint32) {
 	return uint64(s), uint32(r)
 }
 
-// joinTime takes what 64 bits of nanoseconds cannot tell (before 1678, after 2261) for the nearest time that they can, as other
-// filesystems do of their ranges.
+// joinTime clamps times that do not fit 64 bits of nanoseconds (before 1678, after 2261), as other
+// filesystems clamp to their ranges.
 func joinTime(sec uint64, nsec uint32) *int64 {
 	s := min(max(int64(sec), math.MinInt64/1_000_000_000-1), math.MaxInt64/1_000_000_000)
 	ns := s*1e9 + int64(nsec)
@@ -91,181 +100,185 @@ func joinTime(sec uint64, nsec uint32) *int64 {
 	return &ns
 }
 
-// entry answers with an inode, which the kernel then remembers; asked is of before it
-// was asked for (nodeTable.asking).
-func (f *filesystem) entry(out *fuse.EntryOut, n *object.Inode, asked uint64, dir object.InodeID, name string) {
-	f.nodes.remember(n.ID)
-	ofName, ttl := f.named(n, spot{dir, name}), f.ttl()
-	if f.lasting() && f.nodes.outdated(n, asked) { // its event has passed, and nobody would correct it
-		ofName, ttl = unheardTTL, unheardTTL
+// fillEntry replies with an inode, which gives the kernel a reference to it. gen is the cache
+// generation from before the inode was requested.
+func (am *attrManager) fillEntry(out *fuse.EntryOut, n *object.Inode, gen uint64, dir object.InodeID, name string) {
+	am.nodes.Remember(n.ID)
+	entryTTL, ttl := am.trackName(n, icache.Dentry{Dir: dir, Name: name}), am.cache.TTL()
+	// Its event has passed: nothing would correct it.
+	if am.cache.LongTTL() && am.cache.Outdated(n, gen) {
+		entryTTL, ttl = icache.ShortTTL, icache.ShortTTL
 	}
-	out.SetEntryTimeout(ofName)
+	out.SetEntryTimeout(entryTTL)
 	if n.IsDir() {
-		f.nodes.stands(n.ID, dir, name)
+		am.nodes.SetDentry(n.ID, dir, name)
 	}
-	f.nodes.bare(n, asked, f.ttl())
-	f.stat(&out.Attr, f.seen(n))
-	out.NodeId, out.Generation = f.node(n.ID), 1 // numbers are never reused
+	am.cache.PutXattrs(n, gen, am.cache.TTL())
+	am.fillStat(&out.Attr, am.files.overlay(n))
+	out.NodeId, out.Generation = am.nodeID(n.ID), 1 // inode IDs are never reused
 	out.SetAttrTimeout(ttl)
 }
 
-// GetAttr is stat(2). A new file with unflushed changes is flushed first, as NFS
-// does: the times that a program notes down (git does) are then those that
-// everybody sees from now on. A flush that fails is not stat's affair: close
-// and fsync report it.
+// GetAttr implements stat(2). It first flushes a new file with unflushed changes, as NFS does: the
+// cluster assigns the ctime, and git records what fstat returned before close. Otherwise the first
+// git status would hash every checked-out file again. Flush errors are left for close and fsync to
+// report.
 func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) (st fuse.Status) {
-	defer f.retries.answered(in.Pid, &st)
+	defer f.retries.noteStatus(in.Pid, &st)
 	if in.NodeId == statsNode {
 		f.statsAttr(&out.Attr)
 		return fuse.OK
 	}
-	ino := f.inode(in.NodeId)
+	ino := f.inodeID(in.NodeId)
 	if h := f.handles.file(in.Fh()); h != nil && !h.direct && in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
-		h.f.pages.reading(in.Pid) // read(2) asks so, and stat does not
+		h.file.pages.addReader(in.Pid) // read(2) passes a handle; stat does not
 	}
-	f.nodes.asked(ino, f.o.OpTimeout)
+	f.nodes.BeginGetattr(ino, f.opts.OpTimeout)
 	defer func() {
-		if f.nodes.answered(ino) {
-			time.AfterFunc(sizeAnswer, f.notes.stir)
+		if f.nodes.EndGetattr(ino) {
+			time.AfterFunc(icache.SizeReply, f.inval.wake.Notify)
 		}
 	}()
-	if n, left := f.known(ino); n != nil {
-		f.stat(&out.Attr, n)
+	if n, left := f.attrs.cached(ino); n != nil {
+		f.attrs.fillStat(&out.Attr, n)
 		out.SetTimeout(left)
 		return fuse.OK
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	ask := f.getattr
+	get := f.attrs.getattr
 	if ino == f.root {
-		ask = f.rootAttr
+		get = f.attrs.rootAttr
 	}
-	n, err := ask(ctx, ino)
-	if a, ok := f.nodes.removed(ino, err); ok {
+	n, err := get(ctx, ino)
+	if a, ok := f.nodes.RemovedAttr(ino, err); ok {
 		out.Attr = a
-		out.SetTimeout(f.ttl())
+		out.SetTimeout(f.cache.TTL())
 		return fuse.OK
 	}
-	if gone(err) || err == nil && f.nameless(n) && !f.retries.found(in.Pid, ino) {
-		f.epoch.Add(1) // as at open
+	if isGone(err) || err == nil && f.files.isUnlinked(n) && !f.retries.found(in.Pid, ino) {
+		f.cache.AdvanceEpoch() // as in open
 		return fuse.Status(syscall.ESTALE)
 	}
 	if err != nil {
 		return statusOfInode(err)
 	}
-	f.stat(&out.Attr, n)
-	out.SetTimeout(f.ttl())
+	f.attrs.fillStat(&out.Attr, n)
+	out.SetTimeout(f.cache.TTL())
 	return fuse.OK
 }
 
-func (f *filesystem) getattr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	if fl := f.nodes.file(ino); fl != nil {
+func (am *attrManager) getattr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	if fl := am.files.get(ino); fl != nil {
 		fl.mu.Lock()
-		dirty := fl.isDirty() && !fl.withheld()
+		unflushed := fl.isDirty() && !fl.defersFlush()
 		fl.mu.Unlock()
-		if dirty {
-			_ = f.flush(ctx, fl)
+		if unflushed {
+			_ = am.writeback.flush(ctx, fl)
 			fl.mu.Lock()
 			defer fl.mu.Unlock()
-			return f.atimes.over(fl.look()), nil // as fresh as the flush's answer
+			return am.atimes.overlay(fl.view()), nil // as fresh as the flush's response
 		}
 	}
-	n, err := f.b.GetAttr(ctx, ino)
+	n, err := am.backend.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	return f.seen(n), nil
+	return am.files.overlay(n), nil
 }
 
-// SetAttr is chmod, chown, truncate and utimens. Changes to a file with
-// unflushed writes travel with the flush; so does ftruncate.
+// SetAttr implements chmod, chown, truncate and utimens. An ftruncate, and any change to a file
+// with unflushed writes, is sent with the next flush.
 func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	by := caller{cancel, in.Pid}
-	a, st := f.wanted(in)
+	a, st := f.attrs.decodeSetAttr(in)
 	if st != fuse.OK {
 		return st
 	}
-	ino := f.inode(in.NodeId)
-	h := f.openFor(in)
+	ino := f.inodeID(in.NodeId)
+	h := f.attrs.writableHandle(in)
 	if h != nil {
-		if err := f.intact(h); err != nil {
+		if err := f.locks.checkHandle(h); err != nil {
 			return status(err)
 		}
 	}
-	if a.Size != nil && h == nil { // truncate(2) by name: at once, for everybody
-		if err := f.flushInode(by, ino); err != nil {
+	if a.Size != nil && h == nil { // truncate(2) by name is synchronous
+		if err := f.writeback.flushInode(by, ino); err != nil {
 			return statusOfInode(err)
 		}
 	}
 	ctx, done := f.begin(by)
 	defer done()
 	if a.Atime != nil {
-		if f.nodes.wholeVersion(ino) != 0 {
-			f.nodes.cacheMoved(ino, 0, 0) // the next reader is to raise it, and would not come here
+		if f.nodes.FullyCachedVersion(ino) != 0 {
+			// The next read must reach the mount to update the atime.
+			f.nodes.AdvancePages(ino, 0, 0)
 		}
 		if err := f.atimes.forget(ctx, ino); err != nil {
 			return status(err)
 		}
 	}
-	// A request for nothing is chown(path, -1, -1), which Linux takes for a chown, too.
+	// An empty request is chown(path, -1, -1), which Linux treats as a chown.
 	if a.Mode == nil && (a.UID != nil || a.GID != nil || in.Valid&fuse.FATTR_KILL_SUIDGID != 0 || a.IsZero()) {
-		if a.Mode, st = f.modeAfter(ctx, ino, in.Caller, a.IsZero()); st != fuse.OK {
+		if a.Mode, st = f.attrs.modeAfter(ctx, ino, in.Caller, a.IsZero()); st != fuse.OK {
 			return st
 		}
 	}
-	n, err := f.setattr(ctx, ino, a, h)
+	n, err := f.attrs.setattr(ctx, ino, a, h)
 	if err == nil && a.Mode != nil && n.Xattrs[object.XattrACL] != nil {
-		err = f.flushInode(by, ino) // the kernel judges by the list, which follows the mode at the cluster
+		// The kernel checks the ACL, which the cluster derives from the mode.
+		err = f.writeback.flushInode(by, ino)
 	}
 	if err != nil {
 		return statusOfInode(err)
 	}
 	if h != nil && in.Valid&fuse.FATTR_KILL_SUIDGID != 0 {
-		h.f.mu.Lock()
-		f.killPriv(h.f, in.Caller) // once more, when the answer tells of a mode that others have set
-		h.f.unprivileged.there = h.f.isDirty()
-		h.f.mu.Unlock()
+		h.file.mu.Lock()
+		// again, in case the response shows a mode set by another client.
+		f.attrs.killSuid(h.file, in.Caller)
+		h.file.suidKiller.active = h.file.isDirty()
+		h.file.mu.Unlock()
 	}
 	if a.Size != nil {
-		f.nodes.cut(ino, n.Size)
-		f.nodes.reaches(ino, n.Size)
-		if fl := f.nodes.file(ino); fl != nil {
-			fl.pages.hasTail() // another page is the last now
+		f.nodes.LowerSize(ino, n.Size)
+		f.nodes.RaiseSize(ino, n.Size)
+		if fl := f.files.get(ino); fl != nil {
+			fl.pages.noteTail() // the last page is now a different one
 		}
-	} else { // during a truncation the kernel writes no mapped page, and so drops none
-		f.notes.beforeSet(n)
+	} else { // during a truncation the kernel writes back no mapped page, so it cannot drop any
+		f.inval.beforeSet(n)
 	}
-	f.attr(&out.Attr, n)
-	out.SetTimeout(f.ttl())
+	f.attrs.fillAttr(&out.Attr, n)
+	out.SetTimeout(f.cache.TTL())
 	return fuse.OK
 }
 
-// openFor is the handle that a SetAttr came through, if it may write.
-func (f *filesystem) openFor(in *fuse.SetAttrIn) *handle {
+// writableHandle returns the handle that a SetAttr came through, if it is writable.
+func (am *attrManager) writableHandle(in *fuse.SetAttrIn) *handle {
 	fh, ok := in.GetFh()
 	if !ok {
 		return nil
 	}
-	if h := f.handles.file(fh); h != nil && h.write {
+	if h := am.handles.file(fh); h != nil && h.write {
 		return h
 	}
 	return nil
 }
 
-// wanted reads the kernel's request.
-func (f *filesystem) wanted(in *fuse.SetAttrIn) (a api.SetAttr, st fuse.Status) {
+// decodeSetAttr converts the kernel's request.
+func (am *attrManager) decodeSetAttr(in *fuse.SetAttrIn) (a api.SetAttr, st fuse.Status) {
 	now := time.Now().UnixNano()
 	if mode, ok := in.GetMode(); ok {
 		a.Mode = &mode
 	}
 	if uid, ok := in.GetUID(); ok {
-		if uid, ok = f.o.UIDs.stored(uid); !ok {
+		if uid, ok = am.opts.UIDs.stored(uid); !ok {
 			return a, fuse.EINVAL
 		}
 		a.UID = &uid
 	}
 	if gid, ok := in.GetGID(); ok {
-		if gid, ok = f.o.GIDs.stored(gid); !ok {
+		if gid, ok = am.opts.GIDs.stored(gid); !ok {
 			return a, fuse.EINVAL
 		}
 		a.GID = &gid
@@ -292,65 +305,101 @@ func (f *filesystem) wanted(in *fuse.SetAttrIn) (a api.SetAttr, st fuse.Status) 
 	return a, fuse.OK
 }
 
-// setattr applies a here, where it can travel with a flush that is due, or at
-// the cluster.
-func (f *filesystem) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr, h *handle) (*object.Inode, error) {
-	fl := f.nodes.file(ino)
+// setattr buffers a if a flush is due anyway, and otherwise sends it to the cluster.
+func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr, h *handle) (*object.Inode, error) {
+	fl := am.files.get(ino)
 	if fl != nil {
 		fl.mu.Lock()
-		dirty := fl.isDirty()
+		unflushed := fl.isDirty()
 		if a.Mode != nil {
-			fl.unprivileged.there = false // this mode comes after his change
+			fl.suidKiller.active = false // this mode supersedes the writer's change
 		}
 		fl.mu.Unlock()
-		if a.Size != nil && h == nil && dirty {
-			// Written since SetAttr flushed it.
-			if err := f.flush(ctx, fl); err != nil {
+		if a.Size != nil && h == nil && unflushed {
+			// The file was written after SetAttr flushed it.
+			if err := am.writeback.flush(ctx, fl); err != nil {
 				return nil, err
 			}
-		} else if dirty || a.Size != nil && h != nil {
-			n, err := f.setattrHere(ctx, fl, a)
+		} else if unflushed || a.Size != nil && h != nil {
+			n, err := am.setattrLocally(ctx, fl, a)
 			if n != nil || err != nil {
 				return n, err
 			}
 		}
 	}
 	if a.Size != nil && h == nil {
-		if err := f.snap(ctx, ino); err != nil {
+		if err := am.files.saveVersion(ctx, ino); err != nil {
 			return nil, err
 		}
 	}
-	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
-	n, err := f.b.SetAttr(ctx, ino, a)
+	gen, until := am.cache.Generation(), time.Now().Add(am.cache.TTL())
+	n, err := am.backend.SetAttr(ctx, ino, a)
 	if err != nil {
-		f.nodes.void(true)
+		am.cache.InvalidateFiles(true)
 		return nil, err
 	}
 	if n.IsDir() {
-		f.nodes.tell(n, asked, until)
+		am.cache.Put(n, gen, until)
 	}
-	f.notes.own(n)
+	am.inval.noteOwn(n)
 	if a.Size != nil {
-		f.nodes.cacheMoved(ino, 0, 0)
+		am.nodes.AdvancePages(ino, 0, 0)
 	}
-	return f.seen(n), nil
+	return am.files.overlay(n), nil
 }
 
-// setattrHere applies a in the dirty layer. It returns nil when the file was
-// closed meanwhile.
-func (f *filesystem) setattrHere(ctx context.Context, fl *file, a api.SetAttr) (*object.Inode, error) {
+// setattrLocally applies a to the dirty layer. It returns nil if the file was closed meanwhile.
+func (am *attrManager) setattrLocally(ctx context.Context, fl *file, a api.SetAttr) (*object.Inode, error) {
 	to := int64(0)
 	if a.Size != nil && *a.Size > 0 {
-		to = math.MaxInt64 // behind whatever was appended
+		to = math.MaxInt64 // past anything appended
 	}
-	if err := f.admit(ctx, fl, to, false); err != nil {
+	if err := am.writeback.admit(ctx, fl, to, false); err != nil {
 		return nil, err
 	}
 	defer fl.mu.Unlock()
-	return f.changeLocked(fl, func(l *layer, now int64) {
+	return am.writeback.changeLocked(fl, func(l *dirty.Layer, now int64) {
 		if a.Size != nil {
-			l.truncate(*a.Size, now)
+			l.Truncate(*a.Size, now)
 		}
-		l.setAttr(a, now)
+		l.SetAttr(a, now)
 	}), nil
+}
+
+// cached returns the cached attributes of a directory or a clean open file, and their remaining
+// TTL, or nil.
+func (am *attrManager) cached(ino object.InodeID) (*object.Inode, time.Duration) {
+	n, left := am.cache.Get(ino)
+	if n == nil {
+		return nil, 0
+	}
+	if n.IsDir() {
+		return am.atimes.overlay(n), left
+	}
+	fl := am.files.get(ino)
+	if fl == nil {
+		return nil, 0
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.isDirty() {
+		return nil, 0
+	}
+	return am.atimes.overlay(fl.view()), left
+}
+
+// trackName records a name sent to the kernel, if it will be needed, and returns its TTL.
+func (am *attrManager) trackName(n *object.Inode, at icache.Dentry) time.Duration {
+	// Only one name per inode is tracked.
+	recallable := am.cache.LongTTL() && (n.IsDir() || n.Nlink == 1)
+	if recallable || n.Keeps || am.nodes.PathHints && !n.IsDir() {
+		// The kernel itself keeps only one name for a directory.
+		if before := am.nodes.SetName(n.ID, at, n.Keeps); before != nil && am.cache.LongTTL() && !n.IsDir() {
+			am.inval.enqueue(invalidation{ino: before.Dir, name: before.Name}, always)
+		}
+	}
+	if am.cache.LongTTL() && !recallable {
+		return icache.ShortTTL
+	}
+	return am.cache.TTL()
 }

@@ -381,7 +381,7 @@ func TestKeepsPages(t *testing.T) {
 		return calls["read"] + calls["content"]
 	}
 	// The beginning of the stream, and what it tells of the new file, drop pages.
-	eventually(t, "all events are heard", func() bool { return fake.Heard() && fs.Told(s) })
+	eventually(t, "all events are heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
 	eventually(t, "the pages are kept", func() bool { return reads() == 0 })
 	n := 0
 	for range 5 {

@@ -5,130 +5,131 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// dirLister serves directory listings.
+type dirLister struct {
+	*core
+	memory *membuf.Limiter // for cached pages
+	hidden atomic.Int64    // entries dropped by filterVisible
+}
 
 // pageSize is how many entries one request lists.
 const pageSize = 1000
 
-// shortPage is how many it lists while the pages of other open directories take the memory that there is for them;
-// entryBytes is about what an entry takes, without its name and a link's target.
+// shortPage replaces pageSize while other open directories use up the listing memory. entryBytes is
+// the approximate size of an entry, without its name and link target.
 const (
 	shortPage  = 16
 	entryBytes = 400
 )
 
-// keepPages is how many pages an open directory holds. The kernel may come
-// back for entries that did not fit; who seeks further back pays a request.
+// keepPages is how many pages an open directory caches. The kernel may come back for entries that
+// did not fit its buffer. Seeking further back costs a request.
 const keepPages = 3
 
-// The positions of "." and ".."; the entry i of page p is at
-// firstEntry + p*pageSize + i, so that a position needs no table.
+// Directory positions. Entry i of page p is at firstEntry + p*pageSize + i, so seekdir needs no
+// table.
 const (
 	posDot     = 1
 	posDotDot  = 2
 	firstEntry = 3
 )
 
-// dirHandle is one open directory: a listing that goes on page by page, in
-// bounded memory. Positions stay valid while it is open (seekdir).
+// dirHandle is an open directory, listed page by page in bounded memory. Positions stay valid while
+// it is open.
 type dirHandle struct {
-	unmounting bool // it was opened with OpenToUnmount
+	unmounting bool // opened with OpenToUnmount
 
-	ino    object.InodeID
-	parent object.InodeID                                                              // set with ask
-	ask    func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) // for a page; nil: it is a directory of the cluster
+	ino object.InodeID
+	// set together with fetch
+	parent object.InodeID
+	// fetches a page of a synthetic directory; nil for a real one
+	fetch func(ctx context.Context, cursor string) ([]object.DirEntry, string, error)
 
-	mu      sync.Mutex // guards what follows; held during requests of this handle
-	cursors []string   // cursors[p] asks for page p
-	short   []bool     // and short[p] for how many entries: the same each time, so that positions stay
-	last    int        // the last page, once it is known; else -1
+	mu      sync.Mutex // guards the fields below; held during this handle's requests
+	cursors []string   // cursors[p] fetches page p
+	short   []bool     // short[p] fixes page p's length, so that positions are stable
+	last    int        // the last page, or -1 if not known yet
 	pages   map[int]*dirPage
 }
 
-// dirPage is a page of a listing, without the entries that no path can name.
+// dirPage is one page of a listing, without the entries that no path can name.
 type dirPage struct {
 	entries []object.DirEntry
-	at      time.Time
-	epoch   uint64 // of the mount when it was asked for
-	asked   uint64 // of the node table then
-	memory  int64  // bytes of lmem that it holds
+	stamp   icache.Stamp
+	memory  int64 // bytes charged to dirLister.memory
 }
 
-// rewind forgets what was listed. d.mu is held, or nobody else has d.
-func (f *filesystem) rewind(d *dirHandle) {
+// rewind discards the cached pages. The caller holds d.mu or is the only user of d.
+func (dl *dirLister) rewind(d *dirHandle) {
 	for _, p := range d.pages {
-		f.lmem.put(p.memory)
+		dl.memory.Release(p.memory)
 	}
 	d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{}
 }
 
-// OpenDir opens a listing; nothing is asked yet.
+// OpenDir opens a listing without sending a request.
 func (f *filesystem) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	d := &dirHandle{ino: f.inode(in.NodeId), unmounting: in.Flags&OpenToUnmount == OpenToUnmount}
-	f.rewind(d)
+	d := &dirHandle{ino: f.inodeID(in.NodeId), unmounting: in.Flags&OpenToUnmount == OpenToUnmount}
+	f.dirs.rewind(d)
 	out.Fh = f.handles.add(d)
 	return fuse.OK
 }
 
-// ReleaseDir closes it.
+// ReleaseDir closes a listing.
 func (f *filesystem) ReleaseDir(in *fuse.ReleaseIn) {
 	if d, ok := f.handles.remove(in.Fh).(*dirHandle); ok {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		f.rewind(d)
+		f.dirs.rewind(d)
 	}
 }
 
 // ReadDir lists names.
 func (f *filesystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return f.list(cancel, in, false, func(e fuse.DirEntry, _ *object.DirEntry, _ *dirPage) bool {
+	return f.dirs.list(cancel, in, false, func(e fuse.DirEntry, _ *object.DirEntry, _ *dirPage) bool {
 		return out.AddDirEntry(e)
 	})
 }
 
-// ReadDirPlus lists names with attributes, which the kernel caches: find and
-// ls -l need no lookup per file.
+// ReadDirPlus lists names with attributes, so that find and ls -l need no lookup per file.
 func (f *filesystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return f.list(cancel, in, true, func(e fuse.DirEntry, d *object.DirEntry, p *dirPage) bool {
+	return f.dirs.list(cancel, in, true, func(e fuse.DirEntry, d *object.DirEntry, p *dirPage) bool {
 		entry := out.AddDirLookupEntry(e)
 		if entry == nil {
 			return false
 		}
-		// What has extended attributes is looked up: the listing does not tell them, and
-		// an ACL is one.
-		if d != nil && d.Attr != nil && d.Plain && f.fresh(p) {
-			f.entry(entry, d.Attr, p.asked, f.inode(in.NodeId), d.Name)
+		// Listings omit extended attributes, including ACLs, so entries that have any are left to a
+		// lookup.
+		if d != nil && d.Attr != nil && d.Plain && f.cache.Fresh(p.stamp) {
+			f.attrs.fillEntry(entry, d.Attr, p.stamp.Gen, f.inodeID(in.NodeId), d.Name)
 		}
 		return true
 	})
 }
 
-// fresh reports whether a page's attributes may still be told: no longer than
-// the kernel might have believed them itself, and not across a change made
-// through this mount, which the kernel would forget over them.
-func (f *filesystem) fresh(p *dirPage) bool {
-	return time.Since(p.at) <= f.ttl() && p.epoch == f.epoch.Load()
-}
-
-func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, add func(fuse.DirEntry, *object.DirEntry, *dirPage) bool) fuse.Status {
-	d, ok := f.handles.get(in.Fh).(*dirHandle)
+func (dl *dirLister) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, add func(fuse.DirEntry, *object.DirEntry, *dirPage) bool) fuse.Status {
+	d, ok := dl.handles.get(in.Fh).(*dirHandle)
 	if !ok {
 		return fuse.Status(syscall.EBADF)
 	}
-	ctx, done := f.begin(caller{cancel, in.Pid})
+	ctx, done := dl.begin(caller{cancel, in.Pid})
 	defer done()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if in.Offset == 0 {
-		f.rewind(d) // rewinddir sees what is there now
-		if d.ask == nil && in.Flags&syscall.O_NOATIME == 0 {
-			f.atimes.listed(d.ino)
+		dl.rewind(d) // rewinddir sees the current entries
+		if d.fetch == nil && in.Flags&syscall.O_NOATIME == 0 {
+			dl.atimes.noteListed(d.ino)
 		}
 	}
 	pos := in.Offset
@@ -139,7 +140,7 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 		if pos < dot.pos {
 			ino := d.ino
 			if dot.pos == posDotDot {
-				ino = f.parentOf(ctx, d)
+				ino = dl.parentOf(ctx, d)
 			}
 			if !add(fuse.DirEntry{Name: dot.name, Ino: uint64(ino), Mode: syscall.S_IFDIR, Off: dot.pos}, nil, nil) {
 				return fuse.OK
@@ -152,10 +153,10 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 		number, i = int((pos-firstEntry)/pageSize), int((pos-firstEntry)%pageSize)+1
 	}
 	for added, first := false, number; ; number, i = number+1, 0 {
-		page, err := f.page(ctx, d, number, plus)
+		page, err := dl.page(ctx, d, number, plus)
 		switch {
 		case err != nil && added:
-			return fuse.OK // the next call meets the error
+			return fuse.OK // the next call returns the error
 		case err != nil:
 			return statusOfInode(err)
 		case page == nil:
@@ -170,34 +171,35 @@ func (f *filesystem) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 			added = true
 		}
 		if added && (d.short[number] || number-first+1 >= keepPages) {
-			return fuse.OK // the kernel may come back for any entry of this answer, and its page must be there then
+			// The kernel may come back for any entry of this reply, so its page must stay cached.
+			return fuse.OK
 		}
 	}
 }
 
-// parentOf is the inode number of "..". The root is its own parent, as on other filesystems, and so
-// is a directory that cannot be asked for: its listing reports the error.
-func (f *filesystem) parentOf(ctx context.Context, d *dirHandle) object.InodeID {
-	if d.ask != nil || d.ino == f.root {
+// parentOf returns the inode of "..". The root is its own parent, as on other filesystems. So is a
+// directory that cannot be fetched; its listing reports the error.
+func (dl *dirLister) parentOf(ctx context.Context, d *dirHandle) object.InodeID {
+	if d.fetch != nil || d.ino == dl.root {
 		return cmp.Or(d.parent, d.ino)
 	}
-	parent, renames := f.nodes.parent(d.ino)
+	parent, renames := dl.cache.Parent(d.ino)
 	if parent == 0 {
-		if n, err := f.b.GetAttr(ctx, d.ino); err == nil {
+		if n, err := dl.backend.GetAttr(ctx, d.ino); err == nil {
 			parent = n.Parent
-			f.nodes.setParent(d.ino, parent, renames)
+			dl.cache.SetParent(d.ino, parent, renames)
 		}
 	}
 	return cmp.Or(parent, d.ino)
 }
 
-// page returns a page of the listing, nil behind the last. d.mu is held.
-func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bool) (*dirPage, error) {
+// page returns a page of the listing, or nil past the last. The caller holds d.mu.
+func (dl *dirLister) page(ctx context.Context, d *dirHandle, number int, plus bool) (*dirPage, error) {
 	if p := d.pages[number]; p != nil {
 		return p, nil
 	}
 	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
-		if _, err := f.page(ctx, d, len(d.cursors)-1, false); err != nil {
+		if _, err := dl.page(ctx, d, len(d.cursors)-1, false); err != nil {
 			return nil, err
 		}
 	}
@@ -205,24 +207,24 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 		return nil, nil
 	}
 	const whole = pageSize * entryBytes
-	roomy := f.lmem.try(whole)
-	if roomy {
-		defer f.lmem.put(whole) // in its place comes what it takes
+	fits := dl.memory.TryAcquire(whole)
+	if fits {
+		defer dl.memory.Release(whole) // the actual size is charged below
 	}
 	if number == len(d.short) {
-		d.short = append(d.short, !roomy)
+		d.short = append(d.short, !fits)
 	}
 	limit := pageSize
 	if d.short[number] {
 		limit = shortPage
 	}
-	p := &dirPage{at: time.Now(), epoch: f.epoch.Load(), asked: f.nodes.asking()}
+	p := &dirPage{stamp: dl.cache.Stamp()}
 	var next string
 	var err error
-	if d.ask != nil {
-		p.entries, next, err = d.ask(ctx, d.cursors[number])
-	} else if p.entries, next, err = f.b.ReadDir(ctx, d.ino, d.cursors[number], limit, plus); err == nil {
-		p.entries, err = f.visible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
+	if d.fetch != nil {
+		p.entries, next, err = d.fetch(ctx, d.cursors[number])
+	} else if p.entries, next, err = dl.backend.ReadDir(ctx, d.ino, d.cursors[number], limit, plus); err == nil {
+		p.entries, err = dl.filterVisible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
 	}
 	if err != nil {
 		return nil, err
@@ -237,22 +239,21 @@ func (f *filesystem) page(ctx context.Context, d *dirHandle, number int, plus bo
 			p.memory += int64(len(e.Attr.Target))
 		}
 	}
-	f.lmem.put(-p.memory)
+	dl.memory.Release(-p.memory)
 	d.pages[number] = p
 	for old, page := range d.pages {
 		if old <= number-keepPages || old > number {
-			f.lmem.put(page.memory)
+			dl.memory.Release(page.memory)
 			delete(d.pages, old)
 		}
 	}
 	return p, nil
 }
 
-// visible drops what no path can name, and objects that stand beside a
-// directory of the same name. Such a directory ("a/") sorts behind the object
-// ("a") with nothing between but names that begin with it, so only the names
-// at the end of the page need a question.
-func (f *filesystem) visible(ctx context.Context, dir object.InodeID, all []object.DirEntry, more bool) ([]object.DirEntry, error) {
+// filterVisible drops the entries that no path can name, and objects that share a name with a
+// directory. The directory ("a/") sorts after the object ("a"), separated only by names with that
+// prefix, so only names at the end of the page need a lookup.
+func (dl *dirLister) filterVisible(ctx context.Context, dir object.InodeID, all []object.DirEntry, more bool) ([]object.DirEntry, error) {
 	dirs := map[string]bool{}
 	for _, e := range all {
 		if e.Type == object.TypeDirectory {
@@ -269,7 +270,7 @@ func (f *filesystem) visible(ctx context.Context, dir object.InodeID, all []obje
 		if e.Type != object.TypeDirectory && !hide {
 			hide = dirs[e.Name]
 			if !hide && more && strings.HasPrefix(lastKey, e.Name) && lastKey < e.Name+"/" {
-				n, err := f.b.Lookup(ctx, dir, e.Name)
+				n, err := dl.backend.Lookup(ctx, dir, e.Name)
 				if err != nil && !object.IsKind(err, object.KindNotFound) {
 					return nil, err
 				}
@@ -277,7 +278,7 @@ func (f *filesystem) visible(ctx context.Context, dir object.InodeID, all []obje
 			}
 		}
 		if hide {
-			f.hidden.Add(1)
+			dl.hidden.Add(1)
 			continue
 		}
 		shown = append(shown, e)

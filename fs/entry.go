@@ -9,39 +9,41 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// legalName reports whether a path can hold the name. Keys may have components
-// that none can ("", ".", longer than 255 bytes); a node lists those
-// under aliases, and the mount hides the ones that an older node lists as they are.
+// legalName reports whether name can be a path component. Keys may have components that cannot ("",
+// ".", over 255 bytes). Nodes list those under aliases; the mount hides any that an older node
+// lists verbatim.
 func legalName(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= object.MaxName && !strings.ContainsAny(name, "/\x00")
 }
 
-// Lookup resolves a name. Where an object stands beside a directory of the
-// same name the cluster answers with the directory.
+// Lookup resolves a name. If an object and a directory share it, the directory wins. The kernel is
+// never allowed to cache a missing name: a program that acquires a lock must find the journal that
+// the previous owner left.
 func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) (st fuse.Status) {
-	defer f.retries.answered(in.Pid, &st)
+	defer f.retries.noteStatus(in.Pid, &st)
 	if len(name) > object.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
-	dir := f.inode(in.NodeId)
+	dir := f.inodeID(in.NodeId)
 	dots := name == "." || name == ".."
-	if !dots && f.nodes.absent(dir, name) > 0 && f.notes.live.Load() {
+	if !dots && f.cache.Absent(dir, name) > 0 && f.cache.StreamOpen.Load() {
 		return fuse.ENOENT
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	if dots {
-		return f.lookupNumber(ctx, dir, name, out)
+		return f.lookupByHandle(ctx, dir, name, out)
 	}
-	n, asked, until, err := f.walks.resolve(ctx, dir, name)
-	f.retries.note(in.Pid, n)
+	n, gen, until, err := f.cache.Lookahead.Lookup(ctx, dir, name)
+	f.retries.noteLookup(in.Pid, n)
 	switch {
 	case err == nil:
-		f.entry(out, n, asked, dir, name)
+		f.attrs.fillEntry(out, n, gen, dir, name)
 		left := max(0, time.Until(until))
 		out.SetEntryTimeout(min(left, out.EntryTimeout()))
 		out.SetAttrTimeout(min(left, out.AttrTimeout()))
@@ -54,52 +56,53 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	return status(err)
 }
 
-// create makes a node, which is exclusive, and takes it in.
+// create creates an inode under a new name. It is never deferred, because O_EXCL and lock files
+// depend on the name existing when it returns.
 func (f *filesystem) create(ctx context.Context, dir object.InodeID, name string, node api.NewNode) (*object.Inode, fuse.Status) {
 	if len(name) > object.MaxName {
 		return nil, fuse.Status(syscall.ENAMETOOLONG)
 	}
-	undo := f.notes.expect(dir, name, false)
-	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
-	n, parent, err := f.b.Make(ctx, dir, name, node)
-	f.changedIn(parent, asked, until)
+	undo := f.inval.announce(dir, name, false)
+	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	n, parent, err := f.backend.Make(ctx, dir, name, node)
+	f.cacheParent(parent, gen, until)
 	if err != nil {
 		undo()
 		return nil, status(err)
 	}
-	f.notes.own(n)
+	f.inval.noteOwn(n)
 	return n, fuse.OK
 }
 
-// makeNode is create for everything that is not opened at once.
+// makeNode is create for inodes that are not opened at once.
 func (f *filesystem) makeNode(cancel <-chan struct{}, in *fuse.InHeader, name string, t object.FileType, mode, umask uint32,
 	more func(*api.NewNode), out *fuse.EntryOut) fuse.Status {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	node, st := f.newNode(in.Caller, t, mode, umask)
+	node, st := f.attrs.newNode(in.Caller, t, mode, umask)
 	if st != fuse.OK {
 		return st
 	}
 	if more != nil {
 		more(&node)
 	}
-	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
-	n, st := f.create(ctx, f.inode(in.NodeId), name, node)
+	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	n, st := f.create(ctx, f.inodeID(in.NodeId), name, node)
 	if st == fuse.OK {
-		f.entry(out, n, asked, f.inode(in.NodeId), name)
+		f.attrs.fillEntry(out, n, gen, f.inodeID(in.NodeId), name)
 		if n.IsDir() {
-			f.nodes.made(n.ID, until)
+			f.cache.NoteNewDir(n.ID, until)
 		}
 	}
 	return st
 }
 
-// Mkdir makes a directory; in the root of all buckets, a bucket.
+// Mkdir creates a directory or, at the root of all buckets, a bucket.
 func (f *filesystem) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	return f.makeNode(cancel, &in.InHeader, name, object.TypeDirectory, in.Mode, in.Umask, nil, out)
 }
 
-// Mknod makes a file, fifo, socket or device.
+// Mknod creates a file, FIFO, socket or device.
 func (f *filesystem) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	t, ok := typeOf(in.Mode)
 	if !ok || t == object.TypeDirectory || t == object.TypeSymlink {
@@ -111,7 +114,7 @@ func (f *filesystem) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string
 	return f.makeNode(cancel, &in.InHeader, name, t, in.Mode, in.Umask, func(n *api.NewNode) { n.Rdev = in.Rdev }, out)
 }
 
-// Symlink makes a symbolic link.
+// Symlink creates a symbolic link.
 func (f *filesystem) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
 	if len(target) > object.MaxSymlink {
 		return fuse.Status(syscall.ENAMETOOLONG)
@@ -119,7 +122,7 @@ func (f *filesystem) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, 
 	return f.makeNode(cancel, in, name, object.TypeSymlink, 0o777, 0, func(n *api.NewNode) { n.Target = api.Name(target) }, out)
 }
 
-// Readlink returns a link's target, which never changes: the kernel keeps it.
+// Readlink returns a link's target. Targets are immutable, so the kernel caches them.
 func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
 	return f.readlink(cancel, in, true)
 }
@@ -127,7 +130,7 @@ func (f *filesystem) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte
 func (f *filesystem) readlink(cancel <-chan struct{}, in *fuse.InHeader, atime bool) ([]byte, fuse.Status) {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	n, err := f.b.GetAttr(ctx, f.inode(in.NodeId))
+	n, err := f.backend.GetAttr(ctx, f.inodeID(in.NodeId))
 	if err != nil {
 		return nil, statusOfInode(err)
 	}
@@ -135,72 +138,73 @@ func (f *filesystem) readlink(cancel <-chan struct{}, in *fuse.InHeader, atime b
 		return nil, fuse.EINVAL
 	}
 	if atime {
-		f.atimes.read(n)
+		f.atimes.noteRead(n)
 	}
 	return []byte(n.Target), fuse.OK
 }
 
-// Link gives a file another name, once the cluster has its content: that is how programs show a finished file.
+// Link adds a name to a file. It flushes first, because programs use link to publish a finished
+// file.
 func (f *filesystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	if len(name) > object.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
-	if err := f.flushInode(caller{cancel, in.Pid}, f.inode(in.Oldnodeid)); err != nil {
+	if err := f.writeback.flushInode(caller{cancel, in.Pid}, f.inodeID(in.Oldnodeid)); err != nil {
 		return status(err)
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	undo := f.notes.expect(f.inode(in.NodeId), name, false)
-	asked := f.nodes.asking()
-	n, err := f.b.Link(ctx, f.inode(in.Oldnodeid), f.inode(in.NodeId), name)
-	f.nodes.void(true)
+	undo := f.inval.announce(f.inodeID(in.NodeId), name, false)
+	gen := f.cache.Generation()
+	n, err := f.backend.Link(ctx, f.inodeID(in.Oldnodeid), f.inodeID(in.NodeId), name)
+	f.cache.InvalidateFiles(true)
 	if err != nil {
 		undo()
 		return status(err)
 	}
-	f.notes.own(n)
-	f.entry(out, n, asked, f.inode(in.NodeId), name)
+	f.inval.noteOwn(n)
+	f.attrs.fillEntry(out, n, gen, f.inodeID(in.NodeId), name)
 	return fuse.OK
 }
 
-// Unlink drops a name. Files that are open here are reported to the cluster
-// before, so that they live on.
+// Unlink removes a name. It first registers the open files with the cluster, so that they survive.
 func (f *filesystem) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	if err := f.holds.settle(ctx); err != nil {
+	if err := f.holds.Sync(ctx); err != nil {
 		return status(err)
 	}
-	return f.remove(ctx, f.unlink, f.inode(in.NodeId), name)
+	return f.remove(ctx, f.unlink, f.inodeID(in.NodeId), name)
 }
 
-// unlink is the cluster's, after which the directory is known.
+// unlink removes a name at the cluster and caches the parent's new attributes.
 func (f *filesystem) unlink(ctx context.Context, dir object.InodeID, name string) error {
-	asked, until := f.nodes.asking(), time.Now().Add(f.ttl())
-	parent, err := f.b.Remove(ctx, dir, name)
-	f.freed()
-	f.nodes.void(false)
-	f.changedIn(parent, asked, until)
+	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	parent, err := f.backend.Remove(ctx, dir, name)
+	f.space.noteFreed()
+	f.cache.InvalidateFiles(false)
+	f.cacheParent(parent, gen, until)
 	return err
 }
 
-// rmdir is the cluster's, after which no directory is known: it names no inode.
+// rmdir removes a directory at the cluster. The response names no inode, so all cached attributes
+// are invalidated.
 func (f *filesystem) rmdir(ctx context.Context, dir object.InodeID, name string) error {
-	defer f.nodes.void(true)
-	return f.b.Rmdir(ctx, dir, name)
+	defer f.cache.InvalidateFiles(true)
+	return f.backend.Rmdir(ctx, dir, name)
 }
 
-// Rmdir drops an empty directory; in the root of all buckets, a bucket.
+// Rmdir removes an empty directory or, at the root of all buckets, a bucket.
 func (f *filesystem) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	return f.remove(ctx, f.rmdir, f.inode(in.NodeId), name)
+	return f.remove(ctx, f.rmdir, f.inodeID(in.NodeId), name)
 }
 
-// remove drops a name by one of the cluster's verbs.
+// remove runs unlink or rmdir.
 func (f *filesystem) remove(ctx context.Context, verb func(context.Context, object.InodeID, string) error, dir object.InodeID, name string) fuse.Status {
-	defer f.epoch.Add(1)
-	undo := f.notes.expect(dir, name, true)
+	defer f.cache.AdvanceEpoch()
+	undo := f.inval.announce(dir, name, true)
 	err := verb(ctx, dir, name)
 	if err != nil {
 		undo()
@@ -208,41 +212,51 @@ func (f *filesystem) remove(ctx context.Context, verb func(context.Context, obje
 	return status(err)
 }
 
-// Rename moves a file or a directory, over what is there unless told otherwise. A file's
-// content goes first, or a crash would leave neither the old one nor the new.
+// Rename moves a file or directory. It flushes the file first; otherwise a crash could leave
+// neither the old content nor the new.
 func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
 	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
-		return fuse.EINVAL // no whiteouts
+		return fuse.EINVAL // RENAME_WHITEOUT is not supported
 	}
 	if len(newName) > object.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	flags := api.RenameFlags{NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0, Exchange: in.Flags&unix.RENAME_EXCHANGE != 0}
-	if err := f.flushRenamed(caller{cancel, in.Pid}, spot{f.inode(in.NodeId), name}, spot{f.inode(in.Newdir), newName}, flags.Exchange); err != nil {
+	if err := f.writeback.flushRenamed(caller{cancel, in.Pid}, icache.Dentry{Dir: f.inodeID(in.NodeId), Name: name}, icache.Dentry{Dir: f.inodeID(in.Newdir), Name: newName}, flags.Exchange); err != nil {
 		return status(err)
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	if err := f.holds.settle(ctx); err != nil {
+	if err := f.holds.Sync(ctx); err != nil {
 		return status(err)
 	}
-	defer f.epoch.Add(1)
-	from, to := f.inode(in.NodeId), f.inode(in.Newdir)
-	undoFrom := f.notes.expect(from, name, !flags.Exchange)
-	undoTo := f.notes.expect(to, newName, false)
-	err := f.b.Rename(ctx, from, name, to, newName, flags)
-	f.nodes.void(true)
+	defer f.cache.AdvanceEpoch()
+	from, to := f.inodeID(in.NodeId), f.inodeID(in.Newdir)
+	undoFrom := f.inval.announce(from, name, !flags.Exchange)
+	undoTo := f.inval.announce(to, newName, false)
+	err := f.backend.Rename(ctx, from, name, to, newName, flags)
+	f.cache.InvalidateFiles(true)
 	if from != to {
-		f.nodes.forgetParents()
+		f.cache.InvalidateParents()
 	}
 	if err != nil {
 		undoFrom()
 		undoTo()
 	} else {
-		f.nodes.renamed(spot{from, name}, spot{to, newName}, flags.Exchange)
+		f.nodes.Rename(icache.Dentry{Dir: from, Name: name}, icache.Dentry{Dir: to, Name: newName}, flags.Exchange)
 	}
 	if object.IsKind(err, object.KindNotSupported) {
-		return fuse.EINVAL // what renameat2 says of a flag that is not done
+		return fuse.EINVAL // renameat2's error for an unsupported flag
 	}
 	return status(err)
+}
+
+// cacheParent caches a directory after a local change to it, requested at generation gen. parent is
+// nil if no response carried it.
+func (f *filesystem) cacheParent(parent *object.Inode, gen uint64, until time.Time) {
+	if parent == nil {
+		f.cache.InvalidateFiles(true)
+		return
+	}
+	f.cache.Put(parent, gen, until)
 }

@@ -4,11 +4,11 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// errnoOf is the one table from kinds to errno. A kind that a program cannot
-// act upon is EIO.
+// errnoOf maps error kinds to errno. A kind that a program cannot act on is EIO.
 func errnoOf(k object.Kind) syscall.Errno {
 	switch k {
 	case object.KindNotFound, object.KindBucketNotFound:
@@ -42,7 +42,7 @@ func errnoOf(k object.Kind) syscall.Errno {
 	case object.KindTooManyLinks:
 		return syscall.EMLINK
 	case object.KindLoop:
-		return syscall.EINVAL // rename below itself; the kernel counts symlinks
+		return syscall.EINVAL // rename into its own subtree; the kernel detects symlink loops
 	case object.KindCrossDevice:
 		return syscall.EXDEV
 	case object.KindNotSupported:
@@ -59,7 +59,7 @@ func errnoOf(k object.Kind) syscall.Errno {
 	return syscall.EIO
 }
 
-// status is the answer to the kernel for err.
+// status converts err to a reply to the kernel.
 func status(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
@@ -67,11 +67,18 @@ func status(err error) fuse.Status {
 	return fuse.Status(errnoOf(object.KindOf(err)))
 }
 
-// statusOfInode is status for an operation on an inode that the kernel knows:
-// where that is gone the handle is stale.
+// statusOfInode is status for an operation on an inode that the kernel references: a missing inode
+// is a stale handle.
 func statusOfInode(err error) fuse.Status {
 	if object.IsKind(err, object.KindNotFound) {
 		return fuse.Status(syscall.ESTALE)
 	}
 	return status(err)
 }
+
+func isGone(err error) bool {
+	return object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindStale)
+}
+
+var errLocksLost = object.Errorf(object.KindSessionEnded,
+	"the mount's session expired and its locks were released; reopen the file, lock it again and check its content")

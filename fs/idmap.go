@@ -6,22 +6,21 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// nobody is the id under which a mount shows ids that its map does not name.
+// nobody is the ID shown for stored IDs that the map does not cover.
 const nobody = 65534
 
-// IDRange maps Count ids from Local on to those from Stored on.
+// IDRange maps Count IDs starting at Local to those starting at Stored.
 type IDRange struct{ Local, Stored, Count uint32 }
 
-// IDMap maps the ids of this machine to those in the cluster. The empty map
-// changes nothing. In another one, a stored id that no range names is shown as
-// nobody (65534), and a local one cannot be stored (EINVAL, as in an
-// ID-mapped mount).
+// IDMap maps this machine's IDs to the cluster's. The empty map is the identity. In any other map,
+// an unmapped stored ID appears as nobody (65534), and an unmapped local ID cannot be stored
+// (EINVAL, as in an ID-mapped mount).
 type IDMap []IDRange
 
 func (m IDMap) validate(what string) error {
 	for i, r := range m {
 		if r.Count == 0 || uint64(r.Local)+uint64(r.Count) > 1<<32 || uint64(r.Stored)+uint64(r.Count) > 1<<32 {
-			return object.Errorf(object.KindInvalid, "%s map: range %d (%+v) is empty or leaves 32 bits", what, i, r)
+			return object.Errorf(object.KindInvalid, "%s map: range %d (%+v) is empty or exceeds 32 bits", what, i, r)
 		}
 		for _, q := range m[:i] {
 			if overlap(r.Local, q.Local, r.Count, q.Count) || overlap(r.Stored, q.Stored, r.Count, q.Count) {
@@ -36,7 +35,7 @@ func overlap(a, b, na, nb uint32) bool {
 	return uint64(a) < uint64(b)+uint64(nb) && uint64(b) < uint64(a)+uint64(na)
 }
 
-// local is the id shown for a stored one.
+// local returns the ID to show for a stored one.
 func (m IDMap) local(id uint32) uint32 {
 	if len(m) == 0 {
 		return id
@@ -49,7 +48,7 @@ func (m IDMap) local(id uint32) uint32 {
 	return nobody
 }
 
-// stored is the id to keep for a local one; false: there is none.
+// stored returns the ID to store for a local one, if it is mapped.
 func (m IDMap) stored(id uint32) (uint32, bool) {
 	if len(m) == 0 {
 		return id, true
@@ -62,18 +61,18 @@ func (m IDMap) stored(id uint32) (uint32, bool) {
 	return 0, false
 }
 
-// owner is the user that is shown for a file.
-func (f *filesystem) owner(n *object.Inode) uint32 {
-	if f.o.Owner != nil {
-		return *f.o.Owner
+// owner returns the user to show for a file.
+func (am *attrManager) owner(n *object.Inode) uint32 {
+	if am.opts.Owner != nil {
+		return *am.opts.Owner
 	}
-	return f.o.UIDs.local(n.UID)
+	return am.opts.UIDs.local(n.UID)
 }
 
-// group is the group that is shown for a file.
-func (f *filesystem) group(n *object.Inode) uint32 {
-	if f.o.Group != nil {
-		return *f.o.Group
+// group returns the group to show for a file.
+func (am *attrManager) group(n *object.Inode) uint32 {
+	if am.opts.Group != nil {
+		return *am.opts.Group
 	}
-	return f.o.GIDs.local(n.GID)
+	return am.opts.GIDs.local(n.GID)
 }

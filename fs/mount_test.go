@@ -26,7 +26,7 @@ func mount(t *testing.T, set func(*fs.Options)) (string, *fstest.Fake, *fs.Serve
 	t.Helper()
 	fake := fstest.NewFake("b")
 	dir, s := mountOn(t, fake, set)
-	eventually(t, "events come, without which nothing is believed for long", func() bool { return fs.Lasts(s) })
+	eventually(t, "events come, without which nothing is believed for long", func() bool { return fs.UsesFullTTL(s) })
 	return dir, fake, s
 }
 

@@ -29,7 +29,7 @@ func openBare(t *testing.T, path string, flags int) int {
 }
 
 // Some calls end at the size that the kernel remembers, and never ask whether that is still so.
-func TestCallsThatDoNotAskForTheSize(t *testing.T) {
+func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 	more := strings.Repeat("new", 5000)
 	for call, transfer := range map[string]func(to, from int) (int, error){
 		"copy_file_range": func(to, from int) (int, error) { return unix.CopyFileRange(from, nil, to, nil, 1<<20, 0) },
@@ -128,7 +128,7 @@ func TestNoZerosWhereOthersAppend(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
 	ino := fake.PutRaw(root(t, fake), "log", bytes.Repeat([]byte("x"), size))
 	listening(t, fake)
-	eventually(t, "the kernel is told", func() bool { return fs.Told(s) })
+	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
 	fake.HoldEvents(true)
 	fd, out := openBare(t, dir+"/log", unix.O_RDONLY), t.TempDir()+"/out"
 	to := openBare(t, out, unix.O_WRONLY|unix.O_CREAT)
@@ -163,7 +163,7 @@ func TestModeOfAGrowingFile(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
 	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
 	listening(t, fake)
-	eventually(t, "the kernel is told", func() bool { return fs.Told(s) })
+	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
 	fake.HoldEvents(true)
 	fd := openBare(t, dir+"/log", unix.O_RDONLY)
 	mode := uint32(0o600)

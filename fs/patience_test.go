@@ -89,7 +89,7 @@ func TestExitBesideASilentCluster(t *testing.T) {
 			dir, fake, s := mount(t, func(o *fs.Options) {
 				slowWriteback(o)
 				if o.OpTimeout, o.CacheTTL = c.timeout, time.Hour; c.signal == 0 && c.timeout != hasty {
-					fs.Impatient(o)
+					fs.ShortExitTimeout(o)
 				}
 			})
 			// It opens them first: a child that is being started must hold nothing of a mount of this process.

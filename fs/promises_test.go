@@ -212,7 +212,7 @@ func TestLateEventOfAnACL(t *testing.T) {
 	ok(t, os.Chmod(dir, 0o701)) // no bits of a group: nobody asks for its ACL
 	ok(t, os.Chmod(filepath.Dir(dir), 0o755))
 	ok(t, os.Mkdir(dir+"/d", 0o700))
-	heard := func() bool { return fake.Heard() && fs.Told(server) }
+	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
 	fake.HoldEvents(true)
 	const nobody = 65534
@@ -235,7 +235,7 @@ func TestLateEventOfAnACL(t *testing.T) {
 // Who went into a directory that others made does not lose it when the event of that comes.
 func TestLateEventOfADirectory(t *testing.T) {
 	dir, fake, server := mount(t, nil)
-	heard := func() bool { return fake.Heard() && fs.Told(server) }
+	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
 	fake.HoldEvents(true)
 	_, _, err := fake.Make(t.Context(), root(t, fake), "d", api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
@@ -267,7 +267,10 @@ func TestACLBesideARemoval(t *testing.T) {
 	ok(t, err)
 	ino := object.InodeID(info.Sys().(*syscall.Stat_t).Ino)
 	fake.PutRaw(ino, "x", nil)
-	eventually(t, "the name shows", func() bool { _, err := os.Stat(dir + "/d/x"); return err == nil && fake.Heard() && fs.Told(server) })
+	eventually(t, "the name shows", func() bool {
+		_, err := os.Stat(dir + "/d/x")
+		return err == nil && fake.Heard() && fs.InvalidationsSent(server)
+	})
 	fake.SetBefore(func(ctx context.Context, op string) error {
 		if op != "setxattr" {
 			return nil
@@ -275,7 +278,7 @@ func TestACLBesideARemoval(t *testing.T) {
 		if _, err := fake.Remove(ctx, ino, "x"); err != nil {
 			return err
 		}
-		if !within(10*time.Second, func() bool { return fake.Heard() && !fs.Told(server) }) {
+		if !within(10*time.Second, func() bool { return fake.Heard() && !fs.InvalidationsSent(server) }) {
 			return errors.New("the notifier does not wait for the directory: this shows nothing")
 		}
 		return nil

@@ -31,7 +31,7 @@ func TestLostEventsDropWhatMayBeStale(t *testing.T) {
 			ok(t, os.Link(dir+"/linked", dir+"/link"))
 			openBare(t, dir+"/open", os.O_RDONLY)
 			stays := openBare(t, dir+"/stays", os.O_RDONLY)
-			eventually(t, "all is heard", func() bool { return fake.Heard() && fs.Told(s) })
+			eventually(t, "all is heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
 			gone := []string{"moved", "file", "open", "renamed", "linked", "link"}
 			for _, name := range append(gone, "mode") {
 				_, err := os.Stat(dir + "/" + name)
@@ -77,7 +77,7 @@ func TestListingOutdatedByAnEvent(t *testing.T) {
 		_, _, names := unix.ParseDirent(buf[:n], -1, nil)
 		if first {
 			appendElsewhere(t, fake, last, "new")
-			eventually(t, "it is heard", func() bool { return fake.Heard() && fs.Told(s) })
+			eventually(t, "it is heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
 		}
 		if len(names) > 0 { // who looks at them has the kernel go on with readdirplus
 			ok(t, unix.Stat(dir+"/"+names[0], new(unix.Stat_t)))

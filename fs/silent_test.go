@@ -171,7 +171,7 @@ func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino o
 	f := openFile(t, dir+"/f")
 	ok(t, flockNow(f, unix.LOCK_SH))
 	ok(t, flockNow(f, unix.LOCK_UN))
-	heard := func() bool { return fake.Heard() && fs.Told(server) }
+	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
 	fake.HoldEvents(late)
 	const want = "not empty any more"

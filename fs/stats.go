@@ -14,14 +14,15 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// statsName is a file in the root of each mount, in no listing, with the mount's
-// metrics. One of that name in the cluster goes before it.
+// statsName is an unlisted file in the mount's root that holds its metrics. A real file of that
+// name takes precedence.
 const statsName = ".stats"
 
-// statsNode is its node id: no partition has that number. (The one above is go-fuse's, for its poll hack.)
+// statsNode is its node ID, which no partition uses. go-fuse reserves the next one for its poll
+// hack.
 const statsNode = math.MaxUint64 - 1
 
-// metrics are what a mount tells of itself.
+// metrics are the mount's Prometheus metrics.
 type metrics struct {
 	registry      *prometheus.Registry
 	took          prometheus.Histogram
@@ -40,32 +41,32 @@ func newMetrics(f *filesystem) *metrics {
 			Help: "Bytes that programs read, but for what the kernel had cached."}),
 		written: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_written_bytes_total", Help: "Bytes that programs wrote."}),
 	}
-	m.failed.WithLabelValues("interrupted") // they begin at 0, or the first would be no increase
+	m.failed.WithLabelValues("interrupted") // start at 0, so that the first failure is an increase
 	m.failed.WithLabelValues("timeout")
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "bucketdb_mount_" + name, Help: help}, value)
 	}
 	m.registry.MustRegister(m.took, m.failed, m.read, m.written,
 		gauge("unflushed_bytes", "Bytes that were written and are not in the cluster yet.", func() float64 {
-			return float64(f.unsent(func(_ *file, bytes int64) int64 { return bytes }))
+			return float64(f.writeback.sumUnsent(func(_ *file, bytes int64) int64 { return bytes }))
 		}),
-		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.rmem.stats(); return float64(used) }),
-		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together: a share of --memory.", func() float64 { return float64(f.o.MemoryBytes) }),
-		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.count()) }),
-		gauge("open_files", "Files that are open, or have bytes that are not in the cluster yet.", func() float64 { return float64(len(f.nodes.files())) }),
+		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.reader.budget.Stats(); return float64(used) }),
+		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together: a share of --memory.", func() float64 { return float64(f.opts.MemoryBytes) }),
+		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.Len()) }),
+		gauge("open_files", "Files that are open, or have bytes that are not in the cluster yet.", func() float64 { return float64(len(f.files.all())) }),
 		gauge("events_live", "1 while the cluster tells of changes as they happen.", func() float64 {
-			if f.notes.live.Load() {
+			if f.cache.StreamOpen.Load() {
 				return 1
 			}
 			return 0
 		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "bucketdb_mount_hidden_names_total",
-			Help: "Entries of listings that were left out since no path can name them."}, func() float64 { return float64(f.hidden.Load()) }),
+			Help: "Entries of listings that were left out since no path can name them."}, func() float64 { return float64(f.dirs.hidden.Load()) }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-// observe counts one operation that began at start and ended with its context.
+// observe records an operation's duration, and whether its context ended it.
 func (m *metrics) observe(ctx context.Context, start time.Time) {
 	m.took.Observe(time.Since(start).Seconds())
 	switch err := context.Cause(ctx); {
@@ -76,7 +77,7 @@ func (m *metrics) observe(ctx context.Context, start time.Time) {
 	}
 }
 
-// text is the metrics in Prometheus' text format.
+// text renders the metrics in the Prometheus text format.
 func (m *metrics) text() ([]byte, error) {
 	families, err := m.registry.Gather()
 	if err != nil {
@@ -91,39 +92,39 @@ func (m *metrics) text() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Metrics are those of the mount and of its process.
+// Metrics returns the metrics of the mount and its process.
 func (s *Server) Metrics() prometheus.Gatherer { return s.fs.metrics.registry }
 
-// statsFile is an open .stats: what there was to tell when it was opened.
+// statsFile is an open .stats: a snapshot taken at open.
 type statsFile []byte
 
-// statsAttr is what the file looks like. Its size is unknown until it is read.
+// statsAttr fills in the attributes of .stats. Its size is unknown until it is read.
 func (f *filesystem) statsAttr(a *fuse.Attr) {
 	now := time.Now()
 	*a = fuse.Attr{Ino: statsNode, Mode: syscall.S_IFREG | 0o444, Nlink: 1, Blksize: blockSize}
 	a.SetTimes(&now, &now, &now)
 }
 
-// isStats reports whether name in dir is .stats, given that the cluster has none.
+// isStats reports whether a name that the cluster lacks is .stats.
 func isStats(nodeid uint64, name string) bool {
 	return nodeid == fuse.FUSE_ROOT_ID && name == statsName
 }
 
-// openStats opens it. The kernel's pages have no say: the file is another each time.
+// openStats opens .stats with direct I/O, since its content differs on every open.
 func (f *filesystem) openStats(in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	if in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0 {
 		return fuse.EACCES
 	}
 	text, err := f.metrics.text()
 	if err != nil {
-		f.log.Warn("the mount's metrics cannot be told", "error", err)
+		f.log.Warn("cannot collect the mount's metrics", "error", err)
 		return fuse.EIO
 	}
 	out.Fh, out.OpenFlags = f.handles.add(statsFile(text)), fuse.FOPEN_DIRECT_IO|fuse.FOPEN_NOFLUSH
 	return fuse.OK
 }
 
-// read is one read(2) of it.
+// read serves one read(2).
 func (s statsFile) read(in *fuse.ReadIn) (fuse.ReadResult, fuse.Status) {
 	from := min(in.Offset, uint64(len(s)))
 	return fuse.ReadResultData(s[from:min(from+uint64(in.Size), uint64(len(s)))]), fuse.OK

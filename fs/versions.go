@@ -9,135 +9,137 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// versionsName is a directory in each directory, in no listing, with the earlier versions of the files there: .versions/NAME/TIME-ID.
-// One of that name in the cluster goes before it.
+// versionsName is an unlisted directory in every directory, holding noncurrent versions as
+// .versions/NAME/TIME-ID. A real entry of that name takes precedence.
 const versionsName = ".versions"
 
-// versionTime is how their names begin, in UTC: they sort by when a version came to its name.
+// versionTime formats the time, in UTC, at which a version got its name, so that names sort by it.
 const versionTime = "20060102T150405.000000000Z"
 
-// firstPast and what follows are node ids of what is in those directories: no inode has such a number.
-const firstPast = 1 << 63
+// firstVersionNode starts the range of node IDs used inside .versions. No inode has such an ID.
+const firstVersionNode = 1 << 63
 
-// versioned is the filesystem with those directories. Nothing in them can be changed, root included.
-type versioned struct {
+// versionsFS adds the .versions directories to a filesystem. They are read-only, even for root.
+type versionsFS struct {
 	*filesystem
 
-	mu    sync.Mutex // guards what follows
-	last  uint64
-	nodes map[uint64]*pastNode // that the kernel knows
-	ids   map[past]uint64
+	mu   sync.Mutex // guards the fields below
+	last uint64
+	byID map[uint64]*versionNode // referenced by the kernel
+	ids  map[versionPath]uint64
 }
 
-// past is a place in them.
-type past struct {
-	dir     object.InodeID // that .versions stands in
-	name    string         // of a file that has versions; "": .versions itself
-	version string         // one of them; "": the directory with all
+// versionPath is a location inside .versions.
+type versionPath struct {
+	dir     object.InodeID // the parent of .versions
+	name    string         // a file that has versions; "" for .versions itself
+	version string         // one version; "" for the directory of all
 }
 
-// pastNode is what the kernel knows of one.
-type pastNode struct {
-	past
-	ino     object.InodeID // of the version, else past.dir
-	lookups uint64         // as in node
+// versionNode is a versionPath that the kernel references.
+type versionNode struct {
+	versionPath
+	ino     object.InodeID // of the version, or else dir
+	lookups uint64         // the kernel's reference count
 }
 
-// withVersions is what the kernel is shown.
+// withVersions returns the filesystem to serve.
 func withVersions(f *filesystem) fuse.RawFileSystem {
-	if !f.o.Versions {
+	if !f.opts.Versions {
 		return f
 	}
-	return &versioned{filesystem: f, last: firstPast, nodes: map[uint64]*pastNode{}, ids: map[past]uint64{}}
+	return &versionsFS{filesystem: f, last: firstVersionNode, byID: map[uint64]*versionNode{}, ids: map[versionPath]uint64{}}
 }
 
-// at is the node of an id, where that is of the past.
-func (v *versioned) at(id uint64) (n pastNode, ok bool) {
-	if id <= firstPast || id >= statsNode {
+// versionNode returns the node for an ID, and whether the ID lies inside .versions.
+func (v *versionsFS) versionNode(id uint64) (n versionNode, ok bool) {
+	if id <= firstVersionNode || id >= statsNode {
 		return n, false
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if known := v.nodes[id]; known != nil {
+	if known := v.byID[id]; known != nil {
 		n = *known
 	}
 	return n, true
 }
 
-// remember gives a place its id, and counts one more reference of the kernel.
-func (v *versioned) remember(p past, ino object.InodeID) uint64 {
+// remember assigns a node ID to a path and counts one more kernel reference.
+func (v *versionsFS) remember(p versionPath, ino object.InodeID) uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	id := v.ids[p]
 	if id == 0 {
 		v.last++
 		id = v.last
-		v.ids[p], v.nodes[id] = id, &pastNode{past: p}
+		v.ids[p], v.byID[id] = id, &versionNode{versionPath: p}
 	}
-	v.nodes[id].ino = ino
-	v.nodes[id].lookups++
+	v.byID[id].ino = ino
+	v.byID[id].lookups++
 	return id
 }
 
-// Forget takes references back.
-func (v *versioned) Forget(id, nlookup uint64) {
-	if _, ok := v.at(id); !ok {
+// Forget drops kernel references.
+func (v *versionsFS) Forget(id, nlookup uint64) {
+	if _, ok := v.versionNode(id); !ok {
 		v.filesystem.Forget(id, nlookup)
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if n := v.nodes[id]; n != nil {
+	if n := v.byID[id]; n != nil {
 		if n.lookups -= min(nlookup, n.lookups); n.lookups == 0 {
-			delete(v.nodes, id)
-			delete(v.ids, n.past)
+			delete(v.byID, id)
+			delete(v.ids, n.versionPath)
 		}
 	}
 }
 
-// Lookup finds .versions where there is nothing else of that name, and what is in it.
-func (v *versioned) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	n, ok := v.at(in.NodeId)
-	p := past{dir: n.dir, name: n.name, version: name}
+// Lookup resolves .versions, unless a real entry has that name, and its contents.
+func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	n, ok := v.versionNode(in.NodeId)
+	p := versionPath{dir: n.dir, name: n.name, version: name}
 	switch {
-	case in.NodeId >= firstPast && (name == "." || name == ".."):
-		return fuse.Status(syscall.ESTALE) // a file handle: these numbers last only while the kernel knows them
+	case in.NodeId >= firstVersionNode && (name == "." || name == ".."):
+		// A file handle: these IDs last only while the kernel references them.
+		return fuse.Status(syscall.ESTALE)
 	case !ok:
 		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != versionsName {
 			return st
 		}
-		*out, p = fuse.EntryOut{}, past{dir: v.inode(in.NodeId)}
+		*out, p = fuse.EntryOut{}, versionPath{dir: v.inodeID(in.NodeId)}
 	case n.name == "":
-		p = past{dir: n.dir, name: name}
+		p = versionPath{dir: n.dir, name: name}
 	}
 	ctx, done := v.begin(caller{cancel, in.Pid})
 	defer done()
 	ino, err := v.find(ctx, p)
 	if err == nil {
-		err = v.pastAttr(ctx, p, ino, &out.Attr)
+		err = v.versionAttr(ctx, p, ino, &out.Attr)
 	}
 	if err != nil {
 		return status(err)
 	}
 	out.NodeId, out.Generation = v.remember(p, ino), 1
 	out.Ino = out.NodeId
-	out.SetEntryTimeout(min(v.o.CacheTTL, unheardTTL))
-	out.SetAttrTimeout(min(v.o.CacheTTL, unheardTTL))
+	out.SetEntryTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
+	out.SetAttrTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
 	return fuse.OK
 }
 
-// find is the inode behind a place. KindNotFound: there is nothing.
-func (v *versioned) find(ctx context.Context, p past) (object.InodeID, error) {
+// find returns the inode at a path, or KindNotFound.
+func (v *versionsFS) find(ctx context.Context, p versionPath) (object.InodeID, error) {
 	missing := object.Errorf(object.KindNotFound, "there is no such version")
 	switch {
 	case p.name == "":
-		_, _, err := v.b.EarlierFiles(ctx, p.dir, "", 1)
+		_, _, err := v.backend.EarlierFiles(ctx, p.dir, "", 1)
 		return p.dir, err
 	case p.version == "":
-		list, _, err := v.b.EarlierVersions(ctx, p.dir, p.name, "", 1)
+		list, _, err := v.backend.EarlierVersions(ctx, p.dir, p.name, "", 1)
 		if err == nil && len(list) == 0 {
 			err = missing
 		}
@@ -147,8 +149,8 @@ func (v *versioned) find(ctx context.Context, p past) (object.InodeID, error) {
 	if id == "" {
 		return 0, missing
 	}
-	n, err := v.b.EarlierVersion(ctx, p.dir, p.name, id)
-	if err == nil && pastName(n, id) != p.version {
+	n, err := v.backend.EarlierVersion(ctx, p.dir, p.name, id)
+	if err == nil && versionName(n, id) != p.version {
 		err = missing
 	}
 	if err != nil {
@@ -157,18 +159,19 @@ func (v *versioned) find(ctx context.Context, p past) (object.InodeID, error) {
 	return n.ID, nil
 }
 
-// pastName is the name of a version.
-func pastName(n *object.Inode, id string) string {
+// versionName returns the file name of a version.
+func versionName(n *object.Inode, id string) string {
 	return time.Unix(0, n.Btime).UTC().Format(versionTime) + "-" + id
 }
 
-// pastAttr is what a place looks like: who may read a version is up to its own mode, and who may look for them up to that of their directory.
-func (v *versioned) pastAttr(ctx context.Context, p past, ino object.InodeID, a *fuse.Attr) error {
-	n, err := v.getattr(ctx, ino)
+// versionAttr fills in a path's attributes. A version has its own permissions, and the listings
+// have those of the real directory, so that deleting a hidden name does not expose it.
+func (v *versionsFS) versionAttr(ctx context.Context, p versionPath, ino object.InodeID, a *fuse.Attr) error {
+	n, err := v.attrs.getattr(ctx, ino)
 	if err != nil {
 		return err
 	}
-	v.attr(a, n)
+	v.attrs.fillAttr(a, n)
 	a.Mode &^= 0o7222
 	a.Nlink = 1
 	if p.version == "" {
@@ -177,53 +180,53 @@ func (v *versioned) pastAttr(ctx context.Context, p past, ino object.InodeID, a 
 	return nil
 }
 
-// GetAttr is stat(2).
-func (v *versioned) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	n, ok := v.at(in.NodeId)
+// GetAttr implements stat(2).
+func (v *versionsFS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	n, ok := v.versionNode(in.NodeId)
 	if !ok {
 		return v.filesystem.GetAttr(cancel, in, out)
 	}
 	ctx, done := v.begin(caller{cancel, in.Pid})
 	defer done()
-	if err := v.pastAttr(ctx, n.past, n.ino, &out.Attr); err != nil {
+	if err := v.versionAttr(ctx, n.versionPath, n.ino, &out.Attr); err != nil {
 		return statusOfInode(err)
 	}
 	out.Ino = in.NodeId
-	out.SetTimeout(min(v.o.CacheTTL, unheardTTL))
+	out.SetTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
 	return fuse.OK
 }
 
 // OpenDir opens a listing.
-func (v *versioned) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	n, ok := v.at(in.NodeId)
+func (v *versionsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	n, ok := v.versionNode(in.NodeId)
 	if !ok {
 		return v.filesystem.OpenDir(cancel, in, out)
 	}
-	d := &dirHandle{ino: object.InodeID(in.NodeId), ask: func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) {
-		return v.list(ctx, n.past, cursor)
+	d := &dirHandle{ino: object.InodeID(in.NodeId), fetch: func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) {
+		return v.list(ctx, n.versionPath, cursor)
 	}}
 	if d.parent = n.dir; n.name != "" {
 		v.mu.Lock()
-		d.parent = object.InodeID(v.ids[past{dir: n.dir}])
+		d.parent = object.InodeID(v.ids[versionPath{dir: n.dir}])
 		v.mu.Unlock()
 	}
-	v.rewind(d)
+	v.dirs.rewind(d)
 	out.Fh = v.handles.add(d)
 	return fuse.OK
 }
 
-// list is a page of a directory, without attributes.
-func (v *versioned) list(ctx context.Context, p past, cursor string) (shown []object.DirEntry, next string, err error) {
+// list returns one page of a directory, without attributes.
+func (v *versionsFS) list(ctx context.Context, p versionPath, cursor string) (shown []object.DirEntry, next string, err error) {
 	var all []object.DirEntry
 	if p.name == "" {
-		all, next, err = v.b.EarlierFiles(ctx, p.dir, cursor, pageSize)
+		all, next, err = v.backend.EarlierFiles(ctx, p.dir, cursor, pageSize)
 	} else {
-		all, next, err = v.b.EarlierVersions(ctx, p.dir, p.name, cursor, pageSize)
+		all, next, err = v.backend.EarlierVersions(ctx, p.dir, p.name, cursor, pageSize)
 	}
 	for _, e := range all {
 		entry := object.DirEntry{Dentry: object.Dentry{Name: e.Name, Type: object.TypeDirectory}}
 		if p.name != "" {
-			entry.Name, entry.Type = pastName(e.Attr, e.Name), e.Attr.Type
+			entry.Name, entry.Type = versionName(e.Attr, e.Name), e.Attr.Type
 		}
 		if legalName(entry.Name) {
 			shown = append(shown, entry)
@@ -232,9 +235,10 @@ func (v *versioned) list(ctx context.Context, p past, cursor string) (shown []ob
 	return shown, next, err
 }
 
-// Open opens a version for reading. The kernel's pages of it are dropped each time: what this mount notes of pages is of inodes.
-func (v *versioned) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	p, ok := v.at(in.NodeId)
+// Open opens a version for reading. The kernel drops its pages each time, because page versions are
+// tracked only under real inode IDs.
+func (v *versionsFS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	p, ok := v.versionNode(in.NodeId)
 	switch {
 	case !ok:
 		return v.filesystem.Open(cancel, in, out)
@@ -243,113 +247,101 @@ func (v *versioned) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Open
 	}
 	ctx, done := v.begin(caller{cancel, in.Pid})
 	defer done()
-	n, err := v.b.GetAttr(ctx, p.ino)
+	n, err := v.backend.GetAttr(ctx, p.ino)
 	if err != nil {
 		return statusOfInode(err)
 	}
-	h := v.newHandle(n, in.Flags)
+	h := v.files.newHandle(n, in.Flags)
 	out.Fh, out.OpenFlags = v.handles.add(h), out.OpenFlags|h.openFlags()
 	return fuse.OK
 }
 
 // Readlink returns a link's target.
-func (v *versioned) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
-	return v.readlink(cancel, v.real(in), in.NodeId < firstPast)
+func (v *versionsFS) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
+	return v.readlink(cancel, v.realHeader(in), in.NodeId < firstVersionNode)
 }
 
-// real is a request about a version as one about its inode.
-func (v *versioned) real(in *fuse.InHeader) *fuse.InHeader {
-	n, ok := v.at(in.NodeId)
+// realHeader redirects a request for a version to its inode.
+func (v *versionsFS) realHeader(in *fuse.InHeader) *fuse.InHeader {
+	n, ok := v.versionNode(in.NodeId)
 	if !ok {
 		return in
 	}
 	of := *in
-	of.NodeId = v.node(n.ino)
+	of.NodeId = v.nodeID(n.ino)
 	return &of
 }
 
-// GetXAttr reads an extended attribute: an access list says who may read a version, too.
-func (v *versioned) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
-	return v.filesystem.GetXAttr(cancel, v.real(in), name, dest)
+// GetXAttr reads an extended attribute. ACLs apply to versions too.
+func (v *versionsFS) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
+	return v.filesystem.GetXAttr(cancel, v.realHeader(in), name, dest)
 }
 
-// ListXAttr lists them.
-func (v *versioned) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
-	return v.filesystem.ListXAttr(cancel, v.real(in), dest)
+// ListXAttr lists extended attributes.
+func (v *versionsFS) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
+	return v.filesystem.ListXAttr(cancel, v.realHeader(in), dest)
 }
 
-// StatFs is as in the directory that .versions stands in.
-func (v *versioned) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	return v.filesystem.StatFs(cancel, v.real(in), out)
+// StatFs reports on the real directory.
+func (v *versionsFS) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	return v.filesystem.StatFs(cancel, v.realHeader(in), out)
 }
 
-// What follows changes something, and so is refused where one of the nodes is of the past.
+// The operations below modify the filesystem, and return EROFS inside .versions.
 
-func (v *versioned) changes(do func() fuse.Status, ids ...uint64) fuse.Status {
+func (v *versionsFS) mutate(do func() fuse.Status, ids ...uint64) fuse.Status {
 	for _, id := range ids {
-		if _, ok := v.at(id); ok {
+		if _, ok := v.versionNode(id); ok {
 			return fuse.EROFS
 		}
 	}
 	return do()
 }
 
-// SetAttr is chmod, chown, truncate and utimens.
-func (v *versioned) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.SetAttr(cancel, in, out) }, in.NodeId)
+func (v *versionsFS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.SetAttr(cancel, in, out) }, in.NodeId)
 }
 
-// SetXAttr sets an extended attribute.
-func (v *versioned) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.SetXAttr(cancel, in, name, data) }, in.NodeId)
+func (v *versionsFS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.SetXAttr(cancel, in, name, data) }, in.NodeId)
 }
 
-// RemoveXAttr removes one.
-func (v *versioned) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.RemoveXAttr(cancel, in, name) }, in.NodeId)
+func (v *versionsFS) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.RemoveXAttr(cancel, in, name) }, in.NodeId)
 }
 
-// Mknod makes a node.
-func (v *versioned) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Mknod(cancel, in, name, out) }, in.NodeId)
+func (v *versionsFS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Mknod(cancel, in, name, out) }, in.NodeId)
 }
 
-// Mkdir makes a directory.
-func (v *versioned) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Mkdir(cancel, in, name, out) }, in.NodeId)
+func (v *versionsFS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Mkdir(cancel, in, name, out) }, in.NodeId)
 }
 
-// Symlink makes a symbolic link.
-func (v *versioned) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Symlink(cancel, in, target, name, out) }, in.NodeId)
+func (v *versionsFS) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Symlink(cancel, in, target, name, out) }, in.NodeId)
 }
 
-// Create makes a file.
-func (v *versioned) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Create(cancel, in, name, out) }, in.NodeId)
+func (v *versionsFS) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Create(cancel, in, name, out) }, in.NodeId)
 }
 
-// Tmpfile makes one without a name.
-func (v *versioned) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Tmpfile(cancel, in, out) }, in.NodeId)
+func (v *versionsFS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Tmpfile(cancel, in, out) }, in.NodeId)
 }
 
-// Unlink drops a name.
-func (v *versioned) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Unlink(cancel, in, name) }, in.NodeId)
+func (v *versionsFS) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Unlink(cancel, in, name) }, in.NodeId)
 }
 
-// Rmdir drops a directory.
-func (v *versioned) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Rmdir(cancel, in, name) }, in.NodeId)
+func (v *versionsFS) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Rmdir(cancel, in, name) }, in.NodeId)
 }
 
-// Link gives a file another name; a version gets none.
-func (v *versioned) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Link(cancel, in, name, out) }, in.NodeId, in.Oldnodeid)
+func (v *versionsFS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Link(cancel, in, name, out) }, in.NodeId, in.Oldnodeid)
 }
 
-// Rename moves something.
-func (v *versioned) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
-	return v.changes(func() fuse.Status { return v.filesystem.Rename(cancel, in, name, newName) }, in.NodeId, in.Newdir)
+func (v *versionsFS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
+	return v.mutate(func() fuse.Status { return v.filesystem.Rename(cancel, in, name, newName) }, in.NodeId, in.Newdir)
 }

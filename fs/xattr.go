@@ -14,10 +14,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// kept reports whether an attribute of that name is kept, and is OK then. Who may
-// read and set it is the kernel's affair: trusted.* and security.* need
-// capabilities, ACLs the owner.
-func kept(name string) fuse.Status {
+// checkXattrName returns OK if attributes of this name are supported. The kernel checks who may
+// read and set them.
+func checkXattrName(name string) fuse.Status {
 	if isACL(name) {
 		return fuse.OK
 	}
@@ -34,45 +33,44 @@ func kept(name string) fuse.Status {
 
 func isACL(name string) bool { return name == object.XattrACL || name == object.XattrDefaultACL }
 
-// xattrs are the extended attributes of an inode: the cluster's, but for one that
-// was told just now to have none.
-func (f *filesystem) xattrs(ctx context.Context, ino object.InodeID) (map[string][]byte, error) {
-	if ino == statsNode || f.nodes.isBare(ino) {
+// xattrs returns an inode's extended attributes, without a request if it is cached as having none.
+func (am *attrManager) xattrs(ctx context.Context, ino object.InodeID) (map[string][]byte, error) {
+	if ino == statsNode || am.cache.HasNoXattrs(ino) {
 		return nil, nil
 	}
-	asked := f.nodes.asking()
-	ask := f.b.GetAttr
-	if ino == f.root {
-		ask = f.rootAttr // ls -l of the directory above asks
+	gen := am.cache.Generation()
+	get := am.backend.GetAttr
+	if ino == am.root {
+		get = am.rootAttr // ls -l of the parent directory requests them
 	}
-	n, err := ask(ctx, ino)
+	n, err := get(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
-	f.nodes.bare(n, asked, f.ttl())
+	am.cache.PutXattrs(n, gen, am.cache.TTL())
 	return n.Xattrs, nil
 }
 
-// GetXAttr reads one. The kernel asks for security.capability before each write
-// that finds it without attributes. Of an open file that costs no request, and
-// need not be the newest answer: the cluster drops it with every change of the content.
+// GetXAttr reads an extended attribute. The kernel requests security.capability before any write
+// that finds no cached attributes. For an open file that is served locally; a stale value is
+// harmless, because the cluster drops it on every content change.
 func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
-	if st := kept(name); st != fuse.OK {
+	if st := checkXattrName(name); st != fuse.OK {
 		return 0, st
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	ino := f.inode(in.NodeId)
+	ino := f.inodeID(in.NodeId)
 	var all map[string][]byte
-	if fl := f.nodes.file(ino); fl != nil && name == object.XattrCapability {
+	if fl := f.files.get(ino); fl != nil && name == object.XattrCapability {
 		fl.mu.Lock()
 		all = fl.base.Xattrs
 		fl.mu.Unlock()
 	} else {
 		var err error
-		if all, err = f.xattrs(ctx, ino); err != nil {
-			if _, ok := f.nodes.removed(ino, err); ok {
-				return 0, fuse.ENODATA // the kernel asks for its ACL to judge who may use it
+		if all, err = f.attrs.xattrs(ctx, ino); err != nil {
+			if _, ok := f.nodes.RemovedAttr(ino, err); ok {
+				return 0, fuse.ENODATA // the kernel requests the ACL for its permission check
 			}
 			return 0, statusOfInode(err)
 		}
@@ -82,38 +80,38 @@ func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name st
 		return 0, fuse.ENODATA
 	}
 	if isACL(name) {
-		value = mapACL(value, f.o.UIDs.local, f.o.GIDs.local)
+		value = mapACL(value, f.opts.UIDs.local, f.opts.GIDs.local)
 	}
-	return answer(value, dest)
+	return replyXattr(value, dest)
 }
 
-// ListXAttr lists those that GetXAttr would find. trusted.* is root's alone to see.
+// ListXAttr lists the supported attributes. Only root sees trusted.*.
 func (f *filesystem) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	all, err := f.xattrs(ctx, f.inode(in.NodeId))
+	all, err := f.attrs.xattrs(ctx, f.inodeID(in.NodeId))
 	if err != nil {
 		return 0, statusOfInode(err)
 	}
 	var names []string
 	for name := range all {
-		if kept(name) == fuse.OK && (in.Uid == 0 || !strings.HasPrefix(name, "trusted.")) {
+		if checkXattrName(name) == fuse.OK && (in.Uid == 0 || !strings.HasPrefix(name, "trusted.")) {
 			names = append(names, name+"\x00")
 		}
 	}
 	sort.Strings(names)
-	return answer([]byte(strings.Join(names, "")), dest)
+	return replyXattr([]byte(strings.Join(names, "")), dest)
 }
 
-// answer copies b into the kernel's buffer, or says how large that must be.
-func answer(b, dest []byte) (uint32, fuse.Status) {
+// replyXattr copies b into the kernel's buffer, or returns the size needed.
+func replyXattr(b, dest []byte) (uint32, fuse.Status) {
 	if len(b) > len(dest) {
 		return uint32(len(b)), fuse.ERANGE
 	}
 	return uint32(copy(dest, b)), fuse.OK
 }
 
-// mapACL is an ACL's value with the ids of its entries mapped. What is no ACL stays.
+// mapACL maps the IDs in an encoded ACL. It returns any other value unchanged.
 func mapACL(value []byte, uid, gid func(uint32) uint32) []byte {
 	list, err := object.ParseACL(value)
 	if err != nil {
@@ -130,8 +128,8 @@ func mapACL(value []byte, uid, gid func(uint32) uint32) []byte {
 	return list.Encode()
 }
 
-// storedACL is an ACL of this machine as the cluster keeps it.
-func (f *filesystem) storedACL(value []byte) ([]byte, fuse.Status) {
+// storedACL maps a local ACL to stored IDs.
+func (am *attrManager) storedACL(value []byte) ([]byte, fuse.Status) {
 	st := fuse.OK
 	to := func(m IDMap) func(uint32) uint32 {
 		return func(id uint32) uint32 {
@@ -142,97 +140,99 @@ func (f *filesystem) storedACL(value []byte) ([]byte, fuse.Status) {
 			return out
 		}
 	}
-	return mapACL(value, to(f.o.UIDs), to(f.o.GIDs)), st
+	return mapACL(value, to(am.opts.UIDs), to(am.opts.GIDs)), st
 }
 
-// SetXAttr sets one. With an access ACL the cluster sets the mode.
+// SetXAttr sets an extended attribute. For an access ACL the cluster also updates the mode.
 func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
-	if st := kept(name); st != fuse.OK {
+	if st := checkXattrName(name); st != fuse.OK {
 		return st
 	}
 	if len(data) > object.MaxXattrValue {
 		return fuse.Status(syscall.E2BIG)
 	}
 	by, killSetgid := caller{cancel, in.Pid}, in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0
-	ino, value := f.inode(in.NodeId), append([]byte(nil), data...)
+	ino, value := f.inodeID(in.NodeId), append([]byte(nil), data...)
 	if isACL(name) {
 		if len(value) < 4 || binary.LittleEndian.Uint32(value) != 2 {
 			return fuse.ENOTSUP
 		}
 		var st fuse.Status
-		if value, st = f.storedACL(value); st != fuse.OK {
+		if value, st = f.attrs.storedACL(value); st != fuse.OK {
 			return st
 		}
-		if mode, ok := f.chmodOf(ino, name, value); ok && in.Flags == 0 && !killSetgid {
+		if mode, ok := f.attrs.aclAsMode(ino, name, value); ok && in.Flags == 0 && !killSetgid {
 			ctx, done := f.begin(by)
 			defer done()
-			_, err := f.setattr(ctx, ino, api.SetAttr{Mode: &mode}, nil)
+			_, err := f.attrs.setattr(ctx, ino, api.SetAttr{Mode: &mode}, nil)
 			return statusOfInode(err)
 		}
 	}
-	if isACL(name) || name == object.XattrCapability { // a mode, or a write, that came behind it would undo it
-		if err := f.flushInode(by, ino); err != nil {
+	// A buffered chmod or write that landed later would undo it.
+	if isACL(name) || name == object.XattrCapability {
+		if err := f.writeback.flushInode(by, ino); err != nil {
 			return statusOfInode(err)
 		}
 	}
 	ctx, done := f.begin(by)
 	defer done()
 	if killSetgid {
-		if st := f.dropSetgid(ctx, ino); st != fuse.OK {
+		if st := f.attrs.dropSetgid(ctx, ino); st != fuse.OK {
 			return st
 		}
 	}
 	create, replace := in.Flags&unix.XATTR_CREATE != 0, in.Flags&unix.XATTR_REPLACE != 0
-	err := f.b.SetXattr(ctx, ino, name, value, create, replace)
-	f.xattrsMoved(ctx, ino, name, err)
+	err := f.backend.SetXattr(ctx, ino, name, value, create, replace)
+	f.attrs.xattrsChanged(ctx, ino, name, err)
 	if object.IsKind(err, object.KindTooLarge) {
-		return fuse.Status(syscall.ENOSPC) // xattr(7): no room for one more
+		return fuse.Status(syscall.ENOSPC) // as xattr(7) specifies
 	}
 	return statusOfInode(err)
 }
 
-// chmodOf is the mode that an access ACL comes down to, where ok: it says no more
-// than one, and the file, which is open here, has none that it would replace. cp -a
-// sets such a list on each file it made; as a chmod it travels with the flush.
-func (f *filesystem) chmodOf(ino object.InodeID, name string, value []byte) (mode uint32, ok bool) {
-	fl := f.nodes.file(ino)
+// aclAsMode returns the mode equivalent to an access ACL, if there is one and the file is open and
+// has no ACL to replace. cp -a sets such an ACL on every file; as a chmod it travels with the
+// flush.
+func (am *attrManager) aclAsMode(ino object.InodeID, name string, value []byte) (mode uint32, ok bool) {
+	fl := am.files.get(ino)
 	list, err := object.ParseACL(value)
-	if fl == nil || err != nil || name != object.XattrACL || !f.nodes.isBare(ino) {
+	if fl == nil || err != nil || name != object.XattrACL || !am.cache.HasNoXattrs(ino) {
 		return 0, false
 	}
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	return list.Mode(fl.look().Mode)
+	return list.Mode(fl.view().Mode)
 }
 
-// dropSetgid takes setgid away, which whoever sets an ACL may not keep.
-func (f *filesystem) dropSetgid(ctx context.Context, ino object.InodeID) fuse.Status {
-	n, err := f.b.GetAttr(ctx, ino)
+// dropSetgid clears setgid, for a caller that sets an ACL and may not keep the bit.
+func (am *attrManager) dropSetgid(ctx context.Context, ino object.InodeID) fuse.Status {
+	n, err := am.backend.GetAttr(ctx, ino)
 	if err == nil && n.Mode&object.ModeSetgid != 0 {
 		mode := n.Mode &^ object.ModeSetgid
-		n, err = f.b.SetAttr(ctx, ino, api.SetAttr{Mode: &mode})
+		n, err = am.backend.SetAttr(ctx, ino, api.SetAttr{Mode: &mode})
 		if err == nil {
-			f.notes.own(n)
+			am.inval.noteOwn(n)
 		}
 	}
 	return statusOfInode(err)
 }
 
-// RemoveXAttr drops one. To remove an ACL that is not there is no error.
+// RemoveXAttr removes an extended attribute. Removing a missing ACL succeeds.
 func (f *filesystem) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	if st := kept(name); st != fuse.OK {
+	if st := checkXattrName(name); st != fuse.OK {
 		return st
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	ino := f.inode(in.NodeId)
-	n, err := f.b.GetAttr(ctx, ino)
+	ino := f.inodeID(in.NodeId)
+	n, err := f.backend.GetAttr(ctx, ino)
 	if err != nil {
 		return statusOfInode(err)
 	}
-	if _, ok := n.Xattrs[name]; ok { // else to find that out would cost a commit: cp -a does it with each directory
-		err = f.b.RemoveXattr(ctx, ino, name)
-		f.xattrsMoved(ctx, ino, name, err)
+	// Checking first saves a commit, for every directory that cp -a copies.
+	if _, ok := n.Xattrs[name]; ok {
+		err = f.backend.RemoveXattr(ctx, ino, name)
+		f.attrs.xattrsChanged(ctx, ino, name, err)
 	} else {
 		err = &object.Error{Kind: object.KindNoAttr}
 	}
@@ -242,25 +242,25 @@ func (f *filesystem) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name
 	return statusOfInode(err)
 }
 
-// xattrsMoved forgets what was known of an inode's extended attributes after a
-// change of our own, whatever came of it; an open file learns the new ones.
-func (f *filesystem) xattrsMoved(ctx context.Context, ino object.InodeID, name string, err error) {
-	f.nodes.moved(ino, 0)
-	f.epoch.Add(1) // pages of listings tell which have none
-	fl := f.nodes.file(ino)
+// xattrsChanged invalidates an inode's extended attributes after a local change, whatever its
+// outcome, and refreshes the open file.
+func (am *attrManager) xattrsChanged(ctx context.Context, ino object.InodeID, name string, err error) {
+	am.cache.NoteChange(ino, 0)
+	am.cache.AdvanceEpoch() // listings record which entries have none
+	fl := am.files.get(ino)
 	if err != nil || fl == nil && !isACL(name) {
 		return
 	}
-	n, err := f.b.GetAttr(ctx, ino)
+	n, err := am.backend.GetAttr(ctx, ino)
 	if err != nil {
 		return
 	}
 	if fl != nil {
 		fl.mu.Lock()
-		fl.learn(n)
+		fl.update(n)
 		fl.mu.Unlock()
 	}
 	if isACL(name) {
-		f.notes.forgotten(ctx, n)
+		am.inval.beforeKernelDrop(ctx, n)
 	}
 }

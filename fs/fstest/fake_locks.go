@@ -13,20 +13,20 @@ import (
 // guards them.
 type fakeLocks struct {
 	held     map[object.InodeID][]object.Lock
-	sessions map[object.UploadID]bool // registered; false: ended
+	sessions map[object.ClientID]bool // registered; false: ended
 	count    uint64                   // of sessions
 	lease    time.Duration
 	freed    chan struct{} // closed and replaced whenever a lock goes
 }
 
 func newFakeLocks() fakeLocks {
-	return fakeLocks{held: map[object.InodeID][]object.Lock{}, sessions: map[object.UploadID]bool{}, lease: time.Hour, freed: make(chan struct{})}
+	return fakeLocks{held: map[object.InodeID][]object.Lock{}, sessions: map[object.ClientID]bool{}, lease: time.Hour, freed: make(chan struct{})}
 }
 
 // fakeClient is one client's session. The Fake is a client itself; Another makes more.
 type fakeClient struct {
 	f  *Fake
-	id object.UploadID
+	id object.ClientID
 }
 
 // Another is a second client of the same cluster, for a second mount.
@@ -51,7 +51,7 @@ func (f *Fake) SetLockLease(d time.Duration) {
 }
 
 // EndSession ends a client's session as a cluster does that hears nothing of it.
-func (f *Fake) EndSession(id object.UploadID) {
+func (f *Fake) EndSession(id object.ClientID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.locks.end(id)
@@ -64,7 +64,7 @@ func (f *Fake) Locks(ino object.InodeID) []object.Lock {
 	return f.locks.held[ino]
 }
 
-func (l *fakeLocks) end(id object.UploadID) {
+func (l *fakeLocks) end(id object.ClientID) {
 	l.sessions[id] = false
 	for ino, list := range l.held {
 		var left []object.Lock
@@ -84,7 +84,7 @@ func (l *fakeLocks) free() {
 }
 
 // active fails unless a session may lock.
-func (l *fakeLocks) active(id object.UploadID) error {
+func (l *fakeLocks) active(id object.ClientID) error {
 	switch registered, known := l.sessions[id]; {
 	case registered:
 		return nil
@@ -94,7 +94,7 @@ func (l *fakeLocks) active(id object.UploadID) error {
 	return fail(object.KindPrecondition)
 }
 
-func (c *fakeClient) Session() object.UploadID {
+func (c *fakeClient) Session() object.ClientID {
 	c.f.mu.Lock()
 	defer c.f.mu.Unlock()
 	return c.id

@@ -85,9 +85,15 @@ var floors = map[string]int{
 	"replication/internal/tree/history":   71,
 	"replication/internal/tree/multipart": 71,
 
-	"fs/diskcache": 30,
-	"fs":           70,
-	"fs/fstest":    80,
+	"fs/diskcache":          30,
+	"fs/internal/membuf":    0,
+	"fs/internal/procfs":    20,
+	"fs/internal/icache":    20,
+	"fs/internal/lease":     20,
+	"fs/internal/readahead": 20,
+	"fs/internal/dirty":     65,
+	"fs":                    70,
+	"fs/fstest":             80,
 
 	"server/auth/policy": 20,
 	"server/auth/sigv4":  20,

@@ -1,0 +1,51 @@
+package icache
+
+import (
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// reportedCtime is a ctime that stat returned for unflushed changes. The cluster stores the time of
+// the flush instead, so that a backup on another machine finds the change. On this mount the ctime
+// must not move without a change (POSIX, "File Times Update"), so this one replaces the cluster's
+// for as long as the kernel caches the inode.
+type reportedCtime struct {
+	at     int64  // ns
+	base   uint64 // the file's last change at the cluster at that time
+	next   uint64 // the first later change seen in an event, or 0
+	flush  uint64 // the change made by the flush, or 0
+	stored int64  // the ctime of that change
+}
+
+// NoteStat records the ctime that stat returns for an open file.
+func (t *Table) NoteStat(n *object.Inode) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	nd := t.m[n.ID]
+	if nd != nil && nd.open != nil && nd.lastEvent <= n.Change && (nd.ctime == nil || nd.ctime.at != n.Ctime && nd.ctime.stored != n.Ctime) {
+		nd.ctime = &reportedCtime{at: n.Ctime, base: n.Change}
+	}
+}
+
+// NoteFlush records the inode after a flush whose last change was made at the given time.
+func (t *Table) NoteFlush(n *object.Inode, at int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if nd := t.m[n.ID]; nd != nil && nd.ctime != nil && nd.ctime.at == at {
+		nd.ctime.flush, nd.ctime.stored = n.Change, n.Ctime
+	}
+}
+
+// noteEvent records the log index of a change.
+func (c *reportedCtime) noteEvent(index uint64) {
+	if c != nil && c.next == 0 && index > c.base {
+		c.next = index
+	}
+}
+
+// of returns the ctime to report for n.
+func (c *reportedCtime) of(n *object.Inode) int64 {
+	if c == nil || c.stored != n.Ctime || c.next != 0 && c.next < c.flush {
+		return n.Ctime
+	}
+	return c.at
+}

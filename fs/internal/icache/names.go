@@ -1,0 +1,171 @@
+package icache
+
+import (
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// SetName records a name of the inode, and returns the name that it replaces, if any. Versions are
+// stored by name, recalls invalidate by name, and path hints are names. With PathHints the previous
+// name stays too, because a lookup sent before a rename may complete after it.
+func (t *Table) SetName(ino object.InodeID, at Dentry, versioned bool) (before *Dentry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n == nil {
+		return nil
+	}
+	n.versioned = versioned
+	if n.name == nil || *n.name != at {
+		t.unname(ino, n.altName)
+		n.name, n.altName = &at, n.name
+		if !t.PathHints {
+			if n.altName != nil && t.names[*n.altName] == ino {
+				before = n.altName
+			}
+			t.unname(ino, n.altName)
+			n.altName = nil
+		}
+	}
+	t.names[at] = ino
+	return before
+}
+
+// NameOf returns the inode's recorded name, unless another inode has taken it. inUse means that it
+// is a directory, a FIFO or an open file.
+func (t *Table) NameOf(ino object.InodeID) (at *Dentry, inUse bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n == nil || n.name == nil || t.names[*n.name] != ino {
+		return nil, false
+	}
+	return n.name, n.open != nil || n.last != nil
+}
+
+// HasName reports whether the kernel may have the name cached.
+func (t *Table) HasName(at Dentry) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.names[at] != 0
+}
+
+// unname removes a name from the index if it leads to ino. The caller holds the lock.
+func (t *state) unname(ino object.InodeID, at *Dentry) {
+	if at != nil && t.names[*at] == ino {
+		delete(t.names, *at)
+	}
+}
+
+// Rename applies a local rename, after which the kernel does not repeat the lookup.
+func (t *Table) Rename(from, to Dentry, exchange bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	moved, other := t.names[from], t.names[to]
+	t.move(moved, from, to)
+	if exchange {
+		t.move(other, to, from)
+	}
+}
+
+// move replaces one of the file's names. The caller holds the lock.
+func (t *state) move(ino object.InodeID, from, to Dentry) {
+	n := t.m[ino]
+	if n == nil {
+		return
+	}
+	t.unname(ino, &from)
+	if *n.name != from {
+		n.altName = n.name
+	}
+	if n.altName != nil && (*n.altName == from || *n.altName == to) {
+		n.altName = nil
+	}
+	n.name, t.names[to] = &to, ino
+}
+
+// Hints returns the names by which a node can find the file.
+func (t *Table) Hints(ino object.InodeID) []object.Spot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n == nil || n.name == nil {
+		return nil
+	}
+	hints := []object.Spot{{Dir: n.name.Dir, Name: n.name.Name}}
+	if n.altName != nil {
+		hints = append(hints, object.Spot{Dir: n.altName.Dir, Name: n.altName.Name})
+	}
+	return hints
+}
+
+// OpenAt returns the inode at a name if it is open or has unflushed changes, and otherwise 0.
+func (t *Table) OpenAt(at Dentry) object.InodeID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[t.names[at]]; n == nil || n.open == nil {
+		return 0
+	}
+	return t.names[at]
+}
+
+// BeginRename adds the destination of a rename in flight to the file's hints.
+func (t *Table) BeginRename(from, to Dentry, exchange bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	there := t.names[to]
+	t.beginMove(t.names[from], from, to)
+	if exchange {
+		t.beginMove(there, to, from)
+	}
+}
+
+// beginMove makes from the file's name and to its alternative. The caller holds the lock.
+func (t *state) beginMove(ino object.InodeID, from, to Dentry) {
+	n := t.m[ino]
+	if n == nil {
+		return
+	}
+	if *n.name != from {
+		n.name, n.altName = n.altName, n.name
+	}
+	t.unname(ino, n.altName)
+	n.altName = &to
+}
+
+// SetDentry records where the kernel found a directory.
+func (t *Table) SetDentry(ino, dir object.InodeID, name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil {
+		n.dentry, n.parent, n.parentAt = Dentry{dir, name}, dir, t.renames
+	}
+}
+
+// HasDentry must be called for every event that links a name to an inode. It reports whether the
+// kernel has already found the inode under that name.
+func (t *Table) HasDentry(ino, dir object.InodeID, name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n == nil || n.dentry == (Dentry{dir, name}) {
+		return n != nil
+	}
+	n.dentry, n.parent = Dentry{}, 0 // it has moved
+	return false
+}
+
+// Dentry is a name in a directory.
+type Dentry struct {
+	Dir  object.InodeID
+	Name string
+}
+
+// VersionedName returns the name of a file in a versioned bucket, or nil.
+func (t *Table) VersionedName(ino object.InodeID) *Dentry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := t.m[ino]; n != nil && n.versioned {
+		return n.name
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package icache
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A file's hints include its current name, even if a lookup of an old name completes after a
+// rename, or it is renamed again.
+func TestHintsSurviveLateLookups(t *testing.T) {
+	const ino = 7
+	table := New()
+	table.PathHints = true
+	table.Remember(ino)
+	a, b, c := Dentry{1, "f"}, Dentry{2, "f"}, Dentry{3, "f"}
+	called := func(at Dentry) { table.SetName(ino, Dentry{at.Dir, at.Name}, false) }
+	want := func(what string, at ...Dentry) {
+		t.Helper()
+		var ways []object.Spot
+		for _, s := range at {
+			ways = append(ways, object.Spot{Dir: s.Dir, Name: s.Name})
+		}
+		if got := table.Hints(ino); !slices.Equal(got, ways) {
+			t.Errorf("%s: %v, want %v", what, got, ways)
+		}
+	}
+	called(a)
+	table.BeginRename(a, b, false)
+	want("on its way", a, b)
+	table.Rename(a, b, false)
+	want("renamed", b)
+	called(a)
+	called(a)
+	want("a late answer", a, b)
+	table.BeginRename(b, c, false)
+	want("on its way again", b, c)
+	called(a)
+	table.Rename(b, c, false)
+	called(c)
+	if !slices.Contains(table.Hints(ino), object.Spot{Dir: c.Dir, Name: c.Name}) {
+		t.Errorf("renamed again: %v", table.Hints(ino))
+	}
+	called(b)
+	if len(table.Hints(ino)) != 2 || len(table.names) != 2 {
+		t.Errorf("%v, %v", table.Hints(ino), table.names)
+	}
+	table.m[ino].lookups = 0
+	table.dropIfUnused(ino, table.m[ino])
+	if len(table.names) != 0 {
+		t.Errorf("names of what the kernel forgot: %v", table.names)
+	}
+}

@@ -1,0 +1,57 @@
+package procfs
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+func signals(of ...syscall.Signal) (set uint64) {
+	for _, s := range of {
+		set |= 1 << (s - 1)
+	}
+	return set
+}
+
+var (
+	// harmless signals do not terminate a program by default.
+	harmless = signals(syscall.SIGCHLD, syscall.SIGURG, syscall.SIGWINCH, syscall.SIGCONT,
+		syscall.SIGSTOP, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	// terminating signals count even if the program catches them. SIGHUP does not, since it usually
+	// means reload.
+	terminating = signals(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
+)
+
+// PendingSignals reports whether an interrupted thread should return from its call, and whether it
+// is being killed.
+//
+// On a disk only a fatal signal interrupts mkdir or fsync, and programs do not expect EINTR:
+// PostgreSQL uses SIGALRM, SIGURG and SIGUSR1, and shuts down if fsync fails. So only signals that
+// end the program, or ask it to end, count. For a thread that is not visible, any signal does.
+func PendingSignals(thread uint32) (ends, killed bool) {
+	status := Status(thread)
+	if len(status) == 0 {
+		return true, false
+	}
+	sets := map[string]uint64{}
+	for name, value := range status {
+		if strings.HasPrefix(name, "Sig") || name == "ShdPnd" {
+			sets[name], _ = strconv.ParseUint(value, 16, 64) // SigQ is not a set, and is unused
+		}
+	}
+	pending := (sets["SigPnd"] | sets["ShdPnd"]) &^ sets["SigBlk"] &^ sets["SigIgn"]
+	return pending&^sets["SigCgt"]&^harmless != 0 || pending&terminating != 0, pending&signals(syscall.SIGKILL) != 0
+}
+
+// Status returns the fields of proc_pid_status(5), or none if the thread is not visible.
+func Status(thread uint32) map[string]string {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
+	fields := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		name, value, _ := strings.Cut(line, ":")
+		fields[name] = strings.TrimSpace(value)
+	}
+	return fields
+}

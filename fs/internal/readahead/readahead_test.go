@@ -1,0 +1,120 @@
+package readahead
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// measure runs reads on one file. It returns the requests and bytes fetched, and the most segments
+// that were ahead of the readers.
+func measure(t *testing.T, size int64, do func(read func(off, n int64))) (requests, bytes int64, most int) {
+	t.Helper()
+	src, budget := &countingSource{}, NewBudget(128<<20)
+	r, inode := NewReader(budget, src), &object.Inode{ID: 42, Version: 1, Change: 1, Size: size}
+	buf := make([]byte, maxRead)
+	do(func(off, n int64) {
+		if err := r.Read(t.Context(), off, buf[:min(n, size-off)], inode); err != nil {
+			t.Fatalf("%d bytes at %d: %v", n, off, err)
+		}
+		ahead := 0
+		for _, st := range r.streams {
+			for _, s := range st.segs {
+				if s.off >= st.next {
+					ahead++
+				}
+			}
+		}
+		most = max(most, ahead)
+	})
+	r.Drop()
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+		if used, _ := budget.Stats(); used == 0 {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatal("memory of prefetched bytes never came back")
+		}
+	}
+	return src.requests.Load(), src.bytes.Load(), most
+}
+
+// Sequential reads of any size are prefetched in large requests and fetch no byte twice, even if
+// they arrive out of order.
+func TestSequentialReadsArePrefetched(t *testing.T) {
+	const size = 64<<20 + 777
+	for _, n := range []int64{4 << 10, 128 << 10, 1 << 20} {
+		requests, bytes, most := measure(t, size, func(read func(off, n int64)) {
+			for off := int64(0); off < size; off += 2 * n {
+				if off+n < size {
+					read(off+n, n)
+				}
+				read(off, n)
+			}
+		})
+		t.Logf("reads of %d KiB: %d requests, up to %d ahead, %.3f bytes fetched for each one read", n>>10, requests, most, float64(bytes)/size)
+		if requests > size/segmentSize+24 || bytes > size+size/50 || most < 8 {
+			t.Error("too many, or too few ahead")
+		}
+	}
+}
+
+// Random reads fetch little more than they read.
+func TestRandomReadsAreNotPrefetched(t *testing.T) {
+	const size, reads, n = 64 << 20, 2000, 4 << 10
+	rnd := rand.New(rand.NewPCG(1, 2))
+	for what, offset := range map[string]func(i int64) int64{
+		"anywhere":                    func(int64) int64 { return rnd.Int64N(size/n) * n },
+		"anywhere, each read twice":   func(i int64) int64 { return (i / 2 * 7919) % (size / n) * n },
+		"one page of each 64 KiB":     func(i int64) int64 { return i * (64 << 10) % size },
+		"backwards":                   func(i int64) int64 { return size - (i+1)*n },
+		"the first page, and another": func(i int64) int64 { return i % 2 * rnd.Int64N(size/n) * n },
+	} {
+		requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
+			for i := range int64(reads) {
+				read(offset(i), n)
+			}
+		})
+		t.Logf("%s: %d requests, %.3f bytes fetched for each one read", what, requests, float64(bytes)/(reads*n))
+		if bytes > reads*n*3/2 {
+			t.Errorf("%s: %d bytes were fetched for %d", what, bytes, reads*n)
+		}
+	}
+}
+
+// Sequential readers of one file keep their windows, even among random reads.
+func TestInterleavedReadersGetOwnWindows(t *testing.T) {
+	const size, readers, n = 64 << 20, 4, 128 << 10
+	rnd := rand.New(rand.NewPCG(1, 2))
+	other := int64(0)
+	requests, bytes, most := measure(t, size, func(read func(off, n int64)) {
+		for off := int64(0); off < size/readers; off += n {
+			for r := range int64(readers) {
+				read(r*size/readers+off, n)
+			}
+			read(rnd.Int64N(size/4096)*4096, 4096)
+			other++
+		}
+	})
+	t.Logf("%d requests, up to %d ahead, %.3f bytes fetched for each one read", requests, most, float64(bytes)/size)
+	if requests-other > size/segmentSize+24*readers || bytes > size+size/10 || most < 8 {
+		t.Error("too many, or too few ahead")
+	}
+}
+
+type countingSource struct{ requests, bytes atomic.Int64 }
+
+func (s *countingSource) Fetch(_ context.Context, _ int64, dst []byte, _ *object.Inode) ([]byte, error) {
+	s.requests.Add(1)
+	s.bytes.Add(int64(len(dst)))
+	return dst, nil
+}
+func (*countingSource) BeginPrefetch() (context.Context, func()) {
+	return context.Background(), func() {}
+}
+func (*countingSource) Store(*object.Inode, int64, []byte)            {}
+func (*countingSource) IsCurrent(context.Context, *object.Inode) bool { return true }
