@@ -11,8 +11,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 )
 
-// While other open directories take the memory for listings, pages are short; names and positions are right all the same.
-func TestListingsInLittleMemory(t *testing.T) {
+// Under memory pressure listing pages are short, but names and positions stay correct.
+func TestShortListingPagesKeepPositions(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.MemoryBytes = 16 << 20 })
 	var want []string
 	for i := range 1500 {

@@ -10,18 +10,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// WriteMemory tells the bytes of unflushed writes now, and the most there were.
+// WriteMemory returns the current and peak bytes of unflushed writes.
 func WriteMemory(s *Server) (used, peak int64) { return s.fs.writeback.memory.Stats() }
 
-// CacheHas tells whether the cache directory has all of a file's version.
+// CacheHas reports whether the disk cache has all of a file's version.
 func CacheHas(s *Server, n *object.Inode) bool {
 	return s.fs.reader.disk.Read(contentOf(n), 0, make([]byte, n.Size)) == int(n.Size)
 }
 
-// Hidden tells how many entries no path could name.
+// Hidden counts the entries that no path could name.
 func Hidden(s *Server) int64 { return s.fs.dirs.hidden.Load() }
 
-// Writers tells how many handles are open that may write.
+// Writers counts the writable handles.
 func Writers(s *Server) (n int) {
 	for _, fl := range s.fs.files.all() {
 		fl.mu.Lock()
@@ -31,10 +31,10 @@ func Writers(s *Server) (n int) {
 	return n
 }
 
-// MapsDirect tells whether the kernel maps files that are open past its pages.
+// MapsDirect reports whether the kernel can map direct I/O files.
 func MapsDirect(s *Server) bool { return s.fs.mapsDirect }
 
-// Settling tells how many files a change waits in for appends to be sent.
+// Draining counts the files in which a change waits for appends to be sent.
 func Draining(s *Server) (n int) {
 	for _, fl := range s.fs.files.all() {
 		fl.mu.Lock()
@@ -46,29 +46,29 @@ func Draining(s *Server) (n int) {
 	return n
 }
 
-// Flush sends what the file has, as a stat does: whatever comes of it is told nobody.
+// Flush flushes a file and ignores the result, as stat does.
 func Flush(s *Server, ino object.InodeID) {
 	_ = s.fs.writeback.flush(context.Background(), s.fs.files.get(ino))
 }
 
-// Handles tells how many files and directories are open.
+// Handles counts the open files and directories.
 func Handles(s *Server) int {
 	s.fs.handles.mu.Lock()
 	defer s.fs.handles.mu.Unlock()
 	return len(s.fs.handles.m)
 }
 
-// Told tells whether the kernel was told everything that is queued for it.
+// InvalidationsSent reports whether the invalidation queue is drained.
 func InvalidationsSent(s *Server) bool {
 	s.fs.inval.mu.Lock()
 	defer s.fs.inval.mu.Unlock()
 	return len(s.fs.inval.queue) == 0 && s.fs.inval.busy == nil
 }
 
-// Lasts tells whether the kernel is told to believe things for CacheTTL.
+// UsesFullTTL reports whether replies carry the configured TTL.
 func UsesFullTTL(s *Server) bool { return s.fs.cache.TTL() == s.fs.opts.CacheTTL }
 
-// Spill gets all dirty bytes out of memory, as when that is short, and waits until that was tried.
+// Spill spills all dirty data, as under memory pressure, and waits for the attempt.
 func Spill(s *Server) {
 	for _, fl := range s.fs.files.all() {
 		fl.mu.Lock()
@@ -94,5 +94,5 @@ func (wb *writeback) change(fl *file, do func(l *dirty.Layer, now int64)) *objec
 	return wb.changeLocked(fl, do)
 }
 
-// Impatient lets processes that are ending go soon.
+// ShortExitTimeout releases exiting processes after one second.
 func ShortExitTimeout(o *Options) { o.exitTimeout = time.Second }

@@ -15,9 +15,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 )
 
-// TestFileModel runs random operations on one open file against a byte slice, with a cache
-// directory that has bytes of each version that was read.
-func TestFileModel(t *testing.T) {
+// Random operations on one open file agree with a byte slice, with the disk cache enabled.
+func TestFileMatchesByteSlice(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.WritebackDelay, o.CacheDir = 20*time.Millisecond, t.TempDir() })
 	file := atomic.Int64{}
 	rapid.Check(t, func(t *rapid.T) {
@@ -48,7 +47,7 @@ func TestFileModel(t *testing.T) {
 			"spill": func(*rapid.T) { fs.Spill(s) },
 			"failed flush": func(t *rapid.T) {
 				set := rapid.SampledFrom([]func(func(context.Context, string) error){fake.SetBefore, fake.SetAfter}).Draw(t, "when")
-				set(losing(rapid.SampledFrom([]string{"draft", "punch", "write", "publish"}).Draw(t, "op"), rapid.Int64Range(1, 2).Draw(t, "nth")))
+				set(loseResponses(rapid.SampledFrom([]string{"draft", "punch", "write", "publish"}).Draw(t, "op"), rapid.Int64Range(1, 2).Draw(t, "nth")))
 				_ = f.Sync()
 				set(nil)
 			},

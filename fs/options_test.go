@@ -66,7 +66,8 @@ func TestDotDotHasTheParentsInode(t *testing.T) {
 		buf := make([]byte, 4096)
 		_, err = unix.Getdents(int(d.Fd()), buf)
 		ok(t, err)
-		second := buf[binary.NativeEndian.Uint16(buf[16:]):] // struct linux_dirent64: d_reclen at 16, d_name at 19
+		// Struct linux_dirent64: d_reclen at 16, d_name at 19.
+		second := buf[binary.NativeEndian.Uint16(buf[16:]):]
 		name, got := unix.ByteSliceToString(second[19:]), binary.NativeEndian.Uint64(second)
 		if want := statOf(t, dir+parent).Ino; name != ".." || got != want {
 			t.Errorf("%s lists %q with inode %d, want .. with %d", sub, name, got, want)

@@ -21,8 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// What was written is at the cluster before the call returns that others, or the program itself, count on.
-func TestWhatSendsWrittenBytes(t *testing.T) {
+func TestOrderingOperationsFlushFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		flags int
 		then  func(path string) error
@@ -51,7 +50,7 @@ func TestWhatSendsWrittenBytes(t *testing.T) {
 	}
 }
 
-// What could not be sent when its lock ended is not sent later, over what the next owner wrote.
+// Data that could not be flushed when its lock ended is never sent later.
 func TestNoWriteOutlivesItsLock(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("old"), 0)
@@ -70,8 +69,7 @@ func TestNoWriteOutlivesItsLock(t *testing.T) {
 	}
 }
 
-// Who appends, and reads by the same descriptor, passes the kernel's pages by, and its questions for the size.
-func TestAppenderReadsWhatOthersAppend(t *testing.T) {
+func TestDirectAppenderReadsRemoteAppends(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
 	f, err := os.OpenFile(dir+"/log", os.O_RDWR|os.O_APPEND, 0)
@@ -81,7 +79,7 @@ func TestAppenderReadsWhatOthersAppend(t *testing.T) {
 	eventually(t, "it is read", func() bool { n, _ := f.ReadAt(make([]byte, 3), 3); return n == 3 })
 }
 
-func TestRemovedFIFO(t *testing.T) {
+func TestRemovedFIFOKeepsAttributes(t *testing.T) {
 	dir, _, _ := mount(t, nil)
 	ok(t, unix.Mkfifo(dir+"/p", 0o600))
 	f, err := os.OpenFile(dir+"/p", os.O_RDWR, 0)
@@ -93,8 +91,7 @@ func TestRemovedFIFO(t *testing.T) {
 	}
 }
 
-// A position in a directory is good after a rewind, too.
-func TestSeekFarIntoADirectory(t *testing.T) {
+func TestDirectoryPositionSurvivesRewind(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	for i := range 3000 {
 		fake.PutRaw(root(t, fake), fmt.Sprintf("%04d", i), nil)
@@ -124,10 +121,10 @@ func TestSeekFarIntoADirectory(t *testing.T) {
 	}
 }
 
-// The real programs, on a mount that was never asked before: ls asks for ACLs and labels, too.
-func TestProgramsBesideASilentCluster(t *testing.T) {
+// This runs the real programs on a fresh mount, since ls also requests ACLs and labels.
+func TestDfAndLsSurviveUnresponsiveCluster(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = fs.Forever, -1 })
-	defer silence(fake)()
+	defer stallCluster(fake)()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, args := range [][]string{{"df", dir}, {"ls", "-ld", dir}} {
@@ -137,14 +134,14 @@ func TestProgramsBesideASilentCluster(t *testing.T) {
 	}
 }
 
-func TestReadAndSyncBesideASilentCluster(t *testing.T) {
+func TestReadAndFsyncTimeOutWithEIO(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Second })
 	fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
 	f, err := os.OpenFile(dir+"/f", os.O_RDWR, 0)
 	ok(t, err)
 	defer f.Close()
 	line(t, f, "new")
-	defer silence(fake)()
+	defer stallCluster(fake)()
 	_, err = f.ReadAt(make([]byte, 10), 500_000)
 	for _, err := range []error{err, f.Sync()} {
 		if !errors.Is(err, syscall.EIO) {
@@ -153,7 +150,7 @@ func TestReadAndSyncBesideASilentCluster(t *testing.T) {
 	}
 }
 
-// The mount knows every inode that the kernel does, which has no bound of its own but the machine's memory.
+// The mount asks the kernel to evict inodes beyond its memory budget.
 func TestInodesAreBounded(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
 	if !fs.Prunes(s) {
@@ -171,8 +168,7 @@ func TestInodesAreBounded(t *testing.T) {
 	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 11_000 })
 }
 
-// Appended bytes that were not sent yet do not show over those of others.
-func TestAppenderReadsNoMixture(t *testing.T) {
+func TestUnsentAppendsDoNotHideRemoteOnes(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, nil, os.O_RDWR|os.O_APPEND)
 	line(t, f, "aa\n")
@@ -184,14 +180,14 @@ func TestAppenderReadsNoMixture(t *testing.T) {
 	}
 }
 
-// The kernel tells of the last close after that has returned.
+// A closed file's lock does not conflict, although RELEASE arrives after close returns.
 func TestClosedLockIsNotFound(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f, _ := openLog(t, dir, fake, nil, 0)
 	other := openBare(t, f.Name(), unix.O_RDWR)
 	l := unix.Flock_t{Type: unix.F_WRLCK}
 	ok(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &l))
-	slowly(fake, 200*time.Millisecond, "unlock")
+	delayOps(fake, 200*time.Millisecond, "unlock")
 	ok(t, f.Close())
 	ok(t, unix.FcntlFlock(uintptr(other), unix.F_OFD_GETLK, &l))
 	if l.Type != unix.F_UNLCK {
@@ -199,8 +195,9 @@ func TestClosedLockIsNotFound(t *testing.T) {
 	}
 }
 
-// The kernel tries an open twice. A lock file that others make and remove all the time is opened all the same.
-func TestCreateOfAContestedName(t *testing.T) {
+// The kernel tries an open only twice, yet a lock file that others keep creating and removing
+// opens.
+func TestCreateSucceedsOnContestedName(t *testing.T) {
 	for _, found := range []bool{false, true} {
 		fake := fstest.NewFake("b")
 		fake.HoldEvents(true)
@@ -214,7 +211,8 @@ func TestCreateOfAContestedName(t *testing.T) {
 	}
 }
 
-// contested is a cluster in which others remove a name after each lookup that found it, or else make it before each create.
+// contested is a cluster in which others remove a name after each lookup that found it, or else
+// make it before each create.
 type contested struct {
 	*fstest.Fake
 	found bool

@@ -14,7 +14,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// nearItsQuota is a cluster with little room, whose node can die with the reservation that it keeps.
+// nearItsQuota is a cluster with little room, whose node can die with the reservation that it
+// keeps.
 type nearItsQuota struct {
 	*fstest.Fake
 	in object.InodeID
@@ -69,7 +70,7 @@ func nearQuota(t *testing.T, room int64) (*nearItsQuota, *fs.Server, *os.File) {
 	return c, s, f
 }
 
-// Both versions fit: a reservation that went with its node is no reason to show half of the new one.
+// Losing a reservation with its node does not publish half of a change.
 func TestDraftOutlivesItsReservation(t *testing.T) {
 	c, s, f := nearQuota(t, 100)
 	writeAt(t, f, 0, "first")
@@ -86,7 +87,7 @@ func TestDraftOutlivesItsReservation(t *testing.T) {
 	}
 }
 
-// What write(2) took is stored at the next node, though what was overwritten since is more than the room that is left.
+// Accepted writes are stored after a failover, even if the overwrites exceed the free space.
 func TestGrowthOutlivesItsReservation(t *testing.T) {
 	c, _, f := nearQuota(t, 15)
 	writeAt(t, f, 100, "0123456789")

@@ -15,8 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// O_APPEND is cleared after open: pwrite writes where it says.
-func TestAppendFlagCleared(t *testing.T) {
+func TestClearingAppendFlagAllowsPwrite(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f := appendTo(t, dir, "0123456789")
 	ok(t, f.Sync())
@@ -33,8 +32,7 @@ func TestAppendFlagCleared(t *testing.T) {
 	}
 }
 
-// O_APPEND is set after open, as a shell's or a daemon's log does: others' bytes stay.
-func TestAppendFlagSet(t *testing.T) {
+func TestSettingAppendFlagKeepsRemoteAppends(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	ino := fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
 	f, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
@@ -56,9 +54,7 @@ func TestAppendFlagSet(t *testing.T) {
 	}
 }
 
-// A child that inherits the descriptor and exits does not take the error of the
-// parent's lost append.
-func TestLostAppendTakenByChild(t *testing.T) {
+func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 	for name, ends := range map[string]func(*os.File) error{"fsync": (*os.File).Sync, "close": (*os.File).Close} {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = 20 * time.Millisecond })
@@ -77,8 +73,7 @@ func TestLostAppendTakenByChild(t *testing.T) {
 	}
 }
 
-// Another program that appends to the same file, and closes, takes the error.
-func TestLostAppendTakenByOther(t *testing.T) {
+func TestOtherCloseDoesNotConsumeAppendError(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = 20 * time.Millisecond })
 	fake.SetBefore(failing("write", object.KindUnavailable))
 	fake.Calls()

@@ -92,7 +92,8 @@ func TestA413ForEverySizeIsAnError(t *testing.T) {
 	if err := os.WriteFile(dir+"/f", make([]byte, 100_000), 0o644); !errors.Is(err, syscall.EFBIG) {
 		t.Errorf("got %v, want EFBIG", err)
 	}
-	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 }) // or the unmount would try to flush it
+	// Or the unmount would try to flush it.
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	if got := stored(t, proxy.Fake, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
 	}

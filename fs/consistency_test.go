@@ -60,8 +60,8 @@ func TestRefusedAppendIsSentAgain(t *testing.T) {
 	}
 }
 
-// An append that may have happened is not repeated; who asks for durability
-// next is told, once, and a stat does not take the answer away.
+// An indeterminate append is not repeated. The next durability call reports it once; stat does not
+// consume the error.
 func TestLostAppendIsReported(t *testing.T) {
 	for name, report := range map[string]func(*os.File, *fs.Server) error{
 		"fsync": func(f *os.File, _ *fs.Server) error { return f.Sync() },
@@ -99,7 +99,8 @@ func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	ok(t, f.Sync())
 	ok(t, os.Remove(f.Name()))
 	for range 10 {
-		time.Sleep(750 * time.Millisecond) // not a wait for something: leases must have had the time to run out
+		// Not a wait for something: leases must have had the time to run out.
+		time.Sleep(750 * time.Millisecond)
 		_, err := f.WriteAt([]byte("K"), 0)
 		ok(t, err)
 		ok(t, f.Sync())
@@ -110,8 +111,7 @@ func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	}
 }
 
-// ftruncate cuts what the file is, not what it was when it was opened.
-func TestTruncateOfWhatOthersWrote(t *testing.T) {
+func TestFtruncateAppliesToRemoteWrites(t *testing.T) {
 	for name, write := range map[string][]string{"": nil, "42\n": {"42\n"}, "ab\x00d": {"ab", "d"}} {
 		fake := fstest.NewFake("b")
 		d1, _ := mountOn(t, fake, nil)
@@ -156,7 +156,7 @@ func rewriting(t *testing.T, fake *fstest.Fake, ino object.InodeID, size int) {
 	t.Cleanup(func() { fake.SetBefore(nil) })
 }
 
-// A read under a writer that never rests is of one version all the same.
+// A read returns one version even under a continuous remote writer.
 func TestReadIsNotTorn(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
 	ino := fake.PutRaw(root(t, fake), "f", bytes.Repeat([]byte("."), 4000))
@@ -193,7 +193,8 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 		}
 		return nil
 	})
-	// Not by cmd.Dir: between fork and exec Go's scheduler may stand still, and this process is who answers.
+	// Not by cmd.Dir: between fork and exec Go's scheduler may stand still, and this process is who
+	// answers.
 	cmd := exec.Command("/bin/sh", "-c", `cd "$1" && echo evil > f`, "sh", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(strings.ToLower(string(out)), "permission denied") {
@@ -204,9 +205,9 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 	}
 }
 
-// Who was just named in a directory's ACL gets in, though the event of that comes while the kernel asks for the mode: told
-// again that it has changed, the kernel would throw the answer away, and judge by the mode from before the ACL.
-func TestLateEventOfAnACL(t *testing.T) {
+// An ACL's event arrives while the kernel requests the mode. An invalidation then would make it
+// discard the reply and use the old mode.
+func TestLateACLEventDoesNotDenyAccess(t *testing.T) {
 	need.Root(t) // to act as somebody else
 	dir, fake, server := mount(t, func(o *fs.Options) { o.AllowOther = true })
 	ok(t, os.Chmod(dir, 0o701)) // no bits of a group: nobody asks for its ACL
@@ -218,7 +219,7 @@ func TestLateEventOfAnACL(t *testing.T) {
 	const nobody = 65534
 	list := object.ACL{{Tag: object.ACLUserObj, Perm: 7}, {Tag: object.ACLUser, Perm: 7, ID: nobody}, {Tag: object.ACLGroupObj}, {Tag: object.ACLMask, Perm: 7}, {Tag: object.ACLOther}}
 	ok(t, unix.Setxattr(dir+"/d", object.XattrACL, list.Encode(), 0))
-	came := onceAsked(fake, func() bool {
+	came := onNextGetattr(fake, func() bool {
 		fake.HoldEvents(false)
 		return within(10*time.Second, heard)
 	})
@@ -232,8 +233,7 @@ func TestLateEventOfAnACL(t *testing.T) {
 	}
 }
 
-// Who went into a directory that others made does not lose it when the event of that comes.
-func TestLateEventOfADirectory(t *testing.T) {
+func TestLateMkdirEventKeepsGetcwd(t *testing.T) {
 	dir, fake, server := mount(t, nil)
 	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
@@ -259,8 +259,9 @@ func TestLateEventOfADirectory(t *testing.T) {
 	}
 }
 
-// Who sets the ACL of a directory does not wait for the kernel to be told of a name in it, which waits for the directory.
-func TestACLBesideARemoval(t *testing.T) {
+// Setting a directory's ACL must not wait for an entry invalidation, which needs the directory's
+// lock.
+func TestSetACLDoesNotDeadlockWithInvalidation(t *testing.T) {
 	dir, fake, server := mount(t, func(o *fs.Options) { o.OpTimeout = fs.Forever })
 	ok(t, os.Mkdir(dir+"/d", 0o700))
 	info, err := os.Stat(dir + "/d")
@@ -346,8 +347,7 @@ func TestLastCloseFlushes(t *testing.T) {
 	})
 }
 
-// O_TRUNC empties the file in the cluster too, also for who only reads.
-func TestTruncatingReader(t *testing.T) {
+func TestReadOnlyOpenWithOTruncTruncates(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	fake.PutRaw(root(t, fake), "f", []byte("old"))
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_RDONLY|os.O_TRUNC, 0)
@@ -358,8 +358,7 @@ func TestTruncatingReader(t *testing.T) {
 	}
 }
 
-// When another node answers than before, it is told at once of what is open here: holds
-// are memory of the node that was asked.
+// Open-file references live in one node's memory, so they are sent again after a failover.
 func TestOpenFilesAreReportedToTheNextNode(t *testing.T) {
 	fake := fstest.NewFake("b")
 	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.HoldRenew = time.Hour })

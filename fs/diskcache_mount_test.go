@@ -17,7 +17,7 @@ func noise(size int) []byte {
 	return testrand.Bytes(1, size)
 }
 
-// What one mount read, the next one has, and another one at the same time: the cluster is asked for records alone.
+// A later or concurrent mount reads cached content without fetching it.
 func TestCacheDirOutlivesTheMount(t *testing.T) {
 	fake, cache := fstest.NewFake("b"), t.TempDir()
 	body := noise(5<<20 + 1234)
@@ -48,7 +48,7 @@ func TestCacheDirOutlivesTheMount(t *testing.T) {
 	}
 }
 
-func TestCacheDirThatCannotBe(t *testing.T) {
+func TestUnusableCacheDirFailsMount(t *testing.T) {
 	fake, dir := fstest.NewFake("b"), t.TempDir()
 	for what, set := range map[string]func(*fs.Options){
 		"too small": func(o *fs.Options) { o.CacheDir, o.CacheBytes = t.TempDir(), 1 },

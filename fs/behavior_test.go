@@ -39,7 +39,8 @@ func eventually(t testing.TB, what string, check func() bool) {
 	}
 }
 
-// within polls a condition until it holds or the time has passed, and reports which. It may be called from any goroutine.
+// within polls a condition until it holds or the time has passed, and reports which. It may be
+// called from any goroutine.
 func within(limit time.Duration, check func() bool) bool {
 	for deadline := time.Now().Add(limit); !check(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -68,7 +69,8 @@ func root(t testing.TB, fake *fstest.Fake) object.InodeID {
 
 // A file that is copied with its attributes costs a create and a write.
 func TestCopiedFileCostsTwoRequests(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour }) // however slow the machine is
+	// However slow the machine is.
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	_, err := os.Stat(dir)
 	ok(t, err)
 	fake.Calls()
@@ -96,9 +98,8 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	}
 }
 
-// What cannot be written is reported by close and by fsync, and written when
-// the cluster is well again.
-func TestErrorOnClose(t *testing.T) {
+// close and fsync report a failed flush, and the data is sent once the cluster recovers.
+func TestFlushErrorIsReportedAndRetried(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	p := filepath.Join(dir, "f")
 	f, err := os.Create(p)
@@ -168,9 +169,7 @@ func TestWriteMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// A cluster that does not answer ends in EIO at the deadline, and a signal ends
-// the wait before.
-func TestNoAnswer(t *testing.T) {
+func TestUnresponsiveClusterTimesOutWithEIO(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 200 * time.Millisecond })
 	fake.SetBefore(func(ctx context.Context, op string) error {
 		if op == "lookup" {
@@ -212,8 +211,8 @@ func TestSignalEndsTheWait(t *testing.T) {
 	fake.SetBefore(nil)
 }
 
-// Names that no path can hold, and objects beside a directory, are hidden.
-func TestHiddenNames(t *testing.T) {
+// Illegal names, and objects that share a name with a directory, are hidden.
+func TestUnrepresentableNamesAreHidden(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	b := root(t, fake)
 	ok(t, os.Mkdir(filepath.Join(dir, "a"), 0o755))
@@ -244,8 +243,7 @@ func TestHiddenNames(t *testing.T) {
 	}
 }
 
-// What others change is seen without waiting for a TTL.
-func TestChangesElsewhere(t *testing.T) {
+func TestRemoteChangesAppearBeforeTTL(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	b, p := root(t, fake), filepath.Join(dir, "f")
 	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
@@ -281,19 +279,17 @@ func TestChangesElsewhere(t *testing.T) {
 	eventually(t, "a removed file goes", func() bool { _, err := os.Stat(p); return errors.Is(err, iofs.ErrNotExist) })
 }
 
-// A directory made or moved here keeps its place in the kernel when the stream
-// tells of it: who is in it can still ask where that is.
-func TestOwnChangesStay(t *testing.T) {
+func TestLocalDirectoryChangesKeepGetcwd(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
-	cmd := exec.Command("/bin/sh", "-ec", `cd "$1"; mkdir d0; cd d0; mv ../d0 ../d1; for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do /bin/pwd -P; done`, "sh", dir) // not by cmd.Dir, as in TestCreateRaceKeepsPermissions
+	// Not by cmd.Dir, as in TestCreateRaceKeepsPermissions.
+	cmd := exec.Command("/bin/sh", "-ec", `cd "$1"; mkdir d0; cd d0; mv ../d0 ../d1; for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do /bin/pwd -P; done`, "sh", dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
 
-// A close here is seen by an open on another mount, also without any push.
-func TestCloseToOpen(t *testing.T) {
+func TestCloseToOpenHoldsWithoutEvents(t *testing.T) {
 	fake := fstest.NewFake("b")
 	quiet := func(o *fs.Options) { o.CacheTTL = time.Millisecond }
 	d1, _ := mountOn(t, fake, quiet)
@@ -316,8 +312,7 @@ func TestCloseToOpen(t *testing.T) {
 	}
 }
 
-// Appends from two mounts at once lose nothing of each other.
-func TestAppendFromTwoMounts(t *testing.T) {
+func TestConcurrentAppendsFromTwoMountsSurvive(t *testing.T) {
 	fake := fstest.NewFake("b")
 	d1, _ := mountOn(t, fake, nil)
 	d2, _ := mountOn(t, fake, nil)
@@ -350,10 +345,12 @@ func TestAppendFromTwoMounts(t *testing.T) {
 
 // A small file is opened and read with one request.
 func TestSmallFileIsOneRequest(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour }) // however slow the machine is
+	// However slow the machine is.
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	body := bytes.Repeat([]byte("x"), 20_000)
 	tries := 0
-	eventually(t, "a file is read with one request", func() bool { // the stream's beginning drops pages once
+	// The stream's beginning drops pages once.
+	eventually(t, "a file is read with one request", func() bool {
 		tries++
 		name := fmt.Sprint(tries)
 		fake.PutRaw(root(t, fake), name, body)
@@ -370,8 +367,7 @@ func TestSmallFileIsOneRequest(t *testing.T) {
 	})
 }
 
-// Page cache is kept over an open when nobody else wrote.
-func TestKeepsPages(t *testing.T) {
+func TestUnchangedFileKeepsPageCache(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	fake.PutRaw(root(t, fake), "f", bytes.Repeat([]byte("x"), 50_000))
 	reads := func() int {
@@ -392,8 +388,7 @@ func TestKeepsPages(t *testing.T) {
 	}
 }
 
-// The root of all buckets makes and removes buckets.
-func TestAllBuckets(t *testing.T) {
+func TestRootMkdirCreatesBucket(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.Bucket = "" })
 	ok(t, os.WriteFile(filepath.Join(dir, "b", "f"), []byte("x"), 0o600))
 	ok(t, os.Mkdir(filepath.Join(dir, "new"), 0o755))
@@ -405,7 +400,7 @@ func TestAllBuckets(t *testing.T) {
 	}
 }
 
-func TestMountOptions(t *testing.T) {
+func TestMountValidatesAndAppliesOptions(t *testing.T) {
 	fake := fstest.NewFake("b")
 	b := root(t, fake)
 	fake.PutRaw(b, "f", []byte("x"))
@@ -436,8 +431,7 @@ func TestMountOptions(t *testing.T) {
 	}
 }
 
-// A file that is copied is read, though none of its bytes comes by.
-func TestAtimeOfACopysSource(t *testing.T) {
+func TestCopyUpdatesSourceAtime(t *testing.T) {
 	dir, _, _ := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
 	ok(t, os.WriteFile(dir+"/from", []byte("content"), 0o600))
 	to := openFile(t, dir+"/to")
@@ -480,8 +474,7 @@ func TestIDsAreMapped(t *testing.T) {
 	want(1)
 }
 
-// Unmounting a mount in use is refused, and flushes.
-func TestUnmountBusy(t *testing.T) {
+func TestBusyUnmountFailsButFlushes(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	f, err := os.Create(filepath.Join(dir, "f"))
 	ok(t, err)

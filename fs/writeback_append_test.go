@@ -67,7 +67,7 @@ func line(t testing.TB, f *os.File, s string) {
 	ok(t, err)
 }
 
-// What one write(2) appends arrives in one piece, wherever the file's end is.
+// One appending write(2) arrives in one piece, wherever the file ends.
 func TestAppendIsNotTorn(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, bytes.Repeat([]byte("."), piece-2), os.O_APPEND)
@@ -79,9 +79,8 @@ func TestAppendIsNotTorn(t *testing.T) {
 	}
 }
 
-// So do many of them, whose sum is more than one request takes, and which the
-// kernel would cut at the ends of its pages.
-func TestAppendsAreCutBetweenWrites(t *testing.T) {
+// Appends that exceed one request are split between writes, not at page boundaries.
+func TestLargeAppendsSplitBetweenWrites(t *testing.T) {
 	for name, mode := range map[string]int{"write only": os.O_WRONLY, "read and write": os.O_RDWR} {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, s := mount(t, slowWriteback)
@@ -118,7 +117,7 @@ func writev(f *os.File, p []byte) error {
 	return err
 }
 
-// Who reads through the kernel's pages sees what was appended past them.
+// A reader that uses the page cache sees direct appends.
 func TestReaderSeesAppends(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
@@ -137,9 +136,8 @@ func TestReaderSeesAppends(t *testing.T) {
 	}
 }
 
-// A file that is open for appending can be mapped, and the mapping's pages and
-// what is appended get on.
-func TestMapBesideAppends(t *testing.T) {
+// A file that is open for appending can be mapped, and both kinds of write survive.
+func TestMappingCoexistsWithAppends(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
 	fstest.MapAppended(t, filepath.Join(dir, "log"))
@@ -168,9 +166,8 @@ var positional = map[string]struct {
 	"empty":  {func(_ string, f *os.File) error { return f.Truncate(0) }, ""},
 }
 
-// Bytes appended and not sent yet neither overwrite what another mount appended
-// meanwhile nor are overwritten, whatever else is done to the file.
-func TestPositionalChangeAfterAppend(t *testing.T) {
+// Unsent appends neither overwrite a remote append nor are overwritten.
+func TestPositionalChangeFlushesAppendsFirst(t *testing.T) {
 	for name, c := range positional {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, _ := mount(t, slowWriteback)
@@ -186,9 +183,8 @@ func TestPositionalChangeAfterAppend(t *testing.T) {
 	}
 }
 
-// The same while the appended bytes are on their way, and that fails: they come
-// back under nothing that has a place, and where they may be lost the change fails.
-func TestPositionalChangeWhileAppendFails(t *testing.T) {
+// A positional change waits for an append in flight, and fails if that may be lost.
+func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 	for kind, want := range map[object.Kind]string{object.KindNoSpace: positional["pwrite"].want, object.KindUnavailable: "0123456789other\n"} {
 		t.Run(kind.String(), func(t *testing.T) {
 			dir, fake, s := mount(t, slowWriteback)
@@ -230,8 +226,8 @@ func TestPositionalChangeWhileAppendFails(t *testing.T) {
 	}
 }
 
-// A change that needs the appends sent fails when they cannot be. They are kept
-// and sent later, without it; where they may be lost, fsync tells that too.
+// A change fails if the appends before it cannot be sent. They are retried, or reported by fsync if
+// they may be lost.
 func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 	for kind, errno := range map[object.Kind]syscall.Errno{object.KindNoSpace: syscall.ENOSPC, object.KindUnavailable: syscall.EIO} {
 		for name, change := range map[string]func(g *os.File) error{
@@ -267,8 +263,8 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 	}
 }
 
-// Emptying a file needs nothing sent: it helps when there is no space.
-func TestEmptyingDropsAppends(t *testing.T) {
+// Truncating to zero sends no data, so it works on a full disk.
+func TestTruncateToZeroDropsAppends(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
@@ -283,8 +279,7 @@ func TestEmptyingDropsAppends(t *testing.T) {
 	}
 }
 
-// Appends behind a truncation are appends: what others append after it stays.
-func TestAppendAfterTruncate(t *testing.T) {
+func TestAppendAfterTruncateKeepsRemoteAppends(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("old"), os.O_APPEND|os.O_TRUNC)
 	var once sync.Once
@@ -304,8 +299,8 @@ func TestAppendAfterTruncate(t *testing.T) {
 	}
 }
 
-// A file that was cut and made longer is that long before anything is appended.
-func TestAppendAfterGrowing(t *testing.T) {
+// A truncation and an extension apply before later appends.
+func TestAppendFollowsExtension(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	ok(t, f.Truncate(2))
@@ -317,9 +312,8 @@ func TestAppendAfterGrowing(t *testing.T) {
 	}
 }
 
-// A truncation that the cluster has made is not made again when something
-// behind it failed: what others wrote since stays.
-func TestCutIsMadeOnce(t *testing.T) {
+// A truncation is not repeated after a later request fails, so remote writes survive.
+func TestTruncationIsNotRepeated(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
 	ok(t, f.Truncate(2))
@@ -343,9 +337,9 @@ func TestCutIsMadeOnce(t *testing.T) {
 	}
 }
 
-// Programs of two mounts append while one writes far behind the end, again and
-// again: each line is there once, whole, and nobody starves.
-func TestAppendersBesidePositionalWriter(t *testing.T) {
+// Two mounts append while one writes past the end. Each line appears once, whole, and no writer
+// starves.
+func TestAppendersAndPositionalWriterMakeProgress(t *testing.T) {
 	fake := fstest.NewFake("b")
 	d1, _ := mountOn(t, fake, nil)
 	d2, _ := mountOn(t, fake, nil)
@@ -388,15 +382,15 @@ func TestAppendersBesidePositionalWriter(t *testing.T) {
 	}
 }
 
-// A loss that nobody was told of yet is told to who opens the file after it, too.
-func TestLaterOpenHearsOfAnUntoldLoss(t *testing.T) {
+func TestUnreportedLossReachesLaterOpen(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
 	fake.SetBefore(failing("write", object.KindUnavailable))
 	fs.Flush(s, ino) // as a stat does, which tells nobody
 	fake.SetBefore(nil)
-	for i, want := range []error{syscall.EIO, nil} { // the second open comes after somebody was told
+	// The second open comes after somebody was told.
+	for i, want := range []error{syscall.EIO, nil} {
 		g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 		ok(t, err)
 		if err := g.Sync(); !errors.Is(err, want) {

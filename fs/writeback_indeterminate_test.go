@@ -13,9 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// losing fails the request op of the mount from the nth on, of which it says
-// that nobody knows what came of it, until the test ends it.
-func losing(op string, nth int64) func(context.Context, string) error {
+// loseResponses fails the mount's op with an unknown outcome, from its nth call on.
+func loseResponses(op string, nth int64) func(context.Context, string) error {
 	var n atomic.Int64
 	return func(ctx context.Context, o string) error {
 		if o == op && ctx.Value(elsewhere{}) == nil && n.Add(1) >= nth {
@@ -53,27 +52,27 @@ var truncations = map[string]struct {
 		ok(t, err)
 	}, op: "setattr", want: "0M23", after: "0M23other"},
 	"cut and extend": {change: func(t *testing.T, f *os.File) { ok(t, f.Truncate(2)); ok(t, f.Truncate(4)) },
-		op: "setattr", want: "01\x00\x00", after: "01ot"}, // the second truncation was not sent yet, and cuts
+		// The second truncation was not sent yet, and cuts.
+		op: "setattr", want: "01\x00\x00", after: "01ot"},
 	"cut and extend, answered late": {change: func(t *testing.T, f *os.File) { ok(t, f.Truncate(2)); ok(t, f.Truncate(4)) },
 		op: "setattr", nth: 2, want: "01\x00\x00", after: "01\x00\x00other"},
 	"extend and append": {change: func(t *testing.T, f *os.File) { ok(t, f.Truncate(2)); ok(t, f.Truncate(4)); line(t, f, "mine\n") }, flags: os.O_APPEND,
 		op: "setattr", nth: 2, want: "01\x00\x00mine\n", after: "01\x00\x00othermine\n"},
 }
 
-// A truncation whose answer is lost happens once: what others append behind it
-// stays, whatever the flush after it sends.
-func TestTruncationOfUnknownOutcomeIsMadeOnce(t *testing.T) {
+// A truncation whose response is lost is not repeated, so later remote appends survive.
+func TestIndeterminateTruncationHappensOnce(t *testing.T) {
 	for name, c := range truncations {
 		for _, made := range []bool{true, false} {
 			t.Run(map[bool]string{true: "made: ", false: "not made: "}[made]+name, func(t *testing.T) {
 				dir, fake, s := mount(t, slowWriteback)
-				fake.WithoutDrafts() // with them: TestPublicationOfUnknownOutcome
+				fake.WithoutDrafts() // with them: TestIndeterminatePublishHappensOnce
 				f, ino := openLog(t, dir, fake, []byte("0123456789"), c.flags)
 				c.change(t, f)
 				if made {
-					fake.SetAfter(losing(c.op, max(c.nth, 1)))
+					fake.SetAfter(loseResponses(c.op, max(c.nth, 1)))
 				} else {
-					fake.SetBefore(losing(c.op, max(c.nth, 1)))
+					fake.SetBefore(loseResponses(c.op, max(c.nth, 1)))
 				}
 				if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 					t.Fatalf("Sync: %v", err)
@@ -98,8 +97,7 @@ func TestTruncationOfUnknownOutcomeIsMadeOnce(t *testing.T) {
 	}
 }
 
-// What is written and cut while it is open what came of a truncation comes after it.
-func TestChangesBehindAnUnsureTruncation(t *testing.T) {
+func TestChangesFollowIndeterminateTruncation(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(f *os.File) error
 		want   string
@@ -114,13 +112,13 @@ func TestChangesBehindAnUnsureTruncation(t *testing.T) {
 			dir, fake, s := mount(t, slowWriteback)
 			f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
 			line(t, f, "mine\n")
-			fake.SetAfter(losing("write", 1))
+			fake.SetAfter(loseResponses("write", 1))
 			if err := s.Sync(t.Context()); err == nil {
 				t.Fatal("no error")
 			}
 			appendElsewhere(t, fake, ino, "other")
 			fake.SetAfter(nil)
-			fake.SetBefore(losing("settle", 1)) // a first look fails too
+			fake.SetBefore(loseResponses("settle", 1)) // a first look fails too
 			if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 				t.Fatalf("Sync: %v", err)
 			}
@@ -134,12 +132,11 @@ func TestChangesBehindAnUnsureTruncation(t *testing.T) {
 	}
 }
 
-// A full disk can be emptied, though it is open what came of a write.
-func TestTruncateOnAFullDiskWhileUnsure(t *testing.T) {
+func TestIndeterminateWriteAllowsEmptyingFullDisk(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "mine\n")
-	fake.SetBefore(losing("write", 1))
+	fake.SetBefore(loseResponses("write", 1))
 	if err := s.Sync(t.Context()); err == nil {
 		t.Fatal("no error")
 	}
@@ -154,14 +151,13 @@ func TestTruncateOnAFullDiskWhileUnsure(t *testing.T) {
 	}
 }
 
-// The last close gives up what it cannot find out, and keeps nothing.
-func TestUnsureTruncationEndsWithTheFile(t *testing.T) {
+func TestLastCloseDropsIndeterminateTruncation(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	before, _ := fs.WriteMemory(s)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "mine\n")
-	fake.SetAfter(losing("write", 1))
-	fake.SetBefore(losing("settle", 1))
+	fake.SetAfter(loseResponses("write", 1))
+	fake.SetBefore(loseResponses("settle", 1))
 	if err := f.Close(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("close: %v", err)
 	}
@@ -173,9 +169,8 @@ func TestUnsureTruncationEndsWithTheFile(t *testing.T) {
 	}
 }
 
-// An append that the cluster refused when it was asked again, after an attempt
-// without an answer, may have happened: it is not sent a second time.
-func TestAppendRefusedAfterALostAnswer(t *testing.T) {
+// An append that was refused after an unanswered attempt may have happened.
+func TestAppendRefusedAfterLostResponseIsNotRetried(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
@@ -193,9 +188,8 @@ func TestAppendRefusedAfterALostAnswer(t *testing.T) {
 	}
 }
 
-// A rewrite whose condition fails, since another wrote just before it, goes on
-// without: that is no unknown outcome.
-func TestRewriteOfWhatChangedJustBefore(t *testing.T) {
+// A failed If-Match is a definite outcome, so the rewrite is sent again without it.
+func TestRewriteRetriesWithoutFailedCondition(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	name := filepath.Join(dir, "log")
 	ok(t, os.WriteFile(name, []byte("0123456789"), 0o600)) // by this mount: it knows the version

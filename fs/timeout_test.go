@@ -23,8 +23,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// slowly has each request of some kinds take a while, unless its deadline comes first.
-func slowly(fake *fstest.Fake, d time.Duration, ops ...string) {
+// delayOps delays the given requests, up to their deadline.
+func delayOps(fake *fstest.Fake, d time.Duration, ops ...string) {
 	fake.SetBefore(func(ctx context.Context, op string) error {
 		if !slices.Contains(ops, op) {
 			return nil
@@ -38,8 +38,8 @@ func slowly(fake *fstest.Fake, d time.Duration, ops ...string) {
 	})
 }
 
-// The timeout is for a cluster that does not answer, not for one that has much to take.
-func TestSlowClusterIsNoError(t *testing.T) {
+// The timeout applies to an unresponsive cluster, not to a long flush that makes progress.
+func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for name, call := range map[string]func(f *os.File) error{
@@ -68,7 +68,7 @@ func TestSlowClusterIsNoError(t *testing.T) {
 			_, err := f.WriteAt([]byte("x"), 2*i)
 			ok(t, err)
 		}
-		slowly(fake, 200*time.Millisecond, "write")
+		delayOps(fake, 200*time.Millisecond, "write")
 		wg.Go(func() {
 			if err := call(f); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -77,9 +77,9 @@ func TestSlowClusterIsNoError(t *testing.T) {
 	}
 }
 
-// No signal reaches a process that is ending, so it must not wait for ever for what it left open, nor for each file anew.
-// What it left is sent all the same.
-func TestExitBesideASilentCluster(t *testing.T) {
+// No signal reaches an exiting process, so it must not wait forever, or once per file. Its data is
+// still sent.
+func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
 	const files, hasty = 400, 3 * time.Second
 	for name, c := range map[string]struct {
 		timeout time.Duration
@@ -92,7 +92,8 @@ func TestExitBesideASilentCluster(t *testing.T) {
 					fs.ShortExitTimeout(o)
 				}
 			})
-			// It opens them first: a child that is being started must hold nothing of a mount of this process.
+			// It opens them first: a child that is being started must hold nothing of a mount of
+			// this process.
 			cmd := exec.Command("bash", "-c", `for ((i = 0; i < $2; i++)); do exec {fd}<>"$1/$i"; done; echo; read -r _; exit 0`, "sh", dir, strconv.Itoa(files))
 			in, err := cmd.StdinPipe()
 			ok(t, err)
@@ -103,7 +104,7 @@ func TestExitBesideASilentCluster(t *testing.T) {
 			for i := range files {
 				line(t, openFile(t, dir+"/"+strconv.Itoa(i)), "written")
 			}
-			answer := silence(fake)
+			answer := stallCluster(fake)
 			if c.signal == 0 {
 				ok(t, in.Close())
 			} else {
@@ -127,18 +128,17 @@ func TestExitBesideASilentCluster(t *testing.T) {
 	}
 }
 
-// A process that ends beside a cluster that is only slow waits until its files are stored, however short the timeout of one request.
-func TestExitBesideASlowCluster(t *testing.T) {
+func TestExitWaitsForSlowCluster(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 6 * time.Second })
 	fake.PutRaw(root(t, fake), "f", []byte("...."))
-	slowly(fake, 3300*time.Millisecond, "draft", "write", "publish")
+	delayOps(fake, 3300*time.Millisecond, "draft", "write", "publish")
 	ok(t, exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f").Run())
 	if got := content(t, fake, "f"); got != "a.b." {
 		t.Errorf("%q", got)
 	}
 }
 
-// Nobody waits for a write in the background: the log tells of its error, and so does the next fsync.
+// A failed background flush is logged, and reported by the next fsync.
 func TestBackgroundErrorIsLogged(t *testing.T) {
 	log, err := os.Create(t.TempDir() + "/log")
 	ok(t, err)

@@ -12,10 +12,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Whoever looks at one file after the other without a listing, as rsync and git status do, costs a few listings; who
-// looks at names that are not there costs nothing more than those questions.
-func TestLookupsInARow(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour }) // however slow the machine is
+// Statting one file after another, as rsync does, costs a few listings. Missing names cost one
+// lookup each.
+func TestSequentialLookupsUseListings(t *testing.T) {
+	// However slow the machine is.
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 400
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprintf("f%03d", i)) }
 	fill := func(d string) {
@@ -26,7 +27,8 @@ func TestLookupsInARow(t *testing.T) {
 		}
 		fake.Calls()
 	}
-	// Events of what was made may still be on their way: then it costs more, and the next try is a better one.
+	// Events of what was made may still be on their way: then it costs more, and the next try is a
+	// better one.
 	costs := func(most int, do func(d string)) {
 		t.Helper()
 		eventually(t, fmt.Sprint("it costs ", most, " requests"), func() bool {

@@ -15,12 +15,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount whose caches never expire shows what changed while no event told of it, and takes no name from who uses it that is still right.
-func TestLostEventsDropWhatMayBeStale(t *testing.T) {
+// With a long TTL, changes made during an event gap appear, and valid names in use survive.
+func TestLostEventsRecallKernelCache(t *testing.T) {
 	for name, lose := range map[string]func(*fstest.Fake){"broken": (*fstest.Fake).BreakEvents, "silent": (*fstest.Fake).SilenceEvents} {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-			listening(t, fake)
+			awaitEventStream(t, fake)
 			for _, name := range []string{"moved", "stays"} {
 				ok(t, os.Mkdir(dir+"/"+name, 0o755))
 			}
@@ -61,14 +61,13 @@ func TestLostEventsDropWhatMayBeStale(t *testing.T) {
 	}
 }
 
-// A listing does not tell for long what an event has outdated, which found nothing in the kernel to correct.
-func TestListingOutdatedByAnEvent(t *testing.T) {
+func TestOutdatedListingGetsShortTTL(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	var last object.InodeID
 	for i := range 900 {
 		last = fake.PutRaw(root(t, fake), fmt.Sprintf("%03d", i), nil)
 	}
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	fd, buf := openBare(t, dir, os.O_RDONLY), make([]byte, 4096)
 	for n, first := 1, true; n > 0; first = false {
 		var err error

@@ -28,7 +28,7 @@ func openBare(t *testing.T, path string, flags int) int {
 	return fd
 }
 
-// Some calls end at the size that the kernel remembers, and never ask whether that is still so.
+// These calls stop at the kernel's cached size, and never revalidate it.
 func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 	more := strings.Repeat("new", 5000)
 	for call, transfer := range map[string]func(to, from int) (int, error){
@@ -41,7 +41,8 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 				fake.HoldEvents(true)
 				ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
 				from := openBare(t, dir+"/log", unix.O_RDONLY)
-				_, err := unix.Pread(from, make([]byte, 3), 0) // the kernel has the last page, with zeros behind
+				// The kernel has the last page, with zeros behind.
+				_, err := unix.Pread(from, make([]byte, 3), 0)
 				ok(t, err)
 				appendElsewhere(t, fake, ino, more)
 				if after == "open" {
@@ -63,10 +64,10 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 	}
 }
 
-// The kernel judges a copy within a file by the size that it remembers, which no notification makes smaller.
-func TestCopyInAFileThatOthersCut(t *testing.T) {
+// The kernel checks a copy within a file against its cached size, which no notification lowers.
+func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	fake.HoldEvents(true)
 	ino := fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
 	openBare(t, dir+"/log", unix.O_RDONLY)
@@ -81,11 +82,10 @@ func TestCopyInAFileThatOthersCut(t *testing.T) {
 	}
 }
 
-// Once stat has told the time of a write, only another change moves it.
-func TestFlushLeavesTheCtime(t *testing.T) {
+func TestFlushKeepsReportedCtime(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = -1 })
 	f, ino := openLog(t, dir, fake, []byte("old"), 0)
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	ctime := func() int64 {
 		var st unix.Stat_t
 		ok(t, unix.Stat(dir+"/log", &st))
@@ -115,19 +115,20 @@ func TestFlushLeavesTheCtime(t *testing.T) {
 	eventually(t, "a write of another between stat and fsync moves the ctime", func() bool { return ctime() > written })
 }
 
-// listening waits until the mount takes in events: their beginning makes it doubt what it knows.
-func listening(t *testing.T, fake *fstest.Fake) {
+// awaitEventStream waits until the mount receives events, since the start of the stream clears its
+// caches.
+func awaitEventStream(t *testing.T, fake *fstest.Fake) {
 	t.Helper()
 	fake.PutRaw(root(t, fake), "event", nil)
 	eventually(t, "the mount listens", fake.Heard)
 }
 
-// The kernel's last page of a file has zeros behind the end. They never show, however long it takes to drop the pages before it.
-func TestNoZerosWhereOthersAppend(t *testing.T) {
+// The zeros past the end of the last page never show, however long earlier pages take to drop.
+func TestRemoteAppendExposesNoZeros(t *testing.T) {
 	const size = 1<<20 + 3
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
 	ino := fake.PutRaw(root(t, fake), "log", bytes.Repeat([]byte("x"), size))
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
 	fake.HoldEvents(true)
 	fd, out := openBare(t, dir+"/log", unix.O_RDONLY), t.TempDir()+"/out"
@@ -158,11 +159,11 @@ func TestNoZerosWhereOthersAppend(t *testing.T) {
 	}
 }
 
-// The kernel throws an answer away during which it was told to drop pages: that must not be one with a new mode.
-func TestModeOfAGrowingFile(t *testing.T) {
+// The kernel discards a reply that overlaps an invalidation, so one with a new mode must not.
+func TestGrowingFileGetsNewMode(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
 	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
 	fake.HoldEvents(true)
 	fd := openBare(t, dir+"/log", unix.O_RDONLY)
@@ -179,8 +180,8 @@ func TestModeOfAGrowingFile(t *testing.T) {
 	}
 }
 
-// An append passes the kernel's pages by, of which a reader may fetch the last one while it is on its way.
-func TestNoZerosWhereThisMountAppends(t *testing.T) {
+// A reader may fetch the last page while a direct append is in flight.
+func TestLocalAppendExposesNoZeros(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	if !fs.MapsDirect(s) {
 		need.Skip(t, "readers cannot do without pages, or could not map the file: that came with Linux 6.6")
@@ -207,8 +208,9 @@ func TestNoZerosWhereThisMountAppends(t *testing.T) {
 	}
 }
 
-// A writer has the last page locked while he waits for his answer, if it was not there: nothing waits for it to be dropped then.
-func TestWriteIntoALastPageThatWasRead(t *testing.T) {
+// A writer keeps an uncached last page locked until its reply, so the mount must not wait to drop
+// it.
+func TestWriteToCachedLastPageDoesNotDeadlock(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f, _ := openLog(t, dir, fake, []byte("old"), os.O_RDWR)
 	want := "old"
@@ -227,7 +229,7 @@ func TestWriteIntoALastPageThatWasRead(t *testing.T) {
 	}
 }
 
-// Threads of a database: each reads what it has just written, while the others have pages dropped and read ahead.
+// Each thread reads its own write while the others cause invalidations and readahead.
 func TestThreadsReadTheirWrites(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f, _ := openLog(t, dir, fake, make([]byte, 1<<16), os.O_RDWR)
@@ -253,8 +255,7 @@ func TestThreadsReadTheirWrites(t *testing.T) {
 	}
 }
 
-// Who follows a log sees lines where they stay.
-func TestFollowerOfTwoAppenders(t *testing.T) {
+func TestFollowerSeesFinalAppendOffsets(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, nil, os.O_APPEND)
 	fd, buf := openBare(t, dir+"/log", unix.O_RDONLY), make([]byte, 4)

@@ -23,8 +23,7 @@ func writeAt(t *testing.T, f *os.File, off int64, text string) {
 	ok(t, err)
 }
 
-// A draft has what was written, and nothing else: what others write beside that stays.
-func TestDraftLeavesWhatOthersWrote(t *testing.T) {
+func TestDraftPreservesRemoteWrites(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
 	writeAt(t, f, 1, "a")
@@ -39,8 +38,8 @@ func TestDraftLeavesWhatOthersWrote(t *testing.T) {
 	}
 }
 
-// A draft whose answer is lost is published once, and can be read meanwhile.
-func TestPublicationOfUnknownOutcome(t *testing.T) {
+// A draft whose Publish response is lost is published once, and stays readable meanwhile.
+func TestIndeterminatePublishHappensOnce(t *testing.T) {
 	for made, want := range map[bool]string{true: "0M23other", false: "0M23"} {
 		dir, fake, s := mount(t, slowWriteback)
 		f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
@@ -48,7 +47,7 @@ func TestPublicationOfUnknownOutcome(t *testing.T) {
 		writeAt(t, f, 1, "M")
 		fs.Spill(s)
 		lose := map[bool]func(func(context.Context, string) error){true: fake.SetAfter, false: fake.SetBefore}[made]
-		lose(losing("publish", 1))
+		lose(loseResponses("publish", 1))
 		if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 			t.Fatalf("Sync: %v", err)
 		}
@@ -64,8 +63,7 @@ func TestPublicationOfUnknownOutcome(t *testing.T) {
 	}
 }
 
-// Where two versions do not fit, the new one still does.
-func TestNoRoomForADraft(t *testing.T) {
+func TestFlushBypassesDraftWithoutSpace(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "one ")
@@ -84,22 +82,21 @@ func TestNoRoomForADraft(t *testing.T) {
 	}
 }
 
-// What is never closed shows all the same: a log that is begun anew.
-func TestOverwriteShowsInTheEnd(t *testing.T) {
+func TestOverwriteIsFlushedAfterDelay(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 20*time.Millisecond })
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), 0)
 	writeAt(t, f, 0, "new")
 	eventually(t, "it shows", func() bool { return content(t, fake, "log") == "new3456789" })
 }
 
-// A flush of many pieces against a cluster that fails waits for a few of them, not for one after the other.
+// A flush of many extents stops starting requests after the first failure.
 func TestFlushEndsAtItsFirstError(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, nil, 0)
 	for i := range int64(200) {
 		writeAt(t, f, 2*i, "x")
 	}
-	fake.SetBefore(losing("write", 1))
+	fake.SetBefore(loseResponses("write", 1))
 	fake.Calls()
 	if err, tried := f.Sync(), fake.Calls()["write"]; err == nil || tried > 16 {
 		t.Errorf("%v after %d writes", err, tried)
@@ -107,8 +104,8 @@ func TestFlushEndsAtItsFirstError(t *testing.T) {
 	fake.SetBefore(nil)
 }
 
-// A writer that waits for memory gets it when the cluster has recovered, not when the file's delay is over.
-func TestWriterAtTheBoundOutlivesAFailure(t *testing.T) {
+// A writer that waits for memory resumes when the cluster recovers, not after the flush delay.
+func TestBlockedWriterResumesAfterRecovery(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.MemoryBytes = 16 << 20 })
 	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
 	var tries atomic.Int32
@@ -124,8 +121,7 @@ func TestWriterAtTheBoundOutlivesAFailure(t *testing.T) {
 	}
 }
 
-// Who has lost his draft cannot go on with the rest; the file is as it was, and can be written anew.
-func TestLostDraft(t *testing.T) {
+func TestLostDraftFailsWriterAndKeepsFile(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
 	line(t, f, "one ")
@@ -138,8 +134,7 @@ func TestLostDraft(t *testing.T) {
 	ok(t, os.WriteFile(dir+"/log", []byte("new"), 0o600))
 }
 
-// A disk has the room of the version before a little later than a quota has.
-func TestRoomComesLate(t *testing.T) {
+func TestFlushWaitsForReclaimedSpace(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
 	line(t, f, "one ")
@@ -155,8 +150,9 @@ func TestRoomComesLate(t *testing.T) {
 	ok(t, f.Sync())
 }
 
-// Without any room a file stays untouched, and no draft is left; its log can be rotated, but replaces nothing.
-func TestNoRoomAtAll(t *testing.T) {
+// With no space the file stays unchanged and no draft remains. A log can be rotated, but cannot
+// replace another file.
+func TestFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/good", nil, 0o600))
 	f, ino := openLog(t, dir, fake, []byte("old"), 0)

@@ -35,10 +35,9 @@ func costs(t *testing.T, dir string, fake *fstest.Fake, want string, do func(dir
 	})
 }
 
-// Trees are copied, read and removed without a question about what the mount just did
-// itself: the kernel forgets a directory's attributes with each change in it.
-func TestTreesAskNothingTwice(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour }) // however slow the machine is
+func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
+	// However slow the machine is.
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 3
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprint("f", i)) }
 	fill := func(d string) {
@@ -75,9 +74,8 @@ func TestTreesAskNothingTwice(t *testing.T) {
 	})
 }
 
-// What is known without a question is what a question would tell: after changes of our
-// own at once, after others' when their event has come.
-func TestKnownIsTrue(t *testing.T) {
+// Cached attributes reflect local changes at once, and remote ones after their event.
+func TestAttributeCacheFollowsChanges(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
 	d := filepath.Join(dir, "d")

@@ -34,7 +34,7 @@ func serveWedging(t *testing.T, dir string) {
 	ino := fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
 	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir, OpTimeout: fs.Forever})
 	ok(t, err)
-	listening(t, fake)
+	awaitEventStream(t, fake)
 	fake.SetBefore(func(ctx context.Context, op string) error {
 		if op == "read" {
 			appendElsewhere(t, fake, ino, "more")
@@ -46,7 +46,8 @@ func serveWedging(t *testing.T, dir string) {
 	ok(t, s.Wait())
 }
 
-// A mount that is killed while the kernel has it wait for a page, which waits for the mount, cannot end by itself.
+// A mount that is killed while the kernel has it wait for a page, which waits for the mount, cannot
+// end by itself.
 func TestWedgedMountIsReplaced(t *testing.T) {
 	const child = "BUCKETDB_TEST_WEDGE"
 	if dir := os.Getenv(child); dir != "" {

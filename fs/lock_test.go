@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestLocks(t *testing.T) {
+func TestLocksConformAcrossMounts(t *testing.T) {
 	a, fake, _ := mount(t, nil)
 	b, _ := mountOn(t, fake.Another(), nil)
 	fstest.Locks(t, a, b)
@@ -45,8 +45,7 @@ func inode(t *testing.T, f *os.File) object.InodeID {
 	return object.InodeID(info.Sys().(*syscall.Stat_t).Ino)
 }
 
-// What others wrote is read under a lock even where no event tells of it: by a file that
-// was open, and read, before.
+// Taking a lock reveals remote writes to an open, cached file, even without events.
 func TestLockRevalidates(t *testing.T) {
 	a, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	fake.SetBefore(failing("events", object.KindUnavailable))
@@ -84,10 +83,9 @@ func readsEIO(t *testing.T, f *os.File) {
 	})
 }
 
-// A session that was ended takes its locks with it: whoever had one gets EIO until he
-// closes the file, nothing that was not sent goes over what others wrote since, and
-// everything else goes on.
-func TestLostSession(t *testing.T) {
+// When a session ends, its lock holders get EIO and unsent changes are dropped. Other files keep
+// working.
+func TestEndedSessionFailsLockHolders(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
 	locked, data, free := openFile(t, filepath.Join(dir, "lock")), openFile(t, filepath.Join(dir, "data")), openFile(t, filepath.Join(dir, "free"))
 	_, err := free.WriteString("free")
@@ -100,7 +98,8 @@ func TestLostSession(t *testing.T) {
 	_, err = data.WriteString("guarded by the lock")
 	ok(t, err)
 	fake.EndSession(fake.Session())
-	ok(t, flockNow(free, unix.LOCK_EX)) // the mount learns of it, and has this lock under its next session
+	// The mount learns of it, and has this lock under its next session.
+	ok(t, flockNow(free, unix.LOCK_EX))
 	readsEIO(t, locked)
 	_, writes := locked.WriteString("x")
 	for what, err := range map[string]error{
@@ -126,8 +125,7 @@ func TestLostSession(t *testing.T) {
 	ok(t, flockNow(again, unix.LOCK_EX))
 }
 
-// A mount that cannot renew its session gives its locks up by itself, before anybody else does.
-func TestCutOffMount(t *testing.T) {
+func TestPartitionedMountExpiresItsLocks(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f := openFile(t, filepath.Join(dir, "f"))
 	_, err := f.WriteString("x")
@@ -145,9 +143,8 @@ func TestCutOffMount(t *testing.T) {
 	ok(t, flockNow(openFile(t, filepath.Join(dir, "f")), unix.LOCK_EX))
 }
 
-// A lock whose answer was lost is not left behind, though its program was told that it
-// failed and the question what came of it had no answer either.
-func TestLockWithoutAnswer(t *testing.T) {
+// A lock that was granted although both the request and its cancellation failed is released.
+func TestIndeterminateLockIsReleased(t *testing.T) {
 	dir, fake, _ := mount(t, nil)
 	f, g := openFile(t, filepath.Join(dir, "f")), openFile(t, filepath.Join(dir, "f"))
 	lost := failing("lock", object.KindUnavailable)
@@ -166,8 +163,8 @@ func TestLockWithoutAnswer(t *testing.T) {
 	ok(t, flockNow(g, unix.LOCK_EX))
 }
 
-// A clean unmount closes the session, and one that took no lock has none.
-func TestSessionOfAMount(t *testing.T) {
+// A clean unmount closes the session. A mount that takes no lock opens none.
+func TestSessionIsOpenedOnlyForLocks(t *testing.T) {
 	fake := fstest.NewFake("b")
 	for _, lock := range []bool{false, true} {
 		fake.Calls()
@@ -190,8 +187,7 @@ func TestSessionOfAMount(t *testing.T) {
 	}
 }
 
-// With LocalLocks the cluster hears of no lock.
-func TestLocalLocks(t *testing.T) {
+func TestLocalLocksSendNoRequests(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.LocalLocks = true })
 	f, g := openFile(t, filepath.Join(dir, "f")), openFile(t, filepath.Join(dir, "f"))
 	ok(t, flockNow(f, unix.LOCK_EX))

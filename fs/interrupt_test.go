@@ -16,9 +16,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 )
 
-// A slow mkdir or fsync is not cut short by the signals that programs work with (timers, children, I/O), as on a disk:
-// PostgreSQL, for one, stops at a failed fsync. What asks a program to end does end them.
-func TestSignalsOfSlowCalls(t *testing.T) {
+// As on a disk, timers and user signals do not interrupt mkdir or fsync. PostgreSQL shuts down if
+// fsync fails.
+func TestOnlyTerminatingSignalsInterruptCalls(t *testing.T) {
 	for _, of := range []struct {
 		signal syscall.Signal
 		want   error
@@ -57,7 +57,8 @@ func signalled(s syscall.Signal, before func(func(context.Context, string) error
 	before(func(ctx context.Context, _ string) error {
 		if !sent.Swap(true) {
 			_ = unix.Tgkill(os.Getpid(), thread, s)
-			time.AfterFunc(4*time.Second, answer) // longer than the second that a mount gives its own answers
+			// Longer than the second that a mount gives its own answers.
+			time.AfterFunc(4*time.Second, answer)
 		}
 		select {
 		case <-ctx.Done():

@@ -21,8 +21,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// silence has the cluster answer nobody, until the function that it returns is called.
-func silence(fake *fstest.Fake) (end func()) {
+// stallCluster blocks every request until the returned function is called.
+func stallCluster(fake *fstest.Fake) (end func()) {
 	over := make(chan struct{})
 	fake.SetBefore(func(ctx context.Context, _ string) error {
 		select {
@@ -35,12 +35,12 @@ func silence(fake *fstest.Fake) (end func()) {
 	return func() { fake.SetBefore(nil); close(over) }
 }
 
-// df, and ls of the directory above a mount, do not wait for a cluster that says nothing.
-func TestSilentCluster(t *testing.T) {
+// df and stat of the mount point do not wait for an unresponsive cluster.
+func TestRootUsesLastKnownValues(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 5*time.Minute, -1 })
 	var before, after syscall.Statfs_t
 	ok(t, syscall.Statfs(dir, &before))
-	defer silence(fake)()
+	defer stallCluster(fake)()
 	start := time.Now()
 	ok(t, syscall.Statfs(dir, &after))
 	if after.Blocks != before.Blocks {
@@ -55,17 +55,16 @@ func TestSilentCluster(t *testing.T) {
 	}
 }
 
-// Who gets no answer below the mounted directory gets an error at the deadline, not what was known.
-func TestSilentClusterBelow(t *testing.T) {
+func TestSubdirectoryStatTimesOut(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 2*time.Second, -1 })
 	ok(t, os.Mkdir(dir+"/d", 0o755))
-	defer silence(fake)()
+	defer stallCluster(fake)()
 	if _, err := os.Stat(dir + "/d"); !errors.Is(err, syscall.EIO) {
 		t.Errorf("stat says %v, not EIO", err)
 	}
 }
 
-func TestStats(t *testing.T) {
+func TestStatsFileServesMetrics(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	ok(t, os.WriteFile(dir+"/f", make([]byte, 12345), 0o644))
 	text, err := os.ReadFile(dir + "/.stats")
@@ -95,15 +94,16 @@ func TestStats(t *testing.T) {
 	})
 }
 
-// A name that others took away does not lead to its file any more, though somebody keeps that alive and the kernel
-// still believes in the name: a database would play back a journal that was deleted under its lock.
-func TestNameTakenAwayUnheard(t *testing.T) {
+// A remotely unlinked file that is still alive does not open through a cached name. A database
+// would replay a deleted journal.
+func TestStaleDentryDoesNotOpenUnlinkedFile(t *testing.T) {
 	fake := fstest.NewFake("b")
 	fake.SetBefore(failing("events", object.KindUnavailable))
 	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
 	ok(t, err)
-	ino := fake.PutRaw(bucket.ID, "f", []byte("x")) // not by a file that this mount has open for a moment longer
+	// Not by a file that this mount has open for a moment longer.
+	ino := fake.PutRaw(bucket.ID, "f", []byte("x"))
 	_, err = os.Stat(dir + "/f")
 	ok(t, err)
 	ok(t, fake.Hold(t.Context(), []object.InodeID{ino}))
@@ -117,8 +117,7 @@ func TestNameTakenAwayUnheard(t *testing.T) {
 	}
 }
 
-// TestLongerVersionIsReadWhole: a program that opens a file after another one closed it reads all of it, though nobody
-// told this mount, whose kernel believes the old size still.
+// An open sees the whole of a remotely extended file, even without events.
 func TestLongerVersionIsReadWhole(t *testing.T) {
 	fake := fstest.NewFake("b")
 	fake.SetBefore(failing("events", object.KindUnavailable))
@@ -139,28 +138,28 @@ func TestLongerVersionIsReadWhole(t *testing.T) {
 	}
 }
 
-// TestLateEventCutsNoRead: the event of a change that a lock made known already comes while the kernel asks for the
-// size. Told again that it has changed, it would throw the answer away and read up to the old end.
-func TestLateEventCutsNoRead(t *testing.T) {
+// The event of a change that a lock already revealed arrives while the kernel requests the size.
+func TestLateEventDoesNotShortenRead(t *testing.T) {
 	readsAllWhile(t, true, func(fake *fstest.Fake, _ object.InodeID, heard func() bool) bool {
 		fake.HoldEvents(false)
 		return within(10*time.Second, heard)
 	})
 }
 
-// TestOthersChangeCutsNoRead: while the kernel asks for the size that a lock made known to be another, somebody changes the
-// file's mode. That is told when the answer has arrived.
-func TestOthersChangeCutsNoRead(t *testing.T) {
+// A remote chmod during the kernel's request for the size is delivered after the reply.
+func TestRemoteChmodDoesNotShortenRead(t *testing.T) {
 	readsAllWhile(t, false, func(fake *fstest.Fake, ino object.InodeID, heard func() bool) bool {
 		mode := uint32(0o600)
 		_, err := fake.SetAttr(context.Background(), ino, api.SetAttr{Mode: &mode})
-		_ = within(200*time.Millisecond, heard) // it is not to be, as long as the answer is not there
+		// It is not to be, as long as the answer is not there.
+		_ = within(200*time.Millisecond, heard)
 		return err == nil
 	})
 }
 
-// readsAllWhile has others write a file, and reads it under a lock. During the kernel's question for the size something happens, which
-// says whether it did. late: the events of the write come when that gives them out.
+// readsAllWhile has others write a file, and reads it under a lock. During the kernel's question
+// for the size something happens, which says whether it did. late: the events of the write come
+// when that gives them out.
 func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino object.InodeID, heard func() bool) bool) {
 	t.Helper()
 	fake := fstest.NewFake("b")
@@ -178,7 +177,7 @@ func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino o
 	_, _, err = fake.Write(t.Context(), ino, 0, strings.NewReader(want), api.WriteOptions{Size: int64(len(want))})
 	ok(t, err)
 	ok(t, flockNow(f, unix.LOCK_SH))
-	happened := onceAsked(fake, func() bool { return during(fake, ino, heard) })
+	happened := onNextGetattr(fake, func() bool { return during(fake, ino, heard) })
 	if got, err := io.ReadAll(f); err != nil || string(got) != want {
 		t.Errorf("%q is read, %v", got, err)
 	}
@@ -188,8 +187,8 @@ func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino o
 	}
 }
 
-// onceAsked has something happen while the cluster is asked for attributes the next time, and notes what it returns.
-func onceAsked(fake *fstest.Fake, do func() bool) *atomic.Bool {
+// onNextGetattr runs do during the next GetAttr request, and records its result.
+func onNextGetattr(fake *fstest.Fake, do func() bool) *atomic.Bool {
 	happened := new(atomic.Bool)
 	asked := sync.OnceFunc(func() { happened.Store(do()) })
 	fake.SetBefore(func(_ context.Context, op string) error {
@@ -201,7 +200,7 @@ func onceAsked(fake *fstest.Fake, do func() bool) *atomic.Bool {
 	return happened
 }
 
-// TestPrefetchedBytesAreCurrent: what was fetched ahead is not read any more once others changed the file.
+// Prefetched data is not served after a remote write.
 func TestPrefetchedBytesAreCurrent(t *testing.T) {
 	fake := fstest.NewFake("b")
 	fake.SetBefore(failing("events", object.KindUnavailable))
