@@ -36,14 +36,14 @@ func (rd *fileReader) useDisk(c *diskcache.Cache) {
 		rd.metrics.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "bucketdb_mount_cache_" + name + "_total", Help: help},
 			func() float64 { return float64(value(c.Stats())) }))
 	}
-	count("hits", "Reads that the cache directory had all bytes of.", func(s diskcache.Stats) int64 { return s.Hits })
-	count("misses", "Reads for which the cluster was asked, the cache directory having none or a part.", func(s diskcache.Stats) int64 { return s.Misses })
+	count("hits", "Reads served entirely from the cache directory.", func(s diskcache.Stats) int64 { return s.Hits })
+	count("misses", "Reads that the cache directory could not serve in full.", func(s diskcache.Stats) int64 { return s.Misses })
 	count("hit_bytes", "Bytes that came from the cache directory.", func(s diskcache.Stats) int64 { return s.HitBytes })
-	count("evicted_bytes", "Bytes that were dropped from the cache directory to make room.", func(s diskcache.Stats) int64 { return s.Evicted })
+	count("evicted_bytes", "Bytes evicted from the cache directory.", func(s diskcache.Stats) int64 { return s.Evicted })
 	count("damaged", "Blocks of the cache directory that had a wrong checksum and were dropped.", func(s diskcache.Stats) int64 { return s.Damaged })
-	count("failed_bytes", "Bytes that the disk of the cache directory did not take.", func(s diskcache.Stats) int64 { return s.Failed })
+	count("failed_bytes", "Bytes that could not be written to the cache directory.", func(s diskcache.Stats) int64 { return s.Failed })
 	rd.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "bucketdb_mount_cache_bytes",
-		Help: "Bytes that the cache directory takes, of all mounts that share it."}, func() float64 { return float64(c.Stats().Bytes) }))
+		Help: "Size of the cache directory, across all mounts that share it."}, func() float64 { return float64(c.Stats().Bytes) }))
 }
 
 // closeDisk closes the disk cache. Its content stays for the next mount.

@@ -34,11 +34,11 @@ func newMetrics(f *filesystem) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		took: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "bucketdb_mount_operation_seconds",
-			Help: "Time that operations of programs took which the kernel could not answer itself.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10)}),
+			Help: "Duration of operations that the kernel could not serve from its caches.", Buckets: prometheus.ExponentialBuckets(100e-6, 4, 10)}),
 		failed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_mount_operations_ended_total",
-			Help: "Operations that ended without an answer of the cluster: by a signal (interrupted) or at --op-timeout (timeout)."}, []string{"by"}),
+			Help: "Operations that ended without a response from the cluster: by a signal (interrupted) or at --op-timeout (timeout)."}, []string{"by"}),
 		read: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_read_bytes_total",
-			Help: "Bytes that programs read, but for what the kernel had cached."}),
+			Help: "Bytes that programs read, excluding page cache hits."}),
 		written: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_written_bytes_total", Help: "Bytes that programs wrote."}),
 	}
 	m.failed.WithLabelValues("interrupted") // start at 0, so that the first failure is an increase
@@ -51,17 +51,17 @@ func newMetrics(f *filesystem) *metrics {
 			return float64(f.writeback.sumUnsent(func(_ *file, bytes int64) int64 { return bytes }))
 		}),
 		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.reader.budget.Stats(); return float64(used) }),
-		gauge("memory_limit_bytes", "The bound of unflushed and prefetched bytes together: a share of --memory.", func() float64 { return float64(f.opts.MemoryBytes) }),
+		gauge("memory_limit_bytes", "Limit on unflushed plus prefetched bytes: a share of --memory.", func() float64 { return float64(f.opts.MemoryBytes) }),
 		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.Len()) }),
 		gauge("open_files", "Files that are open, or have bytes that are not in the cluster yet.", func() float64 { return float64(len(f.files.all())) }),
-		gauge("events_live", "1 while the cluster tells of changes as they happen.", func() float64 {
+		gauge("events_live", "1 while the event stream is open.", func() float64 {
 			if f.cache.StreamOpen.Load() {
 				return 1
 			}
 			return 0
 		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "bucketdb_mount_hidden_names_total",
-			Help: "Entries of listings that were left out since no path can name them."}, func() float64 { return float64(f.dirs.hidden.Load()) }),
+			Help: "Directory entries omitted because no path can name them."}, func() float64 { return float64(f.dirs.hidden.Load()) }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

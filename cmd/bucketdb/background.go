@@ -80,7 +80,7 @@ func (a *app) startBackground(ctx context.Context, dir, logFile string) error {
 // failedInBackground is the error of the other process, in its own words.
 func failedInBackground(err error, complaints string) error {
 	if complaints == "" {
-		return fmt.Errorf("the mount ended without a word: %w", err)
+		return fmt.Errorf("the mount exited without an error message: %w", err)
 	}
 	message, advice, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(complaints), "bucketdb: "), "\n  ")
 	var lines []error

@@ -46,30 +46,30 @@ func (a *app) mountCommand() *cobra.Command {
 	m := mountFlags{memory: defaultMountMemory, cacheSize: fs.DefaultCacheBytes}
 	c := &cobra.Command{
 		Use:   "mount [BUCKET[/PREFIX]] DIR",
-		Short: "Mount all buckets, one, or a directory of one",
-		Long: `Mount all buckets as directories, or one bucket, or a directory of one, on DIR, until
+		Short: "Mount all buckets, one bucket, or a directory",
+		Long: `Mount all buckets, one bucket, or a directory in a bucket on DIR. The mount runs until
 Ctrl-C, SIGTERM or 'bucketdb umount DIR'. With --background it returns once the
 mount can be used.
 
   bucketdb mount /mnt/store
   bucketdb mount assets/www /srv/www --endpoint http://n1:9080,http://n2:9080 --background
 
-It works from /etc/fstab and with mount(8), too, where this program is in /usr/local/bin and fuse3 is installed.
-Options are the generic ones of mount(8) and the flags below; several nodes are several endpoints:
+To mount from /etc/fstab or with mount(8), install fuse3 and put bucketdb in /usr/local/bin.
+Use the generic options of mount(8) and the flags below, repeating endpoint for each node:
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
 
-The file .stats in the mounted directory, which no listing shows, tells what the mount does.`,
+The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error {
 			if m.hard && c.Flags().Changed("op-timeout") {
-				return usagef(c.CommandPath(), "--hard waits for ever and --op-timeout does not: give one of them")
+				return usagef(c.CommandPath(), "--hard and --op-timeout cannot be used together")
 			}
 			if m.memory < leastMountMemory {
-				return usagef(c.CommandPath(), "--memory bounds the whole process, which needs more: give at least %dMiB", leastMountMemory>>20)
+				return usagef(c.CommandPath(), "--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
 			}
 			if m.cacheDir == "" && c.Flags().Changed("cache-size") {
-				return usagef(c.CommandPath(), "--cache-size is of a directory: name it with --cache-dir DIR")
+				return usagef(c.CommandPath(), "--cache-size needs --cache-dir DIR")
 			}
 			o, err := m.options(args)
 			if err != nil {
@@ -94,36 +94,36 @@ The file .stats in the mounted directory, which no listing shows, tells what the
 	}
 	a.endpointFlag(c)
 	f := c.Flags()
-	f.VarP(optionsFlag{c}, "options", "o", "the flags as mount(8) writes them: ro,allow_other,endpoint=URL")
-	f.BoolVar(&m.background, "background", false, "return once mounted, and go on in the background")
-	f.StringVar(&m.logFile, "log-file", "", "`FILE` where a mount in the background logs (default: below the user's cache directory)")
+	f.VarP(optionsFlag{c}, "options", "o", "flags in mount(8) syntax: ro,allow_other,endpoint=URL")
+	f.BoolVar(&m.background, "background", false, "return once mounted, and run in the background")
+	f.StringVar(&m.logFile, "log-file", "", "log `FILE` of a background mount (default: in the user's cache directory)")
 	f.BoolVar(&m.readOnly, "read-only", false, "refuse all changes")
-	f.BoolVar(&m.noAtime, "no-atime", false, "do not note when files were read")
-	f.BoolVar(&m.noDirAtime, "no-dir-atime", false, "do not note when directories were listed")
-	f.BoolVar(&m.strictAtime, "strict-atime", false, "note every time a file is read; each open then reads it from the cluster again")
+	f.BoolVar(&m.noAtime, "no-atime", false, "do not update access times")
+	f.BoolVar(&m.noDirAtime, "no-dir-atime", false, "do not update access times of directories")
+	f.BoolVar(&m.strictAtime, "strict-atime", false, "update the access time on every read; the page cache is dropped at each open")
 	f.BoolVar(&m.sync, "sync", false, "make each write durable before it returns, as with O_SYNC")
-	f.BoolVar(&m.noSymfollow, "no-symfollow", false, "follow no symbolic links on it")
+	f.BoolVar(&m.noSymfollow, "no-symfollow", false, "do not follow symbolic links")
 	f.StringVar(&m.owner, "uid", "", "show all files as owned by this `USER`, a name or an id")
 	f.StringVar(&m.group, "gid", "", "show all files as belonging to this `GROUP`")
-	f.BoolVar(&m.noExec, "no-exec", false, "run no programs from it")
-	f.BoolVar(&m.allowOther, "allow-other", false, "let other users in")
-	f.BoolVar(&m.allowSuid, "allow-suid", false, "have setuid and setgid programs run as their owners (root only); whoever may write there can become root here")
-	f.BoolVar(&m.allowDev, "allow-dev", false, "have device nodes open (root only); whoever may write there can become root here")
-	f.BoolVar(&m.noSuid, "no-suid", false, "overrule --allow-suid, as nosuid in fstab does")
-	f.BoolVar(&m.noDev, "no-dev", false, "overrule --allow-dev, as nodev in fstab does")
-	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev of the mount that is on DIR anew (root only)")
-	f.StringSliceVar(&m.uids, "uid-map", nil, "show stored user ids as others: `LOCAL:STORED[:COUNT]`; those of no range are nobody's")
-	f.StringSliceVar(&m.gids, "gid-map", nil, "the same for groups: `LOCAL:STORED[:COUNT]`")
-	f.BoolVar(&m.localLocks, "local-locks", false, "have flock and fcntl locks hold on this machine only, at no cost")
-	f.BoolVar(&m.directIO, "direct-io", false, "read and write past the kernel's page cache")
-	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read only, as DIR/.versions/NAME/TIME-ID; no listing has .versions")
-	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` for which names and attributes are believed; 0 asks each time")
-	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation that gets no answer fails with EIO")
-	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` for which a file keeps its previous version while its writer dawdles without fsync or close")
-	f.BoolVar(&m.hard, "hard", false, "wait for the nodes however long it takes; a signal ends the wait")
-	f.Var(&m.memory, "memory", "bound of the process's resident memory, 128MiB at least; writers wait and readers prefetch less to keep to it")
-	f.StringVar(&m.cacheDir, "cache-dir", "", "keep what was read in this `DIR` of a local disk, for later mounts, too; several may share one")
-	f.Var(&m.cacheSize, "cache-size", "bound of what is in --cache-dir")
+	f.BoolVar(&m.noExec, "no-exec", false, "do not allow programs to be executed")
+	f.BoolVar(&m.allowOther, "allow-other", false, "allow access by other users")
+	f.BoolVar(&m.allowSuid, "allow-suid", false, "honor setuid and setgid bits (root only); anyone with write access can become root on this machine")
+	f.BoolVar(&m.allowDev, "allow-dev", false, "allow device nodes (root only); anyone with write access can become root on this machine")
+	f.BoolVar(&m.noSuid, "no-suid", false, "override --allow-suid, as nosuid in fstab does")
+	f.BoolVar(&m.noDev, "no-dev", false, "override --allow-dev, as nodev in fstab does")
+	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR (root only)")
+	f.StringSliceVar(&m.uids, "uid-map", nil, "map user IDs: `LOCAL:STORED[:COUNT]`; unmapped IDs appear as nobody")
+	f.StringSliceVar(&m.gids, "gid-map", nil, "map group IDs: `LOCAL:STORED[:COUNT]`")
+	f.BoolVar(&m.localLocks, "local-locks", false, "keep flock and fcntl locks local to this machine")
+	f.BoolVar(&m.directIO, "direct-io", false, "bypass the kernel's page cache")
+	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read-only, under the unlisted DIR/.versions/NAME/TIME-ID")
+	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` to cache names and attributes; 0 disables caching")
+	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation with no response fails with EIO")
+	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` after which overwritten data is flushed without fsync or close")
+	f.BoolVar(&m.hard, "hard", false, "wait for the cluster indefinitely, until a signal arrives")
+	f.Var(&m.memory, "memory", "limit on resident memory, at least 128MiB; near it, writers wait and readers prefetch less")
+	f.StringVar(&m.cacheDir, "cache-dir", "", "cache file content in this local `DIR`; it persists, and mounts can share it")
+	f.Var(&m.cacheSize, "cache-size", "size limit of --cache-dir")
 	f.StringVar(&m.metrics, "metrics", "", "serve the mount's metrics at http://`ADDR`/metrics, for Prometheus")
 	return c
 }
@@ -232,7 +232,7 @@ func unmountWhenFree(mounted *fs.Server, ended <-chan error, logger *slog.Logger
 			return err
 		}
 		if first {
-			logger.Warn("waiting for the programs that use the mount; a second signal does not", "error", err)
+			logger.Warn("waiting for the programs that use the mount; send a second signal to stop waiting", "error", err)
 		}
 		select {
 		case err := <-ended:
@@ -250,7 +250,7 @@ func (a *app) warnOfFiles(dir string) {
 	}
 	defer d.Close()
 	if names, err := d.Readdirnames(1); err == nil && len(names) > 0 {
-		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: what is in it is out of sight until 'bucketdb umount' ends the mount\n", quoteName(dir))
+		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: its contents are hidden until 'bucketdb umount' ends the mount\n", quoteName(dir))
 	}
 }
 
@@ -259,9 +259,9 @@ func (a *app) whileWaiting(limit time.Duration) func() bool {
 	return time.AfterFunc(2*time.Second, func() {
 		long := "up to " + limit.String()
 		if limit == fs.Forever {
-			long = "however long it takes"
+			long = "with no timeout"
 		}
-		fmt.Fprintf(a.io.err, "bucketdb: waiting for an answer of %s, %s; is a node running there? Ctrl-C gives up\n", strings.Join(a.endpoints, ", "), long)
+		fmt.Fprintf(a.io.err, "bucketdb: waiting for a response from %s, %s; is a node running there? Ctrl-C gives up\n", strings.Join(a.endpoints, ", "), long)
 	}).Stop
 }
 
@@ -287,7 +287,7 @@ func cacheDir() (string, error) {
 func logFileFor(dir string) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
-		return "", advise(fmt.Errorf("no place for the mount's log: %w", err), "Name one with --log-file FILE.")
+		return "", advise(fmt.Errorf("cannot create the mount's log: %w", err), "Name one with --log-file FILE.")
 	}
 	name := "mount" + strings.ReplaceAll(dir, "/", "-") + ".log"
 	if len(name) > 200 {

@@ -137,7 +137,7 @@ func ownerID(flag, value string) (*uint32, error) {
 	}
 	id, err := strconv.ParseUint(digits, 10, 32)
 	if err != nil || id == math.MaxUint32 {
-		return nil, usagef("bucketdb mount", "--%s is %q, which is neither a name that this machine knows nor an id", flag, value)
+		return nil, usagef("bucketdb mount", "--%s is %q, which is neither a known name nor a numeric ID", flag, value)
 	}
 	return new(uint32(id)), nil
 }
@@ -146,7 +146,7 @@ func ownerID(flag, value string) (*uint32, error) {
 func listenHere(addr string) (net.Listener, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return nil, usagef("bucketdb mount", "--metrics is %q; it must be an address of this machine alone, such as 127.0.0.1:9567", addr)
+		return nil, usagef("bucketdb mount", "--metrics is %q; it must be a loopback address, such as 127.0.0.1:9567", addr)
 	}
 	l, err := net.Listen("tcp", addr)
 	return l, advise(err, "Name another port with --metrics.")

@@ -57,8 +57,8 @@ func TestMountOptions(t *testing.T) {
 		"mount --uid-map 1 /mnt":            "LOCAL:STORED",
 		"mount --gid-map 1:2:3:4 /mnt":      "LOCAL:STORED",
 		"mount --uid-map 1:-2 /mnt":         "LOCAL:STORED",
-		"mount --metrics 0.0.0.0:1 /mnt":    "this machine alone",
-		"mount --metrics 1 /mnt":            "this machine alone",
+		"mount --metrics 0.0.0.0:1 /mnt":    "loopback address",
+		"mount --metrics 1 /mnt":            "loopback address",
 	} {
 		if code, _, errs := try(t, noEnv, strings.Fields(line)...); code != exitUsage || !strings.Contains(errs, says) {
 			t.Errorf("%q: exit %d, %s\nwant in it: %s", line, code, errs, says)

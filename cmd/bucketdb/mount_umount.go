@@ -36,7 +36,7 @@ If something cannot be stored, fail and leave it mounted; --lazy unmounts in any
 			return a.flushAndUnmount(c.Context(), args[0], lazy, wait)
 		},
 	}
-	c.Flags().BoolVar(&lazy, "lazy", false, "take the directory away now, and end the mount when its last user is gone")
+	c.Flags().BoolVar(&lazy, "lazy", false, "detach the mount now, and end it once it is no longer in use")
 	c.Flags().DurationVar(&wait, "wait", 30*time.Second, "with --lazy, how long to wait for data to be stored before failing")
 	c.Flags().BoolVar(&force, "force", false, "abort a hung mount without waiting for its data, which may be lost (root only)")
 	return c
@@ -71,7 +71,7 @@ func forceUnmount(dir string, lazy bool) error {
 	}
 	err := unix.Unmount(dir, flags)
 	if errors.Is(err, unix.EPERM) {
-		return advise(fmt.Errorf("unmount %s: %w", dir, err), "Only root can force an unmount. Do it as root, or use --lazy alone.")
+		return advise(fmt.Errorf("unmount %s: %w", dir, err), "Only root can force an unmount. Run as root, or use --lazy alone.")
 	}
 	return explainUnmount(dir, err)
 }
@@ -130,7 +130,7 @@ func holdRoot(dir string) *os.File {
 	return os.NewFile(uintptr(fd), dir)
 }
 
-var errCannotAsk = errors.New("the mount could not be asked")
+var errCannotAsk = errors.New("cannot reach the mount")
 
 // flushMount has a mount store everything, by an fsync of its root.
 func flushMount(ctx context.Context, root *os.File) error {
@@ -162,7 +162,7 @@ func flushMount(ctx context.Context, root *os.File) error {
 // explainUnmount adds advice to an error of unmount; nil stays nil.
 func explainUnmount(dir string, err error) error {
 	if err == nil || errors.Is(err, exec.ErrNotFound) {
-		return advise(err, "Install fuse3 (apt-get install fuse3), or do it as root.")
+		return advise(err, "Install fuse3 (apt-get install fuse3), or run as root.")
 	}
 	if top, tableErr := fs.MountedAt(dir); tableErr == nil && top == "" {
 		return advise(fmt.Errorf("unmount %s: nothing is mounted there", dir), "'findmnt -t fuse.bucketdb' lists the mounts of this machine.")

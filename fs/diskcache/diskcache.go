@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -62,8 +63,8 @@ type Cache struct {
 	usage    usage
 	sweeping *os.File // locked by the process that sweeps
 
-	allowed atomic.Int64  // size, or less where the disk has no room for that
-	wake    chan struct{} // has room for one
+	allowed atomic.Int64 // size, or less where the disk has no room for that
+	wake    wait.Signal
 	quit    chan struct{}
 	done    chan struct{} // closed when the sweeper has ended
 	failing atomic.Bool   // the last write failed: one line of log is enough
@@ -75,13 +76,13 @@ type Cache struct {
 // same size. What it keeps is in a directory of its own in there, which nobody but the user may enter.
 func Open(dir string, size int64, log *slog.Logger) (*Cache, error) {
 	if size < MinSize {
-		return nil, object.Errorf(object.KindInvalid, "a cache of %d bytes is too small; give it at least %d", size, MinSize)
+		return nil, object.Errorf(object.KindInvalid, "a cache of %d bytes is too small; the minimum is %d", size, MinSize)
 	}
 	root, err := openPrivate(dir)
 	if err != nil {
 		return nil, err
 	}
-	c := &Cache{root: root, size: size, log: log, wake: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
+	c := &Cache{root: root, size: size, log: log, wake: wait.NewSignal(), quit: make(chan struct{}), done: make(chan struct{})}
 	for name, f := range map[string]**os.File{"usage": &c.usage.f, "sweeping": &c.sweeping} {
 		if *f, err = root.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 			return nil, errors.Join(err, c.close())
@@ -109,7 +110,7 @@ func openPrivate(dir string) (*os.Root, error) {
 	info, err := root.Stat(".")
 	if err == nil {
 		if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != os.Geteuid() || info.Mode().Perm()&0o077 != 0 {
-			err = object.Errorf(object.KindPermission, "%s belongs to another user, or others may enter it; give each user a cache directory of his own", at)
+			err = object.Errorf(object.KindPermission, "%s belongs to another user, or is accessible to others; give each user a private cache directory", at)
 		}
 	}
 	if err != nil {
@@ -207,7 +208,7 @@ func (c *Cache) read(b block, off int64, dst []byte) int {
 	good, err := b.load(f, from, pages)
 	if err != nil {
 		c.damaged.Add(1)
-		c.log.Debug("a block of the cache is damaged and comes from the cluster again", "block", b.name, "error", err)
+		c.log.Debug("a cached block is corrupt and will be fetched again", "block", b.name, "error", err)
 		_ = c.root.Remove(b.name)
 		return 0
 	}
@@ -303,9 +304,9 @@ func (c *Cache) trouble(err error) {
 		return
 	}
 	c.allowed.Store(0)
-	c.sweepSoon()
+	c.wake.Notify()
 	if !c.failing.Swap(true) {
-		c.log.Warn("the cache directory takes nothing at present; what is read comes from the cluster", "dir", c.root.Name(), "error", err)
+		c.log.Warn("cannot write to the cache directory; reading from the cluster instead", "dir", c.root.Name(), "error", err)
 	}
 }
 

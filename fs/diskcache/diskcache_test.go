@@ -287,7 +287,7 @@ func TestConcurrentUse(t *testing.T) {
 					t.Error("wrong bytes")
 				}
 			}
-			c.sweepSoon()
+			c.wake.Notify()
 		})
 	}
 	all.Wait()

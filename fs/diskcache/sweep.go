@@ -76,7 +76,7 @@ func (c *Cache) take(n int64) bool {
 	limit := c.allowed.Load()
 	now, ok := c.usage.add(n, limit)
 	if now > sweepAt(limit) {
-		c.sweepSoon()
+		c.wake.Notify()
 	}
 	return ok
 }
@@ -85,20 +85,13 @@ func (c *Cache) take(n int64) bool {
 func sweepAt(limit int64) int64 { return limit - limit/16 }
 func sweepTo(limit int64) int64 { return limit - limit/4 }
 
-func (c *Cache) sweepSoon() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
-
 // run sweeps once in the beginning, since a process that was killed may have left a wrong usage, and then when asked.
 func (c *Cache) run() {
 	defer close(c.done)
 	for {
 		start := time.Now()
 		if err := c.sweep(start); err != nil && !errors.Is(err, os.ErrClosed) {
-			c.log.Warn("the cache directory cannot be looked through; it may grow no further", "dir", c.root.Name(), "error", err)
+			c.log.Warn("cannot scan the cache directory; it may stop accepting data", "dir", c.root.Name(), "error", err)
 		}
 		rest := time.NewTimer(sweepRest * time.Since(start))
 		select {
@@ -166,7 +159,7 @@ func (c *Cache) sweep(now time.Time) error {
 		})
 	}
 	if _, ok := c.usage.add(total-before, math.MaxInt64); !ok { // what was put there meanwhile stays counted
-		c.sweepSoon()
+		c.wake.Notify()
 	}
 	c.allowed.Store(limit)
 	return err
