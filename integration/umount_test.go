@@ -60,7 +60,7 @@ fd = os.open("f", os.O_RDWR)
 p = libc.mmap(None, ctypes.c_size_t(4096), 3, 1, fd, ctypes.c_long(0))
 os.close(fd); ctypes.memmove(p, b"new", 3)'`)
 		// The kernel releases the file after the program has ended, and only then are its changes given up.
-		eventually(t, "the mount to give up the changes", func() bool { return strings.Contains(m.Log(64<<10), "changes of a closed file are lost") })
+		eventually(t, "the mount to give up the changes", func() bool { return strings.Contains(m.Log(64<<10), "changes to a closed file were lost") })
 		if err := tc.unmount(m); err == nil || harness.Mounted(m.Dir) != tc.staysMounted {
 			t.Errorf("%s: %v; mounted: %t\n%s", name, err, harness.Mounted(m.Dir), m.Log(4<<10))
 		}

@@ -284,5 +284,5 @@ BUCKETDB_RUN_BINARY=$1 BUCKETDB_RUN_DATA=$2/data BUCKETDB_RUN_MOUNT=$2/mnt scrip
 trap 'kill %1; wait; cat "$2/said"' EXIT
 until grep -qs Ctrl-C "$2/said"; do kill -0 %1; sleep 0.05; done
 sed '1,/^Try/d; /^Ctrl-C/,$d' "$2/said" | bash -e`, bin(t), t.TempDir())
-	wantWords(t, out, "there is no /dev/fuse; 'modprobe fuse'", "not mounted: see above", "# BucketDB")
+	wantWords(t, out, "there is no /dev/fuse; run 'modprobe fuse'", "not mounted: see above", "# BucketDB")
 }
