@@ -8,9 +8,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
-const maxColumns = 100
+const (
+	maxWords   = 50_000
+	maxColumns = 100
+)
 
 var (
 	codeBlock = regexp.MustCompile("(?ms)^```.*?^```")
@@ -73,6 +77,27 @@ func TestLinksResolve(t *testing.T) {
 	}
 	if count < 20 {
 		t.Errorf("only %d links were checked", count)
+	}
+}
+
+func TestManualStaysShort(t *testing.T) {
+	words := 0
+	for _, text := range files(t, "*.md") {
+		words += len(strings.Fields(text))
+	}
+	if words > maxWords {
+		t.Errorf("the Markdown files have %d words; the limit is %d", words, maxWords)
+	}
+}
+
+func TestProseIsWrapped(t *testing.T) {
+	for page, text := range files(t, "*.md") {
+		for line := range strings.SplitSeq(codeBlock.ReplaceAllString(text, ""), "\n") {
+			breakable := !strings.HasPrefix(line, "|") && !strings.Contains(line, "://")
+			if breakable && utf8.RuneCountInString(line) > maxColumns {
+				t.Errorf("%s has a line of more than %d columns: %s", page, maxColumns, line)
+			}
+		}
 	}
 }
 
