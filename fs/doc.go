@@ -3,12 +3,12 @@
 //
 // Lock order:
 //
-//	lease.Session.Fence
-//	  dirHandle.mu, invalidator.mu, the mutexes of icache.Lookahead and readahead.Reader
-//	    icache.Table
-//	      file.mu
-//	        pageTracker.mu, and the mutexes of the other components
+//	dirHandle.mu, or the mutex of a readahead.Reader
+//	  lease.Session.Fence
+//	    invalidator.mu, or the mutex of icache.Lookahead
+//	      icache.Table
+//	        file.mu
+//	          pageTracker.mu, and the mutexes of the other components
 //
-// Only dirHandle.mu is held during a request to the cluster, and no lock during a kernel
-// notification.
+// Only dirHandle.mu is held while waiting for the cluster or for a kernel notification.
 package fs

@@ -22,7 +22,7 @@ func statOf(t *testing.T, path string) (st unix.Stat_t) {
 func TestGenericMountOptions(t *testing.T) {
 	need.Root(t)
 	dir, fake, _ := mount(t, func(o *fs.Options) {
-		noWriteback(o)
+		slowWriteback(o)
 		o.Sync, o.StrictAtime, o.NoSymfollow, o.Owner, o.Group = true, true, true, new(uint32(1234)), new(uint32(0))
 	})
 	for name, flags := range map[string]int{"plain": 0, "appended": os.O_APPEND} {
@@ -30,7 +30,7 @@ func TestGenericMountOptions(t *testing.T) {
 		ok(t, err)
 		_, err = f.WriteString("data")
 		ok(t, err)
-		if got := stored(t, fake, name); got != "data" {
+		if got := content(t, fake, name); got != "data" {
 			t.Errorf("sync: after a write to %s the cluster has %q", name, got)
 		}
 		ok(t, f.Close())

@@ -62,7 +62,7 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 			if tc.noDrafts {
 				proxy.WithoutDrafts()
 			}
-			dir, _ := mountOn(t, proxy, noWriteback)
+			dir, _ := mountOn(t, proxy, slowWriteback)
 			var refused int32
 			for round := range 2 {
 				ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
@@ -73,7 +73,7 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 					ok(t, err)
 				}
 				ok(t, f.Close())
-				if got := stored(t, proxy.Fake, "f"); got != tc.want || proxy.torn.Load() {
+				if got := content(t, proxy.Fake, "f"); got != tc.want || proxy.torn.Load() {
 					t.Fatalf("the cluster has %d bytes, want %d; torn records: %t", len(got), len(tc.want), proxy.torn.Load())
 				}
 				if round == 1 && proxy.refused.Load() != refused {
@@ -87,14 +87,14 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 
 func TestA413ForEverySizeIsAnError(t *testing.T) {
 	proxy := &behindProxy{Fake: fstest.NewFake("b"), limit: 100}
-	dir, s := mountOn(t, proxy, noWriteback)
+	dir, s := mountOn(t, proxy, slowWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	if err := os.WriteFile(dir+"/f", make([]byte, 100_000), 0o644); !errors.Is(err, syscall.EFBIG) {
 		t.Errorf("got %v, want EFBIG", err)
 	}
 	// Or the unmount would try to flush it.
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
-	if got := stored(t, proxy.Fake, "f"); got != "old" {
+	if got := content(t, proxy.Fake, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
 	}
 }
@@ -111,7 +111,7 @@ func TestSplitWriteSurvivesARefusedPart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			proxy := &behindProxy{Fake: fstest.NewFake("b"), limit: 100_000}
-			dir, _ := mountOn(t, proxy, noWriteback)
+			dir, _ := mountOn(t, proxy, slowWriteback)
 			ok(t, os.WriteFile(dir+"/f", []byte(old), 0o644))
 			f, err := os.OpenFile(dir+"/f", os.O_WRONLY|tc.flags, 0)
 			ok(t, err)
@@ -124,12 +124,12 @@ func TestSplitWriteSurvivesARefusedPart(t *testing.T) {
 			if err := f.Sync(); err == nil {
 				t.Error("fsync succeeded although the second part was refused")
 			}
-			if got := stored(t, proxy.Fake, "f"); got != old && !strings.HasPrefix(tc.want, got) {
+			if got := content(t, proxy.Fake, "f"); got != old && !strings.HasPrefix(tc.want, got) {
 				t.Error("the cluster shows a mix of old and new content")
 			}
 			proxy.failAt.Store(0)
 			ok(t, f.Sync())
-			if got := stored(t, proxy.Fake, "f"); got != tc.want || proxy.torn.Load() {
+			if got := content(t, proxy.Fake, "f"); got != tc.want || proxy.torn.Load() {
 				t.Errorf("the cluster has %d bytes, want %d; torn records: %t", len(got), len(tc.want), proxy.torn.Load())
 			}
 		})

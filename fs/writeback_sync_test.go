@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -19,17 +18,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// noWriteback keeps the timer from storing what a test waits for.
-func noWriteback(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 30*time.Minute }
-
-// stored is the cluster's content of a file in the bucket's root.
-func stored(t *testing.T, fake *fstest.Fake, name string) string {
-	t.Helper()
-	n, err := fake.Lookup(t.Context(), root(t, fake), name)
-	ok(t, err)
-	return string(fake.Content(n.ID))
-}
 
 // withMappings has a child process map a file twice, as a and b, and run Python statements. It
 // returns when those have run; the child lives on until exit is called.
@@ -65,17 +53,17 @@ func syncDir(t *testing.T, dir string) error {
 }
 
 func TestMappedWritesAfterTheLastCloseAreDurable(t *testing.T) {
-	dir, fake, _ := mount(t, noWriteback)
+	dir, fake, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	// The second mapping holds back the RELEASE, which would flush too.
 	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3); libc.munmap(a, size)`)
-	if got := stored(t, fake, "f"); got != "new" {
+	if got := content(t, fake, "f"); got != "new" {
 		t.Errorf("after munmap the cluster has %q", got)
 	}
 }
 
 func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
-	dir, fake, _ := mount(t, noWriteback)
+	dir, fake, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/mapped", []byte("old"), 0o644))
 	withMappings(t, dir+"/mapped", `ctypes.memmove(a, b"new", 3)`)
 	f, err := os.Create(dir + "/open")
@@ -89,7 +77,7 @@ func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
 	}
 	fake.SetBefore(nil)
 	ok(t, syncDir(t, dir))
-	if got := stored(t, fake, "mapped") + " " + stored(t, fake, "open"); got != "new written" {
+	if got := content(t, fake, "mapped") + " " + content(t, fake, "open"); got != "new written" {
 		t.Errorf("the cluster has %q", got)
 	}
 }
@@ -102,7 +90,7 @@ func syncFrom(t *testing.T, args ...string) bool {
 }
 
 func TestFsyncOfTheRootSparesApplications(t *testing.T) {
-	dir, fake, s := mount(t, noWriteback)
+	dir, fake, s := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/other", []byte("old"), 0o644))
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	runtime.LockOSThread() // the thread that opens the file must outlive the test's calls
@@ -110,7 +98,7 @@ func TestFsyncOfTheRootSparesApplications(t *testing.T) {
 	openFile(t, dir+"/db")
 	exit := withMappings(t, dir+"/other", `os.write(fd, b"new")`)
 
-	if !syncFrom(t, "-d", dir) || stored(t, fake, "other") != "old" {
+	if !syncFrom(t, "-d", dir) || content(t, fake, "other") != "old" {
 		t.Error("fdatasync of the root failed, or flushed a file")
 	}
 	fake.SetBefore(failing("write", object.KindPermission))
@@ -164,7 +152,7 @@ func testUnmountReportsLoss(t *testing.T, statements string) {
 }
 
 func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
-	dir, fake, s := mount(t, noWriteback)
+	dir, fake, s := mount(t, slowWriteback)
 	locked, other := openFile(t, dir+"/locked"), openFile(t, dir+"/other")
 	ok(t, flockNow(locked, syscall.LOCK_EX))
 	_, err := locked.WriteString("guarded by the lock")
@@ -179,7 +167,7 @@ func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
 }
 
 func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
-	dir, _, _ := mount(t, noWriteback)
+	dir, _, _ := mount(t, slowWriteback)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	db := openFile(t, dir+"/db")
