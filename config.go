@@ -169,7 +169,7 @@ func (c *Config) validatePaths() error {
 		fields[i].path = abs
 		for _, g := range fields[:i] {
 			if within(abs, g.path) || within(g.path, abs) {
-				return object.Errorf(object.KindInvalid, "%s (%s) and %s (%s) lie in each other: give each a directory of its own",
+				return object.Errorf(object.KindInvalid, "%s (%s) and %s (%s) overlap: give each its own directory",
 					g.name, g.path, f.name, abs)
 			}
 		}
@@ -194,15 +194,15 @@ func (c *ClusterConfig) validate() error {
 	}
 	switch {
 	case c.NodeID != "" && !nodeID.MatchString(c.NodeID):
-		return invalid("Cluster.NodeID", fmt.Sprintf("%q", c.NodeID), "1 to 64 of A-Z a-z 0-9 . _ -")
+		return invalid("Cluster.NodeID", fmt.Sprintf("%q", c.NodeID), "1 to 64 characters from A-Z a-z 0-9 . _ -")
 	case c.Bootstrap && len(c.Join) > 0:
 		return object.Errorf(object.KindInvalid, "Cluster.Bootstrap starts a new cluster and Cluster.Join joins one: give one of them")
 	case c.HTTPAddr == "" && len(c.Join) > 0:
-		return invalid("Cluster.HTTPAddr", `""`, "where other nodes reach this one, since it joins them")
+		return invalid("Cluster.HTTPAddr", `""`, "the address at which other nodes reach this one, because it joins a cluster")
 	case c.Weight < 0 || c.Weight > replication.MaxWeight:
 		return invalid("Cluster.Weight", c.Weight, "from 1 to %d, or 0 for 100", replication.MaxWeight)
 	case len(c.Zone) > replication.MaxZone:
-		return invalid("Cluster.Zone", c.Zone, "of up to %d bytes", replication.MaxZone)
+		return invalid("Cluster.Zone", c.Zone, "at most %d bytes long", replication.MaxZone)
 	case c.ReplicationFactor < 0 || c.ReplicationFactor > replication.MaxReplicationFactor:
 		return invalid("Cluster.ReplicationFactor", c.ReplicationFactor, "from 1 to %d, or 0 for 3", replication.MaxReplicationFactor)
 	case c.Secret != "" && c.SecretFile != "":

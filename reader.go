@@ -120,7 +120,7 @@ func (o *ObjectReader) Seek(offset int64, whence int) (int64, error) {
 		offset += o.size
 	}
 	if offset < 0 || whence < io.SeekStart || whence > io.SeekEnd {
-		return 0, o.failed(object.Errorf(object.KindInvalid, "no such position: %d", offset))
+		return 0, o.failed(object.Errorf(object.KindInvalid, "invalid position: %d", offset))
 	}
 	o.pos = offset
 	return offset, nil
@@ -158,7 +158,7 @@ func (f *filler) Write(b []byte) (int, error) {
 	n := copy(f.p[f.n:], b)
 	f.n += n
 	if n < len(b) {
-		return n, errors.New("bucketdb: more bytes than were asked for")
+		return n, errors.New("bucketdb: received more bytes than requested")
 	}
 	return n, nil
 }

@@ -122,7 +122,7 @@ func (o *GetObjectOptions) slice(size int64) (off, n int64, err error) {
 	}
 	if o.RangeEnd < 0 || o.RangeEnd > 0 && (o.RangeStart < 0 || o.RangeEnd <= o.RangeStart) {
 		return 0, 0, object.Errorf(object.KindInvalid,
-			"the range [%d, %d) is not one: RangeEnd lies behind RangeStart, or is 0 for the end", o.RangeStart, o.RangeEnd)
+			"the range [%d, %d) is invalid: RangeEnd must be greater than RangeStart, or 0 for the end", o.RangeStart, o.RangeEnd)
 	}
 	off, end := o.RangeStart, o.RangeEnd
 	if off < 0 {

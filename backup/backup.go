@@ -242,7 +242,7 @@ func (r *run) name(ctx context.Context, dir object.InodeID, e object.DirEntry, p
 		case gone(err):
 			return nil
 		case err != nil || n.ID == e.Inode:
-			return r.add(ctx, &job{entry: Entry{Path: api.Name(path), Missing: "its record is lost: 'bucketdb cluster check' says more"}})
+			return r.add(ctx, &job{entry: Entry{Path: api.Name(path), Missing: "its inode is missing: run 'bucketdb cluster check' for details"}})
 		}
 		e.Inode, e.Attr, e.Type = n.ID, n, n.Type // it was replaced
 	}
@@ -332,7 +332,7 @@ func (r *run) lookAgain(ctx context.Context, j *job) error {
 		return err
 	}
 	if n.IsDir() != (j.kind == object.TypeDirectory) {
-		return object.Errorf(object.KindNotFound, "it is something else by now")
+		return object.Errorf(object.KindNotFound, "it was replaced during the backup")
 	}
 	j.id, j.kind, j.old, j.replaced = n.ID, n.Type, nil, true
 	return nil

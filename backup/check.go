@@ -60,7 +60,7 @@ func (d *Dir) checkSnapshots(ctx context.Context, found chan<- Problem) error {
 	}
 	unfinished, err := d.Unfinished()
 	for _, bucket := range unfinished {
-		found <- Problem{bucket, "no backup of this bucket was finished"}
+		found <- Problem{bucket, "this bucket has no completed backup"}
 	}
 	if len(list)+len(unfinished) == 0 {
 		found <- Problem{filepath.Join(d.path, snapshotsDir), "there is no snapshot"}

@@ -90,7 +90,7 @@ func (r *run) content(ctx context.Context, j *job, n *object.Inode, small []byte
 // compare compares a content with the SHA-256 that the cluster has of it, where it has one.
 func compare(n *object.Inode, sum []byte) error {
 	if n.SHA256 != nil && !bytes.Equal(n.SHA256, sum) {
-		return object.Errorf(object.KindCorrupt, "what was read has another SHA-256 than the file")
+		return object.Errorf(object.KindCorrupt, "the data read does not match the file's SHA-256")
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (r *run) data(ctx context.Context, n *object.Inode) (spans []span, err erro
 	}
 	now, err := r.client.GetAttr(ctx, n.ID)
 	if err == nil && now.Version != n.Version {
-		err = object.Errorf(object.KindPrecondition, "the file was written to")
+		err = object.Errorf(object.KindPrecondition, "the file was modified")
 	}
 	return spans, err
 }
@@ -154,7 +154,7 @@ type answer struct{ io.Reader }
 func (a answer) Read(b []byte) (int, error) {
 	n, err := a.Reader.Read(b)
 	if err != nil && err != io.EOF && isLocal(err) {
-		err = object.Errorf(object.KindIncomplete, "the answer broke off: %w", err)
+		err = object.Errorf(object.KindIncomplete, "the response was cut off: %w", err)
 	}
 	return n, err
 }

@@ -44,7 +44,7 @@ type Dir struct {
 // Open opens a directory with backups.
 func Open(path string) (*Dir, error) {
 	if _, err := os.Stat(filepath.Join(path, snapshotsDir)); err != nil {
-		return nil, fmt.Errorf("%s has no backup: 'bucketdb backup create %s' makes one (%w)", path, path, err)
+		return nil, fmt.Errorf("%s has no backup: 'bucketdb backup create %s' creates one (%w)", path, path, err)
 	}
 	f, err := os.Open(path)
 	return &Dir{path: path, lock: f}, err
@@ -60,7 +60,7 @@ func Create(path string) (*Dir, error) {
 		return nil, err
 	}
 	if len(names) > 0 && !slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == snapshotsDir }) {
-		return nil, object.Errorf(object.KindInvalid, "%s has other files in it: give a directory that is new, empty, or has backups", path)
+		return nil, object.Errorf(object.KindInvalid, "%s contains other files: give a directory that is new, empty, or contains backups", path)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -69,7 +69,7 @@ func Create(path string) (*Dir, error) {
 	d := &Dir{path: path, lock: f}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		return nil, object.Errorf(object.KindBusy, "another backup writes into %s: wait for its end (%w)", path, err)
+		return nil, object.Errorf(object.KindBusy, "another backup is writing to %s: wait for it to finish (%w)", path, err)
 	}
 	if err := d.prepare(); err != nil {
 		f.Close()
@@ -174,7 +174,7 @@ func (d *Dir) check(path string, size int64) error {
 }
 
 func damagedPiece(path string) error {
-	return object.Errorf(object.KindCorrupt, "%s is damaged: its bytes do not have the SHA-256 that is its name; take it from another copy of the backup, or move it away and back up again", path)
+	return object.Errorf(object.KindCorrupt, "%s is damaged: its content does not match the SHA-256 in its name; replace it from another copy of the backup, or move it away and back up again", path)
 }
 
 // read is the bytes of a small piece, checked.

@@ -180,7 +180,7 @@ func openSnapshot(path string) (*reader, error) {
 	case err == nil && l.Header == nil:
 		err = r.damaged(errors.New("it has no header"))
 	case err == nil && l.Header.Format != format:
-		err = object.Errorf(object.KindVersion, "%s is of format %d, and this bucketdb knows %d: use the release that wrote it, or a newer one", path, l.Header.Format, format)
+		err = object.Errorf(object.KindVersion, "%s has format %d, but this bucketdb supports %d: use the release that wrote it, or a newer one", path, l.Header.Format, format)
 	}
 	if err != nil {
 		f.Close()
@@ -224,9 +224,9 @@ func (r *reader) next() (*Entry, error) {
 		r.seen++
 		return l.Entry, nil
 	case l.End == nil:
-		return nil, r.damaged(errors.New("a line is no entry"))
+		return nil, r.damaged(errors.New("a line is not a valid entry"))
 	case l.End.Entries != r.seen || !bytes.Equal(l.End.SHA256, r.sum.Sum(nil)):
-		return nil, r.damaged(fmt.Errorf("it has %d entries, and not those %d that were written", r.seen, l.End.Entries))
+		return nil, r.damaged(fmt.Errorf("it has %d entries, but %d were written", r.seen, l.End.Entries))
 	}
 	r.End = l.End
 	return nil, io.EOF

@@ -85,7 +85,7 @@ func (t *restoring) begin(ctx context.Context, s Snapshot, was api.Bucket) error
 	}
 	if was.Encryption {
 		if _, err := t.client.SetEncryption(ctx, t.bucket, true); err != nil {
-			err = object.Errorf(object.KindOf(err), "the bucket was encrypted: %w. Or make the bucket yourself, and restore into it without encryption", err)
+			err = object.Errorf(object.KindOf(err), "the bucket was encrypted: %w. Or create the bucket yourself, and restore into it without encryption", err)
 			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
 		}
 	}
@@ -108,7 +108,7 @@ func (t *restoring) resume(ctx context.Context, mark string) error {
 		return err
 	}
 	if len(list) > 0 {
-		return object.Errorf(object.KindBucketExists, "there is a bucket %s with something in it, and a restore replaces nothing", t.bucket)
+		return object.Errorf(object.KindBucketExists, "bucket %s exists and is not empty, and a restore never overwrites", t.bucket)
 	}
 	return t.client.SetXattr(ctx, t.root, attrRestoring, []byte(mark), false, false)
 }
@@ -161,7 +161,7 @@ func (t *restoring) files(ctx context.Context, in *reader) (dirs []object.InodeI
 		name := path[len(at.path):]
 		switch {
 		case e.Missing != "":
-			t.note(e.Path, "the backup does not have it: "+e.Missing)
+			t.note(e.Path, "it is not in the backup: "+e.Missing)
 		case path == "":
 			dirs = append(dirs, t.root)
 		case e.Link != "":
@@ -173,7 +173,7 @@ func (t *restoring) files(ctx context.Context, in *reader) (dirs []object.InodeI
 				above = append(above, parent{path, id})
 			}
 		case at.id == 0:
-			t.note(e.Path, "its directory could not be made")
+			t.note(e.Path, "its directory could not be created")
 		default:
 			g.Go(func() error { return t.problem(ctx, e.Path, t.make(ctx, at.id, name, e)) })
 		}
@@ -192,7 +192,7 @@ func usual(name string) bool {
 // makeDir makes a directory that is to be filled: its attributes come last, since they would change what is made in it.
 func (t *restoring) makeDir(ctx context.Context, at object.InodeID, name string, e *Entry) (object.InodeID, error) {
 	if at == 0 {
-		return 0, object.Errorf(object.KindNotFound, "its directory could not be made")
+		return 0, object.Errorf(object.KindNotFound, "its directory could not be created")
 	}
 	if usual(name) {
 		n, _, err := t.client.Make(ctx, at, name, api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o700})
@@ -225,7 +225,7 @@ func (t *restoring) link(ctx context.Context, links []link) error {
 	for _, l := range links {
 		first, ok := t.linked[l.e.Link]
 		if !ok {
-			t.note(l.e.Path, "it is another name of "+string(l.e.Link)+", which is not there")
+			t.note(l.e.Path, "it is a hard link to "+string(l.e.Link)+", which is missing")
 			continue
 		}
 		err := error(nil)
@@ -288,7 +288,7 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 		if n.Xattrs[lifecycle] != nil { // perhaps it is why this is needed
 			n.Xattrs = maps.Clone(n.Xattrs)
 			delete(n.Xattrs, lifecycle)
-			t.note("", "its lifecycle rules, which could delete again what was restored: set them anew where they are wanted")
+			t.note("", "its lifecycle rules, which could delete the restored objects: set them again if you want them")
 		}
 	}
 	if err := t.dress(ctx, id, &n); err != nil || !n.Implicit {

@@ -38,7 +38,7 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 			return nil
 		}
 		if have != nil {
-			return object.Errorf(object.KindExists, "something else has this name by now: it was left alone")
+			return object.Errorf(object.KindExists, "skipped because the name is now in use")
 		}
 	}
 	n, err := (*object.Inode)(nil), error(nil)

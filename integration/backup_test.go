@@ -124,7 +124,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	if code, out := exitCode(t, n, "backup", "restore", dir, "box"); code != 1 || !strings.Contains(out, "--as") {
 		t.Errorf("%d %s", code, out)
 	}
-	wantWords(t, cli(t, n, "backup", "check", dir), "is whole")
+	wantWords(t, cli(t, n, "backup", "check", dir), "is intact")
 	sh(t, dir, `f=$(find data -type f -size +60M | head -1); printf damage | dd of="$f" conv=notrunc status=none`)
 	if code, out := exitCode(t, n, "backup", "check", dir); code != 1 || !strings.Contains(out, "damaged") {
 		t.Errorf("%d %s", code, out)
@@ -135,7 +135,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	// What is moved away is read again, though its file did not change.
 	sh(t, dir, `rm "$(find data -type f -size +60M | head -1)"`)
 	cli(t, n, "backup", "create", dir, "box")
-	wantWords(t, cli(t, n, "backup", "check", dir), "is whole")
+	wantWords(t, cli(t, n, "backup", "check", dir), "is intact")
 }
 
 func keys(t *testing.T, c *api.Client, bucket string) string {

@@ -48,7 +48,7 @@ func TestCredentials(t *testing.T) {
 	refusedTo("role read", "ls", "box", asAna)
 	cli(t, n, "grant", "ana", "box", "read", asRoot)
 	cli(t, n, "ls", "box", asAna)
-	refusedTo("role write", "cp", filepath.Join(dir, "ana"), "bd://box/x", asAna)
+	refusedTo("write role", "cp", filepath.Join(dir, "ana"), "bd://box/x", asAna)
 	if got := cli(t, n, "user", "list", asRoot); !strings.Contains(got, "box:read") {
 		t.Error(got)
 	}

@@ -176,7 +176,7 @@ func TestClusterCheck(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{"cluster", "check", "--endpoint", "127.0.0.1:1"}, 1, "Nothing listens there"},
+		{[]string{"cluster", "check", "--endpoint", "127.0.0.1:1"}, 1, "Nothing is listening there"},
 		{[]string{"cluster", "check", "--timeout", "1us"}, 1, "--timeout"},
 		{[]string{"cluster", "check", "--timeout", "0"}, 2, "more than 0"},
 		{[]string{"cluster", "check", "extra"}, 2, "unknown command"},

@@ -64,7 +64,7 @@ func TestDiagnose(t *testing.T) {
 
 	archive := filepath.Join(dir, "all.tar.gz")
 	cli(t, n, "diagnose", archive, asRoot)
-	if code, said := exitCode(t, n, "diagnose", archive, asRoot); code != 1 || !strings.Contains(said, "not there yet") {
+	if code, said := exitCode(t, n, "diagnose", archive, asRoot); code != 1 || !strings.Contains(said, "does not exist yet") {
 		t.Errorf("an archive that is there already: exit %d\n%s", code, said)
 	}
 	f, err := os.Open(archive)

@@ -103,7 +103,7 @@ func TestImportOfWrongParts(t *testing.T) {
 	defer liar.Close()
 	cmd := exec.CommandContext(t.Context(), bin(t), "import", "--from-s3", liar.URL, "--parts-from", "1M", "box", "mine")
 	cmd.Env = append(os.Environ(), "BUCKETDB_ENDPOINT="+here.URL(), "AWS_ACCESS_KEY_ID="+creds.AccessKey, "AWS_SECRET_ACCESS_KEY="+creds.SecretKey)
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "another MD5") {
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "MD5 of the received data differs") {
 		t.Errorf("%v %s", err, out)
 	}
 	if _, err := client(t, here, api.ClientOptions{}).Head(t.Context(), "mine", "large", api.Conditions{}); !object.IsKind(err, object.KindNotFound) {

@@ -74,12 +74,12 @@ func TestRefusals(t *testing.T) {
 	wantWords(t, refused(t, append(fresh(), "-api", n.API)...), "address already in use", "-api")
 	guessed := filepath.Join(t.TempDir(), "credentials")
 	check(t, os.WriteFile(guessed, []byte(api.Credentials{AccessKey: "minioadmin", SecretKey: "minioadmin"}.Text()), 0o600))
-	wantWords(t, refused(t, append(fresh(), "-api", "0.0.0.0:0", "--root-credentials-file", guessed)...), "everybody tries first")
+	wantWords(t, refused(t, append(fresh(), "-api", "0.0.0.0:0", "--root-credentials-file", guessed)...), "easy to guess")
 	wantWords(t, refused(t, append(fresh(), "-api", free, "--require-auth", "--allow-anonymous")...), "contradict")
 	wantWords(t, refused(t, append(fresh(), "-api", free, "-join", "10.0.0.1:8080")...), "--cluster-secret-file")
 	wantWords(t, refused(t, append(fresh(), "-api", free, "-compression", "lz4")...), "CompressionType", "snappy")
 	wantWords(t, refused(t, append(fresh(), "-api", "127.0.0.1:99999")...), "invalid port", "-api takes")
-	wantWords(t, refused(t, "-api", free, "-metadata", guessed, "-storage", t.TempDir()), "A file is where a directory should be")
+	wantWords(t, refused(t, "-api", free, "-metadata", guessed, "-storage", t.TempDir()), "A file exists where a directory is needed")
 	blocked := t.TempDir() // what nobody may open looks in use to nobody
 	check(t, os.Mkdir(filepath.Join(blocked, "LOCK"), 0o700))
 	if out := refused(t, "-api", free, "-metadata", t.TempDir(), "-storage", blocked); strings.Contains(strings.ToLower(out), "another") {

@@ -61,7 +61,7 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 	})
 	a, b := c.Nodes[0], c.Nodes[1]
 	check(t, b.Launch())
-	says(t, b, "the node is starting", "not known to its cluster", a.Peer)
+	says(t, b, "the node is starting", "not registered with its cluster", a.Peer)
 	resp, err := http.Get(b.URL() + "/healthz")
 	check(t, err)
 	check(t, resp.Body.Close())

@@ -184,7 +184,7 @@ func TestCheckOfLocks(t *testing.T) {
 	dir, l := mkdirs(t, n), newLocker(t, n)
 	var want []string
 	for i, lose := range []struct{ record, says string }{
-		{"L", "would outlive it"}, {"l", "not on record"}, {"i", "does not exist"},
+		{"L", "would outlive it"}, {"l", "not recorded"}, {"i", "does not exist"},
 	} {
 		checkLocks(t, n, want)
 		ino := newFile(t, n, dir, fmt.Sprint(i), "x").ID

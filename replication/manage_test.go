@@ -63,7 +63,7 @@ func TestSteerAlone(t *testing.T) {
 		"removal":             {n.Remove(ctx, n.cfg.NodeID), object.KindBusy, "drain it"},
 		"weight of nobody":    {n.SetWeight(ctx, "nobody", 1), object.KindNotFound, "nobody"},
 		"too much weight":     {n.SetWeight(ctx, n.cfg.NodeID, MaxWeight+1), object.KindInvalid, "0 to"},
-		"zone without an end": {n.SetZone(ctx, n.cfg.NodeID, strings.Repeat("z", 10_000)), object.KindInvalid, "choose a name"},
+		"zone without an end": {n.SetZone(ctx, n.cfg.NodeID, strings.Repeat("z", 10_000)), object.KindInvalid, "the limit is"},
 	} {
 		if !object.IsKind(try.err, try.kind) || !strings.Contains(try.err.Error(), try.says) {
 			t.Errorf("%s: %v", what, try.err)

@@ -98,6 +98,6 @@ func (s *Server) audit(c *gin.Context, id string, err error) {
 		r.AddAttrs(slog.Any("details", details))
 	}
 	if err := s.opts.Audit.Handle(context.Background(), r); err != nil {
-		s.log.Error("the audit log cannot be written", "error", err, "request_id", id)
+		s.log.Error("cannot write the audit log", "error", err, "request_id", id)
 	}
 }

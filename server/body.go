@@ -60,7 +60,7 @@ const strangerShare = 4
 func (s *Server) strangersBody(c *gin.Context, limit int64) (known func(), err error) {
 	if most := max(1, s.opts.MaxInFlight/strangerShare); s.strangers.Add(1) > int64(most) {
 		s.strangers.Add(-1)
-		return nil, object.Errorf(object.KindOverload, "the server reads %d logins and forms, its limit", most)
+		return nil, object.Errorf(object.KindOverload, "the server has reached its limit of %d concurrent logins and forms", most)
 	}
 	b := s.bodyOf(c, limit)
 	b.fixed = true
@@ -92,7 +92,7 @@ func (s *Server) openWhole(c *gin.Context) (io.Reader, int64, error) {
 // refuseCoding refuses a body that would have to be decoded, now or by its readers.
 func refuseCoding(h http.Header) error {
 	if e := strings.Join(h["Content-Encoding"], ", "); e != "" && e != "identity" {
-		return object.Errorf(object.KindNotSupported, "Content-Encoding %q is not kept; send the bytes as they are to be stored", e)
+		return object.Errorf(object.KindNotSupported, "Content-Encoding %q is not supported; send the bytes as they should be stored", e)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func refuseCoding(h http.Header) error {
 // it would destroy the rest (RFC 9110 section 14.5).
 func refuseFragment(h http.Header) error {
 	if len(h["Content-Range"]) > 0 {
-		return object.Errorf(object.KindInvalid, "Content-Range says that the body is only a part, but this request stores the whole; PATCH /objects/BUCKET/KEY writes a range")
+		return object.Errorf(object.KindInvalid, "Content-Range describes a partial body, but this request replaces the whole object; PATCH /objects/BUCKET/KEY writes a range")
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (b *body) Read(p []byte) (int, error) {
 		b.ended = true
 		_ = b.rc.SetReadDeadline(time.Time{})
 	} else if b.fixed && errors.Is(err, os.ErrDeadlineExceeded) {
-		err = object.Errorf(object.KindIncomplete, "the credentials in the body did not come within %v", b.idle)
+		err = object.Errorf(object.KindIncomplete, "the credentials in the body did not arrive within %v", b.idle)
 	} else if err != nil {
 		err = bodyError(err, b.idle)
 	}
@@ -152,11 +152,11 @@ func bodyError(err error, idle time.Duration) error {
 	case err == io.EOF, errors.As(err, &own):
 		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &object.Error{Kind: object.KindIncomplete, Err: fmt.Errorf("no byte of the body came for %v", idle)}
+		return &object.Error{Kind: object.KindIncomplete, Err: fmt.Errorf("no body data arrived for %v", idle)}
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return &object.Error{Kind: object.KindIncomplete, Err: errors.New("the body ended before its declared length")}
 	}
-	return &object.Error{Kind: object.KindIncomplete, Err: fmt.Errorf("the body broke off: %w", err)}
+	return &object.Error{Kind: object.KindIncomplete, Err: fmt.Errorf("the body was cut off: %w", err)}
 }
 
 // readSmall reads a body of up to limit bytes.
@@ -199,7 +199,7 @@ func readJSON(c *gin.Context, s *Server, out any) error {
 
 func decodeJSON(what string, raw []byte, out any) error {
 	if err := strictjson.Unmarshal(raw, out); err != nil {
-		return object.Errorf(object.KindInvalid, "the %s is not the JSON that belongs here: %w", what, err)
+		return object.Errorf(object.KindInvalid, "the %s is not the expected JSON: %w", what, err)
 	}
 	return nil
 }
@@ -234,7 +234,7 @@ func gone(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &object.Error{Kind: object.KindCanceled, Err: fmt.Errorf("the client went away: %w", err)}
+	return &object.Error{Kind: object.KindCanceled, Err: fmt.Errorf("the client disconnected: %w", err)}
 }
 
 // drainTimeout is how long net/http may wait for the rest of a body that no
@@ -270,7 +270,7 @@ func token(h http.Header) (t replication.Token, err error) {
 		return t, object.Errorf(object.KindInvalid, "%s: %w", api.HeaderSession, err)
 	}
 	if t.Seq, err = strconv.ParseUint(h.Get(api.HeaderSeq), 10, 64); err != nil || t.Seq == 0 || t.Session.IsZero() {
-		return t, object.Errorf(object.KindInvalid, "%s needs a session that is not zero and %s, a number from 1", api.HeaderSession, api.HeaderSeq)
+		return t, object.Errorf(object.KindInvalid, "%s needs a nonzero session and %s, a number from 1", api.HeaderSession, api.HeaderSeq)
 	}
 	if v := h.Get(api.HeaderAck); v != "" {
 		if t.Ack, err = strconv.ParseUint(v, 10, 64); err != nil || t.Ack >= t.Seq {

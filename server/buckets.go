@@ -107,12 +107,12 @@ func (s *Server) patchBucket(c *gin.Context) error {
 	ctx, in, err := request[api.BucketChange](c, s)
 	if err == nil && in.Quota != nil {
 		if err = s.allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
-			err = object.Errorf(object.KindPermission, "a quota binds the bucket's owner, too, so only an administrator changes it: %w", err)
+			err = object.Errorf(object.KindPermission, "only an administrator can change a quota, because it also limits the bucket's owner: %w", err)
 		}
 	}
 	if err == nil && in.Webhook != nil {
 		if err = s.allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
-			err = object.Errorf(object.KindPermission, "the nodes send requests to a webhook's URL, wherever in their network that is, so only an administrator sets one: %w", err)
+			err = object.Errorf(object.KindPermission, "only an administrator can set a webhook, because the nodes can reach any address in their network: %w", err)
 		}
 	}
 	for action, asked := range map[string]bool{"s3:PutLifecycleConfiguration": in.Lifecycle != nil, "s3:PutEncryptionConfiguration": in.Encryption != nil, "s3:PutBucketVersioning": in.Versioning != nil} {
@@ -144,7 +144,7 @@ func (s *Server) changeBucket(ctx context.Context, name string, in api.BucketCha
 	}
 	switch {
 	case changes != 1: // each is a change of its own, with the client's one token
-		return b, object.Errorf(object.KindInvalid, `a request changes one thing: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
+		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
 	case in.Lifecycle != nil:
 		err = s.setLifecycle(ctx, name, *in.Lifecycle)
 	case in.Webhook != nil:
@@ -156,7 +156,7 @@ func (s *Server) changeBucket(ctx context.Context, name string, in api.BucketCha
 	case in.Versioning != nil:
 		err = s.node.SetVersioning(ctx, name, *in.Versioning)
 	case in.Quota != nil && (in.Quota.Bytes < 0 || in.Quota.Files < 0):
-		return b, object.Errorf(object.KindInvalid, "a quota cannot be negative: leave it out, or give 0, for none")
+		return b, object.Errorf(object.KindInvalid, "a quota cannot be negative: omit it, or give 0, for no limit")
 	case in.Quota != nil:
 		return s.node.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files})
 	default:

@@ -106,27 +106,28 @@ func finding(kind replication.ProblemKind) api.Finding {
 	f := api.Finding{Kind: kind.String()}
 	switch kind {
 	case replication.ProblemMissing:
-		f.Meaning = "The bytes of this chunk are gone from the storage paths. What needs them answers with the error Corrupt; everything else is not affected."
-		f.Advice = "Is a disk of -storage not mounted, or was one left out? Look into quarantine/ of the storage paths for a damaged copy. Else put the file back from a backup, " +
-			"or store the objects anew: the node's log names each one whose read failed."
+		f.Meaning = "This chunk's data is missing from the storage paths. Reads that need it fail with the error Corrupt; nothing else is affected."
+		f.Advice = "Check that every -storage disk is mounted and listed. Look in quarantine/ under the storage paths for a " +
+			"damaged copy. Otherwise restore the file from a backup, or upload the objects again: the node's log names " +
+			"each object that failed to read."
 	case replication.ProblemStray:
-		f.Meaning = "A file takes space and belongs to nothing. No data is affected."
-		f.Advice = "Nothing: an audit at the start of the node and every hour asks the file's owner and drops it. Report it if it is still there after two hours. Do not delete files by hand."
+		f.Meaning = "An orphan chunk file is using space. No data is affected."
+		f.Advice = "Nothing: the node audits its chunks at startup and every hour, and deletes orphans. Report it if it is still there after two hours. Do not delete files by hand."
 	case replication.ProblemUnchecked:
-		f.Meaning = "A node did not answer, so it is not known whether it has its copies or shards. No data need be affected: the other holders are listed by themselves."
-		f.Advice = "Look whether the node runs and is reached from the one that checked, and check again."
+		f.Meaning = "A node did not respond, so its copies and shards were not checked. Data is not necessarily affected: problems on the other nodes are listed separately."
+		f.Advice = "Make sure that the node is running and reachable from the node that ran the check, then check again."
 	case replication.ProblemLocks:
-		f.Meaning = "The locks that programs have on a file through mounts are on record wrongly. Two may have it at once, or nobody gets it any more; no data that is stored is affected."
-		f.Advice = "Stop the programs that lock this file, and unmount where they ran: locks go with their mount. This is a fault of BucketDB: report it with this output."
+		f.Meaning = "The records of a file's locks are inconsistent. Two programs may hold the same lock, or none may be able to get it; stored data is not affected."
+		f.Advice = "Stop the programs that lock this file and unmount their mounts, which releases the locks. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemUsage:
-		f.Meaning = "What a bucket is said to hold is not what its files and directories add up to. Its quota, if it has one, refuses too early or too late; no data is affected."
-		f.Advice = "Raise the quota if it stands in the way. This is a fault of BucketDB: report it with this output."
+		f.Meaning = "A bucket's recorded usage differs from the sum of its files and directories. Its quota, if it has one, is enforced too early or too late; no data is affected."
+		f.Advice = "Raise the quota if it blocks writes. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemReferences:
-		f.Meaning = "A chunk is counted as used more or less often than it is. Too often: its space will not come back. Too seldom: deleting one of its users could drop what another needs."
-		f.Advice = "Delete nothing that was copied or linked before you made a backup. This is a fault of BucketDB: report it with this output."
+		f.Meaning = "A chunk's reference count is wrong. If it is too high, the space is never reclaimed. If it is too low, deleting one file could delete data that another needs."
+		f.Advice = "Make a backup before you delete anything that was copied or linked. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemNames:
-		f.Meaning = "A name leads nowhere, an inode has no name, or a type or a link count is wrong. A file or directory can be out of reach, or its removal be refused; other names are not affected."
-		f.Advice = "Make a backup of what can be read. This is a fault of BucketDB: report it with this output."
+		f.Meaning = "A name refers to a missing inode, an inode has no name, or a type or link count is wrong. A file or directory may be unreachable or impossible to remove; other names are not affected."
+		f.Advice = "Back up what can be read. This is a bug in BucketDB: report it with this output."
 	}
 	return f
 }

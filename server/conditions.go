@@ -87,7 +87,7 @@ func checkDates(h http.Header, c replication.Conditions) error {
 		{"If-Modified-Since", c.IfModifiedSince.IsZero() && c.IfNoneMatch == nil},
 	} {
 		if v := h[d.name]; len(v) > 0 && d.ignored {
-			return object.Errorf(object.KindInvalid, `%s: %q is not one HTTP date; write it once, such as "Mon, 02 Jan 2006 15:04:05 GMT"`, d.name, strings.Join(v, ", "))
+			return object.Errorf(object.KindInvalid, `%s: %q is not a single HTTP date; write it once, such as "Mon, 02 Jan 2006 15:04:05 GMT"`, d.name, strings.Join(v, ", "))
 		}
 	}
 	return nil
@@ -115,9 +115,9 @@ func JudgeRead(c replication.Conditions, n *object.Inode) error {
 	etag, modified := n.ETag(), time.Unix(0, n.LastModified()).Truncate(time.Second)
 	switch {
 	case c.IfMatch != nil && !matches(c.IfMatch, etag):
-		return object.Errorf(object.KindPrecondition, "If-Match does not hold: the ETag is %q", etag)
+		return object.Errorf(object.KindPrecondition, "If-Match failed: the ETag is %q", etag)
 	case !c.IfUnmodifiedSince.IsZero() && modified.After(c.IfUnmodifiedSince):
-		return object.Errorf(object.KindPrecondition, "If-Unmodified-Since does not hold: it was modified %s", modified.UTC().Format(time.RFC3339))
+		return object.Errorf(object.KindPrecondition, "If-Unmodified-Since failed: the object was modified %s", modified.UTC().Format(time.RFC3339))
 	case c.IfNoneMatch != nil && matches(c.IfNoneMatch, etag):
 		return object.Errorf(object.KindNotModified, "not modified")
 	case !c.IfModifiedSince.IsZero() && !modified.After(c.IfModifiedSince):

@@ -24,14 +24,14 @@ var systemFiles = []string{"/etc/os-release", "/proc/version", "/proc/loadavg", 
 // diagnosis is GET /diagnosis: a tar archive with what the node knows of itself, its secrets removed. A node that is still
 // starting answers, too.
 func (s *Server) diagnosis(c *gin.Context) error {
-	clean, log := diagnose.NewCleaner(), "The node keeps no log for a diagnosis: it is embedded in another program.\n"
+	clean, log := diagnose.NewCleaner(), "No log is available: the node is embedded in another program.\n"
 	if s.opts.Log != nil {
 		log = string(s.opts.Log.Bytes())
 	}
 	if s.attached.Load() {
 		users, err := s.node.Users(c.Request.Context())
 		if err != nil { // a password that a person chose has no shape to know it by
-			log = fmt.Sprintf("It is left out, as it could have a password in it that cannot be told from other text now: %v\n", err)
+			log = fmt.Sprintf("Omitted, because it may contain a password that cannot be redacted right now: %v\n", err)
 		} else {
 			var secrets []string
 			for _, u := range users.ByName {
@@ -80,7 +80,7 @@ func (s *Server) diagnosis(c *gin.Context) error {
 func buildText() (string, error) {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return "", fmt.Errorf("the binary does not say how it was built")
+		return "", fmt.Errorf("the binary has no build information")
 	}
 	return info.String(), nil
 }

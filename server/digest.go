@@ -71,7 +71,7 @@ func declaredDigests(h http.Header) ([]declared, error) {
 		sum := newHash(algorithm)
 		want, err := decode(value)
 		if err != nil || len(want) != sum.Size() {
-			return object.Errorf(object.KindInvalid, "%s is not the digest of %d bytes that belongs there: %q", header, sum.Size(), value)
+			return object.Errorf(object.KindInvalid, "%s is not a valid digest of %d bytes: %q", header, sum.Size(), value)
 		}
 		all = append(all, declared{header, want, sum})
 		return nil
@@ -120,11 +120,11 @@ func refuseUnchecked(h http.Header) error {
 	for name, values := range h {
 		algorithm, isChecksum := strings.CutPrefix(name, amzChecksumHeader)
 		if isChecksum && !slices.ContainsFunc(amzChecksums(), func(known string) bool { return strings.EqualFold(known, algorithm) }) {
-			return object.Errorf(object.KindNotSupported, "%s is not checked here; use x-amz-checksum-%s, or leave it out", name, strings.Join(amzChecksums(), ", -"))
+			return object.Errorf(object.KindNotSupported, "%s is not supported; use x-amz-checksum-%s, or omit it", name, strings.Join(amzChecksums(), ", -"))
 		}
 		streaming := name == "X-Amz-Content-Sha256" && strings.HasPrefix(strings.Join(values, ","), "STREAMING-")
 		if streaming || name == "X-Amz-Trailer" {
-			return object.Errorf(object.KindNotSupported, "%s: %q announces chunks inside of the body, which are not taken apart here; send the bytes as they are to be stored",
+			return object.Errorf(object.KindNotSupported, "%s: %q declares a chunk-encoded body, which this API does not decode; send the bytes as they should be stored",
 				name, strings.Join(values, ","))
 		}
 	}
@@ -142,7 +142,7 @@ func parseContentDigest(header string) (pairs [][2]string, err error) {
 		}
 		name, value, found := strings.Cut(member, "=")
 		if !found || len(value) < 2 || value[0] != ':' || value[len(value)-1] != ':' {
-			return nil, object.Errorf(object.KindInvalid, `Content-Digest %q is not understood; write "sha-256=:BASE64:"`, header)
+			return nil, object.Errorf(object.KindInvalid, `Content-Digest %q is malformed; write "sha-256=:BASE64:"`, header)
 		}
 		if name == "sha-256" || name == "sha-512" {
 			pairs = append(pairs, [2]string{name, value[1 : len(value)-1]})
@@ -216,7 +216,7 @@ func (v *verifier) Read(b []byte) (int, error) {
 func (v *verifier) compare() error {
 	for _, d := range v.digests {
 		if got := d.sum.Sum(nil); !bytes.Equal(got, d.want) {
-			return object.Errorf(object.KindDigest, "%s declares %s, but the body that arrived has %s",
+			return object.Errorf(object.KindDigest, "%s declares %s, but the received body has %s",
 				d.name, base64.StdEncoding.EncodeToString(d.want), base64.StdEncoding.EncodeToString(got))
 		}
 	}

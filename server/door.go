@@ -119,7 +119,7 @@ func (d *Door) serve(c *gin.Context) {
 func (d *Door) admit(c *gin.Context, h func(*gin.Context) error) error {
 	defer d.s.inFlight.Add(-1)
 	if limit := d.s.opts.MaxInFlight; d.s.inFlight.Add(1) > int64(limit) {
-		return object.Errorf(object.KindOverload, "the server has %d requests in flight, its limit", limit)
+		return object.Errorf(object.KindOverload, "the server has reached its limit of %d requests in flight", limit)
 	}
 	if err := d.s.starting(); err != nil {
 		return err

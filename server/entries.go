@@ -58,7 +58,7 @@ func (s *Server) link(c *gin.Context) error {
 		return err
 	}
 	if in.Inode == 0 {
-		return object.Errorf(object.KindInvalid, "a link needs the inode that gets the name")
+		return object.Errorf(object.KindInvalid, "a link needs the inode to link to")
 	}
 	if err := s.judgeTwo(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (s *Server) rename(c *gin.Context) error {
 		}
 	}
 	if in.NewDir == 0 {
-		return object.Errorf(object.KindInvalid, "a rename needs new_dir, the inode of the directory it goes to")
+		return object.Errorf(object.KindInvalid, "a rename needs new_dir, the inode of the target directory")
 	}
 	if err := s.allowIn(c, dir, object.InodeID(in.NewDir)); err != nil {
 		return err

@@ -221,7 +221,7 @@ func (s *Server) readContent(c *gin.Context) error {
 			return object.Errorf(object.KindInvalid, "version=%q is not a number", q.Get("version"))
 		}
 		if got := r.Inode().Version; got != want {
-			return object.Errorf(object.KindPrecondition, "the content is of version %d, not %d", got, want)
+			return object.Errorf(object.KindPrecondition, "the content has version %d, not %d", got, want)
 		}
 	}
 	return s.serve(c, r)

@@ -21,15 +21,15 @@ func nodeOf(in api.NewNode) (replication.NewNode, error) {
 	case in.Type == 0:
 		return out, object.Errorf(object.KindInvalid, "a new node needs its type: file, dir, symlink, fifo, socket, char or block")
 	case in.Umasked&^0o777 != 0:
-		return out, object.Errorf(object.KindInvalid, "umasked %o has more than the bits 0777", in.Umasked)
+		return out, object.Errorf(object.KindInvalid, "umasked %o has bits outside 0777", in.Umasked)
 	case in.Mode&^0o7777 != 0:
-		return out, object.Errorf(object.KindInvalid, "mode %o has more than the bits 07777", in.Mode)
+		return out, object.Errorf(object.KindInvalid, "mode %o has bits outside 07777", in.Mode)
 	case len(in.Target) > object.MaxSymlink:
 		return out, object.Errorf(object.KindNameTooLong, "the link's target has %d bytes; up to %d are allowed", len(in.Target), object.MaxSymlink)
 	case in.Type == api.Type(object.TypeDirectory) && (len(in.Xattrs) > 0 || in.ETag != ""):
-		return out, object.Errorf(object.KindInvalid, "a new directory takes no extended attributes and no ETag: set them when it is there")
+		return out, object.Errorf(object.KindInvalid, "a new directory cannot have extended attributes or an ETag: set them after creating it")
 	case len(in.ETag) > maxETag || strings.ContainsFunc(in.ETag, func(r rune) bool { return r <= ' ' || r == '"' || r > '~' }):
-		return out, object.Errorf(object.KindInvalid, "%q is no entity tag: up to %d visible characters of ASCII without quotes are one", in.ETag, maxETag)
+		return out, object.Errorf(object.KindInvalid, "%q is not an entity tag: use up to %d visible ASCII characters without quotes", in.ETag, maxETag)
 	}
 	return out, xattrsOf(in.Xattrs, &out)
 }
@@ -49,7 +49,7 @@ func xattrsOf(list []api.Xattr, out *replication.NewNode) error {
 			return err
 		}
 		if name == object.XattrACL || name == object.XattrDefaultACL {
-			return object.Errorf(object.KindInvalid, "%s changes the mode, too: set it when the file is there", name)
+			return object.Errorf(object.KindInvalid, "%s also changes the mode: set it after creating the file", name)
 		}
 		if len(x.Value) > object.MaxXattrValue {
 			return object.Errorf(object.KindTooLarge, "the extended attribute %s has %d bytes; up to %d are allowed", name, len(x.Value), object.MaxXattrValue)
@@ -57,7 +57,7 @@ func xattrsOf(list []api.Xattr, out *replication.NewNode) error {
 		out.Xattrs[name] = x.Value
 	}
 	if object.AttributeBytes(out.Xattrs, nil) > object.MaxXattrTotal {
-		return object.Errorf(object.KindTooLarge, "the extended attributes have more than %d bytes together", object.MaxXattrTotal)
+		return object.Errorf(object.KindTooLarge, "the extended attributes exceed %d bytes in total", object.MaxXattrTotal)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (s *Server) tmpfile(c *gin.Context) error {
 	}
 	node, err := nodeOf(in.Node)
 	if err == nil && node.Type != object.TypeRegular {
-		err = object.Errorf(object.KindInvalid, "only a regular file can be made without a name")
+		err = object.Errorf(object.KindInvalid, "only a regular file can be created without a name")
 	}
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (s *Server) content(c *gin.Context) (ctx context.Context, r io.Reader, o re
 			return
 		}
 		if a.Size != nil {
-			err = object.Errorf(object.KindInvalid, "%s with a write carries no size; use ?truncate", api.HeaderAttr)
+			err = object.Errorf(object.KindInvalid, "%s cannot set the size in a write; use ?truncate", api.HeaderAttr)
 			return
 		}
 		if o.Attr, err = setAttrOf(a); err != nil {
@@ -264,7 +264,7 @@ func (s *Server) copyRange(c *gin.Context) error {
 	}
 	if in.Source == 0 || in.SourceOffset < 0 || in.Offset < 0 || in.Length < 0 ||
 		in.Offset > object.MaxFileSize-in.Length || in.SourceOffset > object.MaxFileSize-in.Length {
-		return object.Errorf(object.KindInvalid, "a copy needs a source, and offsets and a length that are not negative and inside the largest file")
+		return object.Errorf(object.KindInvalid, "a copy needs a source, and offsets and a length between 0 and the maximum file size")
 	}
 	if err := s.judge(c, object.InodeID(in.Source), auth.Read); err != nil {
 		return err
@@ -368,7 +368,7 @@ func (s *Server) accessed(c *gin.Context) error {
 		return err
 	}
 	if len(in.Reads) > api.MaxAccesses {
-		return object.Errorf(object.KindInvalid, "%d reads are told at once; up to %d are taken", len(in.Reads), api.MaxAccesses)
+		return object.Errorf(object.KindInvalid, "%d reads are reported in one request; up to %d are allowed", len(in.Reads), api.MaxAccesses)
 	}
 	reads := make([]replication.Access, len(in.Reads))
 	for i, a := range in.Reads {

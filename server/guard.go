@@ -171,7 +171,7 @@ func (s *Server) ownerOf(c *gin.Context, named string) (string, error) {
 		return who.User, nil
 	}
 	if err := s.allow(c, auth.Own, auth.Everything); err != nil {
-		return "", object.Errorf(object.KindPermission, "a bucket of yours cannot belong to %q: leave the owner out", named)
+		return "", object.Errorf(object.KindPermission, "you cannot create a bucket owned by %q: omit the owner", named)
 	}
 	return named, nil
 }

@@ -16,7 +16,7 @@ import (
 func decodeKey(escaped string) (string, error) {
 	key, err := url.PathUnescape(strings.TrimPrefix(escaped, "/"))
 	if err != nil {
-		return "", object.Errorf(object.KindInvalid, "the key is not percent-encoded rightly: %w", err)
+		return "", object.Errorf(object.KindInvalid, "the key has invalid percent-encoding: %w", err)
 	}
 	return key, checkKey(key)
 }
@@ -38,7 +38,7 @@ func checkKey(key string) error {
 func decodeName(what, escaped string) (string, error) {
 	name, err := url.PathUnescape(escaped)
 	if err != nil {
-		return "", object.Errorf(object.KindInvalid, "the %s is not percent-encoded rightly: %w", what, err)
+		return "", object.Errorf(object.KindInvalid, "the %s has invalid percent-encoding: %w", what, err)
 	}
 	if name == "" || strings.IndexByte(name, 0) >= 0 {
 		return "", object.Errorf(object.KindInvalid, "the %s is empty or contains a NUL byte", what)
@@ -64,7 +64,7 @@ func entryName(name string) error {
 	case len(name) > object.MaxKey:
 		return object.Errorf(object.KindNameTooLong, "the name has %d bytes", len(name))
 	case strings.ContainsAny(name, "/\x00"):
-		return object.Errorf(object.KindInvalid, "a name contains no '/' and no NUL byte")
+		return object.Errorf(object.KindInvalid, "a name cannot contain '/' or a NUL byte")
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func query(c *gin.Context) (url.Values, error) {
 	}
 	q, err := url.ParseQuery(c.Request.URL.RawQuery)
 	if err != nil {
-		return nil, object.Errorf(object.KindInvalid, "the query is not understood: %w", err)
+		return nil, object.Errorf(object.KindInvalid, "the query is malformed: %w", err)
 	}
 	return q, nil
 }
@@ -116,7 +116,7 @@ func verbOf(c *gin.Context, forms ...string) (verb string, q url.Values, err err
 	}
 	for name := range q {
 		if !slices.Contains(names, name) {
-			return "", nil, object.Errorf(object.KindInvalid, "%s takes no %q in this query; it takes one of: %s (the rest of each is optional)",
+			return "", nil, object.Errorf(object.KindInvalid, "%s does not accept %q in this query; it accepts one of: %s (the other parameters of each are optional)",
 				c.Request.Method, name, strings.Join(append(forms, "none"), ", "))
 		}
 	}

@@ -31,7 +31,7 @@ func (s *Server) lifecycleOf(c *gin.Context, b replication.Bucket) []api.Lifecyc
 	}
 	rules, err := s.opts.Lifecycle.Read(raw)
 	if err != nil {
-		s.log.Warn("a bucket's lifecycle rules cannot be read, and are not in force: set them anew", "bucket", b.Name, "error", err)
+		s.log.Warn("a bucket's lifecycle rules cannot be read and are not applied: set them again", "bucket", b.Name, "error", err)
 		return []api.LifecycleRule{}
 	}
 	return rules

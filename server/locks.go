@@ -58,7 +58,7 @@ func (s *Server) lockRequest(c *gin.Context) (ctx context.Context, ino object.In
 		return
 	}
 	if in.WaitMS < 0 || in.WaitMS > replication.MaxLockWait.Milliseconds() {
-		err = object.Errorf(object.KindInvalid, "wait_ms is %d: give up to %d, and ask again", in.WaitMS, replication.MaxLockWait.Milliseconds())
+		err = object.Errorf(object.KindInvalid, "wait_ms is %d: give at most %d, and repeat the request to wait longer", in.WaitMS, replication.MaxLockWait.Milliseconds())
 		return
 	}
 	if l, err = in.Object(); err != nil {
@@ -73,7 +73,7 @@ func (s *Server) lockRequest(c *gin.Context) (ctx context.Context, ino object.In
 func (s *Server) lock(c *gin.Context) error {
 	ctx, ino, l, wait, err := s.lockRequest(c)
 	if err == nil && wait > 0 {
-		err = object.Errorf(object.KindInvalid, "wait_ms is for /locks/wait")
+		err = object.Errorf(object.KindInvalid, "wait_ms applies only to /locks/wait")
 	}
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (s *Server) waitForLock(c *gin.Context) error {
 	if limitsOf(c) != nil { // one bucket is enough to come here, and the streams are everybody's
 		defer s.waits.Add(-1)
 		if most := int64(max(1, s.opts.MaxStreams/4)); s.waits.Add(1) > most {
-			return object.Errorf(object.KindOverload, "%d users with a role in some buckets only wait for locks already, the server's limit: ask again later", most)
+			return object.Errorf(object.KindOverload, "the server has reached its limit of %d lock waits by users without a role on all buckets: try again later", most)
 		}
 	}
 	ctx, ino, l, wait, err := s.lockRequest(c)
@@ -102,7 +102,7 @@ func (s *Server) waitForLock(c *gin.Context) error {
 	defer context.AfterFunc(s.closing, cancel)()
 	a, err := s.node.Lock(ctx, ino, l, wait)
 	if err != nil && s.closing.Err() != nil {
-		err = object.Errorf(object.KindUnavailable, "the node is stopping: ask another one")
+		err = object.Errorf(object.KindUnavailable, "the node is stopping: try another node")
 	}
 	return s.lockAnswer(c, l.Session, a, err, "lock")
 }
@@ -153,7 +153,7 @@ func lockInQuery(c *gin.Context) (ino object.InodeID, l object.Lock, err error) 
 		return
 	}
 	if in.Owner, err = strconv.ParseUint(q.Get("owner"), 10, 64); err != nil {
-		return ino, l, object.Errorf(object.KindInvalid, "owner=%q is not a number of 64 bits", q.Get("owner"))
+		return ino, l, object.Errorf(object.KindInvalid, "owner=%q is not a 64-bit number", q.Get("owner"))
 	}
 	if in.First, err = intParam(q, "first", 0, 0, object.LastByte); err != nil {
 		return

@@ -21,7 +21,7 @@ const maxLogin = 4 << 10
 func (s *Server) dashboard(c *gin.Context) error {
 	name := cmp.Or(strings.TrimPrefix(c.Param("file"), "/"), dashboard.Index)
 	if !dashboard.Serve(c.Writer, c.Request, name) {
-		return object.Errorf(object.KindNotFound, "the dashboard has no file %q; it begins at /", name)
+		return object.Errorf(object.KindNotFound, "the dashboard has no file %q; its start page is /", name)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (s *Server) whoAmI(c *gin.Context) error {
 // login is POST /login.
 func (s *Server) login(c *gin.Context) error {
 	if !s.opts.RequireAuth {
-		return object.Errorf(object.KindInvalid, "this node asks nobody for credentials: there is no login")
+		return object.Errorf(object.KindInvalid, "this node does not require credentials, so there is no login")
 	}
 	known, err := s.strangersBody(c, maxLogin)
 	if err != nil {

@@ -104,7 +104,7 @@ func (s *Server) configure(c *gin.Context) error {
 	var gone time.Duration
 	if in.GoneAfter != nil {
 		if gone, err = time.ParseDuration(*in.GoneAfter); err != nil {
-			return object.Errorf(object.KindInvalid, "gone_after is %q: write a time such as 10m or 90s", *in.GoneAfter)
+			return object.Errorf(object.KindInvalid, "gone_after is %q: give a duration such as 10m or 90s", *in.GoneAfter)
 		}
 	}
 	now, err := s.node.Configure(ctx, func(to *replication.Settings) {
@@ -143,7 +143,7 @@ func (s *Server) changeNode(c *gin.Context) error {
 		return err
 	}
 	if in.Weight == nil && in.Zone == nil {
-		return object.Errorf(object.KindInvalid, "nothing is to be changed: give weight, zone or both")
+		return object.Errorf(object.KindInvalid, "nothing to change: give weight, zone or both")
 	}
 	if in.Weight != nil {
 		if err := s.node.SetWeight(ctx, node, *in.Weight); err != nil {
@@ -174,7 +174,7 @@ func (s *Server) removeNode(c *gin.Context) error { return s.onNode(c, s.node.Re
 func (s *Server) transfer(c *gin.Context) error {
 	id, err := strconv.ParseUint(c.Param("partition"), 10, 16)
 	if err != nil {
-		return object.Errorf(object.KindInvalid, "the partition is %q: write its number, as GET /cluster/partitions shows it", c.Param("partition"))
+		return object.Errorf(object.KindInvalid, "the partition is %q: give its number, as shown by GET /cluster/partitions", c.Param("partition"))
 	}
 	ctx, in, err := request[api.LeadershipTransfer](c, s)
 	if err != nil {
@@ -183,7 +183,7 @@ func (s *Server) transfer(c *gin.Context) error {
 	var keep time.Duration
 	if in.Keep != "" {
 		if keep, err = time.ParseDuration(in.Keep); err != nil || keep <= 0 {
-			return object.Errorf(object.KindInvalid, "keep is %q: write a time such as 10m or 90s", in.Keep)
+			return object.Errorf(object.KindInvalid, "keep is %q: give a duration such as 10m or 90s", in.Keep)
 		}
 	}
 	leader, err := s.node.TransferLeadership(ctx, object.PartitionID(id), in.Node, keep)

@@ -110,12 +110,12 @@ func (s *Server) completeUpload(c *gin.Context, bucket, key, upload string) erro
 		return err
 	}
 	if len(in.Parts) == 0 || len(in.Parts) > maxParts {
-		return object.Errorf(object.KindInvalid, "an upload is completed with 1 to %d parts, not %d", maxParts, len(in.Parts))
+		return object.Errorf(object.KindInvalid, "completing an upload needs 1 to %d parts, not %d", maxParts, len(in.Parts))
 	}
 	parts := make([]replication.Part, len(in.Parts))
 	for i, p := range in.Parts {
 		if i > 0 && p.Number <= in.Parts[i-1].Number {
-			return object.Errorf(object.KindInvalid, "the parts are not in ascending order: %d stands before %d", in.Parts[i-1].Number, p.Number)
+			return object.Errorf(object.KindInvalid, "the parts are not in ascending order: %d comes before %d", in.Parts[i-1].Number, p.Number)
 		}
 		parts[i] = replication.Part{Number: p.Number, Size: p.Size, ETag: p.ETag, SHA256: p.SHA256, Modified: p.Modified}
 	}
@@ -144,7 +144,7 @@ func encodeCursor(after string) string { return base64.RawURLEncoding.EncodeToSt
 func decodeCursor(s string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(s)
 	if err != nil {
-		return "", object.Errorf(object.KindInvalid, "cursor %q is not one that this server gave", s)
+		return "", object.Errorf(object.KindInvalid, "cursor %q was not issued by this server", s)
 	}
 	return string(raw), nil
 }

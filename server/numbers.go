@@ -47,7 +47,7 @@ const maxWays = 4
 func waysOf(h http.Header) (map[object.InodeID][]object.Spot, error) {
 	all := h.Values(api.HeaderWay)
 	if len(all) > maxWays {
-		return nil, object.Errorf(object.KindInvalid, "the request has %d headers %s: up to %d are taken", len(all), api.HeaderWay, maxWays)
+		return nil, object.Errorf(object.KindInvalid, "the request has %d %s headers: up to %d are allowed", len(all), api.HeaderWay, maxWays)
 	}
 	ways := map[object.InodeID][]object.Spot{}
 	for _, v := range all {
@@ -150,7 +150,7 @@ func (s *Server) judge(c *gin.Context, ino object.InodeID, what auth.Action) err
 		return nil
 	}
 	if ino == object.RootInode {
-		return object.Errorf(object.KindPermission, "which buckets there are is not changed through a mount by who lacks a role in all of them: use bucketdb mb and bucketdb rb")
+		return object.Errorf(object.KindPermission, "creating, removing or renaming buckets through a mount requires a role on all buckets: use bucketdb mb and bucketdb rb")
 	}
 	homes, err := s.homesOf(c, l, ino, what)
 	if err == nil {
@@ -189,12 +189,12 @@ func (s *Server) allowHomes(c *gin.Context, ino object.InodeID, what auth.Action
 // errHistory refuses changes by number where there may be earlier versions: one can be the same inode as a file that has another name, and whoever
 // changes that in place would change history.
 func errHistory(bucket string) error {
-	return object.Errorf(object.KindPermission, "bucket %s keeps versions, or once did: there a mount only reads for who lacks the role write in all buckets. "+
-		"Change it through REST or S3, or as a user who has that role", bucket)
+	return object.Errorf(object.KindPermission, "bucket %s is or was versioned, so a mount is read-only there without "+
+		"the write role on all buckets. Change it through REST or S3, or as a user with that role", bucket)
 }
 
 func errNoNumber(ino object.InodeID) error {
-	return object.Errorf(object.KindStale, "inode %s is gone, or is not where the request says, or in a bucket that this user may not read: look its name up again", ino)
+	return object.Errorf(object.KindStale, "inode %s was deleted or moved, or is in a bucket that this user cannot read: look up its name again", ino)
 }
 
 // homesOf are the buckets that a number stands in. Nobody has a directory looked through in which they may not do that.
@@ -250,7 +250,7 @@ func (s *Server) judgeTwo(c *gin.Context, a, b object.InodeID) error {
 		}
 	}
 	if len(l.homes[a]) != 1 || !slices.Equal(l.homes[a], l.homes[b]) {
-		return object.Errorf(object.KindCrossDevice, "only who has the role write in all buckets renames and links from one to another through a mount: copy it")
+		return object.Errorf(object.KindCrossDevice, "renaming or linking between buckets through a mount requires the write role on all buckets: copy the file instead")
 	}
 	return nil
 }
@@ -310,7 +310,7 @@ func (s *Server) allowNew(c *gin.Context, node replication.NewNode) error {
 }
 
 func errOfDoors(name string) error {
-	return object.Errorf(object.KindPermission, "%s is changed through S3 and REST, where it is judged as what it is", name)
+	return object.Errorf(object.KindPermission, "%s can only be changed through S3 or REST, which authorize it separately", name)
 }
 
 // top is what there is at the top of a mount of all buckets, for who may read some of them: no times, which tell when others
@@ -335,7 +335,7 @@ func (s *Server) lookupBucket(c *gin.Context, name string) error {
 	switch object.KindOf(err) {
 	case object.KindBucketNotFound, object.KindInvalid, object.KindPermission, object.KindNotFound:
 		if !seen {
-			return object.Errorf(object.KindNotFound, "there is no bucket %q that this user may read", name)
+			return object.Errorf(object.KindNotFound, "there is no bucket %q that this user can read", name)
 		}
 	}
 	if err != nil {

@@ -32,7 +32,7 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 		return nil, cond, err
 	}
 	if !cond.IfModifiedSince.IsZero() {
-		return nil, cond, object.Errorf(object.KindInvalid, "If-Modified-Since is for reads; use If-Match or If-Unmodified-Since")
+		return nil, cond, object.Errorf(object.KindInvalid, "If-Modified-Since applies only to reads; use If-Match or If-Unmodified-Since")
 	}
 	ctx := c.Request.Context()
 	if !t.Session.IsZero() {
@@ -46,7 +46,7 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 func unconditional(c *gin.Context) (context.Context, error) {
 	ctx, cond, err := change(c)
 	if err == nil && !isUnconditional(cond) {
-		err = object.Errorf(object.KindNotSupported, "conditional headers are not judged by this operation; leave them out")
+		err = object.Errorf(object.KindNotSupported, "this operation does not support conditional headers; omit them")
 	}
 	return ctx, err
 }
@@ -285,9 +285,9 @@ func checkTarget(verb string, to api.Target) error {
 	describes := to.ContentType != "" || len(to.Meta) > 0
 	switch {
 	case verb != "rename" && to.Exchange:
-		return object.Errorf(object.KindInvalid, "exchange is for ?rename, not ?%s", verb)
+		return object.Errorf(object.KindInvalid, "exchange applies only to ?rename, not ?%s", verb)
 	case verb != "copy" && (to.Replace || describes || len(to.SourceMatch) > 0):
-		return object.Errorf(object.KindInvalid, "replace, content_type, meta and source_match are for ?copy, not ?%s", verb)
+		return object.Errorf(object.KindInvalid, "replace, content_type, meta and source_match apply only to ?copy, not ?%s", verb)
 	}
 	return nil
 }

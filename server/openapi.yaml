@@ -4,36 +4,36 @@ info:
   version: "1"
   license: {name: MIT, url: "https://opensource.org/license/mit"}
   description: |
-    One namespace, two ways: objects by path under /objects, files by inode number under /fs.
+    One namespace with two views: objects by path under /objects, and files by inode number under /fs.
 
-    A key is everything behind /objects/BUCKET/, byte for byte: percent-encode what an HTTP client could tidy up (a leading
-    `/` and the second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). A proxy may rewrite the path all the
-    same: see Bucketdb-Path below. A new key is valid UTF-8 of 1 to 1024 bytes without NUL;
-    a file that a mount created is served under its path, whatever its bytes, up to 32 KiB.
-    A key that ends in `/` is a directory.
+    A key is everything after /objects/BUCKET/, byte for byte. Percent-encode whatever an HTTP client might normalise (a leading `/` and the
+    second of `//` as %2F, the components `.` and `..` as %2E and %2E%2E). A proxy may still rewrite the path: see Bucketdb-Path below. A
+    new key is valid UTF-8 of 1 to 1024 bytes without NUL; a file that a mount created is served under its path, whatever its bytes, up to
+    32 KiB. A key that ends in `/` is a directory.
 
-    Every mutation may carry a token (Bucketdb-Session, Bucketdb-Seq): repeated with the same token, through any node, it happens once.
-    Conditional headers of mutations are judged in the same step in which the change is applied.
-    A request is honored whole or refused. An unknown or repeated query parameter or JSON field (in any case), two that do not belong
-    together, and a date that is not understood in the conditions of a mutation get 400; reads may carry the cache buster `_`. A header that
-    would change the request's meaning but does not apply to it, such as Range on a PUT or x-amz-copy-source, gets 501.
-    Content-Range is for PATCH alone. A body under Content-Encoding is refused (501), aws-chunked included.
-    Every error is a Problem, and its kind stands in the header Bucketdb-Error too; a success has the header Bucketdb-Cluster. A response
-    with neither comes from a proxy and says nothing about an object. Repeat the request's path in the header Bucketdb-Path to have it
-    refused (400) if a proxy rewrites the path.
+    Every mutation may carry an idempotency token (Bucketdb-Session, Bucketdb-Seq): repeated with the same token, through any node, it is
+    applied once. Conditional headers are evaluated atomically with the change. A request is honored in full or refused. An unknown or
+    repeated query parameter or JSON field (in any letter case), an invalid combination of them, and a malformed date in a mutation's
+    conditions get 400; reads may carry the cache buster `_`. A header that would change the request's meaning but does not apply to it,
+    such as Range on a PUT or x-amz-copy-source, gets 501. Content-Range applies only to PATCH. A body with a Content-Encoding is refused
+    (501), including aws-chunked. Every error is a Problem, whose kind is also in the header Bucketdb-Error; a success has the header
+    Bucketdb-Cluster. A response with neither comes from a proxy and says nothing about an object. Repeat the request's path in the header
+    Bucketdb-Path to have it refused (400) if a proxy rewrites the path.
 
-    A server that asks for credentials takes HTTP Basic (access key and secret), bearer tokens (`bucketdb token`) and AWS Signature V4 for the
-    service bucketdb (not s3: such a signature is for the S3 gateway), in header or query. Without them it answers 401, to who may not do something 403. /objects and /buckets ask for a role in the
-    bucket: read, write, or owner. Everything else tells of all buckets and asks for the role in all of them, but for health and this document.
+    A server that requires credentials accepts HTTP Basic (access key and secret), bearer tokens (`bucketdb token`) and AWS Signature V4 for
+    the service bucketdb (not s3, which is for the S3 gateway), in a header or the query. It returns 401 without credentials, and 403
+    without permission. /objects and /buckets require a role on the bucket: read, write, or owner. Everything else covers all buckets and
+    requires the role on all of them, except the health checks and this document.
 
-    Who has the role in some buckets only may use the inode numbers of what is in them, if the request tells where each file is that it names by number: a header
-    `Bucketdb-Way: INODE/DIRECTORY/NAME`, the name percent-encoded. Directories need none. What is gone, and what is in other buckets, is the same to them: 410.
+    A user with a role on only some buckets may use inode numbers in them if the request gives a path hint for each file that it names by
+    number: the header `Bucketdb-Way: INODE/DIRECTORY/NAME`, with the name percent-encoded. Directories need no hint. Such a user gets 410
+    both for deleted files and for files in other buckets.
 servers: [{url: /}]
 tags:
   - {name: objects, description: Objects by path}
   - {name: buckets, description: Buckets and listings}
   - {name: files, description: Files by inode}
-  - {name: cluster, description: State of the node and the stream of changes}
+  - {name: cluster, description: Node state and the change stream}
   - {name: users, description: "Users, their access keys, and what they may do"}
 
 paths:
@@ -44,10 +44,10 @@ paths:
       operationId: getObject
       summary: Read an object, one range of it or several
       description: |
-        `?attributes` answers the file's record instead, `?xattr=NAME` the value of an extended attribute, `?upload=ID` the parts of a
-        multipart upload. A body that cannot be finished ends with a cut connection, never cleanly.
+        `?attributes` returns the file's record instead, `?xattr=NAME` the value of an extended attribute, and `?upload=ID` the parts of a
+        multipart upload. If the body cannot be completed, the connection is aborted, never closed cleanly.
       parameters:
-        - {name: Range, in: header, schema: {type: string}, description: "bytes=FIRST-LAST, FIRST- or -N; several, separated by commas, answer multipart/byteranges"}
+        - {name: Range, in: header, schema: {type: string}, description: "bytes=FIRST-LAST, FIRST- or -N; several comma-separated ranges return multipart/byteranges"}
         - {name: If-Range, in: header, schema: {type: string}}
         - {$ref: "#/components/parameters/ifMatch"}
         - {$ref: "#/components/parameters/ifNoneMatch"}
@@ -57,7 +57,7 @@ paths:
         - {name: xattr, in: query, schema: {type: string}}
         - {$ref: "#/components/parameters/version"}
         - {$ref: "#/components/parameters/upload"}
-        - {name: after, in: query, schema: {type: integer}, description: "with upload: only parts behind this number"}
+        - {name: after, in: query, schema: {type: integer}, description: "with upload: only parts after this number"}
         - {$ref: "#/components/parameters/limit"}
       responses:
         "200":
@@ -88,11 +88,11 @@ paths:
       operationId: putObject
       summary: Store the body as the whole object
       description: |
-        Declared digests (Content-Digest with sha-256 or sha-512, Content-MD5, x-amz-checksum-crc32, -crc32c, -crc64nvme, -sha1, -sha256,
-        x-amz-content-sha256) and the length are checked; where one does not match nothing is stored. Other x-amz-checksum-* and x-amz-trailer are
-        refused (501), and so is Content-Range (400): PATCH writes a range. `?upload=ID&part=N` stores a part of a multipart upload,
-        `?xattr=NAME` (with `create` or `replace`) sets an extended attribute to the body. `trusted.bucketdb.tags` has the object's tags, those of S3, as
-        NAME=VALUE&NAME=VALUE, escaped as in a URL's query: up to ten.
+        The length and any declared digests (Content-Digest with sha-256 or sha-512, Content-MD5, x-amz-checksum-crc32, -crc32c, -crc64nvme,
+        -sha1, -sha256, x-amz-content-sha256) are verified; on a mismatch nothing is stored. Other x-amz-checksum-* and x-amz-trailer are
+        refused (501), and so is Content-Range (400): PATCH writes a range. `?upload=ID&part=N` stores a part of a multipart upload.
+        `?xattr=NAME` (with `create` or `replace`) sets an extended attribute to the body. `trusted.bucketdb.tags` holds up to ten S3 object
+        tags as NAME=VALUE&NAME=VALUE, escaped as in a URL query.
       parameters:
         - {$ref: "#/components/parameters/session"}
         - {$ref: "#/components/parameters/seq"}
@@ -105,7 +105,7 @@ paths:
         - {name: Bucketdb-Uid, in: header, schema: {type: integer}}
         - {name: Bucketdb-Gid, in: header, schema: {type: integer}}
         - {name: Bucketdb-Mtime, in: header, schema: {type: string}, description: nanoseconds since 1970}
-        - {name: Bucketdb-Node, in: header, schema: {type: string}, description: "a NewNode, of which xattrs and etag count"}
+        - {name: Bucketdb-Node, in: header, schema: {type: string}, description: a NewNode; only xattrs and etag are used}
         - {$ref: "#/components/parameters/upload"}
         - {name: part, in: query, schema: {type: integer, minimum: 1, maximum: 10000}}
         - {name: xattr, in: query, schema: {type: string}}
@@ -122,10 +122,11 @@ paths:
       operationId: postObject
       summary: Store the body, or rename, copy, link, start or complete an upload
       description: |
-        Without a query the same as PUT. `?rename`, `?copy` and `?link` take a Target. `?copy&version=ID` with the same key as target brings a version back. `?uploads` starts a multipart upload; its headers
-        are those of PUT. `?upload=ID` completes it with a PartList whose parts need their numbers and, where given, ETags that match.
-        `?share=SECONDS` makes a link with which anybody may read the object, for up to a week.
-        A directory (a key that ends in "/") is not renamed where the policy of either bucket denies something on some objects (403).
+        Without a query, the same as PUT. `?rename`, `?copy` and `?link` take a Target. `?copy&version=ID` with the same key as the target
+        restores a version. `?uploads` starts a multipart upload, with the headers of PUT. `?upload=ID` completes it with a PartList, whose
+        parts need their numbers and, where given, matching ETags. `?share=SECONDS` creates a link that lets anyone read the object, for up
+        to a week. A directory (a key that ends in "/") cannot be renamed if the policy of either bucket has Deny statements for some
+        objects (403).
       parameters:
         - {$ref: "#/components/parameters/session"}
         - {$ref: "#/components/parameters/seq"}
@@ -155,11 +156,11 @@ paths:
       operationId: patchObject
       summary: Change an object in place
       description: |
-        Exactly one of: the header Content-Range (`bytes FIRST-LAST/*`) writes the body there; `?append` writes it at the end; `?truncate=SIZE`
-        sets the size; `?attributes` takes a SetAttr. The change is of the file that the key leads to when it is made. One that was
-        replaced since the request came (409), or renamed or removed (404), is unchanged. Where the
-        bucket keeps versions, each change of the content, of the type or of user metadata leaves what was before as one (up to 64 GiB);
-        mode, owner, times and extended attributes are changed in the version that is there.
+        Exactly one of: the header Content-Range (`bytes FIRST-LAST/*`) writes the body at that range; `?append` writes it at the end;
+        `?truncate=SIZE` sets the size; `?attributes` takes a SetAttr. The change applies to the file that the key refers to at that moment.
+        A file that was replaced (409), renamed or removed (404) since the request arrived is left unchanged. In a versioned bucket, each
+        change to the content, type or user metadata keeps the previous state as a version (up to 64 GiB); mode, owner, times and extended
+        attributes change in the current version.
       parameters:
         - {$ref: "#/components/parameters/session"}
         - {$ref: "#/components/parameters/seq"}
@@ -178,7 +179,7 @@ paths:
     delete:
       tags: [objects]
       operationId: deleteObject
-      summary: Remove an object, an extended attribute (?xattr=), an upload (?upload=) or, for good, a version (?version=)
+      summary: Remove an object, an extended attribute (?xattr=), an upload (?upload=) or, permanently, a version (?version=)
       parameters:
         - {$ref: "#/components/parameters/version"}
         - {$ref: "#/components/parameters/session"}
@@ -194,14 +195,14 @@ paths:
     get:
       tags: [buckets]
       operationId: listBuckets
-      summary: All buckets by name
+      summary: List all buckets by name
       responses:
         "200": {description: The buckets, content: {application/json: {schema: {$ref: "#/components/schemas/BucketList"}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [buckets]
       operationId: createBucket
-      summary: Make a bucket
+      summary: Create a bucket
       parameters: [{$ref: "#/components/parameters/session"}, {$ref: "#/components/parameters/seq"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewBucket"}}}}
       responses:
@@ -219,11 +220,12 @@ paths:
     patch:
       tags: [buckets]
       operationId: patchBucket
-      summary: Change how a bucket's data is kept, how much it may hold, whether it keeps versions, who is told of changes, or what ends when
+      summary: Change a bucket's storage scheme, quota, versioning, webhook or lifecycle rules
       description: >-
-        What is written from now on is kept so at once; what is there is rewritten in the background, and rewriting tells how far that is.
-        The same storage once more has everything looked at again. 400 when the cluster has too few nodes.
-        A quota needs the role owner in all buckets (403): it binds the bucket's owner, too. So does a webhook: the nodes send requests to wherever it says.
+        A new storage scheme applies to new data immediately; existing data is rewritten in the background, and rewriting shows the
+        progress. Setting the same scheme again rescans the bucket. Returns 400 if the cluster has too few nodes. A quota requires the owner
+        role on all buckets (403), because it also limits the bucket's owner. So does a webhook, because the nodes send requests to any URL
+        that it names.
       parameters: [{$ref: "#/components/parameters/session"}, {$ref: "#/components/parameters/seq"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/BucketChange"}}}}
       responses:
@@ -242,11 +244,11 @@ paths:
       tags: [buckets]
       operationId: listObjects
       summary: A page of keys in byte order
-      description: "A page of about 4 MiB, user metadata included, is ended before its limit: there is more while there is a cursor. Objects that who asks may not read come without sha256, content_type and meta."
+      description: A page ends before its limit at about 4 MiB, including user metadata; a cursor means that there is more. Objects that the caller cannot read are listed without sha256, content_type and meta.
       parameters:
         - {name: prefix, in: query, schema: {type: string}}
         - {name: delimiter, in: query, schema: {type: string}, description: groups keys into common prefixes}
-        - {name: after, in: query, schema: {type: string}, description: only keys behind this one}
+        - {name: after, in: query, schema: {type: string}, description: only keys after this one}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:
@@ -257,10 +259,10 @@ paths:
     get:
       tags: [buckets]
       operationId: listUploads
-      summary: A page of the multipart uploads under way
+      summary: A page of incomplete multipart uploads
       parameters:
         - {name: prefix, in: query, schema: {type: string}}
-        - {name: after, in: query, schema: {type: string}, description: only keys behind this one}
+        - {name: after, in: query, schema: {type: string}, description: only keys after this one}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:
@@ -271,11 +273,11 @@ paths:
     get:
       tags: [buckets]
       operationId: listVersions
-      summary: A page of the versions of objects, by key, the latest of each first
+      summary: A page of object versions, by key, newest first
       parameters:
         - {name: prefix, in: query, schema: {type: string}}
         - {name: delimiter, in: query, schema: {type: string}, description: groups keys into common prefixes}
-        - {name: after, in: query, schema: {type: string}, description: only keys behind this one}
+        - {name: after, in: query, schema: {type: string}, description: only keys after this one}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:
@@ -296,15 +298,15 @@ paths:
     get:
       tags: [files]
       operationId: getAttr
-      summary: The record of an inode, and the content of a small file where it is asked for
+      summary: An inode's record, optionally with the content of a small file
       parameters:
-        - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: "tell how many bytes more fit, where that is few"}
-        - {name: content, in: query, schema: {type: integer, minimum: 1}, description: "the content comes along where it has at most so many bytes (and at most 1 MiB): the header Bucketdb-Record tells then how many bytes of the body are the record, and the rest is the content"}
-        - {name: known, in: query, schema: {type: integer}, description: the version whose content need not come along}
+        - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: report the remaining space if it is low}
+        - {name: content, in: query, schema: {type: integer, minimum: 1}, description: "include the content if it has at most this many bytes (and at most 1 MiB); the header Bucketdb-Record then gives the length of the record, and the rest of the body is the content"}
+        - {name: known, in: query, schema: {type: integer}, description: omit the content if it has this version}
       responses:
         "200":
           description: The record
-          headers: {Bucketdb-Record: {schema: {type: integer}, description: "where the content came along: the length of the record before it"}}
+          headers: {Bucketdb-Record: {schema: {type: integer}, description: "if the content is included: the length of the record that precedes it"}}
           content:
             application/json: {schema: {$ref: "#/components/schemas/Inode"}}
             application/octet-stream: {schema: {type: string, format: binary}}
@@ -312,7 +314,7 @@ paths:
     patch:
       tags: [files]
       operationId: setAttr
-      summary: Change attributes, the size among them
+      summary: Change attributes, including the size
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SetAttr"}}}}
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/content:
@@ -323,7 +325,7 @@ paths:
       summary: Read bytes of a file; Range and conditions as for objects
       parameters:
         - {name: Range, in: header, schema: {type: string}}
-        - {name: version, in: query, schema: {type: integer}, description: 412 unless the content is of this version}
+        - {name: version, in: query, schema: {type: integer}, description: 412 unless the content has this version}
       responses:
         "200": {description: The whole file, content: {"*/*": {schema: {type: string, format: binary}}}}
         "206": {description: The range, content: {"*/*": {schema: {type: string, format: binary}}}}
@@ -343,11 +345,11 @@ paths:
     delete:
       tags: [files]
       operationId: punch
-      summary: Make a hole; the size stays, or grows to where it ends
+      summary: Punch a hole; the size stays, or grows to the end of the hole
       parameters:
         - {name: offset, in: query, required: true, schema: {type: integer}}
         - {name: length, in: query, required: true, schema: {type: integer}}
-        - {name: grow, in: query, allowEmptyValue: true, schema: {type: string}, description: the file ends at offset+length or behind it; length may be 0}
+        - {name: grow, in: query, allowEmptyValue: true, schema: {type: string}, description: extend the file to at least offset+length; length may be 0}
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/copy:
     parameters: [{$ref: "#/components/parameters/inode"}]
@@ -362,16 +364,16 @@ paths:
     post:
       tags: [files]
       operationId: draft
-      summary: Make a draft of this file, to gather changes that are to show together
-      description: A draft is an empty file without a name, written and read by its number. It counts in the quota, and goes with its file, or when nobody has written it for an hour.
+      summary: Create a draft of this file, to collect changes that become visible together
+      description: A draft is an empty unnamed file, written and read by inode number. It counts towards the quota, and is deleted with its file or after an hour without writes.
       responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/publish:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
       tags: [files]
       operationId: publish
-      summary: Lay what a draft holds over this file, and end the draft
-      description: The file is cut at `attr.size` before, if that is given, and stays as it is where the draft has a hole. It is one step where nothing of the file stays, or some hundred pieces change; else several, which go on though the client leaves.
+      summary: Apply a draft to this file, and delete the draft
+      description: The file is first truncated to `attr.size`, if given, and is unchanged where the draft has a hole. This is atomic if the whole file is replaced or up to a few hundred extents change; otherwise it takes several steps, which continue even if the client disconnects.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Publish"}}}}
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/dirs/{inode}/room:
@@ -379,31 +381,31 @@ paths:
     post:
       tags: [files]
       operationId: reserve
-      summary: Reserve room in this directory's bucket for writes that are to come
-      description: It sets what the node keeps for the session of the request's token, for 10 seconds; 0 gives it back. The session's writes at this node use it up, and no quota refuses them until then.
+      summary: Reserve space in this directory's bucket for future writes
+      description: Sets this node's reservation for the session of the request's token, for 10 seconds; 0 releases it. The session's writes through this node consume it, and no quota refuses them until it is used up.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
       responses:
-        "200": {description: What is reserved now, content: {application/json: {schema: {$ref: "#/components/schemas/Reservation"}}}}
+        "200": {description: The current reservation, content: {application/json: {schema: {$ref: "#/components/schemas/Reservation"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /fs/dirs/{inode}/snap:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
       tags: [files]
       operationId: snap
-      summary: Say that a file is about to be changed in place
-      description: Its content is kept as a version where its bucket keeps them, and a webhook is told of the change under this name.
+      summary: Announce that a file is about to be changed in place
+      description: A versioned bucket keeps the current content as a version, and a webhook is notified of the change under this name.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Snap"}}}}
-      responses: {"204": {description: "It is kept, or need not be"}, default: {$ref: "#/components/responses/Problem"}}
+      responses: {"204": {description: "The version is kept, or none is needed"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/seek:
     parameters: [{$ref: "#/components/parameters/inode"}]
     get:
       tags: [files]
       operationId: seek
-      summary: The first offset from one on that has data; 416 when there is none
+      summary: The next offset that has data; 416 if there is none
       parameters:
         - {name: offset, in: query, schema: {type: integer}}
-        - {name: hole, in: query, allowEmptyValue: true, schema: {type: string}, description: the first that has none; the end of the file is one}
-        - {name: block, in: query, schema: {type: integer, minimum: 1, default: 1}, description: "go by blocks of so many bytes: one with any data is data; in the first 16 KiB one of zeros may be a hole"}
+        - {name: hole, in: query, allowEmptyValue: true, schema: {type: string}, description: find the next hole instead; the end of the file counts as one}
+        - {name: block, in: query, schema: {type: integer, minimum: 1, default: 1}, description: "search in blocks of this many bytes: a block with any data is data; in the first 16 KiB a block of zeros may be a hole"}
       responses:
         "200":
           description: Found
@@ -416,8 +418,8 @@ paths:
       operationId: setXattr
       summary: Set an extended attribute to the body
       parameters:
-        - {name: create, in: query, allowEmptyValue: true, schema: {type: string}, description: refuse one that exists}
-        - {name: replace, in: query, allowEmptyValue: true, schema: {type: string}, description: refuse one that does not}
+        - {name: create, in: query, allowEmptyValue: true, schema: {type: string}, description: fail if it exists}
+        - {name: replace, in: query, allowEmptyValue: true, schema: {type: string}, description: fail if it does not exist}
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses: {"204": {description: Set}, default: {$ref: "#/components/responses/Problem"}}
     delete:
@@ -432,13 +434,13 @@ paths:
       operationId: readDir
       summary: A page of a directory's entries; ?plus adds their records
       description: |
-        The records stand without extended attributes and user metadata; /fs/inodes/{inode} has them. A page of about 4 MiB is ended before its limit: there
-        is more while there is a cursor. Any name may be the cursor, too: the page has what comes behind it.
+        The records omit extended attributes and user metadata; /fs/inodes/{inode} has them. A page ends before its limit at about 4 MiB; a
+        cursor means that there is more. Any name can also be used as the cursor: the page then starts after it.
       parameters:
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
         - {name: plus, in: query, allowEmptyValue: true, schema: {type: string}}
-        - {name: all, in: query, allowEmptyValue: true, schema: {type: string}, description: "as plus, but with every entry under its own name instead of an alias, and with a name whose file is lost, without a record"}
+        - {name: all, in: query, allowEmptyValue: true, schema: {type: string}, description: "like plus, but lists every entry under its own name instead of an alias, and includes dangling names without a record"}
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/DirPage"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -447,13 +449,14 @@ paths:
     get:
       tags: [files]
       operationId: earlierVersions
-      summary: The files of a directory that have earlier versions, removed ones too; with ?name the earlier versions of one
+      summary: The files in a directory that have noncurrent versions, including deleted files; with ?name, the versions of one file
       description: |
-        Each file stands with the number of the latest of its earlier versions. The versions of one stand under their ids, the latest first, with their records, but
-        for extended attributes and user metadata; /fs/inodes/{inode} has them, and the content. Delete markers are left out. 404 where the bucket never kept versions.
+        Each file is listed with the inode number of its newest noncurrent version. The versions of one file are listed by id, newest first,
+        with their records but without extended attributes and user metadata; /fs/inodes/{inode} has those and the content. Delete markers
+        are omitted. Returns 404 if the bucket was never versioned.
       parameters:
-        - {name: name, in: query, schema: {type: string}, description: "a name in the directory, which need not lead to anything now"}
-        - {name: version, in: query, schema: {type: string}, description: "with name: the version of this id alone"}
+        - {name: name, in: query, schema: {type: string}, description: "a name in the directory, which need not exist now"}
+        - {name: version, in: query, schema: {type: string}, description: "with name: only the version with this id"}
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
       responses:
@@ -464,22 +467,22 @@ paths:
     get:
       tags: [files]
       operationId: lookup
-      summary: The inode behind a name
+      summary: Look up a name
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
     post:
       tags: [files]
       operationId: create
-      summary: Make a file, directory, symlink, fifo, socket or device
-      parameters: [{name: parent, in: query, allowEmptyValue: true, schema: {type: string}, description: tell the directory's record after it}]
+      summary: Create a file, directory, symlink, fifo, socket or device
+      parameters: [{name: parent, in: query, allowEmptyValue: true, schema: {type: string}, description: also return the directory's updated record}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewNode"}}}}
       responses:
-        "200": {description: The file was there, content: {application/json: {schema: {$ref: "#/components/schemas/Created"}}}}
-        "201": {description: Made, content: {application/json: {schema: {$ref: "#/components/schemas/Created"}}}}
+        "200": {description: The file already existed, content: {application/json: {schema: {$ref: "#/components/schemas/Created"}}}}
+        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/Created"}}}}
         default: {$ref: "#/components/responses/Problem"}
     put:
       tags: [files]
       operationId: createWith
-      summary: Make a file with its whole content and attributes in one step
+      summary: Create a file with its content and attributes in one step
       parameters:
         - {name: Bucketdb-Node, in: header, schema: {type: string}, description: a NewNode}
         - {name: Bucketdb-Attr, in: header, schema: {type: string}, description: a SetAttr without size}
@@ -491,7 +494,7 @@ paths:
       summary: Remove a name; with ?dir an empty directory
       parameters:
         - {name: dir, in: query, allowEmptyValue: true, schema: {type: string}}
-        - {name: parent, in: query, allowEmptyValue: true, schema: {type: string}, description: tell the directory's record after it}
+        - {name: parent, in: query, allowEmptyValue: true, schema: {type: string}, description: also return the directory's updated record}
       responses:
         "200": {description: "Removed, with ?parent", content: {application/json: {schema: {$ref: "#/components/schemas/Removed"}}}}
         "204": {description: Removed}
@@ -501,8 +504,8 @@ paths:
     post:
       tags: [files]
       operationId: tmpfile
-      summary: Make a regular file without a name, which lives while the session holds it
-      description: A link gives it a name, unless it was made with exclusive.
+      summary: Create an unnamed regular file, which exists while the session has it open
+      description: A link gives it a name, unless it was created with exclusive.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TmpfileRequest"}}}}
       responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/dirs/{inode}/link:
@@ -510,7 +513,7 @@ paths:
     post:
       tags: [files]
       operationId: link
-      summary: Give an inode another name
+      summary: Create a hard link
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LinkRequest"}}}}
       responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/dirs/{inode}/rename:
@@ -518,7 +521,7 @@ paths:
     post:
       tags: [files]
       operationId: rename
-      summary: Move an entry, atomically, over what is there
+      summary: Rename an entry atomically, replacing the target
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RenameRequest"}}}}
       responses: {"204": {description: Moved}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/locks:
@@ -526,10 +529,10 @@ paths:
     post:
       tags: [files]
       operationId: lock
-      summary: Take an advisory lock for the token's session, without a wait
+      summary: Take an advisory lock for the token's session, without waiting
       description: |
-        It takes the place of what the owner has in the range. The session must be registered (/fs/sessions/{session}). A token has one answer: a repeated
-        request is told the same.
+        The lock replaces the owner's existing locks in the range. The session must be registered (/fs/sessions/{session}). A request
+        repeated with the same token gets the same response.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LockRequest"}}}}
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
     get:
@@ -541,28 +544,28 @@ paths:
         - {$ref: "#/components/parameters/lockOwner"}
         - {$ref: "#/components/parameters/lockFirst"}
         - {$ref: "#/components/parameters/lockLast"}
-        - {name: session, in: query, schema: {type: string}, description: whose owner it is}
-        - {name: exclusive, in: query, allowEmptyValue: true, schema: {type: string, enum: ["", "true", "1", "false", "0"]}, description: "without a value true, missing false"}
+        - {name: session, in: query, schema: {type: string}, description: the session of the lock owner}
+        - {name: exclusive, in: query, allowEmptyValue: true, schema: {type: string, enum: ["", "true", "1", "false", "0"]}, description: "true if present, false if absent"}
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [files]
       operationId: unlock
-      summary: Give up what an owner of the token's session has in a range
+      summary: Release an owner's locks in a range, in the token's session
       parameters:
         - {$ref: "#/components/parameters/lockClass"}
         - {$ref: "#/components/parameters/lockOwner"}
         - {$ref: "#/components/parameters/lockFirst"}
         - {$ref: "#/components/parameters/lockLast"}
-      responses: {"204": {description: Given up}, default: {$ref: "#/components/responses/Problem"}}
+      responses: {"204": {description: Released}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/locks/wait:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
       tags: [files]
       operationId: waitForLock
-      summary: Take an advisory lock, and wait for what is in the way
+      summary: Take an advisory lock, waiting for conflicting locks
       description: |
-        When wait_ms is over the answer is that it is not granted: ask again with the same token, which keeps its place for two seconds, or cancel. A
-        wait that would never end is refused (Deadlock) for one of those who wait in the circle; of locks of the class posix alone.
+        After wait_ms the response says that the lock is not granted: cancel, or repeat the request with the same token, which keeps its
+        place in the queue for two seconds. If posix locks deadlock, one of the waiters in the cycle is refused (Deadlock).
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LockRequest"}}}}
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/locks/cancel:
@@ -570,27 +573,27 @@ paths:
     post:
       tags: [files]
       operationId: cancelLock
-      summary: End the request for a lock that has this token; granted means that it had been before, else it never will be
+      summary: Cancel the lock request with this token; granted means that it was already granted, otherwise it never will be
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/sessions/{session}:
     parameters: [{name: session, in: path, required: true, schema: {type: string}, description: the session of a client's tokens}]
     post:
       tags: [files]
       operationId: openLease
-      summary: Register a session, so that it may lock
+      summary: Register a session, so that it can take locks
       description: |
-        It must be renewed (PUT) within the lease of the answer, counted from before the request. Else it is ended: no mutation under its tokens is made any
-        more (SessionEnded), and then its locks go to others.
+        The session must be renewed (PUT) within the lease in the response, counted from before the request. Otherwise it expires: mutations
+        with its tokens are refused (SessionEnded), and then its locks are released.
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     put:
       tags: [files]
       operationId: renewLease
-      summary: Begin the lease of a session anew
+      summary: Renew a session's lease
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [files]
       operationId: closeLease
-      summary: End a session for good; its locks go soon after
+      summary: End a session permanently; its locks are released soon after
       responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
   /fs/hold:
     post:
@@ -603,25 +606,25 @@ paths:
     post:
       tags: [files]
       operationId: release
-      summary: End holds
+      summary: Release open-file references
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Released}, default: {$ref: "#/components/responses/Problem"}}
   /fs/accessed:
     post:
       tags: [files]
       operationId: accessed
-      summary: Tell when files were read last
-      description: Nothing but the atime changes, and only where it is still the one that was seen before.
+      summary: Report access times
+      description: Only the atime changes, and only if it still has the value that the client saw.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AccessedRequest"}}}}
-      responses: {"204": {description: Noted}, default: {$ref: "#/components/responses/Problem"}}
+      responses: {"204": {description: Recorded}, default: {$ref: "#/components/responses/Problem"}}
   /fs/usage:
     get:
       tags: [files]
       operationId: usage
       summary: The capacity of the cluster
-      description: In bytes of files, whatever their copies or shards take. A node that does not answer counts as it last did.
+      description: In bytes of file data, excluding the overhead of copies and shards. An unreachable node counts with its last reported values.
       parameters:
-        - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "the capacity as its bucket has it: by its storage, and no more than the quota and what is left of that, summed up anew"}
+        - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "report the capacity of this inode's bucket, freshly computed from its storage scheme and limited by its quota"}
       responses:
         "200": {description: The capacity, content: {application/json: {schema: {$ref: "#/components/schemas/Usage"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -630,11 +633,11 @@ paths:
     get:
       tags: [cluster]
       operationId: events
-      summary: The stream of changes, one Event a line
+      summary: The change stream, one Event per line
       description: |
-        The first line is a heartbeat: every change after it will be told. A line comes every 500 ms at least. An event of kind `gap` says that events of
-        its partition before its index are lost. A heartbeat with `"behind": true` says that changes may be told late until one comes without it: the node
-        misses a partition's leader, and may be cut off.
+        The first line is a heartbeat; every later change is reported. A line is sent at least every 500 ms. An event of kind `gap` means
+        that its partition's events before its index were lost. A heartbeat with `"behind": true` means that changes may be reported late
+        until a heartbeat without it arrives: the node has lost contact with a partition's leader, and may be cut off.
       parameters:
         - {name: since, in: query, schema: {type: string}, description: "PARTITION:INDEX,PARTITION:INDEX; a partition that is absent starts now"}
       responses:
@@ -646,7 +649,8 @@ paths:
       operationId: cluster
       summary: The state of this node and its partitions, and of the cluster
       description: |
-        It asks every node, and waits a second for those that do not answer. `old`: the control group did not answer, and the cluster is shown as this node last heard of it.
+        Queries every node, waiting up to one second. `old` means that the control group did not respond, and the cluster is shown as this
+        node last saw it.
       responses:
         "200": {description: The state, content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -654,7 +658,7 @@ paths:
     get:
       tags: [cluster]
       operationId: clusterNodes
-      summary: Every node, as it is on record, and what it tells of itself now
+      summary: Every node, with its recorded state and its live status
       responses:
         "200": {description: The nodes, content: {application/json: {schema: {$ref: "#/components/schemas/Nodes"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -664,35 +668,36 @@ paths:
       tags: [cluster]
       operationId: changeNode
       summary: Change a node's weight or zone
-      description: Data begins to move when it is answered; `progress` of GET /cluster tells how much is left.
+      description: Data starts moving after the response; `progress` in GET /cluster shows how much is left.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NodeChange"}}}}
-      responses: {"204": {description: It is changed}, default: {$ref: "#/components/responses/Problem"}}
+      responses: {"204": {description: Changed}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [cluster]
       operationId: removeNode
-      summary: End a node's membership for ever
+      summary: Permanently remove a node from the cluster
       description: |
-        Refused (409, Busy) while the node has what the cluster needs: one that runs must have been drained; one that is silent for five seconds is marked as gone, and everything it has must be elsewhere. Its store never
-        comes back; its id may, with empty directories.
-      responses: {"204": {description: It is removed}, default: {$ref: "#/components/responses/Problem"}}
+        Refused (409, Busy) while the cluster needs the node's data. A running node must be drained first. A node that does not respond for
+        five seconds is marked as gone, and all its data must exist elsewhere. Its store can never rejoin, but its id can be reused with
+        empty directories.
+      responses: {"204": {description: Removed}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/nodes/{node}/drain:
     parameters: [{$ref: "#/components/parameters/node"}]
     post:
       tags: [cluster]
       operationId: drain
-      summary: Begin to move everything that a node has to others
-      description: The answer comes when that is on record; GET /cluster/nodes tells when the node is `empty`, or by its `note` why it will not be.
-      responses: {"204": {description: It begins}, default: {$ref: "#/components/responses/Problem"}}
+      summary: Start moving all of a node's data to other nodes
+      description: Returns once the drain is recorded. GET /cluster/nodes shows when the node is `empty`, or a `note` on what blocks the drain.
+      responses: {"204": {description: The drain has started}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [cluster]
       operationId: undrain
-      summary: Let a node that is drained take data again
-      responses: {"204": {description: It does}, default: {$ref: "#/components/responses/Problem"}}
+      summary: Cancel a drain, so that the node accepts data again
+      responses: {"204": {description: The drain is cancelled}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/partitions:
     get:
       tags: [cluster]
       operationId: clusterPartitions
-      summary: Where the replicas of every partition are and shall be, and how the chunk groups stand
+      summary: The current and planned replicas of every partition, and the state of the chunk groups
       responses:
         "200": {description: The partitions, content: {application/json: {schema: {$ref: "#/components/schemas/Placement"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -701,13 +706,14 @@ paths:
     post:
       tags: [cluster]
       operationId: transferLeadership
-      summary: Have another node lead a partition for a while
+      summary: Temporarily transfer a partition's leadership to another node
       description: |
-        Answered when the other node leads. After `keep` the cluster hands the leadership back to the preferred node, which is the first that is `planned`; it does so at once when
-        the node restarts. Refused where the node has no replica in force (400), is drained, gone, silent or far behind (409). To repeat it is harmless.
+        Returns when the other node leads. After `keep`, or as soon as that node restarts, the cluster returns the leadership to the
+        preferred node, the first in `planned`. Refused if the node has no replica in force (400), or is drained, gone, unreachable or far
+        behind (409). It is safe to repeat.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LeadershipTransfer"}}}}
       responses:
-        "200": {description: Who leads now, content: {application/json: {schema: {$ref: "#/components/schemas/Leadership"}}}}
+        "200": {description: The new leader, content: {application/json: {schema: {$ref: "#/components/schemas/Leadership"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /cluster/settings:
     get:
@@ -721,23 +727,23 @@ paths:
       tags: [cluster]
       operationId: configure
       summary: Change some of the cluster's settings
-      description: What the body does not name stays; a name that is not known is refused.
+      description: Omitted settings are unchanged; an unknown name is refused.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SettingsChange"}}}}
       responses:
-        "200": {description: All settings as they are now, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
+        "200": {description: All current settings, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /cluster/check:
     get:
       tags: [cluster]
       operationId: check
-      summary: Compare this node's store with its invariants
+      summary: Check the consistency of this node's store
       description: |
-        Every name leads to an inode and every inode has its names, counts are right, and every chunk on record is on disk and the other way round.
-        All metadata is read, no data: bytes are checked when they are read. A problem is told only when it stands in three looks, so that a change
-        under way is not taken for one. It is exact where `open` and `garbage` are 0. One check runs at a time (else 409, Busy); it takes 64 MiB at
-        most, whatever the store holds, and its answer comes when it is done, after 30 minutes at most.
+        Checks that every name refers to an inode, every inode has its names, counts are correct, and the recorded chunks match those on
+        disk. It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
+        so that a change in progress is not mistaken for one. The result is exact if `open` and `garbage` are 0. One check runs at a time
+        (otherwise 409, Busy). It uses at most 64 MiB regardless of the store's size, and responds when it is done, within 30 minutes.
       responses:
-        "200": {description: "What was found; `ok` says whether that is nothing", content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
+        "200": {description: The findings; `ok` is true if there are none, content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /users:
     get:
@@ -750,75 +756,76 @@ paths:
     post:
       tags: [users]
       operationId: addUser
-      summary: Make a user without keys
+      summary: Create a user without keys
       requestBody: {required: true, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
       responses:
-        "204": {description: It is there}
+        "204": {description: Created}
         default: {$ref: "#/components/responses/Problem"}
   /users/{user}:
     parameters: [{$ref: "#/components/parameters/user"}]
     delete:
       tags: [users]
       operationId: removeUser
-      summary: End a user with all keys and grants
-      description: Its buckets stay, and belong to a later user of that name.
+      summary: Remove a user with all its keys and grants
+      description: The user's buckets are kept, and belong to any later user of that name.
       responses:
-        "204": {description: It is gone}
+        "204": {description: Removed}
         default: {$ref: "#/components/responses/Problem"}
   /users/{user}/keys:
     parameters: [{$ref: "#/components/parameters/user"}]
     post:
       tags: [users]
       operationId: addKey
-      summary: Give a user an access key that the client made
+      summary: Add a client-generated access key to a user
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewKey"}}}}
       responses:
-        "204": {description: "It works, here and through every other node"}
+        "204": {description: The key works on every node}
         default: {$ref: "#/components/responses/Problem"}
   /users/{user}/keys/{key}:
     parameters: [{$ref: "#/components/parameters/user"}, {name: key, in: path, required: true, schema: {type: string}, description: an access key}]
     delete:
       tags: [users]
       operationId: removeKey
-      summary: End an access key, and the tokens made with it
-      description: This node refuses it from now on, all others within some seconds.
+      summary: Revoke an access key and its tokens
+      description: This node refuses it immediately, and all others within a few seconds.
       responses:
-        "204": {description: It is gone}
+        "204": {description: Revoked}
         default: {$ref: "#/components/responses/Problem"}
   /users/{user}/grants:
     parameters: [{$ref: "#/components/parameters/user"}]
     put:
       tags: [users]
       operationId: grant
-      summary: Say what a user may do in a bucket
+      summary: Set a user's role on a bucket
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
       responses:
-        "204": {description: It holds}
+        "204": {description: The role is set}
         default: {$ref: "#/components/responses/Problem"}
   /login:
     get:
       tags: [users]
       operationId: whoAmI
-      summary: Who uses this browser, and whether anybody has to log in
+      summary: The logged-in user, and whether a login is required
       responses:
-        "200": {description: Who it is, content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}}
+        "200": {description: The user, content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [users]
       operationId: login
       summary: Log a browser in
       description: |
-        The answer sets a cookie that stands for the access key for 12 hours, and no longer than the key is there. A change by it needs the header Bucketdb-Csrf, with any value.
+        The response sets a cookie that represents the access key for 12 hours, or until the key is revoked. A change made with it needs the
+        header Bucketdb-Csrf, with any value.
       requestBody: {required: true, content: {application/json: {schema: {type: object, required: [access_key, secret_key], properties: {access_key: {type: string}, secret_key: {type: string}}}}}}
       responses:
-        "200": {description: Who it is, content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}}
+        "200": {description: The user, content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}}
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [users]
       operationId: logout
-      summary: End the login of this browser
+      summary: Log this browser out
       responses:
-        "204": {description: It has ended}
+        "204": {description: Logged out}
         default: {$ref: "#/components/responses/Problem"}
   /:
     get:
@@ -837,26 +844,26 @@ paths:
     get:
       tags: [cluster]
       operationId: healthz
-      summary: The process answers
+      summary: "Liveness: the process responds"
       responses: {"200": {$ref: "#/components/responses/Health"}, default: {$ref: "#/components/responses/Problem"}}
   /readyz:
     get:
       tags: [cluster]
       operationId: readyz
-      summary: The node serves; 503 while it starts or is cut off from the majority, with the reason
+      summary: "Readiness: 503 with the reason while the node starts or is cut off from the majority"
       responses: {"200": {$ref: "#/components/responses/Health"}, default: {$ref: "#/components/responses/Problem"}}
   /metrics:
     get:
       tags: [cluster]
       operationId: metrics
-      summary: Figures for Prometheus
-      responses: {"200": {description: The figures, content: {"*/*": {schema: {type: string}}}}, default: {$ref: "#/components/responses/Problem"}}
+      summary: Prometheus metrics
+      responses: {"200": {description: The metrics, content: {"*/*": {schema: {type: string}}}}, default: {$ref: "#/components/responses/Problem"}}
   /diagnosis:
     get:
       tags: [cluster]
       operationId: diagnosis
-      summary: What this node knows of itself, for who looks for a fault
-      description: The end of its log, its settings, figures, build, limits and machine, and profiles of goroutines and heap. Secrets are removed. `bucketdb diagnose` gathers those of all nodes.
+      summary: This node's diagnostics
+      description: The end of its log, its settings, metrics, build, limits and host, and goroutine and heap profiles. Secrets are removed. `bucketdb diagnose` collects them from all nodes.
       responses:
         "200": {description: A tar archive, content: {application/x-tar: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -875,19 +882,19 @@ components:
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
     inode: {name: inode, in: path, required: true, schema: {$ref: "#/components/schemas/ID"}}
     lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock]}}
-    lockOwner: {name: owner, in: query, required: true, schema: {type: string}, description: a number of 64 bits}
-    lockFirst: {name: first, in: query, schema: {type: integer, format: int64}, description: "first byte; without it 0"}
-    lockLast: {name: last, in: query, schema: {type: integer, format: int64}, description: "last byte; without it to the end of the file"}
+    lockOwner: {name: owner, in: query, required: true, schema: {type: string}, description: a 64-bit number}
+    lockFirst: {name: first, in: query, schema: {type: integer, format: int64}, description: first byte; default 0}
+    lockLast: {name: last, in: query, schema: {type: integer, format: int64}, description: last byte; default the end of the file}
     name: {name: name, in: query, required: true, schema: {type: string}, description: "any bytes but '/' and NUL, percent-encoded"}
-    cursor: {name: cursor, in: query, schema: {type: string}, description: of the page before}
+    cursor: {name: cursor, in: query, schema: {type: string}, description: the cursor of the previous page}
     limit: {name: limit, in: query, schema: {type: integer, minimum: 1}}
-    version: {name: version, in: query, schema: {type: string}, description: id of a version; without it the latest one}
+    version: {name: version, in: query, schema: {type: string}, description: id of a version; default the latest}
     upload: {name: upload, in: query, schema: {type: string}, description: id of a multipart upload}
     ifMatch: {name: If-Match, in: header, schema: {type: string}}
     ifNoneMatch: {name: If-None-Match, in: header, schema: {type: string}}
     ifUnmodifiedSince: {name: If-Unmodified-Since, in: header, schema: {type: string}}
     session: {name: Bucketdb-Session, in: header, schema: {type: string}, description: 32 hexadecimal digits that name the client process}
-    seq: {name: Bucketdb-Seq, in: header, schema: {type: integer, minimum: 1}, description: "one number, one mutation; Bucketdb-Ack tells up to which number no result is needed any more, Bucketdb-Retry: 1 that this one may have been sent before"}
+    seq: {name: Bucketdb-Seq, in: header, schema: {type: integer, minimum: 1}, description: "unique for each mutation; Bucketdb-Ack gives the number up to which results are no longer needed, and Bucketdb-Retry: 1 means that this request may have been sent before"}
   requestBodies:
     Bytes: {content: {"*/*": {schema: {type: string, format: binary}}}}
   responses:
@@ -895,18 +902,18 @@ components:
     NotModified: {description: The client's copy is current}
     Stored: {description: The object, content: {application/json: {schema: {$ref: "#/components/schemas/Object"}}}}
     Inode: {description: The record, content: {application/json: {schema: {$ref: "#/components/schemas/Inode"}}}}
-    LockAnswer: {description: "Whether it is granted, and what is in the way", content: {application/json: {schema: {$ref: "#/components/schemas/LockAnswer"}}}}
-    Lease: {description: How long the session may lock, content: {application/json: {schema: {$ref: "#/components/schemas/Lease"}}}}
-    Written: {description: The new record and where the bytes went, content: {application/json: {schema: {$ref: "#/components/schemas/Written"}}}}
-    Health: {description: It does, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
+    LockAnswer: {description: "Whether the lock is granted, and any conflicting lock", content: {application/json: {schema: {$ref: "#/components/schemas/LockAnswer"}}}}
+    Lease: {description: The duration of the session's lease, content: {application/json: {schema: {$ref: "#/components/schemas/Lease"}}}}
+    Written: {description: The new record and the offset written, content: {application/json: {schema: {$ref: "#/components/schemas/Written"}}}}
+    Health: {description: Healthy, content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}}
   schemas:
     Login:
       type: object
       required: [required]
       properties:
-        required: {type: boolean, description: the node asks for credentials}
+        required: {type: boolean, description: the node requires credentials}
         user: {type: string}
-        role: {type: string, enum: [read, write, owner], description: in all buckets}
+        role: {type: string, enum: [read, write, owner], description: the role on all buckets}
     ID: {type: string, pattern: "^[0-9a-f]{0,16}$", description: inode number in hexadecimal digits}
     Nanoseconds: {type: string, pattern: "^-?[0-9]+$", description: since 1970}
     Hex: {type: string, pattern: "^([0-9a-f]{2})*$"}
@@ -939,7 +946,7 @@ components:
       additionalProperties: false
       properties:
         bucket: {$ref: "#/components/schemas/Name"}
-        role: {type: string, enum: [none, read, write, owner], description: "each includes those before it; in the bucket * it is the role in all of them"}
+        role: {type: string, enum: [none, read, write, owner], description: each role includes the previous ones; the bucket * means all buckets}
     NewKey:
       type: object
       required: [access_key, secret_key]
@@ -947,7 +954,7 @@ components:
       properties:
         access_key: {type: string, description: "3 to 128 of A-Z a-z 0-9 . _ - @ + ="}
         secret_key: {type: string, minLength: 8, maxLength: 128}
-        instead: {type: string, description: an access key of the user that ends in the same step}
+        instead: {type: string, description: an access key of the user to revoke in the same step}
     Problem:
       type: object
       required: [kind, message, hint, request_id]
@@ -971,7 +978,7 @@ components:
         last_modified: {type: string, format: date-time, description: "when the content under the key last changed, as in Last-Modified"}
         type: {type: string, enum: [symlink, fifo, socket, char, block], description: "absent for files and directories; GET and HEAD send it as Bucketdb-Type"}
         target: {$ref: "#/components/schemas/Name"}
-        content_type: {type: string, description: "the one that was given, or else that of the key's extension"}
+        content_type: {type: string, description: "the stored type, or else one derived from the key's extension"}
         meta: {$ref: "#/components/schemas/Meta"}
         inode: {$ref: "#/components/schemas/ID"}
         version: {type: integer, format: int64}
@@ -1002,7 +1009,7 @@ components:
             properties:
               object: {$ref: "#/components/schemas/Object"}
               id: {type: string}
-              latest: {type: boolean, description: "what the key leads to, or the delete marker because of which it leads to nothing"}
+              latest: {type: boolean, description: "the current version, which may be a delete marker"}
               marker: {type: boolean, description: "a delete marker, which has no content"}
         prefixes: {type: array, items: {$ref: "#/components/schemas/Name"}}
         cursor: {type: string}
@@ -1010,8 +1017,8 @@ components:
       type: object
       required: [path]
       properties:
-        path: {type: string, description: with its query; good at the host that was asked}
-        expires: {type: string, format: date-time, description: "no longer than the access key is there; missing: the node asks nobody for credentials"}
+        path: {type: string, description: including the query; valid on the host that was asked}
+        expires: {type: string, format: date-time, description: or earlier if the access key is revoked; absent if the node requires no credentials}
     Target:
       type: object
       required: [key]
@@ -1031,65 +1038,65 @@ components:
     Compression:
       type: string
       enum: [default, none, snappy, zstd]
-      description: "How what is written in a bucket from now on is compressed on the disks: zstd, snappy, none, or default, which is each node's --compression and is left out in answers."
+      description: "How new data in a bucket is compressed on disk: zstd, snappy, none, or default, which follows each node's --compression and is omitted in responses."
     BucketChange:
       type: object
-      description: What is left out stays as it is.
+      description: Omitted fields are unchanged.
       properties:
         storage: {$ref: "#/components/schemas/Storage"}
         quota: {$ref: "#/components/schemas/Quota"}
-        versioning: {type: boolean, description: whether what is replaced or deleted is kept from now on}
+        versioning: {type: boolean, description: whether replaced and deleted objects are kept as versions}
         compression: {$ref: "#/components/schemas/Compression"}
-        encryption: {type: boolean, description: whether what is written from now on is encrypted}
+        encryption: {type: boolean, description: whether new data is encrypted}
         webhook: {$ref: "#/components/schemas/Webhook"}
-        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: "takes the place of all rules before; an empty list takes them away"}
+        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: replaces all existing rules; an empty list removes them}
     LifecycleRule:
       type: object
       description: >-
-        What ends in a bucket, in the background, as S3's lifecycle rules have it. A rule is for the objects that all of prefix, tags, above and below fit,
-        and needs at least one of the fields after those. Days are over with the first midnight (UTC) after them;
-        0 is as good as left out: never. A change with a field that is not known, null, or there twice is refused.
+        An S3 lifecycle rule, applied in the background. It covers the objects that match all of prefix, tags, above and below, and needs at
+        least one of the fields after those. Periods are rounded up to the next midnight (UTC); 0 is the same as omitted, and means never. A
+        change with an unknown, null or repeated field is refused.
       additionalProperties: false
       properties:
-        id: {type: string, maxLength: 255, description: "of one's own choice; each once"}
-        "off": {type: boolean, description: "the rule is kept, and does nothing"}
-        prefix: {type: string, description: of keys}
+        id: {type: string, maxLength: 255, description: a unique name of your choice}
+        "off": {type: boolean, description: the rule is kept but disabled}
+        prefix: {type: string, description: key prefix}
         tags: {type: object, additionalProperties: {type: string}}
-        above: {type: integer, format: int64, description: of more bytes than this}
-        below: {type: integer, format: int64, description: of fewer bytes than this}
-        days: {type: integer, description: "after its last change an object is deleted; where the bucket keeps versions, it becomes one"}
-        date: {type: string, format: date-time, description: "likewise, at this midnight (UTC)"}
-        version_days: {type: integer, description: after it was replaced or deleted a version ends}
-        keep_versions: {type: integer, maximum: 100, description: "so many of the latest of each key stay all the same"}
-        markers: {type: boolean, description: delete markers end behind which there is no version any more}
-        upload_days: {type: integer, description: after its start a multipart upload ends that nobody completed}
+        above: {type: integer, format: int64, description: only objects larger than this many bytes}
+        below: {type: integer, format: int64, description: only objects smaller than this many bytes}
+        days: {type: integer, description: days after its last change until an object is deleted; in a versioned bucket it becomes a noncurrent version}
+        date: {type: string, format: date-time, description: "like days, but at this midnight (UTC)"}
+        version_days: {type: integer, description: days until a noncurrent version is deleted}
+        keep_versions: {type: integer, maximum: 100, description: always keep this many of the newest noncurrent versions of each key}
+        markers: {type: boolean, description: remove delete markers that have no versions left}
+        upload_days: {type: integer, description: days after its start until an incomplete multipart upload is aborted}
     Webhook:
       type: object
-      description: Who is told of changes in a bucket, with S3's event message. It is set as a whole, by administrators only. The nodes send the requests.
+      description: Where a bucket's changes are sent, as S3 event messages. Only administrators can set it, and it is replaced as a whole. The nodes send the requests.
       required: [url]
       additionalProperties: false
       properties:
-        url: {type: string, description: "http or https; empty in a change: nobody is told any more"}
+        url: {type: string, description: http or https; an empty URL removes the webhook}
         events:
           type: array
           items: {type: string}
-          description: "s3:ObjectCreated:Put, :Copy, :CompleteMultipartUpload, s3:ObjectRemoved:Delete, :DeleteMarkerCreated, or the beginning of some with a *; missing: all"
-        prefix: {type: string, description: of keys}
-        suffix: {type: string, description: of keys}
+          description: s3:ObjectCreated:Put, :Copy, :CompleteMultipartUpload, s3:ObjectRemoved:Delete, :DeleteMarkerCreated, or a prefix followed by *; default all
+        prefix: {type: string, description: key prefix}
+        suffix: {type: string, description: key suffix}
         authorization: {type: string, writeOnly: true, description: "value of the requests' Authorization header; a single word is a bearer token"}
-        secret: {type: string, writeOnly: true, description: "24 to 64 bytes in base64: requests are signed with them as Standard Webhooks has it"}
-        authorized: {type: boolean, readOnly: true, description: there is an authorization}
-        signed: {type: boolean, readOnly: true, description: there is a secret}
+        secret: {type: string, writeOnly: true, description: "24 to 64 bytes in base64: the Standard Webhooks signing key"}
+        authorized: {type: boolean, readOnly: true, description: an authorization is set}
+        signed: {type: boolean, readOnly: true, description: a secret is set}
     Quota:
       type: object
-      description: What a bucket may hold. What is left out, or 0, has no bound.
+      description: A bucket's limits. An omitted field, or 0, means no limit.
       additionalProperties: false
       properties:
-        bytes: {type: integer, format: int64, minimum: 0, description: "of its files, each once, whatever the copies"}
+        bytes: {type: integer, format: int64, minimum: 0, description: "total size of its files, regardless of copies"}
         files: {type: integer, format: int64, minimum: 0, description: files and directories}
     BucketUsage:
       type: object
-      description: What a bucket holds.
+      description: A bucket's usage.
       required: [bytes, files]
       additionalProperties: false
       properties:
@@ -1097,7 +1104,7 @@ components:
         files: {type: integer, format: int64, description: files and directories}
     Storage:
       type: object
-      description: "How data is kept: {type: replicated, copies: 3}, which is the default, or {type: rs, data: 4, parity: 2}. Each copy or shard is on a node of its own."
+      description: "The storage scheme: {type: replicated, copies: 3}, which is the default, or {type: rs, data: 4, parity: 2}. Each copy or shard is on a different node."
       required: [type]
       additionalProperties: false
       properties:
@@ -1107,15 +1114,15 @@ components:
         parity: {type: integer, minimum: 1, maximum: 62}
     Rewriting:
       type: object
-      description: How far the data that was there before a change of storage is with following it; gone when it has.
+      description: Progress of rewriting existing data after a change of storage scheme; absent when finished.
       required: [started, pass, seen, walked, left]
       additionalProperties: false
       properties:
         started: {type: string, format: date-time}
-        pass: {type: integer, description: over the bucket's names; the last one finds nothing to change}
-        seen: {type: integer, description: names that this pass has seen}
-        walked: {type: boolean, description: the passes are over}
-        left: {type: integer, description: about the files of the whole cluster that are to be rewritten}
+        pass: {type: integer, description: number of the pass over the bucket's names; the last pass finds nothing to change}
+        seen: {type: integer, description: names scanned in this pass}
+        walked: {type: boolean, description: all passes are finished}
+        left: {type: integer, description: estimated files left to rewrite in the whole cluster}
     Bucket:
       type: object
       required: [name, root, created, storage]
@@ -1128,12 +1135,12 @@ components:
         storage: {$ref: "#/components/schemas/Storage"}
         rewriting: {$ref: "#/components/schemas/Rewriting"}
         quota: {$ref: "#/components/schemas/Quota"}
-        versioning: {type: string, enum: [enabled, suspended], description: missing in a bucket that never kept versions}
+        versioning: {type: string, enum: [enabled, suspended], description: absent if the bucket was never versioned}
         compression: {$ref: "#/components/schemas/Compression"}
-        encryption: {type: boolean, description: what is written in it is encrypted}
-        usage: {$ref: "#/components/schemas/BucketUsage", description: in the answers about this one bucket}
+        encryption: {type: boolean, description: new data is encrypted}
+        usage: {$ref: "#/components/schemas/BucketUsage", description: only in responses about a single bucket}
         webhook: {$ref: "#/components/schemas/Webhook"}
-        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: "in the answers about this one bucket, to who may see them"}
+        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: "only in responses about a single bucket, if the caller may see the rules"}
     BucketList:
       type: object
       required: [buckets]
@@ -1182,15 +1189,15 @@ components:
         nlink: {type: integer}
         size: {type: integer, format: int64}
         blocks: {type: integer, format: int64, description: allocated bytes}
-        room: {type: integer, format: int64, description: "about how many bytes more its bucket takes, where that is little: in the answers to create and write"}
-        room_in: {$ref: "#/components/schemas/ID", description: "with room: the directory at which some of it is reserved (POST /fs/dirs/{inode}/room)"}
-        keeps: {type: boolean, description: "its bucket keeps versions, or tells a webhook of changes: who changes the file in place says so first (POST /fs/dirs/{inode}/snap)"}
+        room: {type: integer, format: int64, description: "approximate space left in its bucket, if low; only in responses to create and write"}
+        room_in: {$ref: "#/components/schemas/ID", description: "with room: the directory at which to reserve space (POST /fs/dirs/{inode}/room)"}
+        keeps: {type: boolean, description: "its bucket has versioning or a webhook, so clients must announce in-place changes (POST /fs/dirs/{inode}/snap)"}
         atime: {$ref: "#/components/schemas/Nanoseconds"}
         mtime: {$ref: "#/components/schemas/Nanoseconds"}
         ctime: {$ref: "#/components/schemas/Nanoseconds"}
         btime: {$ref: "#/components/schemas/Nanoseconds"}
-        version: {type: integer, format: int64, description: of the content}
-        change: {type: integer, format: int64, description: of anything}
+        version: {type: integer, format: int64, description: increases when the content changes}
+        change: {type: integer, format: int64, description: increases on any change}
         inline: {type: boolean}
         target: {$ref: "#/components/schemas/Name"}
         rdev: {type: integer}
@@ -1229,16 +1236,16 @@ components:
         gid: {type: integer}
         rdev: {type: integer}
         target: {$ref: "#/components/schemas/Name"}
-        umasked: {type: integer, description: permission bits that the maker's umask took from mode; they count in a directory with a default ACL}
-        exclusive: {type: boolean, description: refuse a name that is taken}
+        umasked: {type: integer, description: permission bits that the creator's umask removed from mode; they apply in a directory with a default ACL}
+        exclusive: {type: boolean, description: fail if the name exists}
         xattrs:
           type: array
-          description: extended attributes that it has from the start; of no directory
+          description: initial extended attributes; not for directories
           items:
             type: object
             required: [name, value]
             properties: {name: {$ref: "#/components/schemas/Name"}, value: {type: string, description: base64}}
-        etag: {type: string, description: "the ETag of the content that comes with it, in place of the server's own"}
+        etag: {type: string, description: "the ETag of the accompanying content, instead of one that the server computes"}
     Created:
       type: object
       required: [attr, created]
@@ -1269,8 +1276,8 @@ components:
       required: [draft]
       properties:
         draft: {$ref: "#/components/schemas/ID"}
-        discard: {type: boolean, description: "only end the draft, and leave the file as it is"}
-        min_size: {type: integer, format: int64, description: the file is at least so long afterwards}
+        discard: {type: boolean, description: delete the draft and leave the file unchanged}
+        min_size: {type: integer, format: int64, description: extend the file to at least this size}
         attr: {$ref: "#/components/schemas/SetAttr"}
     DirPage:
       type: object
@@ -1310,11 +1317,11 @@ components:
       additionalProperties: false
       properties:
         class: {type: string, enum: [posix, flock]}
-        session: {type: string, description: "in answers whose it is, if it is the session that asks"}
-        owner: {type: string, description: a number of 64 bits that the client chooses}
+        session: {type: string, description: "in responses, the lock's session if it is the caller's"}
+        owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
         first: {type: integer, format: int64, description: first byte}
-        last: {type: integer, format: int64, description: "last byte; 9223372036854775807: to the end of the file, as every flock"}
+        last: {type: integer, format: int64, description: "last byte; 9223372036854775807 means the end of the file, as for every flock"}
         pid: {type: integer}
     LockRequest:
       type: object
@@ -1322,12 +1329,12 @@ components:
       additionalProperties: false
       properties:
         class: {type: string, enum: [posix, flock]}
-        owner: {type: string, description: a number of 64 bits that the client chooses}
+        owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
-        first: {type: integer, format: int64, description: "first byte; without it 0"}
-        last: {type: integer, format: int64, description: "last byte; without it to the end of the file, as every flock"}
+        first: {type: integer, format: int64, description: first byte; default 0}
+        last: {type: integer, format: int64, description: "last byte; default the end of the file, as for every flock"}
         pid: {type: integer}
-        wait_ms: {type: integer, description: of /wait}
+        wait_ms: {type: integer, description: only for /wait}
     LockAnswer:
       type: object
       required: [granted]
@@ -1356,16 +1363,16 @@ components:
     ReserveRequest:
       type: object
       properties:
-        least: {type: integer, format: int64, description: "bytes in all, with those that are reserved already"}
-        most: {type: integer, format: int64, description: "granted where there is plenty"}
+        least: {type: integer, format: int64, description: "minimum total bytes, including those already reserved"}
+        most: {type: integer, format: int64, description: bytes to grant if there is plenty of space}
     Reservation:
       type: object
       required: [bytes]
       additionalProperties: false
       properties:
-        bytes: {type: integer, format: int64, description: "fewer than least: refused, and what was reserved before stays"}
-        quota: {type: boolean, description: "of a refusal: the quota is in the way, not the disks"}
-        contested: {type: boolean, description: "of a refusal: there would be room but for other reservations, of which some may be given back"}
+        bytes: {type: integer, format: int64, description: less than least means refused; the previous reservation is kept}
+        quota: {type: boolean, description: "on refusal: the quota is the limit, not the disks"}
+        contested: {type: boolean, description: "on refusal: other reservations hold the space, and some may be released"}
     Usage:
       type: object
       required: [total_bytes, free_bytes, total_inodes, free_inodes]
@@ -1375,26 +1382,26 @@ components:
         free_bytes: {type: integer}
         total_inodes: {type: integer}
         free_inodes: {type: integer}
-        quota: {type: boolean, description: "with inode: its bucket's quota leaves less than the disks have"}
+        quota: {type: boolean, description: "with inode: its bucket's quota leaves less space than the disks do"}
     Cluster:
       type: object
       required: [node, version, started, ready, usage, partitions, cluster, epoch, old, settings, nodes, progress]
       additionalProperties: false
       properties:
-        node: {type: string, description: the node that answers}
+        node: {type: string, description: the responding node}
         version: {type: string}
         started: {type: string, format: date-time}
         ready: {type: boolean}
         usage: {$ref: "#/components/schemas/Usage"}
         cluster: {type: string, description: the cluster's id}
-        epoch: {type: integer, description: "of the cluster's map: rises with every change of it"}
-        old: {type: boolean, description: "the control group did not answer: the cluster is shown as the node last heard of it"}
+        epoch: {type: integer, description: increases with every change to the cluster map}
+        old: {type: boolean, description: "the control group did not respond, so the cluster is shown as the node last saw it"}
         settings: {$ref: "#/components/schemas/Settings"}
         progress: {$ref: "#/components/schemas/Progress"}
         nodes: {type: array, items: {$ref: "#/components/schemas/ClusterNode"}}
         partitions:
           type: array
-          description: those that the node carries
+          description: the partitions on this node
           items:
             type: object
             required: [id, term, applied, durable]
@@ -1414,46 +1421,46 @@ components:
         state: {type: string, enum: [joining, up, draining, gone, removed]}
         api: {type: string, description: "where clients reach it, host:port; absent for a node that opens no port"}
         peer: {type: string, description: "where other nodes reach it, host:port"}
-        zone: {type: string, description: what fails together}
-        weight: {type: integer, description: "the share that it takes beside others; 100 is usual"}
-        incarnation: {type: string, description: of its process}
-        min_protocol: {type: integer, description: "it speaks these versions of the protocol between nodes"}
+        zone: {type: string, description: its failure domain}
+        weight: {type: integer, description: its relative share of the data; the default is 100}
+        incarnation: {type: string, description: identifies the current run of its process}
+        min_protocol: {type: integer, description: the oldest peer protocol version that it supports}
         max_protocol: {type: integer}
-        replicas: {type: integer, description: "of partitions; of the control group only one with a vote counts"}
+        replicas: {type: integer, description: partition replicas; a control group replica counts only if it votes}
         planned_replicas: {type: integer}
-        groups: {type: integer, description: chunk groups that name it}
+        groups: {type: integer, description: chunk groups assigned to it}
         planned_groups: {type: integer}
         empty: {type: boolean, description: it can be removed}
-        note: {type: string, description: "what stands in the way of what was asked for, and what to do"}
-        reachable: {type: boolean, description: "it answered the node that answers; what follows is of then"}
+        note: {type: string, description: "what blocks the requested operation, and what to do"}
+        reachable: {type: boolean, description: it responded to this request; the fields below come from that response}
         error: {type: string, description: why it is not reachable}
         ready: {type: boolean}
-        full: {type: boolean, description: "its disk is down to the reserve: it takes nothing that grows"}
+        full: {type: boolean, description: "its disk has only the reserve left, so it accepts no new data"}
         version: {type: string}
         started: {type: string, format: date-time}
         usage: {$ref: "#/components/schemas/Usage"}
-        leads: {type: integer, description: partitions}
+        leads: {type: integer, description: partitions that it leads}
         chunks: {$ref: "#/components/schemas/Chunks"}
     Chunks:
       type: object
-      description: "what a node knows of the chunks that it has to hold; counts are since it started"
+      description: the state of the chunks assigned to a node; counts are since it started
       required: [under_replicated, corrupt, repaired, repaired_bytes, failed, lost, dropped, waiting, bytes_to_go, moving_groups, moves_left, compared]
       additionalProperties: false
       properties:
-        under_replicated: {type: integer, description: "live chunks that it lacked when it last compared, less those fetched since"}
+        under_replicated: {type: integer, description: "live chunks missing at its last comparison, minus those fetched since"}
         corrupt: {type: integer, description: copies and shards found damaged}
-        repaired: {type: integer, description: "fetched from others, also of groups that moved here"}
+        repaired: {type: integer, description: "chunks fetched from other nodes, for repairs and moves"}
         repaired_bytes: {type: integer}
-        failed: {type: integer, description: repairs that came to nothing several times; the comparisons go on with them}
-        lost: {type: integer, description: live chunks of which no holder has a good copy}
+        failed: {type: integer, description: repairs that failed repeatedly; later comparisons retry them}
+        lost: {type: integer, description: live chunks with no intact copy on any node}
         dropped: {type: integer, description: files of chunks that moved away}
-        waiting: {type: integer, description: "copies known to be missing or bad, here or at nodes that do not answer, and not dealt with yet"}
-        bytes_to_go: {type: integer, description: "that it lacks, and an estimate of those that are to move to it"}
-        moving_groups: {type: integer, description: chunk groups of the cluster that are on their way}
-        moves_left: {type: integer, description: slots of groups that are not where they are planned}
+        waiting: {type: integer, description: "copies known to be missing or damaged, here or on unreachable nodes, and not yet repaired"}
+        bytes_to_go: {type: integer, description: "bytes that it is missing, plus an estimate of those yet to move to it"}
+        moving_groups: {type: integer, description: chunk groups that are moving in the cluster}
+        moves_left: {type: integer, description: group slots that are not in their planned location}
         compared: {type: integer, description: "when its files were last compared with the owners' lists, Unix seconds; 0: not yet"}
-        scrubbed: {type: integer, description: "when all its chunk files had last been read and checked, Unix seconds; 0: never"}
-        scrubbing: {type: integer, description: "how far the scrub that is under way is, 1 to 99 percent; 0: none is"}
+        scrubbed: {type: integer, description: "when all its chunk files were last verified, Unix seconds; 0: never"}
+        scrubbing: {type: integer, description: "progress of the current scrub, 1 to 99 percent; 0: none is running"}
     Placement:
       type: object
       required: [epoch, old, partitions, groups]
@@ -1464,7 +1471,7 @@ components:
         partitions: {type: array, items: {$ref: "#/components/schemas/PlacedPartition"}}
         groups:
           type: array
-          description: chunk groups, by the number of holders of a chunk
+          description: chunk groups, by the number of copies or shards of a chunk
           items:
             type: object
             required: [width, groups, stable, joint, copying, behind, short]
@@ -1478,7 +1485,7 @@ components:
         id: {type: integer, description: "0 is the control group"}
         leader: {type: string}
         term: {type: integer}
-        applied: {type: integer, description: at the leader}
+        applied: {type: integer, description: the leader's applied index}
         since: {type: integer, description: epoch of the map at which its replicas last changed}
         replicas:
           type: array
@@ -1492,50 +1499,50 @@ components:
               state: {type: string, enum: [joining, created, learner, promoting, in force, demoting, leaving, removed]}
               lost: {type: boolean, description: its log or vote is gone}
         planned: {type: array, items: {type: string}, description: "nodes, the preferred leader first"}
-        good: {type: integer, description: "replicas in force on nodes that answer"}
+        good: {type: integer, description: replicas in force on reachable nodes}
         wanted: {type: integer}
-        settled: {type: boolean, description: all is as planned}
+        settled: {type: boolean, description: the replicas match the plan}
     Progress:
       type: object
       required: [done, planned, partitions, partitions_left, under_replicated, leaderless, groups, groups_left, short_groups, bytes_to_go, short_chunks, lost_chunks, reports_to_go]
       additionalProperties: false
       properties:
         done: {type: boolean, description: nothing is left to move}
-        planned: {type: boolean, description: "false: the plan is about to be made anew"}
+        planned: {type: boolean, description: "false: placement is about to be planned again"}
         partitions: {type: integer}
         partitions_left: {type: integer}
-        under_replicated: {type: integer, description: partitions}
-        leaderless: {type: integer, description: partitions}
+        under_replicated: {type: integer, description: number of under-replicated partitions}
+        leaderless: {type: integer, description: number of partitions without a leader}
         groups: {type: integer, description: chunk groups}
         groups_left: {type: integer}
-        short_groups: {type: integer, description: chunk groups}
-        bytes_to_go: {type: integer, description: "of chunks, at the nodes that answered"}
-        short_chunks: {type: integer, description: that a holder lacks}
-        lost_chunks: {type: integer, description: that nobody has whole}
-        reports_to_go: {type: integer, description: of missing or bad copies}
+        short_groups: {type: integer, description: chunk groups that lack a replica node}
+        bytes_to_go: {type: integer, description: "chunk bytes left to copy, on the nodes that responded"}
+        short_chunks: {type: integer, description: chunks missing from one of their nodes}
+        lost_chunks: {type: integer, description: chunks with no intact copy}
+        reports_to_go: {type: integer, description: pending reports of missing or damaged copies}
     Settings:
       type: object
       required: [rf, voters, gone_after, moves, moves_per_node, group_moves, groups_per_node, hold, repair_rate, rewrite_rate]
       additionalProperties: false
       properties: &settings
         rf: {type: integer, description: "replicas of each partition; fewer while there are fewer nodes"}
-        voters: {type: integer, description: of the control group}
-        gone_after: {type: string, description: "silence of a node after which others take over what it has, such as 10m0s"}
-        moves: {type: integer, description: partitions that move at once}
+        voters: {type: integer, description: voting nodes in the control group}
+        gone_after: {type: string, description: "how long a node may be unreachable before others take over its data, such as 10m0s"}
+        moves: {type: integer, description: concurrent partition moves}
         moves_per_node: {type: integer}
-        group_moves: {type: integer, description: chunk groups that move at once}
+        group_moves: {type: integer, description: concurrent chunk group moves}
         groups_per_node: {type: integer}
-        hold: {type: boolean, description: "no chunk's data is dropped, whatever is removed; a recovery sets it"}
-        repair_rate: {type: integer, description: "bytes a second that each node mends, and as many again that move to it; 0: what it was started with"}
-        rewrite_rate: {type: integer, description: "bytes a second that each node rewrites of buckets whose storage has changed; 0: what it was started with"}
+        hold: {type: boolean, description: "pauses garbage collection, so no chunk data is deleted; recovery sets it"}
+        repair_rate: {type: integer, description: "bytes per second that each node repairs, and separately receives in moves; 0: the node's own rate"}
+        rewrite_rate: {type: integer, description: "bytes per second that each node rewrites for buckets whose storage scheme has changed; 0: the node's own rate"}
     SettingsChange: {type: object, additionalProperties: false, properties: *settings}
     NodeChange: {type: object, additionalProperties: false, properties: {weight: {type: integer, minimum: 0}, zone: {type: string}}}
     LeadershipTransfer:
       type: object
       additionalProperties: false
       properties:
-        node: {type: string, description: "that is to lead; none: any other that can"}
-        keep: {type: string, description: "how long before it goes back, as 10m or 90s, up to 24h; none: 10m"}
+        node: {type: string, description: the new leader; default any other eligible node}
+        keep: {type: string, description: "time until the leadership returns, such as 10m or 90s, up to 24h; default 10m"}
     Leadership:
       type: object
       required: [partition, leader]
@@ -1554,27 +1561,27 @@ components:
         dentries: {type: integer}
         extents: {type: integer}
         chunks: {type: integer}
-        open: {type: integer, description: changes under way; no fault}
-        garbage: {type: integer, description: what waits to be reclaimed; no fault}
+        open: {type: integer, description: changes in progress; not an error}
+        garbage: {type: integer, description: items waiting to be reclaimed; not an error}
         truncated: {type: boolean, description: there are more problems than the findings list}
-        findings: {type: array, description: "one a kind, the gravest first", items: {$ref: "#/components/schemas/Finding"}}
+        findings: {type: array, description: "one for each kind, most severe first", items: {$ref: "#/components/schemas/Finding"}}
     Finding:
       type: object
       required: [kind, meaning, advice, problems]
       additionalProperties: false
       properties:
         kind: {$ref: "#/components/schemas/FindingKind"}
-        meaning: {type: string, description: "what it does to the data, for people"}
-        advice: {type: string, description: "what to do, for people"}
-        problems: {type: array, items: {type: string}, minItems: 1, description: "the places, for people: their words may change. At most 1000"}
+        meaning: {type: string, description: "the effect on the data, in plain text"}
+        advice: {type: string, description: "what to do, in plain text"}
+        problems: {type: array, items: {type: string}, minItems: 1, description: "up to 1000 occurrences, in plain text whose wording may change"}
         truncated: {type: boolean, description: there are more problems of this kind}
-        unlisted: {type: integer, minimum: 1, description: "how many more, by the last look"}
+        unlisted: {type: integer, minimum: 1, description: how many more the last pass found}
     FindingKind:
       type: string
       description: |
-        For programs: the values do not change; a later version may add some. `missing-data`: a chunk is on record and its file is not on disk. `references`: a chunk is
-        counted as used more or less often than it is. `names`: names, inodes, types and link counts do not fit together. `stray-data`: a chunk's file is on
-        disk and no record names it. `not-checked`: a node did not answer, so it is not known whether it has what it is to have.
-        `locks`: the locks of a file do not fit together.
+        Stable values for programs; later versions may add more. `missing-data`: a chunk is recorded but its file is not on disk.
+        `references`: a chunk's reference count is wrong. `names`: names, inodes, types and link counts are inconsistent. `stray-data`: a
+        chunk file is on disk but not recorded. `not-checked`: a node did not respond, so its data was not checked. `locks`: the locks on a
+        file are inconsistent.
       enum: [missing-data, references, names, stray-data, not-checked, locks, usage]
     Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}}}

@@ -52,7 +52,7 @@ func (s *Server) patchObject(c *gin.Context) error {
 		n, err = s.patchBytes(ctx, c, n, contentRange, cond)
 	}
 	if object.IsKind(err, object.KindStale) {
-		err = object.Errorf(object.KindConflict, "the object was replaced or removed meanwhile")
+		err = object.Errorf(object.KindConflict, "the object was replaced or removed concurrently")
 	}
 	if err != nil {
 		return object.WithOp(err, "patch", bucket, key)
@@ -111,7 +111,7 @@ func (s *Server) truncate(ctx context.Context, n *object.Inode, q url.Values, co
 
 func (s *Server) patchAttributes(ctx context.Context, c *gin.Context, n *object.Inode, cond replication.Conditions) (*object.Inode, error) {
 	if !isUnconditional(cond) {
-		return nil, object.Errorf(object.KindNotSupported, "conditional headers are not judged by ?attributes; leave them out")
+		return nil, object.Errorf(object.KindNotSupported, "?attributes does not support conditional headers; omit them")
 	}
 	var a api.SetAttr
 	if err := readJSON(c, s, &a); err != nil {
@@ -128,10 +128,10 @@ func (s *Server) patchAttributes(ctx context.Context, c *gin.Context, n *object.
 func setAttrOf(a api.SetAttr) (replication.SetAttr, error) {
 	out := replication.SetAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime, ContentType: a.ContentType}
 	if a.Mode != nil && *a.Mode&^0o7777 != 0 {
-		return out, object.Errorf(object.KindInvalid, "mode %o has more than the bits 07777", *a.Mode)
+		return out, object.Errorf(object.KindInvalid, "mode %o has bits outside 07777", *a.Mode)
 	}
 	if a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize) {
-		return out, object.Errorf(object.KindInvalid, "size %d is not from 0 to %d", *a.Size, int64(object.MaxFileSize))
+		return out, object.Errorf(object.KindInvalid, "size %d is not between 0 and %d", *a.Size, int64(object.MaxFileSize))
 	}
 	var err error
 	out.Meta, err = checkMeta(a.Meta)
@@ -146,11 +146,11 @@ func checkMeta(in map[string]string) (map[string]string, error) {
 	out := make(map[string]string, len(in))
 	for name, value := range in {
 		if !isToken(name) || strings.ContainsAny(value, "\r\n\x00") {
-			return nil, object.Errorf(object.KindInvalid, "user metadata %q: a name is made of letters, digits and -_., a value has no line breaks", name)
+			return nil, object.Errorf(object.KindInvalid, "user metadata %q: a name may contain only letters, digits and -_., and a value cannot contain line breaks", name)
 		}
 		name = strings.ToLower(name)
 		if _, repeated := out[name]; repeated {
-			return nil, object.Errorf(object.KindInvalid, "user metadata %q is given twice: case does not matter in its names", name)
+			return nil, object.Errorf(object.KindInvalid, "user metadata %q is given twice: names are case-insensitive", name)
 		}
 		out[name] = value
 	}
@@ -242,7 +242,7 @@ func (s *Server) writeXattr(ctx context.Context, c *gin.Context, ino object.Inod
 
 func checkXattr(name string) error {
 	if name == "" || len(name) > object.MaxName || strings.IndexByte(name, 0) >= 0 {
-		return object.Errorf(object.KindInvalid, "an attribute's name has 1 to %d bytes and no NUL", object.MaxName)
+		return object.Errorf(object.KindInvalid, "an attribute name must have 1 to %d bytes and no NUL", object.MaxName)
 	}
 	return nil
 }

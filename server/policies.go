@@ -77,7 +77,7 @@ func (s *Server) permitTree(c *gin.Context, buckets ...string) error {
 			return err
 		}
 		if denies {
-			return object.Errorf(object.KindPermission, "the policy of bucket %s denies something on some of its objects, which a directory could take along to other keys: rename the objects one by one", bucket)
+			return object.Errorf(object.KindPermission, "the policy of bucket %s has Deny statements for some keys, which a directory rename could bypass: rename the objects one by one", bucket)
 		}
 	}
 	return nil

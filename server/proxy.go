@@ -22,8 +22,9 @@ func (s *Server) checkForwarded(r *http.Request) error {
 	}
 	for _, name := range forwardingHeaders {
 		if _, ok := r.Header[name]; ok {
-			return object.Errorf(object.KindPermission, "the request came through a proxy (it has %s), and this node asks for no credentials: "+
-				"start it with --require-auth, or with --allow-anonymous if everyone who reaches the proxy may do everything", name)
+			return object.Errorf(object.KindPermission, "the request came through a proxy (it has %s), and this node does not "+
+				"require credentials: start it with --require-auth, or with --allow-anonymous if everyone who reaches the "+
+				"proxy may do everything", name)
 		}
 	}
 	return nil

@@ -26,9 +26,9 @@ func TestQuotaOfBuckets(t *testing.T) {
 	f.want(507, "PUT", "/objects/box/empty", "")
 
 	for body, why := range map[string]string{
-		`{}`:                     "changes one thing",
+		`{}`:                     "can change only one setting",
 		`{"quota":{"bytes":-1}}`: "negative",
-		`{"quota":{"bytes":5},"storage":{"type":"replicated","copies":2}}`: "changes one thing",
+		`{"quota":{"bytes":5},"storage":{"type":"replicated","copies":2}}`: "can change only one setting",
 	} {
 		if a := f.want(400, "PATCH", "/buckets/box", body); !strings.Contains(a.body, why) {
 			t.Error(a.body)

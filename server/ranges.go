@@ -136,7 +136,7 @@ func joinSpans(spans []span) []span {
 // parseContentRange reads the header of a range write: "bytes FIRST-LAST/*".
 func parseContentRange(header string) (span, error) {
 	bad := func() (span, error) {
-		return span{}, object.Errorf(object.KindInvalid, `Content-Range %q is not understood; write "bytes FIRST-LAST/*"`, header)
+		return span{}, object.Errorf(object.KindInvalid, `Content-Range %q is malformed; write "bytes FIRST-LAST/*"`, header)
 	}
 	unit, rest, found := strings.Cut(header, " ")
 	if !found || !strings.EqualFold(unit, "bytes") {
@@ -153,7 +153,7 @@ func parseContentRange(header string) (span, error) {
 		return bad()
 	}
 	if end >= object.MaxFileSize {
-		return span{}, object.Errorf(object.KindTooLarge, "the range ends behind the largest file size, %d bytes", int64(object.MaxFileSize))
+		return span{}, object.Errorf(object.KindTooLarge, "the range ends beyond the maximum file size, %d bytes", int64(object.MaxFileSize))
 	}
 	return span{start, end - start + 1}, nil
 }

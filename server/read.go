@@ -157,7 +157,7 @@ func describe(c *gin.Context, n *object.Inode) ([]span, error) {
 	spans := resolveRanges(ranges, n.Size)
 	if len(spans) == 0 {
 		out["Content-Range"] = []string{"bytes */" + strconv.FormatInt(n.Size, 10)}
-		return nil, object.Errorf(object.KindRange, "no byte of %s exists: the size is %d", header, n.Size)
+		return nil, object.Errorf(object.KindRange, "the range %s is not satisfiable: the size is %d", header, n.Size)
 	}
 	return spans, nil
 }

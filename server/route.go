@@ -139,7 +139,7 @@ func (s *Server) noRoute(c *gin.Context) error {
 // noMethod answers 405; gin has set Allow.
 func (s *Server) noMethod(c *gin.Context) error {
 	return s.unsupported(c, http.StatusMethodNotAllowed,
-		fmt.Sprintf("%s is not done on %s; %s is", c.Request.Method, c.Request.URL.EscapedPath(), c.Writer.Header().Get("Allow")))
+		fmt.Sprintf("%s is not allowed on %s; use %s", c.Request.Method, c.Request.URL.EscapedPath(), c.Writer.Header().Get("Allow")))
 }
 
 func (s *Server) unsupported(c *gin.Context, status int, message string) error {
@@ -189,7 +189,7 @@ func (s *Server) admit(c *gin.Context, t traffic, h handler) error {
 	if t != exempt {
 		defer load.Add(-1)
 		if load.Add(1) > int64(limit) {
-			return object.Errorf(object.KindOverload, "the server has %d requests in flight, its limit", limit)
+			return object.Errorf(object.KindOverload, "the server has reached its limit of %d requests in flight", limit)
 		}
 	}
 	if err := cmp.Or(s.checkForwarded(c.Request), s.checkOrigin(c.Request), checkPath(c.Request)); err != nil {
@@ -201,7 +201,7 @@ func (s *Server) admit(c *gin.Context, t traffic, h handler) error {
 		}
 	}
 	if v := c.Request.Header[api.HeaderCluster]; s.attached.Load() && len(v) > 0 && v[0] != s.clusterID[0] {
-		return object.Errorf(object.KindUnavailable, "this node is of cluster %s, and the client's other nodes are of %s: give it the endpoints of one cluster", s.clusterID[0], v[0])
+		return object.Errorf(object.KindUnavailable, "this node belongs to cluster %s, but the client's other nodes belong to %s: give it the endpoints of one cluster", s.clusterID[0], v[0])
 	}
 	return s.run(c, h)
 }
@@ -213,7 +213,7 @@ func (s *Server) run(c *gin.Context, h handler) (err error) {
 		lines += len(values)
 	}
 	if lines > maxHeaders {
-		return object.Errorf(object.KindInvalid, "the request has %d headers: send up to %d", lines, maxHeaders)
+		return object.Errorf(object.KindInvalid, "the request has %d headers: up to %d are allowed", lines, maxHeaders)
 	}
 	if isRead(c.Request) {
 		s.armAnswer(c) // nobody wants its body: net/http would wait for one that was declared without end
@@ -249,14 +249,14 @@ func recoverInto(err *error) {
 // browsers keep them to the name that they were given for.
 func (s *Server) checkOrigin(r *http.Request) error {
 	if err := s.origins.Check(r); err != nil {
-		return object.Errorf(object.KindPermission, "a page of another site may not change anything here: %w", err)
+		return object.Errorf(object.KindPermission, "cross-site requests cannot make changes: %w", err)
 	}
 	host := hostOf(r.Host)
 	if s.opts.RequireAuth || s.names[AnyHost] || s.names[host] || knownHost(host) {
 		return nil
 	}
-	return object.Errorf(object.KindPermission, "the host name %q is none of this server's, and a web page could have given it that name: use an IP address or localhost, "+
-		"or start the server with --allow-host %s if the name is yours", host, host)
+	return object.Errorf(object.KindPermission, "the host name %q is not allowed, as a protection against DNS rebinding: "+
+		"use an IP address or localhost, or start the server with --allow-host %s if the name is yours", host, host)
 }
 
 // hostOf is the name in a Host header, without port, brackets and the root's dot.

@@ -89,7 +89,7 @@ type Options struct {
 
 func (o Options) complete() (Options, error) {
 	if o.MaxObjectSize < 0 || o.MaxInFlight < 0 || o.MaxStreams < 0 || o.MaxConnections < 0 || o.IdleTimeout < 0 {
-		return o, object.Errorf(object.KindInvalid, "a limit of the server is negative; use 0 for its default")
+		return o, object.Errorf(object.KindInvalid, "a server limit is negative; use 0 for the default")
 	}
 	o.MaxObjectSize = cmp.Or(o.MaxObjectSize, DefaultMaxObjectSize)
 	o.MaxInFlight = cmp.Or(o.MaxInFlight, DefaultMaxInFlight)
@@ -257,7 +257,7 @@ func (s *Server) countConnection(c net.Conn, state http.ConnState) {
 	case http.StateNew:
 		if s.connections.Add(1) > int64(s.opts.MaxConnections) {
 			s.crowded.Do(func() {
-				s.log.Warn("connections are refused: raise --max-connections, or look who holds them", "limit", s.opts.MaxConnections)
+				s.log.Warn("refusing connections: raise --max-connections, or find out which clients hold them", "limit", s.opts.MaxConnections)
 			})
 			_ = c.Close() // it ends as any other
 		}
@@ -290,8 +290,8 @@ func CheckListen(addr string, safe bool) error {
 		return err
 	}
 	return object.Errorf(object.KindPermission,
-		"%s is reachable from other machines, and everybody there could read and change everything: ask for credentials (--require-auth), "+
-			"or pass --allow-anonymous if that is what you want; 127.0.0.1:PORT needs neither", addr)
+		"%s is reachable from other machines, so anyone could read and change everything: require credentials "+
+			"(--require-auth), or pass --allow-anonymous if that is what you want; 127.0.0.1:PORT needs neither", addr)
 }
 
 // OnLoopback reports whether only this machine reaches an address to listen on.

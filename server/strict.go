@@ -84,7 +84,7 @@ func (s *Server) strict(method, route string, h handler) handler {
 		}
 		for name, values := range c.Request.Header {
 			if why := ignoredHeader(c.Request, route, q, name); why != "" {
-				return object.Errorf(object.KindNotSupported, "this request does not take the header %s: %s", name, why)
+				return object.Errorf(object.KindNotSupported, "this request does not accept the header %s: %s", name, why)
 			}
 			if len(values) > 1 && singleValued(name) {
 				return object.Errorf(object.KindInvalid, "the header %s is given %d times; give it once", name, len(values))
@@ -102,12 +102,12 @@ func checkQuery(r *http.Request, q url.Values, known []parameter) error {
 		switch {
 		case name == "_" && isRead(r), strings.HasPrefix(name, "X-Amz-"): // a cache buster, or a signature that this node does not need
 		case i < 0:
-			return object.Errorf(object.KindInvalid, "%s %s takes no query parameter %q", r.Method, r.URL.EscapedPath(), name)
+			return object.Errorf(object.KindInvalid, "%s %s does not accept the query parameter %q", r.Method, r.URL.EscapedPath(), name)
 		case len(values) > 1:
 			return object.Errorf(object.KindInvalid, "the query names %q %d times; name it once", name, len(values))
 		case known[i].Flag && name != "exclusive": // whose handler reads its value
 			if on, _ := boolParam(q, name); !on {
-				return object.Errorf(object.KindInvalid, "%s=%q: %s is a flag; give it without a value, or leave it out", name, values[0], name)
+				return object.Errorf(object.KindInvalid, "%s=%q: %s is a flag; give it without a value, or omit it", name, values[0], name)
 			}
 		}
 	}
@@ -147,7 +147,7 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 	case api.HeaderNode:
 		return unless(describesObject || createsEntry, onlyNewObjects)
 	case api.HeaderAttr:
-		return unless(createsEntry || put && content, "it goes with a write by inode number")
+		return unless(createsEntry || put && content, "it applies only to writes by inode number")
 	case "Range", "If-Range":
 		return "it is for GET; PATCH with Content-Range writes a range"
 	case "Content-Range":
@@ -159,9 +159,9 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 	case strings.HasPrefix(name, api.HeaderMeta):
 		return unless(describesObject, onlyNewObjects)
 	case strings.HasPrefix(name, "Bucketdb-"), strings.HasPrefix(name, "X-Bucketdb-"):
-		return "no request has a header of that name"
+		return "no operation accepts this header"
 	case strings.HasPrefix(name, "X-Amz-") && !strings.HasPrefix(name, amzChecksumHeader):
-		return "this is the REST API; S3 has a port of its own"
+		return "this is the REST API; S3 has its own port"
 	}
 	return ""
 }

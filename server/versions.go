@@ -69,7 +69,7 @@ func (s *Server) deleteVersion(c *gin.Context, bucket, key, id string) error {
 // noMarker tells a delete marker that somebody wants to read as nothing, which is what it stands for.
 func noMarker(err error) error {
 	if object.IsKind(err, object.KindNotSupported) {
-		return object.Errorf(object.KindNotFound, "this version is a delete marker: the key led to nothing then")
+		return object.Errorf(object.KindNotFound, "this version is a delete marker")
 	}
 	return err
 }

@@ -14,7 +14,7 @@ func TestVersionsOverREST(t *testing.T) {
 	f := newFixture(t, Options{})
 	ctx := t.Context()
 	f.want(201, "POST", "/buckets", `{"name":"box"}`)
-	if a := f.want(400, "PATCH", "/buckets/box", `{"versioning":true,"quota":{"bytes":5}}`); !strings.Contains(a.body, "one thing") {
+	if a := f.want(400, "PATCH", "/buckets/box", `{"versioning":true,"quota":{"bytes":5}}`); !strings.Contains(a.body, "only one setting") {
 		t.Error(a.body)
 	}
 	if b, err := f.client.SetVersioning(ctx, "box", true); err != nil || b.Versioning != "enabled" {

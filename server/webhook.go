@@ -26,7 +26,7 @@ func (s *Server) setWebhook(ctx context.Context, bucket string, in *api.Webhook)
 		return s.node.SetWebhook(ctx, bucket, nil)
 	}
 	if in.Authorized && in.Authorization == "" || in.Signed && in.Secret == "" { // who sends back what was shown
-		return object.Errorf(object.KindInvalid, "a webhook is set as a whole: give its authorization and its secret again, or leave out \"authorized\" and \"signed\"")
+		return object.Errorf(object.KindInvalid, "a webhook is replaced as a whole: give its authorization and secret again, or omit \"authorized\" and \"signed\"")
 	}
 	secret, err := control.ParseWebhookSecret(in.Secret)
 	if err != nil {

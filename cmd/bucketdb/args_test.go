@@ -76,7 +76,7 @@ func TestExitCodes(t *testing.T) {
 		{"--version", exitOK, "bucketdb "},
 		{"-version", exitOK, "bucketdb "},
 		{"--help", exitOK, "mount"},
-		{"lss", exitUsage, `there is no command "lss"; did you mean ls`},
+		{"lss", exitUsage, `unknown command "lss"; did you mean ls`},
 		{"ls --nonsense", exitUsage, "Try 'bucketdb ls --help'."},
 		{"ls a b", exitUsage, "accepts at most 1 arg"},
 		{"cp a b", exitUsage, "neither"},
@@ -95,7 +95,7 @@ func TestExitCodes(t *testing.T) {
 		{"-partitions 0", exitUsage, "--partitions is empty or 0"},
 		{"-compression lz4", exitUsage, "CompressionType"},
 		{"-chunk-size 4Q", exitUsage, "not a size"},
-		{"-storage d -metadata d/e", exitUsage, "lie in each other"},
+		{"-storage d -metadata d/e", exitUsage, "overlap"},
 		{"ls --endpoint 127.0.0.1:1", exitFailure, ""},
 		{"umount /nowhere/at/all", exitFailure, "unmount /nowhere/at/all"},
 	} {

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) backupCommand() *cobra.Command {
-	c := &cobra.Command{Use: "backup", Short: "Save buckets in a local directory, and bring them back"}
+	c := &cobra.Command{Use: "backup", Short: "Back up buckets to a local directory, and restore them"}
 	create, restore := a.backupCreateCommand(), a.backupRestoreCommand()
 	a.endpointFlag(create)
 	a.endpointFlag(restore)
@@ -28,21 +28,21 @@ type transfers struct {
 }
 
 func (f *transfers) add(c *cobra.Command) {
-	c.Flags().IntVarP(&f.jobs, "jobs", "j", defaultJobs, "files at a time")
-	c.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "show no progress")
+	c.Flags().IntVarP(&f.jobs, "jobs", "j", defaultJobs, "number of files to transfer in parallel")
+	c.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "do not show progress")
 }
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	var f transfers
 	c := &cobra.Command{
 		Use:   "create DIR [BUCKET...]",
-		Short: "Save buckets, or all of them",
-		Long: `Save buckets, or all of them, in a local directory, while the cluster is in use. Each run
-makes a snapshot of each bucket; only what changed since the last one is read. A run that
-was broken off is gone on with by the next one. 'bucketdb backup restore' brings buckets back,
-and extract.py in the directory gives them back as files without BucketDB.
+		Short: "Back up the named buckets, or all buckets",
+		Long: `Back up the named buckets, or all buckets, to a local directory while the cluster is in use.
+Each run takes a snapshot of each bucket and reads only what changed since the last one. The
+next run resumes an interrupted one. 'bucketdb backup restore' restores buckets, and extract.py
+in the directory extracts them as files without BucketDB.
 
-The exit code is 1 when anything is missing in the backup, and it is said what and why.`,
+The exit code is 1 if anything is missing from the backup; the output says what and why.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			dir, err := backup.Create(args[0])
@@ -56,7 +56,7 @@ The exit code is 1 when anything is missing in the backup, and it is said what a
 					return err
 				}
 				if len(names) == 0 {
-					return advise(errors.New("there is no bucket to save"), "Check --endpoint, and that these credentials may read the buckets.")
+					return advise(errors.New("there are no buckets to back up"), "Check --endpoint, and that these credentials may read the buckets.")
 				}
 			}
 			missing := int64(0)
@@ -71,7 +71,7 @@ The exit code is 1 when anything is missing in the backup, and it is said what a
 				missing += report.Missing
 				a.tell(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, bytesText(uint64(report.Bytes)), s.Name)
 			}
-			return incomplete(missing, "in the backup")
+			return incomplete(missing, "from the backup")
 		}),
 	}
 	f.add(c)
@@ -84,7 +84,7 @@ func goesOn(err error) error {
 	if advice != "" {
 		advice += " "
 	}
-	return advise(err, "%sThe same command goes on from here.", advice)
+	return advise(err, "%sRun the same command again to resume.", advice)
 }
 
 // tell prints what came of one bucket.
@@ -102,7 +102,7 @@ func incomplete(missing int64, where string) error {
 	if missing == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d names are missing %s: the lines above say which, and why", missing, where)
+	return fmt.Errorf("%d names are missing %s: see the lines above", missing, where)
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
@@ -110,19 +110,19 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	var as, at string
 	c := &cobra.Command{
 		Use:   "restore DIR [BUCKET...]",
-		Short: "Bring buckets back, or all of them",
-		Long: `Bring buckets, or all of them, back from a backup, into the cluster that they are from or into
-another one. It replaces nothing: a bucket that is there with something in it stays as it is.
-Restore it under another name then, and take from it what you need:
+		Short: "Restore the named buckets, or all buckets",
+		Long: `Restore the named buckets, or all buckets, from a backup into the original cluster or another
+one. Nothing is overwritten: a bucket that exists and is not empty is left unchanged. In that
+case, restore it under another name and copy what you need:
 
   bucketdb backup restore /backup photos --as photos-restored
   bucketdb cp -r bd://photos-restored/2024 bd://photos/      no data moves: the copies share it
 
-A restore that was broken off is gone on with by the same command.`,
+Run the same command again to resume an interrupted restore.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			if as != "" && len(args) != 2 {
-				return usagef("bucketdb backup restore", "--as names one bucket: give the one that it is in the backup")
+				return usagef("bucketdb backup restore", "--as needs exactly one bucket: give its name in the backup")
 			}
 			dir, err := backup.Open(args[0])
 			if err != nil {
@@ -140,7 +140,7 @@ A restore that was broken off is gone on with by the same command.`,
 					return err
 				}
 				for _, name := range unfinished {
-					fmt.Fprintf(a.io.err, "missing: %s: no backup of this bucket was finished\n", quoteName(name))
+					fmt.Fprintf(a.io.err, "missing: %s: this bucket has no completed backup\n", quoteName(name))
 					missing++
 				}
 			}
@@ -155,12 +155,12 @@ A restore that was broken off is gone on with by the same command.`,
 				}
 				missing += n
 			}
-			return incomplete(missing, "in what was restored")
+			return incomplete(missing, "from the restore")
 		}),
 	}
 	f.add(c)
-	c.Flags().StringVar(&as, "as", "", "`NAME` of the bucket to be made, in place of its own")
-	c.Flags().StringVar(&at, "at", "", "the `SNAPSHOT` to restore, as 'bucketdb backup list' shows them (default: the newest of each bucket)")
+	c.Flags().StringVar(&as, "as", "", "restore the bucket under this `NAME`")
+	c.Flags().StringVar(&at, "at", "", "`SNAPSHOT` to restore, as shown by 'bucketdb backup list' (default: the newest of each bucket)")
 	return c
 }
 
@@ -181,7 +181,7 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 			}
 		}
 		if len(out) == before {
-			return nil, advise(errors.New("the backup has no such snapshot"), "'bucketdb backup list DIR' shows what it has.")
+			return nil, advise(errors.New("the backup has no such snapshot"), "'bucketdb backup list DIR' lists the snapshots.")
 		}
 	}
 	return out, nil
@@ -192,7 +192,7 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.both})
 	p.done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
-		return 0, advise(err, "Restore it under another name with --as, and copy from there what you need: 'bucketdb cp' within the store moves no data.")
+		return 0, advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
 	}
 	if err != nil {
 		return 0, goesOn(fmt.Errorf("restore of %s: %w", s.Bucket, err))
@@ -225,7 +225,7 @@ func (a *app) backupCheckCommand() *cobra.Command {
 	var f transfers
 	c := &cobra.Command{
 		Use:   "check DIR",
-		Short: "Read a whole backup and compare it with its checksums",
+		Short: "Verify a whole backup against its checksums",
 		Args:  asUsage(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := backup.Open(args[0])
@@ -246,7 +246,7 @@ func (a *app) backupCheckCommand() *cobra.Command {
 			if report.Missing > 0 {
 				return fmt.Errorf("%d files of the backup are damaged or missing", report.Missing)
 			}
-			fmt.Fprintln(a.io.out, "the backup is whole")
+			fmt.Fprintln(a.io.out, "the backup is intact")
 			return nil
 		},
 	}

@@ -32,10 +32,10 @@ func (a *app) certCommand() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use:   "cert [HOST...]",
-		Short: "Make a TLS certificate for a node, and an authority to trust it by",
-		Long: `Make a TLS certificate for a node that clients reach as localhost and under the names and
-addresses given, and an authority that signs it: the one in the directory, or a new one. For
-trying out, and for networks of your own; a public name gets its certificate elsewhere.
+		Short: "Create a TLS certificate for a node, and a CA that signs it",
+		Long: `Create a TLS certificate for a node, valid for localhost and the given names and addresses.
+It is signed by the certificate authority (CA) in the directory, which is created if needed.
+Use it for testing and private networks; for a public name, use a public CA.
 
   bucketdb cert 10.0.0.1 store.example
   bucketdb server --tls-cert certs/server.crt --tls-key certs/server.key
@@ -48,7 +48,7 @@ trying out, and for networks of your own; a public name gets its certificate els
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", "certs", "`DIR` of the files")
+	c.Flags().StringVar(&dir, "dir", "certs", "write the files to this `DIR`")
 	return c
 }
 
@@ -60,13 +60,13 @@ func makeCertificates(dir string, hosts []string, now time.Time) error {
 	_, missing := os.Stat(filepath.Join(dir, "ca.crt"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil: // clients trust it: another one in its place would shut them out
-		return advise(fmt.Errorf("the authority in %s has no key: %w", dir, err), "Bring its ca.key back, or name another directory with --dir for a new authority.")
+		return advise(fmt.Errorf("the CA in %s has no key: %w", dir, err), "Restore its ca.key, or create a new CA in another directory with --dir.")
 	case errors.Is(err, fs.ErrNotExist):
 		authority, err = certify(dir, "ca", nil, &x509.Certificate{Subject: pkix.Name{CommonName: "BucketDB authority"}, NotAfter: now.Add(caLife),
 			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}, now)
 	}
 	if err != nil {
-		return fmt.Errorf("the authority in %s: %w", dir, err)
+		return fmt.Errorf("the CA in %s: %w", dir, err)
 	}
 	server := &x509.Certificate{Subject: pkix.Name{CommonName: hosts[len(hosts)-1]}, NotAfter: now.Add(certLife),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}

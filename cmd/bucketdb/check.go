@@ -18,23 +18,23 @@ func (a *app) checkCommand() *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Compare the store of the node that answers with its invariants",
-		Long: `Compare the store of the node that answers with its invariants: every name leads to an
-inode and every inode has its names, counts are right, and every chunk on record is on
-disk and the other way round. It reads all metadata and no data; nothing is changed. The
-node goes on serving, and needs up to 64 MiB more memory meanwhile.
+		Short: "Check the consistency of the store on the connected node",
+		Long: `Check the consistency of the store on the connected node: every name refers to an inode, every
+inode has its names, counts are correct, and the recorded chunks match those on disk. The check
+reads all metadata and no data, and changes nothing. The node keeps serving, and uses up to
+64 MiB of extra memory.
 
-The report says of each kind of finding what it means and what to do. For scripts, the
-kinds are also in "findings" of --json:
-  missing-data  a chunk is on record, its file is not on disk
-  references    a chunk is counted as used more or less often than it is
-  names         names, inodes, types and link counts do not fit together
-  stray-data    a chunk's file is on disk, no record names it; the node drops it by itself
-  not-checked   a node did not answer, so what it has is not known
-  locks         the locks of a file do not fit together
+The report explains each kind of finding and what to do about it. For scripts, --json lists
+the kinds under "findings":
+  missing-data  a chunk is recorded, but its file is not on disk
+  references    a chunk's reference count is wrong
+  names         names, inodes, types and link counts are inconsistent
+  stray-data    a chunk file is on disk but not recorded; the node deletes it automatically
+  not-checked   a node did not respond, so its data was not checked
+  locks         the locks on a file are inconsistent
 
-The exit code is 0 when all invariants hold, 1 when one does not or the check could not
-be made, 2 when the command line is wrong.`,
+The exit code is 0 if all invariants hold, 1 if one is violated or the check could not run, and
+2 for a usage error.`,
 		Args: asUsage(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if timeout <= 0 {
@@ -73,7 +73,7 @@ func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult
 	r, err := client.Check(ctx)
 	switch {
 	case object.IsKind(err, object.KindTimeout):
-		err = advise(err, "The check was given up, and the node ends it. Give it longer with --timeout; large stores take minutes.")
+		err = advise(err, "The check timed out and the node is cancelling it. Raise --timeout; large stores take minutes.")
 	case object.IsKind(err, object.KindBusy):
 		err = advise(err, "Wait until the other check is done, then try again.")
 	}
@@ -84,8 +84,8 @@ func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult
 func (a *app) printCheck(r api.CheckResult) error {
 	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "node\t%s\n", r.Node)
-	fmt.Fprintf(w, "looked at\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
-	fmt.Fprintf(w, "meanwhile\t%d changes under way, %d removals not finished (no faults)\n", r.Open, r.Garbage)
+	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
+	fmt.Fprintf(w, "in progress\t%d changes, %d removals (not errors)\n", r.Open, r.Garbage)
 	result := "every invariant holds"
 	if !r.OK {
 		result = problemsText(r)
@@ -145,10 +145,10 @@ func verdict(r api.CheckResult) error {
 	if r.OK {
 		return nil
 	}
-	err := object.Errorf(object.KindCorrupt, "the store of node %s does not hold its invariants: %s", r.Node, problemsText(r))
+	err := object.Errorf(object.KindCorrupt, "the store of node %s is inconsistent: %s", r.Node, problemsText(r))
 	if r.Open > 0 {
-		return advise(err, "Changes were under way, and a problem may be one that is not finished: check again in half a minute. What is still there then is real; "+
-			"the report says what to do.")
+		return advise(err, "Changes were in progress and may have been reported as problems: check again in 30 seconds. "+
+			"Problems that remain are real; the report says what to do.")
 	}
 	return advise(err, "The report says what each finding means and what to do about it.")
 }

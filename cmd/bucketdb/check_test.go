@@ -32,7 +32,7 @@ func TestCheckReport(t *testing.T) {
 		return code, out.String() + errs.String()
 	}
 	code, out := check()
-	for _, want := range []string{"3 or more problems", "missing-data (1)\n", "stray-data (2 or more)\n", "What to do: bring it back", "does not hold its invariants"} {
+	for _, want := range []string{"3 or more problems", "missing-data (1)\n", "stray-data (2 or more)\n", "What to do: bring it back", "is inconsistent"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in the report:\n%s", want, out)
 		}

@@ -21,8 +21,8 @@ const (
 
 // endpointFlag gives a command the flag that names the nodes.
 func (a *app) endpointFlag(c *cobra.Command) {
-	c.Flags().StringSliceVar(&a.endpoints, "endpoint", []string{defaultEndpoint}, "`URL` of a node; several, separated by commas, to fail over")
-	c.Flags().StringVar(&a.caFile, "ca-file", "", "`FILE` with the authority whose certificates are believed under https, in place of the system's")
+	c.Flags().StringSliceVar(&a.endpoints, "endpoint", []string{defaultEndpoint}, "`URL` of a node, or a comma-separated list for failover")
+	c.Flags().StringVar(&a.caFile, "ca-file", "", "`FILE` with the CA certificates to trust for https, instead of the system's")
 	a.credentialsFlag(c)
 }
 
@@ -46,7 +46,7 @@ func (a *app) client(o api.ClientOptions) (*api.Client, error) {
 		}
 		o.RootCAs = x509.NewCertPool()
 		if !o.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no certificate in it (PEM)", a.caFile)
+			return nil, fmt.Errorf("%s contains no PEM certificate", a.caFile)
 		}
 	}
 	o.Logger = logger

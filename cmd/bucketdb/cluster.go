@@ -18,11 +18,10 @@ import (
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "Look at the cluster, steer it and check it",
-		Long: `Look at the cluster, steer it and check it, through any of its nodes.
+		Short: "Inspect, administer and check the cluster",
+		Long: `Inspect, administer and check the cluster through any of its nodes.
 
-The exit code of its commands is 0 when what was asked for is done, 1 when it is not or
-cannot be, 2 when the command line is wrong.`,
+These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
 		a.rebalanceCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.checkCommand(), a.recoverCommand(), a.secretCommand())
@@ -33,7 +32,7 @@ cannot be, 2 when the command line is wrong.`,
 func (a *app) secretCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "secret",
-		Short: "Make a secret for a new cluster; the first node makes one by itself where it is given none",
+		Short: "Generate a secret for a new cluster (the first node generates one if it is given none)",
 		Args:  asUsage(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			_, err := fmt.Fprintln(a.io.out, transport.NewSecret().Reveal())
@@ -65,7 +64,7 @@ func shown[T any](a *app, c *cobra.Command, ask func(context.Context, *api.Clien
 func (a *app) statusCommand() *cobra.Command {
 	return shown(a, &cobra.Command{
 		Use:   "status",
-		Short: "Show how the cluster is: its nodes, what is left to move, the node that answers",
+		Short: "Show the cluster's health, its nodes, pending moves and the connected node",
 	}, func(ctx context.Context, c *api.Client) (api.Cluster, error) { return c.Cluster(ctx) }, a.printStatus)
 }
 
@@ -79,7 +78,7 @@ func (a *app) printStatus(s api.Cluster) error {
 	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "cluster\t%s, map epoch %d\n", s.Cluster, s.Epoch)
 	if s.Old {
-		fmt.Fprintln(w, "\tTHE CONTROL GROUP DOES NOT ANSWER: this is what the node last heard")
+		fmt.Fprintln(w, "\tTHE CONTROL GROUP IS NOT RESPONDING: this is the last state that the node saw")
 	}
 	for _, n := range s.Nodes {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
@@ -125,14 +124,14 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 			bad = append(bad, fmt.Sprintf("%d %s", n, what))
 		}
 	}
-	add(p.LostChunks, "copies of chunks LOST: nobody has them whole")
+	add(p.LostChunks, "copies of chunks LOST: no node has an intact one")
 	add(int64(p.Leaderless), "partitions without a leader")
 	lack := "partitions lack replicas"
 	if p.Done && !slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.State != "removed" && !n.Reachable }) {
 		lack += " (add a node, or lower rf with 'bucketdb cluster settings')"
 	}
 	add(int64(p.UnderReplicated), lack)
-	add(int64(p.ShortGroups), "chunk groups lack holders")
+	add(int64(p.ShortGroups), "chunk groups lack replica nodes")
 	add(p.ShortChunks, "chunks lack copies")
 	add(p.ReportsToGo, "copies are being repaired")
 	for _, n := range nodes {
@@ -151,7 +150,7 @@ func leftText(p api.Progress) string {
 	case p.Done:
 		return "nothing"
 	case !p.Planned:
-		return "a plan is being made"
+		return "placement is being planned"
 	}
 	return fmt.Sprintf("%d of %d partitions, %d of %d chunk groups, about %s to go", p.PartitionsLeft, p.Partitions, p.GroupsLeft, p.Groups, bytesText(uint64(max(p.BytesToGo, 0))))
 }
@@ -175,7 +174,7 @@ func (a *app) printNotes(nodes []api.ClusterNode) error {
 func (a *app) nodesCommand() *cobra.Command {
 	return shown(a, &cobra.Command{
 		Use:   "nodes",
-		Short: "List the nodes: where they are, how they are, what they have",
+		Short: "List the nodes with their addresses, state and data",
 	}, func(ctx context.Context, c *api.Client) (api.Nodes, error) { return c.ClusterNodes(ctx) }, func(list api.Nodes) error {
 		w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
 		fmt.Fprintln(w, "NODE\tSTATE\tAPI\tPEER\tZONE\tWEIGHT\tREPLICAS\tLEADS\tCHUNK GROUPS\tFREE\tVERSION")
@@ -213,13 +212,13 @@ func (a *app) partitionsCommand() *cobra.Command {
 	var unsettled bool
 	c := shown(a, &cobra.Command{
 		Use:   "partitions",
-		Short: "List the partitions: who leads them, where their replicas are and shall be",
-		Long: `List the partitions: who leads them, where their replicas are and shall be. Partition 0 is
-the control group. In the column of replicas a '*' marks the leader, and a state is told
-where it is not "in force". Then follow the groups in which chunks are kept.`,
+		Short: "List the partitions with their leaders and their current and planned replicas",
+		Long: `List the partitions with their leaders and their current and planned replicas. Partition 0 is
+the control group. In the replicas column, '*' marks the leader, and a replica's state is shown
+unless it is "in force" (a full voting member). A summary of the chunk groups follows.`,
 	}, func(ctx context.Context, c *api.Client) (api.Placement, error) { return c.ClusterPartitions(ctx) },
 		func(p api.Placement) error { return a.printPartitions(p, unsettled) })
-	c.Flags().BoolVar(&unsettled, "unsettled", false, "only those that are not as planned, or lack replicas")
+	c.Flags().BoolVar(&unsettled, "unsettled", false, "list only partitions that differ from the plan or lack replicas")
 	return c
 }
 
@@ -237,7 +236,7 @@ func (a *app) printPartitions(p api.Placement, unsettled bool) error {
 		fmt.Fprintf(w, "%d\t%s\t%d\t%d/%d\t%s\t%s\n", x.ID, orDash(x.Leader), x.Since, x.Good, x.Wanted, strings.Join(replicas, " "), strings.Join(x.Planned, " "))
 	}
 	if len(p.Groups) > 0 && !unsettled {
-		fmt.Fprintln(w, "\nCOPIES OR SHARDS\tGROUPS\tSTABLE\tJOINT\tCOPYING\tNOT AS PLANNED\tLACK A HOLDER")
+		fmt.Fprintln(w, "\nCOPIES OR SHARDS\tGROUPS\tSTABLE\tJOINT\tCOPYING\tNOT AS PLANNED\tDEGRADED")
 		for _, g := range p.Groups {
 			fmt.Fprintf(w, "%d\t%d\t%d\t%d\t%d\t%d\t%d\n", g.Width, g.Groups, g.Stable, g.Joint, g.Copying, g.Behind, g.Short)
 		}

@@ -24,7 +24,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 	} {
 		c, _, err := root.Find(strings.Fields(line))
 		if err != nil || c == root {
-			panic("there is no command " + line) // a mistake in the table above, which every run of the program would meet
+			panic("unknown command " + line) // a mistake in the table above, which every run of the program would meet
 		}
 		c.ValidArgsFunction = func(c *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if c.Name() == "cp" && !isRemote(typed) {

@@ -12,10 +12,10 @@ import (
 func (a *app) compressionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "compression BUCKET [zstd|snappy|none|default]",
-		Short: "Show or set how what is written in a bucket is compressed",
-		Long: "Show how what is written in a bucket is compressed on the disks, or change that: zstd saves\n" +
-			"most, snappy costs least, default is each node's --compression. What is there already stays as\n" +
-			"it is. Content that does not get smaller (films, archives, what is encrypted) is kept as it comes.",
+		Short: "Show or set a bucket's compression",
+		Long: "Show or set how new data in a bucket is compressed on disk: zstd saves the most space, snappy\n" +
+			"uses the least CPU, and default follows each node's --compression. Existing data is not changed.\n" +
+			"Data that does not shrink (video, archives, encrypted data) is stored uncompressed.",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) (err error) {
 			var b api.Bucket

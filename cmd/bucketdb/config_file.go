@@ -46,7 +46,7 @@ func readConfig(path string, known []string) (map[string]setting, error) {
 	}
 	parse := configParser(filepath.Ext(path))
 	if parse == nil {
-		return nil, fmt.Errorf("%s: a config file's name ends in .yaml, .toml or .json", path)
+		return nil, fmt.Errorf("%s: the name of a config file must end in .yaml, .toml or .json", path)
 	}
 	text, err := textfile.Read(path)
 	if err != nil {
@@ -83,7 +83,7 @@ func configParser(extension string) func([]byte) ([]setting, error) {
 }
 
 func errNested(name string) error {
-	return fmt.Errorf("%s: a setting is a value or a list of values; there are no sections", name)
+	return fmt.Errorf("%s: a setting must be a value or a list of values; sections are not supported", name)
 }
 
 func parseYAML(text []byte) (settings []setting, err error) {
@@ -215,7 +215,7 @@ func jsonSetting(name string, value json.RawMessage) (setting, error) {
 		case item[0] == '[' || item[0] == '{':
 			return s, errNested(name)
 		case item[0] == 'n' && s.list:
-			return s, fmt.Errorf("%s: the list has a null in it", name)
+			return s, fmt.Errorf("%s: the list contains a null", name)
 		case item[0] == '"':
 			if err := json.Unmarshal(item, &text); err != nil {
 				return s, err

@@ -83,7 +83,7 @@ func TestAmbiguousSettingsAreRefused(t *testing.T) {
 		{"c.yaml", "id: a\nID: b", "id is set twice"},
 		{"c.json", `{"id": "a", "id": "b"}`, "id is set twice"},
 		{"c.json", "{\n\"id\": \"a\",\n}", "line 3"},
-		{"c.toml", "[server]\nid = 'a'", "no sections"},
+		{"c.toml", "[server]\nid = 'a'", "sections are not supported"},
 		{"c.yaml", "id:a", "a space after the colon"},
 		{"c.yaml", "storage: |\n  a\n  b", "several lines"},
 		{"c.yaml", "storage: $HOME/data", "not expanded"},

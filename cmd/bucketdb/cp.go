@@ -34,9 +34,9 @@ func (a *app) cpCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cp SOURCE... TARGET",
 		Short: "Copy files into the store, out of it, or within it",
-		Long: `Copy files into the store, out of it, or within it. Places in the store are written
+		Long: `Copy files into the store, out of it, or within it. Locations in the store are written
 bd://BUCKET/KEY; "-" is standard input or output. A target that ends in / (or is a
-bucket, or an existing local directory) is a directory into which the source goes.
+bucket, or an existing local directory) is a directory to copy the source into.
 
   bucketdb cp video.mp4 bd://assets/             bd://assets/video.mp4
   bucketdb cp -r site bd://assets/www            bd://assets/www/index.html ...
@@ -46,7 +46,7 @@ bucket, or an existing local directory) is a directory into which the source goe
   bucketdb cp bd://assets/video.mp4 .            ./video.mp4
   bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it
 
-A whole bucket as the only source stands for its contents, as DIR/. does. Empty
+A whole bucket as the only source means its contents, like DIR/. does. Empty
 directories are copied too. It is an error if a source does not exist, or if two
 files would get the same name.`,
 		Args: cobra.MinimumNArgs(2),
@@ -67,18 +67,18 @@ files would get the same name.`,
 		},
 	}
 	f := c.Flags()
-	f.BoolVarP(&cp.recursive, "recursive", "r", false, "copy directories with all that is in them")
-	f.BoolVarP(&cp.preserve, "preserve", "p", false, "keep the modes and modification times of files")
-	f.BoolVarP(&cp.verbose, "verbose", "v", false, "name each file")
-	f.BoolVarP(&quiet, "quiet", "q", false, "show no progress")
-	f.IntVarP(&jobs, "jobs", "j", defaultJobs, "transfers at a time")
+	f.BoolVarP(&cp.recursive, "recursive", "r", false, "copy directories recursively")
+	f.BoolVarP(&cp.preserve, "preserve", "p", false, "preserve file modes and modification times")
+	f.BoolVarP(&cp.verbose, "verbose", "v", false, "print the name of each file")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
+	f.IntVarP(&jobs, "jobs", "j", defaultJobs, "number of parallel transfers")
 	return c
 }
 
 // run copies all sources to the target.
 func (cp *copier) run(ctx context.Context, sources []string, target string, jobs int) error {
 	if len(sources) > 1 && !cp.isDirTarget(target) {
-		return usagef("bucketdb cp", "%q is no directory, and there are %d sources; end it in /", target, len(sources))
+		return usagef("bucketdb cp", "%q is not a directory, but there are %d sources; end it in /", target, len(sources))
 	}
 	if len(sources) > 1 {
 		cp.claimed = map[string]string{}
@@ -283,7 +283,7 @@ func localPath(dir, rel string, of location) (string, error) {
 	}
 	local, err := filepath.Localize(rel)
 	if err != nil || rel == "." {
-		return "", advise(fmt.Errorf("the key %q is no path for a file here", of.key), "Copy this object by itself, to a name of your choice.")
+		return "", advise(fmt.Errorf("the key %q is not a valid local path", of.key), "Copy this object separately, to a name of your choice.")
 	}
 	return filepath.Join(dir, local), nil
 }

@@ -31,14 +31,14 @@ const (
 func (a *app) diagnoseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "diagnose [FILE]",
-		Short: "Gather what is needed to find a fault, of all nodes, into one archive",
-		Long: `Gather into one archive (.tar.gz) what is needed to find a fault: of each node that answers
-the end of its log, its settings and metrics, its view of the cluster and the partitions,
-profiles of goroutines and memory, its build and its machine. If a node is left out, the archive
-is still written, the node is named, and the exit code is 1.
+		Short: "Collect diagnostics from all nodes into one archive",
+		Long: `Collect diagnostics into one archive (.tar.gz). For each node that responds, it contains the
+end of the log, the settings and metrics, the node's view of the cluster and its partitions,
+goroutine and memory profiles, and build and host details. If a node is skipped, the archive is
+still written, the node is named, and the exit code is 1.
 
-Secrets are removed: the cluster's, those of users, tokens, signatures of links. Names of
-buckets, objects, users and machines are in it. Look at it before you give it away.`,
+Secrets are removed: the cluster secret, secret keys, tokens and URL signatures. The names of
+buckets, objects, users and hosts remain. Review the archive before you share it.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			name := "bucketdb-diagnosis-" + time.Now().Format("20060102-150405") + ".tar.gz"
@@ -47,18 +47,18 @@ buckets, objects, users and machines are in it. Look at it before you give it aw
 			}
 			f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if errors.Is(err, fs.ErrExist) {
-				return advise(err, "Name a file that is not there yet.")
+				return advise(err, "Choose a file that does not exist yet.")
 			} else if err != nil {
 				return err
 			}
 			answered, missing, err := a.diagnose(c.Context(), f)
 			if err = errors.Join(err, f.Close()); err == nil && answered == 0 {
-				err = errors.New("no node answered")
+				err = errors.New("no node responded")
 			}
 			if err != nil {
 				return errors.Join(err, os.Remove(name))
 			}
-			_, err = fmt.Fprintf(a.io.out, "%s is written, with what is known at nodes: %d. Secrets are removed, names are not: look at it before you give it away.\n", quoteName(name), answered)
+			_, err = fmt.Fprintf(a.io.out, "Wrote %s (nodes: %d). Secrets are removed, names are not: review it before you share it.\n", quoteName(name), answered)
 			if err == nil && len(missing) > 0 {
 				err = fmt.Errorf("the archive lacks %s", strings.Join(missing, ", "))
 			}
@@ -86,7 +86,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing
 		c, err := a.diagnoseNode(ctx, at, asked, w)
 		if err != nil {
 			failed = append(failed, at)
-			if _, err := fmt.Fprintf(a.io.err, "%s is left out: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
+			if _, err := fmt.Fprintf(a.io.err, "skipped %s: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
 				return 0, nil, err
 			}
 		} else if asked[c.Node] = true; len(c.Nodes) == 0 {

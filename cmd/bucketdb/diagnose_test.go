@@ -41,7 +41,7 @@ func TestDiagnoseNamesMissingNodes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			code, says := exitOK, "is written"
+			code, says := exitOK, "Wrote "
 			if c.lacks != "" {
 				code, says = exitFailure, "the archive lacks "+c.lacks+"\n"
 			}

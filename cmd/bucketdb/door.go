@@ -27,7 +27,7 @@ func (s *serverFlags) readRoot(env lookupEnv) (err error) {
 	case user == "" && password == "":
 		return nil
 	case user == "" || password == "":
-		return usagef("bucketdb server", "one of BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD is set: set both, or none")
+		return usagef("bucketdb server", "only one of BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD is set: set both or neither")
 	}
 	s.root = &api.Credentials{AccessKey: user, SecretKey: password}
 	return nil
@@ -39,7 +39,7 @@ func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, er
 		return "http", nil, nil
 	}
 	if s.tlsCert == "" || s.tlsKey == "" {
-		return "", nil, usagef("bucketdb server", "--tls-cert and --tls-key belong together: give both")
+		return "", nil, usagef("bucketdb server", "--tls-cert and --tls-key must be used together: give both")
 	}
 	pair, err := auth.OpenCertificate(s.tlsCert, s.tlsKey, logger)
 	if err != nil {
@@ -70,14 +70,14 @@ func (s *serverFlags) asks(logger *slog.Logger) (bool, error) {
 	case s.allowAnonymous && s.requireAuth:
 		return false, usagef("bucketdb server", "--require-auth and --allow-anonymous contradict each other: give one of them")
 	case s.keyRate < 0:
-		return false, usagef("bucketdb server", "--key-rate is %d: give 0 for any number, or more", s.keyRate)
+		return false, usagef("bucketdb server", "--key-rate is %d: give a positive number, or 0 for no limit", s.keyRate)
 	case s.root != nil && !local:
 		if err := auth.CheckGuessable(*s.root); err != nil {
 			return false, err
 		}
 	}
 	if s.allowAnonymous {
-		logger.Warn("whoever can reach this node may read and change everything: it was started with --allow-anonymous", "api", s.api)
+		logger.Warn("anyone who can reach this node can read and change everything: it was started with --allow-anonymous", "api", s.api)
 		return false, nil
 	}
 	return s.requireAuth || s.root != nil || !local, nil
@@ -87,7 +87,7 @@ func (s *serverFlags) asks(logger *slog.Logger) (bool, error) {
 func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, dir string, logger *slog.Logger) error {
 	root, err := auth.EnsureRoot(ctx, node, s.root, dir)
 	for passing(err) { // the control group is between leaders, or has no majority yet
-		logger.Warn("the control group does not answer about the root credentials; it tries again", "error", err)
+		logger.Warn("cannot get the root credentials from the control group; retrying", "error", err)
 		select {
 		case <-ctx.Done():
 			return err
@@ -99,7 +99,7 @@ func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, di
 		return fmt.Errorf("the root credentials: %w", err)
 	}
 	if root.Old {
-		logger.Warn("the root credentials that this node was started with were replaced by others, which count: give it the present ones", "present", root.Path)
+		logger.Warn("the root credentials that this node was started with have been replaced and are ignored: give it the current ones", "present", root.Path)
 	}
 	if s.reachable() {
 		if err := auth.CheckGuessable(api.Credentials{AccessKey: root.ID, SecretKey: root.Secret}); err != nil {
@@ -107,10 +107,10 @@ func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, di
 		}
 	}
 	if root.Made {
-		_, err = fmt.Fprintf(s.out, "The root credentials of this cluster, which it asks for. They are shown this once and kept in %s:\naccess key %s\nsecret key %s\n", root.Path, root.ID, root.Secret)
+		_, err = fmt.Fprintf(s.out, "This cluster requires credentials. The root credentials are shown only once, and are stored in %s:\naccess key %s\nsecret key %s\n", root.Path, root.ID, root.Secret)
 		return err
 	}
-	logger.Info("the node asks for credentials", "root", root.Path)
+	logger.Info("the node requires credentials", "root", root.Path)
 	return nil
 }
 
@@ -124,7 +124,7 @@ func untilUpgraded(ctx context.Context, pause time.Duration, logger *slog.Logger
 	if err = ensure(ctx); !object.IsKind(err, object.KindVersion) {
 		return func() {}, err
 	}
-	logger.Warn("the node refuses everybody until all nodes of the cluster are upgraded: there can be no credentials before", "error", err)
+	logger.Warn("the node refuses all requests until every node of the cluster is upgraded: credentials cannot be created before that", "error", err)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {

@@ -15,9 +15,9 @@ func (a *app) encryptionKeyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "encryption-key",
 		Short: "Print a new master key for server-side encryption",
-		Long: `Print a new master key for server-side encryption: a line for the file that all nodes of a
-cluster have as --encryption-key-file. The first line of it is used for what is written, the
-others for what was written with them. Content whose key is lost is lost: back the file up.
+		Long: `Print a new master key for server-side encryption: one line for the key file that every node
+reads with --encryption-key-file. The first key in the file encrypts new data; the others decrypt
+older data. Data cannot be recovered without its key, so back up the file.
 
   bucketdb encryption-key >encryption.keys
   bucketdb server --encryption-key-file encryption.keys`,
@@ -36,8 +36,8 @@ func (a *app) encryptionCommand() *cobra.Command {
 		}
 		return "off"
 	})
-	c.Short = "Show or set whether what is written in a bucket is encrypted"
-	c.Long = "Show whether what is written in a bucket is encrypted, through S3, REST and mounts alike, or\n" +
-		"change that. What is there already stays as it is. It takes nodes with --encryption-key-file."
+	c.Short = "Show or set a bucket's default encryption"
+	c.Long = "Show or set whether new data in a bucket is encrypted, whether it is written through S3, REST or\n" +
+		"a mount. Existing data is not changed. The nodes must run with --encryption-key-file."
 	return c
 }

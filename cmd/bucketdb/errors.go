@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,6 +84,15 @@ func plain(err error) string {
 	return text
 }
 
+// commandHints replace the API's standard hints where those name REST calls.
+var commandHints = map[object.Kind]string{
+	object.KindNotFound:     "check the bucket and the key; 'bucketdb ls BUCKET' lists the objects",
+	object.KindInvalid:      "correct the command; --help describes its arguments",
+	object.KindTooLarge:     "make it smaller, or raise the node's limit (--max-object-size for objects)",
+	object.KindNotSupported: "check --endpoint, and that the node runs the same release ('bucketdb version')",
+	object.KindTimeout:      "the outcome is unknown: check the result before you try again",
+}
+
 func adviceFor(err error) string {
 	var usage *usageError
 	var own *advised
@@ -94,17 +104,20 @@ func adviceFor(err error) string {
 	case errors.As(err, &own):
 		return own.advice
 	case errors.As(err, &problem) && object.KindOf(err) == object.KindBucketNotFound:
-		return "Make it with 'bucketdb mb NAME', or see with 'bucketdb ls' which there are."
+		return "Create it with 'bucketdb mb NAME', or list the buckets with 'bucketdb ls'."
 	case errors.As(err, &problem):
 		advice := problem.Hint
+		if kind := object.KindOf(err); advice == api.Hint(kind) {
+			advice = cmp.Or(commandHints[kind], advice)
+		}
 		if problem.RequestID != "" && object.KindOf(err) == object.KindInternal {
 			advice += " (request " + problem.RequestID + ")"
 		}
 		return advice
 	case errors.As(err, &unknown) && unknown.IsNotFound:
-		return "Look at the name of the host in --endpoint (BUCKETDB_ENDPOINT): nobody knows " + unknown.Name + "."
+		return "Check the host name in --endpoint (BUCKETDB_ENDPOINT): cannot resolve " + unknown.Name + "."
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "Nothing listens there: start a node with 'bucketdb server', or name one with --endpoint URL."
+		return "Nothing is listening there: start a node with 'bucketdb server', or name one with --endpoint URL."
 	case errors.Is(err, context.Canceled):
 		return ""
 	}

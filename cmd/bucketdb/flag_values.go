@@ -35,6 +35,23 @@ func useDecimal(c *cobra.Command) {
 	}
 }
 
+// plainSwitch hides a boolean flag's IsBoolFlag method, which makes pflag print "[=true|false]".
+type plainSwitch struct{ pflag.Value }
+
+// hideSwitchValues makes help list switches without a value. It wraps them just before printing,
+// because cobra adds flags and commands of its own as it runs.
+func hideSwitchValues(root *cobra.Command) {
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(c *cobra.Command) error {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "bool" {
+				f.Value = plainSwitch{f.Value}
+			}
+		})
+		return usage(c)
+	})
+}
+
 // isPath reports whether a flag names a local file or directory, as its help says.
 func isPath(f *pflag.Flag) bool {
 	placeholder, _ := pflag.UnquoteUsage(f)
@@ -87,7 +104,7 @@ func normaliseValue(f *pflag.Flag, env lookupEnv) (err error) {
 		}
 		// Earlier releases took the text literally, and may have stored data there.
 		if _, err := os.Lstat(typed); err == nil && values[i] != typed {
-			return fmt.Errorf("%s: %q means %s, but %q exists too: write out the one that is meant", f.Name, typed, values[i], "./"+typed)
+			return fmt.Errorf("%s: %q means %s, but %q exists too: give the full path of the one you mean", f.Name, typed, values[i], "./"+typed)
 		}
 	}
 	if isList {

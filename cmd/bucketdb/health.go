@@ -30,12 +30,12 @@ func (a *app) healthCommand() *cobra.Command {
 	var h healthFlags
 	c := &cobra.Command{
 		Use:   "health",
-		Short: "Ask the nodes whether they are ready to serve",
-		Long: `Ask the nodes named by --endpoint whether they are ready to serve. The exit code is 0 when all
-are: a health check for scripts and containers.
+		Short: "Check whether nodes are ready to serve",
+		Long: `Check whether the nodes named by --endpoint are ready to serve. The exit code is 0 if they all
+are, which makes this a health check for scripts and containers.
 
-A new cluster serves before it can lose a node. --nodes also requires that many nodes to be ready
-and the health in 'bucketdb cluster status' to be good; that takes credentials if the nodes do.
+A new cluster serves before it is fault tolerant. --nodes also requires that many ready nodes and
+good health in 'bucketdb cluster status'; it needs credentials if the nodes require them.
 
   bucketdb health --nodes 3 --wait 1m`,
 		Args: cobra.NoArgs,
@@ -46,10 +46,10 @@ and the health in 'bucketdb cluster status' to be good; that takes credentials i
 	}
 	a.endpointFlag(c)
 	f := c.Flags()
-	f.DurationVar(&h.wait, "wait", 0, "wait up to this `TIME` (10s, 1m) for them")
-	f.BoolVar(&h.local, "local", false, "without --endpoint, ask the node at --api on this machine, with TLS if it speaks that; its certificate is not verified")
+	f.DurationVar(&h.wait, "wait", 0, "wait up to this `TIME` (10s, 1m) for the nodes")
+	f.BoolVar(&h.local, "local", false, "without --endpoint, check the local node at --api, over TLS if it uses TLS; its certificate is not verified")
 	f.StringVar(&h.api, "api", defaultAPI, "`ADDRESS` on which the node listens, for --local")
-	f.IntVar(&h.nodes, "nodes", 0, "also require this `NUMBER` of ready nodes, and good health of the cluster")
+	f.IntVar(&h.nodes, "nodes", 0, "also require this `NUMBER` of ready nodes, and a healthy cluster")
 	f.StringVar(&h.marker, "formed-file", "", "create this `FILE` when --nodes is met, and ignore --nodes while it exists")
 	return c
 }
@@ -122,7 +122,7 @@ func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
 	}
 	switch health := healthText(s.Progress, s.Nodes); {
 	case s.Old:
-		return fmt.Errorf("the control group does not answer node %s", s.Node)
+		return fmt.Errorf("the control group is not responding to node %s", s.Node)
 	case ready < nodes:
 		return fmt.Errorf("%d of %d nodes are ready", ready, nodes)
 	case health != "good":

@@ -33,15 +33,15 @@ func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import --from-s3 URL BUCKET [TARGET]",
 		Short: "Copy a bucket from another S3 store",
-		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into one of the same name or
-TARGET, with their content types, headers, metadata, tags and times. The credentials and region
-for the other store are found as AWS's tools find them: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or with --no-sign-request, requests are
-anonymous.
+		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into a bucket of the same name
+or TARGET, with their content types, headers, metadata, tags and times. The credentials and region
+for the source are found in the same places as for the AWS tools: AWS_ACCESS_KEY_ID,
+AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or with
+--no-sign-request, requests are anonymous.
 
-Run it again at any time: it copies what is new or newer there, and goes on where it was broken
-off. The exit code is 0 only if the copy is complete. Each object that is not is named with the
-cause: it failed, is newer here, has tags that cannot be read, or has a retention or legal hold.`,
+You can run it again at any time: it copies new and updated objects, and resumes an interrupted
+import. The exit code is 0 only if the copy is complete. Each incomplete object is listed with the
+cause: it failed, is newer here, has unreadable tags, or has a retention period or legal hold.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			if f.partsFrom == 0 {
@@ -59,9 +59,9 @@ cause: it failed, is newer here, has tags that cannot be read, or has a retentio
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d were there\n", im.target, im.copied, im.same)
+			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d already present\n", im.target, im.copied, im.same)
 			if im.incomplete > 0 {
-				err = fmt.Errorf("%d objects are missing or incomplete in %s: the lines above say which, and why", im.incomplete, im.target)
+				err = fmt.Errorf("%d objects are missing or incomplete in %s: see the lines above", im.incomplete, im.target)
 			}
 			if im.denied {
 				return advise(err, deniedAdvice)
@@ -76,7 +76,7 @@ cause: it failed, is newer here, has tags that cannot be read, or has a retentio
 	flags.StringVar(&f.profile, "profile", "", "`NAME` of a profile in ~/.aws (default: AWS_PROFILE)")
 	flags.BoolVar(&f.unsigned, "no-sign-request", false, "send anonymous requests to the other store, even if there are AWS credentials")
 	flags.StringVar(&f.prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
-	flags.Var(&f.partsFrom, "parts-from", "copy larger objects in parts of this `SIZE`: what a node takes in one body (its --max-object-size)")
+	flags.Var(&f.partsFrom, "parts-from", "copy larger objects in parts of this `SIZE`, at most the node's --max-object-size")
 	flags.DurationVar(&f.retryFor, "retry-for", 10*time.Minute, "`TIME` to wait for a source that throttles or has become unreachable")
 	flags.BoolVar(&f.noTags, "no-tags", false, "do not read or copy tags")
 	flags.BoolVar(&f.noLocks, "no-locks", false, "accept that retention and legal holds are not copied")

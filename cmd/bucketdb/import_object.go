@@ -30,7 +30,7 @@ type imported struct {
 	lacks  []string // what belongs to it and is not here
 }
 
-var errNewerHere = errors.New("it is newer here, and was left alone")
+var errNewerHere = errors.New("skipped because it is newer here")
 
 // sync copies one object unless it is here already.
 func (im *importer) sync(ctx context.Context, there types.Object) (imported, error) {
@@ -139,7 +139,7 @@ func (im *importer) get(ctx context.Context, there types.Object, at, n int64) (*
 	}
 	switch {
 	case got.ContentLength != nil && *got.ContentLength >= 0 && *got.ContentLength != n:
-		err = fmt.Errorf("the source sends %d bytes where its listing promises %d", *got.ContentLength, n)
+		err = fmt.Errorf("the source sent %d bytes, but its listing says %d", *got.ContentLength, n)
 	case got.ETag != nil && there.ETag != nil && strings.Trim(strings.TrimPrefix(*got.ETag, "W/"), `"`) != etagOf(there):
 		err = errors.New("it changed at the source after it was listed")
 	default:
@@ -198,7 +198,7 @@ func (im *importer) describe(ctx context.Context, there types.Object, got *s3.Ge
 		case errors.Is(err, errSourceDown):
 			return o, lacks, err
 		case err != nil:
-			lacks.add("tags", "its tags (--no-tags does without): %v", err)
+			lacks.add("tags", "its tags (skip them with --no-tags): %v", err)
 		case len(tags) > 0:
 			o.Xattrs = append(o.Xattrs, api.Xattr{Name: object.XattrTags, Value: []byte(tags.Encode())})
 		}
@@ -208,9 +208,9 @@ func (im *importer) describe(ctx context.Context, there types.Object, got *s3.Ge
 		case errors.Is(err, errSourceDown):
 			return o, lacks, err
 		case err != nil:
-			lacks.add("lock", "its retention and legal hold, if it has any (--no-locks does without): %v", err)
+			lacks.add("lock", "its retention and legal hold, if it has any (skip them with --no-locks): %v", err)
 		case lock != "":
-			lacks.add("lock", "its %s, which import cannot set (--no-locks does without)", lock)
+			lacks.add("lock", "its %s, which import cannot set (skip with --no-locks)", lock)
 		}
 	}
 	return o, lacks, nil
@@ -281,14 +281,14 @@ func (w *whole) Read(b []byte) (int, error) {
 	}
 	if w.left == 0 && err == nil { // the SDK compares checksums at the end of the body
 		if _, err = io.ReadFull(w.r, make([]byte, 1)); err == nil {
-			return 0, errors.New("the source sends more bytes than its listing promises")
+			return 0, errors.New("the source sent more bytes than its listing says")
 		}
 	}
 	switch {
 	case err != nil && (err != io.EOF || w.left > 0):
-		return 0, fmt.Errorf("the other store's answer broke off: %w", err)
+		return 0, fmt.Errorf("the source's response was cut off: %w", err)
 	case w.left == 0 && w.want != "" && !strings.EqualFold(hex.EncodeToString(w.sum.Sum(nil)), w.want):
-		return 0, fmt.Errorf("what came has another MD5 than the other store's ETag %s; if its ETags are not MD5 sums, give --no-md5", w.want)
+		return 0, fmt.Errorf("the MD5 of the received data differs from the source's ETag %s; if its ETags are not MD5 sums, use --no-md5", w.want)
 	}
 	return n, nil
 }

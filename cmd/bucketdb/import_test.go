@@ -196,10 +196,10 @@ func TestImportFromOddSources(t *testing.T) {
 			return writeS3Error(w, 429, "TooManyRequests")
 		}},
 		"dsse":      {has: "a b c", quirk: opaqueETags("X-Amz-Server-Side-Encryption", "aws:kms:dsse")},
-		"corrupt":   {fails: "another MD5", quirk: opaqueETags("X-Amz-Server-Side-Encryption", "AES256")},
+		"corrupt":   {fails: "MD5 of the received data differs", quirk: opaqueETags("X-Amz-Server-Side-Encryption", "AES256")},
 		"no-md5":    {has: "a b c", flags: []string{"--no-md5"}, quirk: opaqueETags("Server", "other")},
 		"checksums": {has: "a", fails: "checksum did not match", quirk: opaqueETags("X-Amz-Checksum-Crc32", "6Le+Qw==")}, // of "a"
-		"wrong-size": {has: "a c", fails: "missing: b: the source sends 6 bytes", quirk: func(w http.ResponseWriter, _ *http.Request, key string) bool {
+		"wrong-size": {has: "a c", fails: "missing: b: the source sent 6 bytes", quirk: func(w http.ResponseWriter, _ *http.Request, key string) bool {
 			if key == "b" {
 				fmt.Fprint(w, "longer")
 			}

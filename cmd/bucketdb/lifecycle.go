@@ -26,22 +26,22 @@ func (a *app) lifecycleCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "lifecycle BUCKET [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none]",
-		Short: "Show or set what ends in a bucket by itself, and when",
-		Long: `Show what ends in a bucket by itself, or change that: objects so many days after their last
-change, versions so many days after they were replaced or deleted, and uploads that nobody
-completes. What is given takes the place of all rules before; it begins within a minute.
+		Short: "Show or set a bucket's lifecycle rules",
+		Long: `Show or set a bucket's lifecycle rules. They expire objects some days after their last change,
+noncurrent versions some days after they were replaced or deleted, and incomplete multipart
+uploads. New rules replace all existing ones, and take effect within a minute.
 
-The options make one rule. A file has several, as a JSON list such as --json prints:
+The flags define one rule. For several, use a file with a JSON list like the one --json prints:
 
   [{"id": "logs", "prefix": "log/", "days": 30}, {"version_days": 7, "upload_days": 2}]
 
-They are S3's lifecycle rules, and its clients see them, too.`,
+These are S3 lifecycle rules, so S3 clients see them too.`,
 		Args: cobra.ExactArgs(1),
 	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 		for _, option := range []string{"prefix", "file", "days", "version-days", "upload-days"} {
 			if f := c.Flags().Lookup(option); f.Changed && f.Value.String() == f.DefValue { // a variable of the shell that is not set, perhaps
-				return usagef("bucketdb bucket lifecycle", "--%s is given as %q, which says nothing: for all keys, or what never ends, leave it out", option, f.DefValue)
+				return usagef("bucketdb bucket lifecycle", "--%s is %q, which has no effect: omit it to match all keys or to never expire", option, f.DefValue)
 			}
 		}
 		name, ways := bucketName(args[0]), 0
@@ -52,7 +52,7 @@ They are S3's lifecycle rules, and its clients see them, too.`,
 			}
 		}
 		if ways > 1 || r.Prefix != "" && !one {
-			return usagef("bucketdb bucket lifecycle", "give --days, --version-days or --upload-days, with a --prefix or without; or --file or --none alone")
+			return usagef("bucketdb bucket lifecycle", "give --days, --version-days or --upload-days, optionally with --prefix; or --file or --none alone")
 		}
 		rules, err := []api.LifecycleRule{r}, error(nil)
 		if !one {
@@ -74,11 +74,11 @@ They are S3's lifecycle rules, and its clients see them, too.`,
 	})
 	f := c.Flags()
 	f.Int32Var(&r.Days, "days", 0, "delete objects `N` days after their last change")
-	f.Int32Var(&r.VersionDays, "version-days", 0, "end versions `N` days after they were replaced or deleted")
-	f.Int32Var(&r.UploadDays, "upload-days", 0, "end uploads that nobody completes after `N` days")
-	f.StringVar(&r.Prefix, "prefix", "", "only of keys that begin so")
-	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is the standard input")
-	f.BoolVar(&none, "none", false, "take all rules away")
+	f.Int32Var(&r.VersionDays, "version-days", 0, "delete noncurrent versions `N` days after they were replaced or deleted")
+	f.Int32Var(&r.UploadDays, "upload-days", 0, "abort incomplete multipart uploads after `N` days")
+	f.StringVar(&r.Prefix, "prefix", "", "apply only to keys with this prefix")
+	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is standard input")
+	f.BoolVar(&none, "none", false, "remove all rules")
 	f.BoolVar(&asJSON, "json", false, "print the rules as a JSON list")
 	return c
 }
@@ -101,7 +101,7 @@ func rulesIn(file string, in io.Reader) (rules api.LifecycleRules, err error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(textfile.Decode(raw), &rules); err != nil {
-		return nil, usagef("bucketdb bucket lifecycle", `%s is no list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
+		return nil, usagef("bucketdb bucket lifecycle", `%s is not a list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
 	}
 	return rules, nil
 }
@@ -109,10 +109,10 @@ func rulesIn(file string, in io.Reader) (rules api.LifecycleRules, err error) {
 // describeLifecycle is a line for each rule.
 func describeLifecycle(rules []api.LifecycleRule) (rows [][2]string) {
 	if rules == nil {
-		return [][2]string{{"lifecycle", "no rules that you may see"}}
+		return [][2]string{{"lifecycle", "no rules visible to you"}}
 	}
 	if len(rules) == 0 {
-		return [][2]string{{"lifecycle", "no rules: nothing ends by itself"}}
+		return [][2]string{{"lifecycle", "no rules: nothing expires"}}
 	}
 	for i, r := range rules {
 		rows = append(rows, [2]string{cmp.Or(r.ID, fmt.Sprintf("rule %d", i+1)), ruleText(r)})
@@ -130,15 +130,15 @@ func ruleText(r api.LifecycleRule) string {
 	add(&ends, r.Days != 0, "objects after %d days", r.Days)
 	add(&ends, !r.Date.IsZero(), "objects on %s", r.Date.Format(time.DateOnly))
 	add(&ends, r.VersionDays != 0 && r.KeepVersions == 0, "versions after %d days", r.VersionDays)
-	add(&ends, r.VersionDays != 0 && r.KeepVersions != 0, "versions after %d days, but for the last %d", r.VersionDays, r.KeepVersions)
+	add(&ends, r.VersionDays != 0 && r.KeepVersions != 0, "versions after %d days, except the last %d", r.VersionDays, r.KeepVersions)
 	add(&ends, r.Markers != nil && *r.Markers, "delete markers without versions")
 	add(&ends, r.UploadDays != 0, "uploads after %d days", r.UploadDays)
 	add(&of, r.Prefix != "", "under %s", r.Prefix)
 	for _, name := range slices.Sorted(maps.Keys(r.Tags)) {
 		add(&of, true, "tagged %s=%s", name, r.Tags[name])
 	}
-	add(&of, r.Above != nil, "of more than %d bytes", deref(r.Above))
-	add(&of, r.Below != nil, "of fewer than %d bytes", deref(r.Below))
+	add(&of, r.Above != nil, "larger than %d bytes", deref(r.Above))
+	add(&of, r.Below != nil, "smaller than %d bytes", deref(r.Below))
 	add(&of, r.Off, "(off)")
 	return strings.Join(append([]string{strings.Join(ends, ", ")}, of...), " ")
 }

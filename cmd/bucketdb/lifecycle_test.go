@@ -29,12 +29,12 @@ func TestLifecycleCommand(t *testing.T) {
 		}
 	}
 	say(0, "", "mb", "box")
-	rules(0, "nothing ends by itself")
+	rules(0, "nothing expires")
 	rules(0, "  objects after 30 days, uploads after 2 days under tmp/", "--days", "30", "--upload-days", "2", "--prefix", "tmp/")
 	keep(`[{"id": "old", "version_days": 7, "keep_versions": 2, "tags": {"a": "b"}}, {"id": "new", "days": 5, "off": true, "above": 10}]`)
-	rules(0, "old  versions after 7 days, but for the last 2 tagged a=b\nnew  objects after 5 days of more than 10 bytes (off)", "--file", file)
+	rules(0, "old  versions after 7 days, except the last 2 tagged a=b\nnew  objects after 5 days larger than 10 bytes (off)", "--file", file)
 	keep(rules(0, `"version_days"`, "--json"))
-	rules(0, "but for the last 2", "--file", file)
+	rules(0, "except the last 2", "--file", file)
 	rules(1, "positive", "--days", "-1")
 	rules(2, "--days", "--prefix", "tmp/")
 	rules(2, "alone", "--none", "--days", "1")
@@ -45,12 +45,12 @@ func TestLifecycleCommand(t *testing.T) {
 	keep(`[{"prefix": "a/", "days": 5, "prefix": ""}]`)
 	rules(2, "twice", "--file", file)
 	for _, empty := range [][]string{{"--prefix", "", "--days", "1"}, {"--file", ""}, {"--days", "0"}, {"--days", "1", "--upload-days", "0"}} { // a variable that is not set
-		rules(2, "leave it out", empty...)
+		rules(2, "omit it", empty...)
 	}
-	rules(0, "but for the last 2") // what was refused changed nothing
-	rules(0, "nothing ends by itself", "--none")
+	rules(0, "except the last 2") // what was refused changed nothing
+	rules(0, "nothing expires", "--none")
 	rules(0, "[]", "--json")
-	if got := describeLifecycle(nil); got[0][1] != "no rules that you may see" {
+	if got := describeLifecycle(nil); got[0][1] != "no rules visible to you" {
 		t.Errorf("of rules that the node does not show it says %q", got)
 	}
 }

@@ -61,7 +61,7 @@ func untilSignal(parent context.Context) (context.Context, func()) {
 			return
 		}
 		<-signals
-		fmt.Fprintln(os.Stderr, "bucketdb: second signal, exiting at once")
+		fmt.Fprintln(os.Stderr, "bucketdb: second signal, exiting immediately")
 		os.Exit(exitFailure)
 	}()
 	return ctx, cancel

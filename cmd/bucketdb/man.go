@@ -14,8 +14,8 @@ func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "Write the manual pages into a directory",
-		Long: `Write the manual pages, one for each command, into a directory, which is made. Where man(1)
-looks for them:
+		Long: `Write the manual pages, one for each command, into a directory, which is created if needed.
+To install them where man(1) finds them:
 
   bucketdb man ~/.local/share/man/man1 && man bucketdb-cp`,
 		Args: cobra.ExactArgs(1),

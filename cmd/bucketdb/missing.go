@@ -9,7 +9,7 @@ import (
 
 // errNoMatch is the error for an argument that names nothing in the store.
 func errNoMatch(at location) error {
-	return advise(object.Errorf(object.KindNotFound, "%s: no such object or directory", at), "'bucketdb ls %s' shows what the bucket has.", at.bucket)
+	return advise(object.Errorf(object.KindNotFound, "%s: no such object or directory", at), "'bucketdb ls %s' lists the bucket's contents.", at.bucket)
 }
 
 // probeDir reports whether at is a directory, and whether anything is in it.

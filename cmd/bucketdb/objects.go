@@ -45,7 +45,7 @@ func (a *app) lsCommand() *cobra.Command {
 	var recursive, asJSON bool
 	c := &cobra.Command{
 		Use:   "ls [BUCKET[/PREFIX]]",
-		Short: "List buckets, or the objects of one",
+		Short: "List buckets, or the objects in a bucket",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			if len(args) == 0 {
@@ -62,8 +62,8 @@ func (a *app) lsCommand() *cobra.Command {
 			return a.listObjects(ctx, client, at, delimiter, asJSON)
 		}),
 	}
-	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "list all levels")
-	c.Flags().BoolVar(&asJSON, "json", false, "print a line of JSON for each")
+	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "list recursively")
+	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
@@ -132,8 +132,8 @@ func (a *app) mvCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mv BUCKET/KEY BUCKET/KEY",
 		Short: "Rename an object or (with a trailing /) a directory",
-		Long: "Rename an object, or a directory whose name is written with a trailing /. It is one\n" +
-			"step whatever the size. A target that ends in / is a directory to move into.",
+		Long: "Rename an object, or a directory whose name is written with a trailing /. The rename is one\n" +
+			"step, whatever the size. A target that ends in / is a directory to move into.",
 		Args: cobra.ExactArgs(2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			from, err := parseObject("bucketdb mv", args[0])
@@ -155,7 +155,7 @@ func (a *app) mvCommand() *cobra.Command {
 			return orDirectory(ctx, client, from, err, "To move a directory, end its name in /.")
 		}),
 	}
-	c.Flags().BoolVarP(&keep, "no-clobber", "n", false, "refuse to replace an object")
+	c.Flags().BoolVarP(&keep, "no-clobber", "n", false, "do not overwrite an existing object")
 	return c
 }
 
@@ -163,7 +163,7 @@ func (a *app) rmCommand() *cobra.Command {
 	var recursive, force bool
 	c := &cobra.Command{
 		Use:   "rm BUCKET/KEY...",
-		Short: "Remove objects, or with -r everything below a directory",
+		Short: "Remove objects, or directories with -r",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
@@ -182,14 +182,14 @@ func (a *app) rmCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "remove everything below, too")
-	c.Flags().BoolVarP(&force, "force", "f", false, "a missing object is no error")
+	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "remove directories recursively")
+	c.Flags().BoolVarP(&force, "force", "f", false, "ignore missing objects")
 	return c
 }
 
 // removeOne deletes an object or an empty directory. KindNotFound: there is neither.
 func removeOne(ctx context.Context, client *api.Client, at location) error {
-	const advice = "Remove it and all that is in it with -r."
+	const advice = "Remove it and its contents with -r."
 	if at.isDir() {
 		_, filled, err := probeDir(ctx, client, at)
 		if err != nil {
@@ -264,7 +264,7 @@ func (a *app) mbCommand() *cobra.Command {
 	var owner, storage string
 	c := &cobra.Command{
 		Use:   "mb BUCKET...",
-		Short: "Make buckets",
+		Short: "Create buckets",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			in := api.NewBucket{Owner: owner}
@@ -284,8 +284,8 @@ func (a *app) mbCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&owner, "owner", "", "whose bucket it is")
-	c.Flags().StringVar(&storage, "scheme", "", "how data is kept: replicated:COPIES or rs:DATA+PARITY (default replicated:3)")
+	c.Flags().StringVar(&owner, "owner", "", "owner of the bucket")
+	c.Flags().StringVar(&storage, "scheme", "", "storage scheme: replicated:COPIES or rs:DATA+PARITY (default replicated:3)")
 	return c
 }
 
@@ -293,7 +293,7 @@ func (a *app) rbCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "rb BUCKET...",
-		Short: "Remove empty buckets, or with --force full ones",
+		Short: "Remove empty buckets, or any bucket with --force",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
@@ -330,7 +330,7 @@ func (a *app) statCommand() *cobra.Command {
 		Use:   "stat BUCKET[/KEY]",
 		Short: "Describe a bucket or an object",
 		Long: "Describe a bucket or an object. \"modified\" is the file's mtime, which programs can set;\n" +
-			"\"last-modified\" is when it was written, as HTTP and S3 report it. \"target\" is a symlink's.",
+			"\"last-modified\" is when it was written, as HTTP and S3 report it. \"target\" is a symlink's target.",
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			at, err := parseRemote("bucketdb stat", args[0])

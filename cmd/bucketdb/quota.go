@@ -10,7 +10,7 @@ import (
 )
 
 func (a *app) bucketCommand() *cobra.Command {
-	c := &cobra.Command{Use: "bucket", Short: "Settings of buckets"}
+	c := &cobra.Command{Use: "bucket", Short: "Show or change bucket settings"}
 	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand()} {
 		a.endpointFlag(sub)
 		c.AddCommand(sub)
@@ -50,19 +50,19 @@ func (a *app) quotaCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "quota BUCKET [--bytes SIZE] [--files NUMBER] | [--none]",
-		Short: "Show or bound what a bucket holds",
-		Long: "Show what a bucket holds and may hold, or change that. A write that would take it over is\n" +
-			"refused: with EDQUOT on a mount, 507 through REST, QuotaExceeded through S3. Each file counts\n" +
-			"once, whatever its copies or shards; a hard link counts where the file was made. What is over\n" +
-			"a quota already stays. A bound that is not given is none.\n\n" +
-			"Changing a quota needs the role owner in all buckets: it binds the bucket's owner, too.",
+		Short: "Show or set a bucket's quota",
+		Long: "Show a bucket's usage and quota, or set the quota. A write that would exceed it fails with\n" +
+			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
+			"regardless of copies or shards; a hard link counts in the bucket where the file was created.\n" +
+			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
+			"Changing a quota requires the owner role on all buckets, as it also limits the bucket's owner.",
 		Args: cobra.ExactArgs(1),
 	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 		name := bucketName(args[0])
 		bounded := c.Flags().Changed("bytes") || c.Flags().Changed("files")
 		if bounded && (none || files < 0 || bytes == 0 && files == 0) {
-			return usagef("bucketdb bucket quota", "give --bytes, --files or both, more than 0, or --none alone")
+			return usagef("bucketdb bucket quota", "give a positive --bytes, --files or both, or --none alone")
 		}
 		b, err := api.Bucket{}, error(nil)
 		if bounded || none {
@@ -75,9 +75,9 @@ func (a *app) quotaCommand() *cobra.Command {
 		}
 		return a.table(describeUsage(b))
 	})
-	c.Flags().Var(&bytes, "bytes", "how much its files may take together")
-	c.Flags().Int64Var(&files, "files", 0, "how many files and directories it may have")
-	c.Flags().BoolVar(&none, "none", false, "take the quota away")
+	c.Flags().Var(&bytes, "bytes", "limit on the total size of the bucket's files")
+	c.Flags().Int64Var(&files, "files", 0, "limit on the number of files and directories")
+	c.Flags().BoolVar(&none, "none", false, "remove the quota")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }
@@ -85,7 +85,7 @@ func (a *app) quotaCommand() *cobra.Command {
 // describeUsage is what a bucket holds, and may hold.
 func describeUsage(b api.Bucket) (rows [][2]string) {
 	if b.Usage == nil {
-		return [][2]string{{"usage", "not known: a part of the cluster does not answer (bucketdb cluster status)"}}
+		return [][2]string{{"usage", "unknown: part of the cluster is not responding (see 'bucketdb cluster status')"}}
 	}
 	u, q := *b.Usage, api.Quota{}
 	if b.Quota != nil {

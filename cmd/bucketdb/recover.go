@@ -26,43 +26,43 @@ type recoverFlags struct {
 	force                  bool
 }
 
-const recoverHelp = `Bring a cluster back that has lost a majority of its nodes for good. It works on stopped
-nodes, changes nothing without --force, and never happens by itself.
+const recoverHelp = `Recover a cluster that has permanently lost a majority of its nodes. Recovery works on stopped
+nodes, changes nothing without --force, and is never automatic.
 
-One node is left: stop it, and there
+If one node survives, stop it and run there:
 
   bucketdb cluster recover --metadata DIR --lost n2,n3            shows what may be lost
-  bucketdb cluster recover --metadata DIR --lost n2,n3 --force    does it
+  bucketdb cluster recover --metadata DIR --lost n2,n3 --force    recovers
 
-Several nodes are left: stop all of them, then
+If several nodes survive, stop them all, then run:
 
-  bucketdb cluster recover --metadata DIR --report n1.json        on each that is left
+  bucketdb cluster recover --metadata DIR --report n1.json        on each surviving node
   bucketdb cluster recover --lost n3,n4,n5 --plan plan.json n1.json n2.json
                                                                   once, anywhere: shows and writes the plan
   bucketdb cluster recover --metadata DIR --plan plan.json --force
-                                                                  on each that is left
+                                                                  on each surviving node
 
-Each partition goes on from the longest log that is left. What was acknowledged after that
-log's end is lost. An interrupted --force is finished by calling it again; the node does not start before.
+Each partition continues from its longest surviving log. Changes acknowledged after the end of
+that log are lost. If --force is interrupted, run it again; the node will not start until then.
 
-The recovered cluster has another id, with which new nodes join it under the same secret. A lost node
-that comes back is refused, and says why; on empty directories it may join again.
+The recovered cluster has a new id and the same secret. A lost node that returns is refused, and
+logs the reason; it can join again with empty directories.
 
-The exit code is 0 when it was done or shown, 1 when it cannot be, 2 when the command line is wrong.`
+The exit code is 0 on success, 1 on failure, and 2 for a usage error.`
 
 // recoverCommand brings a cluster back that has lost a majority for good.
 func (a *app) recoverCommand() *cobra.Command {
 	var f recoverFlags
 	c := &cobra.Command{
 		Use:   "recover [flags] [REPORT...]",
-		Short: "Bring a cluster back that lost a majority of its nodes for good",
+		Short: "Recover a cluster that has permanently lost a majority of its nodes",
 		Long:  recoverHelp,
 		RunE: func(c *cobra.Command, files []string) error {
 			if f.force && f.report != "" || f.report != "" && (f.plan != "" || len(f.lost) > 0 || len(files) > 0) {
-				return usagef("bucketdb cluster recover", "--report goes with --metadata alone")
+				return usagef("bucketdb cluster recover", "--report can only be combined with --metadata")
 			}
 			if f.force && f.plan != "" && (len(f.lost) > 0 || len(files) > 0) {
-				return usagef("bucketdb cluster recover", "--plan with --force carries out a plan that was made: leave --lost and reports out")
+				return usagef("bucketdb cluster recover", "--plan with --force applies an existing plan: omit --lost and the reports")
 			}
 			logger, err := a.logger(a.io.err)
 			if err != nil {
@@ -83,11 +83,11 @@ func (a *app) recoverCommand() *cobra.Command {
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&f.metadata, "metadata", bucketdb.DefaultMetadataPath, "`DIR` of the metadata of the stopped node")
-	flags.StringSliceVar(&f.lost, "lost", nil, "the `NODES` that will never come back, n2,n3")
-	flags.StringVar(&f.report, "report", "", "write what this node has to this `FILE`")
-	flags.StringVar(&f.plan, "plan", "", "write the plan to this `FILE`; with --force, carry it out")
-	flags.BoolVar(&f.force, "force", false, "do it: what may be lost is given up")
+	flags.StringVar(&f.metadata, "metadata", bucketdb.DefaultMetadataPath, "metadata `DIR` of the stopped node")
+	flags.StringSliceVar(&f.lost, "lost", nil, "the permanently lost `NODES`, such as n2,n3")
+	flags.StringVar(&f.report, "report", "", "write this node's report to `FILE`")
+	flags.StringVar(&f.plan, "plan", "", "write the plan to `FILE`; with --force, apply it")
+	flags.BoolVar(&f.force, "force", false, "recover, accepting the possible data loss")
 	return c
 }
 
@@ -138,7 +138,7 @@ func (a *app) recoverShow(p *recovery.Plan, f *recoverFlags) error {
 	if err := p.Print(a.io.out); err != nil {
 		return err
 	}
-	next := "Nothing was changed. To do it, add --force."
+	next := "Nothing was changed. To recover, add --force."
 	if f.plan != "" {
 		b, err := p.Encode()
 		if err == nil {
@@ -147,9 +147,9 @@ func (a *app) recoverShow(p *recovery.Plan, f *recoverFlags) error {
 		if err != nil {
 			return err
 		}
-		next = fmt.Sprintf("Nothing was changed. The plan is in %s: carry it out on each node that is left, with --plan %s --force.", quoteName(f.plan), quoteName(filepath.Base(f.plan)))
+		next = fmt.Sprintf("Nothing was changed. The plan is in %s: apply it on each surviving node with --plan %s --force.", quoteName(f.plan), quoteName(filepath.Base(f.plan)))
 	} else if len(p.Left) > 1 {
-		next = "Nothing was changed. To go on, write this plan to a file with --plan FILE, and carry that out on each node that is left."
+		next = "Nothing was changed. To continue, write this plan to a file with --plan FILE, and apply it on each surviving node."
 	}
 	_, err := fmt.Fprintf(a.io.out, "\n%s\n", next)
 	return err
@@ -168,11 +168,11 @@ func (a *app) recoverForce(ctx context.Context, cfg replication.Config, f *recov
 	}
 	next := "Start this node now."
 	if len(p.Left) > 1 {
-		next = "Carry the same plan out on the other nodes that are left, then start all of them."
+		next = "Apply the same plan on the other surviving nodes, then start them all."
 	}
-	next += " Until you say otherwise the data of every chunk is kept, since what names it may be among what was lost:" +
-		" 'bucketdb cluster check' shows what is missing, 'bucketdb cluster settings hold=no' ends that."
-	_, err = fmt.Fprintf(a.io.out, "\nDone: the cluster is %s now. %s\n", p.To, next)
+	next += " Garbage collection of chunks is paused, because references to them may have been lost: 'bucketdb cluster " +
+		"check' shows what is missing, and 'bucketdb cluster settings hold=no' resumes it."
+	_, err = fmt.Fprintf(a.io.out, "\nDone: the cluster id is now %s. %s\n", p.To, next)
 	return err
 }
 
@@ -205,14 +205,14 @@ func needed(p *recovery.Plan) error {
 	if p.Needed() {
 		return nil
 	}
-	return object.Errorf(object.KindInvalid, "every partition has a majority left: start the nodes that are left, and take the lost ones out with `bucketdb cluster remove`")
+	return object.Errorf(object.KindInvalid, "every partition still has a majority: start the surviving nodes, and remove the lost ones with `bucketdb cluster remove`")
 }
 
 // adviseStopped says what to do about errors of stopped nodes.
 func adviseStopped(err error) error {
 	switch {
 	case object.IsKind(err, object.KindBusy):
-		return advise(err, "The node has to be stopped first.")
+		return advise(err, "Stop the node first.")
 	case errors.Is(err, fs.ErrPermission):
 		return advise(err, "Run this as the user that the node runs as.")
 	}

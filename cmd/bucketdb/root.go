@@ -26,14 +26,14 @@ func newRoot(io streams, env lookupEnv) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "bucketdb",
 		Short: "An object store that is also a filesystem",
-		Long: `BucketDB keeps buckets of objects and shows them as a REST API and as a mounted
+		Long: `BucketDB stores buckets of objects and serves them through REST, S3 and a mounted
 filesystem. Without a command it starts a node: "bucketdb" is "bucketdb server".
 
-Every long flag can be given with one dash too, as an environment variable
-(--log-level is BUCKETDB_LOG_LEVEL), and as a key in a file named by --config
-(YAML, TOML or JSON). The command line wins over the environment, the
-environment over the file, and the file over BUCKETDB_DEFAULT_LOG_LEVEL and its like,
-which service units and images set.`,
+Every long flag can also be given with one dash, as an environment variable
+(--log-level is BUCKETDB_LOG_LEVEL), or as a key in a file named by --config
+(YAML, TOML or JSON). The command line overrides the environment, the environment
+overrides the file, and the file overrides the BUCKETDB_DEFAULT_* variables (such as
+BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       buildVersion(),
@@ -47,7 +47,7 @@ which service units and images set.`,
 			if near := c.SuggestionsFor(args[0]); len(near) > 0 {
 				hint = "; did you mean " + strings.Join(near, " or ") + "?"
 			}
-			return usagef("bucketdb", "there is no command %q%s", args[0], hint)
+			return usagef("bucketdb", "unknown command %q%s", args[0], hint)
 		},
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
@@ -66,13 +66,14 @@ which service units and images set.`,
 	})
 	f := root.PersistentFlags()
 	f.String("config", "", "read settings from this `FILE` (.yaml, .toml, .json)")
-	f.StringVar(&a.logLevel, "log-level", "info", "log from this `LEVEL` on: debug, info, warn, error")
-	f.StringVar(&a.logFormat, "log-format", "text", "log as text or json")
+	f.StringVar(&a.logLevel, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
+	f.StringVar(&a.logFormat, "log-format", "text", "log format: text or json")
 	root.AddCommand(a.serverCommand(), a.mountCommand(), a.umountCommand(), a.healthCommand(), a.clusterCommand(), a.versionCommand(), a.certCommand(), a.encryptionKeyCommand(), a.diagnoseCommand(), manCommand())
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
 	a.completeArguments(root)
 	useDecimal(root)
+	hideSwitchValues(root)
 	for _, c := range root.Commands() {
 		if c.Args != nil {
 			c.Args = asUsage(c.Args)

@@ -73,8 +73,8 @@ func (a *app) serverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "server",
 		Short: "Start a node (the default command)",
-		Long: `Start a node and serve its API until SIGTERM or Ctrl-C: requests in flight finish, and
-a second signal ends it at once. What was acknowledged is on disk either way.
+		Long: `Start a node and serve its API until SIGTERM or Ctrl-C. Requests in flight then finish;
+a second signal exits immediately. Acknowledged writes are on disk either way.
 
   bucketdb -bootstrap=true -id n1
   bucketdb -id n2 -api 127.0.0.1:9081 -http 127.0.0.1:8081 -join 127.0.0.1:8080 -metadata ./n2/metadata -storage ./n2/chunks
@@ -104,37 +104,37 @@ a second signal ends it at once. What was acknowledged is on disk either way.
 	f := c.Flags()
 	f.StringVar(&s.id, "id", bucketdb.DefaultNodeID, "`NAME` of this node, unique in its cluster")
 	f.StringVar(&s.api, "api", defaultAPI, "listen for clients on this `ADDRESS`")
-	f.StringVar(&s.s3, "s3", "", "serve S3 on this `ADDRESS`, such as 127.0.0.1:9000; it always asks for credentials")
-	f.StringSliceVar(&s.s3Domains, "s3-domain", nil, "`NAME` below which buckets have host names of their own (BUCKET.NAME), besides localhost; several, separated by commas")
-	f.StringVar(&s.http, "http", "127.0.0.1:8080", "listen for other nodes on this `ADDRESS`; opened with -bootstrap, -join, or when it is given")
+	f.StringVar(&s.s3, "s3", "", "serve S3 on this `ADDRESS`, such as 127.0.0.1:9000; S3 always requires credentials")
+	f.StringSliceVar(&s.s3Domains, "s3-domain", nil, "domain `NAME` for virtual-hosted buckets (BUCKET.NAME), in addition to localhost; comma-separated")
+	f.StringVar(&s.http, "http", "127.0.0.1:8080", "listen for other nodes on this `ADDRESS`; the port opens only with this flag, -bootstrap or -join")
 	f.StringVar(&s.advertise, "advertise", "", "`HOST` or HOST:PORT where other nodes reach this one, when -http listens on all addresses")
-	f.StringSliceVar(&s.join, "join", nil, "`ADDRESS` of a node whose cluster to join; several, separated by commas. Safe to repeat")
-	f.BoolVar(&s.bootstrap, "bootstrap", false, "start a new cluster; a node that joins none does that anyway")
+	f.StringSliceVar(&s.join, "join", nil, "`ADDRESS` of a node in the cluster to join; comma-separated. Safe to repeat on restart")
+	f.BoolVar(&s.bootstrap, "bootstrap", false, "start a new cluster (the default without -join)")
 	f.StringVar(&s.secretFile, "cluster-secret-file", "", "`FILE` with the cluster's secret (the join token); or set BUCKETDB_CLUSTER_SECRET")
-	f.IntVar(&s.rf, "rf", 3, "`NUMBER` of nodes that keep each partition, in a cluster that this node starts")
-	f.StringVar(&s.zone, "zone", "", "`NAME` of what fails together with this node, such as its rack, when it starts or joins a cluster; then 'bucketdb cluster zone'")
-	f.IntVar(&s.weight, "weight", 100, "`NUMBER`: this node's share of the data beside others of 100, when it starts or joins a cluster; then 'bucketdb cluster weight'")
-	f.StringSliceVar(&s.storage, "storage", []string{bucketdb.DefaultStoragePath}, "`DIR` of the data; several, separated by commas, for several disks")
-	f.StringVar(&s.metadata, "metadata", bucketdb.DefaultMetadataPath, "`DIR` of names, attributes and the log")
-	f.Var(&s.reserve, "metadata-reserve", "take nothing new while less than this is free on the disk of -metadata; 0: fill it up, which can end the process")
+	f.IntVar(&s.rf, "rf", 3, "`NUMBER` of replicas of each partition, if this node starts a new cluster")
+	f.StringVar(&s.zone, "zone", "", "`NAME` of this node's failure domain, such as its rack, when it starts or joins a cluster; change it later with 'bucketdb cluster zone'")
+	f.IntVar(&s.weight, "weight", 100, "`NUMBER` that sets this node's share of the data, relative to 100, when it starts or joins a cluster; change it later with 'bucketdb cluster weight'")
+	f.StringSliceVar(&s.storage, "storage", []string{bucketdb.DefaultStoragePath}, "data `DIR`; comma-separated for several disks")
+	f.StringVar(&s.metadata, "metadata", bucketdb.DefaultMetadataPath, "`DIR` for names, attributes and the log")
+	f.Var(&s.reserve, "metadata-reserve", "refuse new data while the -metadata disk has less than this free; 0 lets the disk fill, which can crash the node")
 	f.IntVar(&s.partitions, "partitions", bucketdb.DefaultPartitions, "`NUMBER` of Raft groups; fixed once the store exists")
-	f.Var(&s.chunkSize, "chunk-size", "cut objects at this size")
-	f.Var(&s.maxObject, "max-object-size", "largest body of one request")
-	f.StringVar(&s.compression, "compression", bucketdb.DefaultCompression, "`KIND`: none, snappy or zstd")
-	f.BoolVar(&s.requireAuth, "require-auth", false, "ask for credentials on loopback, too; off loopback, and with root credentials given, the node always does")
-	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "ask nobody for credentials: whoever can reach the node may do everything")
-	f.IntVar(&s.keyRate, "key-rate", 0, "`NUMBER` of requests a second that each access key may send to this node; 0: any")
-	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "`NUMBER` of requests that are served at once, and of event streams; more are answered 503")
-	f.IntVar(&s.maxConnections, "max-connections", server.DefaultMaxConnections, "`NUMBER` of clients' connections that may be open")
-	f.DurationVar(&s.idle, "idle-timeout", server.DefaultIdleTimeout, "`TIME` after which a request ends whose client neither sends nor reads")
-	f.Var(&s.buffers, "buffer-memory", "memory for the bodies of all requests together; at least two chunks are taken")
-	f.StringVar(&s.auditFile, "audit-log", "", "append to `FILE` who changed what, and who was refused: a line of JSON for each request")
-	f.StringVar(&s.tlsCert, "tls-cert", "", "`FILE` with the certificate of the API, in PEM; it is read again when it changes. 'bucketdb cert' makes one")
-	f.StringVar(&s.tlsKey, "tls-key", "", "`FILE` with its key")
-	f.StringVar(&s.encryptionKeys, "encryption-key-file", "", "`FILE` with the master keys of server-side encryption, the same on all nodes; it is read again when it changes. 'bucketdb encryption-key' makes a key")
-	f.StringVar(&s.rootFile, "root-credentials-file", "", "`FILE` with the root credentials of the cluster; or set BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD. Without, they are made")
-	f.StringSliceVar(&s.hosts, "allow-host", nil, "host `NAME` by which clients may ask for this node, besides IP addresses, localhost and its own -api and -advertise; several, separated by commas; '*' for any")
-	f.DurationVar(&s.grace, "shutdown-timeout", 30*time.Second, "`TIME` that requests have to finish at the end")
+	f.Var(&s.chunkSize, "chunk-size", "split objects into chunks of this size")
+	f.Var(&s.maxObject, "max-object-size", "maximum size of one request body")
+	f.StringVar(&s.compression, "compression", bucketdb.DefaultCompression, "compression `KIND`: none, snappy or zstd")
+	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials on loopback too; they are always required on other addresses, or when root credentials are given")
+	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
+	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
+	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests, and of event streams; further ones get 503")
+	f.IntVar(&s.maxConnections, "max-connections", server.DefaultMaxConnections, "maximum `NUMBER` of open client connections")
+	f.DurationVar(&s.idle, "idle-timeout", server.DefaultIdleTimeout, "abort a request whose client has neither sent nor read for this `TIME`")
+	f.Var(&s.buffers, "buffer-memory", "total memory for request bodies; at least two chunks")
+	f.StringVar(&s.auditFile, "audit-log", "", "append a line of JSON to `FILE` for each change and each refused request")
+	f.StringVar(&s.tlsCert, "tls-cert", "", "`FILE` with the API's PEM certificate, reloaded when it changes; 'bucketdb cert' creates one")
+	f.StringVar(&s.tlsKey, "tls-key", "", "`FILE` with the certificate's private key")
+	f.StringVar(&s.encryptionKeys, "encryption-key-file", "", "`FILE` with the master keys for server-side encryption, identical on all nodes and reloaded when it changes; 'bucketdb encryption-key' generates a key")
+	f.StringVar(&s.rootFile, "root-credentials-file", "", "`FILE` with the cluster's root credentials; or set BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD (default: generate them)")
+	f.StringSliceVar(&s.hosts, "allow-host", nil, "host `NAME` that clients may use for this node, in addition to IP addresses, localhost, -api and -advertise; comma-separated, or '*' for any")
+	f.DurationVar(&s.grace, "shutdown-timeout", 30*time.Second, "`TIME` allowed for requests to finish at shutdown")
 	return c
 }
 
@@ -144,7 +144,7 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 		return nil, usagef("bucketdb server", "-bootstrap starts a new cluster and -join joins one: give one of them")
 	}
 	if s.weight < 1 {
-		return nil, usagef("bucketdb server", "-weight is %d; give 1 or more (a node that is to keep nothing is drained: 'bucketdb cluster drain')", s.weight)
+		return nil, usagef("bucketdb server", "-weight is %d; give 1 or more (to empty a node, use 'bucketdb cluster drain')", s.weight)
 	}
 	if len(s.storage) == 0 {
 		return nil, usagef("bucketdb server", "-storage is empty; give at least one directory")
@@ -153,7 +153,7 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 	for flag, zero := range map[string]bool{"storage": s.storage[0] == "", "metadata": s.metadata == "", "compression": s.compression == "",
 		"partitions": s.partitions == 0, "chunk-size": s.chunkSize == 0, "max-object-size": s.maxObject == 0} {
 		if zero {
-			return nil, usagef("bucketdb server", "--%s is empty or 0; give a value, or leave it out for the default", flag)
+			return nil, usagef("bucketdb server", "--%s is empty or 0; give a value, or omit it for the default", flag)
 		}
 	}
 	cfg := &bucketdb.Config{
@@ -244,7 +244,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	case token != "" && s.secretFile != "": // what a service prints ends up in a log
 		fmt.Fprintf(s.out, "The cluster's secret, which other nodes need to join (--cluster-secret-file), is in %s.\n", s.secretFile)
 	case token != "":
-		fmt.Fprintf(s.out, "The cluster's secret, which other nodes need to join (--cluster-secret-file). It is shown this once and kept in %s:\n%s\n",
+		fmt.Fprintf(s.out, "The cluster's secret, which other nodes need to join (--cluster-secret-file), is shown only once and stored in %s:\n%s\n",
 			filepath.Join(cfg.MetadataPath, "cluster.secret"), token)
 	}
 	logger.Info("ready", "api", scheme+"://"+ln.Addr().String(), "node", s.id, "metadata", cfg.MetadataPath, "storage", s.storage,
@@ -253,7 +253,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	select {
 	case err = <-served: // it never ends by itself but by an error
 	case <-ctx.Done():
-		logger.Info("stopping: requests in flight may finish", "timeout", s.grace)
+		logger.Info("stopping: waiting for requests in flight", "timeout", s.grace)
 		tellSystemd(logger, daemon.SdNotifyStopping)
 		err = s.stop(srv, logger)
 	}
@@ -264,7 +264,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 // tellSystemd tells a state to the service manager, if one has started this process and asked for that (Type=notify).
 func tellSystemd(logger *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		logger.Warn("the service manager cannot be told", "state", state, "error", err)
+		logger.Warn("cannot notify the service manager", "state", state, "error", err)
 	}
 }
 
@@ -302,11 +302,11 @@ func openAdvice(err error) error {
 	case object.IsKind(err, object.KindVersion):
 		return advise(err, "Run the version of bucketdb that wrote it, or a newer one. No data was changed.")
 	case object.IsKind(err, object.KindPermission):
-		return advise(err, "This user may not write there. Give directories of its own with -metadata and -storage, or run as the owner of those.")
+		return advise(err, "This user cannot write there. Choose other directories with -metadata and -storage, or run as their owner.")
 	case errors.Is(err, syscall.ENOTDIR):
-		return advise(err, "A file is where a directory should be: give others with -metadata and -storage.")
+		return advise(err, "A file exists where a directory is needed: choose other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindNoSpace) || strings.Contains(err.Error(), syscall.ENOSPC.Error()): // of some, Badger keeps only the text
 		return advise(err, "Free some space there, or give directories on another disk with -metadata and -storage.")
 	}
-	return fmt.Errorf("the store does not open: %w", err)
+	return fmt.Errorf("cannot open the store: %w", err)
 }

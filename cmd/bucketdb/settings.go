@@ -74,7 +74,7 @@ func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[strin
 		former = append(former, strings.Fields(s.values[0])...)
 	}
 	if i := slices.IndexFunc(former, holdsStore); i >= 0 && !slices.ContainsFunc(valuesOf(f), holdsStore) {
-		return fmt.Errorf("%s: %s: the node's data is in %q, not in %q: move it there, or name the directories that have it", path, f.Name, former[i], valuesOf(f))
+		return fmt.Errorf("%s: %s: the node's data is in %q, not in %q: move it there, or name the directories that contain it", path, f.Name, former[i], valuesOf(f))
 	}
 	return nil
 }

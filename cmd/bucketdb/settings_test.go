@@ -91,8 +91,8 @@ func TestBadSettings(t *testing.T) {
 		says       string
 	}{
 		{noEnv, "c.yaml", "idd: x\n", `unknown setting "idd"`},
-		{noEnv, "c.yaml", "id: {x: y}\n", "there are no sections"},
-		{noEnv, "c.ini", "id=x\n", "ends in .yaml, .toml or .json"},
+		{noEnv, "c.yaml", "id: {x: y}\n", "sections are not supported"},
+		{noEnv, "c.ini", "id=x\n", "end in .yaml, .toml or .json"},
 		{noEnv, "c.toml", "id = \n", "config file"},
 		{noEnv, "c.json", `{"partitions": "many"}`, "partitions"},
 		{env, "c.json", `{}`, "BUCKETDB_PARTITIONS"},

@@ -27,7 +27,7 @@ func (s *size) Set(text string) error {
 	}
 	n.Quo(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(fraction))), nil))
 	if !n.IsInt64() {
-		return fmt.Errorf("%q is too large a size", text)
+		return fmt.Errorf("the size %q is too large", text)
 	}
 	*s = size(n.Int64())
 	return nil

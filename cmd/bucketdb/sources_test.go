@@ -141,7 +141,7 @@ func TestBackupPathsAreNotPatterns(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), `disk [2026]*\`)
 	expect := expecter(t, aloneNode(t), dir)
-	expect("backup create @", exitFailure, "no bucket to save")
+	expect("backup create @", exitFailure, "no buckets to back up")
 	expect("backup check @", exitFailure, "there is no snapshot")
 	expect("mb box", 0, "")
 	expect("cp - bd://box/f", 0, "")
@@ -150,11 +150,11 @@ func TestBackupPathsAreNotPatterns(t *testing.T) {
 	expect("backup restore @ b?x", exitFailure, "no such snapshot")
 	expect("backup restore @ box --as again", 0, "")
 	expect("cat again/f", 0, "\x1b\xff")
-	expect("backup check @", 0, "is whole")
+	expect("backup check @", 0, "is intact")
 
 	writeTree(t, dir, map[string]string{"snapshots/killed/20260101T000000.000Z.jsonl.partial": ""})
 	expect("rb --force box", 0, "")
-	expect("backup restore @", exitFailure, "missing: killed: no backup of this bucket was finished")
+	expect("backup restore @", exitFailure, "missing: killed: this bucket has no completed backup")
 	if err := errors.Join(os.RemoveAll(dir+"/data"), os.Mkdir(dir+"/data", 0o700)); err != nil {
 		t.Fatal(err)
 	}

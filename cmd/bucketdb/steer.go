@@ -37,13 +37,13 @@ func (a *app) drainCommand() *cobra.Command {
 	var wait waiting
 	c := a.onNode(&cobra.Command{
 		Use:   "drain NODE",
-		Short: "Move everything that a node has to others, before it is removed",
-		Long: `Move everything that a node has to others. The node goes on serving meanwhile. The command
-waits until the node is empty; interrupted, or with --no-wait, it leaves the cluster to
-go on by itself. --undo lets the node take data again.
+		Short: "Move all data off a node before removing it",
+		Long: `Move all of a node's data to other nodes. The node keeps serving during the drain. The command
+waits until the node is empty; if it is interrupted, or with --no-wait, the drain continues in
+the background. --undo lets the node accept data again.
 
-The exit code is 0 when the node is empty (with --no-wait or --undo: when that is on
-record), 1 when it is not, or never will be as the cluster stands.`,
+The exit code is 0 when the node is empty (with --no-wait or --undo: when the change is
+recorded), and 1 if it is not, or if the cluster cannot currently finish the drain.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		node := args[0]
 		if err := client.Drain(ctx, node, undo); err != nil {
@@ -51,16 +51,16 @@ record), 1 when it is not, or never will be as the cluster stands.`,
 		}
 		switch {
 		case undo:
-			return fmt.Sprintf("%s takes data again.", node), nil
+			return fmt.Sprintf("%s accepts data again.", node), nil
 		case wait.not:
-			return fmt.Sprintf("%s is being drained; 'bucketdb cluster nodes' shows how far it is.", node), nil
+			return fmt.Sprintf("%s is being drained; 'bucketdb cluster nodes' shows the progress.", node), nil
 		}
 		if err := a.untilEmpty(ctx, client, node, wait); err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%s is empty; 'bucketdb cluster remove %s' ends its membership.", node, node), nil
+		return fmt.Sprintf("%s is empty; 'bucketdb cluster remove %s' removes it from the cluster.", node, node), nil
 	})
-	c.Flags().BoolVar(&undo, "undo", false, "let the node take data again")
+	c.Flags().BoolVar(&undo, "undo", false, "cancel the drain and let the node accept data again")
 	wait.flags(c)
 	return c
 }
@@ -68,11 +68,11 @@ record), 1 when it is not, or never will be as the cluster stands.`,
 func (a *app) removeCommand() *cobra.Command {
 	return a.onNode(&cobra.Command{
 		Use:   "remove NODE",
-		Short: "End a node's membership for ever",
-		Long: `End a node's membership for ever. A node that runs must be empty ('bucketdb cluster drain').
-A node that does not answer for five seconds is marked as gone, and removed if the others have
-all of its data. Otherwise the command says what to wait for. The node's store never comes
-back; its name may, with empty directories and -join.`,
+		Short: "Permanently remove a node from the cluster",
+		Long: `Permanently remove a node from the cluster. A running node must be empty ('bucketdb cluster
+drain'). A node that does not respond for five seconds is marked as gone, and is removed if the
+other nodes have all of its data. Otherwise the command says what to wait for. The node's store
+can never rejoin, but its name can be reused with empty directories and -join.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		if err := client.RemoveNode(ctx, args[0]); err != nil {
 			if object.IsKind(err, object.KindBusy) {
@@ -80,14 +80,14 @@ back; its name may, with empty directories and -join.`,
 			}
 			return "", err
 		}
-		return fmt.Sprintf("%s is removed: its old directories can be deleted. On empty ones it may join again.", args[0]), nil
+		return fmt.Sprintf("%s is removed: its old directories can be deleted. It can join again with empty ones.", args[0]), nil
 	})
 }
 
 func (a *app) weightCommand() *cobra.Command {
 	return a.onNode(&cobra.Command{
 		Use:   "weight NODE WEIGHT",
-		Short: "Change a node's share of the data (100 is what nodes begin with, 0 is none)",
+		Short: "Set a node's share of the data (100 is the default, 0 is none)",
 	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		n, err := strconv.ParseUint(args[1], 10, 32)
 		if err != nil {
@@ -104,7 +104,7 @@ func (a *app) weightCommand() *cobra.Command {
 func (a *app) zoneCommand() *cobra.Command {
 	return a.onNode(&cobra.Command{
 		Use:   "zone NODE ZONE",
-		Short: "Name what fails together with a node (a rack, a room); '' is none",
+		Short: "Set a node's failure domain, such as a rack or a room; '' clears it",
 	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		if err := client.ChangeNode(ctx, args[0], api.NodeChange{Zone: &args[1]}); err != nil {
 			return "", err
@@ -117,33 +117,33 @@ func (a *app) transferCommand() *cobra.Command {
 	var keep time.Duration
 	c := a.onNode(&cobra.Command{
 		Use:   "transfer PARTITION [NODE]",
-		Short: "Have another node lead a partition for a while",
-		Long: `Have another node lead a partition, and wait until it does. Without NODE it is whichever
-other replica is furthest. Partition 0 is the control group; 'bucketdb cluster partitions'
-shows who leads, and where replicas are.
+		Short: "Temporarily transfer a partition's leadership to another node",
+		Long: `Transfer a partition's leadership to another node, and wait until that node leads. Without NODE,
+the most up-to-date other replica is chosen. Partition 0 is the control group; 'bucketdb cluster
+partitions' shows the leaders and replicas.
 
-This is for a while: after --keep, or when the node restarts, the cluster hands the
-leadership back to the preferred node, the first under PLANNED. To keep a node from
-leading for good, take its data away with 'bucketdb cluster weight' or 'drain'.
+The transfer is temporary: after --keep, or when the node restarts, the cluster returns the
+leadership to the preferred node, the first under PLANNED. To stop a node from leading
+permanently, move its data away with 'bucketdb cluster weight' or 'drain'.
 
-The exit code is 0 when the other node leads, 1 when it does not: it has no replica, is
-drained, does not answer or is far behind. To repeat the command is harmless.`,
+The exit code is 0 when the other node leads, and 1 if it does not because it has no replica, is
+drained, is not responding or is far behind. The command is safe to repeat.`,
 	}, 0, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		id, err := strconv.ParseUint(args[0], 10, 16)
 		if err != nil {
 			return "", usagef("bucketdb cluster transfer", "the partition is %q; it must be a number that 'bucketdb cluster partitions' shows", args[0])
 		}
 		if keep <= 0 {
-			return "", usagef("bucketdb cluster transfer", "--keep is %s; it must be a time above 0, such as 10m", keep)
+			return "", usagef("bucketdb cluster transfer", "--keep is %s; it must be a positive duration, such as 10m", keep)
 		}
 		l, err := client.TransferLeadership(ctx, object.PartitionID(id), api.LeadershipTransfer{Node: strings.Join(args[1:], ""), Keep: keep.String()})
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%s leads partition %d; where it is not the preferred node it hands it back after %s.", l.Leader, id, keep), nil
+		return fmt.Sprintf("%s leads partition %d; unless it is the preferred node, it hands the leadership back after %s.", l.Leader, id, keep), nil
 	})
 	c.Args = asUsage(cobra.RangeArgs(1, 2))
-	c.Flags().DurationVar(&keep, "keep", replication.DefaultKeepLead, "how long it stays there before it goes back to the preferred node (`TIME`, 24h at most)")
+	c.Flags().DurationVar(&keep, "keep", replication.DefaultKeepLead, "`TIME` before the leadership returns to the preferred node, at most 24h")
 	return c
 }
 
@@ -151,17 +151,17 @@ func (a *app) rebalanceCommand() *cobra.Command {
 	var wait waiting
 	c := a.onNode(&cobra.Command{
 		Use:   "rebalance",
-		Short: "Wait until everything is where it shall be",
-		Long: `Wait until everything is where it shall be, and show how much is left. Nothing has to be
-started: the cluster moves data by itself whenever nodes, weights, zones or settings have
-changed, at the pace of 'bucketdb cluster settings'.
+		Short: "Wait until all data is in its planned location",
+		Long: `Wait until all data is in its planned location, and show the progress. This command starts
+nothing: the cluster moves data automatically whenever nodes, weights, zones or settings change,
+at the rate set with 'bucketdb cluster settings'.
 
-The exit code is 0 when nothing is left to move, 1 otherwise (with --no-wait: at once).`,
+The exit code is 0 when nothing is left to move, and 1 otherwise. --no-wait exits immediately.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
 		if err := a.untilBalanced(ctx, client, wait); err != nil {
 			return "", err
 		}
-		return "Everything is where it shall be.", nil
+		return "The cluster is balanced.", nil
 	})
 	wait.flags(c)
 	return c
@@ -176,24 +176,24 @@ func (a *app) settingsCommand() *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "settings [NAME=VALUE ...]",
-		Short: "Show the cluster's settings, or change some",
-		Long: `Show the cluster's settings, or change some:
+		Short: "Show or change the cluster's settings",
+		Long: `Show or change the cluster's settings:
 
   rf               replicas of each partition (fewer while there are fewer nodes)
-  voters           nodes that vote in the control group, 5 at most
-  gone-after       silence of a node after which others take over what it has: 10m, 90s
-  moves            partitions that move at once
-  moves-per-node   of them, those that touch one node
-  group-moves      chunk groups that move at once
-  groups-per-node  of them, those that touch one node
-  hold             yes: no chunk's data is dropped, whatever is removed. A recovery sets it
-  repair-rate      bytes a second that each node mends, and as many again that move to it: 16M.
-                   It sends partitions to new replicas as fast, at 16M or more.
-                   0 is what each node was started with, 64M unless a program says otherwise
-  rewrite-rate     bytes a second that each node rewrites, of mostly dead chunks and of buckets
-                   whose storage has changed. 0 is 32M
+  voters           voting nodes in the control group, at most 5
+  gone-after       how long a node may be unreachable before others take over its data: 10m, 90s
+  moves            concurrent partition moves
+  moves-per-node   concurrent partition moves that involve one node
+  group-moves      concurrent chunk group moves
+  groups-per-node  concurrent chunk group moves that involve one node
+  hold             yes pauses garbage collection: no chunk data is deleted. Recovery sets it
+  repair-rate      bytes per second that each node repairs, and separately receives in moves: 16M.
+                   Partitions are sent to new replicas at the same rate, but at least 16M.
+                   0 uses each node's own rate, 64M unless an embedding program sets another
+  rewrite-rate     bytes per second that each node rewrites, for mostly unused chunks and for
+                   buckets whose storage scheme has changed. 0 means 32M
 
-Settings hold for all nodes from the moment on at which they hear of them; none is restarted.
+Each node applies new settings as soon as it receives them, without a restart.
 
   bucketdb cluster settings rf=3 gone-after=5m repair-rate=16M`,
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
@@ -229,7 +229,7 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 		name = strings.ReplaceAll(name, "_", "-")
 		switch {
 		case !ok || !slices.Contains(settingNames(), name):
-			return change, usagef("bucketdb cluster settings", "%q is no setting; write NAME=VALUE, with one of: %s", arg, strings.Join(settingNames(), ", "))
+			return change, usagef("bucketdb cluster settings", "%q is not a setting; write NAME=VALUE, with one of: %s", arg, strings.Join(settingNames(), ", "))
 		case name == "gone-after":
 			change.GoneAfter = &value
 		case rates[name] != nil:
@@ -277,11 +277,10 @@ func (a *app) joinCommand() *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "join [ID]",
-		Short: "Show how another node joins the cluster",
-		Long: `Show the command that starts another node in this cluster. A node joins when it starts,
-with -join, and only with empty directories: there is nothing to be done at the others, and
-a node that runs alone has data of its own, which no cluster takes over. ID is the new
-node's name; without it one that is free is chosen.`,
+		Short: "Show how to add a node to the cluster",
+		Long: `Show the command that starts another node in this cluster. A node joins when it starts with
+-join and empty directories; nothing needs to be done on the other nodes. A standalone node's
+data cannot be merged into a cluster. ID is the new node's name; the default is an unused one.`,
 		Args: asUsage(cobra.MaximumNArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			s, err := client.Cluster(ctx)
@@ -320,9 +319,9 @@ func howToJoin(s api.Cluster, id string) (joining, error) {
 	}
 	switch state := taken[id]; {
 	case len(j.Join) == 0:
-		return j, advise(object.Errorf(object.KindNotSupported, "no node of this cluster has a port for other nodes"), "Restart it with -bootstrap, or with -http ADDRESS, then try again.")
+		return j, advise(object.Errorf(object.KindNotSupported, "no node in this cluster listens for other nodes"), "Restart it with -bootstrap, or with -http ADDRESS, then try again.")
 	case id != "" && state != "" && state != "removed":
-		return j, advise(object.Errorf(object.KindExists, "the cluster has a node %q already", id), "Choose another name, or remove that node first.")
+		return j, advise(object.Errorf(object.KindExists, "the cluster already has a node %q", id), "Choose another name, or remove that node first.")
 	}
 	for i := len(s.Nodes) + 1; j.ID == ""; i++ {
 		if name := "n" + strconv.Itoa(i); taken[name] == "" {
@@ -342,14 +341,14 @@ func howToJoin(s api.Cluster, id string) (joining, error) {
 
 func (a *app) printJoin(s api.Cluster, j joining) error {
 	text := "A node joins when it starts. On the new machine:\n\n  " + j.Command + "\n\n" +
-		"HOST is an address where the other nodes reach it. "
+		"HOST is an address at which the other nodes can reach it. "
 	if j.Secret {
-		text += fmt.Sprintf("Copy the file cluster.secret, which is in the metadata directory of %s\nand of every other node, to the new machine first (mode 0600): who has it can join.\n", s.Node)
+		text += fmt.Sprintf("First copy the file cluster.secret from the metadata directory of %s\n(or any other node) to the new machine, with mode 0600: anyone who has it can join.\n", s.Node)
 	} else {
-		text += "The nodes are on loopback, where they need no secret. If they have one all the same (they\nwere given one, or ask for credentials), add --cluster-secret-file FILE.\n"
+		text += "The nodes are on loopback, where they need no secret. If they have one anyway (they were\ngiven one, or require credentials), add --cluster-secret-file FILE.\n"
 	}
-	text += "Where buckets are encrypted, copy the file of the keys, too, and add --encryption-key-file FILE.\n"
-	text += "\nThen 'bucketdb cluster rebalance' waits until the new node has its share. The command may be repeated.\n"
+	text += "If buckets are encrypted, also copy the key file and add --encryption-key-file FILE.\n"
+	text += "\nThen 'bucketdb cluster rebalance' waits until the new node has its share. The command is safe to repeat.\n"
 	_, err := fmt.Fprint(a.io.out, text)
 	return err
 }
@@ -362,7 +361,7 @@ type waiting struct {
 
 func (w *waiting) flags(c *cobra.Command) {
 	c.Flags().BoolVar(&w.not, "no-wait", false, "do not wait")
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "wait no longer than this `TIME`; 0: as long as it takes")
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "wait at most this `TIME`; 0 is unlimited")
 }
 
 // lookEvery is the pause between two looks at what is waited for.
@@ -392,7 +391,7 @@ func (a *app) until(ctx context.Context, w waiting, name string, look func(conte
 			return nil
 		}
 		if w.not {
-			return object.Errorf(object.KindBusy, "not everything is where it shall be: %d moves are left, or a plan is being made", left)
+			return object.Errorf(object.KindBusy, "the cluster is not balanced yet: %d moves remain, or placement is being planned", left)
 		}
 		select {
 		case <-ctx.Done():
@@ -403,7 +402,7 @@ func (a *app) until(ctx context.Context, w waiting, name string, look func(conte
 }
 
 func (a *app) goesOn(err error) error {
-	return advise(fmt.Errorf("the wait ended before the work did: %w", err), "The cluster goes on by itself; 'bucketdb cluster status' shows how far it is.")
+	return advise(fmt.Errorf("stopped waiting before the work finished: %w", err), "The cluster continues in the background; 'bucketdb cluster status' shows the progress.")
 }
 
 // untilEmpty waits until a node that is drained has nothing left.
@@ -421,9 +420,9 @@ func (a *app) untilEmpty(ctx context.Context, client *api.Client, node string, w
 			case n.State == "removed":
 				return 0, true, nil
 			case n.State == "up":
-				return 0, false, object.Errorf(object.KindConflict, "the drain of node %s was taken back by somebody", node)
+				return 0, false, object.Errorf(object.KindConflict, "the drain of node %s was cancelled", node)
 			case n.Note != "" && n.Replicas == n.PlannedReplicas && n.Groups == n.PlannedGroups:
-				return 0, false, advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "Then the drain goes on; 'bucketdb cluster drain %s --undo' takes it back.", node)
+				return 0, false, advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "The drain then continues; 'bucketdb cluster drain %s --undo' cancels it.", node)
 			}
 			return n.Replicas + n.Groups, n.Empty, nil
 		}

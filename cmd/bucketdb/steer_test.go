@@ -67,7 +67,7 @@ func TestClusterCommands(t *testing.T) {
 		code int
 		says []string
 	}{
-		{"cluster rebalance -timeout 30s", 0, []string{"Everything is where it shall be"}},
+		{"cluster rebalance -timeout 30s", 0, []string{"The cluster is balanced"}},
 		{"cluster status", 0, []string{"member      n1, up", "health      good", "to move     nothing", "5, 5 with a leader"}},
 		{"cluster nodes", 0, []string{"NODE", "n1    up", "CHUNK GROUPS", " 1024 "}},
 		{"cluster partitions", 0, []string{"PARTITION", "n1*", "1/1", "COPIES OR SHARDS"}},
@@ -80,7 +80,7 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster weight n1", 2, []string{"--help"}},
 		{"cluster zone n1 cellar", 0, []string{`zone "cellar"`}},
 		{"cluster drain n1", 1, []string{"the last one that takes data", "-join"}},
-		{"cluster drain --undo n1", 0, []string{"takes data again"}},
+		{"cluster drain --undo n1", 0, []string{"accepts data again"}},
 		{"cluster drain n9 -no-wait", 1, []string{"no node", "n9"}},
 		{"cluster remove n1", 1, []string{"drain it", "cluster nodes"}},
 		{"cluster transfer 1 n1", 0, []string{"n1 leads partition 1", "after 10m"}},
@@ -96,9 +96,9 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster settings repair-rate=16M rewrite_rate=2048", 0, []string{"repair-rate      16M", "rewrite-rate     2K"}},
 		{"cluster settings repair-rate=0", 0, []string{"repair-rate      0", "rewrite-rate     2K"}},
 		{"cluster settings repair-rate=slow", 2, []string{"repair-rate", "not a size"}},
-		{"cluster settings rewrite-rate=1", 1, []string{"1024 bytes a second"}},
+		{"cluster settings rewrite-rate=1", 1, []string{"1024 bytes per second"}},
 		{"cluster settings rf=none", 2, []string{"whole number"}},
-		{"cluster settings fr=1", 2, []string{"no setting", "groups-per-node"}},
+		{"cluster settings fr=1", 2, []string{"not a setting", "groups-per-node"}},
 		{"cluster settings rf=99", 1, []string{"choose 1 to"}},
 		{"health", 0, []string{"is ready"}},
 	} {
@@ -179,8 +179,8 @@ func TestDrainWaits(t *testing.T) {
 	}{
 		"done":       {[]api.ClusterNode{busy, {ID: "n3", State: "draining", Empty: true}}, 0, "n3 is empty"},
 		"stuck":      {[]api.ClusterNode{busy, stuck}, 1, "add a node"},
-		"taken back": {[]api.ClusterNode{busy, {ID: "n3", State: "up"}}, 1, "taken back"},
-		"too long":   {[]api.ClusterNode{busy}, 1, "goes on by itself"},
+		"was cancelled": {[]api.ClusterNode{busy, {ID: "n3", State: "up"}}, 1, "was cancelled"},
+		"too long":   {[]api.ClusterNode{busy}, 1, "continues in the background"},
 		"vanished":   {[]api.ClusterNode{{ID: "other"}}, 1, "no node"},
 	} {
 		d.say(tc.answers...)

@@ -30,12 +30,11 @@ func (a *app) storageCommand() *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "storage BUCKET [replicated:COPIES|rs:DATA+PARITY]",
-		Short: "Show or change how a bucket's data is kept",
-		Long: "Show how a bucket's data is kept, or change it: as copies (replicated:3), or as data\n" +
-			"and parity shards of Reed-Solomon (rs:4+2), each copy or shard on a node of its own.\n" +
-			"What is written after a change is kept so at once; what is there is rewritten in the\n" +
-			"background, and this command shows how far that is. The same setting once more has\n" +
-			"everything looked at again.",
+		Short: "Show or set a bucket's storage scheme",
+		Long: "Show or set a bucket's storage scheme: full copies (replicated:3), or Reed-Solomon data and\n" +
+			"parity shards (rs:4+2), with each copy or shard on a different node. New data uses the new\n" +
+			"scheme immediately. Existing data is rewritten in the background, and this command shows the\n" +
+			"progress. Setting the same scheme again rescans the whole bucket.",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			name := bucketName(args[0])
@@ -71,7 +70,7 @@ func describeStorage(b api.Bucket) [][2]string {
 	case r.Walked:
 		rows = append(rows, [2]string{"rewriting", fmt.Sprintf("since %s, about %d files are left", r.Started.Local().Format(time.DateTime), r.Left)})
 	default:
-		rows = append(rows, [2]string{"rewriting", fmt.Sprintf("since %s, pass %d has seen %d names", r.Started.Local().Format(time.DateTime), r.Pass, r.Seen)})
+		rows = append(rows, [2]string{"rewriting", fmt.Sprintf("since %s, pass %d has scanned %d names", r.Started.Local().Format(time.DateTime), r.Pass, r.Seen)})
 	}
 	return rows
 }

@@ -27,7 +27,7 @@ func startTraces(env lookupEnv, logger *slog.Logger, service, instance string) (
 	log := logger.With("component", "traces")
 	on, wrong := wantsTraces(env)
 	if wrong != "" {
-		log.Warn("no traces are sent: " + wrong)
+		log.Warn("tracing is disabled: " + wrong)
 	}
 	if !on {
 		return func() {}
@@ -35,30 +35,30 @@ func startTraces(env lookupEnv, logger *slog.Logger, service, instance string) (
 	often := rate.Sometimes{First: 1, Interval: time.Minute}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		often.Do(func() {
-			log.Warn("traces are lost; everything else goes on. Is the collector reachable?", "error", err)
+			log.Warn("cannot export traces; nothing else is affected. Is the collector reachable?", "error", err)
 		})
 	}))
 	otel.SetLogger(logr.FromSlogHandler(log.Handler()))
 	ctx := context.Background()
 	exporter, err := otlptracehttp.New(ctx) // it connects when there is something to send
 	if err != nil {
-		log.Warn("no traces are sent", "error", err)
+		log.Warn("tracing is disabled", "error", err)
 		return func() {}
 	}
 	about, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(), resource.WithAttributes(attribute.String("service.name", service),
 		attribute.String("service.version", buildVersion()), attribute.String("service.instance.id", instance)), resource.WithFromEnv())
 	if err != nil { // it has what could be found out
-		log.Warn("traces do not say all about where they are from", "error", err)
+		log.Warn("some trace resource attributes are missing", "error", err)
 	}
 	p := trace.NewTracerProvider(trace.WithBatcher(exporter), trace.WithResource(about))
 	tracing.Use(p)
-	log.Info("traces are sent", "service", service)
+	log.Info("tracing is enabled", "service", service)
 	return func() {
 		tracing.Use(nil)
 		ctx, cancel := context.WithTimeout(ctx, traceFlush)
 		defer cancel()
 		if err := p.Shutdown(ctx); err != nil {
-			log.Warn("the last traces were not sent", "error", err)
+			log.Warn("the last traces were not exported", "error", err)
 		}
 	}
 }
@@ -81,9 +81,9 @@ func wantsTraces(env lookupEnv) (on bool, wrong string) {
 	case exporter == "" && value("EXPORTER_OTLP_TRACES_ENDPOINT", "EXPORTER_OTLP_ENDPOINT") == "":
 		return false, ""
 	case exporter != "" && exporter != "otlp":
-		return false, "OTEL_TRACES_EXPORTER is " + exporter + ", and this program has otlp and none"
+		return false, "OTEL_TRACES_EXPORTER is " + exporter + ", but only otlp and none are supported"
 	case value("EXPORTER_OTLP_TRACES_PROTOCOL", "EXPORTER_OTLP_PROTOCOL") == "grpc":
-		return false, "OTEL_EXPORTER_OTLP_PROTOCOL is grpc, and this program speaks http/protobuf, for which collectors listen at port 4318"
+		return false, "OTEL_EXPORTER_OTLP_PROTOCOL is grpc, but only http/protobuf is supported (collectors listen for it on port 4318)"
 	}
 	return true, ""
 }

@@ -169,7 +169,7 @@ func requireRegular(ctx context.Context, client *api.Client, at location, obj ap
 }
 
 func errNotRegular(name, kind string) error {
-	return advise(fmt.Errorf("%s is no regular file (%s)", name, kind), "cp moves objects; copy trees with links and devices through the mount, with cp -a.")
+	return advise(fmt.Errorf("%s is not a regular file (%s)", name, kind), "'bucketdb cp' copies only objects; copy trees with links and devices through a mount, with cp -a.")
 }
 
 func writeInto(path string, r io.Reader) error {

@@ -21,7 +21,7 @@ import (
 func (a *app) userCommands() []*cobra.Command {
 	users := &cobra.Command{Use: "user", Short: "Add, remove and list users"}
 	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand())
-	keys := &cobra.Command{Use: "key", Short: "Add, remove and replace access keys"}
+	keys := &cobra.Command{Use: "key", Short: "Add, remove and rotate access keys"}
 	keys.AddCommand(a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
 	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand()}
 }
@@ -37,9 +37,9 @@ func (a *app) onUsers(c *cobra.Command, args int, run func(ctx context.Context, 
 func (a *app) userAddCommand() *cobra.Command {
 	return a.onUsers(&cobra.Command{
 		Use:   "add NAME",
-		Short: "Make a user with an access key",
-		Long: `Make a user with an access key, and print it as a file of credentials. The secret is shown
-this once. The user may make buckets, which are then its own, and use others' as granted:
+		Short: "Create a user with an access key",
+		Long: `Create a user with an access key, and print the key as a credentials file. The secret is shown
+only once. The user can create and own buckets, and use other buckets as granted:
 
   bucketdb user add ana > ana.credentials
   bucketdb grant ana photos read`,
@@ -49,7 +49,7 @@ this once. The user may make buckets, which are then its own, and use others' as
 		}
 		made, err := client.AddKey(ctx, args[0], "")
 		if err != nil {
-			return advise(err, "The user is there, without a key: bucketdb key add %s", args[0])
+			return advise(err, "The user was created without a key; add one with 'bucketdb key add %s'", args[0])
 		}
 		return a.printCredentials(made)
 	})
@@ -61,7 +61,7 @@ func (a *app) printCredentials(c api.Credentials) error {
 }
 
 func (a *app) userRmCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rm NAME", Short: "End a user with all its keys and grants; its buckets stay"}, 1,
+	return a.onUsers(&cobra.Command{Use: "rm NAME", Short: "Remove a user with its keys and grants; its buckets are kept"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			return client.RemoveUser(ctx, args[0])
 		})
@@ -98,7 +98,7 @@ func (a *app) keyAddCommand() *cobra.Command {
 }
 
 func (a *app) keyRmCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rm ACCESS-KEY", Short: "End an access key: all nodes refuse it within seconds, and its tokens"}, 1,
+	return a.onUsers(&cobra.Command{Use: "rm ACCESS-KEY", Short: "Revoke an access key and its tokens; all nodes refuse them within seconds"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			user, err := userOfKey(ctx, client, args[0])
 			if err != nil {
@@ -109,7 +109,7 @@ func (a *app) keyRmCommand() *cobra.Command {
 }
 
 func (a *app) keyRotateCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rotate ACCESS-KEY", Short: "Put a new access key in the place of one, and print it"}, 1,
+	return a.onUsers(&cobra.Command{Use: "rotate ACCESS-KEY", Short: "Replace an access key with a new one, and print it"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			user, err := userOfKey(ctx, client, args[0])
 			if err != nil {
@@ -117,7 +117,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 			}
 			made, err := client.AddKey(ctx, user, args[0])
 			if err != nil { // the answer may be lost, and the old key gone: even a refusal may be that of a second attempt
-				return advise(err, "Should %s not work any more, it was replaced all the same, by access key %s with secret key %s", args[0], made.AccessKey, made.SecretKey)
+				return advise(err, "If %s no longer works, it was replaced despite the error, by access key %s with secret key %s", args[0], made.AccessKey, made.SecretKey)
 			}
 			return a.printCredentials(made)
 		})
@@ -135,16 +135,16 @@ func userOfKey(ctx context.Context, client *api.Client, id string) (string, erro
 			}
 		}
 	}
-	return "", advise(object.Errorf(object.KindNotFound, "there is no access key %q", id), "'bucketdb user list' shows them.")
+	return "", advise(object.Errorf(object.KindNotFound, "there is no access key %q", id), "'bucketdb user list' lists the access keys.")
 }
 
 func (a *app) grantCommand() *cobra.Command {
 	return a.onUsers(&cobra.Command{
 		Use:   "grant USER BUCKET read|write|owner|none",
-		Short: "Say what a user may do in a bucket",
-		Long: `Say what a user may do in a bucket: read it, write it too, own it (change how it is kept, delete
-it), or none of these any more. '*' is all buckets; owner there makes an administrator, who steers the
-cluster and its users.`,
+		Short: "Set a user's role on a bucket",
+		Long: `Set a user's role on a bucket: read, write (includes read), owner (can also change the bucket's
+settings and delete it), or none to revoke access. '*' means all buckets; an owner of '*' is an
+administrator, who manages the cluster and its users.`,
 	}, 3, func(ctx context.Context, client *api.Client, args []string) error {
 		return client.Grant(ctx, args[0], api.Grant{Bucket: api.Name(args[1]), Role: args[2]})
 	})
@@ -154,9 +154,9 @@ func (a *app) tokenCommand() *cobra.Command {
 	var life time.Duration
 	c := &cobra.Command{
 		Use:   "token",
-		Short: "Make a bearer token from your credentials",
-		Long: `Make a bearer token from your credentials, without asking a node: it does what they do until it
-expires, or its access key is removed.
+		Short: "Create a bearer token from your credentials",
+		Long: `Create a bearer token from your credentials, without contacting a node. It has the same rights
+until it expires or its access key is removed.
 
   curl -H "Authorization: Bearer $(bucketdb token)" http://127.0.0.1:9080/buckets`,
 		Args: cobra.NoArgs,
@@ -166,9 +166,9 @@ expires, or its access key is removed.
 			case err != nil:
 				return err
 			case c == nil:
-				return advise(errors.New("there are no credentials to make a token from"), "Name a file with --credentials-file.")
+				return advise(errors.New("there are no credentials to create a token from"), "Name a file with --credentials-file.")
 			case life <= 0 || life > api.MaxTokenLife:
-				return usagef("bucketdb token", "--expires is %v: give a time up to %v", life, api.MaxTokenLife)
+				return usagef("bucketdb token", "--expires is %v: give a duration of up to %v", life, api.MaxTokenLife)
 			}
 			_, err = fmt.Fprintln(a.io.out, c.Token(time.Now().Add(life)))
 			return err
@@ -194,7 +194,7 @@ func (a *app) credentials() (*api.Credentials, error) {
 			return &api.Credentials{AccessKey: access, SecretKey: secret}, nil
 		}
 		if access != "" || secret != "" {
-			return nil, errors.New("one of BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY is set: set both, or none")
+			return nil, errors.New("only one of BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY is set: set both or neither")
 		}
 		if path = a.ownCredentials(); path == "" {
 			return nil, nil

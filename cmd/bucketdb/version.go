@@ -14,17 +14,17 @@ import (
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Print the version, the commit it was built from, and which nodes it works beside",
+		Short: "Print the version, the commit and the supported protocol versions",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			commit := strings.TrimSpace(stamped("vcs.revision") + " " + stamped("vcs.time"))
 			if commit == "" {
-				commit = "unknown: this build was not told"
+				commit = "unknown: not recorded in this build"
 			}
 			if stamped("vcs.modified") == "true" {
-				commit += ", and changes since"
+				commit += ", with local changes"
 			}
-			_, err := fmt.Fprintf(a.io.out, "bucketdb %s\ncommit   %s\nprotocol %d; works beside nodes that speak %[3]d to %d\nbuilt by %s for %s/%s\n",
+			_, err := fmt.Fprintf(a.io.out, "bucketdb %s\ncommit   %s\nprotocol %d; compatible with nodes of protocol %[3]d to %d\nbuilt by %s for %s/%s\n",
 				buildVersion(), commit, transport.MaxVersion, transport.MinVersion, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 			return err
 		},

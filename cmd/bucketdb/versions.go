@@ -15,11 +15,11 @@ import (
 
 func (a *app) versioningCommand() *cobra.Command {
 	c := a.switchCommand("versioning", (*api.Client).SetVersioning, func(b api.Bucket) string { return cmp.Or(b.Versioning, "never enabled") })
-	c.Short = "Show or set whether a bucket keeps what is replaced or deleted"
-	c.Long = "Show whether a bucket keeps versions of its objects, or change that. While it does, what is\n" +
-		"replaced or deleted, also on a mount, can be listed (bucketdb versions) and brought back (bucketdb\n" +
-		"restore). A file that is written in place keeps what it had when it was opened. Versions take room\n" +
-		"until they are deleted, or end by a lifecycle rule. off keeps those that are there."
+	c.Short = "Show or set a bucket's versioning"
+	c.Long = "Show or set whether a bucket keeps versions of its objects. With versioning on, objects that are\n" +
+		"replaced or deleted, including through a mount, can be listed (bucketdb versions) and restored\n" +
+		"(bucketdb restore). A file written in place keeps the content it had when it was opened. Versions\n" +
+		"use space until they are deleted or a lifecycle rule expires them. off keeps existing versions."
 	return c
 }
 
@@ -27,7 +27,7 @@ func (a *app) versionsCommand() *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "versions BUCKET[/PREFIX]",
-		Short: "List the versions of objects, the latest of each first",
+		Short: "List the versions of objects, newest first",
 		Args:  cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			at, err := parseRemote("bucketdb versions", args[0])
@@ -56,7 +56,7 @@ func (a *app) versionsCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print a line of JSON for each")
+	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
@@ -103,10 +103,10 @@ func (a *app) restoreCommand() *cobra.Command {
 	var id string
 	c := &cobra.Command{
 		Use:   "restore BUCKET/KEY",
-		Short: "Bring back an object as it was before it was replaced or deleted",
-		Long: "Make a copy of an earlier version the object again: the last one before it was replaced or\n" +
-			"deleted, or the one that --version names. Nothing is lost: what the key leads to now is kept,\n" +
-			"too, and no data is moved.",
+		Short: "Restore an earlier version of an object",
+		Long: "Make a copy of an earlier version the current one: the last version before the object was\n" +
+			"replaced or deleted, or the one named by --version. Nothing is lost: the current version is\n" +
+			"kept too, and no data is moved.",
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			at, err := parseObject("bucketdb restore", args[0])
@@ -124,6 +124,6 @@ func (a *app) restoreCommand() *cobra.Command {
 			return err
 		}),
 	}
-	c.Flags().StringVar(&id, "version", "", "which `VERSION` (bucketdb versions lists them)")
+	c.Flags().StringVar(&id, "version", "", "`VERSION` to restore, as shown by 'bucketdb versions'")
 	return c
 }

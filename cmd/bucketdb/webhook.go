@@ -19,16 +19,16 @@ func (a *app) webhookCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] | [--none]",
-		Short: "Show or set who is told of changes in a bucket",
-		Long: `Show who is told of changes in a bucket, or change that. Each change of an object, through S3, REST
-or a mount, is sent to the URL in a POST with S3's event message, at least once. What is given
-takes the place of all that was set before, secrets included; they are never shown.
+		Short: "Show or set a bucket's webhook",
+		Long: `Show or set a bucket's webhook. Each change to an object, through S3, REST or a mount, is POSTed
+to the URL as an S3 event message, at least once. The new settings replace all previous ones,
+including secrets, which are never shown.
 
 Events are s3:ObjectCreated:Put, :Copy and :CompleteMultipartUpload, s3:ObjectRemoved:Delete and
 :DeleteMarkerCreated, or 's3:ObjectCreated:*' and 's3:ObjectRemoved:*'.
 
-The nodes send the requests, wherever in their network the URL leads. So it needs the role owner
-in all buckets.`,
+The nodes send the requests, and can reach any address in their network, so this command
+requires the owner role on all buckets.`,
 		Args: cobra.RangeArgs(1, 2),
 	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
@@ -39,7 +39,7 @@ in all buckets.`,
 		}
 		filtered := len(h.Events) > 0 || h.Prefix+h.Suffix+words+secret != ""
 		if none && len(args) == 2 || filtered && len(args) == 1 {
-			return usagef("bucketdb bucket webhook", "give a URL with what it is to be told, or --none alone")
+			return usagef("bucketdb bucket webhook", "give a URL with optional filters, or --none alone")
 		}
 		if h.Authorization, err = wordIn(words); err != nil {
 			return err
@@ -58,12 +58,12 @@ in all buckets.`,
 		return a.table(describeWebhook(b.Webhook))
 	})
 	f := c.Flags()
-	f.StringArrayVar(&h.Events, "event", nil, "tell events of this `NAME` only; repeat it for others")
-	f.StringVar(&h.Prefix, "prefix", "", "tell of keys that begin so only")
-	f.StringVar(&h.Suffix, "suffix", "", "tell of keys that end so only")
+	f.StringArrayVar(&h.Events, "event", nil, "send only events with this `NAME`; can be repeated")
+	f.StringVar(&h.Prefix, "prefix", "", "send only events for keys with this prefix")
+	f.StringVar(&h.Suffix, "suffix", "", "send only events for keys with this suffix")
 	f.StringVar(&words, "authorization-file", "", "`FILE` with the value of the requests' Authorization header, or a bearer token alone")
-	f.StringVar(&secret, "secret-file", "", "`FILE` with the key that requests are signed with as Standard Webhooks has it: 24 to 64 bytes in base64 (openssl rand -base64 32)")
-	f.BoolVar(&none, "none", false, "tell nobody any more; what waits to be told is not")
+	f.StringVar(&secret, "secret-file", "", "`FILE` with the Standard Webhooks signing key: 24 to 64 bytes in base64 (openssl rand -base64 32)")
+	f.BoolVar(&none, "none", false, "remove the webhook and discard undelivered events")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }
@@ -83,7 +83,7 @@ func wordIn(path string) (string, error) {
 
 func describeWebhook(h *api.Webhook) [][2]string {
 	if h == nil {
-		return [][2]string{{"webhook", "none that you may see"}}
+		return [][2]string{{"webhook", "none visible to you"}}
 	}
 	rows, with := [][2]string{{"webhook", h.URL}}, []string{}
 	for _, row := range [][2]string{{"events", strings.Join(h.Events, ", ")}, {"prefix", h.Prefix}, {"suffix", h.Suffix}} {

@@ -52,8 +52,8 @@ func NewExpirer(node *replication.Node, logger *slog.Logger) *Expirer {
 	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: rate.NewLimiter(expireRate, expireRate), pages: rate.NewLimiter(expirePages, 1),
 		done: map[object.InodeID]finished{},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_lifecycle_ended_total",
-			Help: "What this node ended because a bucket's lifecycle rules say so (objects, versions, uploads), since its start."}, []string{"what"}),
-		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_lifecycle_failures_total", Help: "What it could not end, and tries again."})}
+			Help: "Items expired by lifecycle rules (objects, versions, uploads) since this node started."}, []string{"what"}),
+		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_lifecycle_failures_total", Help: "Failed lifecycle expirations; they are retried."})}
 	e.ended.WithLabelValues("objects")
 	e.ended.WithLabelValues("versions")
 	e.ended.WithLabelValues("uploads")
@@ -67,7 +67,7 @@ func (e *Expirer) Metrics() []prometheus.Collector { return []prometheus.Collect
 func (e *Expirer) Run(ctx context.Context) {
 	repeat(ctx, func() {
 		if err := e.Round(ctx); err != nil && ctx.Err() == nil {
-			e.log.Warn("the lifecycle of buckets waits for the next attempt", "error", err)
+			e.log.Warn("lifecycle expiry failed; trying again later", "error", err)
 		}
 	})
 }
@@ -289,7 +289,7 @@ func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 	case now.Root != b.Root, !bytes.Equal(now.Xattrs[Attribute], b.Xattrs[Attribute]):
 		return object.Errorf(object.KindStale, "the bucket or its rules were replaced")
 	case !e.node.Leads(b.Root):
-		return object.Errorf(object.KindStale, "another node leads the bucket now")
+		return object.Errorf(object.KindStale, "another node now leads the bucket")
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func Parse(raw []byte) (l Configuration, err error) {
 		return l, fail(codeMalformedXML, "%v", err)
 	}
 	if l.XMLName.Local != Name().Local {
-		return l, fail(codeMalformedXML, "the document is a %q, and not a %s", l.XMLName.Local, Name().Local)
+		return l, fail(codeMalformedXML, "the document is a %q, not a %s", l.XMLName.Local, Name().Local)
 	}
 	l.XMLName = Name()
 	if err := l.Unknown.refuse(); err != nil {
@@ -102,7 +102,7 @@ func Parse(raw []byte) (l Configuration, err error) {
 		return l, err
 	}
 	if len(l.Rules) == 0 || len(l.Rules) > maxRules {
-		return l, fail(codeMalformedXML, "%d rules; there may be 1 to %d", len(l.Rules), maxRules)
+		return l, fail(codeMalformedXML, "%d rules; 1 to %d are allowed", len(l.Rules), maxRules)
 	}
 	ids := map[string]bool{}
 	for _, r := range l.Rules {
@@ -121,7 +121,7 @@ func Parse(raw []byte) (l Configuration, err error) {
 func (r *Rule) Check() error {
 	for _, u := range r.Unknown {
 		if name := u.XMLName.Local; strings.Contains(name, "Transition") {
-			return fail(codeNotImplemented, "%s is not implemented: there is one storage class here", name)
+			return fail(codeNotImplemented, "%s is not implemented: there is only one storage class", name)
 		}
 	}
 	if err := r.Unknown.refuse(); err != nil {
@@ -131,9 +131,9 @@ func (r *Rule) Check() error {
 	case len(r.ID) > maxRuleID:
 		return argument("ID", r.ID, "ID length should not exceed allowed limit of %d", maxRuleID)
 	case r.Status != Enabled && r.Status != Disabled:
-		return fail(codeMalformedXML, "the Status is %q; it is %s or %s", r.Status, Enabled, Disabled)
+		return fail(codeMalformedXML, "the Status is %q; it must be %s or %s", r.Status, Enabled, Disabled)
 	case (r.Prefix == nil) == (r.Filter == nil):
-		return fail(codeMalformedXML, "a rule needs a Filter; an empty one is for all objects")
+		return fail(codeMalformedXML, "a rule needs a Filter; an empty one matches all objects")
 	case r.Expiration == nil && r.Noncurrent == nil && r.Abort == nil:
 		return fail(codeInvalidRequest, "At least one action needs to be specified in a rule")
 	case r.Abort != nil && r.Abort.Days < 1:
@@ -182,11 +182,11 @@ func (f *Filter) check() error {
 		return err
 	}
 	if n := c.Count(); n > 1 || n == 1 && f.And != nil {
-		return fail(codeMalformedXML, "a Filter has one criterion: put several into And")
+		return fail(codeMalformedXML, "a Filter can have only one criterion: combine several with And")
 	}
 	if f.And != nil {
 		if c = f.And; c.Count() == 0 {
-			return fail(codeMalformedXML, "And has no criteria; an empty Filter is for all objects")
+			return fail(codeMalformedXML, "And has no criteria; an empty Filter matches all objects")
 		}
 		if err := c.refuse(); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (f *Filter) check() error {
 // refuse refuses what is not understood: left out, it would have the rule end more than it says.
 func (c *Criteria) refuse() error {
 	if text := strings.TrimSpace(c.Text); text != "" {
-		return fail(codeMalformedXML, "the text %q stands where only elements do: write <Prefix>%s</Prefix>", text, text)
+		return fail(codeMalformedXML, "the text %q appears where only elements are allowed: write <Prefix>%s</Prefix>", text, text)
 	}
 	c.Text = ""
 	return c.Unknown.refuse()
@@ -225,7 +225,7 @@ func (e *Expiration) check() error {
 	switch {
 	case e.Markers != nil && e.Days == nil && e.Date == nil:
 	case (e.Days == nil) == (e.Date == nil) || e.Markers != nil:
-		return fail(codeMalformedXML, "an Expiration has either Days or a Date, or ExpiredObjectDeleteMarker alone")
+		return fail(codeMalformedXML, "an Expiration must have either Days or a Date, or ExpiredObjectDeleteMarker alone")
 	case e.Days != nil && *e.Days < 1:
 		return argument("Days", "", "'Days' for Expiration action must be a positive integer")
 	case e.Date != nil && !e.Date.Equal(midnight(*e.Date)):

@@ -83,7 +83,7 @@ func once(raw []byte, many ...string) error {
 		case xml.StartElement:
 			name, in := t.Name.Local, seen[len(seen)-1]
 			if in[name] && !slices.Contains(many, name) {
-				return fail(codeMalformedXML, "%s stands twice: leave out one", name)
+				return fail(codeMalformedXML, "%s is given twice: remove one", name)
 			}
 			in[name] = true
 			seen = append(seen, map[string]bool{})

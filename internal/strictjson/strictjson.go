@@ -107,9 +107,9 @@ func checkNames(d *json.Decoder, typeOf func() reflect.Type, foldAll bool) error
 				key = strings.Map(fold, name)
 			}
 			if first, repeated := seen[key]; repeated && first == name {
-				return fmt.Errorf("%q is given twice: leave one out", name)
+				return fmt.Errorf("%q is given twice: remove one", name)
 			} else if repeated {
-				return fmt.Errorf("%q is given twice, also as %q: leave one out", first, name)
+				return fmt.Errorf("%q is given twice, also as %q: remove one", first, name)
 			}
 			seen[key] = name
 		}

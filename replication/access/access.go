@@ -64,7 +64,7 @@ func (c *Config) complete() error {
 		return object.Errorf(object.KindInvalid, "access to partitions needs a node id and a transport")
 	}
 	if c.ReadWait < 0 || c.ProposeWait < 0 || c.RepeatWait < 0 {
-		return object.Errorf(object.KindInvalid, "a wait for a partition is negative")
+		return object.Errorf(object.KindInvalid, "a partition timeout is negative")
 	}
 	for _, d := range []struct {
 		wait *time.Duration
@@ -247,13 +247,13 @@ func (p *Partitions) partition(id object.PartitionID) (*partition, error) {
 	case pt != nil && pt.exists():
 		return pt, nil
 	case !mapped:
-		return nil, object.Errorf(object.KindUnavailable, "this node does not know the cluster's map yet: try again")
+		return nil, object.Errorf(object.KindUnavailable, "this node has not received the cluster map yet: try again")
 	case pt != nil && pt.onMap():
-		return nil, object.Errorf(object.KindUnavailable, "partition %d has no replica that can be used now: bring the nodes back that had one (\"bucketdb cluster status\" names them)", id)
+		return nil, object.Errorf(object.KindUnavailable, "partition %d has no available replica: bring back the nodes that had one (\"bucketdb cluster status\" names them)", id)
 	}
 	return nil, object.Errorf(object.KindStale, "there is no partition %d", id)
 }
 
 func errClosed() error {
-	return object.Errorf(object.KindUnavailable, "this node is shutting down: ask another")
+	return object.Errorf(object.KindUnavailable, "this node is shutting down: try another node")
 }

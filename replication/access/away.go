@@ -88,7 +88,7 @@ func (a *away) ask(ctx context.Context, node string, round int, request []byte) 
 		return nil, err
 	}
 	if len(b) < viewHeader {
-		return nil, object.Errorf(object.KindInternal, "node %s: an answer about a view of %d bytes is none", node, len(b))
+		return nil, object.Errorf(object.KindInternal, "node %s: a view response of %d bytes is malformed", node, len(b))
 	}
 	a.of = object.IncarnationID(b[1:viewHeader])
 	return b[viewHeader:], nil

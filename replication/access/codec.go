@@ -58,10 +58,10 @@ func (a *answer) encode() ([]byte, error) {
 
 func decodeAnswer(b []byte) (a answer, err error) {
 	if err := codec.dec.Unmarshal(b, &a); err != nil {
-		return a, object.Errorf(object.KindInternal, "the answer of a partition cannot be read: %w", err)
+		return a, object.Errorf(object.KindInternal, "cannot decode a partition's response: %w", err)
 	}
 	if a.State < stateDone || a.State > stateUnknown {
-		return a, object.Errorf(object.KindInternal, "an answer of a partition in state %d; is the node a newer release?", a.State)
+		return a, object.Errorf(object.KindInternal, "a partition's response has unknown state %d; is the node a newer release?", a.State)
 	}
 	if a.Result != nil {
 		a.Result.Recalled = a.Recalled
@@ -112,7 +112,7 @@ func (p *piece) encode() []byte {
 // decodePiece reads what encode wrote; data shares b's memory.
 func decodePiece(b []byte) (p piece, err error) {
 	if len(b) < pieceHeader {
-		return p, object.Errorf(object.KindInvalid, "a proposal of %d bytes is none", len(b))
+		return p, object.Errorf(object.KindInvalid, "a proposal of %d bytes is malformed", len(b))
 	}
 	if b[0] > flagRelay {
 		return p, object.Errorf(object.KindNotSupported, "a proposal with flags %x; is the node a newer release?", b[0])
@@ -123,7 +123,7 @@ func decodePiece(b []byte) (p piece, err error) {
 	copy(p.upload[:], b[11:])
 	p.data = b[pieceHeader:]
 	if p.total > group.MaxEntry || p.offset+len(p.data) > p.total || len(p.data) == 0 && p.total > 0 {
-		return p, object.Errorf(object.KindInvalid, "%d bytes at %d are no piece of an entry of %d bytes", len(p.data), p.offset, p.total)
+		return p, object.Errorf(object.KindInvalid, "%d bytes at %d are outside an entry of %d bytes", len(p.data), p.offset, p.total)
 	}
 	return p, nil
 }

@@ -38,7 +38,7 @@ func (b *batcher) get(ctx context.Context, fetch func() (uint64, error)) (uint64
 	case <-mine.done:
 		return mine.index, mine.err
 	case <-ctx.Done():
-		return 0, object.Errorf(object.KindOf(ctx.Err()), "no leader said in time how far a read must see: %w", ctx.Err())
+		return 0, object.Errorf(object.KindOf(ctx.Err()), "no leader returned a read index in time: %w", ctx.Err())
 	}
 }
 
@@ -70,7 +70,7 @@ func (p *Partitions) readIndex(pt *partition) (uint64, error) {
 // readIndexBy asks each node at most once. KindTimeout: one of them did not answer.
 func (p *Partitions) readIndexBy(pt *partition, relay bool) (uint64, error) {
 	t := tour{p: p, pt: pt, leader: !relay}
-	err := error(object.Errorf(object.KindUnavailable, "partition %d has no leader that is known here; try again", pt.id))
+	err := error(object.Errorf(object.KindUnavailable, "partition %d has no known leader; try again", pt.id))
 	for {
 		node := t.next()
 		switch node {

@@ -53,7 +53,7 @@ func (m *Machine) Local() (*namespace.View, error) {
 		}
 		v.Close()
 	}
-	return nil, object.Errorf(object.KindUnavailable, "this replica is taking over its leader's state: try again")
+	return nil, object.Errorf(object.KindUnavailable, "this replica is installing a snapshot: try again")
 }
 
 // whole gives the state of swaps to compare with later; ok is false within a
@@ -110,7 +110,7 @@ func (pt *partition) attach(ctx context.Context, r Replica) error {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
 	if pt.here != nil {
-		return object.Errorf(object.KindExists, "partition %d has a replica here already", pt.id)
+		return object.Errorf(object.KindExists, "partition %d already has a replica on this node", pt.id)
 	}
 	pt.here = &local{Replica: r}
 	pt.here.ctx, pt.here.cancel = context.WithCancel(ctx)

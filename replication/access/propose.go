@@ -34,7 +34,7 @@ func (p *Partitions) ProposeRepeatable(ctx context.Context, id object.PartitionI
 
 func (p *Partitions) propose(ctx context.Context, id object.PartitionID, data []byte, repeatable bool) (*namespace.Result, error) {
 	if len(data) > group.MaxEntry {
-		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes does not fit the log of partition %d (at most %d): make smaller ones", len(data), id, group.MaxEntry)
+		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes is too large for the log of partition %d (at most %d): split it", len(data), id, group.MaxEntry)
 	}
 	pt, err := p.partition(id)
 	if err != nil {
@@ -93,7 +93,7 @@ func (p *Partitions) propose(ctx context.Context, id object.PartitionID, data []
 }
 
 func unknownFor(pt *partition, cause error) error {
-	return object.Errorf(object.KindTimeout, "partition %d: whether the change was made is unknown; look, or retry it with the same token: %w", pt.id, cause)
+	return object.Errorf(object.KindTimeout, "partition %d: the outcome of the change is unknown; check it, or retry with the same token: %w", pt.id, cause)
 }
 
 // outcome is what became of one attempt.
@@ -155,7 +155,7 @@ func (p *Partitions) proposeHere(ctx context.Context, l *local, data []byte, wai
 	}
 	result, ok := r.(*namespace.Result)
 	if !ok { // the group's machine is not a namespace
-		return outcome{state: stateUnknown, err: object.Errorf(object.KindTimeout, "partition %d gave a %T", l.Group.ID(), r)}
+		return outcome{state: stateUnknown, err: object.Errorf(object.KindTimeout, "partition %d returned a %T", l.Group.ID(), r)}
 	}
 	return outcome{state: stateDone, result: result}
 }
@@ -245,7 +245,7 @@ func unknownAt(node string, cause error) error {
 		return cause
 	}
 	if cause == nil {
-		cause = object.Errorf(object.KindInternal, "its answer makes no sense")
+		cause = object.Errorf(object.KindInternal, "its response is malformed")
 	}
-	return object.Errorf(object.KindTimeout, "node %s: whether the change was made is unknown; look, or retry it with the same token: %w", node, cause)
+	return object.Errorf(object.KindTimeout, "node %s: the outcome of the change is unknown; check it, or retry with the same token: %w", node, cause)
 }

@@ -118,7 +118,7 @@ const viewHeader = 1 + len(object.IncarnationID{})
 // serveViews answers a remote.Reader.
 func (p *Partitions) serveViews(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	if len(request) < viewHeader {
-		return nil, object.Errorf(object.KindInvalid, "a request for a view of %d bytes is none", len(request))
+		return nil, object.Errorf(object.KindInvalid, "a view request of %d bytes is malformed", len(request))
 	}
 	round, of, rest := request[0], object.IncarnationID(request[1:viewHeader]), request[viewHeader:]
 	if !of.IsZero() && of != p.process {

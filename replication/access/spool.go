@@ -47,9 +47,9 @@ func (s *spool) add(node string, p piece) (entry []byte, err error) {
 		return nil, errClosed()
 	case e == nil && p.offset != 0, e != nil && (p.offset != len(e.buf) || p.total != cap(e.buf)):
 		s.drop(key)
-		return nil, object.Errorf(object.KindUnavailable, "the entry's earlier pieces are not here any more: send it again")
+		return nil, object.Errorf(object.KindUnavailable, "the earlier pieces of the entry were discarded: send it again")
 	case e == nil && s.bytes+p.total > spoolBytes:
-		return nil, object.Errorf(object.KindOverload, "too many large changes are on their way here: try again")
+		return nil, object.Errorf(object.KindOverload, "too many large changes are in transit to this node: try again")
 	case e == nil:
 		e = &spooled{buf: make([]byte, 0, p.total)}
 		e.idle = time.AfterFunc(spoolIdle, func() { s.expire(key, e) })

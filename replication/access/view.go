@@ -167,7 +167,7 @@ func (p *Partitions) openHere(ctx context.Context, pt *partition, l *local, roun
 }
 
 func errSwapped(pt *partition) error {
-	return object.Errorf(object.KindUnavailable, "the replica of partition %d here is taking over its leader's state: try again", pt.id)
+	return object.Errorf(object.KindUnavailable, "the local replica of partition %d is installing a snapshot: try again", pt.id)
 }
 
 // current returns once the replica here has everything that was acknowledged

@@ -57,7 +57,7 @@ func (s *change) apply(c *Command) *Result {
 		return nil
 	}
 	if !found {
-		return failf(object.KindNotFound, "there is no cluster here yet: bootstrap one first")
+		return failf(object.KindNotFound, "there is no cluster yet: bootstrap one first")
 	}
 	if s.header, s.err = decodeHeader(b); s.err != nil {
 		return nil
@@ -113,7 +113,7 @@ func (s *change) apply(c *Command) *Result {
 	if r := s.users(c); r != nil {
 		return r
 	}
-	return failf(object.KindVersion, "a command of the control group that this program does not know: upgrade this node")
+	return failf(object.KindVersion, "unknown control group command: upgrade this node")
 }
 
 func failf(k object.Kind, format string, args ...any) *Result {
@@ -296,7 +296,7 @@ func (s *change) bootstrap(c *Bootstrap) *Result {
 	if b, err := encode(h); err != nil {
 		return failed(err)
 	} else if _, err := decodeHeader(b); err != nil {
-		return failf(object.KindInvalid, "%d partitions and %d chunk groups are not possible: choose less", c.Partitions, c.Groups)
+		return failf(object.KindInvalid, "%d partitions and %d chunk groups are not supported: choose fewer", c.Partitions, c.Groups)
 	}
 	s.header, s.bumped = h, true
 	n := newNode(&c.Node, 1)
@@ -327,14 +327,14 @@ func (s *change) bootstrapped(c *Bootstrap, header []byte) *Result {
 		return nil
 	}
 	if n := s.node(c.Node.Node); s.header.Cluster != c.Cluster || n == nil || n.Store != c.Node.Store {
-		return failf(object.KindExists, "this is cluster %x already: join it instead of bootstrapping, or start on empty directories", s.header.Cluster)
+		return failf(object.KindExists, "this is already cluster %x: join it instead of bootstrapping, or start with empty directories", s.header.Cluster)
 	}
 	return done()
 }
 
 // stale refuses what was judged on a state that has changed since.
 func stale(what string, since, seen uint64) *Result {
-	return failf(object.KindConflict, "%s changed at epoch %d, the command was made at %d: read the map again", what, since, seen)
+	return failf(object.KindConflict, "%s changed at epoch %d, after the command was created at %d: read the map again", what, since, seen)
 }
 
 // without drops the replica of an id from a list.

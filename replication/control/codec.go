@@ -39,7 +39,7 @@ func decode(what string, b []byte, v any) error {
 		return damaged(what, "it is empty")
 	}
 	if b[0] != format {
-		return object.Errorf(object.KindVersion, "the control state's %s has format %d, this program knows %d: upgrade this node", what, b[0], format)
+		return object.Errorf(object.KindVersion, "the control state's %s has format %d, but this program supports %d: upgrade this node", what, b[0], format)
 	}
 	if err := codec.dec.Unmarshal(b[1:], v); err != nil {
 		return damaged(what, "%w", err)

@@ -143,8 +143,8 @@ func TestJoin(t *testing.T) {
 	}
 	s.ok(update(2))
 	s.ok(update(2))
-	s.refused(object.KindStale, "must end", update(1))
-	s.refused(object.KindConflict, "started again", &Command{MarkGone: &Mark{"n1", Incarnation{2, 1}}})
+	s.refused(object.KindStale, "must exit", update(1))
+	s.refused(object.KindConflict, "has restarted", &Command{MarkGone: &Mark{"n1", Incarnation{2, 1}}})
 
 	s.ok(&Command{Remove: &Remove{"n1"}}) // it holds nothing yet
 	s.ok(&Command{Remove: &Remove{"n1"}})
@@ -220,13 +220,13 @@ func TestReplicaLife(t *testing.T) {
 		s.ok(step(data, id, to))
 		s.ok(step(data, id, to))
 	}
-	s.refused(object.KindStale, "destroy what is left", step(data, id, Created))
+	s.refused(object.KindStale, "destroy what remains", step(data, id, Created))
 	if next := *s.ok(&Command{Place: &Place{data, "n1", s.load().Epoch}}).Replica; next != (ReplicaID{"n1", 3}) {
 		t.Fatalf("%v was used before", next)
 	}
 	first := ReplicaID{Node: "n0"}
 	s.ok(&Command{Lost: &Lost{data, first}})
-	s.refused(object.KindBusy, "without a majority", step(data, first, Leaving))
+	s.refused(object.KindBusy, "would lose its majority", step(data, first, Leaving))
 }
 
 // TestOneAtATime: of one partition, one replica comes and one vote changes at a time.

@@ -42,7 +42,7 @@ func (s *change) setEncryption(c *SetEncryption) *Result {
 		return done()
 	}
 	if n := olderThan(s.nodes(), encryptionVersion); n != nil {
-		return failf(object.KindVersion, "node %s is of a release that cannot read what is encrypted: upgrade it first", n.ID)
+		return failf(object.KindVersion, "node %s runs a release that cannot read encrypted data: upgrade it first", n.ID)
 	}
 	s.store(encryptionKey(0), &Encryption{})
 	if c.Bucket != 0 {
@@ -63,7 +63,7 @@ func (s *change) knowsEncryption(id NodeID, v Versions) *Result {
 		s.err = err
 		return done()
 	case some:
-		return failf(object.KindVersion, "node %s is of a release that cannot read what is encrypted, and this cluster has such content: upgrade it", id)
+		return failf(object.KindVersion, "node %s runs a release that cannot read encrypted data, which this cluster has: upgrade it", id)
 	}
 	return nil
 }

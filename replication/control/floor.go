@@ -24,7 +24,7 @@ func (s *change) floor() (f Floor) {
 
 func (s *change) raiseFloor(c *Floor) *Result {
 	if n := olderThan(s.nodes(), c.Version); n != nil {
-		return failf(object.KindVersion, "node %s does not speak version %d of the protocol: upgrade it first", n.ID, c.Version)
+		return failf(object.KindVersion, "node %s does not support protocol version %d: upgrade it first", n.ID, c.Version)
 	}
 	if s.floor().Version < c.Version {
 		s.store([]byte{keyFloor}, c)
@@ -41,7 +41,7 @@ func (s *change) knowsAll(id NodeID, v Versions) *Result {
 		}
 	}
 	if f := s.floor(); v.Max < f.Version {
-		return failf(object.KindVersion, "node %s speaks up to version %d of the protocol, and this cluster has used version %d: upgrade it", id, v.Max, f.Version)
+		return failf(object.KindVersion, "node %s supports protocol versions up to %d, but this cluster has used version %d: upgrade it", id, v.Max, f.Version)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func targets(l *placement.Layout) [][]NodeID {
 // addWidth makes the layout of a width.
 func (s *change) addWidth(c *AddWidth) *Result {
 	if c.Width < 1 || c.Width > placement.MaxReplicas || c.Data < 0 || c.Data > 0 && c.Data >= c.Width {
-		return failf(object.KindInvalid, "%d data shards of %d in all are not possible", c.Data, c.Width)
+		return failf(object.KindInvalid, "%d data shards out of %d are not supported", c.Data, c.Width)
 	}
 	l, nodes, takers := s.layout(c.Width), byID(s.nodes()), 0
 	for _, n := range nodes {
@@ -173,13 +173,13 @@ func (l *Layout) mayAdvance(a AdvanceGroup, to GroupStep) (again bool, bad *Resu
 	case to == Copying && l.Copying[a.Group]:
 		return true, nil
 	case to == Copying && !l.adopted(g, a.Nodes):
-		return false, failf(object.KindConflict, "the holders of group %d that have not adopted epoch %d could still acknowledge writes alone: wait for more than %q", a.Group, a.Since, a.Nodes)
+		return false, failf(object.KindConflict, "the replica nodes of group %d that have not adopted epoch %d could still acknowledge writes alone: wait for more than %q", a.Group, a.Since, a.Nodes)
 	case to == Stable && misplaced(g.Next, l.Target[a.Group]):
-		return false, failf(object.KindConflict, "group %d is going where the plan has it no more: cancel its move", a.Group)
+		return false, failf(object.KindConflict, "group %d is moving to a location that is no longer planned: cancel its move", a.Group)
 	case to == Stable && !l.Copying[a.Group]:
 		return false, failf(object.KindConflict, "the copying of group %d has not begun", a.Group)
 	case to == Stable && !l.verified(g, a.Nodes):
-		return false, failf(object.KindConflict, "the new holders of group %d are not all verified, or no quorum of it is: go on copying", a.Group)
+		return false, failf(object.KindConflict, "the new replica nodes of group %d are not all verified, or the group has no verified quorum: continue copying", a.Group)
 	}
 	return false, nil
 }

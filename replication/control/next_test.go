@@ -434,7 +434,7 @@ func TestRemoveKeeps(t *testing.T) {
 	}
 	gone := func(id NodeID) { w.propose(&Command{MarkGone: &Mark{id, w.now().Node(id).Incarnation}}) }
 	gone("n0")
-	if r := w.propose(&Command{Remove: &Remove{"n0"}}); r.Kind != object.KindBusy || !strings.Contains(r.Message, "chunks of group 0") {
+	if r := w.propose(&Command{Remove: &Remove{"n0"}}); r.Kind != object.KindBusy || !strings.Contains(r.Message, "chunks in group 0") {
 		t.Errorf("%+v", r)
 	}
 	w.lies = nil
@@ -442,7 +442,7 @@ func TestRemoveKeeps(t *testing.T) {
 	w.settle()
 	gone("n1")
 	gone("n2")
-	if r := w.propose(&Command{Remove: &Remove{"n2"}}); r.Kind != object.KindBusy || !strings.Contains(r.Message, "of partition 0") {
+	if r := w.propose(&Command{Remove: &Remove{"n2"}}); r.Kind != object.KindBusy || !strings.Contains(r.Message, "partition 0") {
 		t.Errorf("%+v", r)
 	}
 	w.propose(&Command{MarkBack: &Mark{"n1", w.now().Node("n1").Incarnation}})

@@ -21,15 +21,15 @@ const (
 func checkJoin(c *Join) *Result {
 	switch {
 	case !validID(c.Node):
-		return failf(object.KindInvalid, "node id %q is not possible: use 1 to 64 of A-Z a-z 0-9 . _ -", c.Node)
+		return failf(object.KindInvalid, "node id %q is invalid: use 1 to 64 characters from A-Z a-z 0-9 . _ -", c.Node)
 	case c.Store == StoreID{} || c.Incarnation == Incarnation{}:
-		return failf(object.KindInvalid, "node %s came without a store id or an incarnation", c.Node)
+		return failf(object.KindInvalid, "node %s sent no store id or incarnation", c.Node)
 	case len(c.API) > maxAddress || len(c.Peer) > maxAddress:
-		return failf(object.KindInvalid, "node %s came with an address of over %d bytes", c.Node, maxAddress)
+		return failf(object.KindInvalid, "node %s sent an address longer than %d bytes", c.Node, maxAddress)
 	case len(c.Zone) > MaxZone:
-		return failf(object.KindInvalid, "the zone of node %s has %d bytes: choose a name of up to %d", c.Node, len(c.Zone), MaxZone)
+		return failf(object.KindInvalid, "the zone of node %s has %d bytes: the limit is %d", c.Node, len(c.Zone), MaxZone)
 	case c.Versions.Min > c.Versions.Max || c.Versions.Max == 0:
-		return failf(object.KindInvalid, "node %s says it speaks versions %d to %d", c.Node, c.Versions.Min, c.Versions.Max)
+		return failf(object.KindInvalid, "node %s reports invalid protocol versions %d to %d", c.Node, c.Versions.Min, c.Versions.Max)
 	}
 	return nil
 }
@@ -57,14 +57,14 @@ func (s *change) join(c *Join) *Result {
 		return bad
 	}
 	if c.Peer == "" {
-		return failf(object.KindInvalid, "node %s came without an address that others can reach: start it with -http", c.Node)
+		return failf(object.KindInvalid, "node %s has no address that other nodes can reach: start it with -http", c.Node)
 	}
 	all := s.nodes()
 	if s.err != nil {
 		return nil
 	}
 	if c.API == "" && olderThan(all, bareVersion) != nil {
-		return failf(object.KindInvalid, "node %s came without an address for clients, which nodes of an older release ask for: start it with -api, or upgrade them", c.Node)
+		return failf(object.KindInvalid, "node %s has no client address, which nodes of an older release require: start it with -api, or upgrade them", c.Node)
 	}
 	if bad := admissible(all, c); bad != nil {
 		return bad
@@ -79,11 +79,11 @@ func (s *change) join(c *Join) *Result {
 	case old != nil && old.Life != NodeRemoved:
 		return otherStore(old)
 	case old != nil && old.Store == c.Store:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it on empty directories", c.Node)
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
 	case old != nil && s.named(c.Node) != "":
 		return failf(object.KindBusy, "%s is still on the removed node %s: wait until the others have taken over, or start with another -id", s.named(c.Node), c.Node)
 	case old == nil && len(all) >= placement.MaxNodes:
-		return failf(object.KindInvalid, "the cluster has %d nodes, removed ones among them; it cannot have more", len(all))
+		return failf(object.KindInvalid, "the cluster has reached its limit of %d nodes, including removed ones", len(all))
 	}
 	n := newNode(c, 1)
 	if old != nil {
@@ -113,7 +113,7 @@ func admissible(all []*Node, c *Join) *Result {
 		switch {
 		case n.ID == c.Node || n.Life == NodeRemoved && n.Store != c.Store:
 		case n.Store == c.Store:
-			return failf(object.KindConflict, "the store of node %s is that of node %s (%s): start it with -id %s, or on empty directories", c.Node, n.ID, n.State(), n.ID)
+			return failf(object.KindConflict, "the store of node %s belongs to node %s (%s): start it with -id %s, or with empty directories", c.Node, n.ID, n.State(), n.ID)
 		}
 	}
 	return speaks(all, c.Node, c.Versions)
@@ -129,7 +129,7 @@ func speaks(all []*Node, id NodeID, v Versions) *Result {
 		if n.Versions.Max < v.Min {
 			older = n.ID
 		}
-		return failf(object.KindVersion, "node %s speaks versions %d to %d of the protocol, node %s %d to %d: upgrade %s", id, v.Min, v.Max, n.ID, n.Versions.Min, n.Versions.Max, older)
+		return failf(object.KindVersion, "node %s supports protocol versions %d to %d, node %s %d to %d: upgrade %s", id, v.Min, v.Max, n.ID, n.Versions.Min, n.Versions.Max, older)
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	case n.Store != c.Store:
 		return otherStore(n)
 	case n.Life == NodeRemoved:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it on empty directories", c.Node)
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
 	}
 	if bad := speaks(s.nodes(), c.Node, c.Versions); bad != nil {
 		return bad
@@ -187,7 +187,7 @@ func (s *change) renew(n *Node, c *UpdateNode) *Result {
 		return bad
 	}
 	if slices.Contains(n.Past, c.Incarnation) {
-		return failf(object.KindStale, "a later process of node %s has started: this one must end", c.Node)
+		return failf(object.KindStale, "a newer process of node %s has started: this one must exit", c.Node)
 	}
 	if n.Incarnation != c.Incarnation {
 		n.Past = slices.Insert(n.Past, 0, n.Incarnation)
@@ -209,7 +209,7 @@ func otherStore(n *Node) *Result {
 }
 
 func unknownNode(id NodeID) *Result {
-	return failf(object.KindNotFound, "the cluster has no node %q: see the list of nodes", id)
+	return failf(object.KindNotFound, "the cluster has no node %q: 'bucketdb cluster nodes' lists them", id)
 }
 
 // member is a node that is not removed.
@@ -221,7 +221,7 @@ func (s *change) member(id NodeID) (*Node, *Result) {
 	case n == nil:
 		return nil, unknownNode(id)
 	case n.Life == NodeRemoved:
-		return nil, failf(object.KindPermission, "node %s was removed from the cluster: to have it back, start it on empty directories", id)
+		return nil, failf(object.KindPermission, "node %s was removed from the cluster: to add it again, start it with empty directories", id)
 	}
 	return n, nil
 }
@@ -252,7 +252,7 @@ func (s *change) admit(c *Admit) *Result {
 		return bad
 	}
 	if n.Store != c.Store {
-		return failf(object.KindConflict, "node %s has another store by now", c.Node)
+		return failf(object.KindConflict, "node %s now has a different store", c.Node)
 	}
 	p := s.partition(object.Control)
 	if s.err != nil {
@@ -274,7 +274,7 @@ func (s *change) setWeight(c *SetWeight) *Result {
 
 func (s *change) setZone(c *SetZone) *Result {
 	if len(c.Zone) > MaxZone {
-		return failf(object.KindInvalid, "the zone has %d bytes: choose a name of up to %d", len(c.Zone), MaxZone)
+		return failf(object.KindInvalid, "the zone has %d bytes: the limit is %d", len(c.Zone), MaxZone)
 	}
 	return s.alter(c.Node, func(n *Node) bool { return assign(&n.Zone, c.Zone) })
 }
@@ -285,7 +285,7 @@ func (s *change) mark(c *Mark, gone bool) *Result {
 		return bad
 	}
 	if n.Incarnation != c.Incarnation {
-		return failf(object.KindConflict, "node %s has started again meanwhile: judge it anew", c.Node)
+		return failf(object.KindConflict, "node %s has restarted: check its state again", c.Node)
 	}
 	return s.alter(c.Node, func(n *Node) bool { return assign(&n.Gone, gone) })
 }
@@ -301,7 +301,7 @@ func (s *change) configure(c, was *Settings) *Result {
 	case *old == *c:
 		return done()
 	case was != nil && *was != *old:
-		return failf(object.KindConflict, "somebody else has changed the settings meanwhile: read them again and decide")
+		return failf(object.KindConflict, "the settings were changed concurrently: read them again before retrying")
 	}
 	if old.RF != c.RF || old.Voters != c.Voters {
 		s.replan()
@@ -357,7 +357,7 @@ func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node) (bad *Result) {
 		case !n.Gone && (p.ID != object.Control || r.State == InForce || r.changing()):
 			bad = failf(object.KindBusy, "node %s still has a replica of partition %d: drain it and wait until it is empty, or stop it first", n.ID, p.ID)
 		case !survives(p, nodes, n.ID):
-			bad = failf(object.KindBusy, "node %s may have what nobody else has of partition %d: bring it back, or bring other replicas of the partition back first", n.ID, p.ID)
+			bad = failf(object.KindBusy, "node %s may have the only copy of changes to partition %d: bring it back, or bring back other replicas of the partition first", n.ID, p.ID)
 		}
 		return bad == nil
 	})
@@ -405,7 +405,7 @@ func (l *Layout) stillNeeded(n *Node, nodes map[NodeID]*Node) *Result {
 			}
 		}
 		if bad > l.spare(all) {
-			return failf(object.KindBusy, "node %s may have chunks of group %d (width %d) that nobody else has: bring it back, or wait until the chunks of other lost nodes are restored", n.ID, i, l.Width)
+			return failf(object.KindBusy, "node %s may have the only copy of chunks in group %d (width %d): bring it back, or wait until the chunks of other lost nodes are repaired", n.ID, i, l.Width)
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ type SetQuota struct {
 func (s *change) setQuota(c *SetQuota) *Result {
 	switch {
 	case c.Bucket == 0 || c.Quota.Bytes < 0 || c.Quota.Inodes < 0:
-		return failf(object.KindInvalid, "a quota is a number of bytes, or of files, of a bucket; 0 is none")
+		return failf(object.KindInvalid, "a quota needs a bucket and a number of bytes or files; 0 is no limit")
 	case c.Quota.Bytes == 0 && c.Quota.Inodes == 0:
 		s.put(quotaKey(c.Bucket), nil, nil)
 	default:

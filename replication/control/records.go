@@ -331,15 +331,15 @@ func DefaultSettings() Settings {
 func (s *Settings) Validate() error {
 	switch {
 	case s.RF < 1 || s.RF > placement.MaxReplicas:
-		return object.Errorf(object.KindInvalid, "a replication factor of %d is not possible: choose 1 to %d", s.RF, placement.MaxReplicas)
+		return object.Errorf(object.KindInvalid, "a replication factor of %d is not supported: choose 1 to %d", s.RF, placement.MaxReplicas)
 	case s.Voters < 1 || s.Voters > MaxVoters:
-		return object.Errorf(object.KindInvalid, "%d voters of the control group are not possible: choose 1 to %d", s.Voters, MaxVoters)
+		return object.Errorf(object.KindInvalid, "%d control group voters are not supported: choose 1 to %d", s.Voters, MaxVoters)
 	case s.GoneAfter < time.Second:
-		return object.Errorf(object.KindInvalid, "a node cannot be given up after %s: choose a second or more", s.GoneAfter)
+		return object.Errorf(object.KindInvalid, "a node cannot be declared gone after %s: choose one second or more", s.GoneAfter)
 	case s.Moves < 1 || s.MovesPerNode < 1 || s.GroupMoves < 1 || s.GroupsPerNode < 1:
-		return object.Errorf(object.KindInvalid, "the limits of moves must be at least 1, or nothing would ever move")
+		return object.Errorf(object.KindInvalid, "the move limits must be at least 1, or nothing would ever move")
 	case s.RepairRate != 0 && s.RepairRate < LeastRate || s.RewriteRate != 0 && s.RewriteRate < LeastRate:
-		return object.Errorf(object.KindInvalid, "a rate of less than %d bytes a second is not possible: give more, or 0 for what each node was started with", LeastRate)
+		return object.Errorf(object.KindInvalid, "the rate must be at least %d bytes per second, or 0 for each node's own rate", LeastRate)
 	}
 	return nil
 }

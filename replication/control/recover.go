@@ -35,7 +35,7 @@ func (s *change) recover(c *Recover) *Result {
 	case s.header.Cluster == c.To:
 		return done() // a repeat
 	case s.header.Cluster != c.From:
-		return failf(object.KindConflict, "this is cluster %x, not %x: make a new plan of recovery", s.header.Cluster, c.From)
+		return failf(object.KindConflict, "this is cluster %x, not %x: create a new recovery plan", s.header.Cluster, c.From)
 	case len(c.Partitions) != s.header.Partitions+1:
 		return failf(object.KindInvalid, "the recovery has %d partitions, the cluster %d", len(c.Partitions), s.header.Partitions+1)
 	}
@@ -92,7 +92,7 @@ func (s *change) recoverPartition(id object.PartitionID, r *Recovered, nodes map
 	member := func(x ReplicaID, state ReplicaState) *Result {
 		switch n := nodes[x.Node]; {
 		case n == nil || n.Life == NodeRemoved:
-			return failf(object.KindInvalid, "the recovery puts partition %d on node %q, which is not left", id, x.Node)
+			return failf(object.KindInvalid, "the recovery puts partition %d on node %q, which did not survive", id, x.Node)
 		default: // the entry that gave it may be among what is lost
 			n.Next = max(n.Next, x.Generation+1)
 		}

@@ -44,13 +44,13 @@ func TestRecoverRewritesTheState(t *testing.T) {
 	}}
 	wrong := *c
 	wrong.From = ClusterID{2}
-	s.refused(object.KindConflict, "make a new plan", &Command{Recover: &wrong})
+	s.refused(object.KindConflict, "create a new recovery plan", &Command{Recover: &wrong})
 	wrong = *c
 	wrong.Partitions = c.Partitions[:3]
 	s.refused(object.KindInvalid, "partitions", &Command{Recover: &wrong})
 	wrong = *c
 	wrong.Lost = []NodeID{"n2", "n3", "n4"}
-	s.refused(object.KindInvalid, "not left", &Command{Recover: &wrong})
+	s.refused(object.KindInvalid, "did not survive", &Command{Recover: &wrong})
 	s.ok(&Command{Recover: c})
 
 	st := s.load()

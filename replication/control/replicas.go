@@ -54,7 +54,7 @@ func (s *change) plan(c *Plan) *Result {
 func (s *change) judgedOn(epoch uint64) *Result {
 	switch {
 	case epoch > s.header.Epoch:
-		return failf(object.KindInvalid, "the command was made at epoch %d, the map is at %d only", epoch, s.header.Epoch)
+		return failf(object.KindInvalid, "the command was created at epoch %d, but the map is only at %d", epoch, s.header.Epoch)
 	case s.header.Inputs > epoch:
 		return stale("a node or setting that plans depend on", s.header.Inputs, epoch)
 	}
@@ -64,7 +64,7 @@ func (s *change) judgedOn(epoch uint64) *Result {
 // checkTarget refuses a plan that no planner makes of these nodes.
 func checkTarget(t *Target, nodes map[NodeID]*Node, partitions int) *Result {
 	if len(t.Data.Partitions) != partitions || len(t.Voters) == 0 {
-		return failf(object.KindInvalid, "a plan of %d partitions and %d voters does not fit", len(t.Data.Partitions), len(t.Voters))
+		return failf(object.KindInvalid, "a plan of %d partitions and %d voters does not match the cluster", len(t.Data.Partitions), len(t.Voters))
 	}
 	for i, list := range append([][]NodeID{t.Voters}, t.Data.Partitions...) {
 		if len(list) == 0 {
@@ -72,7 +72,7 @@ func checkTarget(t *Target, nodes map[NodeID]*Node, partitions int) *Result {
 		}
 		for _, id := range list {
 			if n := nodes[id]; n == nil || n.Life != NodeUp {
-				return failf(object.KindInvalid, "the plan puts partition %d on node %q, which takes nothing", i, id)
+				return failf(object.KindInvalid, "the plan puts partition %d on node %q, which accepts no data", i, id)
 			}
 		}
 	}
@@ -86,14 +86,14 @@ func replanLayout(l *Layout, plan PlanOfWidth, nodes map[NodeID]*Node) *Result {
 	case err != nil:
 		return failf(object.KindInvalid, "the plan of width %d cannot be read: %v", plan.Width, err)
 	case plan.Width != l.Width || len(slots) != len(l.Groups):
-		return failf(object.KindInvalid, "a plan of %d groups of width %d does not fit %d of %d", len(slots), plan.Width, len(l.Groups), l.Width)
+		return failf(object.KindInvalid, "a plan of %d groups of width %d does not match %d of %d", len(slots), plan.Width, len(l.Groups), l.Width)
 	}
 	if bad := checkSlots(slots, nodes); bad != nil {
 		return bad
 	}
 	for i, g := range l.Groups {
 		if misplaced(g.Holders, slots[i]) {
-			return failf(object.KindConflict, "chunk group %d has moved meanwhile: plan again", i)
+			return failf(object.KindConflict, "chunk group %d has moved: plan again", i)
 		}
 	}
 	l.Target = slots
@@ -109,7 +109,7 @@ func checkSlots(slots [][]NodeID, nodes map[NodeID]*Node) *Result {
 				continue
 			}
 			if n := nodes[id]; n == nil || n.Life != NodeUp {
-				return failf(object.KindInvalid, "the plan puts chunk group %d on node %q, which takes nothing", i, id)
+				return failf(object.KindInvalid, "the plan puts chunk group %d on node %q, which accepts no data", i, id)
 			}
 			some = true
 		}
@@ -136,7 +136,7 @@ func (s *change) place(c *Place) *Result {
 	if x := p.on(c.Node); x != nil && x.State != Leaving && x.State != Removed && !x.Lost {
 		return &Result{Replica: &x.ID} // a repeat
 	} else if x != nil {
-		return failf(object.KindConflict, "node %s has yet to get rid of replica %s of partition %d", c.Node, x.ID, c.Partition)
+		return failf(object.KindConflict, "node %s has not yet deleted replica %s of partition %d", c.Node, x.ID, c.Partition)
 	}
 	if p.Since > c.Epoch {
 		return stale("the partition", p.Since, c.Epoch)
@@ -148,7 +148,7 @@ func (s *change) place(c *Place) *Result {
 	case !slices.Contains(t.Of(c.Partition), c.Node):
 		return failf(object.KindConflict, "the plan has no replica of partition %d on node %s", c.Partition, c.Node)
 	case slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.moving() }):
-		return failf(object.KindConflict, "another replica of partition %d is on its way: one at a time", c.Partition)
+		return failf(object.KindConflict, "another replica of partition %d is being added: add one at a time", c.Partition)
 	}
 	id := s.newReplica(p, n)
 	return &Result{Replica: &id}
@@ -184,7 +184,7 @@ func (s *change) step(c *Step) *Result {
 	case x == nil && c.To == Destroyed:
 		return done()
 	case x == nil:
-		return failf(object.KindStale, "replica %s of partition %d is not in the map any more: destroy what is left of it", c.Replica, c.Partition)
+		return failf(object.KindStale, "replica %s of partition %d is no longer in the map: destroy what remains of it", c.Replica, c.Partition)
 	case x.State == c.To:
 		return done()
 	case p.Since > c.Epoch:
@@ -245,9 +245,9 @@ func (s *change) mayStep(p *Partition, x *Replica, to ReplicaState) *Result {
 	case wanted && !x.Lost:
 		return failf(object.KindConflict, "the plan keeps replica %s of partition %d: read the map again", x.ID, p.ID)
 	case !x.Lost && !filled(p, t):
-		return failf(object.KindConflict, "replica %s of partition %d stays until every planned one is in force", x.ID, p.ID)
+		return failf(object.KindConflict, "replica %s of partition %d is kept until every planned replica is in force", x.ID, p.ID)
 	case !elects(p, nodes, x.ID):
-		return failf(object.KindBusy, "partition %d would be left without a majority of good replicas if %s went: bring other replicas back first", p.ID, x.ID)
+		return failf(object.KindBusy, "partition %d would lose its majority of healthy replicas without %s: bring back other replicas first", p.ID, x.ID)
 	}
 	return nil
 }

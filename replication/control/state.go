@@ -164,7 +164,7 @@ func Load(r Reader, known *Layouts) (*State, error) {
 	read := func(key []byte, into func([]byte) error) error {
 		b, found, err := r.Get(key)
 		if err == nil && !found {
-			err = object.Errorf(object.KindNotFound, "no cluster here yet: bootstrap one, or join one")
+			err = object.Errorf(object.KindNotFound, "there is no cluster yet: bootstrap one, or join one")
 		}
 		if err != nil {
 			return err

@@ -50,7 +50,7 @@ func ParseRole(s string) (Role, error) {
 	if i := slices.Index(roles[:], s); i >= 0 {
 		return Role(i), nil
 	}
-	return RoleNone, object.Errorf(object.KindInvalid, "there is no role %q: give read, write, owner, or none to take a grant back", s)
+	return RoleNone, object.Errorf(object.KindInvalid, "unknown role %q: give read, write, owner, or none to revoke a grant", s)
 }
 
 // User is one user, key A u. Grants and keys are sorted.
@@ -204,9 +204,9 @@ func fits(s string, least, most int, besides string) bool {
 func checkKey(id, secret string) error {
 	switch {
 	case !fits(id, 3, 128, "._-@+="):
-		return object.Errorf(object.KindInvalid, "the access key %q is not possible: use 3 to 128 of A-Z a-z 0-9 . _ - @ + =", id)
+		return object.Errorf(object.KindInvalid, "the access key %q is invalid: use 3 to 128 characters from A-Z a-z 0-9 . _ - @ + =", id)
 	case len(secret) < MinSecret || len(secret) > MaxSecret || strings.TrimFunc(secret, func(r rune) bool { return r > ' ' && r != 0x7f && r != 0xfffd }) != "":
-		return object.Errorf(object.KindInvalid, "the secret key is not possible: use %d to %d characters without spaces", MinSecret, MaxSecret)
+		return object.Errorf(object.KindInvalid, "the secret key is invalid: use %d to %d characters without spaces", MinSecret, MaxSecret)
 	}
 	return nil
 }

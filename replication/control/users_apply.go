@@ -64,7 +64,7 @@ func (s *change) users(c *Command) *Result {
 		return nil
 	}
 	if n := olderThan(s.nodes(), usersVersion); n != nil {
-		return failf(object.KindVersion, "node %s is of a release that does not know users: upgrade it first", n.ID)
+		return failf(object.KindVersion, "node %s runs a release that does not support users: upgrade it first", n.ID)
 	}
 	if s.err != nil {
 		return done() // given up anyway
@@ -75,7 +75,7 @@ func (s *change) users(c *Command) *Result {
 // knowsUsers refuses a node of a release that could not apply what is about users, once there are some.
 func (s *change) knowsUsers(id NodeID, v Versions) *Result {
 	if _, found := s.get(usersKey()); found && v.Max < usersVersion {
-		return failf(object.KindVersion, "node %s is of a release that does not know users, and this cluster has some: upgrade it", id)
+		return failf(object.KindVersion, "node %s runs a release that does not support users, which this cluster has: upgrade it", id)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (s *change) user(name string) *User {
 func (s *change) existing(name string) (*User, *Result) {
 	u := s.user(name)
 	if u == nil && s.err == nil {
-		return nil, failf(object.KindNotFound, "there is no user %q: bucketdb user list shows who there is", name)
+		return nil, failf(object.KindNotFound, "there is no user %q: 'bucketdb user list' lists the users", name)
 	}
 	if s.err != nil {
 		return nil, done() // given up anyway
@@ -130,7 +130,7 @@ func (s *change) setRoot(c *SetRoot) *Result {
 	case old != nil && !c.Given, same && u.Given:
 		return done()
 	case !same && slices.ContainsFunc(u.Past, func(p []byte) bool { return bytes.Equal(p, given) }):
-		return failf(object.KindStale, "these root credentials were replaced by others, and do not come back")
+		return failf(object.KindStale, "these root credentials have been replaced and cannot be reused")
 	}
 	if bad := s.free(c.Key.ID, RootUser); bad != nil {
 		return bad
@@ -161,20 +161,20 @@ func (s *change) ownerOf(id string) string {
 // free refuses the id of an access key that another user has.
 func (s *change) free(id, user string) *Result {
 	if owner := s.ownerOf(id); owner != "" && owner != user {
-		return failf(object.KindExists, "the access key %q is taken: choose another", id)
+		return failf(object.KindExists, "the access key %q is in use: choose another", id)
 	}
 	return nil
 }
 
 func (s *change) addUser(c *AddUser) *Result {
 	if !validUser(c.Name) {
-		return failf(object.KindInvalid, "a user cannot be called %q: use 1 to 64 of A-Z a-z 0-9 . _ - @ +", c.Name)
+		return failf(object.KindInvalid, "the user name %q is invalid: use 1 to 64 characters from A-Z a-z 0-9 . _ - @ +", c.Name)
 	}
 	if s.user(c.Name) != nil || c.Name == RootUser {
-		return failf(object.KindExists, "there is a user %q already", c.Name)
+		return failf(object.KindExists, "user %q already exists", c.Name)
 	}
 	if r := load(s, usersKey(), decodeUsersRecord); r != nil && r.Count >= MaxUsers {
-		return failf(object.KindInvalid, "there are %d users, and there cannot be more", r.Count)
+		return failf(object.KindInvalid, "the cluster has reached its limit of %d users", r.Count)
 	}
 	s.putUser(c.Name, &User{Name: c.Name}, 1)
 	return done()
@@ -201,7 +201,7 @@ func (s *change) addKey(c *AddKey) *Result {
 	}
 	u, bad := s.existing(c.User)
 	if bad == nil && c.User == RootUser {
-		bad = failf(object.KindInvalid, "root has one key, which is given to the nodes when they start (BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD): for everything else make a user")
+		bad = failf(object.KindInvalid, "root has only one key, set when the nodes start (BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD): create a user for other purposes")
 	}
 	if bad == nil {
 		bad = s.free(c.Key.ID, "")
@@ -247,10 +247,10 @@ func (s *change) removeKey(c *RemoveKey) *Result {
 
 func (s *change) setGrant(c *SetGrant) *Result {
 	if c.Role >= roleCount || c.Bucket == 0 {
-		return failf(object.KindInvalid, "a grant names a bucket and one of the roles none, read, write, owner")
+		return failf(object.KindInvalid, "a grant needs a bucket and one of the roles none, read, write, owner")
 	}
 	if c.User == RootUser {
-		return failf(object.KindInvalid, "root may do everything already")
+		return failf(object.KindInvalid, "root already has full access")
 	}
 	u, bad := s.existing(c.User)
 	if bad != nil {
@@ -265,7 +265,7 @@ func (s *change) setGrant(c *SetGrant) *Result {
 	case c.Role == RoleNone:
 		return done()
 	case len(u.Grants) >= MaxGrantsOfUser:
-		return failf(object.KindInvalid, "user %s has %d grants: take one back first, or grant the role in all buckets", c.User, len(u.Grants))
+		return failf(object.KindInvalid, "user %s has %d grants: revoke one first, or grant the role on all buckets", c.User, len(u.Grants))
 	default:
 		u.Grants = slices.Insert(u.Grants, i, Grant{Bucket: c.Bucket, Role: c.Role})
 	}

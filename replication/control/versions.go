@@ -59,7 +59,7 @@ func versionsKey(bucket object.InodeID) []byte {
 
 func (s *change) setVersioning(c *SetVersioning) *Result {
 	if n := olderThan(s.nodes(), versionsVersion); n != nil {
-		return failf(object.KindVersion, "node %s is of a release that does not keep versions: upgrade it first", n.ID)
+		return failf(object.KindVersion, "node %s runs a release that does not support versioning: upgrade it first", n.ID)
 	}
 	key := versionsKey(c.Bucket)
 	if c.Forget {
@@ -74,17 +74,17 @@ func (s *change) setVersioning(c *SetVersioning) *Result {
 	case s.err != nil:
 		return done()
 	case c.Locks != nil && !v.Enabled():
-		return failf(object.KindConflict, "objects can be locked where versions are kept: enable versioning first")
+		return failf(object.KindConflict, "Object Lock requires versioning: enable versioning first")
 	case c.Locks != nil:
 		v.Locks, v.Retain = true, *c.Locks
 		s.store(key, v)
 		return done()
 	case c.Now <= 0:
-		return failf(object.KindInvalid, "versioning is set at a time")
+		return failf(object.KindInvalid, "a versioning change needs a timestamp")
 	case v.Enabled() == c.Enabled:
 		return done()
 	case v.Locks:
-		return failf(object.KindConflict, "objects of the bucket can be locked, so it keeps versions for ever")
+		return failf(object.KindConflict, "the bucket has Object Lock enabled, so versioning cannot be turned off")
 	}
 	if v.Suspended = !c.Enabled; v.Since == 0 {
 		v.Since = c.Now
@@ -105,7 +105,7 @@ func (s *change) knowsVersions(id NodeID, v Versions) *Result {
 		return done()
 	}
 	if some {
-		return failf(object.KindVersion, "node %s is of a release that does not keep versions, and this cluster has buckets that want them: upgrade it", id)
+		return failf(object.KindVersion, "node %s runs a release that does not support versioning, which this cluster uses: upgrade it", id)
 	}
 	return nil
 }

@@ -83,21 +83,21 @@ func (h *Webhook) Validate() error {
 	u, err := url.Parse(h.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "": // the error would show the URL, which may be a secret
-		return object.Errorf(object.KindInvalid, "the webhook's URL is not one: give http://HOST/PATH or https://HOST/PATH")
+		return object.Errorf(object.KindInvalid, "the webhook's URL is invalid: give http://HOST/PATH or https://HOST/PATH")
 	case u.User != nil:
-		return object.Errorf(object.KindInvalid, "the webhook's URL has a name or a password in it: give them as authorization instead, which is not shown")
+		return object.Errorf(object.KindInvalid, "the webhook's URL contains a user name or password: give them as the authorization instead, which is never shown")
 	case u.Fragment != "" || len(h.URL) > maxHookURL:
-		return object.Errorf(object.KindInvalid, "the webhook's URL has a fragment (#), or more than %d bytes: give it without, or a shorter one", maxHookURL)
+		return object.Errorf(object.KindInvalid, "the webhook's URL has a fragment (#) or more than %d bytes: remove the fragment, or shorten it", maxHookURL)
 	case len(h.Prefix) > object.MaxKey || len(h.Suffix) > object.MaxKey:
 		return object.Errorf(object.KindInvalid, "the webhook's prefix or suffix is longer than any key (%d bytes)", object.MaxKey)
 	case len(h.Authorization) > maxHookText || strings.ContainsFunc(h.Authorization, func(r rune) bool { return r < ' ' || r > '~' }):
-		return object.Errorf(object.KindInvalid, "the webhook's authorization is no value of a header: give up to %d printable ASCII characters", maxHookText)
+		return object.Errorf(object.KindInvalid, "the webhook's authorization is not a valid header value: give up to %d printable ASCII characters", maxHookText)
 	case len(h.Secret) != 0 && (len(h.Secret) < leastSecret || len(h.Secret) > mostSecret):
 		return object.Errorf(object.KindInvalid, "the webhook's secret has %d bytes: give %d to %d, in base64 (openssl rand -base64 32)", len(h.Secret), leastSecret, mostSecret)
 	}
 	for _, of := range h.Events {
 		if !slices.ContainsFunc(WebhookEvents, func(event string) bool { return matches(of, event) }) {
-			return object.Errorf(object.KindInvalid, "there is no event %q: choose of %s, or the beginning of some with a \"*\"", of, strings.Join(WebhookEvents, ", "))
+			return object.Errorf(object.KindInvalid, "unknown event %q: choose from %s, or use a prefix followed by \"*\"", of, strings.Join(WebhookEvents, ", "))
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func (h *Webhook) Validate() error {
 func ParseWebhookSecret(s string) ([]byte, error) {
 	b, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(s, "whsec_"))
 	if err != nil { // it would say where, and so what
-		return nil, object.Errorf(object.KindInvalid, "the webhook's secret is no base64: make one with openssl rand -base64 32")
+		return nil, object.Errorf(object.KindInvalid, "the webhook's secret is not valid base64: generate one with openssl rand -base64 32")
 	}
 	return b, nil
 }
@@ -118,12 +118,12 @@ func webhookKey(bucket object.InodeID) []byte {
 
 func (s *change) setWebhook(c *SetWebhook) *Result {
 	if n := olderThan(s.nodes(), webhookVersion); n != nil {
-		return failf(object.KindVersion, "node %s is of a release that does not know webhooks: upgrade it first", n.ID)
+		return failf(object.KindVersion, "node %s runs a release that does not support webhooks: upgrade it first", n.ID)
 	}
 	key := webhookKey(c.Bucket)
 	switch {
 	case c.Bucket == 0:
-		return failf(object.KindInvalid, "a webhook is a bucket's")
+		return failf(object.KindInvalid, "a webhook needs a bucket")
 	case c.Ended:
 		if h := load(s, key, func(b []byte) (*Webhook, error) { return decodeWebhook(key[1:], b) }); h != nil {
 			h.Ended = c.Now
@@ -150,7 +150,7 @@ func (s *change) knowsWebhooks(id NodeID, v Versions) *Result {
 		s.err = err
 		return done()
 	case some:
-		return failf(object.KindVersion, "node %s is of a release that does not know webhooks, and this cluster has buckets with them: upgrade it", id)
+		return failf(object.KindVersion, "node %s runs a release that does not support webhooks, which this cluster uses: upgrade it", id)
 	}
 	return nil
 }

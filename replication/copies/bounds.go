@@ -48,7 +48,7 @@ func (b *budget) acquire(ctx context.Context, node string, n int64, patience tim
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return object.Errorf(object.KindOverload, "this node has too much to do for others: try again")
+		return object.Errorf(object.KindOverload, "this node is overloaded with requests from other nodes: try again")
 	}
 	return err
 }

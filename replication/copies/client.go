@@ -104,7 +104,7 @@ func (s *Store) putAt(ctx context.Context, node string, l *load, c *content, epo
 	}
 	defer resp.Body.Close()
 	if sum, err = parseSHA(resp.Header.Get(headSHA)); err != nil {
-		return sum, object.Errorf(object.KindInternal, "%s answered a put without a SHA-256", node)
+		return sum, object.Errorf(object.KindInternal, "%s responded to a put without a SHA-256", node)
 	}
 	return sum, nil
 }
@@ -121,7 +121,7 @@ func (s *Store) readAt(ctx context.Context, node string, w want, begin func(int6
 	defer resp.Body.Close()
 	length, err := strconv.ParseInt(resp.Header.Get(headLength), 10, 64)
 	if err != nil || length < 1 || length > chunk.MaxLength {
-		return object.Errorf(object.KindInternal, "%s answered a read with the length %q", node, resp.Header.Get(headLength))
+		return object.Errorf(object.KindInternal, "%s responded to a read with the length %q", node, resp.Header.Get(headLength))
 	}
 	if err := begin(length); err != nil {
 		return err

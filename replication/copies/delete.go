@@ -38,7 +38,7 @@ func (s *Store) DeleteAll(ctx context.Context, scheme Scheme, ids []object.Chunk
 		all.Go(func() {
 			defer func() { <-slots }()
 			if err := s.deleteAt(ctx, node, scheme, list); err != nil {
-				s.log.Debug("a holder did not delete chunks", "node", node, "chunks", len(list), "err", err)
+				s.log.Debug("a replica node did not delete chunks", "node", node, "chunks", len(list), "err", err)
 			}
 		})
 	}

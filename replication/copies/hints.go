@@ -217,7 +217,7 @@ func (s *Store) remind(ctx context.Context) {
 				if err == nil {
 					s.hints.paid(node, n)
 				}
-				s.log.Debug("a node that was away was asked to fetch what it lacks", "node", node, "chunks", n, "err", err)
+				s.log.Debug("asked a node that was offline to fetch its missing chunks", "node", node, "chunks", n, "err", err)
 			})
 		}
 		all.Wait()
@@ -262,7 +262,7 @@ func (s *Store) settle(ctx context.Context, h hint) {
 		time.AfterFunc(next, func() { s.hints.ready <- h })
 	case !unwanted:
 		s.stats.repairFailed.Add(1)
-		s.log.Warn("a missing or bad copy was not repaired; the comparison with the owners' lists tries again each minute",
+		s.log.Warn("a missing or damaged copy was not repaired; the comparison with the owners' lists retries every minute",
 			"chunk", h.chunk.ID.String(), "err", err)
 		s.lacks(s.o.Self, 1)
 	}

@@ -62,7 +62,7 @@ func (l Selection) page(fn func(object.ChunkID) error) func(object.ChunkID) erro
 			return errPage // of a holder of a release that knows no End
 		}
 		if (l.Max > 0 || l.After != object.ChunkID{}) && id.Compare(last) <= 0 || l.Max > 0 && n == l.Max {
-			return object.Errorf(object.KindVersion, "a list of chunks has what was not asked for: run the same version on all nodes")
+			return object.Errorf(object.KindVersion, "a chunk list has entries that were not requested: run the same version on all nodes")
 		}
 		last = id
 		n++
@@ -143,12 +143,12 @@ func parseSelection(q url.Values, b []byte) (l Selection, err error) {
 				*id, err = object.ChunkIDFromBinary(raw)
 			}
 			if err != nil {
-				return l, invalid("%s, which is to be the id of a chunk: %w", name, err)
+				return l, invalid("%s is not a chunk id: %w", name, err)
 			}
 		}
 	}
 	if len(b)%4 != 0 {
-		return l, invalid("%d bytes are no list of chunk groups", len(b))
+		return l, invalid("%d bytes are not a list of chunk groups", len(b))
 	}
 	for l.Of = int(n); len(b) > 0; b = b[4:] {
 		l.Groups = append(l.Groups, int(binary.BigEndian.Uint32(b)))
@@ -238,7 +238,7 @@ func (s *Store) answerList(w http.ResponseWriter, r *http.Request) error {
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4*placement.MaxGroups))
 	if err != nil {
-		return object.Errorf(object.KindIncomplete, "the list of chunk groups did not arrive whole: %w", err)
+		return object.Errorf(object.KindIncomplete, "the list of chunk groups is incomplete: %w", err)
 	}
 	if err := rc.SetReadDeadline(time.Time{}); err != nil {
 		return err

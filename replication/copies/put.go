@@ -128,11 +128,11 @@ func checkPieces(pieces [][]byte) error {
 	for i, p := range pieces {
 		last := i == len(pieces)-1
 		if total += len(p); len(p) == 0 || len(p) > len(pieces[0]) || !last && (len(p) != len(pieces[0]) || len(p)%chunk.FrameSize != 0) {
-			return object.Errorf(object.KindInternal, "the pieces of a chunk are not of one length, a multiple of %d", chunk.FrameSize)
+			return object.Errorf(object.KindInternal, "the pieces of a chunk must have equal lengths that are a multiple of %d", chunk.FrameSize)
 		}
 	}
 	if total == 0 || total > chunk.MaxLength {
-		return object.Errorf(object.KindInvalid, "a chunk has 1 to %d bytes, not %d", chunk.MaxLength, total)
+		return object.Errorf(object.KindInvalid, "a chunk must have 1 to %d bytes, not %d", chunk.MaxLength, total)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (s *Store) deliver(ctx context.Context, l *load) (Chunk, error) {
 		}
 		tally := newTally(place)
 		if tally.lost() {
-			return Chunk{}, object.Errorf(object.KindUnavailable, "a chunk kept as %v has too few holders: the cluster needs more nodes", l.scheme)
+			return Chunk{}, object.Errorf(object.KindUnavailable, "a chunk stored as %v has too few replica nodes: the cluster needs more nodes", l.scheme)
 		}
 		var c Chunk
 		var failures []failure
@@ -170,7 +170,7 @@ func (s *Store) deliver(ctx context.Context, l *load) (Chunk, error) {
 			return Chunk{}, err
 		}
 	}
-	return Chunk{}, object.Errorf(object.KindUnavailable, "the chunk's place changed %d times while it was put: try again", maxMaps)
+	return Chunk{}, object.Errorf(object.KindUnavailable, "the chunk's placement changed %d times during the write: try again", maxMaps)
 }
 
 // putAlone is the put of a node that is the only holder: with nobody to hurry
@@ -190,12 +190,12 @@ func (s *Store) follow(ctx context.Context, id object.ChunkID, scheme Scheme, ep
 		return nil
 	}
 	if s.o.Newer == nil {
-		return object.Errorf(object.KindUnavailable, "a holder knows a newer map (epoch %d): try again", epoch)
+		return object.Errorf(object.KindUnavailable, "a replica node has a newer map (epoch %d): try again", epoch)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.o.Stall)
 	defer cancel()
 	if err := s.o.Newer(ctx, epoch); err != nil {
-		return object.Errorf(object.KindUnavailable, "a holder knows a map of epoch %d, which did not reach this node: %w", epoch, err)
+		return object.Errorf(object.KindUnavailable, "a replica node has a map of epoch %d, which this node has not received: %w", epoch, err)
 	}
 	return nil
 }
@@ -296,7 +296,7 @@ func (p *put) judge(r result) {
 	case a.node == p.s.o.Self:
 		c.known = &r.sum
 	case r.sum != c.sha():
-		r.err = object.Errorf(object.KindCorrupt, "it has another content than it was sent")
+		r.err = object.Errorf(object.KindCorrupt, "it stored different content than was sent")
 	}
 	if r.err == nil {
 		p.good(a.spot)
@@ -368,7 +368,7 @@ func (s *Store) putHere(ctx context.Context, l *load, c *content, epoch uint64) 
 	wait, cancel := context.WithTimeout(ctx, s.o.Stall)
 	defer cancel()
 	if err := s.local.Acquire(wait, c.length); err != nil {
-		return sum, object.Errorf(object.KindUnavailable, "our own disks are busy or hang: %w", err)
+		return sum, object.Errorf(object.KindUnavailable, "this node's disks are busy or hung: %w", err)
 	}
 	done := make(chan taken, 1)
 	l.refs.Add(1)

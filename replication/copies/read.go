@@ -17,7 +17,7 @@ import (
 // off and dst say ends with io.EOF. c.Length is needed for shards only.
 func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n int, err error) {
 	if off < 0 {
-		return 0, invalid("a negative offset: %d", off)
+		return 0, invalid("negative offset: %d", off)
 	}
 	if err := s.enter(); err != nil {
 		return 0, err
@@ -58,7 +58,7 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 			return n, object.WithOp(s.failed(c, failures), "chunk.read", "", c.ID.String())
 		}
 	}
-	return n, object.Errorf(object.KindUnavailable, "the chunk's place changed %d times while it was read: try again", maxMaps)
+	return n, object.Errorf(object.KindUnavailable, "the chunk's placement changed %d times during the read: try again", maxMaps)
 }
 
 // readAlone reads from this node's store, the only one that has the chunk.
@@ -84,7 +84,7 @@ func (s *Store) moved(c Chunk, since uint64) bool {
 // end that exist.
 func (s *Store) readCopy(ctx context.Context, p place, c Chunk, off int64, dst []byte) (n, end int, failures []failure) {
 	if len(p.spots) == 0 {
-		return 0, 0, []failure{{s.o.Self, object.Errorf(object.KindUnavailable, "the chunk has no holders")}}
+		return 0, 0, []failure{{s.o.Self, object.Errorf(object.KindUnavailable, "the chunk has no replica nodes")}}
 	}
 	k := newSink(dst)
 	failures = s.race(ctx, s.sources(p.spots, c, off, int64(len(dst))), k)
@@ -125,7 +125,7 @@ func (s *Store) readSpot(ctx context.Context, sp spot, w want, from int64, k *si
 	}
 	begin := func(length int64) error {
 		if whole := w.chunk.keptLength(); whole != 0 && length != whole {
-			return object.Errorf(object.KindCorrupt, "what is kept has %d bytes, not %d", length, whole)
+			return object.Errorf(object.KindCorrupt, "the stored data has %d bytes, not %d", length, whole)
 		}
 		k.size(length - w.off + from)
 		return nil
@@ -171,5 +171,5 @@ func (s *Store) failed(c Chunk, failures []failure) error {
 			kind = object.KindUnavailable
 		}
 	}
-	return object.Errorf(kind, "no holder can read the chunk (kept as %v): %w", c.Scheme, errors.Join(errs...))
+	return object.Errorf(kind, "no replica node can read the chunk (stored as %v): %w", c.Scheme, errors.Join(errs...))
 }

@@ -20,7 +20,7 @@ const rebuildStep = 4 * chunk.FrameSize
 // n bytes are there without a gap, of end that exist.
 func (s *Store) readShards(ctx context.Context, p place, c Chunk, off int64, dst []byte) (n, end int, failures []failure, err error) {
 	if c.Length < 1 || c.Length > chunk.MaxLength {
-		return 0, 0, nil, invalid("a chunk kept as %v cannot be read without its length", c.Scheme)
+		return 0, 0, nil, invalid("a chunk stored as %v cannot be read without its length", c.Scheme)
 	}
 	end = int(max(0, min(int64(len(dst)), c.Length-off)))
 	if end == 0 {
@@ -203,7 +203,7 @@ func (s *Store) whole(ctx context.Context, p place, c Chunk) (data []byte, shard
 		}
 	}
 	if err == nil && sha256.Sum256(data) != c.SHA256 {
-		err = object.Errorf(object.KindCorrupt, "what the other holders keep does not have the SHA-256 of the chunk")
+		err = object.Errorf(object.KindCorrupt, "the data on the other replica nodes does not match the chunk's SHA-256")
 	}
 	return data, shards, err
 }

@@ -102,7 +102,7 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 	pieces := [][]byte{data}
 	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces).err
 	if object.IsKind(err, object.KindConflict) || errors.Is(err, syscall.EIO) {
-		reason := object.Errorf(object.KindCorrupt, "it does not read as what its owner references, which has SHA-256 %x: %w", c.SHA256, err)
+		reason := object.Errorf(object.KindCorrupt, "it does not match the owner's reference, which has SHA-256 %x: %w", c.SHA256, err)
 		if object.IsKind(err, object.KindConflict) && s.hasOtherShard(ctx, c, data) {
 			err = s.o.Local.Delete(ctx, c.ID)
 		} else {
@@ -152,7 +152,7 @@ func (s *Store) describe(ctx context.Context, p place, c Chunk) (Chunk, error) {
 		case h.Err != nil:
 			failures = append(failures, failure{h.Node, h.Err})
 		case found && (h.kept.whole != c.SHA256 || h.kept.size != c.Length):
-			return c, object.Errorf(object.KindConflict, "the holders of the chunk have different contents: its extent has to say which is right")
+			return c, object.Errorf(object.KindConflict, "the chunk's replica nodes have different contents: its extent must decide which is correct")
 		default:
 			found, c.SHA256, c.Length = true, h.kept.whole, h.kept.size
 		}
@@ -195,7 +195,7 @@ func (s *Store) Push(ctx context.Context, c Chunk) error {
 		return nil
 	})
 	if err == nil && sha256.Sum256(data) != c.SHA256 {
-		err = object.Errorf(object.KindCorrupt, "the copy here is not what the owner references")
+		err = object.Errorf(object.KindCorrupt, "the local copy does not match the owner's reference")
 	}
 	if err != nil {
 		s.code.Release(c.Length)
@@ -218,7 +218,7 @@ func (s *Store) pushShard(ctx context.Context, p place, c Chunk) error {
 	case err != nil:
 		return err
 	case t.scheme != c.Scheme || c.SHA256 != ([32]byte{}) && t.whole != c.SHA256:
-		return object.Errorf(object.KindCorrupt, "the shard here is not of what the owner references")
+		return object.Errorf(object.KindCorrupt, "the local shard does not match the owner's reference")
 	}
 	if live, err := s.o.Live(ctx, c.ID); err != nil || !live {
 		return err

@@ -40,7 +40,7 @@ func ParseScheme(text string) (Scheme, error) {
 	m, err2 := strconv.Atoi(parity)
 	s := Scheme{k, m}
 	if err1 != nil || err2 != nil || s.String() != text {
-		return Scheme{}, object.Errorf(object.KindInvalid, "%q is no scheme: 1+2 stands for three copies, 4+2 for Reed-Solomon", text)
+		return Scheme{}, object.Errorf(object.KindInvalid, "%q is not a scheme: 1+2 means three copies, 4+2 means Reed-Solomon", text)
 	}
 	return s, s.check()
 }
@@ -151,9 +151,9 @@ func (t *tally) reached() bool { return t.now >= t.needNow && t.next >= t.needNe
 func (t *tally) lost() bool    { return t.openNow < t.needNow || t.openNext < t.needNext }
 
 func (t *tally) String() string {
-	text := fmt.Sprintf("%d of %d needed holders", t.now, t.needNow)
+	text := fmt.Sprintf("%d of %d required replica nodes", t.now, t.needNow)
 	if t.needNext > 0 {
-		text += fmt.Sprintf(", and %d of %d at the chunk's new place,", t.next, t.needNext)
+		text += fmt.Sprintf(", and %d of %d at the chunk's new location,", t.next, t.needNext)
 	}
 	return text
 }

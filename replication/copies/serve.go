@@ -70,7 +70,7 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 	}
 	n := r.ContentLength
 	if n <= 0 || n > chunk.MaxLength {
-		return invalid("a chunk has 1 to %d bytes, not %d", chunk.MaxLength, n)
+		return invalid("a chunk must have 1 to %d bytes, not %d", chunk.MaxLength, n)
 	}
 	peer := peerOf(r)
 	if err := s.admit(r.Context(), peer, ask, epoch, n); err != nil {
@@ -83,7 +83,7 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 		return err
 	}
 	if sumOf(data) != uint32(sum) {
-		return object.Errorf(object.KindDigest, "the chunk was damaged on its way")
+		return object.Errorf(object.KindDigest, "the chunk was damaged in transit")
 	}
 	t := s.takeFor(w, r, ask, epoch, data)
 	if t.err != nil {
@@ -155,7 +155,7 @@ func (s *Store) receive(w http.ResponseWriter, r *http.Request, n int64, data []
 		}
 		k, err := io.ReadFull(r.Body, into[:min(n-done, step)])
 		if done += int64(k); err != nil {
-			return object.Errorf(object.KindIncomplete, "the chunk did not arrive whole: %w", err)
+			return object.Errorf(object.KindIncomplete, "the chunk is incomplete: %w", err)
 		}
 	}
 	// A deadline left behind would look like a client that left, once it passes.
@@ -230,7 +230,7 @@ func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) erro
 		gone = writeFailure(w, err) // shorter than was declared: the connection ends behind it
 	}
 	if gone != nil {
-		s.log.Debug("a node went away while it read a chunk", "node", peer, "err", gone)
+		s.log.Debug("a node disconnected while reading a chunk", "node", peer, "err", gone)
 	}
 	return nil
 }
@@ -262,7 +262,7 @@ func (s *Store) open(ctx context.Context, c Chunk, shard int) (kept, error) {
 		k.length, k.whole, k.size = info.Length-trailerSize, t.whole, t.length
 	}
 	if c.SHA256 != ([32]byte{}) && c.SHA256 != k.whole {
-		return kept{}, object.Errorf(object.KindCorrupt, "what is kept is of SHA-256 %x, asked for was %x", k.whole, c.SHA256)
+		return kept{}, object.Errorf(object.KindCorrupt, "the stored data has SHA-256 %x, expected %x", k.whole, c.SHA256)
 	}
 	return k, nil
 }
@@ -311,10 +311,10 @@ func (s *Store) serveRepair(w http.ResponseWriter, _ *http.Request, ask want) er
 func (s *Store) serveCompare(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(r.URL.Query().Get("n"))
 	if err != nil || n < 1 {
-		http.Error(w, "n says how many chunks this node lacks", http.StatusBadRequest)
+		http.Error(w, "n must be the number of chunks that this node is missing", http.StatusBadRequest)
 		return
 	}
-	s.log.Info("chunks were written while this node was away; it fetches what it lacks", "chunks", n, "told by", peerOf(r))
+	s.log.Info("chunks were written while this node was offline; fetching them", "chunks", n, "told by", peerOf(r))
 	s.lacks(s.o.Self, n)
 	w.WriteHeader(http.StatusAccepted)
 }
@@ -325,7 +325,7 @@ func (s *Store) serveDelete(w http.ResponseWriter, r *http.Request, _ want) erro
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxDelete*object.ChunkIDSize))
 	if err != nil {
-		return object.Errorf(object.KindIncomplete, "the list of chunks did not arrive whole: %w", err)
+		return object.Errorf(object.KindIncomplete, "the list of chunks is incomplete: %w", err)
 	}
 	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
 		return err

@@ -48,10 +48,10 @@ func (t trailer) append(b []byte) []byte {
 // trailer of a newer version KindVersion.
 func parseTrailer(b []byte) (t trailer, err error) {
 	if len(b) != trailerSize || string(b[:8]) != trailerMagic || binary.BigEndian.Uint32(b[60:]) != sumOf(b[:60]) {
-		return t, object.Errorf(object.KindCorrupt, "what is kept is no shard")
+		return t, object.Errorf(object.KindCorrupt, "the stored data is not a shard")
 	}
 	if v := binary.BigEndian.Uint16(b[8:]); v != trailerVersion {
-		return t, object.Errorf(object.KindVersion, "the shard is of version %d, this program reads version %d: start a newer bucketdb", v, trailerVersion)
+		return t, object.Errorf(object.KindVersion, "the shard has version %d, but this program reads version %d: start a newer bucketdb", v, trailerVersion)
 	}
 	t.scheme, t.shard = Scheme{int(b[10]), int(b[11])}, int(b[12])
 	length := binary.BigEndian.Uint64(b[20:])
@@ -62,7 +62,7 @@ func parseTrailer(b []byte) (t trailer, err error) {
 		}
 	}
 	if t.scheme.check() != nil || !t.scheme.Coded() || t.shard >= t.scheme.Width() || length == 0 || length > chunk.MaxLength {
-		return trailer{}, object.Errorf(object.KindCorrupt, "the shard's trailer makes no sense")
+		return trailer{}, object.Errorf(object.KindCorrupt, "the shard's trailer is invalid")
 	}
 	t.length = int64(length)
 	return t, nil
@@ -71,7 +71,7 @@ func parseTrailer(b []byte) (t trailer, err error) {
 // fits refuses a shard that is not the one asked for.
 func (t trailer) fits(scheme Scheme, shard int) error {
 	if t.scheme != scheme || t.shard != shard {
-		return object.Errorf(object.KindCorrupt, "what is kept is shard %d of %v, asked for was %d of %v", t.shard, t.scheme, shard, scheme)
+		return object.Errorf(object.KindCorrupt, "the stored data is shard %d of %v, expected %d of %v", t.shard, t.scheme, shard, scheme)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (t trailer) fits(scheme Scheme, shard int) error {
 // trailer reads the trailer of the shard that this node keeps.
 func (s *Store) trailer(ctx context.Context, id object.ChunkID, ref chunk.Ref) (t trailer, err error) {
 	if ref.Length <= trailerSize {
-		return t, object.Errorf(object.KindCorrupt, "what is kept is too short for a shard")
+		return t, object.Errorf(object.KindCorrupt, "the stored data is too short for a shard")
 	}
 	b := make([]byte, trailerSize)
 	if _, err := s.o.Local.ReadAt(ctx, id, ref.SHA256, ref.Length-trailerSize, b); err != nil {

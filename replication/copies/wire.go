@@ -80,7 +80,7 @@ func writeFailure(w io.Writer, err error) error {
 func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, object.Errorf(object.KindUnavailable, "the answer ended in the middle: %w", err)
+		return nil, object.Errorf(object.KindUnavailable, "the response was cut off: %w", err)
 	}
 	word := binary.BigEndian.Uint32(head[:])
 	size, failure := int(word&^failureBit), word&failureBit != 0
@@ -88,14 +88,14 @@ func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
 		most = min(maxText, len(buf))
 	}
 	if size == 0 || size > most || size > len(buf) {
-		return nil, object.Errorf(object.KindUnavailable, "a frame of %d bytes, where at most %d were to come", size, most)
+		return nil, object.Errorf(object.KindUnavailable, "a frame has %d bytes, expected at most %d", size, most)
 	}
 	b := buf[:size]
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, object.Errorf(object.KindUnavailable, "the answer ended in the middle: %w", err)
+		return nil, object.Errorf(object.KindUnavailable, "the response was cut off: %w", err)
 	}
 	if sumOf(b) != binary.BigEndian.Uint32(head[4:]) {
-		return nil, object.Errorf(object.KindUnavailable, "a frame was damaged on its way")
+		return nil, object.Errorf(object.KindUnavailable, "a frame was damaged in transit")
 	}
 	if failure {
 		kind, text, _ := bytes.Cut(b, []byte("\n"))
@@ -160,7 +160,7 @@ func number(text string, most int64) (int64, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 || n > most {
-		return 0, invalid("%q is no number from 0 to %d", text, most)
+		return 0, invalid("%q is not a number from 0 to %d", text, most)
 	}
 	return n, nil
 }
@@ -168,7 +168,7 @@ func number(text string, most int64) (int64, error) {
 func parseSHA(text string) (sum [32]byte, err error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(sum) {
-		return sum, invalid("%q is no SHA-256", text)
+		return sum, invalid("%q is not a SHA-256", text)
 	}
 	return [32]byte(b), nil
 }
@@ -180,7 +180,7 @@ func invalid(format string, args ...any) error {
 // parseIDs reads chunk ids that lie one behind another.
 func parseIDs(b []byte) ([]object.ChunkID, error) {
 	if len(b)%object.ChunkIDSize != 0 {
-		return nil, invalid("%d bytes are no list of chunks", len(b))
+		return nil, invalid("%d bytes are not a list of chunks", len(b))
 	}
 	ids := make([]object.ChunkID, 0, len(b)/object.ChunkIDSize)
 	for ; len(b) > 0; b = b[object.ChunkIDSize:] {

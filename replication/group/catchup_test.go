@@ -317,7 +317,7 @@ func TestLostReplica(t *testing.T) {
 				}
 			}
 		}
-		add := "remove it from its group and add this node anew"
+		add := "remove it from its group and add this node again"
 		again("without its log", object.KindCorrupt, add, group.Config{}, remove("wal"))
 		again("without log and state", object.KindCorrupt, add, group.Config{Join: true}, remove("wal", "meta"))
 		again("without anything", object.KindCorrupt, add, group.Config{}, remove("wal", "meta", "groups"))

@@ -65,7 +65,7 @@ func decodeSnapshot(index, term uint64, b []byte) (s snapshotRecord, err error) 
 	s = snapshotRecord{index: index, term: term, state: binary.BigEndian.Uint64(b[1:])}
 	s.conf = inForce{binary.BigEndian.Uint64(b[9:]), raft.DecodeConfiguration(b[17:])}
 	if s.state > index || s.conf.index > index {
-		return s, object.Errorf(object.KindCorrupt, "the snapshot record of the log contradicts itself")
+		return s, object.Errorf(object.KindCorrupt, "the snapshot record of the log is inconsistent")
 	}
 	return s, nil
 }
@@ -94,7 +94,7 @@ func check(cfg Config) (snapshotRecord, error) {
 	switch {
 	case applied < snap.state:
 		return snap, object.Errorf(object.KindCorrupt,
-			"the metadata ends at entry %d, but its log starts behind entry %d: the metadata was lost or replaced; "+readd, applied, snap.state)
+			"the metadata ends at entry %d, but its log starts after entry %d: the metadata was lost or replaced; "+readd, applied, snap.state)
 	case applied > max(last, snap.index):
 		return snap, object.Errorf(object.KindCorrupt,
 			"the metadata has entry %d, but the log ends at %d: the log was lost or replaced; "+readd, applied, max(last, snap.index))
@@ -128,7 +128,7 @@ func (g *Group) compactSoon() {
 	g.background.Go(func() {
 		defer g.compacting.Store(false)
 		if err := g.Compact(); err != nil && g.err() == nil {
-			g.log.Error("the log could not be shortened; it grows until this works", "error", err)
+			g.log.Error("cannot compact the log; it grows until compaction succeeds", "error", err)
 		}
 	})
 }

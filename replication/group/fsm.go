@@ -104,7 +104,7 @@ func (f *fsm) apply(entries []Entry) ([]any, error) {
 	}
 	given, err := f.g.cfg.Machine.Apply(entries)
 	if err == nil && len(given) != len(entries) {
-		err = fmt.Errorf("the state machine gave %d results for %d entries", len(given), len(entries))
+		err = fmt.Errorf("the state machine returned %d results for %d entries", len(given), len(entries))
 	}
 	if err != nil {
 		f.g.Fail(err)
@@ -206,7 +206,7 @@ func (f *fsm) came() uint64 {
 	return f.seen
 }
 
-var errOwnSnapshots = errors.New("the group records its own snapshots and installs those of leaders itself")
+var errOwnSnapshots = errors.New("the group records and installs snapshots itself")
 
 // Snapshot is never asked for: see raftConfig and Compact.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, errOwnSnapshots }

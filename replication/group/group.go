@@ -134,7 +134,7 @@ func (c *Config) complete() error {
 	case strings.ContainsRune(c.Node, headerMark):
 		return object.Errorf(object.KindInvalid, "a replica id cannot contain a zero byte")
 	case c.Transport != nil && (c.Dir == "" || !images):
-		return object.Errorf(object.KindInvalid, "a raft group of several needs a directory, and a state machine that can be copied")
+		return object.Errorf(object.KindInvalid, "a raft group with several members needs a directory, and a state machine that supports snapshots")
 	}
 	if c.Transport != nil {
 		c.Address = string(c.Transport.LocalAddr())

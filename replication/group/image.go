@@ -154,10 +154,10 @@ func readImage(r io.Reader) (*incomingImage, error) {
 	}
 	sum := binary.BigEndian.Uint32(b[imageHead-4:])
 	if string(b[:8]) != imageMagic || sum != imageCRC(b[:imageHead-4]) {
-		return nil, badImage(errors.New("its head is damaged"))
+		return nil, badImage(errors.New("its header is damaged"))
 	}
 	if v := binary.BigEndian.Uint32(b[8:]); v != imageVersion {
-		return nil, object.Errorf(object.KindVersion, "a state in format %d was received, this node knows %d: upgrade this node", v, imageVersion)
+		return nil, object.Errorf(object.KindVersion, "received a snapshot in format %d, but this node supports %d: upgrade this node", v, imageVersion)
 	}
 	return &incomingImage{r: r, applied: binary.BigEndian.Uint64(b[12:]), left: int64(binary.BigEndian.Uint64(b[20:]))}, nil
 }
@@ -199,7 +199,7 @@ func (in *incomingImage) next() error {
 	in.rest, in.left, in.ended = b, in.left-int64(n), n == 0
 	if in.ended {
 		if _, err := io.ReadFull(in.r, head[:1]); err != io.EOF {
-			return badImage(errors.Join(errors.New("there are bytes behind its end"), err))
+			return badImage(errors.Join(errors.New("it has trailing bytes"), err))
 		}
 	}
 	return nil
@@ -209,5 +209,5 @@ func badImage(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return object.Errorf(object.KindCorrupt, "the state of a partition, as received, cannot be read: %w", err)
+	return object.Errorf(object.KindCorrupt, "cannot read a received partition snapshot: %w", err)
 }

@@ -36,7 +36,7 @@ func (g *Group) mark() (m restoring, ok bool, err error) {
 		return m, false, err
 	}
 	if len(b) < 8 || filepath.Base(string(b[8:])) != string(b[8:]) {
-		return m, false, object.Errorf(object.KindCorrupt, "the restoring mark of the log cannot be read; %s", readd)
+		return m, false, object.Errorf(object.KindCorrupt, "the restore marker of the log cannot be read; %s", readd)
 	}
 	return restoring{binary.BigEndian.Uint64(b), string(b[8:])}, true, nil
 }
@@ -50,7 +50,7 @@ func (g *Group) receive(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	defer end()
 	err := g.install(req, resp, data)
 	if err != nil && g.err() == nil {
-		g.log.Error("a state from the leader was not installed; it will send another", "error", err)
+		g.log.Error("a snapshot from the leader was not installed; the leader will send another", "error", err)
 	}
 	// Behind it on the same connection may come more (hashicorp/raft#212).
 	_, drained := io.Copy(io.Discard, data)
@@ -74,7 +74,7 @@ func (g *Group) stoppable(r io.Reader) (data io.Reader, end func()) {
 
 func (g *Group) install(req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, r io.Reader) error {
 	if !g.receiving.TryLock() {
-		return object.Errorf(object.KindBusy, "replica %s of partition %d is taking over a state already", g.cfg.Node, g.cfg.ID)
+		return object.Errorf(object.KindBusy, "replica %s of partition %d is already installing a snapshot", g.cfg.Node, g.cfg.ID)
 	}
 	defer g.receiving.Unlock()
 	i := g.now()
@@ -92,7 +92,7 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, resp *raft.InstallSnap
 	if err := g.clearImages(); err != nil {
 		return err
 	}
-	g.log.Info("takes over the state of the leader", "leader", string(req.ID), "index", snap.index, "bytes", req.Size)
+	g.log.Info("installing a snapshot from the leader", "leader", string(req.ID), "index", snap.index, "bytes", req.Size)
 	m, err := g.spool(req, r)
 	if err != nil {
 		return err
@@ -137,13 +137,13 @@ func recordIn(req *raft.InstallSnapshotRequest) (s snapshotRecord, err error) {
 	// raft panics on a configuration that it cannot decode.
 	defer func() {
 		if r := recover(); r != nil {
-			err = object.Errorf(object.KindInvalid, "the configuration of a received state: %v", r)
+			err = object.Errorf(object.KindInvalid, "the configuration of a received snapshot: %v", r)
 		}
 	}()
 	s = snapshotRecord{index: req.LastLogIndex, term: req.LastLogTerm}
 	s.conf = inForce{req.ConfigurationIndex, raft.DecodeConfiguration(req.Configuration)}
 	if s.index == 0 || s.conf.index > s.index {
-		return s, object.Errorf(object.KindInvalid, "a received state contradicts itself")
+		return s, object.Errorf(object.KindInvalid, "a received snapshot is inconsistent")
 	}
 	return s, nil
 }
@@ -188,7 +188,7 @@ func (g *Group) spool(req *raft.InstallSnapshotRequest, r io.Reader) (m restorin
 		return m, err
 	case stream.N != 0 || m.state > req.LastLogIndex:
 		return m, errors.Join(removeFile(g.cfg.FS, filepath.Join(g.cfg.Dir, m.file)),
-			object.Errorf(object.KindCorrupt, "a received state of partition %d is not as long, or not as old, as it says", g.cfg.ID))
+			object.Errorf(object.KindCorrupt, "a received snapshot of partition %d does not match its declared size or index", g.cfg.ID))
 	}
 	return m, nil
 }
@@ -272,7 +272,7 @@ func (g *Group) restore(m restoring) (err error) {
 		return err
 	}
 	if got := machine.Applied(); got != m.state {
-		return fmt.Errorf("the restored state is that of entry %d, not %d", got, m.state)
+		return fmt.Errorf("the restored snapshot is at entry %d, not %d", got, m.state)
 	}
 	return nil
 }
@@ -290,7 +290,7 @@ func (g *Group) finishRestore() error {
 	if ok {
 		err := g.restore(m)
 		if kind := object.KindOf(err); err != nil && (kind == object.KindCorrupt || kind == object.KindNotFound) {
-			return object.Errorf(object.KindCorrupt, "a state that was being taken over is damaged (%w); %s", err, readd)
+			return object.Errorf(object.KindCorrupt, "a snapshot that was being installed is damaged (%w); %s", err, readd)
 		}
 		if err != nil {
 			return err

@@ -51,7 +51,7 @@ func (g *Group) wait(ctx context.Context, test func() (bool, error)) error {
 		case <-changed:
 		case <-ctx.Done():
 			return &object.Error{Kind: object.KindOf(ctx.Err()),
-				Err: fmt.Errorf("partition %d has no leader that is ready: %w", g.cfg.ID, ctx.Err())}
+				Err: fmt.Errorf("partition %d has no ready leader: %w", g.cfg.ID, ctx.Err())}
 		case <-g.closing:
 		}
 	}
@@ -150,7 +150,7 @@ func (e *NotLeader) Error() string {
 	if e.Leader == "" {
 		return fmt.Sprintf("partition %d has no leader now; try again", e.Partition)
 	}
-	return fmt.Sprintf("partition %d is led by node %s; ask there", e.Partition, e.Leader)
+	return fmt.Sprintf("partition %d is led by node %s; send the request there", e.Partition, e.Leader)
 }
 
 // LeaderOf is the replica that leads, according to the error of one that does not.

@@ -150,7 +150,7 @@ func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.Appe
 	return p.AppendPipeline.AppendEntries(&c, resp)
 }
 
-var errQueued = errors.New("a change of members of an earlier term is not settled yet")
+var errQueued = errors.New("a membership change from an earlier term is not resolved yet")
 
 // RequestVote is raft.Transport's. No vote is asked for while raft may still have a
 // change of members in its queue that was decided in an earlier term: another leader
@@ -184,7 +184,7 @@ func (l *link) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raf
 	return nil
 }
 
-var errHangs = errors.New("the replica that shall lead does not answer")
+var errHangs = errors.New("the intended leader is not responding")
 
 // TimeoutNow is raft.Transport's. It ends when raft gives the transfer up: raft takes
 // no proposals until the call returns, and the other replica may hang.
@@ -269,7 +269,7 @@ func (g *Group) deliver(rpc raft.RPC) {
 	select {
 	case i.rpcs <- rpc:
 	case <-i.done:
-		rpc.Respond(nil, object.Errorf(object.KindUnavailable, "replica %s of partition %d is stopping, or takes over a state", g.cfg.Node, g.cfg.ID))
+		rpc.Respond(nil, object.Errorf(object.KindUnavailable, "replica %s of partition %d is stopping or installing a snapshot", g.cfg.Node, g.cfg.ID))
 	}
 }
 

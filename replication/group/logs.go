@@ -89,7 +89,7 @@ func changesMembers(entries []*raft.Log) bool {
 // waitForRoom is called by raft's main loop while the disk is full. It does not
 // return once the group closes.
 func (g *Group) waitForRoom(err error) {
-	g.log.Warn("the disk of the log is full; this replica of the partition waits until there is room", "error", err)
+	g.log.Warn("the log's disk is full; this replica is waiting for free space", "error", err)
 	select {
 	case <-time.After(diskRetry):
 	case <-g.ctx.Done():

@@ -73,7 +73,7 @@ func (g *Group) Observe(ctx context.Context) (Observation, error) {
 		case <-g.changes():
 		case <-time.After(observeRetry):
 		case <-ctx.Done():
-			return Observation{}, object.Errorf(object.KindOf(ctx.Err()), "the members of partition %d are changing; look again: %w", g.cfg.ID, ctx.Err())
+			return Observation{}, object.Errorf(object.KindOf(ctx.Err()), "the members of partition %d are changing; try again: %w", g.cfg.ID, ctx.Err())
 		}
 	}
 }
@@ -118,7 +118,7 @@ func (g *Group) AddNonvoter(ctx context.Context, id, address string, on Basis) e
 func (g *Group) Promote(ctx context.Context, id string, on Basis) error {
 	m, ok := g.member(id)
 	if !ok {
-		return object.Errorf(object.KindNotFound, "replica %s is no member of partition %d; add it first", id, g.cfg.ID)
+		return object.Errorf(object.KindNotFound, "replica %s is not a member of partition %d; add it first", id, g.cfg.ID)
 	}
 	if m.Voter {
 		return nil
@@ -211,7 +211,7 @@ func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 	}
 	m, ok := g.member(to)
 	if to != "" && (!ok || !m.Voter) {
-		return object.Errorf(object.KindInvalid, "replica %s is no voter of partition %d", to, g.cfg.ID)
+		return object.Errorf(object.KindInvalid, "replica %s is not a voter of partition %d", to, g.cfg.ID)
 	}
 	if err := g.mayLead(); err != nil {
 		return err
@@ -220,13 +220,13 @@ func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 		if to == "" {
 			to = "of another node"
 		}
-		return object.Errorf(object.KindUnavailable, "partition %d: the leadership stays: no replica %s has answered of late", g.cfg.ID, to)
+		return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: no replica %s has responded recently", g.cfg.ID, to)
 	}
 	err := g.run(ctx, "transfer leadership", func() {}, func(r *raft.Raft) raft.Future {
 		return r.LeadershipTransferToServer(raft.ServerID(m.ID), raft.ServerAddress(m.Address))
 	})
 	if object.IsKind(err, object.KindInvalid) {
-		err = object.Errorf(object.KindUnavailable, "partition %d: the leadership stays: %w", g.cfg.ID, err)
+		err = object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: %w", g.cfg.ID, err)
 	}
 	return err
 }
@@ -280,7 +280,7 @@ func (g *Group) change(ctx context.Context, what string, on Basis, start func(*r
 }
 
 func (g *Group) otherBasis(on Basis) error {
-	return object.Errorf(object.KindConflict, "partition %d: this was decided in term %d on the members of entry %d, which have changed; look again", g.cfg.ID, on.Term, on.Config)
+	return object.Errorf(object.KindConflict, "partition %d: this was decided in term %d for the members at entry %d, which have changed; read them again", g.cfg.ID, on.Term, on.Config)
 }
 
 // turnTo waits until no change of members is under way, and lets none begin until
@@ -295,7 +295,7 @@ func (g *Group) turnTo(ctx context.Context) error {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 		}
-		return object.Errorf(object.KindOverload, "another change of members of partition %d is under way; try again: %w", g.cfg.ID, ctx.Err())
+		return object.Errorf(object.KindOverload, "another membership change of partition %d is in progress; try again: %w", g.cfg.ID, ctx.Err())
 	}
 }
 
@@ -358,7 +358,7 @@ func (g *Group) outcomeOf(what string, err error) error {
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 		return unknown(g, err)
 	case strings.HasPrefix(err.Error(), changedSince):
-		return object.Errorf(object.KindConflict, "partition %d cannot %s; look at its members again: %w", g.cfg.ID, what, err)
+		return object.Errorf(object.KindConflict, "partition %d cannot %s; read its members again: %w", g.cfg.ID, what, err)
 	}
 	return object.Errorf(object.KindInvalid, "partition %d cannot %s: %w", g.cfg.ID, what, err)
 }

@@ -38,7 +38,7 @@ func (g *Group) Propose(ctx context.Context, data []byte) (any, error) {
 
 func (g *Group) propose(ctx context.Context, data []byte) (any, error) {
 	if len(data) > MaxEntry { // raft would step down, or send it in vain for ever
-		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes does not fit the log of partition %d (at most %d): make smaller ones", len(data), g.cfg.ID, MaxEntry)
+		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes is too large for the log of partition %d (at most %d): split it", len(data), g.cfg.ID, MaxEntry)
 	}
 	r := g.now()
 	if err := g.take(ctx, r); err != nil {
@@ -91,7 +91,7 @@ func (g *Group) take(ctx context.Context, r *instance) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 	}
-	return object.Errorf(object.KindOverload, "partition %d: more than %d changes are under way; try again", g.cfg.ID, cap(r.slots))
+	return object.Errorf(object.KindOverload, "partition %d: more than %d changes are in progress; try again", g.cfg.ID, cap(r.slots))
 }
 
 // mayLead is nil when this node leads, as far as it knows.
@@ -139,5 +139,5 @@ func certain(k object.Kind) bool {
 
 func unknown(g *Group, cause error) error {
 	return &object.Error{Kind: object.KindTimeout, Err: fmt.Errorf(
-		"partition %d: whether the change was made is unknown (%w); look, or retry it with the same token", g.cfg.ID, cause)}
+		"partition %d: the outcome of the change is unknown (%w); check it, or retry with the same token", g.cfg.ID, cause)}
 }

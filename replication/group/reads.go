@@ -89,7 +89,7 @@ func (g *Group) catchUp(ctx context.Context, i *instance, committed uint64) erro
 			return g.err()
 		case <-ctx.Done():
 			return object.Errorf(object.KindOf(ctx.Err()),
-				"partition %d: this replica has not applied in time what is committed; try again: %w", g.cfg.ID, ctx.Err())
+				"partition %d: this replica did not apply the committed entries in time; try again: %w", g.cfg.ID, ctx.Err())
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func Examine(cfg Config) (r Remains, err error) {
 	// raft panics on a configuration that it cannot decode.
 	defer func() {
 		if p := recover(); p != nil {
-			err = object.Errorf(object.KindCorrupt, "the log of partition %d has a list of members that cannot be read: %v", cfg.ID, p)
+			err = object.Errorf(object.KindCorrupt, "the log of partition %d has an unreadable member list: %v", cfg.ID, p)
 		}
 	}()
 	snap, err := sound(cfg)
@@ -75,7 +75,7 @@ func sound(cfg Config) (snapshotRecord, error) {
 		return snapshotRecord{}, err
 	}
 	if known := string(inLog); known != "" && known != cfg.Node || beside != "" && beside != known {
-		return snapshotRecord{}, object.Errorf(object.KindCorrupt, "the log here is that of replica %q, the file beside it names %q, the node's record %q", known, beside, cfg.Node)
+		return snapshotRecord{}, object.Errorf(object.KindCorrupt, "the local log belongs to replica %q, but the file beside it names %q and the node's record %q", known, beside, cfg.Node)
 	}
 	m, restores, err := (&Group{cfg: cfg}).mark()
 	if err != nil {
@@ -97,7 +97,7 @@ func each(log *wal.Group, after uint64, fn func(*raft.Log) error) error {
 		var e raft.Log
 		err := log.GetLog(i, &e)
 		if errors.Is(err, raft.ErrLogNotFound) {
-			err = object.Errorf(object.KindCorrupt, "entry %d is missing in the log, which goes on to %d; %s", i, last, readd)
+			err = object.Errorf(object.KindCorrupt, "entry %d is missing from the log, which continues to %d; %s", i, last, readd)
 		}
 		if err == nil {
 			err = fn(&e)
@@ -182,7 +182,7 @@ func Renew(cfg Config, r Renewal) error {
 	switch again := old.index == r.Index && old.term == r.Term; {
 	case again && last <= r.Index+1:
 	case again || old.index >= r.Index || last >= r.Index:
-		return object.Errorf(object.KindConflict, "partition %d: the log is at entry %d already, beyond %d", cfg.ID, max(old.index, last), r.Index)
+		return object.Errorf(object.KindConflict, "partition %d: the log is already at entry %d, beyond %d", cfg.ID, max(old.index, last), r.Index)
 	default:
 		rec := snapshotRecord{index: r.Index, term: r.Term, state: state, conf: inForce{r.Index, configuration(r.Members)}}
 		if err := cfg.Log.Restart(rec.index, rec.term, rec.encode(), []byte(keyCurrentTerm), binary.BigEndian.AppendUint64(nil, r.Term)); err != nil {

@@ -19,8 +19,8 @@ import (
 const keyReplica = "Replica"
 
 // readd is what to do about a replica that lost what it had promised.
-const readd = "this replica must not vote again: remove it from its group and add this node anew (it gets a new replica id), " +
-	"or restore a node that stands alone from a backup"
+const readd = "this replica must not vote again: remove it from its group and add this node again (it gets a new " +
+	"replica id), or restore a standalone node from a backup"
 
 // Labels of file operations.
 const (
@@ -52,13 +52,13 @@ func claim(cfg Config) error {
 	}
 	switch known := string(inLog); {
 	case known != "" && known != cfg.Node:
-		return object.Errorf(object.KindInvalid, "the log here is that of replica %q, not of %q; destroy the old replica first", known, cfg.Node)
+		return object.Errorf(object.KindInvalid, "the local log belongs to replica %q, not %q; destroy the old replica first", known, cfg.Node)
 	case known == "" && beside != "":
 		return object.Errorf(object.KindCorrupt, "replica %q has lost its log; %s", beside, readd)
 	case beside != "" && beside != cfg.Node:
-		return object.Errorf(object.KindInvalid, "%s says that replica %q lives here, not %q; destroy the old replica first", idFile(cfg.Dir, cfg.ID), beside, cfg.Node)
+		return object.Errorf(object.KindInvalid, "%s names replica %q, not %q; destroy the old replica first", idFile(cfg.Dir, cfg.ID), beside, cfg.Node)
 	case known == "" && fresh && !cfg.Bootstrap && !cfg.Join:
-		return object.Errorf(object.KindCorrupt, "replica %q has no log here; %s", cfg.Node, readd)
+		return object.Errorf(object.KindCorrupt, "replica %q has no log on this node; %s", cfg.Node, readd)
 	}
 	if len(inLog) == 0 {
 		if err := cfg.Log.Set([]byte(keyReplica), []byte(cfg.Node)); err != nil {

@@ -166,7 +166,7 @@ func (c *Command) Check() error {
 }
 
 func tooManyAttributes() *Result {
-	return failf(object.KindTooLarge, "the user metadata and extended attributes of one object hold at most %d bytes together, with their names: give it fewer or shorter ones",
+	return failf(object.KindTooLarge, "the user metadata and extended attributes of one object are limited to %d bytes in total, including their names: use fewer or shorter ones",
 		object.MaxXattrTotal)
 }
 
@@ -693,11 +693,11 @@ func DecodeCommand(b []byte) (*Command, error) {
 		return nil, object.Errorf(object.KindCorrupt, "an empty log entry")
 	}
 	if b[0] != commandVersion {
-		return nil, object.Errorf(object.KindVersion, "a log entry of format %d; this program knows %d: use the newer BucketDB that wrote it", b[0], commandVersion)
+		return nil, object.Errorf(object.KindVersion, "a log entry has format %d, but this program supports %d: use the newer BucketDB that wrote it", b[0], commandVersion)
 	}
 	c := new(Command)
 	if err := codec.dec.Unmarshal(b[1:], c); err != nil {
-		return nil, object.Errorf(object.KindCorrupt, "a log entry that cannot be read: %w", err)
+		return nil, object.Errorf(object.KindCorrupt, "cannot read a log entry: %w", err)
 	}
 	return c, nil
 }

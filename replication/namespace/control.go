@@ -11,7 +11,7 @@ import (
 // control applies a command of package control.
 func (s *state) control(data []byte) *Result {
 	if s.part != object.Control {
-		return failf(object.KindInvalid, "partition %d keeps no control state", s.part)
+		return failf(object.KindInvalid, "partition %d has no control state", s.part)
 	}
 	c, err := control.DecodeCommand(data)
 	if err != nil {

@@ -58,7 +58,7 @@ func (s *state) openDir(id object.InodeID) (*inodeRec, *Result) {
 	d := s.inode(id)
 	switch {
 	case d == nil:
-		return nil, &Result{Failed: true, Kind: object.KindStale, Message: "the directory is gone", Again: true}
+		return nil, &Result{Failed: true, Kind: object.KindStale, Message: "the directory was deleted", Again: true}
 	case !d.I.IsDir():
 		return nil, failf(object.KindNotDirectory, "inode %s is not a directory", id)
 	case d.Dead != nil:
@@ -89,7 +89,7 @@ func (s *state) named(c *Named) *Result {
 	case e.Tx != nil:
 		return meet(e.Tx)
 	case e.Inode != c.Inode:
-		return failf(object.KindConflict, "the object was replaced meanwhile, and is unchanged: try again")
+		return failf(object.KindConflict, "the object was replaced concurrently, and this change was not applied: try again")
 	}
 	return nil
 }
@@ -140,13 +140,13 @@ func checkCond(c *Cond, ino *object.Inode) *Result {
 	}
 	switch {
 	case len(c.Match) > 0 && !any(c.Match):
-		return failf(object.KindPrecondition, "the object is not the one that If-Match names")
+		return failf(object.KindPrecondition, "the object does not match If-Match")
 	case len(c.NoneMatch) > 0 && any(c.NoneMatch):
-		return failf(object.KindPrecondition, "the object is one that If-None-Match names")
+		return failf(object.KindPrecondition, "the object matches If-None-Match")
 	case c.NotAfter != 0 && (ino == nil || ino.LastModified()/int64(time.Second) > c.NotAfter/int64(time.Second)):
-		return failf(object.KindPrecondition, "the object was modified since")
+		return failf(object.KindPrecondition, "the object was modified after the given time")
 	case c.Version != 0 && (ino == nil || ino.Version != c.Version):
-		return failf(object.KindPrecondition, "the content was changed meanwhile")
+		return failf(object.KindPrecondition, "the content was changed concurrently")
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (s *state) judge(c *Cond, e *dentryRec) *Result {
 		if r := s.inode(e.Inode); r != nil {
 			return checkCond(c, &r.I)
 		}
-		return failf(object.KindCorrupt, "the entry names inode %s, which is gone", e.Inode)
+		return failf(object.KindCorrupt, "the entry refers to inode %s, which does not exist", e.Inode)
 	}
 	star := func(tags []string) bool { return slices.Contains(tags, "*") }
 	switch {
@@ -186,7 +186,7 @@ func (s *state) judge(c *Cond, e *dentryRec) *Result {
 
 // elsewhere asks for a transaction that holds an inode of another partition.
 func elsewhere(id object.InodeID) *Result {
-	return &Result{Failed: true, Kind: object.KindConflict, Message: "the object's inode lives elsewhere", Elsewhere: id}
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "the object's inode is in another partition", Elsewhere: id}
 }
 
 // unlinked takes a link off what a dentry that is gone named: at once where

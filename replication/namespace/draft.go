@@ -53,7 +53,7 @@ func (s *state) draft(c *Draft) *Result {
 		return bad
 	}
 	if r.I.DraftOf != 0 {
-		return failf(object.KindInvalid, "it is a draft itself: write to it")
+		return failf(object.KindInvalid, "the file is already a draft: write to it")
 	}
 	d := object.Inode{ID: s.newID(), Type: object.TypeRegular, DraftOf: c.Inode, Version: s.index, Change: s.index,
 		Scheme: r.I.Scheme, Bucket: r.I.Bucket, SSE: r.I.SSE}
@@ -73,12 +73,12 @@ func (s *state) publish(c *Publish) *Result {
 	}
 	switch {
 	case d == nil || d.I.DraftOf != c.Inode:
-		return failf(object.KindStale, "the file has no such draft: it was published, or not written for too long; write the file again")
+		return failf(object.KindStale, "the file has no such draft: it was published or has expired; write the file again")
 	case c.Discard:
 		s.endDraft(d)
 		return &Result{Inode: &r.I}
 	case min(cut, c.Size) < 0 || max(cut, c.Size) > object.MaxFileSize || c.Content.IsZero():
-		return failf(object.KindInvalid, "no file reaches to that offset")
+		return failf(object.KindInvalid, "the offset exceeds the maximum file size")
 	}
 	if bad := c.Attr.fits(&r.I); bad != nil {
 		return bad

@@ -153,7 +153,7 @@ func scattered(list []object.Extent) bool {
 }
 
 func tooScattered(list []object.Extent) *Result {
-	return &Result{Failed: true, Kind: object.KindTooLarge, Message: "the range is scattered over too many small extents: change a smaller one",
+	return &Result{Failed: true, Kind: object.KindTooLarge, Message: "the range spans too many small extents: change a smaller one",
 		Scattered: true, Pieces: len(Covered(list, 0)) > maxReplaced/2}
 }
 
@@ -356,7 +356,7 @@ func (s *state) stage(c *Stage) *Result {
 	}
 	rec := stagedRec{Owner: c.Owner}
 	if !s.load(stagedKey(b.Content), &rec) && b.Staged {
-		return failf(object.KindConflict, "the staged content is gone: send it again")
+		return failf(object.KindConflict, "the staged content was discarded: send it again")
 	}
 	rec.Size += s.addExtents(b.Content, b.Extents, 0, true)
 	s.store(stagedKey(b.Content), &rec)

@@ -46,11 +46,11 @@ const maxLeases = 1024
 func (s *state) setLease(c *SetLease) *Result {
 	switch {
 	case s.part != object.Control:
-		return failf(object.KindInvalid, "partition %d keeps no leases", s.part)
+		return failf(object.KindInvalid, "partition %d stores no client leases", s.part)
 	case len(c.Sessions) > maxLeases:
 		return failf(object.KindInvalid, "%d sessions are too many for one step: at most %d", len(c.Sessions), maxLeases)
 	case c.Term != 0 && c.Term != s.term:
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "this was decided by who led before", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "this was decided by a previous leader", Again: true}
 	}
 	for _, session := range c.Sessions {
 		if bad := s.setLeaseOf(session, c.State); bad != nil {
@@ -81,7 +81,7 @@ func (s *state) setLeaseOf(session object.ClientID, to LeaseState) *Result {
 			s.drop(leaseKey(session))
 		}
 	default:
-		return failf(object.KindVersion, "a lease state that this program does not know: upgrade this node")
+		return failf(object.KindVersion, "unknown client lease state: upgrade this node")
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (s *state) sessionEnded(session object.ClientID) bool {
 }
 
 func errEnded() *Result {
-	return failf(object.KindSessionEnded, "the client's session was ended, since it was not renewed in time or was closed: its locks are lost, and nothing that it asks for is done")
+	return failf(object.KindSessionEnded, "the client's session has expired or was closed: its locks are lost, and its requests are refused")
 }
 
 // endedSeen is how often, at most, it is noted that an ended session is still seen: as

@@ -94,7 +94,7 @@ func (s *state) lock(c *Lock) *Result {
 		return failf(object.KindOf(err), "%s", err)
 	}
 	if s.inode(c.Inode) == nil {
-		return failf(object.KindStale, "the file is gone")
+		return failf(object.KindStale, "the file was deleted")
 	}
 	old := s.locks(c.Inode)
 	list := old
@@ -127,7 +127,7 @@ func (s *state) lock(c *Lock) *Result {
 }
 
 func noLocks() *Result {
-	return failf(object.KindNoLocks, "the file has %d locks, no more are possible", object.MaxLocks)
+	return failf(object.KindNoLocks, "the file has reached its limit of %d locks", object.MaxLocks)
 }
 
 func (s *state) unlock(c *Unlock) *Result {
@@ -149,9 +149,9 @@ func (s *state) unlock(c *Unlock) *Result {
 
 func (s *state) cancelLock(c *CancelLock) *Result {
 	if c.Kind == object.KindDeadlock {
-		return failf(c.Kind, "others that wait for this session's locks hold what it would wait for")
+		return failf(c.Kind, "waiting for this lock would deadlock")
 	}
-	return failf(object.KindCanceled, "the client waits for the lock no longer")
+	return failf(object.KindCanceled, "the client is no longer waiting for the lock")
 }
 
 // forgetLocks drops the locks of an inode that goes.
@@ -213,7 +213,7 @@ func (v *View) lockFault(id object.InodeID, k []byte) (string, error) {
 	if k[0] == keyLocker {
 		session := object.ClientID(k[1:17])
 		if !slices.ContainsFunc(list, func(l object.Lock) bool { return l.Session == session }) {
-			return fmt.Sprintf("session %s is said to have a lock that is not on record", session), nil
+			return fmt.Sprintf("session %s is indexed as holding a lock that is not recorded", session), nil
 		}
 		return "", nil
 	}

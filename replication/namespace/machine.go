@@ -149,7 +149,7 @@ func (m *Machine) withoutLast(entries []group.Entry, results []any) (int, error)
 	if last > 0 {
 		return m.batch(entries[:last], results[:last])
 	}
-	results[0] = &Result{Failed: true, Kind: object.KindTooLarge, Message: "the change is too large for one step: make smaller ones", Index: entries[0].Index}
+	results[0] = &Result{Failed: true, Kind: object.KindTooLarge, Message: "the change is too large for one step: split it", Index: entries[0].Index}
 	txn := m.o.Store.Begin()
 	defer txn.Discard()
 	return 1, txn.Commit(entries[0].Index)
@@ -206,7 +206,7 @@ func (s *state) apply(e group.Entry) *Result {
 		return r
 	}
 	if cmd.Epoch != 0 && cmd.Epoch < s.epoch() {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "a directory was renamed meanwhile", Index: e.Index, Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "a directory was renamed concurrently", Index: e.Index, Again: true}
 	}
 	r := s.named(cmd.Named)
 	if r == nil {
@@ -312,7 +312,7 @@ func (s *state) dispatch(c *Command) *Result {
 	case c.Settle != nil:
 		return s.settle(c.Settle)
 	}
-	return failf(object.KindVersion, "a log entry with an operation that this program does not know: upgrade this node")
+	return failf(object.KindVersion, "a log entry has an unknown operation: upgrade this node")
 }
 
 func failf(k object.Kind, format string, args ...any) *Result {
@@ -320,7 +320,7 @@ func failf(k object.Kind, format string, args ...any) *Result {
 }
 
 func meet(ref *TxRef) *Result {
-	return &Result{Failed: true, Kind: object.KindConflict, Message: "another operation on the same name is under way", Meet: ref}
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "another operation on the same name is in progress", Meet: ref}
 }
 
 // --- the store, with an error that sticks

@@ -213,7 +213,7 @@ func (m *Machine) Epoch() (epoch uint64, ok bool) {
 func (v *View) File(dir object.InodeID, e *Entry, content bool) (f File, err error) {
 	if f.Inode, err = v.Inode(e.Inode); err != nil {
 		if object.IsKind(err, object.KindStale) {
-			err = object.Errorf(object.KindCorrupt, "the entry names inode %s, which is gone: run the checker", e.Inode)
+			err = object.Errorf(object.KindCorrupt, "the entry refers to inode %s, which does not exist: run 'bucketdb cluster check'", e.Inode)
 		}
 		return f, err
 	}

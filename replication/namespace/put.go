@@ -93,17 +93,17 @@ func (s *state) target(c *Put, ref *TxID) (*dentryRec, *Result) {
 			if d.Tx != nil {
 				return nil, meet(d.Tx)
 			}
-			return nil, failf(object.KindExists, "a directory of this name exists")
+			return nil, failf(object.KindExists, "a directory with this name exists")
 		}
 	}
 	if ref != nil && c.Inode != 0 && (old == nil || old.Inode != c.Inode) {
-		return nil, &Result{Failed: true, Kind: object.KindConflict, Message: "the name leads elsewhere by now", Again: true}
+		return nil, &Result{Failed: true, Kind: object.KindConflict, Message: "the name now refers to another file", Again: true}
 	}
 	if old != nil && c.Free {
-		return nil, &Result{Failed: true, Kind: object.KindConflict, Message: "the name was taken meanwhile", Again: true}
+		return nil, &Result{Failed: true, Kind: object.KindConflict, Message: "the name was created concurrently", Again: true}
 	}
 	if old != nil && c.Exclusive {
-		r := failf(object.KindExists, "the name is taken")
+		r := failf(object.KindExists, "the name already exists")
 		if e := s.inode(old.Inode); e != nil {
 			r.Inode = &e.I
 		}
@@ -133,7 +133,7 @@ func (s *state) checkBody(b *Body) *Result {
 		return failf(object.KindInvalid, "too much content in one entry")
 	}
 	if b.Staged && !s.has(stagedKey(b.Content)) {
-		return failf(object.KindConflict, "the staged content is gone: send it again")
+		return failf(object.KindConflict, "the staged content was discarded: send it again")
 	}
 	return s.checkExtents(b.Extents, b.Existing)
 }
@@ -154,17 +154,17 @@ func (s *state) checkExtents(list []object.Extent, existing bool) *Result {
 		}
 		if existing {
 			if !s.has(chunkTail(keyChunk, e.Chunk)) {
-				return failf(object.KindConflict, "a chunk that was to be shared is gone: try again")
+				return failf(object.KindConflict, "a chunk to be shared was deleted: try again")
 			}
 			continue
 		}
 		if s.has(chunkTail(keyRelease, e.Chunk)) {
-			return failf(object.KindConflict, "a chunk of the upload is being dropped: send it again")
+			return failf(object.KindConflict, "a chunk of the upload is being deleted: send it again")
 		}
 		if e.Chunk.Upload != last {
 			last = e.Chunk.Upload
 			if s.has(refusedKey(last)) {
-				return failf(object.KindConflict, "the upload was given up: send it again")
+				return failf(object.KindConflict, "the upload was aborted: send it again")
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func checkRef(c ChunkRef) *Result {
 		return failf(object.KindInvalid, "chunk %s: %v", c.ID, err)
 	}
 	if n := len(c.SHA256); n != 0 && n != sha256.Size {
-		return failf(object.KindInvalid, "chunk %s is named with a SHA-256 of %d bytes", c.ID, n)
+		return failf(object.KindInvalid, "chunk %s has a SHA-256 of %d bytes", c.ID, n)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 		return meet(e.Tx)
 	}
 	if c.Inode != 0 && e.Inode != c.Inode {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name leads elsewhere by now", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name now refers to another file", Again: true}
 	}
 	if c.Inode == 0 {
 		if bad := s.judge(&c.Cond, e); bad != nil {
@@ -280,7 +280,7 @@ func (s *state) move(c *Move) *Result {
 			if d.Tx != nil {
 				return meet(d.Tx)
 			}
-			return failf(object.KindIsDirectory, "a directory of the new name exists")
+			return failf(object.KindIsDirectory, "a directory with the new name exists")
 		}
 	}
 	if c.Exchange {
@@ -290,10 +290,10 @@ func (s *state) move(c *Move) *Result {
 		return lockedIn()
 	}
 	if c.Over != nil && (old == nil && *c.Over != 0 || old != nil && *c.Over != old.Inode) {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name leads elsewhere by now", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name now refers to another file", Again: true}
 	}
 	if old != nil && c.NoReplace {
-		return failf(object.KindExists, "the new name is taken")
+		return failf(object.KindExists, "the new name already exists")
 	}
 	if old != nil && old.Inode == e.Inode {
 		s.idle = true
@@ -365,11 +365,11 @@ func (s *state) linkHere(c *LinkHere) *Result {
 func (r *inodeRec) takesName() *Result {
 	switch {
 	case r == nil || r.I.Nlink == 0 && !r.Linkable:
-		return failf(object.KindStale, "the file is gone")
+		return failf(object.KindStale, "the file was deleted")
 	case r.I.IsDir():
-		return failf(object.KindPermission, "a directory cannot have a second name")
+		return failf(object.KindPermission, "a directory cannot be hard-linked")
 	case r.I.Nlink >= object.MaxNlink:
-		return failf(object.KindTooManyLinks, "the file has %d names, no more are possible", r.I.Nlink)
+		return failf(object.KindTooManyLinks, "the file has reached its limit of %d links", r.I.Nlink)
 	}
 	return nil
 }
@@ -385,7 +385,7 @@ func (s *state) free(dir object.InodeID, name string, mount bool) *Result {
 			if e.Tx != nil {
 				return meet(e.Tx)
 			}
-			return failf(object.KindExists, "the name is taken")
+			return failf(object.KindExists, "the name already exists")
 		}
 	}
 	return nil

@@ -200,7 +200,7 @@ func (s *state) stepRewrite(c *StepRewrite) *Result {
 	key := rewriteKey(c.Dir)
 	switch {
 	case !s.load(key, &rec) || rec.Begun != c.Begun:
-		return failf(object.KindPrecondition, "the setting was changed again meanwhile")
+		return failf(object.KindPrecondition, "the setting was changed concurrently")
 	case c.Done:
 		s.drop(key)
 	default:

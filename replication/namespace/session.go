@@ -28,7 +28,7 @@ func (s *state) recall(t *Token) *Result {
 }
 
 func (s *state) fenced() *Result {
-	return &Result{Failed: true, Kind: object.KindConflict, Message: "a later attempt of the same change goes on in place of this one", Index: s.index, Fenced: true}
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "a later attempt of the same change has superseded this one", Index: s.index, Fenced: true}
 }
 
 // acknowledged refuses a token whose session was ended, or whose result may have been dropped.
@@ -39,7 +39,7 @@ func (s *state) acknowledged(t *Token) *Result {
 		return s.refuseEnded(t.Session, &rec)
 	}
 	if has && t.Seq <= rec.Ack {
-		return failf(object.KindConflict, "token %s/%d was acknowledged before: its result is gone", t.Session, t.Seq)
+		return failf(object.KindConflict, "token %s/%d was already acknowledged: its result was discarded", t.Session, t.Seq)
 	}
 	return nil
 }

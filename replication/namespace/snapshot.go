@@ -164,7 +164,7 @@ func readImageHeader(in *bufio.Reader) (applied uint64, err error) {
 		return 0, badImage(err)
 	}
 	if h[0] != imageVersion {
-		return 0, object.Errorf(object.KindVersion, "the leader sends a partition in format %d, this node knows %d: upgrade this node", h[0], imageVersion)
+		return 0, object.Errorf(object.KindVersion, "the leader sent a partition in format %d, but this node supports %d: upgrade this node", h[0], imageVersion)
 	}
 	return binary.BigEndian.Uint64(h[1:]), nil
 }
@@ -206,7 +206,7 @@ func readImageEnd(in *bufio.Reader, count uint64) error {
 	}
 	if err == nil {
 		if _, more := in.ReadByte(); more != io.EOF {
-			err = errors.Join(errors.New("there are bytes behind its end"), more)
+			err = errors.Join(errors.New("it has trailing bytes"), more)
 		}
 	}
 	if err != nil {
@@ -224,5 +224,5 @@ func badImage(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return object.Errorf(object.KindCorrupt, "the image of a partition cannot be read: %w", err)
+	return object.Errorf(object.KindCorrupt, "cannot read a partition snapshot: %w", err)
 }

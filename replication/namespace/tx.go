@@ -80,7 +80,7 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 	case h.Stay != nil:
 		return s.stay(h.Stay, ref)
 	}
-	return failf(object.KindVersion, "a transaction half that this program does not know: upgrade this node")
+	return failf(object.KindVersion, "unknown participant operation in a transaction: upgrade this node")
 }
 
 func (s *state) birth(h *Birth) *Result {
@@ -138,7 +138,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	case e.Tx != nil:
 		return meet(e.Tx)
 	case e.Inode != h.Inode:
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name leads elsewhere by now", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name now refers to another file", Again: true}
 	}
 	if f := s.inode(e.Inode); f != nil && !h.Back && f.I.Retain.Holds(s.now, false) {
 		return lockedIn()
@@ -175,7 +175,7 @@ func (s *state) finishStay(h *Named, c *Finish) {
 func (s *state) hold(h *Hold, ref *TxRef) *Result {
 	r := s.inode(h.Inode)
 	if r == nil || r.I.Nlink == 0 {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file is gone", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file was deleted", Again: true}
 	}
 	if r.Hold != nil {
 		return meet(r.Hold)
@@ -200,7 +200,7 @@ func (s *state) takeRefs(h *Refs) *Result {
 			return bad
 		}
 		if !s.has(chunkTail(keyChunk, c.ID)) && (!h.New || s.has(refusedKey(c.ID.Upload)) || s.has(chunkTail(keyRelease, c.ID))) {
-			return failf(object.KindConflict, "a chunk that was to be shared is gone: try again")
+			return failf(object.KindConflict, "a chunk to be shared was deleted: try again")
 		}
 	}
 	for _, c := range h.Chunks {
@@ -252,7 +252,7 @@ func (s *state) act(c *Decide) *Result {
 	case c.Watch != nil:
 		return s.watch(c.Watch)
 	}
-	return failf(object.KindVersion, "a transaction step that this program does not know: upgrade this node")
+	return failf(object.KindVersion, "unknown transaction step: upgrade this node")
 }
 
 // decided is the answer of a transaction whose fate is known, else nil.
@@ -266,7 +266,7 @@ func (s *state) decided(id TxID) *Result {
 	case id.Seq >= s.watermark(id.First):
 		return nil
 	}
-	return &Result{Failed: true, Kind: object.KindConflict, Message: "the operation was given up in favour of another: try again", Again: true}
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "the operation was aborted by a conflicting one: try again", Again: true}
 }
 
 func (s *state) watermark(first object.PartitionID) uint64 {
@@ -315,10 +315,10 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 		return bad
 	}
 	if c.Inherits && c.Like != dir.I.Scheme {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the bucket's storage was changed meanwhile", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the bucket's storage scheme was changed concurrently", Again: true}
 	}
 	if c.Home != nil && *c.Home != dir.I.Home() {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the directory was moved to another bucket meanwhile", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the directory was concurrently moved to another bucket", Again: true}
 	}
 	// The other kind of entry under this name matters to a mount only.
 	isDir := c.Type == object.TypeDirectory
@@ -332,9 +332,9 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 				return meet(o.Tx)
 			}
 			if isDir {
-				return failf(object.KindExists, "a file of this name exists")
+				return failf(object.KindExists, "a file with this name exists")
 			}
-			return failf(object.KindExists, "a directory of this name exists")
+			return failf(object.KindExists, "a directory with this name exists")
 		}
 	}
 	old := s.dentry(c.Dir, storedName(c.Name, c.Type))
@@ -343,13 +343,13 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 		return meet(old.Tx)
 	case old != nil && !isDir && c.Replace == c.Inode && old.Inode == c.Inode:
 		// The other name is held by the transaction, so both are there at this moment.
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "both names lead to the same file", Elsewhere: c.Inode}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "both names refer to the same file", Elsewhere: c.Inode}
 	case old == nil && c.Replace != 0, old != nil && c.Replace != 0 && old.Inode != c.Replace:
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name leads elsewhere by now", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name now refers to another file", Again: true}
 	case old != nil && c.Replace == 0 && c.Look:
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name was taken meanwhile", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the new name was created concurrently", Again: true}
 	case old != nil && c.Replace == 0:
-		r := failf(object.KindExists, "the name is taken")
+		r := failf(object.KindExists, "the name already exists")
 		if e := s.inode(old.Inode); e != nil {
 			r.Inode = &e.I
 		}

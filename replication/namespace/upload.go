@@ -19,9 +19,9 @@ func (s *state) putPart(c *PutPart) *Result {
 	case !s.load(uploadKey(c.Upload), &up) || up.Ended:
 		return failf(object.KindNotFound, "no such multipart upload: it was completed or aborted")
 	case c.Part.Number < 1 || c.Part.Number > MaxParts:
-		return failf(object.KindInvalid, "part numbers go from 1 to %d", MaxParts)
+		return failf(object.KindInvalid, "part numbers must be 1 to %d", MaxParts)
 	case c.Body.Staged && !s.has(stagedKey(c.Body.Content)):
-		return failf(object.KindConflict, "the staged content is gone: send the part again")
+		return failf(object.KindConflict, "the staged content was discarded: send the part again")
 	}
 	if bad := s.checkExtents(c.Body.Extents, c.Body.Existing); bad != nil {
 		return bad

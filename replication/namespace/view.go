@@ -71,7 +71,7 @@ func (v *View) Inode(id object.InodeID) (*object.Inode, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, object.Errorf(object.KindStale, "inode %s is gone", id)
+		return nil, object.Errorf(object.KindStale, "inode %s does not exist", id)
 	}
 	return &r.I, nil
 }
@@ -86,9 +86,9 @@ func (v *View) Pinned(id object.InodeID, pin uint64) error {
 	case err != nil:
 		return err
 	case !ok:
-		return object.Errorf(object.KindStale, "inode %s is gone", id)
+		return object.Errorf(object.KindStale, "inode %s does not exist", id)
 	case r.Gone > pin:
-		return object.Errorf(object.KindUnavailable, "this version of inode %s is no longer kept: read it anew", id)
+		return object.Errorf(object.KindUnavailable, "this version of inode %s is no longer available: read it again", id)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (v *View) LookupOne(dir object.InodeID, name string, isDir bool) (*Entry, e
 func (v *View) dirThere(dir object.InodeID) error {
 	ok, err := v.has(inodeKey(dir))
 	if err == nil && !ok {
-		err = object.Errorf(object.KindStale, "the directory is gone")
+		err = object.Errorf(object.KindStale, "the directory was deleted")
 	}
 	return err
 }
@@ -430,7 +430,7 @@ func (v *View) HasPart(id object.UploadID, number int, content object.ContentID)
 	var p PartRec
 	ok, err := v.load(partKey(id, number), &p)
 	if err == nil && (!ok || p.Content != content) {
-		err = object.Errorf(object.KindConflict, "part %d was replaced meanwhile: list the parts again", number)
+		err = object.Errorf(object.KindConflict, "part %d was replaced concurrently: list the parts again", number)
 	}
 	return err
 }

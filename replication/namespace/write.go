@@ -20,11 +20,11 @@ func (s *state) regular(id object.InodeID) (*inodeRec, *Result) {
 	r := s.inode(id)
 	switch {
 	case r == nil:
-		return nil, failf(object.KindStale, "the file is gone")
+		return nil, failf(object.KindStale, "the file was deleted")
 	case r.I.IsDir():
 		return nil, failf(object.KindIsDirectory, "it is a directory")
 	case r.I.Type != object.TypeRegular:
-		return nil, failf(object.KindInvalid, "it is no regular file")
+		return nil, failf(object.KindInvalid, "it is not a regular file")
 	case r.Hold != nil:
 		return nil, meet(r.Hold)
 	}
@@ -32,12 +32,12 @@ func (s *state) regular(id object.InodeID) (*inodeRec, *Result) {
 }
 
 func locked() *Result {
-	return failf(object.KindPermission, "the object is locked: this version is not changed or deleted until its retention and legal hold have ended")
+	return failf(object.KindPermission, "the object is locked: this version cannot be changed or deleted until its retention and legal hold have ended")
 }
 
 // lockedIn is for renames: who copies the file, and removes it then, leaves the version where it is.
 func lockedIn() *Result {
-	return failf(object.KindCrossDevice, "the object is locked, and its version stays under this name: copy it")
+	return failf(object.KindCrossDevice, "the object is locked, so its version cannot be renamed: copy it")
 }
 
 // splice changes bytes of a file in place.
@@ -59,9 +59,9 @@ func (s *state) splice(c *Splice) *Result {
 	end := off + c.Length
 	switch {
 	case off < 0 || c.Length < 0 || end < off || end > object.MaxFileSize:
-		return failf(object.KindInvalid, "no file reaches to that offset")
+		return failf(object.KindInvalid, "the offset exceeds the maximum file size")
 	case c.Data != nil && int64(len(c.Data)) != c.Length, len(c.Data) > object.MaxInline, len(c.Extents) > MaxExtents:
-		return failf(object.KindInvalid, "the content of the entry does not fit its length")
+		return failf(object.KindInvalid, "the content of the entry does not match its length")
 	}
 	if bad := s.checkExtents(c.Extents, c.Existing); bad != nil {
 		return bad
@@ -191,9 +191,9 @@ func (s *state) checkOver(r *inodeRec, o *Restaged) *Result {
 	case o == nil:
 		return nil
 	case r.I.Content != o.Was || r.I.Version != o.Version:
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file is changed all the time: try again", Scattered: true, Pieces: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file keeps changing: try again", Scattered: true, Pieces: true}
 	case !o.Empty && !s.has(stagedKey(o.Content)):
-		return failf(object.KindConflict, "the staged content is gone: try again")
+		return failf(object.KindConflict, "the staged content was discarded: try again")
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (s *state) outgrow(r *inodeRec, id object.ContentID) {
 // resize cuts or extends a file.
 func (s *state) resize(r *inodeRec, size int64, over *Restaged) *Result {
 	if size < 0 || size > object.MaxFileSize {
-		return failf(object.KindInvalid, "no file has %d bytes", size)
+		return failf(object.KindInvalid, "%d bytes is not a valid file size", size)
 	}
 	if bad := s.checkOver(r, over); bad != nil {
 		return bad
@@ -251,7 +251,7 @@ func (s *state) compact(c *CompactExtents) *Result {
 		return bad
 	}
 	if r.I.Content.IsZero() || r.I.Content != c.Content {
-		return failf(object.KindPrecondition, "the content was replaced meanwhile")
+		return failf(object.KindPrecondition, "the content was replaced concurrently")
 	}
 	if len(c.Extents) > MaxExtents {
 		return failf(object.KindInvalid, "too many extents in one entry")
@@ -265,11 +265,11 @@ func (s *state) compact(c *CompactExtents) *Result {
 	}
 	for _, e := range list {
 		if e.Born > c.Pin || e.Offset < c.Offset || e.End() > c.Offset+c.Length {
-			return failf(object.KindPrecondition, "the content was changed meanwhile")
+			return failf(object.KindPrecondition, "the content was changed concurrently")
 		}
 	}
 	if !slices.Equal(Covered(list, 0), Covered(c.Extents, c.Offset)) {
-		return failf(object.KindPrecondition, "the content was changed meanwhile")
+		return failf(object.KindPrecondition, "the content was changed concurrently")
 	}
 	r.I.Blocks -= s.cut(c.Content, list, Piece{c.Offset, c.Offset + c.Length})
 	s.trashed(garbageRec{Inode: r.I.ID, Content: c.Content, What: garbageSplice})
@@ -298,7 +298,7 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	r := s.inode(c.Inode)
 	if r == nil {
 		// Whoever resolved a path to it resolves again.
-		return &Result{Failed: true, Kind: object.KindStale, Message: "the file is gone", Again: c.Explicit || c.Unmark}
+		return &Result{Failed: true, Kind: object.KindStale, Message: "the file was deleted", Again: c.Explicit || c.Unmark}
 	}
 	if c.Moving {
 		r.I.Moved, r.I.Modified = s.now, s.now
@@ -377,7 +377,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 // for a node that has not heard yet that it is to.
 func (s *state) lastLocked(id object.InodeID) *Result {
 	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && r.I.Retain.Holds(s.now, false) {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "the object is locked, and its version has to be kept", Again: true}
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the object is locked, so its version must be kept", Again: true}
 	}
 	return nil
 }
@@ -437,7 +437,7 @@ func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
 func (s *state) setXattr(c *SetXattr) *Result {
 	r := s.inode(c.Inode)
 	if r == nil {
-		return failf(object.KindStale, "the file is gone")
+		return failf(object.KindStale, "the file was deleted")
 	}
 	_, has := r.I.Xattrs[c.Name]
 	switch {
@@ -468,7 +468,7 @@ func (s *state) setXattr(c *SetXattr) *Result {
 			}
 		}
 		if total > object.MaxXattrTotal || len(c.Value) > object.MaxXattrValue {
-			return failf(object.KindNoSpace, "the extended attributes and user metadata of one file hold at most %d bytes together: remove some first", object.MaxXattrTotal)
+			return failf(object.KindNoSpace, "the extended attributes and user metadata of one file are limited to %d bytes in total: remove some first", object.MaxXattrTotal)
 		}
 		if r.I.Xattrs == nil {
 			r.I.Xattrs = map[string][]byte{}
@@ -494,7 +494,7 @@ func checkACL(i *object.Inode, c *SetXattr) (object.ACL, *Result) {
 	case c.Name == object.XattrDefaultACL && !i.IsDir():
 		return nil, failf(object.KindPermission, "only a directory has a default access control list")
 	case len(c.Value) > object.MaxACL:
-		return nil, failf(object.KindNoSpace, "an access control list has at most %d bytes (8 an entry): name groups in it instead of users", object.MaxACL)
+		return nil, failf(object.KindNoSpace, "an access control list is limited to %d bytes (8 per entry): list groups instead of users", object.MaxACL)
 	}
 	return list, nil
 }

@@ -77,7 +77,7 @@ func (t *Table) patience() time.Duration {
 // not answer that may have readers; try again later.
 func (p *Partition) Free(ctx context.Context, items []Item) ([]bool, error) {
 	if len(items) > MaxItems {
-		return nil, object.Errorf(object.KindInvalid, "%d pieces of garbage in one question; at most %d", len(items), MaxItems)
+		return nil, object.Errorf(object.KindInvalid, "%d garbage items in one request; the limit is %d", len(items), MaxItems)
 	}
 	began := p.t.o.Clock()
 	free := p.needed(items)
@@ -106,7 +106,7 @@ func (p *Partition) tooEarly(now time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if wait := c.start + p.t.patience() - now; wait > 0 {
-		return object.Errorf(object.KindUnavailable, "partition %d reclaims nothing for another %v: others may have pinned what an earlier leader knew of", p.id, wait)
+		return object.Errorf(object.KindUnavailable, "partition %d reclaims nothing for another %v: pins granted by a previous leader may still be valid", p.id, wait)
 	}
 	return nil
 }
@@ -167,10 +167,10 @@ func (p *Partition) askOne(ctx context.Context, node string, data []byte, items 
 		err = decode(data, into)
 	}
 	if err == nil && len(into.Needed) != items {
-		err = object.Errorf(object.KindInternal, "it answered for %d pieces, not %d", len(into.Needed), items)
+		err = object.Errorf(object.KindInternal, "it responded for %d items, not %d", len(into.Needed), items)
 	}
 	if err != nil {
-		return object.Errorf(object.KindUnavailable, "node %s may have readers in partition %d and does not say (it is waited for until it was silent for %v): %w",
+		return object.Errorf(object.KindUnavailable, "node %s may have readers in partition %d and is not responding (waiting until it has been silent for %v): %w",
 			node, p.id, p.t.patience(), err)
 	}
 	return nil

@@ -51,7 +51,7 @@ func (p *Partition) leased() bool {
 func (p *Partition) acquire(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, min(acquireWait, p.t.o.Period))
 	defer cancel()
-	err := error(object.Errorf(object.KindUnavailable, "no leader that is known has answered"))
+	err := error(object.Errorf(object.KindUnavailable, "no known leader responded"))
 	for attempt := 0; ; attempt++ {
 		if p.t.o.serial && len(p.turn) > 0 {
 			return err // who has the turn goes on after us
@@ -81,7 +81,7 @@ func (p *Partition) acquire(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return &object.Error{Kind: object.KindOf(ctx.Err()), Err: context.Cause(ctx)}
 			}
-			return object.Errorf(object.KindUnavailable, "partition %d gives this node no lease; try again, or ask another node: %w", p.id, err)
+			return object.Errorf(object.KindUnavailable, "partition %d granted this node no lease; try again, or use another node: %w", p.id, err)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (t *Table) ask(ctx context.Context, node string, parts []*Partition) error 
 		return err
 	}
 	if len(a.Given) != len(parts) {
-		return object.Errorf(object.KindInternal, "node %s answered for %d partitions, not %d", node, len(a.Given), len(parts))
+		return object.Errorf(object.KindInternal, "node %s responded for %d partitions, not %d", node, len(a.Given), len(parts))
 	}
 	err = object.Errorf(object.KindUnavailable, "node %s does not lead it", node)
 	for i, p := range parts {

@@ -56,7 +56,7 @@ func (o *Options) complete() error {
 	case o.Node == "" || o.Period <= 0 || o.Partitions < 1 || o.Partitions > object.MaxPartitions:
 		return object.Errorf(object.KindInvalid, "pins need a node id, a lease period and 1 to %d partitions", object.MaxPartitions)
 	case o.Call != nil && (o.Leader == nil || o.Leads == nil):
-		return object.Errorf(object.KindInvalid, "pins of a cluster need to know who leads")
+		return object.Errorf(object.KindInvalid, "pins in a cluster need a way to find the leader")
 	}
 	if o.Clock == nil {
 		o.Clock = Clock()

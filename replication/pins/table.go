@@ -145,7 +145,7 @@ func (x *Pin) Err() error {
 }
 
 func (p *Partition) lostLease() error {
-	return object.Errorf(object.KindUnavailable, "node %s heard nothing from the leader of partition %d for %v, so this version may be gone: read it anew",
+	return object.Errorf(object.KindUnavailable, "node %s had no contact with the leader of partition %d for %v, so this version may have been reclaimed: read it again",
 		p.t.o.Node, p.id, p.t.o.Period)
 }
 
@@ -191,7 +191,7 @@ func (p *Partition) Sure(ino object.InodeID, session object.ClientID) error {
 	defer p.mu.Unlock()
 	h, ok := p.holds[ino][session]
 	if !ok || !p.valid() || h.gen != p.lease.gen || h.until <= p.t.o.Clock() {
-		return object.Errorf(object.KindUnavailable, "the hold on inode %s ran out while it was made: try again", ino)
+		return object.Errorf(object.KindUnavailable, "the open-file reference to inode %s expired while it was being taken: try again", ino)
 	}
 	h.sure = true
 	p.holds[ino][session] = h

@@ -43,7 +43,7 @@ func decode(data []byte, into any) error {
 		}
 	}
 	if err != nil {
-		return object.Errorf(object.KindInvalid, "a message about pins cannot be read: %w", err)
+		return object.Errorf(object.KindInvalid, "cannot decode a pin message: %w", err)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func (p *pool) solve(r int, today [][]NodeID) ([]choice, error) {
 		}
 	}
 	if sent := f.run(len(today) * r); sent != len(today)*r {
-		return nil, object.Errorf(object.KindInternal, "the plan placed %d of %d replicas: this is a bug of the planner, please report the nodes", sent, len(today)*r)
+		return nil, object.Errorf(object.KindInternal, "the plan placed %d of %d replicas: this is a bug in the planner; please report it with the list of nodes", sent, len(today)*r)
 	}
 	return p.read(f, today, ranked, arcs), nil
 }

@@ -44,7 +44,7 @@ func (g Group) target() []NodeID {
 // NewLayout makes the layout of a width that has no chunks yet.
 func NewLayout(nodes []Node, width, groups int, epoch uint64) (*Layout, error) {
 	if groups < 1 || groups > MaxGroups {
-		return nil, object.Errorf(object.KindInvalid, "%d chunk groups are not possible: choose 1 to %d", groups, MaxGroups)
+		return nil, object.Errorf(object.KindInvalid, "%d chunk groups are not supported: choose 1 to %d", groups, MaxGroups)
 	}
 	l := &Layout{Epoch: epoch, Width: width, Groups: make([]Group, groups)}
 	slots, err := l.Plan(nodes)
@@ -64,7 +64,7 @@ func NewLayout(nodes []Node, width, groups int, epoch uint64) (*Layout, error) {
 // nodes than slots has None in some, and gets them filled as nodes join.
 func (l *Layout) Plan(nodes []Node) ([][]NodeID, error) {
 	if l.Width < 1 || l.Width > MaxReplicas {
-		return nil, object.Errorf(object.KindInvalid, "chunks of %d copies or shards are not possible: choose 1 to %d", l.Width, MaxReplicas)
+		return nil, object.Errorf(object.KindInvalid, "chunks of %d copies or shards are not supported: choose 1 to %d", l.Width, MaxReplicas)
 	}
 	today := make([][]NodeID, len(l.Groups))
 	for i, g := range l.Groups {
@@ -186,7 +186,7 @@ func (l *Layout) Begin(epoch uint64, moves []Move) (*Layout, error) {
 			g := &next[m.Index]
 			if !begun[m.Index] {
 				if g.Next != nil {
-					return object.Errorf(object.KindConflict, "group %d is moving already: finish or cancel that first", m.Index)
+					return object.Errorf(object.KindConflict, "group %d is already moving: finish or cancel that move first", m.Index)
 				}
 				begun[m.Index] = true
 				g.Next, g.Since = slices.Clone(g.Holders), epoch
@@ -228,7 +228,7 @@ func (l *Layout) end(epoch uint64, groups []int, keep func(Group) []NodeID) (*La
 // step returns the layout of a later epoch, with changed groups.
 func (l *Layout) step(epoch uint64, change func([]Group) error) (*Layout, error) {
 	if epoch <= l.Epoch {
-		return nil, object.Errorf(object.KindConflict, "the layout is of epoch %d already, a change at %d comes too late", l.Epoch, epoch)
+		return nil, object.Errorf(object.KindConflict, "the layout is already at epoch %d, so a change at %d is too late", l.Epoch, epoch)
 	}
 	next := &Layout{Epoch: epoch, Width: l.Width, Groups: slices.Clone(l.Groups)}
 	if err := change(next.Groups); err != nil {

@@ -36,7 +36,7 @@ func (m Move) Partition() object.PartitionID { return object.PartitionID(m.Index
 // of all partitions before the second ones, the nodes in turn.
 func Moves(nodes []Node, today, tomorrow *Map) ([]Move, error) {
 	if len(today.Partitions) != len(tomorrow.Partitions) {
-		return nil, object.Errorf(object.KindInvalid, "maps of %d and %d partitions do not belong together", len(today.Partitions), len(tomorrow.Partitions))
+		return nil, object.Errorf(object.KindInvalid, "maps of %d and %d partitions do not match", len(today.Partitions), len(tomorrow.Partitions))
 	}
 	known := zones(nodes)
 	moves, margin := make([][]Move, len(today.Partitions)), make([]int, len(today.Partitions))
@@ -63,7 +63,7 @@ func zones(nodes []Node) map[NodeID]string {
 func allKnown(known map[NodeID]string, index int, list []NodeID) error {
 	for _, id := range list {
 		if _, ok := known[id]; !ok && id != None {
-			return object.Errorf(object.KindInvalid, "list %d of the plan names node %q, which is not there: plan again", index, id)
+			return object.Errorf(object.KindInvalid, "list %d of the plan names unknown node %q: plan again", index, id)
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ import (
 // bound can be exact. Time: 0.1 to 0.3 s for 4096 partitions on 50 nodes.
 func Plan(nodes []Node, rf int, today *Map) (*Map, error) {
 	if rf < 1 || rf > MaxReplicas {
-		return nil, object.Errorf(object.KindInvalid, "a replication factor of %d is not possible: choose 1 to %d", rf, MaxReplicas)
+		return nil, object.Errorf(object.KindInvalid, "a replication factor of %d is not supported: choose 1 to %d", rf, MaxReplicas)
 	}
 	if err := checkLists(today.Partitions, MaxPartitions, MaxReplicas); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (p *pool) lead(lists, today [][]NodeID) error {
 	}
 	p.toSink(f, quotas)
 	if sent := f.run(len(lists)); sent != len(lists) {
-		return object.Errorf(object.KindInternal, "the plan found leaders for %d of %d partitions: this is a bug of the planner, please report the nodes", sent, len(lists))
+		return object.Errorf(object.KindInternal, "the plan found leaders for %d of %d partitions: this is a bug in the planner; please report it with the list of nodes", sent, len(lists))
 	}
 	for i, list := range lists {
 		k := slices.IndexFunc(arcs[i], func(a int) bool { return a >= 0 && f.carries(a) > 0 })

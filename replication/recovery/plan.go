@@ -128,21 +128,21 @@ func (m *maker) node(id control.NodeID) *Node {
 // check refuses what is no complete account of one cluster.
 func (m *maker) check() error {
 	if len(m.reports) == 0 {
-		return object.Errorf(object.KindInvalid, "a recovery needs the report of each node that is left")
+		return object.Errorf(object.KindInvalid, "a recovery needs the report of each surviving node")
 	}
 	for i, r := range m.reports {
 		switch {
 		case r.Cluster != m.reports[0].Cluster:
-			return object.Errorf(object.KindInvalid, "node %s is of cluster %s, node %s of %s", r.Node, r.Cluster, m.reports[0].Node, m.reports[0].Cluster)
+			return object.Errorf(object.KindInvalid, "node %s belongs to cluster %s, node %s to %s", r.Node, r.Cluster, m.reports[0].Node, m.reports[0].Cluster)
 		case i > 0 && r.Node == m.reports[i-1].Node:
 			return object.Errorf(object.KindInvalid, "there are two reports of node %s: give the newer", r.Node)
 		case slices.Contains(m.lost, r.Node):
-			return object.Errorf(object.KindInvalid, "node %s has a report and is named as lost: leave one of the two out", r.Node)
+			return object.Errorf(object.KindInvalid, "node %s has a report but is listed as lost: omit one of the two", r.Node)
 		}
 	}
 	best, _ := m.best(object.Control)
 	if best < 0 || m.reports[best].State == nil {
-		return object.Errorf(object.KindCorrupt, "no node that is left has a usable replica of the control group: it says who belongs to the cluster, and nothing can be recovered without it; restore a node from a backup")
+		return object.Errorf(object.KindCorrupt, "no surviving node has a usable replica of the control group, which records the cluster's members and is required for recovery; restore a node from a backup")
 	}
 	m.state = m.reports[best].State
 	return m.checkNodes()
@@ -163,7 +163,7 @@ func (m *maker) checkNodes() error {
 		r := reported(n.ID)
 		switch {
 		case n.Removed && r != nil, r != nil && r.Store != n.Store:
-			return object.Errorf(object.KindInvalid, "node %s was removed from the cluster, or has another store than the cluster knows: leave its report out", n.ID)
+			return object.Errorf(object.KindInvalid, "node %s was removed from the cluster, or has a different store than the cluster recorded: omit its report", n.ID)
 		case r == nil && !n.Removed && !slices.Contains(m.lost, n.ID):
 			missing = append(missing, string(n.ID))
 		}
@@ -173,12 +173,12 @@ func (m *maker) checkNodes() error {
 	}
 	for _, id := range m.lost {
 		if n := m.node(id); n == nil || n.Removed {
-			return object.Errorf(object.KindInvalid, "the cluster has no node %q that could be lost (any more): leave it out", id)
+			return object.Errorf(object.KindInvalid, "the cluster has no node %q: omit it from --lost", id)
 		}
 	}
 	for _, r := range m.reports {
 		if m.node(r.Node) == nil {
-			return object.Errorf(object.KindInvalid, "the newest control state that is left does not know node %s: leave its report out, and let it join again on empty directories", r.Node)
+			return object.Errorf(object.KindInvalid, "the newest surviving control state does not include node %s: omit its report, and let it join again with empty directories", r.Node)
 		}
 	}
 	return nil
@@ -370,11 +370,11 @@ func DecodePlan(b []byte) (*Plan, error) {
 	}
 	name, err := p.name()
 	if err != nil || name != p.To || len(p.Partitions) == 0 || len(p.Partitions) > object.MaxPartitions {
-		return nil, object.Errorf(object.KindInvalid, "this is no plan of a recovery, or it was changed: make it again with `bucketdb cluster recover --plan FILE`")
+		return nil, object.Errorf(object.KindInvalid, "this is not a recovery plan, or it was modified: create it again with `bucketdb cluster recover --plan FILE`")
 	}
 	for i := range p.Partitions {
 		if x := &p.Partitions[i]; int(x.Partition) != i || p.Of(x.Node) == nil || x.Index == 0 {
-			return nil, object.Errorf(object.KindInvalid, "the plan of partition %d makes no sense: make it again", i)
+			return nil, object.Errorf(object.KindInvalid, "the plan for partition %d is invalid: create it again", i)
 		}
 	}
 	_, err = p.Command()

@@ -88,7 +88,7 @@ func TestChoosesTheLongestLog(t *testing.T) {
 	if err := p.Print(&out); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"left:   n1, n2\n", "EVERYTHING", "after entry 10\n", "nothing\n", "2 of 4 partitions have no majority left", "1 of 4 partitions are lost as a whole", "1 have no holder left"} {
+	for _, want := range []string{"left:   n1, n2\n", "EVERYTHING", "after entry 10\n", "nothing\n", "2 of 4 partitions have lost their majority", "1 of 4 partitions are lost entirely", "1 have none left"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, &out)
 		}
@@ -120,11 +120,11 @@ func TestIncompleteAccounts(t *testing.T) {
 	}{
 		{"needs the report", nil, nil},
 		{"n2, n3", nil, []*Report{good("n1")}},
-		{"is of cluster", []control.NodeID{"n3"}, []*Report{good("n1"), other}},
+		{"belongs to cluster", []control.NodeID{"n3"}, []*Report{good("n1"), other}},
 		{"two reports", []control.NodeID{"n3"}, []*Report{good("n1"), good("n2"), good("n2")}},
-		{"named as lost", []control.NodeID{"n2", "n3"}, []*Report{good("n1"), good("n2")}},
-		{"another store", []control.NodeID{"n3"}, []*Report{good("n1"), second}},
-		{"does not know node n9", []control.NodeID{"n2", "n3"}, []*Report{good("n1"), stranger}},
+		{"listed as lost", []control.NodeID{"n2", "n3"}, []*Report{good("n1"), good("n2")}},
+		{"a different store", []control.NodeID{"n3"}, []*Report{good("n1"), second}},
+		{"does not include node n9", []control.NodeID{"n2", "n3"}, []*Report{good("n1"), stranger}},
 		{`no node "n7"`, []control.NodeID{"n2", "n3", "n7"}, []*Report{good("n1")}},
 		{`no node "n3"`, []control.NodeID{"n2", "n3"}, []*Report{reportOf("n1", removed, good("n1").Replicas...)}},
 		{"restore a node from a backup", []control.NodeID{"n2", "n3"}, []*Report{blind}},

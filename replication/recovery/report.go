@@ -126,26 +126,26 @@ func DecodeReport(b []byte) (*Report, error) {
 		sorted = sorted && (i == 0 || r.Replicas[i-1].Partition != x.Partition) && x.Partition < object.MaxPartitions
 	}
 	if _, err := clusterID(r.Cluster); err != nil || r.Node == "" || !sorted {
-		return nil, object.Errorf(object.KindInvalid, "this is no report of a node: take one with `bucketdb cluster recover --report FILE`")
+		return nil, object.Errorf(object.KindInvalid, "this is not a node report: create one with `bucketdb cluster recover --report FILE`")
 	}
 	if s := r.State; s != nil && (s.Partitions < 1 || s.Partitions >= object.MaxPartitions) {
-		return nil, object.Errorf(object.KindInvalid, "the report tells of %d partitions", s.Partitions)
+		return nil, object.Errorf(object.KindInvalid, "the report lists %d partitions", s.Partitions)
 	}
 	return r, nil
 }
 
 func decode(b []byte, what string, into any, version *int) error {
 	if len(b) > maxFile {
-		return object.Errorf(object.KindInvalid, "a %s of %d bytes is none", what, len(b))
+		return object.Errorf(object.KindInvalid, "a %s of %d bytes is invalid", what, len(b))
 	}
 	if err := json.Unmarshal(b, into); err != nil {
-		return object.Errorf(object.KindInvalid, "this is no %s of a recovery: %w", what, err)
+		return object.Errorf(object.KindInvalid, "this is not a recovery %s: %w", what, err)
 	}
 	switch {
 	case *version > format:
-		return object.Errorf(object.KindVersion, "the %s has format %d, this program knows %d: use the same program on all nodes", what, *version, format)
+		return object.Errorf(object.KindVersion, "the %s has format %d, but this program supports %d: use the same release on all nodes", what, *version, format)
 	case *version < 1:
-		return object.Errorf(object.KindInvalid, "this is no %s of a recovery", what)
+		return object.Errorf(object.KindInvalid, "this is not a recovery %s", what)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func indent(v any) ([]byte, error) {
 func clusterID(text string) (id control.ClusterID, err error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || copy(id[:], b) != len(id) || len(b) != len(id) {
-		return id, object.Errorf(object.KindInvalid, "%q is no id of a cluster", text)
+		return id, object.Errorf(object.KindInvalid, "%q is not a cluster id", text)
 	}
 	return id, nil
 }

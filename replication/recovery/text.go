@@ -14,7 +14,7 @@ func (r *Report) Print(out io.Writer) error {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "node %s of cluster %s\n", r.Node, r.Cluster)
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "partition\treplica\tlast entry\tterm\tmade\tmembers")
+	fmt.Fprintln(w, "partition\treplica\tlast entry\tterm\twritten\tmembers")
 	for _, x := range r.Replicas {
 		if x.Unusable != "" {
 			fmt.Fprintf(w, "%d\t%s\tunusable: %s\n", x.Partition, x.ID, x.Unusable)
@@ -57,16 +57,16 @@ func (p *Plan) Print(out io.Writer) error {
 	}
 	fmt.Fprintf(&b, "cluster %s\nleft:   %s\nlost:   %s\n\n", p.From, strings.Join(names, ", "), strings.Join(lost, ", "))
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "partition\tvoters left\tgoes on at\tfrom entry\tterm\tmade\tmay be lost")
+	fmt.Fprintln(w, "partition\tvoters left\tcontinues on\tfrom entry\tterm\twritten\tmay be lost")
 	for i := range p.Partitions {
 		x := &p.Partitions[i]
 		switch {
 		case x.Founded:
-			fmt.Fprintf(w, "%d\t0\t%s\tnone\t\t\tEVERYTHING: no replica is left, it begins empty\n", x.Partition, x.Node)
+			fmt.Fprintf(w, "%d\t0\t%s\tnone\t\t\tEVERYTHING: no replica survives, so it starts empty\n", x.Partition, x.Node)
 		case x.Complete():
 			fmt.Fprintf(w, "%d\t%d of %d\t%s\t%d\t%d\t%s\tnothing\n", x.Partition, x.VotersLeft, x.Voters, x.Node, x.Last, x.LastTerm, moment(x.At))
 		default:
-			fmt.Fprintf(w, "%d\t%d of %d\t%s\t%d\t%d\t%s\twhat was acknowledged after entry %d\n", x.Partition, x.VotersLeft, x.Voters, x.Node, x.Last, x.LastTerm, moment(x.At), x.Last)
+			fmt.Fprintf(w, "%d\t%d of %d\t%s\t%d\t%d\t%s\tchanges acknowledged after entry %d\n", x.Partition, x.VotersLeft, x.Voters, x.Node, x.Last, x.LastTerm, moment(x.At), x.Last)
 		}
 	}
 	if err := w.Flush(); err != nil {
@@ -98,30 +98,30 @@ func (p *Plan) Notes() (list []string) {
 	}
 	total := len(p.Partitions)
 	if short > 0 {
-		list = append(list, fmt.Sprintf("%d of %d partitions have no majority left. Changes that were acknowledged after the last entry of the log that goes on are lost; "+
-			"how many there were, nobody who is left knows. Changes in that log that nobody acknowledged come to be.", short, total))
+		list = append(list, fmt.Sprintf("%d of %d partitions have lost their majority. Changes acknowledged after the last "+
+			"entry of the surviving log are lost; their number is unknown. Unacknowledged changes in that log take effect.", short, total))
 	}
 	if gone > 0 {
-		list = append(list, fmt.Sprintf("%d of %d partitions are lost as a whole. Names that lead there lead nowhere.", gone, total))
+		list = append(list, fmt.Sprintf("%d of %d partitions are lost entirely. Names that refer to them will dangle.", gone, total))
 	}
 	for _, c := range p.Chunks {
-		what := fmt.Sprintf("Of the chunk groups of width %d, %d had a holder among the lost nodes", c.Width, c.Groups)
+		what := fmt.Sprintf("Of the chunk groups of width %d, %d had a copy or shard on a lost node", c.Width, c.Groups)
 		if c.Gone > 0 {
-			what += fmt.Sprintf("; %d have no holder left: reads of what is in them fail, and say that it is missing", c.Gone)
+			what += fmt.Sprintf("; %d have none left: reads of their chunks fail and report missing data", c.Gone)
 		}
 		if c.Short > 0 {
-			what += fmt.Sprintf("; %d have fewer left than their data shards: what was cut into that many cannot be read", c.Short)
+			what += fmt.Sprintf("; %d have fewer shards left than data shards: their erasure-coded chunks cannot be read", c.Short)
 		}
 		if c.Groups > 0 {
-			list = append(list, what+". What one node alone is left with is copied to others when there are some.")
+			list = append(list, what+". Data that survives on only one node is copied to other nodes once there are any.")
 		}
 	}
 	if short > 0 || gone > 0 {
-		list = append(list, "Then run `bucketdb cluster check` on each node: it lists what does not fit together any more.")
+		list = append(list, "Then run `bucketdb cluster check` on each node to list any inconsistencies.")
 	}
 	if len(p.Lost) > 0 {
-		list = append(list, fmt.Sprintf("Never start the lost nodes again: together they may be a majority of what the cluster was. Where they reach a node that is left, they are refused. "+
-			"To have %s back, start %s on empty directories and with -join.", them(len(p.Lost)), them(len(p.Lost))))
+		list = append(list, fmt.Sprintf("Never start the lost nodes again: together they may form a majority of the old "+
+			"cluster. Surviving nodes refuse them. To add %s again, start %s with empty directories and -join.", them(len(p.Lost)), them(len(p.Lost))))
 	}
 	return list
 }

@@ -106,7 +106,7 @@ func (s *Server) view(ctx context.Context, req request) (*view, uint64, error) {
 	defer s.mu.Unlock()
 	if s.closed || len(s.views) >= maxViews {
 		snap.Close()
-		return nil, 0, object.Errorf(object.KindOverload, "this node has %d views open for others: try again", len(s.views))
+		return nil, 0, object.Errorf(object.KindOverload, "this node has %d views open for other nodes: try again", len(s.views))
 	}
 	s.last++
 	v := &view{snap: snap, used: time.Now(), part: part}
@@ -122,7 +122,7 @@ func (v *view) read(req request) (a answer, err error) {
 	case opScan:
 		return v.scan(req)
 	}
-	return a, object.Errorf(object.KindInvalid, "views have no operation %d", req.Op)
+	return a, object.Errorf(object.KindInvalid, "unknown view operation %d", req.Op)
 }
 
 func (v *view) scan(req request) (a answer, err error) {

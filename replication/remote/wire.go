@@ -53,7 +53,7 @@ func encode(v any) ([]byte, error) { return cbor.Marshal(v) }
 
 func decode(data []byte, into any) error {
 	if err := cbor.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("a message about a view cannot be read: %w", err)
+		return fmt.Errorf("cannot decode a view message: %w", err)
 	}
 	return nil
 }

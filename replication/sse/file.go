@@ -54,7 +54,7 @@ func (f *File) read() error {
 	}
 	for _, k := range f.keys { // there may be no other copy of it
 		if !slices.ContainsFunc(keys, func(now Key) bool { return now.ID == k.ID && bytes.Equal(now.Bytes, k.Bytes) }) {
-			return object.Errorf(object.KindInvalid, "the file of the encryption keys, %s, lacks the key %s that it had: put that back, or what is encrypted with it is lost; a new one is added as the last line on all nodes, and then moved to the top. (To take one out for good, restart the node.)", f.path, k.ID)
+			return object.Errorf(object.KindInvalid, "the encryption key file %s no longer has the key %s: put it back, or the data encrypted with it is lost. Add a new key as the last line on all nodes, then move it to the top. (To remove a key permanently, restart the node.)", f.path, k.ID)
 		}
 	}
 	f.keys, f.was = keys, info
@@ -70,7 +70,7 @@ func (f *File) list() []Key {
 			f.told = ""
 		} else if text := err.Error(); text != f.told {
 			f.told = text
-			f.log.Error("the encryption keys of before are used on", "err", err)
+			f.log.Error("keeping the previous encryption keys", "err", err)
 		}
 	}
 	return f.keys
@@ -91,7 +91,7 @@ func (f *File) Current() (Key, error) {
 	if keys := f.list(); len(keys) > 0 {
 		return keys[0], nil
 	}
-	return Key{}, object.Errorf(object.KindNotSupported, "this node has no encryption keys: write the output of 'bucketdb encryption-key' into a file, give it to all nodes, and start them with --encryption-key-file")
+	return Key{}, object.Errorf(object.KindNotSupported, "this node has no encryption keys: write the output of 'bucketdb encryption-key' to a file, copy it to all nodes, and start them with --encryption-key-file")
 }
 
 // For is the key that a cipher was made with.
@@ -101,9 +101,9 @@ func (f *File) For(c *object.Cipher) (Key, error) {
 			continue
 		}
 		if !k.Fits(c) {
-			return k, object.Errorf(object.KindPermission, "this is encrypted with another key of the name %s than this node has: put the right one back into the file of --encryption-key-file", c.Key)
+			return k, object.Errorf(object.KindPermission, "this data is encrypted with a different key named %s than this node has: put the correct one back into --encryption-key-file", c.Key)
 		}
 		return k, nil
 	}
-	return Key{}, object.Errorf(object.KindPermission, "this is encrypted with the key %s, which this node does not have: put it back into the file of --encryption-key-file", c.Key)
+	return Key{}, object.Errorf(object.KindPermission, "this data is encrypted with the key %s, which this node does not have: put it back into --encryption-key-file", c.Key)
 }

@@ -49,11 +49,11 @@ func Parse(text []byte) (keys []Key, err error) {
 		raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(encoded))
 		switch {
 		case !keyID.MatchString(id):
-			return nil, object.Errorf(object.KindInvalid, "line %d does not begin with the name of a key, 1 to 32 of A-Z a-z 0-9 . _ - and a colon", i+1)
+			return nil, object.Errorf(object.KindInvalid, "line %d does not begin with a key name (1 to 32 characters from A-Z a-z 0-9 . _ -) and a colon", i+1)
 		case err != nil || len(raw) != KeySize:
-			return nil, object.Errorf(object.KindInvalid, "line %d: key %s is not the base64 of %d bytes: 'bucketdb encryption-key' makes one", i+1, id, KeySize)
+			return nil, object.Errorf(object.KindInvalid, "line %d: key %s is not %d bytes in base64: 'bucketdb encryption-key' generates one", i+1, id, KeySize)
 		case seen[id]:
-			return nil, object.Errorf(object.KindInvalid, "line %d: another key is called %s, too: content would be read with the wrong one", i+1, id)
+			return nil, object.Errorf(object.KindInvalid, "line %d: duplicate key name %s: data would be read with the wrong key", i+1, id)
 		}
 		seen[id] = true
 		keys = append(keys, Key{id, raw})

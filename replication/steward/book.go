@@ -36,7 +36,7 @@ func (b *Book) Resolve(node string) (string, error) {
 	if a := b.m[control.NodeID(node)].addr(); a != "" {
 		return a, nil
 	}
-	return "", object.Errorf(object.KindUnavailable, "the address of node %s is not known here yet", node)
+	return "", object.Errorf(object.KindUnavailable, "the address of node %s is not known yet", node)
 }
 
 // say notes where a node says that it is.

@@ -104,7 +104,7 @@ func (s *Steward) job(name string, do func(ctx context.Context) error) {
 	s.tasks.Go(func() {
 		err := do(s.ctx)
 		if err != nil && s.ctx.Err() == nil {
-			s.complain.warn(name, "a step did not succeed; it comes again", err, "job", name)
+			s.complain.warn(name, "a reconciliation step failed; it will be retried", err, "job", name)
 		}
 		s.mu.Lock()
 		delete(s.jobs, name)
@@ -154,7 +154,7 @@ func (s *Steward) performOne(ctx context.Context, a control.Action) error {
 	case err == nil:
 		s.log.Info("done", "what", describe(a))
 	case object.IsKind(err, object.KindConflict), object.IsKind(err, object.KindStale):
-		s.log.Debug("the map has moved on", "what", describe(a), "error", err)
+		s.log.Debug("the map has changed", "what", describe(a), "error", err)
 	default:
 		return object.Errorf(object.KindOf(err), "%s: %w", describe(a), err)
 	}
@@ -182,7 +182,7 @@ func (s *Steward) act(ctx context.Context, a control.Action) error {
 		defer cancel()
 		return s.change(ctx, a)
 	}
-	return object.Errorf(object.KindInternal, "an action that this program does not know")
+	return object.Errorf(object.KindInternal, "unknown action")
 }
 
 // create has a node make a replica.
@@ -200,7 +200,7 @@ func (s *Steward) create(ctx context.Context, a control.Action) error {
 func (s *Steward) change(ctx context.Context, a control.Action) error {
 	g := s.replicas.group(a.Partition)
 	if g == nil {
-		return object.Errorf(object.KindUnavailable, "the replica here has been closed")
+		return object.Errorf(object.KindUnavailable, "the local replica has been closed")
 	}
 	s.mu.Lock()
 	on := Basis{Term: s.terms[a.Partition], Config: a.Config}
@@ -243,5 +243,5 @@ func describe(a control.Action) string {
 	case a.Command.MarkBack != nil:
 		return fmt.Sprintf("node %s is back", a.Command.MarkBack.Node)
 	}
-	return "a command of the control group"
+	return "a control group command"
 }

@@ -36,7 +36,7 @@ func (s *Steward) Join(ctx context.Context, addresses []string) error {
 	founding := s.identity != nil
 	s.mu.Unlock()
 	if founding {
-		return object.Errorf(object.KindExists, "this node was bootstrapping a cluster: finish that, or start on empty directories")
+		return object.Errorf(object.KindExists, "this node was bootstrapping a cluster: finish that, or start with empty directories")
 	}
 	if len(addresses) == 0 {
 		return object.Errorf(object.KindInvalid, "joining needs the address of a node of the cluster (-join host:port)")
@@ -114,13 +114,13 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 			why = err
 		}
 		if ctx.Err() == nil {
-			s.complain.warn("join", "this node is not known to its cluster yet; it tries again. "+advice(err), err)
-			s.cfg.Waiting("it is not known to its cluster yet, and tries again. "+advice(err), err)
+			s.complain.warn("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
+			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)
 		}
 		select {
 		case <-time.After(pause/2 + rand.N(pause)):
 		case <-ctx.Done():
-			return nil, object.Errorf(object.KindOf(ctx.Err()), "this node is not known to its cluster yet: %w", errors.Join(ctx.Err(), why))
+			return nil, object.Errorf(object.KindOf(ctx.Err()), "this node has not registered with its cluster yet: %w", errors.Join(ctx.Err(), why))
 		}
 	}
 }
@@ -154,11 +154,11 @@ func advice(err error) string {
 	}
 	switch object.KindOf(err) {
 	case object.KindUnauthenticated, object.KindPermission:
-		return "Check that the join token is this cluster's"
+		return "Check that the join token belongs to this cluster"
 	case object.KindExists, object.KindConflict, object.KindBusy:
-		return "It succeeds once that is done"
+		return "It will succeed once that is done"
 	}
-	return "Check that the nodes it was given run and that their addresses can be reached from here"
+	return "Check that the nodes it was given are running and reachable from here"
 }
 
 // within reports whether an error, or any that it is made of, is of a kind.
@@ -182,7 +182,7 @@ func (s *Steward) askToJoin(ctx context.Context, addresses []string) (*joinAnswe
 		return nil, err
 	}
 	if len(addresses) == 0 {
-		return nil, object.Errorf(object.KindUnavailable, "no other node is known here")
+		return nil, object.Errorf(object.KindUnavailable, "no other node is known")
 	}
 	var errs []error
 	for _, addr := range addresses {
@@ -234,7 +234,7 @@ func (s *Steward) serveJoin(ctx context.Context, from transport.Peer, request []
 	}
 	switch {
 	case c.Join == nil:
-		return nil, object.Errorf(object.KindInvalid, "a join that is none")
+		return nil, object.Errorf(object.KindInvalid, "a malformed join request")
 	case string(c.Join.Node) != from.Node:
 		return nil, object.Errorf(object.KindPermission, "node %s asks to join as node %s", from.Node, c.Join.Node)
 	}
@@ -242,7 +242,7 @@ func (s *Steward) serveJoin(ctx context.Context, from transport.Peer, request []
 	id, closed := s.identity, s.closed
 	s.mu.Unlock()
 	if id == nil || id.Founding || closed {
-		return nil, object.Errorf(object.KindUnavailable, "node %s is in no cluster itself yet: ask another, or wait", s.cfg.Self.Node)
+		return nil, object.Errorf(object.KindUnavailable, "node %s is not in a cluster yet: try another node, or wait", s.cfg.Self.Node)
 	}
 	st, err := s.cfg.State(ctx, false)
 	if err != nil && c.Join.Partitions != 0 {
@@ -287,7 +287,7 @@ func unfit(j *control.Join, partitions int) *joinAnswer {
 		return nil
 	}
 	return &joinAnswer{Failed: true, Kind: object.KindInvalid, Message: fmt.Sprintf(
-		"the cluster has %d partitions, and the store of node %s was made for %d: start it on empty directories with -partitions %d", partitions, j.Node, j.Partitions, partitions)}
+		"the cluster has %d partitions, but the store of node %s was created for %d: start it with empty directories and -partitions %d", partitions, j.Node, j.Partitions, partitions)}
 }
 
 // leftOutTry bounds the question to one node whether its cluster goes on without this one.

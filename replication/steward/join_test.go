@@ -67,7 +67,7 @@ func TestJoin(t *testing.T) {
 	b.start()
 	select {
 	case err := <-b.started:
-		if !object.IsKind(err, object.KindStale) || !strings.Contains(err.Error(), "later process") {
+		if !object.IsKind(err, object.KindStale) || !strings.Contains(err.Error(), "newer process") {
 			t.Fatalf("a process that was replaced: %v", err)
 		}
 	case <-time.After(60 * time.Second):

@@ -86,14 +86,14 @@ func (id *Identity) save(fsys vfs.FS, dir string) error {
 
 func decodeIdentity(b []byte) (*Identity, error) {
 	damaged := func(what string) error {
-		return object.Errorf(object.KindCorrupt, "this cannot be read (%s): restore the file from a backup of this very store", what)
+		return object.Errorf(object.KindCorrupt, "the file cannot be read (%s): restore it from a backup of this same store", what)
 	}
 	var f identityFile
 	if err := json.Unmarshal(b, &f); err != nil {
 		return nil, damaged(err.Error())
 	}
 	if f.Version > identityVersion {
-		return nil, object.Errorf(object.KindVersion, "the file has format %d, this program knows %d: upgrade this program", f.Version, identityVersion)
+		return nil, object.Errorf(object.KindVersion, "the file has format %d, but this program supports %d: upgrade this program", f.Version, identityVersion)
 	}
 	id := &Identity{Node: control.NodeID(f.Node), Peers: map[control.NodeID]string{}, Founding: f.Founding}
 	if f.Version < 1 || !fixed(id.Cluster[:], f.Cluster) || !fixed(id.Store[:], f.Store) {

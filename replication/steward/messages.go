@@ -89,16 +89,16 @@ func encode(v any) ([]byte, error) {
 func decode(what string, b []byte, v any) error {
 	switch {
 	case len(b) == 0:
-		return object.Errorf(object.KindInvalid, "a %s without a byte", what)
+		return object.Errorf(object.KindInvalid, "an empty %s", what)
 	case b[0] != format:
-		return object.Errorf(object.KindVersion, "a %s of format %d, this program knows %d: upgrade the older node", what, b[0], format)
+		return object.Errorf(object.KindVersion, "a %s has format %d, but this program supports %d: upgrade the older node", what, b[0], format)
 	}
 	mode, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: math.MaxUint16}.DecMode()
 	if err != nil {
 		return err
 	}
 	if err := mode.Unmarshal(b[1:], v); err != nil {
-		return object.Errorf(object.KindInvalid, "a %s that makes no sense: %w", what, err)
+		return object.Errorf(object.KindInvalid, "a malformed %s: %w", what, err)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func decodeReport(b []byte) (*report, error) {
 			bad = bad || !validReplica(m.ID)
 		}
 		if bad {
-			return nil, object.Errorf(object.KindInvalid, "a report of a group of partition %d that cannot be", g.Partition)
+			return nil, object.Errorf(object.KindInvalid, "an invalid report of the group of partition %d", g.Partition)
 		}
 	}
 	return r, nil
@@ -181,15 +181,15 @@ func decodeCreate(b []byte) (*createRequest, error) {
 
 func decodeJoinAnswer(b []byte) (*joinAnswer, error) {
 	a := &joinAnswer{}
-	if err := decode("answer to a join", b, a); err != nil {
+	if err := decode("join response", b, a); err != nil {
 		return nil, err
 	}
 	if !a.Failed && a.Cluster == (control.ClusterID{}) || len(a.Peers) > placement.MaxNodes {
-		return nil, object.Errorf(object.KindInvalid, "an answer to a join that names no cluster, or %d nodes", len(a.Peers))
+		return nil, object.Errorf(object.KindInvalid, "a join response that names no cluster, or %d nodes", len(a.Peers))
 	}
 	for _, p := range a.Peers {
 		if !validReplica(control.ReplicaID{Node: p.Node}) || p.Peer == "" {
-			return nil, object.Errorf(object.KindInvalid, "an answer to a join with node %q at %q", p.Node, p.Peer)
+			return nil, object.Errorf(object.KindInvalid, "a join response with node %q at %q", p.Node, p.Peer)
 		}
 	}
 	return a, nil

@@ -37,7 +37,7 @@ func KeepLive(fsys vfs.FS, dir string, made map[object.PartitionID]uint64) error
 	changes := map[object.PartitionID]record{}
 	for p, generation := range made {
 		if old := r.get(p); old.Life != 0 && old.Generation > generation {
-			return object.Errorf(object.KindStale, "replica %d of partition %d is older than the one that was here, %d", generation, p, old.Generation)
+			return object.Errorf(object.KindStale, "replica %d of partition %d is older than this node's previous one, %d", generation, p, old.Generation)
 		}
 		changes[p] = record{generation, lifeLive}
 	}

@@ -135,15 +135,16 @@ func encodeRecords(m map[object.PartitionID]record) []byte {
 
 func decodeRecords(b []byte) (map[object.PartitionID]record, error) {
 	damaged := func(what string) error {
-		return object.Errorf(object.KindCorrupt, "the replica records are damaged (%s): restore the file from a backup of this very store, "+
-			"or remove it: then all replicas of this node count as lost, and the others make new ones; where there are no other nodes, remove "+IdentityName+" as well: nothing is lost by that", what)
+		return object.Errorf(object.KindCorrupt, "the replica records are damaged (%s): restore the file from a backup of "+
+			"this same store, or remove it, in which case all replicas on this node count as lost and the other nodes "+
+			"create new ones; on a standalone node, remove "+IdentityName+" as well, which loses nothing", what)
 	}
 	const magic = len(recordsMagic) - 1
 	if len(b) < len(recordsMagic)+4 || string(b[:magic]) != recordsMagic[:magic] {
-		return nil, damaged("it is another file, or cut off")
+		return nil, damaged("it is the wrong file, or truncated")
 	}
 	if v := b[magic]; v != recordsMagic[magic] {
-		return nil, object.Errorf(object.KindVersion, "the replica records have format %d, this program knows %d: upgrade this program", v, recordsMagic[magic])
+		return nil, object.Errorf(object.KindVersion, "the replica records have format %d, but this program supports %d: upgrade this program", v, recordsMagic[magic])
 	}
 	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
 	if crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)) != sum {
@@ -167,7 +168,7 @@ func decodeRecords(b []byte) (map[object.PartitionID]record, error) {
 		m[object.PartitionID(p)] = record{g, life(l)}
 	}
 	if rd.Len() > 0 {
-		return nil, damaged("it goes on behind its end")
+		return nil, damaged("it has trailing bytes")
 	}
 	return m, nil
 }

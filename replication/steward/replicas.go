@@ -58,7 +58,7 @@ func (r *replicas) take(ctx context.Context, p object.PartitionID) (end func(), 
 		return func() { <-t.token; leave() }, nil
 	case <-ctx.Done():
 		leave()
-		return nil, object.Errorf(object.KindUnavailable, "the replica of partition %d here is being opened or closed: try again", p)
+		return nil, object.Errorf(object.KindUnavailable, "the local replica of partition %d is being opened or closed: try again", p)
 	}
 }
 
@@ -123,7 +123,7 @@ func (r *replicas) resume(ctx context.Context) {
 		wg.Go(func() {
 			defer func() { <-slots }()
 			if err := r.resumeOne(ctx, p); err != nil && ctx.Err() == nil { // a node that ends opens nothing
-				r.cfg.Logger.Warn("a replica cannot be opened yet; it is tried again", "partition", uint16(p), "replica", r.self(rec.Generation).String(), "error", err)
+				r.cfg.Logger.Warn("a replica cannot be opened yet; retrying", "partition", uint16(p), "replica", r.self(rec.Generation).String(), "error", err)
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func (r *replicas) resumeOne(ctx context.Context, p object.PartitionID) error {
 	case lifeLive:
 		err := r.start(ctx, p, rec.Generation, Resume)
 		if object.IsKind(err, object.KindCorrupt) {
-			r.cfg.Logger.Error("a replica has lost its log; the cluster will make a new one", "partition", uint16(p), "replica", r.self(rec.Generation).String(), "error", err)
+			r.cfg.Logger.Error("a replica has lost its log; the cluster will create a new one", "partition", uint16(p), "replica", r.self(rec.Generation).String(), "error", err)
 			return r.rec.set(p, rec.Generation, lifeLost)
 		}
 		return err
@@ -217,13 +217,13 @@ func (r *replicas) create(ctx context.Context, p object.PartitionID, generation 
 	id := r.self(generation)
 	switch {
 	case rec.Life != 0 && generation < rec.Generation, rec.Life >= lifeLost && generation == rec.Generation:
-		return object.Errorf(object.KindStale, "replica %s of partition %d is not made again: %s is %s here", id, p, r.self(rec.Generation), rec.Life)
+		return object.Errorf(object.KindStale, "replica %s of partition %d is not created again: %s is %s on this node", id, p, r.self(rec.Generation), rec.Life)
 	case rec.Life != 0 && generation == rec.Generation && rec.Life == lifeLive:
 		return r.start(ctx, p, generation, Resume)
 	case rec.Life != 0 && generation == rec.Generation:
 		return r.begin(ctx, p, generation, Join)
 	case rec.Life == lifeLive || rec.Life == lifeLost:
-		return object.Errorf(object.KindBusy, "replica %s of partition %d is still on this node: it goes before %s comes", r.self(rec.Generation), p, id)
+		return object.Errorf(object.KindBusy, "replica %s of partition %d is still on this node: it must be removed before %s is created", r.self(rec.Generation), p, id)
 	}
 	if err := r.awaited(ctx, p, id); err != nil {
 		return err
@@ -253,7 +253,7 @@ func (r *replicas) awaited(ctx context.Context, p object.PartitionID, id control
 			}
 		}
 	}
-	return object.Errorf(object.KindStale, "the map does not wait for replica %s of partition %d", id, p)
+	return object.Errorf(object.KindStale, "the map does not expect replica %s of partition %d", id, p)
 }
 
 // destroy ends a replica for ever. A repeat, and one that was never here, are no errors.
@@ -299,7 +299,7 @@ func (r *replicas) losses(ctx context.Context, st *control.State) error {
 				continue
 			}
 			if st.Irreplaceable(p, x.ID) {
-				r.cfg.Logger.Error("this node has no record of the only replica of a partition that is in force; nothing is done with it: restore "+RecordsName+" from a backup, or remove this node if the partition is to be given up",
+				r.cfg.Logger.Error("this node has no record of a partition's only voting replica, and leaves it untouched: restore "+RecordsName+" from a backup, or remove this node to abandon the partition",
 					"partition", uint16(p), "replica", x.ID.String(), "directory", r.cfg.Dir)
 				continue
 			}
@@ -327,7 +327,7 @@ func (r *replicas) lose(ctx context.Context, p object.PartitionID, generation ui
 	if r.has(p, generation) {
 		return nil
 	}
-	r.cfg.Logger.Error("the map counts on a replica that this node has no record of; the cluster will make a new one",
+	r.cfg.Logger.Error("the map lists a replica that this node has no record of; the cluster will create a new one",
 		"partition", uint16(p), "replica", r.self(generation).String())
 	if rec.Life != 0 && rec.Life != lifeDestroyed {
 		if err := r.drop(ctx, p, rec.Generation); err != nil {

@@ -46,7 +46,7 @@ func (s *Steward) serveCreate(ctx context.Context, _ transport.Peer, request []b
 	}
 	switch {
 	case c.Node != s.cfg.Self.Node:
-		return nil, object.Errorf(object.KindInvalid, "a replica of node %s cannot be made on node %s", c.Node, s.cfg.Self.Node)
+		return nil, object.Errorf(object.KindInvalid, "a replica of node %s cannot be created on node %s", c.Node, s.cfg.Self.Node)
 	case !s.serving():
 		return nil, errStarting(s.cfg.Self.Node)
 	}
@@ -81,7 +81,7 @@ func (s *Steward) ask(nodes map[control.NodeID]time.Duration) {
 		s.tasks.Go(func() {
 			r, err := s.askNode(node)
 			if err != nil && s.ctx.Err() == nil {
-				s.complain.warn("ask "+string(node), "a node does not answer", err, "node", string(node))
+				s.complain.warn("ask "+string(node), "a node is not responding", err, "node", string(node))
 			}
 			if s.watch.end(node, r) {
 				s.Wake()

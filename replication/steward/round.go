@@ -31,7 +31,7 @@ func (s *Steward) loop() {
 		began := s.cfg.now()
 		busy, err := s.round(s.ctx, &led)
 		if err != nil && s.ctx.Err() == nil {
-			s.complain.warn("round", "the cluster's state cannot be looked at; replicas are not taken care of until it can", err)
+			s.complain.warn("round", "cannot read the cluster's state; replicas are not reconciled until it can be read", err)
 		}
 		// A shortest pause after what woke us; without that, longer and longer ones.
 		if busy {
@@ -68,10 +68,10 @@ func (s *Steward) round(ctx context.Context, led *bool) (busy bool, err error) {
 		return false, err
 	}
 	if n := st.Node(s.cfg.Self.Node); n != nil && slices.Contains(n.Past, s.cfg.Self.Incarnation) {
-		return false, object.Errorf(object.KindStale, "a later process of node %s has started: this one must end", n.ID)
+		return false, object.Errorf(object.KindStale, "a newer process of node %s has started: this one must exit", n.ID)
 	}
 	if err := s.adopt(st); err != nil { // only the next start needs them
-		s.complain.warn("peers", "the nodes' addresses cannot be kept for the next start", err)
+		s.complain.warn("peers", "cannot save the nodes' addresses for the next start", err)
 	}
 	if err := s.replicas.losses(ctx, st); err != nil {
 		return false, err
@@ -103,7 +103,7 @@ func (s *Steward) round(ctx context.Context, led *bool) (busy bool, err error) {
 	s.keep(partitions, groups)
 	actions, planErr := control.Next(st, s.observed(st, led0, groups))
 	if planErr != nil && led0 {
-		s.complain.warn("plan", "no plan can be made for these nodes", planErr)
+		s.complain.warn("plan", "cannot plan a placement for these nodes", planErr)
 	}
 	return s.do(s.mine(actions, led0, groups)), nil
 }
@@ -271,7 +271,7 @@ func (s *Steward) lookAt(ctx context.Context, st *control.State, p object.Partit
 	m, err := g.Observe(ctx)
 	if err != nil {
 		if s.ctx.Err() == nil && g.IsLeader() {
-			s.complain.warn(fmt.Sprintf("look %d", p), "a group that is led here does not say who is in it; its replicas wait", err, "partition", uint16(p))
+			s.complain.warn(fmt.Sprintf("look %d", p), "cannot read the members of a group that this node leads; its replicas are waiting", err, "partition", uint16(p))
 		}
 		return seen, false
 	}
@@ -280,7 +280,7 @@ func (s *Steward) lookAt(ctx context.Context, st *control.State, p object.Partit
 	for _, x := range m.Members {
 		id, err := control.ParseReplicaID(x.ID)
 		if err != nil {
-			s.complain.warn("member "+x.ID, "a group has a member that is no replica", err, "partition", uint16(p))
+			s.complain.warn("member "+x.ID, "a group has a member that is not a replica", err, "partition", uint16(p))
 			return seen, false
 		}
 		seen.Members[id] = x.Voter

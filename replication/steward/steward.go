@@ -143,13 +143,13 @@ type CopyMove struct {
 func (c *Config) complete() error {
 	switch {
 	case (c.Copy == nil) != (c.Verified == nil):
-		return object.Errorf(object.KindInvalid, "a steward that copies chunk groups needs a way to say which are verified")
+		return object.Errorf(object.KindInvalid, "a reconciler that copies chunk groups needs a way to report which are verified")
 	case c.Self.Node == "" || c.Self.Incarnation == control.Incarnation{} || c.Self.Store == control.StoreID{}:
-		return object.Errorf(object.KindInvalid, "a steward needs a node id, a store id and an incarnation")
+		return object.Errorf(object.KindInvalid, "a reconciler needs a node id, a store id and an incarnation")
 	case c.Dir == "" || c.Host == nil || c.Transport == nil || c.Book == nil || c.Propose == nil || c.State == nil:
-		return object.Errorf(object.KindInvalid, "a steward needs a directory, a host, a transport, and ways to the control group")
+		return object.Errorf(object.KindInvalid, "a reconciler needs a directory, a host, a transport, and access to the control group")
 	case c.Tick < 0 || c.Pause < 0 || c.UpFor < 0:
-		return object.Errorf(object.KindInvalid, "a pause of the steward is negative")
+		return object.Errorf(object.KindInvalid, "a reconciler interval is negative")
 	}
 	for _, d := range []struct {
 		is  *time.Duration
@@ -227,7 +227,7 @@ func Open(cfg Config) (*Steward, error) {
 		return nil, err
 	}
 	if id != nil && (id.Node != cfg.Self.Node || id.Store != cfg.Self.Store) {
-		return nil, object.Errorf(object.KindInvalid, "%s is of node %s and another store: start it with -id %s on its own directories, or this node on empty ones", cfg.Dir, id.Node, id.Node)
+		return nil, object.Errorf(object.KindInvalid, "%s belongs to node %s and another store: start it with -id %s and its own directories, or start this node with empty ones", cfg.Dir, id.Node, id.Node)
 	}
 	rec, err := openRecords(cfg.FS, cfg.Dir)
 	if err != nil {
@@ -325,7 +325,7 @@ func (s *Steward) Close() error {
 }
 
 func errClosed() error {
-	return object.Errorf(object.KindUnavailable, "this node is shutting down: ask another")
+	return object.Errorf(object.KindUnavailable, "this node is shutting down: try another node")
 }
 
 // Bootstrap makes this node a cluster of one, with generation 0 of every partition;
@@ -334,7 +334,7 @@ func errClosed() error {
 func (s *Steward) Bootstrap(ctx context.Context, b control.Bootstrap) error {
 	b.Node = s.cfg.Self
 	if b.Partitions < 1 || b.Partitions >= object.MaxPartitions {
-		return object.Errorf(object.KindInvalid, "%d partitions are not possible: choose 1 to %d", b.Partitions, object.MaxPartitions-1)
+		return object.Errorf(object.KindInvalid, "%d partitions are not supported: choose 1 to %d", b.Partitions, object.MaxPartitions-1)
 	}
 	s.mu.Lock()
 	was := s.identity
@@ -343,7 +343,7 @@ func (s *Steward) Bootstrap(ctx context.Context, b control.Bootstrap) error {
 	case was != nil && was.Founding:
 		b.Cluster = was.Cluster
 	case was != nil && was.Cluster != b.Cluster:
-		return object.Errorf(object.KindExists, "this node is in cluster %x already: to make another one, start on empty directories", was.Cluster)
+		return object.Errorf(object.KindExists, "this node is already in cluster %x: to create another, start with empty directories", was.Cluster)
 	case was != nil:
 		return nil
 	}

@@ -230,5 +230,5 @@ func (s *session) handle(f frame) error {
 	case s.role != roleCall && f.typ == frameRaft:
 		return s.n.receiveRaft(s.l, s.peer, f)
 	}
-	return object.Errorf(object.KindInvalid, "a frame of type %d has no place on a connection for %s", f.typ, s.role)
+	return object.Errorf(object.KindInvalid, "unexpected frame of type %d on a connection for %s", f.typ, s.role)
 }

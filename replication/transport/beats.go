@@ -161,7 +161,7 @@ func (b *beats) answered(batch []*beat, left *int, payload []byte) error {
 			return r.err
 		}
 		if at >= uint64(len(batch)) || batch[at] == nil {
-			return object.Errorf(object.KindInvalid, "an answer to a heartbeat that was not sent")
+			return object.Errorf(object.KindInvalid, "a response to a heartbeat that was not sent")
 		}
 		h := batch[at]
 		batch[at] = nil

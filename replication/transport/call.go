@@ -61,7 +61,7 @@ func (n *Node) CallWait(ctx context.Context, node string, m uint16, request []by
 
 func (n *Node) callNode(ctx context.Context, node string, m uint16, request []byte, wait bool) ([]byte, error) {
 	if len(request) > MaxCall {
-		return nil, object.Errorf(object.KindTooLarge, "a call of %d bytes; at most %d go in one", len(request), MaxCall)
+		return nil, object.Errorf(object.KindTooLarge, "a call of %d bytes exceeds the limit of %d", len(request), MaxCall)
 	}
 	if node == n.opt.Node {
 		return n.dispatch(ctx, Peer{Cluster: n.id.clusterID(), Node: node, Address: n.opt.Advertise}, m, request)
@@ -81,7 +81,7 @@ func (n *Node) callNode(ctx context.Context, node string, m uint16, request []by
 		if err := canceled(ctx); err != nil {
 			return nil, err
 		}
-		return nil, object.Errorf(object.KindOverload, "%d calls to node %s are under way; try again", cap(p.slots), node)
+		return nil, object.Errorf(object.KindOverload, "%d calls to node %s are in progress; try again", cap(p.slots), node)
 	}
 	for {
 		l, err := p.call.get(ctx, wait)
@@ -102,7 +102,7 @@ func (n *Node) callNode(ctx context.Context, node string, m uint16, request []by
 // that belongs to no cluster yet joins one. Errors as Call's.
 func (n *Node) CallAddress(ctx context.Context, addr string, m uint16, request []byte) (Peer, []byte, error) {
 	if len(request) > MaxCall {
-		return Peer{}, nil, object.Errorf(object.KindTooLarge, "a call of %d bytes; at most %d go in one", len(request), MaxCall)
+		return Peer{}, nil, object.Errorf(object.KindTooLarge, "a call of %d bytes exceeds the limit of %d", len(request), MaxCall)
 	}
 	w, err := n.dialWire(ctx, addr, "", alpnFrames)
 	if err != nil {
@@ -119,7 +119,7 @@ func (n *Node) CallAddress(ctx context.Context, addr string, m uint16, request [
 	n.tasks.Go(func() {
 		_ = l.read(func(frame) error { return object.Errorf(object.KindInvalid, "an unexpected frame") })
 	})
-	defer l.fail(errors.New("the call is over"))
+	defer l.fail(errors.New("the call has ended"))
 	answer, err := callOn(ctx, l, addr, m, request)
 	return w.peer, answer, outcome(err, addr)
 }
@@ -139,7 +139,7 @@ func outcome(err error, node string) error {
 	case err == nil || !errors.As(err, &lost):
 		return err
 	case lost.sent:
-		return object.Errorf(object.KindTimeout, "node %s: whether it was done is unknown, %w; look, or retry it with the same token", node, lost)
+		return object.Errorf(object.KindTimeout, "node %s: the outcome is unknown, %w; check it, or retry with the same token", node, lost)
 	}
 	return unavailable("node %s cannot be reached: %w", node, lost)
 }
@@ -199,7 +199,7 @@ func callOn(ctx context.Context, l *link, node string, m uint16, request []byte)
 		return r.answer, r.err
 	default:
 	}
-	return nil, object.Errorf(object.KindTimeout, "node %s has not answered in time; whether it was done is unknown (%w)", node, ctx.Err())
+	return nil, object.Errorf(object.KindTimeout, "node %s did not respond in time; the outcome is unknown (%w)", node, ctx.Err())
 }
 
 // decodeAnswer takes an answer apart: 0 and the answer, or 1 and an error.
@@ -252,7 +252,7 @@ func (s *session) call(f frame) error {
 	s.mu.Unlock()
 	if full {
 		cancel()
-		s.l.reply(answerFrame(nil, object.Errorf(object.KindOverload, "node %s has too many calls under way; try again", s.n.opt.Node)), f.id)
+		s.l.reply(answerFrame(nil, object.Errorf(object.KindOverload, "node %s has too many calls in progress; try again", s.n.opt.Node)), f.id)
 		return nil
 	}
 	size := len(r.b)
@@ -277,7 +277,7 @@ func (n *Node) dispatch(ctx context.Context, from Peer, m uint16, request []byte
 	h, ok := n.calls[m]
 	n.mu.RUnlock()
 	if !ok {
-		return nil, object.Errorf(object.KindNotSupported, "node %s does not know the method %d; is it an older release?", n.opt.Node, m)
+		return nil, object.Errorf(object.KindNotSupported, "node %s does not support method %d; is it an older release?", n.opt.Node, m)
 	}
 	if mine := n.id.clusterID(); !h.guests && (from.Cluster != mine || mine == "") {
 		return nil, object.Errorf(object.KindPermission, "node %s belongs to another cluster, or none: let it join first", from.Node)
@@ -285,12 +285,12 @@ func (n *Node) dispatch(ctx context.Context, from Peer, m uint16, request []byte
 	defer func() {
 		if p := recover(); p != nil {
 			n.log.Error("a handler panicked", "method", m, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			answer, err = nil, object.Errorf(object.KindInternal, "a fault in node %s: %v", n.opt.Node, p)
+			answer, err = nil, object.Errorf(object.KindInternal, "internal error in node %s: %v", n.opt.Node, p)
 		}
 	}()
 	answer, err = h.handler(ctx, from, request)
 	if err == nil && len(answer) > MaxCall {
-		return nil, object.Errorf(object.KindTooLarge, "an answer of %d bytes; at most %d go in one", len(answer), MaxCall)
+		return nil, object.Errorf(object.KindTooLarge, "a response of %d bytes exceeds the limit of %d", len(answer), MaxCall)
 	}
 	return answer, err
 }

@@ -162,7 +162,7 @@ func appendResponse(b []byte, resp any, err error) []byte {
 	case *raft.TimeoutNowResponse:
 		put(c.RPCHeader, 0)
 	default:
-		return appendError(append(b, 1), object.Errorf(object.KindInternal, "raft gave no answer"))
+		return appendError(append(b, 1), object.Errorf(object.KindInternal, "raft did not respond"))
 	}
 	return b
 }

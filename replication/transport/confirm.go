@@ -75,7 +75,7 @@ func (g *Group) Confirm(ctx context.Context, term uint64, peers []string, need i
 	g.mu.Lock()
 	if term != g.term || term != g.ledTerm || g.ctx.Err() != nil {
 		g.mu.Unlock()
-		return object.Errorf(object.KindUnavailable, "partition %d: this node does not lead in term %d any more; ask again", g.id, term)
+		return object.Errorf(object.KindUnavailable, "partition %d: this node no longer leads in term %d; try again", g.id, term)
 	}
 	c := g.join(term, peers, need)
 	var probes []*beat

@@ -23,7 +23,7 @@ func (n *Node) checkFloor(w *wire, r role, peer hello) error {
 	}
 	w.raftVersion.Store(peer.max) // first: either SetFloor sees this, or this sees the new floor
 	if floor := n.floor.Load(); peer.max < floor {
-		return object.Errorf(object.KindVersion, "node %s speaks up to version %d of the protocol, and the cluster uses version %d: upgrade it", peer.peer.Node, peer.max, floor)
+		return object.Errorf(object.KindVersion, "node %s supports protocol versions up to %d, but the cluster uses version %d: upgrade it", peer.peer.Node, peer.max, floor)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (n *Node) Group(id object.PartitionID) (*Group, error) {
 		return nil, errClosed()
 	}
 	if n.groups[id] != nil {
-		return nil, object.Errorf(object.KindExists, "the transport of partition %d is open already", id)
+		return nil, object.Errorf(object.KindExists, "the transport of partition %d is already open", id)
 	}
 	g := &Group{n: n, id: id, marks: map[string]*mark{}}
 	g.ctx, g.cancel = context.WithCancelCause(n.ctx)
@@ -210,7 +210,7 @@ func (g *Group) ask(node string, args, resp any) error {
 		return settle(r.f, r.err, resp)
 	case <-ctx.Done():
 		l.forget(sending)
-		return object.Errorf(object.KindTimeout, "node %s has not answered within %v", node, voteWait)
+		return object.Errorf(object.KindTimeout, "node %s did not respond within %v", node, voteWait)
 	}
 }
 
@@ -309,7 +309,7 @@ func (g *Group) append(ctx context.Context, p *peer, args *raft.AppendEntriesReq
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-t.C:
-		return object.Errorf(object.KindTimeout, "node %s has not answered within %v", p.node, answerWait)
+		return object.Errorf(object.KindTimeout, "node %s did not respond within %v", p.node, answerWait)
 	}
 }
 

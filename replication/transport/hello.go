@@ -73,7 +73,7 @@ func (n *Node) agree(other hello) (uint64, error) {
 		older = fmt.Sprintf("node %s", other.peer.Node)
 	}
 	return 0, object.Errorf(object.KindVersion,
-		"node %s (release %s) speaks versions %d to %d of the protocol between nodes, node %s (release %s) %d to %d: upgrade %s",
+		"node %s (release %s) supports peer protocol versions %d to %d, node %s (release %s) %d to %d: upgrade %s",
 		n.opt.Node, known(n.opt.Release), mine[0], mine[1], other.peer.Node, known(other.release), other.min, other.max, older)
 }
 
@@ -98,7 +98,7 @@ func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 	}
 	answer, err := decodeHello(f.payload)
 	if err != nil || f.typ != frameWelcome {
-		return object.Errorf(object.KindVersion, "what listens at %s is not a node of BucketDB that this one understands", addr)
+		return object.Errorf(object.KindVersion, "the server at %s is not a compatible BucketDB node", addr)
 	}
 	if object.IsKind(answer.err, object.KindPermission) { // of admit's refusals just that of wasCluster
 		return &object.Error{Kind: object.KindPermission, Err: fmt.Errorf("%w: %w", ErrLeftOut, answer.err)}
@@ -115,7 +115,7 @@ func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 	if w.under == "" {
 		w.peer = answer.peer
 	} else if answer.peer.Node != w.peer.Node || answer.peer.Cluster != w.peer.Cluster {
-		return object.Errorf(object.KindUnauthenticated, "the node at %s gives another name than its certificate", addr)
+		return object.Errorf(object.KindUnauthenticated, "the name of the node at %s differs from its certificate", addr)
 	}
 	w.peer.Address, w.features = answer.peer.Address, answer.features
 	if err := n.expect(w.peer, addr, node); err != nil {
@@ -127,10 +127,10 @@ func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 func greetError(addr string, err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		return unavailable("no greeting from %s: %w", addr, err)
+		return unavailable("no handshake from %s: %w", addr, err)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return unavailable("%s closed the connection without a greeting; is it shutting down, or has it a cluster secret and this node none?", addr)
+		return unavailable("%s closed the connection without a handshake; is it shutting down, or does it have a cluster secret while this node has none?", addr)
 	}
 	return handshakeError(addr, err)
 }
@@ -168,7 +168,7 @@ func (n *Node) admit(w *wire, h hello) error {
 		return err
 	}
 	if w.under != "" && (h.peer.Node != w.peer.Node || h.peer.Cluster != w.peer.Cluster) {
-		return object.Errorf(object.KindUnauthenticated, "the greeting names another node than the certificate")
+		return object.Errorf(object.KindUnauthenticated, "the handshake and the certificate name different nodes")
 	}
 	if h.meant != "" && h.meant != n.opt.Node {
 		return object.Errorf(object.KindUnauthenticated, "this is node %s, not %s; correct the address of node %s", n.opt.Node, h.meant, h.meant)
@@ -176,9 +176,9 @@ func (n *Node) admit(w *wire, h hello) error {
 	mine := n.id.clusterID()
 	switch {
 	case h.peer.Node == "" || len(h.peer.Node) > 64:
-		return object.Errorf(object.KindInvalid, "the greeting names no node")
+		return object.Errorf(object.KindInvalid, "the handshake names no node")
 	case h.role == 0 || h.role >= roleEnd:
-		return object.Errorf(object.KindNotSupported, "node %s knows no connections of role %d; upgrade it", n.opt.Node, h.role)
+		return object.Errorf(object.KindNotSupported, "node %s does not support connections of role %d; upgrade it", n.opt.Node, h.role)
 	case h.peer.Cluster == mine && mine != "":
 		return nil
 	case n.id.wasCluster(h.peer.Cluster):
@@ -190,10 +190,10 @@ func (n *Node) admit(w *wire, h hello) error {
 }
 
 // ErrLeftOut is in the error of a call to a node whose cluster was recovered without this one.
-var ErrLeftOut = errors.New("the cluster goes on without this node")
+var ErrLeftOut = errors.New("the cluster continues without this node")
 
 // leftOut refuses a node of what this cluster was before it lost a majority.
 func leftOut(who Peer, mine string) error {
-	return object.Errorf(object.KindPermission, "cluster %s lost a majority and was recovered without node %s; it is cluster %s now, and what node %s has is not in it: "+
-		"to join again, start node %s on empty directories", who.Cluster, who.Node, mine, who.Node, who.Node)
+	return object.Errorf(object.KindPermission, "cluster %s lost a majority and was recovered without node %s; it is now "+
+		"cluster %s, and does not include the data of node %s: to join again, start node %s with empty directories", who.Cluster, who.Node, mine, who.Node, who.Node)
 }

@@ -103,7 +103,7 @@ func (n *Node) startHTTP() {
 	}
 	n.tasks.Go(func() {
 		if err := n.http.Serve(n.httpIn); !errors.Is(err, http.ErrServerClosed) {
-			n.log.Error("bulk streams are not served any more; restart this node", "error", err)
+			n.log.Error("bulk streams are no longer served; restart this node", "error", err)
 		}
 	})
 }

@@ -161,13 +161,13 @@ func (id *identity) issue(a *authority, now time.Time) (*tls.Certificate, error)
 // verify checks a peer's leaf and reads who it is.
 func (id *identity) verify(a *authority, state tls.ConnectionState) (Peer, error) {
 	if len(state.PeerCertificates) == 0 {
-		return Peer{}, object.Errorf(object.KindUnauthenticated, "the peer showed no certificate")
+		return Peer{}, object.Errorf(object.KindUnauthenticated, "the peer presented no certificate")
 	}
 	leaf := state.PeerCertificates[0]
 	_, err := leaf.Verify(x509.VerifyOptions{Roots: a.roots, CurrentTime: id.now(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
 		return Peer{}, object.Errorf(object.KindUnauthenticated,
-			"the peer's certificate is not good: %w (compare the clocks of the two nodes, and their cluster secrets)", err)
+			"the peer's certificate is invalid: %w (compare the clocks of the two nodes, and their cluster secrets)", err)
 	}
 	if len(leaf.URIs) != 1 || leaf.URIs[0].Scheme != "bucketdb" || len(leaf.URIs[0].Path) < 2 {
 		return Peer{}, object.Errorf(object.KindUnauthenticated, "the peer's certificate does not name a node")

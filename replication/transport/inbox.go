@@ -87,7 +87,7 @@ func (in *inbox) pushSnapshot(req *raft.InstallSnapshotRequest, data io.Reader) 
 }
 
 func (in *inbox) full() error {
-	return object.Errorf(object.KindOverload, "partition %d of node %s does not keep up", in.g.id, in.g.n.opt.Node)
+	return object.Errorf(object.KindOverload, "partition %d of node %s is not keeping up", in.g.id, in.g.n.opt.Node)
 }
 
 // answer carries raft's answers back until the group closes.

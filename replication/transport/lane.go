@@ -289,6 +289,6 @@ func (l *lane) stay(link *link, err error) {
 	if known || link.failure() != nil {
 		return
 	}
-	l.p.n.log.Warn("a node does not answer at its new address; the connection to the old one stays for now",
+	l.p.n.log.Warn("a node is not responding at its new address; keeping the connection to the old one",
 		"node", l.p.node, "connection", l.role.String(), "address", addr, "old", link.w.dialled, "error", err)
 }

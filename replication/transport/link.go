@@ -159,7 +159,7 @@ func (l *link) forget(id uint64) {
 }
 
 func errMoved() error {
-	return object.Errorf(object.KindUnavailable, "the node has another address now")
+	return object.Errorf(object.KindUnavailable, "the node's address has changed")
 }
 
 // retire takes no more requests; the link ends when those under way are answered,

@@ -47,7 +47,7 @@ func TestAddressChanges(t *testing.T) {
 	p, err := a.peer("b")
 	must(t, err)
 	eventually(t, "calls take the new address", func() bool {
-		must(t, echo(t, a, "b", "under way"))
+		must(t, echo(t, a, "b", "in progress"))
 		l := p.call.ready()
 		return l != nil && l.w.dialled == after.Addr()
 	})

@@ -137,7 +137,7 @@ func (pl *pipeline) take() error {
 		return raft.ErrPipelineShutdown
 	case <-t.C:
 		pl.cancel()
-		return object.Errorf(object.KindTimeout, "node %s has not answered within %v", pl.p.node, answerWait)
+		return object.Errorf(object.KindTimeout, "node %s did not respond within %v", pl.p.node, answerWait)
 	}
 }
 

@@ -38,7 +38,7 @@ const (
 // false one in args.Term says that the peer lacks the entry.
 func (g *Group) Probe(_ raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(args.Entries) > 0 || args.PrevLogEntry > 0 && args.LeaderCommitIndex > args.PrevLogEntry {
-		return object.Errorf(object.KindInvalid, "a probe with %d entries, that commits up to %d behind entry %d", len(args.Entries), args.LeaderCommitIndex, args.PrevLogEntry)
+		return object.Errorf(object.KindInvalid, "a probe with %d entries that commits up to %d after entry %d", len(args.Entries), args.LeaderCommitIndex, args.PrevLogEntry)
 	}
 	p, term, err := g.begin(target, args)
 	if err != nil {
@@ -47,7 +47,7 @@ func (g *Group) Probe(_ raft.ServerID, target raft.ServerAddress, args *raft.App
 	if args.PrevLogEntry == 0 && args.LeaderCommitIndex > 0 {
 		args = g.position(p.node, args)
 	}
-	ctx, cancel := context.WithTimeoutCause(term, probeWait, object.Errorf(object.KindTimeout, "node %s has not answered within %v", p.node, probeWait))
+	ctx, cancel := context.WithTimeoutCause(term, probeWait, object.Errorf(object.KindTimeout, "node %s did not respond within %v", p.node, probeWait))
 	defer cancel()
 	if _, err := p.urgent.get(ctx, false); err != nil {
 		return err

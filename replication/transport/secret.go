@@ -44,7 +44,7 @@ func ParseSecret(text string) (Secret, error) {
 	}
 	raw, err := secretText().DecodeString(strings.ToUpper(body))
 	if err != nil || len(raw) != secretBytes+secretChecksum {
-		return Secret{}, object.Errorf(object.KindInvalid, "the cluster secret is cut off or has a character that cannot be in it; copy it again")
+		return Secret{}, object.Errorf(object.KindInvalid, "the cluster secret is cut off or has an invalid character; copy it again")
 	}
 	var s Secret
 	copy(s.key[:], raw)
@@ -100,7 +100,7 @@ type authority struct {
 
 func newAuthority(s Secret) (*authority, error) {
 	if s.IsZero() {
-		return nil, object.Errorf(object.KindInvalid, "an empty cluster secret; leave it out to run without one on loopback")
+		return nil, object.Errorf(object.KindInvalid, "the cluster secret is empty; omit it to run without one on loopback")
 	}
 	key := ed25519.NewKeyFromSeed(s.derive("ca key", ed25519.SeedSize))
 	name := hex.EncodeToString(s.derive("server name", 20))

@@ -54,7 +54,7 @@ func (n *Node) verifySender(id object.PartitionID, h raft.RPCHeader, from Peer) 
 		return nil
 	}
 	err := object.Errorf(object.KindPermission,
-		"partition %d: node %s sent a raft request as replica %q at %q, which is not its own; check that no two nodes share a data directory, and that both run the same release",
+		"partition %d: node %s sent a raft request as replica %q at %q, which is not its own identity; check that no two nodes share a data directory, and that both run the same release",
 		id, from.Node, short(h.ID), short(placeOf(h.Addr)))
 	if n.forged.due(from.Node, n.clock()) {
 		n.log.Warn("refused a raft request", "from", from.Node, "error", err)

@@ -110,7 +110,7 @@ func snapshotLost(node string, err error) error {
 	if err == nil || errors.As(err, &ours) {
 		return err
 	}
-	return unavailable("the connection to node %s was lost while a state was sent, which it has thrown away: %w", node, err)
+	return unavailable("the connection to node %s was lost while sending a snapshot, which it discarded: %w", node, err)
 }
 
 // copy sends size bytes of data at the pace of the node.
@@ -131,7 +131,7 @@ func (s *stream) copy(ctx context.Context, p *pace, data io.Reader, size int64) 
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			// The follower would wait for the rest as long as this side lives.
-			return object.Errorf(object.KindCorrupt, "a state to be sent ends %d bytes before the %d that it should have", left, size)
+			return object.Errorf(object.KindCorrupt, "an outgoing snapshot is %d bytes short of its size of %d", left, size)
 		case err != nil:
 			return err
 		}

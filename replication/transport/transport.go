@@ -105,7 +105,7 @@ func (o *Options) complete() error {
 	case o.Cluster != "" && !id.MatchString(o.Cluster):
 		return object.Errorf(object.KindInvalid, "%q is not a cluster id: use 1 to 64 letters, digits, dots, dashes and underscores", o.Cluster)
 	case o.MaxInflight < 0 || o.BeatWindow < 0 || o.MaxCalls < 0 || o.SnapshotRate < 0:
-		return object.Errorf(object.KindInvalid, "a limit of the transport is negative")
+		return object.Errorf(object.KindInvalid, "a transport limit is negative")
 	}
 	if o.Resolve == nil {
 		o.Resolve = func(node string) (string, error) {
@@ -281,7 +281,7 @@ func (n *Node) SetCluster(cluster string) error {
 	if was := n.id.clusterID(); was == cluster {
 		return nil
 	} else if was != "" {
-		return object.Errorf(object.KindInvalid, "this node belongs to cluster %s already; give it an empty data directory to join another", was)
+		return object.Errorf(object.KindInvalid, "this node already belongs to cluster %s; give it an empty data directory to join another", was)
 	}
 	n.id.setCluster(cluster)
 	for _, w := range n.wires() {

@@ -198,14 +198,14 @@ func (w *wire) shake(ctx context.Context, raw net.Conn, addr, node, alpn string)
 // expect checks that who answers at addr is the node that was meant.
 func (n *Node) expect(who Peer, addr, node string) error {
 	if mine := n.id.clusterID(); mine != "" && who.Cluster != mine && (who.Cluster != "" || node != "") {
-		return object.Errorf(object.KindUnauthenticated, "at %s answers node %s of cluster %q; this node belongs to cluster %q", addr, who.Node, who.Cluster, mine)
+		return object.Errorf(object.KindUnauthenticated, "the node at %s is %s of cluster %q; this node belongs to cluster %q", addr, who.Node, who.Cluster, mine)
 	}
 	return expectNode(who, addr, node)
 }
 
 func expectNode(who Peer, addr, node string) error {
 	if node != "" && who.Node != node {
-		return object.Errorf(object.KindUnauthenticated, "at %s answers node %s, not %s; correct the address of node %s", addr, who.Node, node, node)
+		return object.Errorf(object.KindUnauthenticated, "the node at %s is %s, not %s; correct the address of node %s", addr, who.Node, node, node)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func handshakeError(addr string, err error) error {
 		return object.Errorf(object.KindUnauthenticated,
 			"%s refused this node (%w): the cluster secrets differ, or one of the two has none; compare them with `bucketdb cluster secret`", addr, err)
 	}
-	return unavailable("no answer from %s: %w", addr, err)
+	return unavailable("no response from %s: %w", addr, err)
 }
 
 func unavailable(format string, args ...any) error {

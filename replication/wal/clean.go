@@ -49,7 +49,7 @@ func (l *Log) cleanLoop() {
 			return
 		}
 		if err != nil {
-			l.log.Error("the log cannot give back space", "error", err)
+			l.log.Error("the log cannot reclaim space", "error", err)
 		}
 		l.count(func(s *Stats) { s.CleanErr = err })
 		if object.IsKind(err, object.KindCorrupt) {

@@ -31,7 +31,7 @@ func newRequest(recs []record) (*request, error) {
 	for i := range recs {
 		n += recs[i].size()
 		if recs[i].size() > maxRecord || n > maxRecord {
-			return nil, object.Errorf(object.KindTooLarge, "%d bytes at once are too many for the log (at most %d)", n, maxRecord)
+			return nil, object.Errorf(object.KindTooLarge, "a batch of %d bytes is too large for the log (at most %d)", n, maxRecord)
 		}
 	}
 	r := &request{recs: recs, buf: make([]byte, 0, n), wake: make(chan bool, 1)}

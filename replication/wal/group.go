@@ -169,7 +169,7 @@ func (g *Group) GetLog(i uint64, out *raft.Log) error {
 			continue // reclaimed since: the entry has moved
 		}
 		if err == nil && (r.typ != recEntry || r.group != g.id || r.entry.Index != i) {
-			err = seg.corrupt(int64(at.off), "another record stands there")
+			err = seg.corrupt(int64(at.off), "a different record is at that position")
 		}
 		if err != nil {
 			return object.WithOp(err, "read log", "", "")
@@ -223,7 +223,7 @@ func (g *Group) DeleteRange(lo, hi uint64) error {
 // must not leave the new term beside the old candidate (hashicorp/raft#661).
 func (g *Group) Set(key, val []byte) error {
 	if len(key) >= 1<<16 {
-		return &object.Error{Op: "write log", Kind: object.KindTooLarge, Err: errors.New("a key of the stable store has at most 65535 bytes")}
+		return &object.Error{Op: "write log", Kind: object.KindTooLarge, Err: errors.New("a stable store key can have at most 65535 bytes")}
 	}
 	if string(key) != keyLastVoteCand {
 		return g.l.commit(record{typ: recStable, group: g.id, key: slices.Clone(key), val: slices.Clone(val)})

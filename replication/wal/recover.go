@@ -165,7 +165,7 @@ func (l *Log) addSegment(size int64) (retry bool, err error) {
 		return true, errors.New("the log has used up its segment numbers")
 	}
 	if retry, err = createSegment(l.opts.FS, l.opts.Dir, s); err != nil {
-		return retry, fmt.Errorf("making log segment %s: %w", s.path, err)
+		return retry, fmt.Errorf("creating log segment %s: %w", s.path, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -53,7 +53,7 @@ func (s *segment) scan(fn func(record, loc)) (scanned, error) {
 		}
 		if h.kind == kindMark {
 			f.marked, f.oldest = true, h.oldest
-			return f, s.endOfWalk(&w, &f, "a batch was written over by an older mark")
+			return f, s.endOfWalk(&w, &f, "a batch was overwritten by an older mark")
 		}
 		b, err := w.at(f.end, h.span())
 		if err != nil {
@@ -115,7 +115,7 @@ func (s *segment) endOfWalk(w *window, f *scanned, what string) error {
 			}
 			i += j
 			if at := off + int64(i); at > f.end && validHeader(b[i:], s.salt, at) {
-				return s.corrupt(f.end, fmt.Sprintf("%s, but what was written after it is there at offset %d", what, at))
+				return s.corrupt(f.end, fmt.Sprintf("%s, but later data exists at offset %d", what, at))
 			}
 		}
 	}

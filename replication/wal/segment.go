@@ -143,7 +143,7 @@ func formatOf(head []byte) (uint32, bool) {
 func CheckFormat(path string, head []byte) error {
 	if v, ok := formatOf(head); ok && v != formatVersion {
 		return object.Errorf(object.KindVersion,
-			"log segment %s has format version %d, this program knows %d: start the program version that wrote it", path, v, formatVersion)
+			"log segment %s has format version %d, but this program supports %d: start the version that wrote it", path, v, formatVersion)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (s *segment) parseHeader(b []byte) error {
 	le := binary.LittleEndian
 	s.id, s.salt, s.size, s.oldest = le.Uint64(b[16:]), le.Uint64(b[24:]), int64(le.Uint64(b[32:])), le.Uint64(b[40:])
 	if s.id == 0 || s.id >= 1<<32 || s.size < segmentHead || s.size > maxSegmentSize {
-		return s.corrupt(0, "its header names impossible sizes")
+		return s.corrupt(0, "its header has invalid sizes")
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (s *segment) parseHeader(b []byte) error {
 // corrupt is the error for bytes at off that were acknowledged and are wrong.
 func (s *segment) corrupt(off int64, what string) error {
 	return object.Errorf(object.KindCorrupt,
-		"log segment %s is damaged at offset %d: %s; acknowledged log entries are lost, and the replicas whose log it is "+
+		"log segment %s is damaged at offset %d: %s; acknowledged log entries are lost, and the replicas that use this log "+
 			"must not vote again: check the disk, and keep the file for diagnosis", s.path, off, what)
 }
 
@@ -231,7 +231,7 @@ func openSegment(fsys vfs.FS, dir, name string) (*segment, error) {
 		err = s.parseHeader(b[:n])
 	}
 	if want := strings.TrimSuffix(name, Suffix); err == nil && fmt.Sprintf("%016x", s.id) != want {
-		err = s.corrupt(16, fmt.Sprintf("it says it is segment %016x", s.id))
+		err = s.corrupt(16, fmt.Sprintf("its header names segment %016x", s.id))
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

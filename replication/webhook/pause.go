@@ -34,9 +34,9 @@ func (ps *pauses) check(t Target, now time.Time) error {
 	switch p, paused := ps.byURL[t.URL]; {
 	case !paused || t.Epoch > p.epoch:
 	case p.until.IsZero():
-		return fmt.Errorf("%w: it answered 410 Gone; set the webhook again to resume, or remove it", ErrPaused)
+		return fmt.Errorf("%w: it responded 410 Gone; set the webhook again to resume, or remove it", ErrPaused)
 	case now.Before(p.until):
-		return fmt.Errorf("%w until %s, as its Retry-After asked; set the webhook again to resume sooner", ErrPaused, p.until.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w until %s, as its Retry-After requested; set the webhook again to resume sooner", ErrPaused, p.until.UTC().Format(time.RFC3339))
 	}
 	delete(ps.byURL, t.URL)
 	return nil

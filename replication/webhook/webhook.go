@@ -130,9 +130,9 @@ func New() *Client {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // ErrRefused is of a target that answers, but does not take the event. Other errors may be about any event.
-var ErrRefused = errors.New("it refuses the event")
+var ErrRefused = errors.New("it rejected the event")
 
-var errSlow = fmt.Errorf("it did not answer within %v", timeout)
+var errSlow = fmt.Errorf("it did not respond within %v", timeout)
 
 // Send tells of one event, and is nil once the target has answered with 2xx. Errors do not show the URL, which may have a secret in it.
 func (c *Client) Send(ctx context.Context, t Target, e Event) error {
@@ -150,7 +150,7 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { late.Reset(timeout) }}) // others come first
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.URL, bytes.NewReader(body))
 	if err != nil {
-		return errors.New("the URL is not one")
+		return errors.New("the URL is invalid")
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", "BucketDB")
@@ -177,14 +177,14 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 	defer answer.Body.Close()
 	_, _ = io.CopyN(io.Discard, answer.Body, maxAnswer)
 	if answer.StatusCode/100 != 2 && c.pauses.note(t, answer, time.Now()) {
-		return fmt.Errorf("it answered %s", answer.Status)
+		return fmt.Errorf("it responded %s", answer.Status)
 	}
 	switch answer.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return fmt.Errorf("it answered %s", answer.Status)
+		return fmt.Errorf("it responded %s", answer.Status)
 	}
 	if answer.StatusCode/100 != 2 {
-		return fmt.Errorf("%w: it answered %s", ErrRefused, answer.Status)
+		return fmt.Errorf("%w: it responded %s", ErrRefused, answer.Status)
 	}
 	return nil
 }

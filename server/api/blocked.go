@@ -95,7 +95,7 @@ func drop(done <-chan outcome) {
 	}
 }
 
-var errCut = errors.New("the connection ended while the request's body was read")
+var errCut = errors.New("the connection closed while the request body was being read")
 
 // closedOf is the channel that is closed with a connection; nil: there is none.
 func closedOf(conn net.Conn) <-chan struct{} {

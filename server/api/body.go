@@ -41,7 +41,7 @@ func newPayload(r io.Reader, declared int64) (*payload, error) {
 		p.size = int64(l.Len()) // a bytes.Buffer
 	}
 	if declared > 0 && p.size >= 0 && p.size != declared {
-		return nil, object.Errorf(object.KindInvalid, "the body has %d bytes, and its size was given as %d", p.size, declared)
+		return nil, object.Errorf(object.KindInvalid, "the body has %d bytes, but its declared size is %d", p.size, declared)
 	}
 	if declared > 0 {
 		p.size = declared
@@ -163,7 +163,7 @@ type guard struct {
 	settled chan struct{} // where somebody waits: closed when the Read under way ends
 }
 
-var errSealed = errors.New("this attempt is over")
+var errSealed = errors.New("this attempt has ended")
 
 func (g *guard) Read(b []byte) (int, error) {
 	if !g.begin() {
@@ -196,7 +196,7 @@ func (g *guard) finish(n int, err error) {
 	case err != nil && err != io.EOF:
 		g.err = err
 	case g.size >= 0 && g.total > g.size:
-		g.err = object.Errorf(object.KindInvalid, "the body has more than the %d bytes that its size was given as", g.size)
+		g.err = object.Errorf(object.KindInvalid, "the body is longer than its declared size of %d bytes", g.size)
 	case err == io.EOF && g.total < g.size:
 		g.err = object.Errorf(object.KindIncomplete, "the body ended after %d bytes of %d", g.total, g.size)
 	}

@@ -57,9 +57,9 @@ func (c Credentials) CheckToken(token string, now time.Time) error {
 	until, err := strconv.ParseInt(claim[strings.LastIndexByte(claim, '.')+1:], 10, 64)
 	switch {
 	case err != nil || until > now.Add(MaxTokenLife).Unix():
-		return object.Errorf(object.KindUnauthenticated, "the token would be good for longer than a year: make another with 'bucketdb token'")
+		return object.Errorf(object.KindUnauthenticated, "the token is valid for more than a year: create another with 'bucketdb token'")
 	case until <= now.Unix():
-		return object.Errorf(object.KindUnauthenticated, "the token has expired, or the clocks of client and server differ by more than %v: make another with 'bucketdb token'", clientSkew)
+		return object.Errorf(object.KindUnauthenticated, "the token has expired, or the clocks of client and server differ by more than %v: create another with 'bucketdb token'", clientSkew)
 	}
 	return nil
 }

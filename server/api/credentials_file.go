@@ -52,7 +52,7 @@ func ParseCredentials(text string) (c Credentials, err error) {
 		case len(words) == 0 || words[0] == "#" || words[0] == ";":
 			return Credentials{}, badCredentials("line %d has no value", l.number)
 		case len(words) > 1 && !isComment(words[1]):
-			return Credentials{}, badCredentials("the value in line %d has a space in it", l.number)
+			return Credentials{}, badCredentials("the value in line %d contains a space", l.number)
 		}
 		*field = unquote(words[0])
 	}
@@ -100,5 +100,5 @@ func unquote(s string) string {
 }
 
 func badCredentials(format string, args ...any) error {
-	return object.Errorf(object.KindInvalid, "not a file of credentials: "+format, args...)
+	return object.Errorf(object.KindInvalid, "not a credentials file: "+format, args...)
 }

@@ -23,7 +23,7 @@ func TestCredentialsAsPeopleWriteThem(t *testing.T) {
 	for text, cause := range map[string]string{
 		"[a]\naccess_key = a\nsecret_key = hidden\n[b]\naccess_key = b": "none is [default]",
 		"access_key = a\nsecret_key = hidden\naws_session_token = x":    "line 3 has a session token",
-		"access_key = a\nsecret_key = hidden too":                       "line 2 has a space",
+		"access_key = a\nsecret_key = hidden too":                       "line 2 contains a space",
 		"access_key = a\nsecret_key = # hidden":                         "line 2 has no value",
 	} {
 		if _, err := ParseCredentials(text); err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "hidden") {

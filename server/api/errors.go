@@ -26,11 +26,11 @@ type verdict struct {
 func verdictOf(k object.Kind) verdict {
 	switch k {
 	case object.KindNotFound:
-		return verdict{404, "check the bucket and the key; GET /buckets/BUCKET/objects lists what is there"}
+		return verdict{404, "check the bucket and the key; GET /buckets/BUCKET/objects lists the objects"}
 	case object.KindExists:
-		return verdict{409, "choose another name, or remove what holds it first"}
+		return verdict{409, "choose another name, or remove the existing entry first"}
 	case object.KindNotEmpty:
-		return verdict{409, "remove the entries inside first"}
+		return verdict{409, "remove its contents first"}
 	case object.KindIsDirectory:
 		return verdict{409, "a directory has this name: use a key below it, or the key with a trailing '/'"}
 	case object.KindNotDirectory:
@@ -40,7 +40,7 @@ func verdictOf(k object.Kind) verdict {
 	case object.KindNameTooLong:
 		return verdict{400, "shorten the name: a key has up to 1024 bytes, a bucket's name up to 63"}
 	case object.KindTooLarge:
-		return verdict{413, "send it as a multipart upload (POST ?uploads), whose total has no such limit, or raise the limit of the server"}
+		return verdict{413, "send it as a multipart upload (POST ?uploads), which has no such limit, or raise the server's limit"}
 	case object.KindNoSpace:
 		return verdict{507, "free space on the node's disks, or add storage"}
 	case object.KindQuota:
@@ -48,15 +48,15 @@ func verdictOf(k object.Kind) verdict {
 	case object.KindPermission:
 		return verdict{403, "ask the owner for access"}
 	case object.KindUnauthenticated:
-		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; root's are in root.credentials under the node's metadata path"}
+		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; the root credentials are in root.credentials in the node's metadata directory"}
 	case object.KindReadOnly:
 		return verdict{403, "this cannot be changed; write to another name"}
 	case object.KindPrecondition:
-		return verdict{412, "the object is not in the state you named: read it again and decide"}
+		return verdict{412, "the object does not meet the request's condition: read it again before retrying"}
 	case object.KindNotModified:
-		return verdict{304, "use the copy you have"}
+		return verdict{304, "use your cached copy"}
 	case object.KindRange:
-		return verdict{416, "ask for a range inside the object; HEAD tells its size"}
+		return verdict{416, "request a range within the object; HEAD returns its size"}
 	case object.KindDigest:
 		return verdict{400, "the body differs from its declared digest and nothing was stored: send it again"}
 	case object.KindIncomplete:
@@ -70,25 +70,25 @@ func verdictOf(k object.Kind) verdict {
 func verdictOfFault(k object.Kind) verdict {
 	switch k {
 	case object.KindCorrupt:
-		return verdict{500, "stored bytes failed their checksum and were not served: look at the node's log and restore the object"}
+		return verdict{500, "stored data failed its checksum and was not served: check the node's log and restore the object"}
 	case object.KindUnavailable:
 		return verdict{503, "try again in a moment, here or through another node"}
 	case object.KindTimeout:
-		return verdict{504, "it may or may not have happened: ask again with the same token, or look"}
+		return verdict{504, "the outcome is unknown: retry with the same idempotency token, or check the result"}
 	case object.KindCanceled:
-		return verdict{499, "the request was given up by its client"}
+		return verdict{499, "the client cancelled the request"}
 	case object.KindConflict:
-		return verdict{409, "another change came first: try again"}
+		return verdict{409, "a concurrent change conflicted with this one: try again"}
 	case object.KindStale:
-		return verdict{410, "the file is gone: look its name up again"}
+		return verdict{410, "the file was deleted or moved: look up its name again"}
 	case object.KindTooManyLinks:
 		return verdict{409, "make a copy instead of another link"}
 	case object.KindLoop:
-		return verdict{409, "a directory cannot move below itself: choose another target"}
+		return verdict{409, "a directory cannot be moved into itself: choose another target"}
 	case object.KindCrossDevice:
 		return verdict{409, "copy it and remove the source"}
 	case object.KindNotSupported:
-		return verdict{501, "this is not done here; GET /openapi.json lists what is"}
+		return verdict{501, "this operation is not supported; GET /openapi.json lists the supported ones"}
 	case object.KindBusy:
 		return verdict{409, "it is in use: try again later"}
 	case object.KindVersion:
@@ -96,17 +96,17 @@ func verdictOfFault(k object.Kind) verdict {
 	case object.KindBucketNotFound:
 		return verdict{404, "create the bucket first (POST /buckets), or check its name"}
 	case object.KindBucketExists:
-		return verdict{409, "use the bucket that is there, or choose another name"}
+		return verdict{409, "use the existing bucket, or choose another name"}
 	case object.KindNoAttr:
 		return verdict{404, "set the attribute first, or check its name"}
 	case object.KindOverload:
 		return verdict{503, "the server has too many requests in flight: try again in a moment"}
 	case object.KindSessionEnded:
-		return verdict{409, "begin a new session; what the old one's locks guarded may have been changed by others: look at it again"}
+		return verdict{409, "start a new session, and reread the data that the old session's locks protected: other clients may have changed it"}
 	case object.KindDeadlock:
-		return verdict{409, "give up the locks that others wait for, then try again"}
+		return verdict{409, "release the locks that other clients are waiting for, then try again"}
 	case object.KindNoLocks:
-		return verdict{409, "lock larger ranges, or give up locks of this file"}
+		return verdict{409, "lock larger ranges, or release some locks on this file"}
 	default:
 		return verdict{500, "look for the request id in the server's log, and report it"}
 	}

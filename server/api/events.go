@@ -102,7 +102,7 @@ func (s *EventStream) Next() (Event, error) {
 	}
 	var e Event
 	if err := json.Unmarshal(line, &e); err != nil {
-		return Event{}, object.WithOp(object.Errorf(object.KindInternal, "an event is not understood: %w", err), "events", "", "")
+		return Event{}, object.WithOp(object.Errorf(object.KindInternal, "cannot parse an event: %w", err), "events", "", "")
 	}
 	return e, nil
 }

@@ -93,7 +93,7 @@ func splitRecord(length string, raw []byte) (n *object.Inode, content []byte, er
 	record := len(raw)
 	if length != "" {
 		if record, err = strconv.Atoi(length); err != nil || record < 0 || record > len(raw) {
-			return nil, nil, object.Errorf(object.KindInternal, "the server's answer has %d bytes, and a record of %q; is a proxy changing it?", len(raw), length)
+			return nil, nil, object.Errorf(object.KindInternal, "the server's response has %d bytes, and a record of %q; is a proxy changing it?", len(raw), length)
 		}
 		content = raw[record:]
 	}
@@ -102,7 +102,7 @@ func splitRecord(length string, raw []byte) (n *object.Inode, content []byte, er
 		return nil, nil, err
 	}
 	if out.Inode == nil || content != nil && int64(len(content)) != out.Size {
-		return nil, nil, object.Errorf(object.KindInternal, "the server's answer has no record, or a content of another length than its file; is a proxy changing it?")
+		return nil, nil, object.Errorf(object.KindInternal, "the server's response has no record, or its length differs from the file's; is a proxy changing it?")
 	}
 	return out.Inode, content, nil
 }

@@ -80,7 +80,7 @@ func (c *Client) Publish(ctx context.Context, ino object.InodeID, p Publish) (*o
 // whole is err, or that of an answer that says success and has no record: its caller counts on one.
 func (k *call) whole(err error, n *object.Inode) error {
 	if err == nil && n == nil {
-		err = k.fail(object.Errorf(object.KindInternal, "the node's answer has no record of the file; are both of one release?"))
+		err = k.fail(object.Errorf(object.KindInternal, "the node's response has no record of the file; do client and node run the same release?"))
 	}
 	return err
 }

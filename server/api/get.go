@@ -51,7 +51,7 @@ func (c *Client) Get(ctx context.Context, bucket, key string, o GetOptions) (*Re
 		err = checkRange(resp, *o.Range)
 	}
 	if err == nil && resp.ContentLength < 0 {
-		err = object.Errorf(object.KindInternal, "the server did not say how long the answer is; is a proxy changing it?")
+		err = object.Errorf(object.KindInternal, "the server's response has no length; is a proxy changing it?")
 	}
 	if err != nil {
 		resp.Body.Close()
@@ -85,7 +85,7 @@ func checkRange(resp *http.Response, want object.Range) error {
 			return nil
 		}
 	}
-	return object.Errorf(object.KindInternal, "bytes %s were asked for, and the server answered %s with Content-Range %q; is a proxy changing Range headers?",
+	return object.Errorf(object.KindInternal, "requested bytes %s, but the server responded %s with Content-Range %q; is a proxy changing Range headers?",
 		rangeSpec(want), resp.Status, got)
 }
 

@@ -234,7 +234,7 @@ func (b *inlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-var errBodyClosed = errors.New("the answer's body was closed")
+var errBodyClosed = errors.New("the response body was closed")
 
 // Close costs the connection where the body was not read to its end.
 func (b *inlineBody) Close() error {

@@ -49,7 +49,7 @@ func (l *LifecycleRules) UnmarshalJSON(raw []byte) error {
 		} else if err != nil {
 			return err
 		} else if token == nil {
-			return errors.New("null says nothing here: leave the field out")
+			return errors.New("null is not allowed here: omit the field")
 		}
 	}
 }

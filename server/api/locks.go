@@ -32,7 +32,7 @@ func (l *LockClass) UnmarshalText(b []byte) error {
 	case "flock":
 		*l = LockClass(object.LockFlock)
 	default:
-		return object.Errorf(object.KindInvalid, `%q is not a class of locks (posix or flock)`, b)
+		return object.Errorf(object.KindInvalid, `%q is not a lock class (posix or flock)`, b)
 	}
 	return nil
 }

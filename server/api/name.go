@@ -41,7 +41,7 @@ func (n *Name) UnmarshalJSON(b []byte) error {
 		err = json.Unmarshal(b, &s)
 	}
 	if err != nil {
-		return object.Errorf(object.KindInvalid, `a name is a string or {"base64": "..."}: %w`, err)
+		return object.Errorf(object.KindInvalid, `a name must be a string or {"base64": "..."}: %w`, err)
 	}
 	*n = Name(s)
 	return nil

@@ -246,7 +246,7 @@ func objectOfHeaders(bucket, key string, resp *http.Response) (Object, error) {
 		_, total, ok := strings.Cut(cr, "/")
 		size, err := strconv.ParseInt(total, 10, 64)
 		if !ok || err != nil {
-			return obj, object.Errorf(object.KindInternal, "the server's Content-Range %q is not understood", cr)
+			return obj, object.Errorf(object.KindInternal, "the server's Content-Range %q is malformed", cr)
 		}
 		obj.Size = size
 	}

@@ -32,7 +32,7 @@ func problemOf(resp *http.Response) error {
 	p := Problem{}
 	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblem)) // what is missing is filled in below
 	if json.Unmarshal(raw, &p) != nil || p.Message == "" {
-		p.Message = fmt.Sprintf("the server answered %s", resp.Status)
+		p.Message = fmt.Sprintf("the server responded %s", resp.Status)
 	}
 	if kind == object.KindNotFound && strings.HasPrefix(p.Message, "there is nothing at /") {
 		// Older nodes report an unknown route like a missing object.
@@ -61,7 +61,7 @@ func foreignError(resp *http.Response) error {
 	}
 	if to := resp.Header.Get("Location"); resp.StatusCode/100 == 3 && to != "" {
 		p.Message += fmt.Sprintf("; it redirects to %q", to)
-		p.Hint = "redirects are not followed: give the client the endpoint that they lead to"
+		p.Hint = "redirects are not followed: use the redirect's target as the endpoint"
 	}
 	if kind == object.KindTooLarge {
 		p.Hint = "raise the proxy's limit on request bodies (client_max_body_size in nginx)"

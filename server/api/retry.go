@@ -157,9 +157,9 @@ func unanswered(err error) bool {
 // connectionError is the kind of an attempt that got no answer.
 func connectionError(err error, host string) error {
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return object.Errorf(object.KindPermission, "%s does not prove who it is: name the authority that signed its certificate (--ca-file): %w", host, err)
+		return object.Errorf(object.KindPermission, "cannot verify the certificate of %s: name the CA that signed it (--ca-file): %w", host, err)
 	}
-	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("no answer from %s: %w", host, err)}
+	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("no response from %s: %w", host, err)}
 }
 
 func retryable(err error) bool {
@@ -229,13 +229,13 @@ func readAnswer(resp *http.Response) ([]byte, error) {
 			return raw, brokeOff(err)
 		}
 	}
-	return nil, object.Errorf(object.KindTooLarge, "the answer is larger than %d bytes; if it is a listing, ask for fewer entries at a time", maxJSON)
+	return nil, object.Errorf(object.KindTooLarge, "the response is larger than %d bytes; if it is a listing, request fewer entries at a time", maxJSON)
 }
 
 // decodeAnswer reads an answer's JSON into out.
 func decodeAnswer(raw []byte, out any) error {
 	if err := json.Unmarshal(raw, out); err != nil {
-		return object.Errorf(object.KindInternal, "the server's answer is not understood (is it a bucketdb server of this version?): %w", err)
+		return object.Errorf(object.KindInternal, "cannot parse the server's response (is it a bucketdb server of this version?): %w", err)
 	}
 	return nil
 }
@@ -245,7 +245,7 @@ func brokeOff(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("the answer broke off: %w", err)}
+	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("the response was cut off: %w", err)}
 }
 
 // withJSON gives a call a JSON body.

@@ -13,7 +13,7 @@ import (
 const watchedFrom = 32 << 10
 
 // errSilent is why an attempt was ended by watchWrite or watchNode.
-var errSilent = errors.New("the node is silent")
+var errSilent = errors.New("the node is not responding")
 
 // watchWrite ends an attempt, by cancel, when its body does not get on its way: the
 // other side takes no bytes for the time stall, and net/http waits in a write, for
@@ -46,7 +46,7 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 				}
 				sent, _ := g.progress()
 				if d := answer(sent); !closedWithin(done, d) {
-					cancel(fmt.Errorf("%w: it took the body and did not answer within %s", errSilent, d))
+					cancel(fmt.Errorf("%w: it received the body but sent no response within %s", errSilent, d))
 				}
 				return
 			case now := <-tick.C:
@@ -54,7 +54,7 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 				if given != last || reading {
 					last, since = given, now
 				} else if given > 0 && now.Sub(since) >= stall {
-					cancel(fmt.Errorf("%w: it takes no bytes for %s", errSilent, stall))
+					cancel(fmt.Errorf("%w: it accepted no data for %s", errSilent, stall))
 					return
 				}
 			}

@@ -45,17 +45,17 @@ func StorageOf(s object.Scheme) Storage {
 func (s Storage) Scheme() (object.Scheme, error) {
 	switch {
 	case s.Type != StorageReplicated && s.Type != StorageRS:
-		return 0, object.Errorf(object.KindInvalid, `there is no storage of type %q: use {"type":"replicated","copies":3} or {"type":"rs","data":4,"parity":2}`, s.Type)
+		return 0, object.Errorf(object.KindInvalid, `unknown storage type %q: use {"type":"replicated","copies":3} or {"type":"rs","data":4,"parity":2}`, s.Type)
 	case s.Type == StorageReplicated && (s.Data != 0 || s.Parity != 0):
 		return 0, object.Errorf(object.KindInvalid, `replicated storage has no shards: give "copies", or the type "rs"`)
 	case s.Type == StorageReplicated && (s.Copies < 1 || s.Copies > object.MaxWidth):
-		return 0, object.Errorf(object.KindInvalid, `%d copies are not possible: give "copies" from 1 to %d`, s.Copies, object.MaxWidth)
+		return 0, object.Errorf(object.KindInvalid, `cannot store %d copies: give "copies" from 1 to %d`, s.Copies, object.MaxWidth)
 	case s.Type == StorageReplicated:
 		return object.NewScheme(1, s.Copies-1)
 	case s.Copies != 0:
 		return 0, object.Errorf(object.KindInvalid, `Reed-Solomon storage has no copies: give "data" and "parity", or the type "replicated"`)
 	case s.Data < 2 || s.Parity < 1 || s.Data > object.MaxWidth || s.Parity > object.MaxWidth || s.Data+s.Parity > object.MaxWidth:
-		return 0, object.Errorf(object.KindInvalid, `%d data and %d parity shards are not possible: give at least 2 "data", at least 1 "parity", and at most %d together`, s.Data, s.Parity, object.MaxWidth)
+		return 0, object.Errorf(object.KindInvalid, `cannot store %d data and %d parity shards: give at least 2 "data", at least 1 "parity", and at most %d in total`, s.Data, s.Parity, object.MaxWidth)
 	}
 	return object.NewScheme(s.Data, s.Parity)
 }

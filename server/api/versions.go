@@ -69,7 +69,7 @@ func (c *Client) VersionBefore(ctx context.Context, bucket, key string) (v Versi
 			}
 		}
 		if o.Cursor = page.Cursor; o.Cursor == "" || len(page.Versions) > 0 && string(page.Versions[len(page.Versions)-1].Object.Key) != key {
-			return v, &object.Error{Kind: object.KindNotFound, Op: "versions", Bucket: bucket, Key: key, Err: object.Errorf(object.KindNotFound, "no earlier version is kept")}
+			return v, &object.Error{Kind: object.KindNotFound, Op: "versions", Bucket: bucket, Key: key, Err: object.Errorf(object.KindNotFound, "there is no earlier version")}
 		}
 	}
 }
@@ -106,7 +106,7 @@ func (c *Client) EarlierVersions(ctx context.Context, dir object.InodeID, name, 
 func (c *Client) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
 	list, _, err := c.readDir(ctx, dir, "versions", "", 0, url.Values{"name": {name}, "version": {id}})
 	if err == nil && (len(list) != 1 || list[0].Attr == nil) {
-		err = object.Errorf(object.KindInternal, "the server's answer has no version; is a proxy changing it?")
+		err = object.Errorf(object.KindInternal, "the server's response has no version; is a proxy changing it?")
 	}
 	if err != nil {
 		return nil, err

@@ -96,9 +96,9 @@ func (a *Authority) Allow(ctx context.Context, who Identity, what Action, bucket
 
 func refused(who Identity, what Action, bucket string) error {
 	if bucket == Everything {
-		return object.Errorf(object.KindPermission, "this needs the role %s in all buckets, and user %q does not have it", control.Role(what), who.User)
+		return object.Errorf(object.KindPermission, "this requires the %s role on all buckets, which user %q does not have", control.Role(what), who.User)
 	}
-	return object.Errorf(object.KindPermission, "user %q may not do this in bucket %s: it needs the role %s", who.User, bucket, control.Role(what))
+	return object.Errorf(object.KindPermission, "user %q may not do this in bucket %s: it requires the %s role", who.User, bucket, control.Role(what))
 }
 
 // Everywhere reports whether somebody is known to have a role in all buckets. One that was given a moment ago may be missing: Allow finds it.
@@ -143,8 +143,8 @@ func (a *Authority) AllowNumber(ctx context.Context, who Identity, what Action, 
 		switch {
 		case s.role < control.Role(what):
 		case s.bucket.rules.Denies():
-			return seen, object.Errorf(object.KindPermission, "the policy of bucket %s denies something, which a mount cannot judge: use REST or S3, "+
-				"or a user with the role %s in all buckets", bucket, control.Role(what))
+			return seen, object.Errorf(object.KindPermission, "the policy of bucket %s has Deny statements, which a mount "+
+				"cannot evaluate: use REST or S3, or a user with the %s role on all buckets", bucket, control.Role(what))
 		default:
 			return seen, nil
 		}
@@ -328,7 +328,7 @@ func (s *standing) judge(what Action, r *policy.Request) error {
 	case decision == policy.Silent && s.onList(r) && s.letIn(what, r):
 		return nil
 	case s.who.User == "":
-		return object.Errorf(object.KindPermission, "the request has no credentials, and no policy lets everybody do this")
+		return object.Errorf(object.KindPermission, "the request has no credentials, and no policy allows anonymous access")
 	}
 	return refused(s.who, what, r.Bucket)
 }

@@ -64,7 +64,7 @@ func (c *Certificate) current(now time.Time) *tls.Certificate {
 	}
 	pair, err := textfile.KeyPair(c.cert, c.key)
 	if err != nil {
-		c.log.Warn("the TLS certificate has changed and cannot be used yet; the one from before stays", "cert", c.cert, "error", err)
+		c.log.Warn("the changed TLS certificate cannot be used yet; keeping the previous one", "cert", c.cert, "error", err)
 		return c.pair
 	}
 	c.log.Info("the TLS certificate has changed", "cert", c.cert)

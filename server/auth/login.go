@@ -57,7 +57,7 @@ func remoteHost(r *http.Request) string {
 func (a *Authority) Login(r *http.Request, c api.Credentials) (Identity, *http.Cookie, error) {
 	from := remoteHost(r)
 	if !a.logins.tries.of(from).Allow() {
-		return Identity{}, nil, object.Errorf(object.KindOverload, "there were too many logins from %s: wait some seconds", from)
+		return Identity{}, nil, object.Errorf(object.KindOverload, "too many login attempts from %s: wait a few seconds", from)
 	}
 	who, err := a.basic(r.Context(), c.AccessKey, c.SecretKey)
 	if err != nil {
@@ -96,10 +96,10 @@ func (a *Authority) byCookie(r *http.Request) (Identity, error) {
 		return Identity{}, err
 	}
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" && site != "none" {
-		return Identity{}, object.Errorf(object.KindUnauthenticated, "the login of the dashboard does not count for pages of others")
+		return Identity{}, object.Errorf(object.KindUnauthenticated, "the dashboard login is not valid for cross-site requests")
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Header.Get(api.HeaderCSRF) == "" {
-		return Identity{}, object.Errorf(object.KindPermission, "a change by the dashboard's login needs the header %s", api.HeaderCSRF)
+		return Identity{}, object.Errorf(object.KindPermission, "a change made with the dashboard login needs the header %s", api.HeaderCSRF)
 	}
 	return who, nil
 }
@@ -108,7 +108,7 @@ func (a *Authority) byCookie(r *http.Request) (Identity, error) {
 func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err error) {
 	c, err := r.Cookie(a.cookieName())
 	if err != nil {
-		return who, "", object.Errorf(object.KindUnauthenticated, "this node asks for credentials")
+		return who, "", object.Errorf(object.KindUnauthenticated, "this node requires credentials")
 	}
 	nonce, token, _ := strings.Cut(c.Value, ".")
 	k, err := a.claimed(r.Context(), api.TokenKey(token))
@@ -118,7 +118,7 @@ func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err e
 	now := time.Now()
 	bad := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).CheckToken(token, now)
 	if bad != nil || k.ID == "" || a.logins.hasEnded(nonce) {
-		return who, "", object.Errorf(object.KindUnauthenticated, "the login has ended: log in again")
+		return who, "", object.Errorf(object.KindUnauthenticated, "the login has expired: log in again")
 	}
 	return k.Identity(), nonce, nil
 }

@@ -34,9 +34,9 @@ func (r *Rates) Take(who Identity) error {
 		return nil
 	}
 	if who.AccessKey == "" {
-		return object.Errorf(object.KindOverload, "more than %d requests without credentials came in a second, the limit of all of them together at this node", r.burst)
+		return object.Errorf(object.KindOverload, "anonymous requests exceeded this node's limit of %d per second", r.burst)
 	}
-	return object.Errorf(object.KindOverload, "the access key %s has sent more than %d requests in a second, its limit at this node", who.AccessKey, r.burst)
+	return object.Errorf(object.KindOverload, "the access key %s exceeded this node's limit of %d requests per second", who.AccessKey, r.burst)
 }
 
 // spent reports whether a key has had its share. It remembers nothing.

@@ -28,7 +28,7 @@ func (a *Authority) Authenticate(r *http.Request) (Identity, error) {
 		return a.byCookie(r)
 	}
 	if len(values) != 1 {
-		return Identity{}, object.Errorf(object.KindUnauthenticated, "this node asks for credentials")
+		return Identity{}, object.Errorf(object.KindUnauthenticated, "this node requires credentials")
 	}
 	scheme, value, _ := strings.Cut(values[0], " ")
 	switch {
@@ -40,7 +40,7 @@ func (a *Authority) Authenticate(r *http.Request) (Identity, error) {
 			return a.guarded(r, id, secret)
 		}
 	}
-	return Identity{}, object.Errorf(object.KindUnauthenticated, "the Authorization header is not understood: use Basic, Bearer or AWS4-HMAC-SHA256")
+	return Identity{}, object.Errorf(object.KindUnauthenticated, "the Authorization header is not supported: use Basic, Bearer or AWS4-HMAC-SHA256")
 }
 
 // IsAnonymous reports whether a request comes without any credentials, right or wrong.
@@ -64,7 +64,7 @@ func (a *Authority) guarded(r *http.Request, id, secret string) (Identity, error
 	sum := sha256.Sum256([]byte(id)) // it is kept, and as long as a stranger likes
 	from := remoteHost(r) + " " + string(sum[:])
 	if a.logins.guesses.spent(from) {
-		return Identity{}, object.Errorf(object.KindOverload, "too many wrong secrets came for this access key from %s: wait some seconds", remoteHost(r))
+		return Identity{}, object.Errorf(object.KindOverload, "too many failed attempts for this access key from %s: wait a few seconds", remoteHost(r))
 	}
 	who, err := a.basic(r.Context(), id, secret)
 	if object.IsKind(err, object.KindUnauthenticated) {
@@ -115,7 +115,7 @@ func (a *Authority) signed(r *http.Request) (Identity, error) {
 	switch s.Payload {
 	case sigv4.UnsignedPayload:
 	case sigv4.StreamingSigned, sigv4.StreamingSignedTrailer, sigv4.StreamingUnsignedTrailer:
-		return Identity{}, object.Errorf(object.KindNotSupported, "bodies in signed chunks are for the S3 API: sign the body's SHA-256 here, or %s", sigv4.UnsignedPayload)
+		return Identity{}, object.Errorf(object.KindNotSupported, "only the S3 API accepts signed chunks: sign the body's SHA-256 here, or use %s", sigv4.UnsignedPayload)
 	default:
 		b, err := s.Body(r)
 		if err != nil {

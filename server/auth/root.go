@@ -90,7 +90,7 @@ var known = []string{"minioadmin", "minio123", "bucketdb", "password", "password
 func CheckGuessable(c api.Credentials) error {
 	secret := strings.ToLower(c.SecretKey)
 	if slices.Contains(known, secret) || strings.EqualFold(secret, c.AccessKey) {
-		return object.Errorf(object.KindPermission, "the root password is one that everybody tries first, and this node can be reached from other machines: choose another, or give none and have one made")
+		return object.Errorf(object.KindPermission, "the root password is easy to guess, and this node is reachable from other machines: choose another, or omit it to have one generated")
 	}
 	return nil
 }

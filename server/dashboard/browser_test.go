@@ -289,7 +289,7 @@ func (p *page) files() {
 		t.Fatal(err)
 	}
 	before := len(p.said())
-	p.do(chromedp.SetUploadFiles(chromedp.CSS(`input[type="file"]:not([webkitdirectory])`), []string{note}), press("Keep what is there"))
+	p.do(chromedp.SetUploadFiles(chromedp.CSS(`input[type="file"]:not([webkitdirectory])`), []string{note}), press("Keep existing"))
 	p.forgive(before, "status of 412") // browsers note each refusal
 
 	p.do(press("a note.txt"), until(`document.querySelector("pre")?.innerText === "hello, browser"`), press("Close"),
@@ -324,7 +324,7 @@ func (p *page) files() {
 // details shares a file with somebody who has no credentials, changes its metadata and tags, gives the bucket a quota, and has it encrypted.
 func (p *page) details() {
 	t, before := p.t, len(p.said())
-	p.do(press("Actions for film.bin"), press("Share…"), press("Make a link"), until(`document.querySelector("#field-link")?.value`))
+	p.do(press("Actions for film.bin"), press("Share…"), press("Create a link"), until(`document.querySelector("#field-link")?.value`))
 	answer, err := http.Get(look[string](p, `document.querySelector("#field-link").value`))
 	if err != nil {
 		t.Fatal(err)
@@ -397,11 +397,11 @@ func (p *page) versions() {
 		}
 	}
 	there := `[...document.querySelectorAll(".row a")].some((a) => a.innerText === "draft")`
-	p.do(show("files/photos/"), until(there), press("Actions for draft"), press("Delete…"), until(`document.querySelector("dialog").innerText.includes("brought back")`), press("Delete"),
+	p.do(show("files/photos/"), until(there), press("Actions for draft"), press("Delete…"), until(`document.querySelector("dialog").innerText.includes("restored")`), press("Delete"),
 		until("!"+there), press("Undo"), until(there))
 	is("second")
 	p.do(press("Actions for draft"), press("Versions…"), until(`((s) => s?.options.length === 2 && (s.selectedIndex = 1, true))(document.querySelector("#field-id"))`),
-		press("Bring it back"), until(`!document.querySelector("dialog")`))
+		press("Restore"), until(`!document.querySelector("dialog")`))
 	is("first")
 	if err := p.client.Delete(ctx, "photos", "draft", api.Conditions{}); err != nil {
 		t.Error(err)
@@ -445,7 +445,7 @@ func (p *page) lifecycle() {
 	old.ID, old.KeepVersions = "old", 3
 	broken, dated := api.LifecycleRule{Prefix: "\n", Days: 5}, api.LifecycleRule{Prefix: "a/", Date: time.Date(2100, 1, 2, 0, 0, 0, 0, time.UTC)}
 	set(tmp, old, broken, dated)
-	p.do(open, until(`document.querySelector("dialog")?.innerText.includes("the last 3 versions stay")`), press("Remove rule 1"), write("field-version_days-2", "8"), choose("off-2", "off"),
+	p.do(open, until(`document.querySelector("dialog")?.innerText.includes("the last 3 versions are kept")`), press("Remove rule 1"), write("field-version_days-2", "8"), choose("off-2", "off"),
 		press("Save"), closed)
 	old.VersionDays, old.Off = 8, true
 	rules(old, broken, dated)
@@ -542,7 +542,7 @@ func (p *page) events() {
 	for i := range 310 {
 		put(fmt.Sprintf("many/seen%d", i))
 		if i == 0 {
-			p.do(top("put photos/many/seen0"), until(fmt.Sprintf(row, "nobody was listening")), until(`!`+fmt.Sprintf(row, "unseen")))
+			p.do(top("put photos/many/seen0"), until(fmt.Sprintf(row, "the stream was interrupted")), until(`!`+fmt.Sprintf(row, "unseen")))
 		}
 	}
 	p.do(top("put photos/many/seen309"))

@@ -87,7 +87,7 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 	}
 	p.do(show("cluster"), until(well))
 	kill(c.Nodes[2])
-	p.do(card("n3", "does not answer"), until(`!`+well))
+	p.do(card("n3", "not responding"), until(`!`+well))
 	p.picture("killed")
 	for i := range 20 { // n3 is a holder of three in four; shards of 2+1 are not written without one of theirs
 		if _, err := p.client.Put(ctx, "copies", fmt.Sprint(i), strings.NewReader(strings.Repeat("x", 1<<16)), api.PutOptions{}); err != nil {

@@ -47,7 +47,7 @@ func load(from fs.FS) map[string]file {
 		found[path.Base(name)] = file{content, `"` + hex.EncodeToString(sum[:8]) + `"`}
 	}
 	if err != nil {
-		panic("the binary's own files cannot be read: " + err.Error()) // the compiler put them there
+		panic("cannot read the embedded files: " + err.Error()) // the compiler put them there
 	}
 	return found
 }

@@ -34,7 +34,7 @@ func (p *page) copies() {
 	before := len(p.said())
 	p.do(show("files/photos/from/"), press("Actions for dir"), press("Copy…"), write("field-folder", "from/dir/below"), press("Copy"),
 		until(`document.querySelector("dialog .problem")?.innerText.includes("into itself")`),
-		write("field-folder", "to"), press("Copy"), until(`document.querySelector("dialog")?.innerText.includes("to/dir/a is there already")`))
+		write("field-folder", "to"), press("Copy"), until(`document.querySelector("dialog")?.innerText.includes("to/dir/a already exists")`))
 	p.forgive(before, "status of 412")
 	size("to/dir/a", 4)
 	size("to/dir/b", 2)

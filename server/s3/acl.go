@@ -163,7 +163,7 @@ func (x *call) newObjectList() ([]byte, error) {
 		return nil, err
 	}
 	if strings.HasSuffix(x.key, "/") {
-		return nil, fail(codeNotImplemented, "a directory has no access list: set those of the objects in it")
+		return nil, fail(codeNotImplemented, "a directory has no ACL: set the ACLs of the objects in it")
 	}
 	return kept, x.permit(auth.Own, "s3:PutObjectAcl", x.bucket, x.key)
 }
@@ -178,11 +178,11 @@ func (x *call) keepList(b replication.Bucket, grants []policy.Grant) ([]byte, er
 	case !policy.HasLists(b.Xattrs[policy.OwnershipAttribute]):
 		return nil, fail(codeACLNotSupported, "")
 	case l.Public() && policy.KeptBlock(b.Xattrs[policy.BlockAttribute]).BlockPublicAcls:
-		return nil, fail(codeAccessDenied, "the access list lets in everybody, which the bucket's public access block rules out: change that first")
+		return nil, fail(codeAccessDenied, "the ACL is public, which the bucket's public access block forbids: change that first")
 	}
 	raw, err := json.Marshal(l)
 	if err != nil {
-		return nil, object.Errorf(object.KindInternal, "access list: %w", err)
+		return nil, object.Errorf(object.KindInternal, "ACL: %w", err)
 	}
 	return raw, nil
 }
@@ -232,14 +232,14 @@ func (x *call) headerGrants(owner string) (grants []policy.Grant, err error) {
 		add(policy.KnownUsers, "READ")
 	default:
 		if !slices.Contains(ownersACLs(), canned) {
-			return nil, argument("x-amz-acl", canned, "There is no canned access list of this name here.")
+			return nil, argument("x-amz-acl", canned, "This canned ACL is not supported.")
 		}
 	}
 	return grants, nil
 }
 
 func noEmail() error {
-	return fail("UnresolvableGrantByEmailAddress", "The e-mail address you provided does not match any account on record: users have names here")
+	return fail("UnresolvableGrantByEmailAddress", "The e-mail address you provided does not match any account on record: identify users by name")
 }
 
 // accessControlPolicy is the document that PutBucketAcl and PutObjectAcl take.
@@ -264,7 +264,7 @@ func (x *call) writtenGrants(raw []byte, owner string) (grants []policy.Grant, e
 		return nil, err
 	}
 	if in.XMLName.Local != "AccessControlPolicy" || in.Owner == nil || in.Owner.ID == "" {
-		return nil, fail(codeMalformedACL, "an AccessControlPolicy names its Owner")
+		return nil, fail(codeMalformedACL, "an AccessControlPolicy must have an Owner")
 	}
 	for _, g := range in.Grants {
 		to := g.Grantee.ID
@@ -275,10 +275,10 @@ func (x *call) writtenGrants(raw []byte, owner string) (grants []policy.Grant, e
 			return nil, noEmail()
 		case "CanonicalUser":
 		default:
-			return nil, fail(codeMalformedACL, "the Grantee's type %q is none of CanonicalUser and Group", g.Grantee.Type)
+			return nil, fail(codeMalformedACL, "the Grantee's type %q is neither CanonicalUser nor Group", g.Grantee.Type)
 		}
 		if to == "" || !slices.Contains(policy.Permissions(), g.Permission) {
-			return nil, fail(codeMalformedACL, "a Grant names its Grantee and one of the five permissions")
+			return nil, fail(codeMalformedACL, "a Grant must have a Grantee and one of the five permissions")
 		}
 		grants = append(grants, policy.Grant{To: to, Permission: g.Permission})
 	}
@@ -291,7 +291,7 @@ func (x *call) writtenGrants(raw []byte, owner string) (grants []policy.Grant, e
 // checkGrants refuses grants to who does not exist, and sorts the others.
 func (x *call) checkGrants(grants []policy.Grant, owner string) error {
 	if len(grants) > maxGrants {
-		return fail(codeMalformedACL, "an access list has up to %d grants", maxGrants)
+		return fail(codeMalformedACL, "an ACL can have at most %d grants", maxGrants)
 	}
 	for _, g := range grants {
 		if isGroup(g.To) || g.To == owner {
@@ -355,7 +355,7 @@ func checkOwnership(raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(in.Rules) != 1 || !isOwnership(in.Rules[0].ObjectOwnership) {
-		return nil, fail(codeMalformedXML, "OwnershipControls have one Rule with one ObjectOwnership: %s", strings.Join(ownerships(), ", "))
+		return nil, fail(codeMalformedXML, "OwnershipControls must have one Rule with one ObjectOwnership: %s", strings.Join(ownerships(), ", "))
 	}
 	return xml.Marshal(in)
 }

@@ -114,13 +114,13 @@ func (x *call) createBucket() error {
 		return err
 	}
 	if h.Get(headerSSE) != "" {
-		return fail(codeNotImplemented, "a bucket is made first, and then its default encryption set: leave out %s", strings.ToLower(headerSSE))
+		return fail(codeNotImplemented, "create the bucket first, then set its default encryption: omit %s", strings.ToLower(headerSSE))
 	}
 	if net.ParseIP(x.bucket) != nil {
-		return fail(codeInvalidBucketName, "a bucket's name must not look like an address")
+		return fail(codeInvalidBucketName, "a bucket name must not look like an IP address")
 	}
 	if isReserved(x.bucket) {
-		return fail(codeInvalidBucketName, "Amazon reserves names with this beginning or end, and its clients treat them differently: choose another")
+		return fail(codeInvalidBucketName, "Amazon reserves names with this prefix or suffix, and its clients treat them differently: choose another")
 	}
 	grants := []policy.Grant{{To: x.who.User, Permission: fullControl}}
 	if asksForList(h) {

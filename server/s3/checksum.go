@@ -236,7 +236,7 @@ func (x *call) body(limit int64, keep []string) (*body, error) {
 		return nil, err
 	}
 	if b.size = plain.Size; b.size > limit {
-		return nil, tell(fail(codeTooLarge, "%d bytes; one request takes up to %d", b.size, limit),
+		return nil, tell(fail(codeTooLarge, "%d bytes; the limit for one request is %d", b.size, limit),
 			"ProposedSize", strconv.FormatInt(b.size, 10), "MaxSizeAllowed", strconv.FormatInt(limit, 10))
 	}
 	b.Reader, err = sigv4.Ending(plain, b.size, b.see, func() error { return b.judge(wantMD5, plain) })

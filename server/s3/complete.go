@@ -71,7 +71,7 @@ func (x *call) completeUpload() error {
 // check judges what the body alone tells.
 func (c *completion) check() error {
 	if len(c.Parts) == 0 || len(c.Parts) > maxParts {
-		return fail(codeMalformedXML, "an upload is completed with 1 to %d parts, not %d", maxParts, len(c.Parts))
+		return fail(codeMalformedXML, "completing an upload needs 1 to %d parts, not %d", maxParts, len(c.Parts))
 	}
 	last := 0
 	for _, p := range c.Parts {
@@ -81,7 +81,7 @@ func (c *completion) check() error {
 		case *p.PartNumber < 1:
 			return argument("PartNumber", strconv.Itoa(*p.PartNumber), "PartNumber must be >= 1")
 		case *p.PartNumber <= last:
-			return fail(codeInvalidPartOrder, "part %d stands behind part %d", *p.PartNumber, last)
+			return fail(codeInvalidPartOrder, "part %d is listed after part %d", *p.PartNumber, last)
 		}
 		last = *p.PartNumber
 	}
@@ -120,7 +120,7 @@ func (x *call) assemble(named []completedPart, stored []replication.Part, r *rec
 		sum.add(s.Checksum, s.Size)
 		raw, err := hex.DecodeString(s.ETag)
 		if err != nil {
-			return w, object.Errorf(object.KindInternal, "part %d has the tag %q", s.Number, s.ETag)
+			return w, object.Errorf(object.KindInternal, "part %d has the ETag %q", s.Number, s.ETag)
 		}
 		tags.Write(raw)
 		w.parts = append(w.parts, replication.Part{Number: s.Number, ETag: s.ETag})

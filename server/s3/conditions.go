@@ -39,7 +39,7 @@ func tagsOf(lists []string) (tags []string) {
 func (x *call) writeConditions() (c replication.Conditions, err error) {
 	c = conditionsOf(x.Request.Header, "")
 	if c.IfNoneMatch != nil && (c.IfMatch != nil || len(c.IfNoneMatch) != 1 || c.IfNoneMatch[0] != "*") {
-		return c, tell(fail(codeNotImplemented, "a write takes If-Match, or If-None-Match: *"), "Header", "If-None-Match")
+		return c, tell(fail(codeNotImplemented, "a write accepts only If-Match, or If-None-Match: *"), "Header", "If-None-Match")
 	}
 	return c, nil
 }

@@ -50,7 +50,7 @@ func parseCORS(raw []byte) (c corsRules, err error) {
 		return c, err
 	}
 	if len(c.Rules) == 0 || len(c.Rules) > maxCORSRules {
-		return c, fail(codeMalformedXML, "%d rules; there may be 1 to %d", len(c.Rules), maxCORSRules)
+		return c, fail(codeMalformedXML, "%d rules; 1 to %d are allowed", len(c.Rules), maxCORSRules)
 	}
 	for _, r := range c.Rules {
 		if err := r.check(); err != nil {

@@ -48,7 +48,7 @@ func (d document) put(x *call) error {
 		return err
 	}
 	if int64(len(raw)) > d.most { // it was written anew
-		return fail(codeMaxMessage, "this document has up to %d bytes", d.most)
+		return fail(codeMaxMessage, "this document can have at most %d bytes", d.most)
 	}
 	if err := x.node.SetXattr(x.ctx, b.Root, d.attr, raw, false, false); err != nil {
 		return err

@@ -35,7 +35,7 @@ func (x *call) encryption() (*replication.Encryption, error) {
 	case v == "":
 		return &replication.Encryption{Key: key}, nil
 	case strings.HasPrefix(v, "aws:"):
-		return nil, fail(codeNotImplemented, "there is no key management service here: ask for %s", aes256)
+		return nil, fail(codeNotImplemented, "KMS is not supported: use %s", aes256)
 	case v != aes256:
 		return nil, argument(strings.ToLower(headerSSE), v, "The encryption method specified is not supported")
 	case key != nil:
@@ -116,7 +116,7 @@ func (x *call) partKey(up *object.Inode) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case !up.SSE.Customer() && key != nil:
-		return nil, fail(codeInvalidRequest, "The multipart upload initiate did not request encryption with a customer provided key: leave out the encryption parameters.")
+		return nil, fail(codeInvalidRequest, "The multipart upload initiate did not request encryption with a customer provided key: omit the encryption parameters.")
 	case !up.SSE.Customer():
 		return nil, nil
 	case key == nil:
@@ -197,7 +197,7 @@ func (x *call) putEncryption() error {
 	}
 	r := in.Rules[0]
 	if strings.HasPrefix(r.Default.Algorithm, "aws:") {
-		return fail(codeNotImplemented, "there is no key management service here: ask for %s", aes256)
+		return fail(codeNotImplemented, "KMS is not supported: use %s", aes256)
 	}
 	if r.Default.Algorithm != aes256 {
 		return fail(codeMalformedXML, "SSEAlgorithm is %q: give %s", r.Default.Algorithm, aes256)

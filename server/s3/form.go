@@ -92,7 +92,7 @@ func (x *call) readForm() (f form, err error) {
 			return f, formError(err)
 		}
 		if _, twice := f.fields[name]; twice || name == "" {
-			return f, argument(name, string(value), "a field needs a name, and stands once")
+			return f, argument(name, string(value), "every field needs a name, and may appear only once")
 		}
 		f.fields[name] = string(value)
 	}
@@ -229,7 +229,7 @@ func (x *call) takeHeaders(fields map[string]string) error {
 			}
 			h.Set("X-Amz-Tagging", tags.Encode())
 		case "x-amz-trailer", "x-amz-copy-source":
-			return argument(name, value, "a form has no such field")
+			return argument(name, value, "this form field is not supported")
 		default:
 			if strings.HasPrefix(name, "x-amz-") {
 				h.Set(name, value)
@@ -238,7 +238,7 @@ func (x *call) takeHeaders(fields map[string]string) error {
 	}
 	for name, values := range h { // they will be headers of answers
 		if !isToken(name) || strings.ContainsFunc(values[0], func(r rune) bool { return unicode.IsControl(r) && r != '\t' }) {
-			return argument(name, values[0], "no header can have this name or this value")
+			return argument(name, values[0], "this is not a valid header name or value")
 		}
 	}
 	x.Request.Header = h
@@ -264,7 +264,7 @@ func (x *call) storeFile(file io.Reader, rules *formPolicy) (*object.Inode, erro
 	sized := &sizedFile{r: file, most: min(rules.most, x.g.door.MaxObjectSize())}
 	b.Reader, err = sigv4.Ending(sized, -1, b.see, func() error {
 		if sized.size < rules.least {
-			return fail(codeTooSmall, "the file has %d bytes; the form's policy wants %d", sized.size, rules.least)
+			return fail(codeTooSmall, "the file has %d bytes; the form's policy requires %d", sized.size, rules.least)
 		}
 		// The end of the body is the end of its deadline.
 		if _, err := io.Copy(io.Discard, io.LimitReader(x.Request.Body, maxAfterFile)); err != nil {
@@ -364,7 +364,7 @@ func malformedForm(format string, args ...any) error {
 func parseFormPolicy(document string) (p formPolicy, err error) {
 	raw, err := base64.StdEncoding.DecodeString(document)
 	if err != nil {
-		return p, malformedForm("it is not in base64")
+		return p, malformedForm("it is not valid base64")
 	}
 	if err := strictjson.Unique(raw); err != nil {
 		return p, malformedForm("%v", err)
@@ -375,11 +375,11 @@ func parseFormPolicy(document string) (p formPolicy, err error) {
 	}
 	for name := range in {
 		if name != "expiration" && name != "conditions" {
-			return p, malformedForm("%q is not known; there are expiration and conditions", name)
+			return p, malformedForm("unknown field %q; the fields are expiration and conditions", name)
 		}
 	}
 	if err := json.Unmarshal(in["expiration"], &p.expires); err != nil || p.expires.IsZero() {
-		return p, malformedForm("its expiration is no time like 2030-01-02T03:04:05Z")
+		return p, malformedForm("its expiration is not a time like 2030-01-02T03:04:05Z")
 	}
 	var conditions []json.RawMessage
 	if err := json.Unmarshal(in["conditions"], &conditions); err != nil {
@@ -405,14 +405,14 @@ func (p *formPolicy) add(raw json.RawMessage) error {
 	}
 	var list []any
 	if err := json.Unmarshal(raw, &list); err != nil || len(list) != 3 {
-		return malformedForm("the condition %s is none", raw)
+		return malformedForm("%s is not a valid condition", raw)
 	}
 	operator, _ := list[0].(string)
 	if operator = strings.ToLower(operator); operator == "content-length-range" {
 		least, ok1 := list[1].(float64)
 		most, ok2 := list[2].(float64)
 		if !ok1 || !ok2 || least < 0 || most < least || most > 1<<53 {
-			return malformedForm("the condition %s has no range of sizes", raw)
+			return malformedForm("the condition %s has no valid size range", raw)
 		}
 		p.least, p.most = max(p.least, int64(least)), min(p.most, int64(most))
 		return nil
@@ -421,7 +421,7 @@ func (p *formPolicy) add(raw json.RawMessage) error {
 	value, ok2 := list[2].(string)
 	name, ok3 := strings.CutPrefix(name, "$")
 	if !ok1 || !ok2 || !ok3 || operator != "eq" && operator != "starts-with" {
-		return malformedForm("the condition %s is none", raw)
+		return malformedForm("%s is not a valid condition", raw)
 	}
 	p.conditions = append(p.conditions, formCondition{strings.ToLower(name), value, operator == "starts-with", string(raw)})
 	return nil

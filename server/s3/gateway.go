@@ -265,7 +265,7 @@ func hoisted(q url.Values) http.Header {
 func (x *call) expectOwner(bucket, want string) error {
 	b, err := x.node.Bucket(x.ctx, bucket)
 	if err == nil && ownerID(b) != want {
-		err = object.Errorf(object.KindPermission, "the bucket belongs to somebody else")
+		err = object.Errorf(object.KindPermission, "the bucket belongs to another user")
 	}
 	return err
 }
@@ -310,7 +310,7 @@ func (g *Gateway) send(c *gin.Context, status int, contentType string, raw []byt
 	c.Status(status)
 	c.Writer.WriteHeaderNow()
 	if _, err := c.Writer.Write(raw); err != nil {
-		return object.Errorf(object.KindCanceled, "the client went away: %w", err)
+		return object.Errorf(object.KindCanceled, "the client disconnected: %w", err)
 	}
 	return nil
 }
@@ -326,7 +326,7 @@ func (x *call) text(limit int64) ([]byte, error) {
 
 func (x *call) readText(limit int64) ([]byte, error) {
 	if x.Request.ContentLength > limit {
-		return nil, fail(codeMaxMessage, "this document has up to %d bytes", limit)
+		return nil, fail(codeMaxMessage, "this document can have at most %d bytes", limit)
 	}
 	b, err := x.body(limit, nil)
 	if err != nil {

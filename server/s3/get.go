@@ -123,7 +123,7 @@ func (x *call) span(n *object.Inode, r record, size int64) (span, error) {
 	case !asked:
 		return span{length: size}, nil
 	case length == 0:
-		return span{}, tell(fail(codeInvalidRange, "no byte of %s exists: the size is %d", ranged, size), "RangeRequested", ranged, "ActualObjectSize", strconv.FormatInt(size, 10))
+		return span{}, tell(fail(codeInvalidRange, "the range %s is not satisfiable: the size is %d", ranged, size), "RangeRequested", ranged, "ActualObjectSize", strconv.FormatInt(size, 10))
 	}
 	return span{offset, length, true, 0}, nil
 }

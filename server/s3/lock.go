@@ -202,14 +202,14 @@ func (x *call) putLocks() error {
 
 func (c *lockConfiguration) retention() (r replication.Retention, err error) {
 	if c.Enabled != enabled {
-		return r, fail(codeMalformedXML, "ObjectLockEnabled is Enabled: a bucket's locks are not disabled again")
+		return r, fail(codeMalformedXML, "ObjectLockEnabled must be Enabled: Object Lock cannot be disabled")
 	}
 	if c.Rule == nil {
 		return r, nil
 	}
 	d, known := &c.Rule.Default, false
 	if r.Mode, known = lockMode(d.Mode); !known || (d.Days == nil) == (d.Years == nil) {
-		return r, fail(codeMalformedXML, "a DefaultRetention has a Mode, %s or %s, and either Days or Years", governance, compliance)
+		return r, fail(codeMalformedXML, "a DefaultRetention must have a Mode, %s or %s, and either Days or Years", governance, compliance)
 	}
 	name, value, most := "Days", d.Days, int32(maxRetainDays)
 	if d.Years != nil {
@@ -282,7 +282,7 @@ func (x *call) putRetention() error {
 	if in.Mode != "" || in.Until != nil { // neither: it is to end
 		var known bool
 		if next.Mode, known = lockMode(in.Mode); !known || in.Until == nil {
-			return fail(codeMalformedXML, "a Retention has a Mode, %s or %s, and a RetainUntilDate", governance, compliance)
+			return fail(codeMalformedXML, "a Retention must have a Mode, %s or %s, and a RetainUntilDate", governance, compliance)
 		}
 		if next.Until, err = future(*in.Until); err != nil {
 			return err
@@ -322,7 +322,7 @@ func (x *call) putLegalHold() error {
 		return err
 	}
 	if in.Status != "ON" && in.Status != "OFF" {
-		return fail(codeMalformedXML, "the Status of a LegalHold is ON or OFF")
+		return fail(codeMalformedXML, "the Status of a LegalHold must be ON or OFF")
 	}
 	on := in.Status == "ON"
 	return x.relock(nil, &on)

@@ -255,7 +255,7 @@ func (x *call) abortUpload() error {
 	if v := x.header("X-Amz-If-Match-Initiated-Time"); v != "" {
 		at, err := http.ParseTime(v)
 		if err != nil {
-			return argument("x-amz-if-match-initiated-time", v, "The time is none of HTTP's.")
+			return argument("x-amz-if-match-initiated-time", v, "The time is not a valid HTTP date.")
 		}
 		up, _, err := x.upload()
 		if err != nil {

@@ -67,13 +67,13 @@ func operations() map[string]operation {
 		"GET bucket website":                {"GetBucketWebsite", auth.Read, absent(codeNoWebsite)},
 		"DELETE bucket website":             {"DeleteBucketWebsite", auth.Own, gone},
 		"GET bucket logging":                {"GetBucketLogging", auth.Read, state("BucketLoggingStatus", "")},
-		"PUT bucket logging":                {"PutBucketLogging", auth.Own, switchOff("BucketLoggingStatus", "", "", "accesses are not logged into a bucket: start the nodes with --audit-log")},
+		"PUT bucket logging":                {"PutBucketLogging", auth.Own, switchOff("BucketLoggingStatus", "", "", "access logging to a bucket is not supported: start the nodes with --audit-log")},
 		"GET bucket notification":           {"GetBucketNotificationConfiguration", auth.Read, state("NotificationConfiguration", "")},
-		"PUT bucket notification":           {"PutBucketNotificationConfiguration", auth.Own, switchOff("NotificationConfiguration", "", "", "there are no queues here: set a webhook, with 'bucketdb bucket webhook'")},
+		"PUT bucket notification":           {"PutBucketNotificationConfiguration", auth.Own, switchOff("NotificationConfiguration", "", "", "notification queues are not supported: set a webhook with 'bucketdb bucket webhook'")},
 		"GET bucket accelerate":             {"GetBucketAccelerateConfiguration", auth.Read, state("AccelerateConfiguration", "")},
-		"PUT bucket accelerate":             {"PutBucketAccelerateConfiguration", auth.Own, switchOff("AccelerateConfiguration", "Status", "Suspended", "there is no other way to this bucket that would be faster")},
+		"PUT bucket accelerate":             {"PutBucketAccelerateConfiguration", auth.Own, switchOff("AccelerateConfiguration", "Status", "Suspended", "transfer acceleration is not supported")},
 		"GET bucket requestPayment":         {"GetBucketRequestPayment", auth.Read, state("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")},
-		"PUT bucket requestPayment":         {"PutBucketRequestPayment", auth.Own, switchOff("RequestPaymentConfiguration", "Payer", "BucketOwner", "nobody pays for requests")},
+		"PUT bucket requestPayment":         {"PutBucketRequestPayment", auth.Own, switchOff("RequestPaymentConfiguration", "Payer", "BucketOwner", "Requester Pays is not supported")},
 		"GET bucket abac":                   {"GetBucketAbac", auth.Read, state("AbacStatus", "<Status>Disabled</Status>")},
 		"GET bucket inventory":              {"ListBucketInventoryConfigurations", auth.Read, configurations("ListInventoryConfigurationsResult")},
 		"DELETE bucket inventory":           {"DeleteBucketInventoryConfiguration", auth.Own, configurations("")},
@@ -268,5 +268,5 @@ func (g *Gateway) operation(r *http.Request, bucket, key string, q url.Values) (
 	case selected:
 		return operation{}, fail(codeNotImplemented, "%s is not implemented", what)
 	}
-	return operation{}, fail(codeMethodNotAllowed, "%s is not an operation of S3", what)
+	return operation{}, fail(codeMethodNotAllowed, "%s is not an S3 operation", what)
 }

@@ -20,14 +20,14 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 		return nil, fail(codeMalformedPolicy, "%v", err)
 	}
 	if p.Extended() && !x.node.Upgraded(x.ctx) {
-		return nil, fail(codeMalformedPolicy, "the policy has variables or conditions that a node of this cluster does not know: upgrade all nodes first")
+		return nil, fail(codeMalformedPolicy, "the policy has variables or conditions that a node in this cluster does not support: upgrade all nodes first")
 	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return nil, err
 	}
 	if p.Public() && policy.KeptBlock(b.Xattrs[policy.BlockAttribute]).BlockPublicPolicy {
-		return nil, fail(codeAccessDenied, "the policy lets in everybody, which the bucket's public access block rules out: change that first")
+		return nil, fail(codeAccessDenied, "the policy is public, which the bucket's public access block forbids: change that first")
 	}
 	return raw, nil
 }

@@ -146,7 +146,7 @@ func (x *call) onlyIf(key, size, modified string, c *replication.Conditions) err
 	if modified != "" {
 		at, err := http.ParseTime(modified)
 		if err != nil {
-			return argument("x-amz-if-match-last-modified-time", modified, "The time is none of HTTP's.")
+			return argument("x-amz-if-match-last-modified-time", modified, "The time is not a valid HTTP date.")
 		}
 		if at.Unix() != n.LastModified()/int64(time.Second) {
 			return tell(fail(codePreconditionFailed, "the object was changed at %s", time.Unix(0, n.LastModified()).UTC().Format(http.TimeFormat)),
@@ -398,7 +398,7 @@ func (x *call) deleteObjects() error {
 		return err
 	}
 	if len(in.Objects) > maxDeletions {
-		return fail(codeMalformedXML, "%d objects; up to %d are deleted at once", len(in.Objects), maxDeletions)
+		return fail(codeMalformedXML, "%d objects; one request can delete at most %d", len(in.Objects), maxDeletions)
 	}
 	errs, err := x.permitDeletions(&in)
 	if err != nil {

@@ -34,13 +34,13 @@ func writeRules(rules []api.LifecycleRule) ([]byte, error) {
 	}
 	raw, err := xml.Marshal(l)
 	if err == nil && slices.Contains([]rune(string(raw)), utf8.RuneError) { // it stands where something else was: another prefix would end other objects
-		return nil, fail(codeInvalidRequest, "a rule has a character that XML, in which rules are kept, cannot have: choose a prefix that ends before it")
+		return nil, fail(codeInvalidRequest, "a rule contains a character that XML, the storage format of rules, cannot represent: choose a prefix that ends before it")
 	}
 	if err == nil {
 		raw, err = checkLifecycle(raw)
 	}
 	if err == nil && len(raw) > maxLifecycle {
-		err = fail(codeMaxMessage, "the rules take %d bytes as S3's document, which has up to %d: leave some out", len(raw), maxLifecycle)
+		err = fail(codeMaxMessage, "the rules take %d bytes as an S3 document, and the limit is %d: remove some", len(raw), maxLifecycle)
 	}
 	return raw, err
 }

@@ -68,7 +68,7 @@ func TestLifecycleOverREST(t *testing.T) {
 	}
 	for want, wrong := range map[string]api.LifecycleRule{
 		"At least one action": {Prefix: "a"}, "positive": {Days: -1}, "midnight": {Date: time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)}, "either Days or a Date": {Days: 1, Date: rules[1].Date},
-		"NoncurrentDays": {KeepVersions: 3}, "no object is larger": {Above: &size, Below: &size, Days: 1}, "cannot have": {Prefix: "a\x01", Days: 1}, "up to": {Prefix: strings.Repeat("a", maxLifecycle), Days: 1},
+		"NoncurrentDays": {KeepVersions: 3}, "no object is larger": {Above: &size, Below: &size, Days: 1}, "cannot represent": {Prefix: "a\x01", Days: 1}, "the limit is": {Prefix: strings.Repeat("a", maxLifecycle), Days: 1},
 	} {
 		if _, err := c.SetLifecycle(ctx, "box", []api.LifecycleRule{wrong}); !object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", wrong, err, want)

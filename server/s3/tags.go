@@ -81,7 +81,7 @@ func (x *call) getTags() error {
 	}
 	q, err := url.ParseQuery(string(n.Xattrs[attrTags]))
 	if err != nil {
-		return object.Errorf(object.KindCorrupt, "the attribute %s is not what S3 wrote: set the tags anew: %w", attrTags, err)
+		return object.Errorf(object.KindCorrupt, "the attribute %s was changed outside S3 and is invalid: set the tags again: %w", attrTags, err)
 	}
 	if len(q) == 0 && x.key == "" {
 		return fail(codeNoTags, "")

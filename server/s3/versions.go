@@ -47,9 +47,9 @@ func (x *call) putVersioning() error {
 	case in.Status == "":
 		return fail("IllegalVersioningConfigurationException", "The Versioning element must be specified")
 	case in.Status != "Enabled" && in.Status != "Suspended":
-		return fail(codeMalformedXML, "the Status of versioning is Enabled or Suspended")
+		return fail(codeMalformedXML, "the versioning Status must be Enabled or Suspended")
 	case in.MFADelete != "" && in.MFADelete != "Disabled":
-		return fail(codeNotImplemented, "MFA delete is not implemented: leave out MfaDelete")
+		return fail(codeNotImplemented, "MFA delete is not implemented: omit MfaDelete")
 	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
@@ -135,7 +135,7 @@ func (x *call) found(id string, n *object.Inode, err error) error {
 		return tell(fail(codeNoSuchVersion, ""), "Key", x.key, "VersionId", id)
 	case object.IsKind(err, object.KindNotFound):
 		if x.permit(auth.Read, "s3:ListBucket", x.bucket, "") != nil {
-			return object.Errorf(object.KindPermission, "who may not list the bucket is not told which keys there are")
+			return object.Errorf(object.KindPermission, "the existence of a key is only disclosed to users who can list the bucket")
 		}
 		if marker := x.node.LatestMarker(x.ctx, x.bucket, x.key); marker != "" {
 			x.set(headerVersion, marker)
@@ -188,7 +188,7 @@ func (x *call) remove(key, id string, c replication.Conditions) (d removed, err 
 }
 
 func errVersionCondition() error {
-	return fail(codeNotImplemented, "a version is not deleted on a condition: it never changes")
+	return fail(codeNotImplemented, "conditional deletes do not apply to a version, which never changes")
 }
 
 type versionEntry struct {

@@ -30,7 +30,7 @@ type elements struct {
 
 func (e *elements) Read(p []byte) (int, error) {
 	if e.token > maxToken {
-		return 0, object.Errorf(object.KindInvalid, "a tag or a text has more than %d bytes", maxToken)
+		return 0, object.Errorf(object.KindInvalid, "a tag or text node has more than %d bytes", maxToken)
 	}
 	n, err := e.raw.Read(p)
 	e.token += n
@@ -42,7 +42,7 @@ func (e *elements) Token() (xml.Token, error) {
 	t, err := e.RawToken()
 	if _, ok := t.(xml.StartElement); ok {
 		if e.left--; e.left < 0 {
-			return nil, object.Errorf(object.KindInvalid, "a document has up to %d elements", maxElements)
+			return nil, object.Errorf(object.KindInvalid, "a document can have at most %d elements", maxElements)
 		}
 	}
 	return t, err
@@ -84,7 +84,7 @@ func decode(raw []byte, root string, out any) error {
 					return fail(codeMalformedXML, "the element %q follows the end of the document", name)
 				}
 				if root != "" && name != root {
-					return fail(codeMalformedXML, "the document is a %q, and not a %s", name, root)
+					return fail(codeMalformedXML, "the document is a %q, not a %s", name, root)
 				}
 				open = append(open, level{schema: schemaOf(reflect.TypeOf(out))})
 				continue
@@ -95,7 +95,7 @@ func decode(raw []byte, root string, out any) error {
 			case child == nil:
 				return unknownElement(name)
 			case parent.seen[name] && !child.repeats:
-				return fail(codeMalformedXML, "%s is given twice: leave one out", name)
+				return fail(codeMalformedXML, "%s is given twice: remove one", name)
 			case parent.seen == nil:
 				parent.seen = map[string]bool{}
 			}
@@ -106,7 +106,7 @@ func decode(raw []byte, root string, out any) error {
 }
 
 func unknownElement(name string) error {
-	return fail(codeNotImplemented, "the element %q is not implemented: leave it out", name)
+	return fail(codeNotImplemented, "the element %q is not implemented: omit it", name)
 }
 
 // schema is what an element may contain.

@@ -121,7 +121,7 @@ func Open(opts Options) (*Store, error) {
 	for _, dir := range opts.Dirs {
 		d := &disk{dir: dir, fs: opts.FS, settled: map[string]bool{}}
 		d.syncs = &dirSyncs{fs: opts.FS, dirs: map[string]*dirState{}, onFailure: func(err error) {
-			s.log.Error("a disk takes no more writes: a directory sync failed", "dir", d.dir, "err", err)
+			s.log.Error("a disk is now read-only: a directory sync failed", "dir", d.dir, "err", err)
 			d.fail(err)
 		}}
 		if err := d.open(); err != nil {

@@ -67,7 +67,7 @@ func ParseCompression(name string) (Compression, error) {
 	case "zstd":
 		return Zstd, nil
 	}
-	return None, object.Errorf(object.KindInvalid, "%q is not a compression: use snappy, zstd or none", name)
+	return None, object.Errorf(object.KindInvalid, "unknown compression %q: use snappy, zstd or none", name)
 }
 
 // codec compresses and decompresses frames; it is safe for concurrent use. Its

@@ -131,7 +131,7 @@ func (d *disk) writable(n, reserve int64) error {
 	}
 	if u.FreeBytes < uint64(n+reserve) {
 		return object.Errorf(object.KindNoSpace,
-			"%s has %d bytes free, and %d are kept in reserve: delete data or add a disk", d.dir, u.FreeBytes, reserve)
+			"%s has %d bytes free, and %d are reserved: delete data or add a disk", d.dir, u.FreeBytes, reserve)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (d *disk) fail(err error) {
 	defer d.mu.Unlock()
 	if d.failed == nil {
 		d.failed = object.Errorf(object.KindInternal,
-			"%s takes no writes since a sync of it failed (%w): check the disk, then restart", d.dir, err)
+			"%s accepts no writes because a sync failed (%w): check the disk, then restart", d.dir, err)
 	}
 }
 

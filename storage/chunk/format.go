@@ -114,13 +114,13 @@ func parseHeader(b []byte) (h header, err error) {
 	case len(b) < headerSize:
 		return h, damaged("the header is cut off after %d of %d bytes", len(b), headerSize)
 	case !bytes.Equal(b[:8], []byte(magic)):
-		return h, damaged("this is no chunk: it begins with %q", b[:8])
+		return h, damaged("not a chunk file: it begins with %q", b[:8])
 	case binary.BigEndian.Uint32(b[92:]) != castagnoli(b[:92]):
 		return h, damaged("the header fails its checksum")
 	}
 	if v := binary.BigEndian.Uint16(b[8:]); v != formatVersion {
 		return h, object.Errorf(object.KindVersion,
-			"the chunk is of format version %d, this program reads version %d: start a newer bucketdb", v, formatVersion)
+			"the chunk has format version %d, but this program reads version %d: start a newer bucketdb", v, formatVersion)
 	}
 	h.compression = Compression(b[10])
 	if h.id, err = object.ChunkIDFromBinary(b[16:38]); err != nil {
@@ -130,7 +130,7 @@ func parseHeader(b []byte) (h header, err error) {
 	if h.compression > maxCompression || b[11] != 0 || b[38] != 0 || b[39] != 0 ||
 		binary.BigEndian.Uint32(b[12:]) != FrameSize ||
 		length == 0 || length > MaxLength || stored == 0 || stored > length {
-		return h, damaged("the header makes no sense")
+		return h, damaged("the header is invalid")
 	}
 	h.length, h.stored = int64(length), int64(stored)
 	copy(h.sha[:], b[56:])
@@ -160,7 +160,7 @@ func parseTable(h header, b []byte) ([]frame, error) {
 		full := int32(frameLength(h.length, i))
 		if f.stored == 0 || f.stored > full || f.compressed != (f.stored < full) ||
 			f.compressed && h.compression == None {
-			return nil, damaged("entry %d of the frame table makes no sense", i)
+			return nil, damaged("entry %d of the frame table is invalid", i)
 		}
 		offset += int64(f.stored)
 		frames[i] = f

@@ -24,15 +24,15 @@ func newContent(pieces [][]byte) (c content, err error) {
 	}
 	switch {
 	case c.length == 0:
-		return c, object.Errorf(object.KindInvalid, "a chunk has at least one byte")
+		return c, object.Errorf(object.KindInvalid, "a chunk must have at least one byte")
 	case c.length > MaxLength:
-		return c, object.Errorf(object.KindTooLarge, "a chunk of %d bytes: at most %d are possible", c.length, MaxLength)
+		return c, object.Errorf(object.KindTooLarge, "a chunk of %d bytes exceeds the limit of %d", c.length, MaxLength)
 	}
 	c.pieces, c.step = pieces, len(pieces[0])
 	for i, p := range pieces[1:] {
 		last := i == len(pieces)-2
 		if c.step%FrameSize != 0 || len(p) > c.step || len(p) == 0 || len(p) < c.step && !last {
-			return c, object.Errorf(object.KindInternal, "the pieces of a chunk are not of one length")
+			return c, object.Errorf(object.KindInternal, "the pieces of a chunk differ in length")
 		}
 	}
 	return c, nil

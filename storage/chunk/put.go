@@ -78,7 +78,7 @@ func (g *grip) putAgain(ctx context.Context, sum func() [32]byte) (ref Ref, foun
 		case err != nil:
 			return Ref{}, false, err
 		case info.SHA256 != sum():
-			return Ref{}, true, object.Errorf(object.KindConflict, "the chunk is here with another content")
+			return Ref{}, true, object.Errorf(object.KindConflict, "the chunk already exists with different content")
 		}
 		return info.Ref, true, d.settleChunk(ctx, g.id)
 	}
@@ -127,7 +127,7 @@ func noDisk(failures []error) error {
 	if kind == object.KindNotFound { // a file of ours vanished: that is no answer to a put
 		kind = object.KindInternal
 	}
-	return object.Errorf(kind, "no disk took the chunk: %w", errors.Join(failures...))
+	return object.Errorf(kind, "no disk accepted the chunk: %w", errors.Join(failures...))
 }
 
 // write makes a synced temporary file and gives it its name. named reports that

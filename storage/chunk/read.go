@@ -44,7 +44,7 @@ func (f *chunkFile) info() Info {
 // mistaken caller must not take it from the others. No chunk: KindNotFound.
 func (s *Store) ReadAt(ctx context.Context, id object.ChunkID, want [32]byte, off int64, dst []byte) (n int, err error) {
 	if off < 0 {
-		return 0, failed("chunk.read", id, object.Errorf(object.KindInvalid, "a negative offset: %d", off))
+		return 0, failed("chunk.read", id, object.Errorf(object.KindInvalid, "negative offset: %d", off))
 	}
 	eof := false
 	err = s.reading(ctx, "chunk.read", id, func(f *chunkFile) (err error) {
@@ -121,7 +121,7 @@ func (s *Store) expect(f *chunkFile, want [32]byte) error {
 		return nil
 	}
 	s.stats.mismatched.Add(1)
-	return &mismatch{damaged("the chunk holds SHA-256 %x, asked for was %x", f.sha, want)}
+	return &mismatch{damaged("the chunk has SHA-256 %x, expected %x", f.sha, want)}
 }
 
 // mismatch is a chunk that may well be sound, but is not the one asked for.
@@ -206,7 +206,7 @@ func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
 		return err
 	}
 	if f.id != id {
-		return damaged("the file of this chunk holds chunk %s", f.id)
+		return damaged("this chunk's file contains chunk %s", f.id)
 	}
 	end := int(f.dataOffset())
 	if b = (*buf)[:max(end, n)]; end > n {

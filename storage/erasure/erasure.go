@@ -34,7 +34,7 @@ type Codec struct {
 func New(k, m int) (*Codec, error) {
 	if k < 1 || m < 1 || k > MaxShards || m > MaxShards || k+m > MaxShards {
 		return nil, object.Errorf(object.KindInvalid,
-			"%d data and %d parity shards: there must be at least one of each, and at most %d together", k, m, MaxShards)
+			"%d data and %d parity shards: there must be at least one of each, and at most %d in total", k, m, MaxShards)
 	}
 	enc, err := reedsolomon.New(k, m)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *Codec) ShardSize(size int) int { return (size + c.k - 1) / c.k }
 // the caller keeps the length. The shards share no memory with data.
 func (c *Codec) Encode(data []byte) ([][]byte, error) {
 	if len(data) == 0 || len(data) > MaxData {
-		return nil, object.Errorf(object.KindInvalid, "%d bytes cannot be cut into shards: 1 to %d can", len(data), MaxData)
+		return nil, object.Errorf(object.KindInvalid, "cannot split %d bytes into shards: the size must be 1 to %d", len(data), MaxData)
 	}
 	size := c.ShardSize(len(data))
 	all := make([]byte, size*(c.k+c.m))
@@ -113,13 +113,13 @@ func (c *Codec) Verify(shards [][]byte) (bool, error) {
 // (and stay in shards); the parity shards are used only for that.
 func (c *Codec) Join(shards [][]byte, size int) ([]byte, error) {
 	if size < 1 || size > MaxData {
-		return nil, object.Errorf(object.KindInvalid, "a content of %d bytes cannot come from shards", size)
+		return nil, object.Errorf(object.KindInvalid, "cannot join shards into %d bytes", size)
 	}
 	if err := c.usable(shards); err != nil {
 		return nil, err
 	}
 	if n, _ := shardSize(shards); n != c.ShardSize(size) {
-		return nil, object.Errorf(object.KindInvalid, "shards of %d bytes do not make %d: %d bytes each would", n, size, c.ShardSize(size))
+		return nil, object.Errorf(object.KindInvalid, "shards of %d bytes cannot hold a content of %d: expected %d bytes each", n, size, c.ShardSize(size))
 	}
 	if err := c.enc.ReconstructData(shards); err != nil {
 		return nil, wrapped(err)
@@ -130,7 +130,7 @@ func (c *Codec) Join(shards [][]byte, size int) ([]byte, error) {
 // usable checks number and lengths of shards.
 func (c *Codec) usable(shards [][]byte) error {
 	if len(shards) != c.k+c.m {
-		return object.Errorf(object.KindInvalid, "%d shards were given, %d make a set", len(shards), c.k+c.m)
+		return object.Errorf(object.KindInvalid, "%d shards were given, expected %d", len(shards), c.k+c.m)
 	}
 	size, equal := shardSize(shards)
 	if !equal || size > MaxData {
@@ -143,7 +143,7 @@ func (c *Codec) usable(shards [][]byte) error {
 		}
 	}
 	if have < c.k {
-		return object.Errorf(object.KindUnavailable, "%d of %d shards are at hand, %d are needed", have, c.k+c.m, c.k)
+		return object.Errorf(object.KindUnavailable, "%d of %d shards are available, %d are needed", have, c.k+c.m, c.k)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func wrapped(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, reedsolomon.ErrTooFewShards):
-		return object.Errorf(object.KindUnavailable, "too few shards are at hand: %w", err)
+		return object.Errorf(object.KindUnavailable, "too few shards are available: %w", err)
 	}
 	return object.Errorf(object.KindInternal, "reconstructing shards: %w", err)
 }

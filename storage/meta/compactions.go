@@ -261,9 +261,9 @@ func (b balance) equal(o balance) bool {
 
 func (b balance) String() string {
 	if b.held != b.read {
-		return fmt.Sprintf("a compaction met an unreadable block: it read %d of %d keys", b.read, b.held)
+		return fmt.Sprintf("a compaction hit an unreadable block: it read %d of %d keys", b.read, b.held)
 	}
-	return fmt.Sprintf("a compaction could not make %d of its tables (were there too many open files, or mappings?)", b.missing)
+	return fmt.Sprintf("a compaction could not create %d of its tables (too many open files or mappings?)", b.missing)
 }
 
 func (c *compactions) balance() balance {

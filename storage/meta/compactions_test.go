@@ -339,7 +339,7 @@ func TestUnreadableDirectoryIsToldAtOnce(t *testing.T) {
 		}
 		select {
 		case r := <-logged:
-			if !strings.Contains(r.Message, "limit of open files") || r.Level != slog.LevelError {
+			if !strings.Contains(r.Message, "open-file limit") || r.Level != slog.LevelError {
 				t.Errorf("logged %v %q", r.Level, r.Message)
 			}
 		case <-time.After(stuckAfter / 10):
@@ -453,7 +453,7 @@ func TestTableThatCannotBeMade(t *testing.T) {
 		_, _ = random.Read(value)
 		return value
 	})
-	if !object.IsKind(err, object.KindCorrupt) || !strings.Contains(err.Error(), "could not make") {
+	if !object.IsKind(err, object.KindCorrupt) || !strings.Contains(err.Error(), "could not create") {
 		t.Errorf("a commit after the loss: %v", err)
 	}
 	close(stop)

@@ -169,7 +169,7 @@ func startBadger(o badger.Options, lines *badgerLog) (*badger.DB, error) {
 	case got := <-done:
 		return got.db, got.err
 	case err := <-lines.unopened:
-		return nil, object.Errorf(object.KindUnavailable, "%w (a compaction that ran meanwhile was not installed; end the process before you try again)", err)
+		return nil, object.Errorf(object.KindUnavailable, "%w (a concurrent compaction was not installed; restart the process before you try again)", err)
 	}
 }
 

@@ -54,12 +54,12 @@ func (d *directory) name(file string) string { return filepath.Join(d.path, file
 func openDirectory(fsys vfs.FS, path string, log *slog.Logger) (*directory, error) {
 	d := &directory{fs: fsys, path: path}
 	if err := fsys.MkdirAll(OpMkdir, d.data(), 0o700); err != nil {
-		return nil, fmt.Errorf("making the metadata directory: %w", err)
+		return nil, fmt.Errorf("creating the metadata directory: %w", err)
 	}
 	lock, err := fsys.Lock(OpLock, d.name(LockName))
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, object.Errorf(object.KindBusy,
-			"another bucketdb process uses this directory (%s): stop it, or give this one a directory of its own", path)
+			"another bucketdb process uses this directory (%s): stop it, or give this one its own directory", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("locking the metadata directory: %w", err)

@@ -100,7 +100,7 @@ func (l *badgerLog) compactionLost(what string) {
 		return
 	}
 	for err := l.mark(what + "\n"); err != nil; err = l.mark(what + "\n") {
-		l.log.Error("metadata: the damage cannot be written down; a compaction waits for it, make room or repair the disk", "err", err)
+		l.log.Error("metadata: cannot record the damage, and a compaction is waiting for that; free some space or repair the disk", "err", err)
 		l.giveUp()
 		time.Sleep(markAgain)
 	}
@@ -108,13 +108,13 @@ func (l *badgerLog) compactionLost(what string) {
 
 // compactionStuck ends the waits for a compaction that cannot be checked. Nothing is lost.
 func (l *badgerLog) compactionStuck() {
-	l.log.Error("metadata: a compaction is held, since it cannot be checked: look at the directory and the limit of open files, and restart")
+	l.log.Error("metadata: a compaction is blocked because it cannot be verified: check the directory and the open-file limit, then restart")
 	l.giveUp()
 }
 
 // compactionUnread tells of a compaction that waits until the directory can be read.
 func (l *badgerLog) compactionUnread(why error) {
-	l.log.Error("metadata: a compaction is held until the database's directory can be read, and commits will wait for it: raise the limit of open files (ulimit -n), or look at the directory and its disk", "err", why)
+	l.log.Error("metadata: a compaction is blocked until the database directory can be read, and commits will wait for it: raise the open-file limit (ulimit -n), or check the directory and its disk", "err", why)
 }
 
 func (l *badgerLog) giveUp() { l.once.Do(func() { close(l.stuck) }) }
@@ -122,7 +122,7 @@ func (l *badgerLog) giveUp() { l.once.Do(func() { close(l.stuck) }) }
 // held is the error of who waited for a compaction that is held without an end; never nil.
 func (l *badgerLog) held() error {
 	return errors.Join(l.damage(), object.Errorf(object.KindUnavailable,
-		"a compaction of the metadata database is held: see the log, and restart the process"))
+		"a compaction of the metadata database is blocked: see the log, and restart the process"))
 }
 
 // damage is KindCorrupt once something was lost.

@@ -48,7 +48,7 @@ func newProbe() (probe, error) {
 	levels := f.field(reflect.TypeFor[badger.DB](), "lc", nil)
 	status := f.field(levels.Type, "cstatus", nil)
 	if f.err == nil && (levels.Type.Kind() != reflect.Pointer || status.Type.Kind() != reflect.Struct || node.Kind() != reflect.Struct) {
-		f.err = errors.New("badger.DB.lc, its cstatus or table.MergeIterator.left is of another kind")
+		f.err = errors.New("badger.DB.lc, its cstatus or table.MergeIterator.left has an unexpected type")
 	}
 	p := probe{
 		allocators: f.field(reflect.TypeFor[badger.DB](), "allocPool", reflect.TypeFor[*z.AllocatorPool]()).Offset,

@@ -174,7 +174,7 @@ func (db *DB) Compact(ctx context.Context, admit func(stepBytes int64) error) er
 	var stopped error
 	proceed := func() bool {
 		if stopped = ctx.Err(); stopped == nil && db.writtenBytes.Load() > limit {
-			stopped = object.Errorf(object.KindBusy, "the metadata compaction gave way to new writes")
+			stopped = object.Errorf(object.KindBusy, "the metadata compaction yielded to new writes")
 		}
 		if stopped == nil {
 			stopped = admit(nextStepBytes(db.badger.Tables()))

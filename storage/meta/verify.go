@@ -107,7 +107,7 @@ func readIndex(f io.ReaderAt, size int64) (index []byte, end int64, err error) {
 		}
 		n := int64(binary.BigEndian.Uint32(size[:]))
 		if end -= 4 + n; end < 0 {
-			return nil, fmt.Errorf("a length of %d bytes is more than there is", n)
+			return nil, fmt.Errorf("a length of %d bytes exceeds the available data", n)
 		}
 		data := make([]byte, n)
 		_, err := f.ReadAt(data, end)
@@ -147,7 +147,7 @@ func verifyBlock(block []byte) error {
 	return verifySum(data[:end-int(n)], data[end-int(n):end])
 }
 
-var errUnreadable = errors.New("it makes no sense")
+var errUnreadable = errors.New("it is invalid")
 
 func verifySum(data, sum []byte) error {
 	var want pb.Checksum

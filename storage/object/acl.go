@@ -48,7 +48,7 @@ const (
 // allows.
 func ParseACL(b []byte) (ACL, error) {
 	if len(b) < 4 || (len(b)-4)%aclEntry != 0 || binary.LittleEndian.Uint32(b) != aclVersion {
-		return nil, Errorf(KindInvalid, "it is no access control list of version %d", aclVersion)
+		return nil, Errorf(KindInvalid, "it is not an access control list of version %d", aclVersion)
 	}
 	var a ACL
 	for b = b[4:]; len(b) > 0; b = b[aclEntry:] {
@@ -66,7 +66,7 @@ func (a ACL) check() error {
 		case e.Perm > 7 || e.Tag < last:
 			return Errorf(KindInvalid, "the entries of an access control list are out of order")
 		case e.Tag != ACLUser && e.Tag != ACLGroup && e.Tag == last:
-			return Errorf(KindInvalid, "an entry of an access control list is there twice")
+			return Errorf(KindInvalid, "an access control list has a duplicate entry")
 		}
 		count[e.Tag]++
 		last = e.Tag
@@ -74,7 +74,7 @@ func (a ACL) check() error {
 	named := count[ACLUser] + count[ACLGroup]
 	if count[ACLUserObj] != 1 || count[ACLGroupObj] != 1 || count[ACLOther] != 1 || named > 0 && count[ACLMask] == 0 ||
 		count[ACLUserObj]+count[ACLGroupObj]+count[ACLOther]+count[ACLMask]+named != len(a) {
-		return Errorf(KindInvalid, "an access control list needs owner, group and others, and a mask where it names somebody")
+		return Errorf(KindInvalid, "an access control list needs owner, group and other entries, and a mask if it names users or groups")
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (l *Lock) Check() error {
 	case l.Class != LockPOSIX && l.Class != LockFlock:
 		return Errorf(KindInvalid, "lock class %d is neither POSIX nor flock", l.Class)
 	case l.First < 0 || l.Last < l.First:
-		return Errorf(KindInvalid, "a lock of the bytes %d to %d: give a first byte from 0 and a last one not before it", l.First, l.Last)
+		return Errorf(KindInvalid, "invalid lock range %d to %d: the first byte must be at least 0 and not after the last", l.First, l.Last)
 	case l.Class == LockFlock && (l.First != 0 || l.Last != LastByte):
 		return Errorf(KindInvalid, "flock locks the whole file: give the bytes 0 to %d", int64(LastByte))
 	}

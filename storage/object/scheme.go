@@ -23,7 +23,7 @@ const defaultScheme Scheme = 1<<8 | 2
 // NewScheme is data+parity: 1+2 is three copies, 4+2 Reed-Solomon. What cannot be is KindInvalid.
 func NewScheme(data, parity int) (Scheme, error) {
 	if data < 1 || parity < 0 || data > 1 && parity < 1 || data > MaxWidth || parity > MaxWidth || data+parity > MaxWidth {
-		return 0, Errorf(KindInvalid, "a chunk cannot be kept as %d+%d: at least one data shard, one parity shard (none for a single copy), and at most %d together", data, parity, MaxWidth)
+		return 0, Errorf(KindInvalid, "a chunk cannot be stored as %d+%d: it needs at least one data shard, one parity shard (none for a single copy), and at most %d in total", data, parity, MaxWidth)
 	}
 	s := Scheme(data)<<8 | Scheme(parity)
 	if s == defaultScheme {
@@ -44,7 +44,7 @@ func (s Scheme) Split() (data, parity int) {
 func (s Scheme) Check() error {
 	same, err := NewScheme(s.Split())
 	if err == nil && same != s {
-		err = Errorf(KindInvalid, "a scheme is written as %#x, and has to be %#x", uint16(s), uint16(same))
+		err = Errorf(KindInvalid, "a scheme is encoded as %#x, but must be %#x", uint16(s), uint16(same))
 	}
 	return err
 }
@@ -72,7 +72,7 @@ func (s Scheme) String() string {
 
 // ParseScheme reads what String wrote; anything else is KindInvalid.
 func ParseScheme(text string) (Scheme, error) {
-	bad := Errorf(KindInvalid, "%q says not how data is kept: write replicated:3 for three copies, or rs:4+2 for four data shards and two parity shards", text)
+	bad := Errorf(KindInvalid, "%q is not a storage scheme: write replicated:3 for three copies, or rs:4+2 for four data shards and two parity shards", text)
 	kind, numbers, _ := strings.Cut(text, ":")
 	data, parity := "1", numbers
 	if kind == "rs" {
@@ -89,7 +89,7 @@ func ParseScheme(text string) (Scheme, error) {
 	s, err := NewScheme(k, m)
 	switch {
 	case err != nil && kind == "replicated":
-		return 0, Errorf(KindInvalid, "%q: a chunk has 1 to %d copies", text, MaxWidth)
+		return 0, Errorf(KindInvalid, "%q: a chunk must have 1 to %d copies", text, MaxWidth)
 	case err != nil:
 		return 0, err
 	case s.String() != text:

@@ -28,17 +28,17 @@ func fitTag(s string, most int) bool {
 func CheckTags(value []byte) error {
 	tags, err := url.ParseQuery(string(value))
 	if err != nil {
-		return Errorf(KindInvalid, "tags are written as NAME=VALUE&NAME=VALUE, escaped as in a URL's query: %w", err)
+		return Errorf(KindInvalid, "tags must be written as NAME=VALUE&NAME=VALUE, escaped as in a URL query: %w", err)
 	}
 	if len(tags) > MaxTags {
-		return Errorf(KindInvalid, "%d tags are too many: there may be %d", len(tags), MaxTags)
+		return Errorf(KindInvalid, "%d tags are too many: the limit is %d", len(tags), MaxTags)
 	}
 	for name, values := range tags {
 		switch {
 		case len(values) > 1:
-			return Errorf(KindInvalid, "the tag %q is there twice: give each name once", name)
+			return Errorf(KindInvalid, "the tag %q appears twice: give each name once", name)
 		case !FitTagName(name) || !FitTagValue(values[0]):
-			return Errorf(KindInvalid, "the tag %q does not fit: names have up to %d and values up to %d letters, digits, spaces and + - = . _ : / @", name, maxTagName, maxTagValue)
+			return Errorf(KindInvalid, "the tag %q is invalid: names can have up to %d and values up to %d letters, digits, spaces and + - = . _ : / @", name, maxTagName, maxTagValue)
 		}
 	}
 	return nil

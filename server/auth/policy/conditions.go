@@ -110,7 +110,7 @@ func network(s string) (netip.Prefix, error) {
 	}
 	n, err := netip.ParsePrefix(s)
 	if err == nil && n.Addr().Is4In6() {
-		err = invalid("write a network of IPv4 without ::ffff:, as in 10.0.0.0/8")
+		err = invalid("write an IPv4 network without ::ffff:, as in 10.0.0.0/8")
 	}
 	return n, err
 }
@@ -122,7 +122,7 @@ func check(of kind, want string) (err error) {
 		_, err = measure(of, want)
 	case truth:
 		if !strings.EqualFold(want, "true") && !strings.EqualFold(want, "false") {
-			err = invalid("it is true or false")
+			err = invalid("it must be true or false")
 		}
 	case address:
 		_, err = network(want)
@@ -161,20 +161,20 @@ func parseCondition(name, key string, want texts) (condition, error) {
 	op, there := operators[c.operator]
 	switch {
 	case !there && (c.operator != absence || c.ifExists || c.every || c.some):
-		return c, invalid("the condition %q is not supported; there are Null, %s, and their negations", name, strings.Join(slices.Sorted(maps.Keys(operators)), ", "))
+		return c, invalid("the condition %q is not supported; use Null, %s, or their negations", name, strings.Join(slices.Sorted(maps.Keys(operators)), ", "))
 	case !known:
 		return c, invalid("the condition key %q is not supported", key)
 	case c.operator == absence:
 		op.of = truth
 	case op.of != of:
-		return c, invalid("%s does not compare what %s is", name, key)
+		return c, invalid("%s does not apply to the type of %s", name, key)
 	}
 	if len(want) == 0 {
 		return c, invalid("the condition on %s names no value", key)
 	}
 	for _, w := range want {
 		if err := check(op.of, w); err != nil {
-			return c, invalid("%q is no value for %s of %s: %w", w, name, key, err)
+			return c, invalid("%q is not a valid value for %s of %s: %w", w, name, key, err)
 		}
 	}
 	return c, nil

@@ -48,7 +48,7 @@ func (t *texts) UnmarshalJSON(raw []byte) error {
 		case bool:
 			*t = append(*t, strconv.FormatBool(v))
 		default:
-			return invalid("%s is neither a text nor a list of texts", raw)
+			return invalid("%s is neither a string nor a list of strings", raw)
 		}
 		if last := (*t)[len(*t)-1]; len(last) > maxText {
 			return invalid("%.40q… has %d bytes; up to %d are allowed", last, len(last), maxText)
@@ -90,7 +90,7 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 		return nil, err
 	}
 	if w.Version != "" && w.Version != "2012-10-17" && w.Version != "2008-10-17" {
-		return nil, invalid("the policy's Version is %q; it is 2012-10-17", w.Version)
+		return nil, invalid("the policy's Version is %q; it must be 2012-10-17", w.Version)
 	}
 	if w.Statement == nil {
 		return nil, invalid("the policy has no Statement")
@@ -121,7 +121,7 @@ func strictly(raw []byte, out any) error {
 	if err == nil || object.IsKind(err, object.KindInvalid) {
 		return err
 	}
-	return invalid("the policy is not understood: %w", err)
+	return invalid("the policy is malformed: %w", err)
 }
 
 func parseStatement(raw []byte, bucket string) (s statement, err error) {
@@ -134,10 +134,10 @@ func parseStatement(raw []byte, bucket string) (s statement, err error) {
 		s.allow = true
 	case "Deny":
 	default:
-		return s, invalid("the Effect is %q; it is Allow or Deny", w.Effect)
+		return s, invalid("the Effect is %q; it must be Allow or Deny", w.Effect)
 	}
 	if w.NotPrincipal != nil {
-		return s, invalid("NotPrincipal is not supported: deny everybody, with a condition on aws:username")
+		return s, invalid("NotPrincipal is not supported: deny everyone, with a condition on aws:username")
 	}
 	if err := s.readPrincipal(w.Principal); err != nil {
 		return s, err
@@ -166,7 +166,7 @@ func parseStatement(raw []byte, bucket string) (s statement, err error) {
 // choose is what stands under a name, or all but what stands under Not and the name.
 func choose(name string, is, not texts) (p patterns, err error) {
 	if (len(is) == 0) == (len(not) == 0) {
-		return p, invalid("a statement has either %s or Not%s", name, name)
+		return p, invalid("a statement must have either %s or Not%s", name, name)
 	}
 	return patterns{any: append(slices.Clone(is), not...), except: len(not) > 0}, nil
 }
@@ -178,7 +178,7 @@ func (s *statement) readPrincipal(raw json.RawMessage) error {
 	}
 	var who struct{ AWS texts }
 	if raw == nil || strictly(raw, &who) != nil || len(who.AWS) == 0 {
-		return invalid(`the Principal is "*" for everybody, or {"AWS": [USER, …]}`)
+		return invalid(`the Principal must be "*" for everyone, or {"AWS": [USER, …]}`)
 	}
 	for _, name := range who.AWS {
 		if name == "*" {
@@ -190,7 +190,7 @@ func (s *statement) readPrincipal(raw json.RawMessage) error {
 			_, user, _ = strings.Cut(rest, ":user/")
 		}
 		if user == "" || strings.ContainsAny(user, "*?/:$") {
-			return invalid("the principal %q is no user: write the user's name, or arn:aws:iam:::user/NAME", name)
+			return invalid("the principal %q is not a user: write the user's name, or arn:aws:iam:::user/NAME", name)
 		}
 		s.users = append(s.users, user)
 	}
@@ -228,7 +228,7 @@ func (s *statement) checkAction(pattern string) error {
 		}
 	}
 	if !there {
-		return invalid("the action %q is none of S3's: write s3:GetObject, s3:ListBucket and the like", pattern)
+		return invalid("the action %q is not an S3 action such as s3:GetObject or s3:ListBucket", pattern)
 	}
 	return invalid("the action %q does not apply to the resources of its statement: actions on objects need %sBUCKET/*, those on the bucket %sBUCKET", pattern, arnS3, arnS3)
 }

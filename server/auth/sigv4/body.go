@@ -40,7 +40,7 @@ func (s *Signed) Body(r *http.Request) (*Body, error) {
 	sum := sha256.New()
 	b.Reader, err = Ending(b.Reader, b.Size, func(p []byte) { sum.Write(p) }, func() error {
 		if got := sum.Sum(nil); !bytes.Equal(got, want) {
-			return tell(refuse(object.KindDigest, DigestMismatch, "x-amz-content-sha256 is %x, but the body that arrived has %x", want, got),
+			return tell(refuse(object.KindDigest, DigestMismatch, "x-amz-content-sha256 is %x, but the received body has %x", want, got),
 				"ClientComputedContentSHA256", hex.EncodeToString(want), "S3ComputedContentSHA256", hex.EncodeToString(got))
 		}
 		return nil
@@ -61,7 +61,7 @@ func (s *Signed) SHA256() []byte {
 func (s *Signed) chunked(b *Body, h http.Header) error {
 	size, err := strconv.ParseInt(h.Get("X-Amz-Decoded-Content-Length"), 10, 64)
 	if err != nil || size < 0 {
-		return refuse(object.KindInvalid, MissingLength, "a body in chunks needs its own length in x-amz-decoded-content-length")
+		return refuse(object.KindInvalid, MissingLength, "a chunked body needs its decoded length in x-amz-decoded-content-length")
 	}
 	d := newDecoder(b.Reader, size)
 	d.trailer = b.Trailer

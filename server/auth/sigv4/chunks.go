@@ -87,7 +87,7 @@ func (d *decoder) read(p []byte) (int, error) {
 	}
 	end, err := d.line()
 	if err == nil && end != "" {
-		err = broken("a chunk is longer than it says")
+		err = broken("a chunk is longer than its declared size")
 	}
 	return n, err
 }
@@ -123,7 +123,7 @@ func (d *decoder) verify() error {
 	}
 	want := d.signer.sign(algorithm+"-PAYLOAD", d.previous+"\n"+emptyHash+"\n"+hex.EncodeToString(d.sum.Sum(nil)))
 	if !d.signer.matches(d.claimed, want) {
-		return refuse(object.KindUnauthenticated, Mismatch, "the signature of a chunk is not that of its bytes")
+		return refuse(object.KindUnauthenticated, Mismatch, "a chunk's signature does not match its data")
 	}
 	d.previous = want
 	d.sum.Reset()
@@ -144,7 +144,7 @@ func (d *decoder) finish() error {
 	if _, err := d.r.ReadByte(); err != nil {
 		return err
 	}
-	return broken("something follows the last chunk")
+	return broken("unexpected data after the last chunk")
 }
 
 // readTrailers reads NAME:VALUE lines up to an empty one, or the end. All that were announced have to be there and no others; where chunks are signed, so are they.
@@ -178,14 +178,14 @@ func (d *decoder) readTrailers() error {
 	}
 	for _, name := range d.announced {
 		if d.trailer.Get(name) == "" {
-			return refuse(object.KindInvalid, MalformedTrailer, "the trailer %s was announced and did not come", name)
+			return refuse(object.KindInvalid, MalformedTrailer, "the declared trailer %s is missing", name)
 		}
 	}
 	if d.signer == nil || !d.trailers {
 		return nil
 	}
 	if want := d.signer.sign(algorithm+"-TRAILER", d.previous+"\n"+hashOf(text.String())); !d.signer.matches(signature, want) {
-		return refuse(object.KindUnauthenticated, Mismatch, "the signature of the trailers is not theirs")
+		return refuse(object.KindUnauthenticated, Mismatch, "the trailer signature does not match")
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (d *decoder) line() (string, error) {
 	case errors.Is(err, bufio.ErrBufferFull):
 		return "", broken("a line between the chunks has more than %d bytes", maxLine)
 	case err == io.EOF && len(line) > 0:
-		return "", broken("the last line has no end")
+		return "", broken("the last line is not terminated")
 	case err != nil:
 		return "", cut(err)
 	}
@@ -205,7 +205,7 @@ func (d *decoder) line() (string, error) {
 }
 
 // errCut is a body that ends too early.
-var errCut = refuse(object.KindIncomplete, IncompleteBody, "the body ended before its last chunk did")
+var errCut = refuse(object.KindIncomplete, IncompleteBody, "the body ended before the end of its last chunk")
 
 // cut gives the end of the stream, where it must not be, its error; others have one of their own.
 func cut(err error) error {
@@ -216,5 +216,5 @@ func cut(err error) error {
 }
 
 func broken(format string, args ...any) error {
-	return refuse(object.KindIncomplete, IncompleteBody, "the chunks of the body are wrong: "+format, args...)
+	return refuse(object.KindIncomplete, IncompleteBody, "invalid chunked body: "+format, args...)
 }

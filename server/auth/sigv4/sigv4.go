@@ -77,7 +77,7 @@ func isPresigned(r *http.Request) bool {
 func Unsigned(r *http.Request) (*Signed, error) {
 	payload, err := payloadOf(r.Header, nil, true)
 	if err == nil && (payload == StreamingSigned || payload == StreamingSignedTrailer) {
-		err = refuse(object.KindUnauthenticated, AccessDenied, "the body is signed, and the request is not")
+		err = refuse(object.KindUnauthenticated, AccessDenied, "the body is signed, but the request is not")
 	}
 	return &Signed{Payload: payload}, err
 }
@@ -96,7 +96,7 @@ type claim struct {
 func (v *Verifier) Verify(r *http.Request) (*Signed, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, refuse(object.KindInvalid, InvalidURI, "the query is not understood: %v", err)
+		return nil, refuse(object.KindInvalid, InvalidURI, "the query is malformed: %v", err)
 	}
 	var c claim
 	presigned := isPresigned(r)
@@ -133,7 +133,7 @@ func (v *Verifier) Verify(r *http.Request) (*Signed, error) {
 			return s, nil
 		}
 	}
-	return nil, tell(refuse(object.KindUnauthenticated, Mismatch, "the signature is not that of this request: check the secret key, and that nothing on the way changes host, path or headers"),
+	return nil, tell(refuse(object.KindUnauthenticated, Mismatch, "the signature does not match the request: check the secret key, and that no proxy changes the host, path or headers"),
 		"AWSAccessKeyId", c.accessKey, "SignatureProvided", c.signature)
 }
 
@@ -155,7 +155,7 @@ func (v *Verifier) VerifyText(ctx context.Context, algorithmName, credential, da
 		return "", err
 	}
 	if !s.matches(signature, hex.EncodeToString(mac(s.key, text))) {
-		return "", tell(refuse(object.KindUnauthenticated, Mismatch, "the signature is not that of the policy: check the secret key"), "AWSAccessKeyId", c.accessKey, "SignatureProvided", signature)
+		return "", tell(refuse(object.KindUnauthenticated, Mismatch, "the signature does not match the policy: check the secret key"), "AWSAccessKeyId", c.accessKey, "SignatureProvided", signature)
 	}
 	return c.accessKey, nil
 }
@@ -202,10 +202,10 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 		return c, err
 	}
 	if c.at.Format("20060102") != c.date {
-		return c, refuse(object.KindInvalid, HeaderMalformed, "the date of the credential, %s, is not that of the request", c.date)
+		return c, refuse(object.KindInvalid, HeaderMalformed, "the credential's date, %s, differs from the request's", c.date)
 	}
 	if off := v.now().Sub(c.at); off > MaxSkew || off < -MaxSkew {
-		return c, refuse(object.KindUnauthenticated, Skewed, "the request was signed %v off the server's time; up to %v are allowed: set the clock", off.Round(time.Second), MaxSkew)
+		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock", off.Round(time.Second), MaxSkew)
 	}
 	return c, nil
 }
@@ -313,7 +313,7 @@ func (v *Verifier) fromQuery(r *http.Request, q url.Values) (c claim, err error)
 		}
 	}
 	if len(r.Header["Authorization"]) > 0 {
-		return c, refuse(object.KindInvalid, InvalidRequest, "only one way to sign is allowed: there is a signature in the query, and an Authorization header")
+		return c, refuse(object.KindInvalid, InvalidRequest, "only one signing method is allowed, but the request has both a query signature and an Authorization header")
 	}
 	if a := q.Get("X-Amz-Algorithm"); a != algorithm {
 		return c, refuse(object.KindInvalid, QueryMalformed, "X-Amz-Algorithm only supports %q", algorithm)

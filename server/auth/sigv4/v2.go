@@ -38,13 +38,13 @@ func (v *Verifier) verifyV2(r *http.Request, q url.Values) (*Signed, error) {
 		}
 	}
 	if v.Service != "" || len(r.Header["Authorization"]) > 0 {
-		return nil, refuse(object.KindInvalid, InvalidRequest, "a URL that is signed with version 2 is not taken here: use %s", algorithm)
+		return nil, refuse(object.KindInvalid, InvalidRequest, "Signature Version 2 URLs are not accepted here: use %s", algorithm)
 	}
 	expires, err := strconv.ParseInt(q.Get("Expires"), 10, 64)
 	now := v.now()
 	switch {
 	case err != nil || expires > now.Add(MaxExpires+MaxSkew).Unix():
-		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Expires has to be a time in seconds since 1970, and less than a week away")
+		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Expires must be a Unix time less than a week away")
 	case expires <= now.Unix():
 		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Request has expired.")
 	}
@@ -54,7 +54,7 @@ func (v *Verifier) verifyV2(r *http.Request, q url.Values) (*Signed, error) {
 		switch {
 		case name == "AWSAccessKeyId" || name == "Signature" || name == "Expires":
 		case strings.Contains(name, "&"), !httpguts.ValidHeaderFieldName(name), strings.ContainsFunc(values[0], func(r rune) bool { return r == '&' || unicode.IsControl(r) }): // one value would be signed as two are
-			return nil, refuse(object.KindUnauthenticated, AccessDenied, "the parameter %q has characters that a signature of version 2 does not keep apart: sign with %s", name, algorithm)
+			return nil, refuse(object.KindUnauthenticated, AccessDenied, "the parameter %q has characters that are ambiguous in Signature Version 2: sign with %s", name, algorithm)
 		case len(values) == 1 && signedByV2(name):
 			if values[0] != "" {
 				name += "=" + values[0]
@@ -65,12 +65,12 @@ func (v *Verifier) verifyV2(r *http.Request, q url.Values) (*Signed, error) {
 				r.Header.Set(name, values[0])
 			}
 		default:
-			return nil, refuse(object.KindUnauthenticated, AccessDenied, "a signature of version 2 does not cover the parameter %q: sign with %s (in boto3, signature_version=\"s3v4\")", name, algorithm)
+			return nil, refuse(object.KindUnauthenticated, AccessDenied, "Signature Version 2 does not cover the parameter %q: sign with %s (in boto3, signature_version=\"s3v4\")", name, algorithm)
 		}
 	}
 	payload, err := payloadOf(r.Header, nil, true)
 	if err == nil && (payload == StreamingSigned || payload == StreamingSignedTrailer) {
-		err = refuse(object.KindInvalid, InvalidRequest, "a body that is signed in chunks needs a request that is signed with %s", algorithm)
+		err = refuse(object.KindInvalid, InvalidRequest, "a body with signed chunks needs a request signed with %s", algorithm)
 	}
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (v *Verifier) VerifyTextV2(ctx context.Context, accessKey, signature, text 
 	h := hmac.New(sha1.New, []byte(secret))
 	h.Write([]byte(text))
 	if given, err := base64.StdEncoding.DecodeString(signature); err != nil || !hmac.Equal(given, h.Sum(nil)) {
-		return refuse(object.KindUnauthenticated, Mismatch, "the signature is not that of what came with it: check the secret key") // that may hold a client's key for encryption
+		return refuse(object.KindUnauthenticated, Mismatch, "the signature does not match: check the secret key") // that may hold a client's key for encryption
 	}
 	return nil
 }

@@ -18,12 +18,12 @@ export function accessView() {
 
 async function showBuckets(place, load) {
   const { buckets } = await get("/buckets");
-  place.replaceChildren(buckets.length ? table(["Name", "Owner", "Storage", "Quota", "Made", ""], buckets.map((b) => [
+  place.replaceChildren(buckets.length ? table(["Name", "Owner", "Storage", "Quota", "Created", ""], buckets.map((b) => [
     h("a", { href: address(b.name) }, b.name), b.owner || "–", keptText(b), quotaText(b.quota), when(b.created),
-    menu(`Actions for ${b.name}`, () => [["Change its storage…", () => changeStorage(b, load)], ["Compression…", () => changeCompression(b, load)], ["Quota…", () => changeQuota(b.name, load).catch(complain)],
+    menu(`Actions for ${b.name}`, () => [["Change storage…", () => changeStorage(b, load)], ["Compression…", () => changeCompression(b, load)], ["Quota…", () => changeQuota(b.name, load).catch(complain)],
       ["Versions…", () => changeVersioning(b, load)], ["Encryption…", () => changeEncryption(b, load)], ["Lifecycle…", () => changeLifecycle(b.name, load).catch(complain)],
       ["Delete…", () => deleteBucket(b.name, load), true]]),
-  ])) : h("p", { class: "note" }, "No buckets yet. Make one to begin."));
+  ])) : h("p", { class: "note" }, "No buckets yet. Create one to begin."));
 }
 
 function keptText({ storage, compression, encryption }) {
@@ -36,11 +36,11 @@ function quotaText({ bytes: size, files } = {}) {
 
 async function showUsers(place, load) {
   const { users } = await get("/users");
-  place.replaceChildren(users.length ? table(["Name", "Access keys", "May do", ""], users.map((u) => [
+  place.replaceChildren(users.length ? table(["Name", "Access keys", "Permissions", ""], users.map((u) => [
     u.name, h("ul", {}, u.keys.map((k) => h("li", {}, h("code", {}, k.access_key), h("span", { class: "note" }, ` since ${when(k.created)}`)))),
     u.name === "root" ? "everything" : h("ul", {}, u.grants.map((g) => h("li", {}, grantText(g)))),
     menu(`Actions for ${u.name}`, () => userActions(u, load)),
-  ])) : h("p", { class: "note" }, "No users: this node asks nobody for credentials. Make users before other machines can reach it, and start it with --require-auth."));
+  ])) : h("p", { class: "note" }, "No users: this node does not require credentials. Create users before other machines can reach it, and start it with --require-auth."));
 }
 
 function grantText({ bucket, role }) {
@@ -51,10 +51,10 @@ function grantText({ bucket, role }) {
 function userActions(u, load) {
   if (u.name === "root") return [["How to change root's keys", () => say("Root's keys are changed with BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD at a node's start.")]];
   return [["New access key…", () => newKey(u.name).then(load, complain)], ["Grant access…", () => grant(u.name, load)],
-    ...u.grants.map((g) => [`Take back: ${grantText(g)}`, () => act(() => send("PUT", `/users/${encodeURIComponent(u.name)}/grants`, { bucket: g.bucket, role: "none" }), load)]),
-    ...u.keys.map((k) => [`End the key ${k.access_key}…`, () => sure(`End the access key ${k.access_key}?`, "Programs that use it are refused from now on.", "End it",
+    ...u.grants.map((g) => [`Revoke: ${grantText(g)}`, () => act(() => send("PUT", `/users/${encodeURIComponent(u.name)}/grants`, { bucket: g.bucket, role: "none" }), load)]),
+    ...u.keys.map((k) => [`Revoke the key ${k.access_key}…`, () => sure(`Revoke the access key ${k.access_key}?`, "Programs that use it are refused from now on.", "Revoke",
       () => send("DELETE", `/users/${encodeURIComponent(u.name)}/keys/${encodeURIComponent(k.access_key)}`), load), true]),
-    ["Delete the user…", () => sure(`Delete ${u.name}?`, "All keys and grants end. Buckets stay.", "Delete", () => send("DELETE", `/users/${encodeURIComponent(u.name)}`), load), true]];
+    ["Delete the user…", () => sure(`Delete ${u.name}?`, "All keys and grants are revoked. Buckets are kept.", "Delete", () => send("DELETE", `/users/${encodeURIComponent(u.name)}`), load), true]];
 }
 
 async function act(change, load) {
@@ -85,7 +85,7 @@ async function newKey(user) {
   await send("POST", `/users/${encodeURIComponent(user)}/keys`, key);
   const text = `access_key = ${key.access_key}\nsecret_key = ${key.secret_key}\n`;
   const save = h("a", { class: "button", href: `data:text/plain,${encodeURIComponent(text)}`, download: `${user}.credentials` }, "Save as a file");
-  await ask({ title: `The new key of ${user}`, action: "Done", fields: [h("p", {}, "The secret is shown this once. Keep it now."), h("pre", { class: "secret", tabindex: 0 }, text), save] });
+  await ask({ title: `The new key of ${user}`, action: "Done", fields: [h("p", {}, "The secret is shown only once. Save it now."), h("pre", { class: "secret", tabindex: 0 }, text), save] });
 }
 
 // random is text of 5 bits a letter, from the browser's source for secrets.

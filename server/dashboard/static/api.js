@@ -31,7 +31,7 @@ export function problemOf(status, text) {
     // told below
   }
   if (status === 401) document.dispatchEvent(new Event("login-needed"));
-  return new Problem(status, found?.message ? found : { message: `the server answered ${status}`, hint: "try again in a moment" });
+  return new Problem(status, found?.message ? found : { message: `the server responded ${status}`, hint: "try again in a moment" });
 }
 
 // request sends a request and resolves to the Response. Every other outcome is a Problem.
@@ -41,7 +41,7 @@ export async function request(method, path, { body, signal, ...more } = {}) {
     answer = await fetch(path, { method, signal, headers: { ...headersFor(path), ...more.headers }, body });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new Problem(0, { kind: "unreachable", message: "the server does not answer", hint: "look whether it runs, and whether you are connected" });
+    throw new Problem(0, { kind: "unreachable", message: "the server is not responding", hint: "check that it is running and that you are connected" });
   }
   const foreign = checkSender(answer.status, (name) => answer.headers.get(name));
   if (foreign) throw foreign;

@@ -36,7 +36,7 @@ function route() {
   open?.close();
   open = view?.open(view.name === name ? rest : [], login) ?? null;
   document.title = view ? `${view.title} · BucketDB` : "BucketDB";
-  main.replaceChildren(open?.element ?? h("p", { class: "empty" }, "You may see nothing here yet. Ask an owner of this cluster for access to a bucket."));
+  main.replaceChildren(open?.element ?? h("p", { class: "empty" }, "You have no access yet. Ask an owner of this cluster for access to a bucket."));
 }
 
 // routeSafely shows a view's error as a message.
@@ -83,7 +83,7 @@ function loginPage(note = "") {
     h("img", { src: "/dashboard/icon.svg", alt: "", width: 44, height: 44 }), h("h1", {}, "BucketDB"),
     field("Access key", { name: "access_key", autocomplete: "username", required: true, autofocus: true }),
     field("Secret key", { name: "secret_key", type: "password", autocomplete: "current-password", required: true }), problem, button,
-    h("p", { class: "note" }, "The first credentials are in ", h("code", {}, "root.credentials"), " under the metadata path of each node."));
+    h("p", { class: "note" }, "The root credentials are in ", h("code", {}, "root.credentials"), " under the metadata path of each node."));
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     button.disabled = true;
@@ -109,7 +109,7 @@ async function start() {
   try {
     login = await get("/login");
   } catch (error) {
-    page.replaceChildren(h("main", {}, h("p", { class: "notice", role: "status" }, `${error.message}. This page tries again by itself.`)));
+    page.replaceChildren(h("main", {}, h("p", { class: "notice", role: "status" }, `${error.message}. This page retries automatically.`)));
     setTimeout(start, 2000);
     return;
   }
@@ -120,7 +120,7 @@ async function start() {
 addEventListener("hashchange", () => main.isConnected && routeSafely());
 document.addEventListener("login-needed", () => {
   if (!login?.user || !main.isConnected) return; // a wrong password, which the form tells itself
-  loginPage("Your login has ended. Log in again to go on.");
+  loginPage("Your login has expired. Log in again to continue.");
 });
 document.body.replaceChildren(page);
 start();

@@ -31,17 +31,17 @@ function parse(text) {
 // storageField offers the usual schemes, and the present one where it is another.
 function storageField(now) {
   const value = now ? (now.type === "rs" ? `rs:${now.data}:${now.parity}` : `replicated:${now.copies}`) : schemes[0][0];
-  const options = schemes.some(([v]) => v === value) ? schemes : [[value, `As it is: ${storageOf(now)}`], ...schemes];
-  return field("How its data is kept", { name: "storage", value, options }, "It can be changed later. “bucketdb storage” knows every scheme.");
+  const options = schemes.some(([v]) => v === value) ? schemes : [[value, `Current: ${storageOf(now)}`], ...schemes];
+  return field("Storage scheme", { name: "storage", value, options }, "It can be changed later. “bucketdb storage” supports every scheme.");
 }
 
 function compressionField(value = "default") {
-  const options = [["default", "As the nodes are set up"], ["zstd", "zstd: saves most"], ["snappy", "snappy: costs least"], ["none", "None"]];
-  return field("Compression", { name: "compression", value, options }, "For what is written from now on. What does not get smaller is kept as it comes.");
+  const options = [["default", "Node default"], ["zstd", "zstd: smallest"], ["snappy", "snappy: fastest"], ["none", "None"]];
+  return field("Compression", { name: "compression", value, options }, "Applies to new data. Data that does not shrink is stored uncompressed.");
 }
 
 export async function createBucket(done) {
-  const made = await ask({ title: "New bucket", action: "Create", fields: [field("Name", { name: "name", required: true, maxlength: 63 }, "Lower-case letters, digits, dots and dashes fit S3, too."), storageField(), compressionField()],
+  const made = await ask({ title: "New bucket", action: "Create", fields: [field("Name", { name: "name", required: true, maxlength: 63 }, "Lower-case letters, digits, dots and dashes also work with S3."), storageField(), compressionField()],
     submit: ({ name, storage, compression }) => send("POST", "/buckets", { name, storage: parse(storage), compression }) });
   if (made) done(made.name);
 }
@@ -62,24 +62,24 @@ export async function changeQuota(name, done) {
   const path = `/buckets/${encodeURIComponent(name)}`;
   const { usage, quota = {} } = await get(path);
   const changed = await ask({ title: `Quota of ${name}`, action: "Save", fields: [
-    h("p", {}, `It holds ${held(usage)}. What would go over its quota is refused.`),
+    h("p", {}, `It holds ${held(usage)}. Writes that would exceed its quota are refused.`),
     field("Size in GiB", { name: "size", type: "number", min: 0, step: "any", value: quota.bytes ? quota.bytes / 2 ** 30 : null, placeholder: "any" }),
-    field("Files and folders", { name: "files", type: "number", min: 0, value: quota.files || null, placeholder: "any number" }),
+    field("Files and folders", { name: "files", type: "number", min: 0, value: quota.files || null, placeholder: "unlimited" }),
   ], submit: ({ size, files }) => send("PATCH", path, { quota: { bytes: Math.round(Number(size) * 2 ** 30), files: Number(files) } }) });
   if (changed) done();
 }
 
 export async function changeVersioning({ name, versioning }, done) {
-  const options = [["on", "Keep what is replaced or deleted"], ["off", versioning ? "No more: what was kept stays" : "Do not keep it"]];
+  const options = [["on", "Keep replaced and deleted objects"], ["off", versioning ? "Suspend: keep only existing versions" : "Do not keep versions"]];
   const changed = await ask({ title: `Versions in ${name}`, action: "Save", fields: [field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off", options },
-    "Versions take room until they are deleted, or end by a lifecycle rule.")], submit: ({ keep }) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { versioning: keep === "on" }) });
+    "Versions use space until they are deleted or a lifecycle rule expires them.")], submit: ({ keep }) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { versioning: keep === "on" }) });
   if (changed) done();
 }
 
 export async function changeEncryption({ name, encryption }, done) {
-  const options = [["on", "Encrypt what is written from now on"], ["off", "Do not encrypt it"]];
-  const changed = await ask({ title: `Encryption of ${name}`, action: "Save", fields: [field("On the disks", { name: "encryption", value: encryption ? "on" : "off", options },
-    "What is there already stays as it is. The keys are the cluster's.")], submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { encryption: now.encryption === "on" }) });
+  const options = [["on", "Encrypt new data"], ["off", "Do not encrypt"]];
+  const changed = await ask({ title: `Encryption of ${name}`, action: "Save", fields: [field("Encryption at rest", { name: "encryption", value: encryption ? "on" : "off", options },
+    "Existing data is not changed. The cluster manages the keys.")], submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { encryption: now.encryption === "on" }) });
   if (changed) done();
 }
 

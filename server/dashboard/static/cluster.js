@@ -10,15 +10,15 @@ const every = 3000; // milliseconds between looks
 const maxCells = 20000; // of the map; with more only the counts are shown
 
 export function clusterView(_, login) {
-  const state = h("p", { class: "state", role: "status" }, "Looking at the cluster…");
+  const state = h("p", { class: "state", role: "status" }, "Loading the cluster…");
   const facts = h("dl", { class: "facts" });
   const nodes = h("ul", { class: "nodes" });
-  const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "keeps a copy"], ["moving", "on its way"], ["lost", "lost"]].map(([kind, text]) =>
+  const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
   const charts = {
     bytes: chart("Throughput", [{ name: "read", kind: "first" }, { name: "written", kind: "second" }], (v) => `${bytes(v)}/s`),
-    requests: chart("Requests", [{ name: "in all", kind: "first" }, { name: "failed", kind: "bad" }], (v) => `${v < 10 ? Number(v.toFixed(1)) : Math.round(v)}/s`),
-    latency: chart("Time to answer", [{ name: "half of them", kind: "first" }, { name: "99 of 100", kind: "second" }], latency),
+    requests: chart("Requests", [{ name: "total", kind: "first" }, { name: "failed", kind: "bad" }], (v) => `${v < 10 ? Number(v.toFixed(1)) : Math.round(v)}/s`),
+    latency: chart("Latency", [{ name: "p50", kind: "first" }, { name: "p99", kind: "second" }], latency),
   };
   const loadTitle = h("h2", {}, "Load");
   const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, h("h2", {}, "Nodes and their partitions"), legend, nodes,
@@ -74,17 +74,17 @@ export function clusterView(_, login) {
 // judge says in one sentence how the cluster is, the worst first.
 function judge({ old, nodes, progress: p }) {
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
-  const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "does" : "do"} not answer.` : "";
-  if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be made from any other. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
-  if (p.leaderless) return ["bad", `${count(p.leaderless, "partition")} cannot be used without a leader: others take over within seconds, unless most nodes that have a copy do not answer.${away}`];
-  if (old) return ["bad", `The cluster's control group does not answer; this is what this node last heard.${away}`];
-  if (p.under_replicated || p.short_groups || p.short_chunks) return ["warn", `Everything can be used, but some data has fewer copies than it shall have. ${p.bytes_to_go ? `${bytes(p.bytes_to_go)} are still to be copied.` : ""}${away}`];
+  const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
+  if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
+  if (p.leaderless) return ["bad", `${count(p.leaderless, "partition")} cannot be used without a leader: others take over within seconds, unless most nodes with a replica are unreachable.${away}`];
+  if (old) return ["bad", `The cluster's control group is not responding; this is the last state that this node saw.${away}`];
+  if (p.under_replicated || p.short_groups || p.short_chunks) return ["warn", `Everything is available, but some data has too few copies. ${p.bytes_to_go ? `${bytes(p.bytes_to_go)} are still to be copied.` : ""}${away}`];
   if (away) return ["warn", away.trim()];
   const full = nodes.filter((n) => n.full).map((n) => n.id);
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
   const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
   if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];
-  if (!p.done) return ["busy", `Everything is safe. Data is moving to where it shall be: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
+  if (!p.done) return ["busy", `Everything is safe. Data is being rebalanced: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
   return ["good", "Everything is up, and all data has all its copies."];
 }
 
@@ -93,7 +93,7 @@ function scrubOf(nodes) {
   const busy = nodes.filter((n) => n.chunks.scrubbing), done = nodes.map((n) => n.chunks.scrubbed).filter(Boolean);
   if (busy.length) return busy.map((n) => `${n.id} at ${n.chunks.scrubbing}%`).join(", ");
   if (!done.length) return "due within a week";
-  return done.length < nodes.length ? `done at ${done.length} of ${nodes.length} nodes` : `all read ${duration(Date.now() / 1000 - Math.min(...done))} ago`;
+  return done.length < nodes.length ? `done at ${done.length} of ${nodes.length} nodes` : `completed ${duration(Date.now() / 1000 - Math.min(...done))} ago`;
 }
 
 function showFacts(list, { usage, nodes, progress: p, settings }) {
@@ -137,9 +137,9 @@ function nodeCard(id, mayChange) {
     used.hidden = room.hidden = !n.usage.total_bytes;
     setText(room, `${bytes(taken)} of ${bytes(n.usage.total_bytes)} used`);
     used.setAttribute("aria-label", room.textContent);
-    setText(note, [n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} found and set aside`]
+    setText(note, [n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} quarantined`]
       .filter(Boolean).join(" · "));
-    const label = `leads ${count(n.leads, "partition")} and keeps copies of ${n.replicas - n.leads} others`;
+    const label = `leads ${count(n.leads, "partition")} and has replicas of ${n.replicas - n.leads} others`;
     map.setAttribute("aria-label", `${id} ${label}`);
     const cells = drawn ? partitions.map((p) => cellOf(p, id)) : [];
     const now = cells.map(([k]) => k).join();
@@ -157,13 +157,13 @@ function actions(n) {
   return [
     n.state === "draining"
       ? ["Stop draining", () => send("DELETE", `${path}/drain`).catch(complain)]
-      : ["Drain…", () => sure(`Drain ${n.id}?`, "Its data moves to the other nodes, which takes a while. It goes on serving, and can be removed when it is empty.", "Drain", () => send("POST", `${path}/drain`), soon)],
-    ["Remove…", () => sure(`Remove ${n.id} from the cluster?`, "It can never come back under its old data. Drain it first, unless it is lost for good.", "Remove", () => send("DELETE", path), soon), true],
+      : ["Drain…", () => sure(`Drain ${n.id}?`, "Its data moves to the other nodes, which takes a while. It keeps serving, and can be removed when it is empty.", "Drain", () => send("POST", `${path}/drain`), soon)],
+    ["Remove…", () => sure(`Remove ${n.id} from the cluster?`, "It can never rejoin with its old data. Drain it first, unless it is permanently lost.", "Remove", () => send("DELETE", path), soon), true],
   ];
 }
 
 function stateOf(n) {
-  if (!n.reachable && n.state !== "gone") return ["bad", "does not answer"];
+  if (!n.reachable && n.state !== "gone") return ["bad", "not responding"];
   if (n.full) return ["warn", "disk full"];
   if (n.state === "up") return n.ready ? ["good", "up"] : ["busy", "starting"];
   if (n.state === "draining") return ["busy", n.empty ? "empty: can be removed" : "draining"];
@@ -177,5 +177,5 @@ function cellOf(p, node) {
   if (!replica) return ["none", `${name}: not here`];
   if (replica.lost) return ["lost", `${name}: lost here`];
   if (p.leader === node || p.leader === replica.id) return ["leads", `${name}: leads`];
-  return replica.state === "in force" ? ["keeps", `${name}: keeps a copy`] : ["moving", `${name}: ${replica.state}`];
+  return replica.state === "in force" ? ["keeps", `${name}: has a replica`] : ["moving", `${name}: ${replica.state}`];
 }

@@ -11,11 +11,11 @@ export async function share(bucket, row, ends) {
   let link = null;
   const make = async ({ life }) => { link = await send("POST", `${objectPath(bucket, row.key)}?share=${life}`); };
   if (!ends) await make({ life: lives[0][0] });
-  else await ask({ title: `Share ${row.name}`, action: "Make a link", submit: make,
-    fields: [h("p", {}, "Whoever has the link can read this file, and nothing else."), field("Good for", { name: "life", value: "86400", options: lives })] });
+  else await ask({ title: `Share ${row.name}`, action: "Create a link", submit: make,
+    fields: [h("p", {}, "Anyone with the link can read this file, and nothing else."), field("Valid for", { name: "life", value: "86400", options: lives })] });
   if (!link) return;
   const input = field("Link", { name: "link", value: new URL(link.path, location.href).href, readonly: true, onfocus: (event) => event.target.select() },
-    link.expires ? `It is good until ${when(link.expires)}, and no longer than your access key.` : "This node asks nobody for credentials: the address is good for whoever can reach it, for as long as the file is there.");
+    link.expires ? `It is valid until ${when(link.expires)}, or until your access key is revoked.` : "This node does not require credentials: the link works for anyone who can reach it, as long as the file exists.");
   await ask({ title: `Share ${row.name}`, action: "Copy the link", fields: [input], submit: () => copy(input.querySelector("input")) });
 }
 
@@ -38,9 +38,9 @@ export async function describe(bucket, row, done) {
   const tags = [...new URLSearchParams(fromBase64(xattrs.find((x) => x.name === tagsAttribute)?.value ?? ""))];
   const text = (pairs) => pairs.map(([name, value]) => `${name}: ${value}`).join("\n");
   const changed = await ask({ title: `Type, metadata and tags of ${row.name}`, action: "Save", fields: [
-    field("Type", { name: "type", value: type, placeholder: "such as image/jpeg" }, "Browsers go by it when they show the file."),
-    field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, placeholder: "author: Ana" }, "One a line, as name: value."),
-    field("Tags", { name: "tags", value: text(tags), rows: 4, placeholder: "project: apollo" }, "Up to ten, written likewise. Lifecycle rules and policies of S3 go by them."),
+    field("Type", { name: "type", value: type, placeholder: "such as image/jpeg" }, "Browsers use it to display the file."),
+    field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, placeholder: "author: Ana" }, "One per line, as name: value."),
+    field("Tags", { name: "tags", value: text(tags), rows: 4, placeholder: "project: apollo" }, "Up to ten, in the same format. Lifecycle rules and S3 policies can match them."),
   ], submit: async (now) => {
     const next = { content_type: now.type.trim(), meta: parse(now.meta) }, tagged = parseTags(now.tags, tags);
     if (tagged !== String(new URLSearchParams(tags))) await request("PUT", `${path}?xattr=${tagsAttribute}`, { body: tagged });
@@ -62,8 +62,8 @@ export async function versions(bucket, row, done) {
   const link = h("a", { download: row.name }, "Download it");
   const show = (event) => { link.href = path(event.target.value); };
   link.href = path(choices[0][0]);
-  const back = await ask({ title: `Versions of ${row.name}`, action: "Bring it back", fields: [
-    field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, "What is there now is kept as a version, too."), h("p", {}, link)],
+  const back = await ask({ title: `Versions of ${row.name}`, action: "Restore", fields: [
+    field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, "The current content is also kept as a version."), h("p", {}, link)],
   submit: ({ id }) => send("POST", `${objectPath(bucket, row.key)}?copy&version=${encodeURIComponent(id)}`, { key: toWire(row.key) }) });
   if (back) done();
 }
@@ -72,7 +72,7 @@ export async function versions(bucket, row, done) {
 export async function undelete(bucket, key) {
   const { versions } = await get(`/buckets/${encodeURIComponent(bucket)}/versions?prefix=${encodeKey(key)}&limit=1`);
   const [last] = versions;
-  if (!last || fromWire(last.object.key) !== key || !last.marker) throw new Error(`${key} is there, or no version of it is`);
+  if (!last || fromWire(last.object.key) !== key || !last.marker) throw new Error(`${key} already exists, or has no earlier version`);
   await send("DELETE", `${objectPath(bucket, key)}?version=${encodeURIComponent(last.id)}`);
 }
 

@@ -21,7 +21,7 @@ export function eventsView() {
 
   // turn begins to listen, or ends it: nobody reads what comes while the page is out of sight.
   function turn() {
-    setText(hold, held ? "Go on" : "Pause");
+    setText(hold, held ? "Resume" : "Pause");
     clearTimeout(timer);
     if (held || document.hidden) stop("Paused.");
     else if (!stream) listen((stream = new AbortController()));
@@ -51,7 +51,7 @@ export function eventsView() {
       }
     } catch (error) {
       if (stream !== own) return; // nobody wants it any more
-      stop(`${silent ? "The server has gone silent." : sentence(error.message)} This page tries again by itself.`);
+      stop(`${silent ? "The server stopped responding." : sentence(error.message)} This page retries automatically.`);
       timer = setTimeout(turn, 2000);
     } finally {
       clearTimeout(alarm);
@@ -97,7 +97,7 @@ export function eventsView() {
 
   function show(row) {
     const [colour, word] = kinds[row.kind];
-    const text = h("span", { class: "name" }, row.kind === "gap" ? "Changes may be missing here: nobody was listening" : row.name);
+    const text = h("span", { class: "name" }, row.kind === "gap" ? "Changes may be missing here: the stream was interrupted" : row.name);
     row.at = h("time", { class: "note" });
     row.count = h("span", { class: "note" });
     row.element = h("li", {}, row.at, h("span", { class: `badge ${colour}` }, word), text, row.count);
@@ -159,7 +159,7 @@ class Names {
 
   // find goes through the first pages of the folder above, and remembers all folders there.
   async #find(inode, wanted) {
-    if (!wanted()) throw new Error("nobody asks any more");
+    if (!wanted()) throw new Error("the request was cancelled");
     const { parent } = await get(`/fs/inodes/${inode}`);
     let cursor = "", found = ""; // what is remembered may be dropped on the way
     for (let pages = 0; pages < 5 && !found; pages++) {

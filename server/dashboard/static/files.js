@@ -27,7 +27,7 @@ function bucketsView() {
   get("/buckets").then(({ buckets }) => list.replaceChildren(buckets.length
     ? h("ul", { class: "buckets" }, buckets.map((b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name),
         h("span", { class: "note" }, [b.owner && `of ${b.owner}`, storageOf(b.storage)].filter(Boolean).join(" · "))))))
-    : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"), h("p", {}, "Objects and files live in buckets. Make one to begin."),
+    : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"), h("p", {}, "Objects and files live in buckets. Create one to begin."),
         h("button", { class: "primary", onclick: create }, "Create a bucket")))).catch(complain);
   return { element, close: () => {} };
 }
@@ -80,7 +80,7 @@ function folderView(bucket, folder, login) {
   }
   function showEmpty() {
     empty.replaceChildren(...(search.value
-      ? [h("h2", {}, "Nothing begins like that"), h("p", {}, "Capital letters count. Names further down are not looked at: open their folder first.")]
+      ? [h("h2", {}, "No matching names"), h("p", {}, "The filter is case-sensitive and does not search subfolders.")]
       : [h("h2", {}, "Nothing here yet"), h("p", {}, "Drop files or folders on this page, or choose them above.")]));
   }
 
@@ -154,11 +154,11 @@ function folderView(bucket, folder, login) {
     const what = rows.length === 1 ? rows[0].name : `${rows.length} items`;
     const targetOf = (to) => fromField(to.folder, folder).replace(/^\/+|\/+$/g, "").replace(/.$/, "$&/");
     const submit = (to) => { // a copy would meet its own copies, without end
-      if (to.bucket === bucket && rows.some((r) => r.folder && targetOf(to).startsWith(r.key))) throw new Problem(0, { message: "a folder cannot go into itself", hint: "choose another one" });
+      if (to.bucket === bucket && rows.some((r) => r.folder && targetOf(to).startsWith(r.key))) throw new Problem(0, { message: "a folder cannot be moved or copied into itself", hint: "choose another one" });
     };
     const to = await ask({ submit, title: `${how === "move" ? "Move" : "Copy"} ${what}`, action: how === "move" ? "Move" : "Copy", fields: [
       field("Bucket", { name: "bucket", value: bucket, options: buckets.map((b) => [b.name, b.name]) }),
-      field("Folder", { name: "folder", value: folder, placeholder: "the top of the bucket" }, "Such as photos/2026. It is made where it is missing."),
+      field("Folder", { name: "folder", value: folder, placeholder: "the top of the bucket" }, "Such as photos/2026. It is created if needed."),
     ] });
     if (!to) return;
     const target = targetOf(to);
@@ -187,16 +187,16 @@ function folderView(bucket, folder, login) {
         return false;
       });
     if (!(await forEach(`Copy ${what}`, "copied", pairs, one)) || !taken.length) return;
-    const title = taken.length === 1 ? `${taken[0][1]} is there already` : `${taken.length} names are taken`;
+    const title = taken.length === 1 ? `${taken[0][1]} already exists` : `${taken.length} names already exist`;
     if (await ask({ title, action: "Replace", danger: true })) await copy(what, () => taken.values(), toBucket, true);
   }
 
   // remove deletes objects and all that is in folders: what is inside first, then the folders from below.
   async function remove(rows) {
     const what = rows.length === 1 ? rows[0].name : `${rows.length} items`;
-    const inside = rows.some((r) => r.folder) ? " Everything in folders goes with them." : "";
+    const inside = rows.some((r) => r.folder) ? " Folders are deleted with their contents." : "";
     if (!(await ask({ title: `Delete ${what}?`, action: "Delete", danger: true, 
-      fields: [h("p", {}, `${keeps === "enabled" ? "The bucket keeps versions, so it can be brought back." : "This cannot be undone."}${inside}`)] }))) return;
+      fields: [h("p", {}, `${keeps === "enabled" ? "The bucket keeps versions, so it can be restored." : "This cannot be undone."}${inside}`)] }))) return;
     const folders = [], gone = [];
     const objects = async function* (signal) {
       for (const row of rows) {
@@ -219,12 +219,12 @@ function folderView(bucket, folder, login) {
     showTools();
     changed();
     if (keeps === "enabled" && gone.length) {
-      say(`${count(gone.length, "file")} deleted.`, false, () => forEach(`Bring back ${what}`, "brought back", async function* () { yield* gone; }, (key) => undelete(bucket, key)).then(changed));
+      say(`${count(gone.length, "file")} deleted.`, false, () => forEach(`Restore ${what}`, "restored", async function* () { yield* gone; }, (key) => undelete(bucket, key)).then(changed));
     }
   }
 
   const parts = folder.split("/").slice(0, -1);
-  const crumbs = h("nav", { class: "crumbs", "aria-label": "Where you are" }, h("a", { href: "#files" }, "Files"),
+  const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"),
     [bucket, ...parts].map((name, i) => h("a", { href: address(bucket, parts.slice(0, i).map((p) => p + "/").join("")), "aria-current": i === parts.length && "location" }, name)));
   const element = h("div", { class: "folder" }, h("h1", { class: "unseen" }, parts.at(-1) ?? bucket), crumbs, tools, list.element, empty,
     h("div", { class: "below note" }, total, holds, h("p", { class: "wide-only" }, "Drop files or folders anywhere to upload them")));

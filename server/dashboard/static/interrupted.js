@@ -29,7 +29,7 @@ async function offer(kept) {
     const [file] = input.files;
     input.value = "";
     if (!file) return;
-    if (!(await same(kept, file))) return ask(`${file.name} is another file, or was changed since. Choose ${name} as it was, or discard the upload and begin anew.`);
+    if (!(await same(kept, file))) return ask(`${file.name} is a different file, or has changed. Choose the original ${name}, or discard the upload and start again.`);
     view.close();
     await upload(bucket, folder, (async function* () { yield { file, path: name }; })(), () => document.dispatchEvent(new Event("files-changed")), over);
   }
@@ -38,5 +38,5 @@ async function offer(kept) {
     await send("DELETE", `${objectPath(bucket, key)}?upload=${id}`).catch((error) => { if (error.status !== 404) throw error; });
     forget(id);
   }
-  ask(`${name} was interrupted: ${bytes(arrived)} of ${bytes(size)} have arrived. Choose the file again to go on.`);
+  ask(`${name} was interrupted: ${bytes(arrived)} of ${bytes(size)} have arrived. Choose the file again to resume.`);
 }

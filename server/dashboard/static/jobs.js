@@ -1,7 +1,7 @@
 // What takes a while, in a corner of the page: uploads, and changes of many objects.
 import { complain, h, icon, setText } from "./dom.js";
 
-const panel = h("section", { class: "jobs", "aria-label": "What is going on" });
+const panel = h("section", { class: "jobs", "aria-label": "Activity" });
 let running = 0;
 
 // A page that is closed ends what it does.

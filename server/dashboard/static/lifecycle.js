@@ -4,8 +4,8 @@ import { ask, field, h } from "./dom.js";
 
 const ends = [
   ["days", "Delete objects after days"],
-  ["version_days", "End old versions after days"],
-  ["upload_days", "End unfinished uploads after days"],
+  ["version_days", "Delete old versions after days"],
+  ["upload_days", "Abort incomplete uploads after days"],
 ];
 
 // changeLifecycle shows all rules in one form. What a rule says beyond that, such as tags, stays in it.
@@ -24,7 +24,7 @@ export async function changeLifecycle(name, done) {
       field("Keys that begin with", { name: `prefix-${n}`, value: rule.prefix ?? "", placeholder: "any" }),
       ends.map(([what, label]) => {
         const disabled = what === "days" && otherwise;
-        return field(label, { name: `${what}-${n}`, type: "number", min: 1, value: rule[what] ?? null, placeholder: "never", disabled }, disabled && "Not beside what this rule also says: add another rule for it.");
+        return field(label, { name: `${what}-${n}`, type: "number", min: 1, value: rule[what] ?? null, placeholder: "never", disabled }, disabled && "Cannot be combined with this rule's other settings: add another rule.");
       }),
       field("This rule is", { name: `off-${n}`, value: rule.off ? "off" : "on", options: [["on", "On"], ["off", "Off"]] }),
       h("p", { class: "note" }, rest(rule)),
@@ -36,13 +36,13 @@ export async function changeLifecycle(name, done) {
   lifecycle.forEach(add);
 
   const changed = await ask({ title: `Lifecycle of ${name}`, action: "Save", fields: [
-    h("p", {}, "What ends is gone for good, but for objects of a bucket that keeps versions: they become one. Days are over with the next midnight (UTC). "
-      + "It begins within a minute, with all that is old enough already."), list, more,
+    h("p", {}, "Expiry is permanent, except that objects in a versioned bucket become old versions. Periods are rounded up to the next midnight (UTC). "
+      + "Rules take effect within a minute, and also apply to existing data."), list, more,
   ], submit: async (values) => {
     const wanted = [...rules].map(([n, rule]) => changedRule(rule, (what) => values[`${what}-${n}`]));
     if (wanted.some(endsAll) && !(await ask({ title: `Delete all objects of ${name}?`, action: "Delete them", danger: true, fields: [
-      h("p", {}, "A rule is for all keys. So whatever is in this bucket goes when its time has come; what is old enough already, within a minute.")] }))) throw new Error("nothing was saved");
-    if (JSON.stringify((await get(path)).lifecycle) !== JSON.stringify(lifecycle)) throw new Error("the rules are no longer those that were shown here: close this, and open it again");
+      h("p", {}, "A rule matches all keys, so every object in this bucket will expire. Objects that are already old enough are deleted within a minute.")] }))) throw new Error("nothing was saved");
+    if (JSON.stringify((await get(path)).lifecycle) !== JSON.stringify(lifecycle)) throw new Error("the rules have changed since they were loaded: close this dialog and open it again");
     await send("PATCH", path, { lifecycle: wanted });
   } });
   if (changed) done();
@@ -62,8 +62,8 @@ function endsAll({ off, days, date, prefix, tags, above, below }) {
 // rest is what the form has no fields for.
 function rest({ tags = {}, above, below, date, keep_versions: kept, markers }) {
   const all = [
-    ...Object.entries(tags).map(([name, value]) => `only what is tagged ${name}: ${value}`), above !== undefined && `only more than ${above} bytes`, below !== undefined && `only fewer than ${below} bytes`,
-    date && `objects end on ${date.slice(0, 10)}`, kept && `the last ${kept} versions stay`, markers && "delete markers without versions end",
+    ...Object.entries(tags).map(([name, value]) => `only objects tagged ${name}: ${value}`), above !== undefined && `only more than ${above} bytes`, below !== undefined && `only fewer than ${below} bytes`,
+    date && `objects expire on ${date.slice(0, 10)}`, kept && `the last ${kept} versions are kept`, markers && "delete markers without versions are removed",
   ].filter(Boolean);
-  return all.length ? `It also says, and keeps: ${all.join("; ")}.` : "";
+  return all.length ? `Other settings, which are preserved: ${all.join("; ")}.` : "";
 }

@@ -32,7 +32,7 @@ function put(method, url, body, more, signal, progress) {
   return new Promise((resolve, reject) => {
     const x = new XMLHttpRequest();
     const abort = () => x.abort();
-    const fail = () => reject(new Problem(0, { kind: "unreachable", message: "the server does not answer", hint: "look whether it runs, and whether you are connected" }));
+    const fail = () => reject(new Problem(0, { kind: "unreachable", message: "the server is not responding", hint: "check that it is running and that you are connected" }));
     x.open(method, url);
     for (const [name, value] of Object.entries({ ...headersFor(url), ...more })) x.setRequestHeader(name, value);
     x.upload.onprogress = (event) => progress?.(event.loaded);
@@ -104,7 +104,7 @@ class Sending {
     if (this.file.size <= partSize) {
       await persist(signal, () => put("PUT", this.url, this.file, { ...type, ...only, ...this.change.headers() }, signal, note(0)));
     } else {
-      if (!over && (await this.taken(signal))) throw new Problem(412, { message: "the name is taken" });
+      if (!over && (await this.taken(signal))) throw new Problem(412, { message: "the name already exists" });
       if (!this.upload) await this.findParts(signal, note);
       await this.sendParts(signal, type, over, note);
       const list = [...this.parts.values()].sort((a, b) => a.number - b.number);
@@ -268,8 +268,8 @@ export async function upload(bucket, folder, files, changed, over = false) {
       { stay: true, buttons: [["Try again", () => upload(bucket, folder, again(failed), changed, over)]] });
   }
   if (taken.length) {
-    (failed.length ? job(title, {}) : view).finish(taken.length === 1 ? `${taken[0].key} is there already.` : `${taken.length} names are taken.`,
-      { stay: true, buttons: [["Replace", () => upload(bucket, folder, again(taken), changed, true)], ["Keep what is there", () => {}]] });
+    (failed.length ? job(title, {}) : view).finish(taken.length === 1 ? `${taken[0].key} already exists.` : `${taken.length} names already exist.`,
+      { stay: true, buttons: [["Replace", () => upload(bucket, folder, again(taken), changed, true)], ["Keep existing", () => {}]] });
   }
 }
 
