@@ -49,8 +49,8 @@ func TestImport(t *testing.T) {
 			t.Fatalf("%v, and not %q:\n%s", err, words, out)
 		}
 	}
-	want("mine: 5 objects copied, 0 were there")
-	want("mine: 0 objects copied, 5 were there")
+	want("mine: 5 objects copied, 0 already present")
+	want("mine: 0 objects copied, 5 already present")
 	for key, text := range all {
 		was, err := from.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: box, Key: &key})
 		check(t, err)
@@ -65,7 +65,7 @@ func TestImport(t *testing.T) {
 	}
 
 	put("a", "newer there")
-	want("mine: 1 objects copied, 4 were there")
+	want("mine: 1 objects copied, 4 already present")
 	if got := cli(t, here, "cat", "mine/a"); got != "newer there" {
 		t.Errorf("%q", got)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -162,10 +163,7 @@ func (s *Server) events(c *gin.Context) error {
 			return err
 		}
 		if len(events) > 0 {
-			select {
-			case <-ctx.Done():
-			case <-time.After(eventsApart):
-			}
+			_ = wait.Sleep(ctx, eventsApart) // the next read reports the end of ctx
 		}
 	}
 }

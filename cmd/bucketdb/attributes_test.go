@@ -78,7 +78,7 @@ func TestFileAttributes(t *testing.T) {
 		imports(t, source, "dirs", exitFailure, "missing: d/: its metadata")
 		status.Store(200)
 		imports(t, source, "dirs", exitFailure, "missing: d/: its legal hold")
-		imports(t, source, "dirs", exitOK, "0 objects copied, 1 were there", "--no-locks")
+		imports(t, source, "dirs", exitOK, "0 objects copied, 1 already present", "--no-locks")
 		n := attr(t, "dirs", "d/")
 		if n.Mode != 0o750 || n.UID != 1234 || n.ContentType != "application/x-directory" || string(n.Xattrs[object.XattrTags]) != "k=v" {
 			t.Errorf("%+v", n)
@@ -102,7 +102,7 @@ func TestFileAttributes(t *testing.T) {
 			return true
 		})
 		for bucket, flags := range map[string][]string{"whole": nil, "parts": {"--parts-from", "6"}} {
-			for _, want := range []string{"1 objects copied, 0 were there", "0 objects copied, 1 were there"} {
+			for _, want := range []string{"1 objects copied, 0 already present", "0 objects copied, 1 were there"} {
 				imports(t, source, bucket, exitOK, want, flags...)
 				n := attr(t, bucket, "f")
 				if n.Mtime != old.UnixNano() || n.Meta["mtime"] != stated || time.Unix(0, n.LastModified()).UTC().Year() != 2020 {

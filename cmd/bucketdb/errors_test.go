@@ -19,7 +19,7 @@ func TestAdvice(t *testing.T) {
 		want string
 	}{
 		"no node":                   {&os.SyscallError{Syscall: "connect", Err: syscall.ECONNREFUSED}, "bucketdb server"},
-		"no such host":              {object.Errorf(object.KindUnavailable, "no answer: %w", &net.DNSError{Name: "nosuch", IsNotFound: true}), "nobody knows nosuch"},
+		"no such host":              {object.Errorf(object.KindUnavailable, "no answer: %w", &net.DNSError{Name: "nosuch", IsNotFound: true}), "cannot resolve nosuch"},
 		"no such bucket":            {&object.Error{Kind: object.KindBucketNotFound, Err: &api.Problem{Message: "no bucket", Hint: "POST /buckets"}}, "bucketdb mb"},
 		"store in use":              {openAdvice(object.Errorf(object.KindBusy, "in use")), "stop it"},
 		"data of another user":      {openAdvice(&os.PathError{Op: "open", Path: "x", Err: syscall.EACCES}), "-metadata and -storage"},

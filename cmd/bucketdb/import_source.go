@@ -26,6 +26,8 @@ import (
 	"github.com/aws/smithy-go/logging"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 	"golang.org/x/time/rate"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 const (
@@ -111,7 +113,7 @@ func request[In, Out any](ctx context.Context, s *importSource, send func(contex
 			s.served.Add(1)
 			return out, nil
 		}
-		wait := pause/2 + rand.N(pause/2)
+		delay := pause/2 + rand.N(pause/2)
 		switch {
 		case ctx.Err() != nil:
 			return nil, err
@@ -121,13 +123,13 @@ func request[In, Out any](ctx context.Context, s *importSource, send func(contex
 			}
 		case time.Now().Before(deadline):
 			s.notice.Do(func() { s.log.Warn("waiting for the source", "up_to", s.retryFor, "error", err) })
-			wait = min(max(wait, retryAfter(err)), time.Until(deadline))
+			delay = min(max(delay, retryAfter(err)), time.Until(deadline))
 		case s.served.Load() == served:
 			return nil, fmt.Errorf("%w, for longer than --retry-for (%v): %w", errSourceDown, s.retryFor, err)
 		default:
 			return nil, err // other objects are being served
 		}
-		if err := sleep(ctx, wait); err != nil {
+		if err := wait.Sleep(ctx, delay); err != nil {
 			return nil, err
 		}
 	}

@@ -41,7 +41,7 @@ func peers() []peer {
 }
 
 // startPeers runs those whose programs there are, each in a directory of its own.
-func (b *bench) startPeers() (doors []door, stop func(), err error) {
+func (b *bench) startPeers() (frontends []frontend, stop func(), err error) {
 	var ends []func()
 	stop = func() {
 		for _, end := range ends {
@@ -65,12 +65,12 @@ func (b *bench) startPeers() (doors []door, stop func(), err error) {
 			stop()
 			return nil, nil, fmt.Errorf("%s: %w", p.name, err)
 		}
-		doors = append(doors, d)
+		frontends = append(frontends, d)
 	}
-	return doors, stop, nil
+	return frontends, stop, nil
 }
 
-func (b *bench) startPeer(p peer, program string) (d door, stop func(), err error) {
+func (b *bench) startPeer(p peer, program string) (d frontend, stop func(), err error) {
 	dir, err := os.MkdirTemp(b.dir, p.program)
 	if err != nil {
 		return d, nil, err
@@ -102,7 +102,7 @@ func (b *bench) startPeer(p peer, program string) (d door, stop func(), err erro
 			}
 		}
 	}
-	d = b.s3Door(p.name+", "+p.durable, api.Credentials{AccessKey: bareKey, SecretKey: peerSecret}, "127.0.0.1:"+ports[0])
+	d = b.s3API(p.name+", "+p.durable, api.Credentials{AccessKey: bareKey, SecretKey: peerSecret}, "127.0.0.1:"+ports[0])
 	d.small, d.large = "2", "1"
 	d.cpu = func() (time.Duration, error) { return harness.CPUTime(cmd.Process.Pid) }
 	if err = b.buckets(&d); err != nil {

@@ -48,8 +48,8 @@ type target struct {
 	nodes *deployment // nil for the loopback
 	other *deployment // that of the other build
 	*mounted
-	apis map[string]*door // by name, created on first use
-	keys int              // counts the samples of PUT lines, to give each new keys
+	apis map[string]*frontend // by name, created on first use
+	keys int                  // counts the samples of PUT lines, to give each new keys
 
 	measured, stolen time.Duration // length of all samples, and CPU time of other during them
 }
@@ -134,8 +134,8 @@ func (c *comparison) measureNodes(nodes int) (err error) {
 		return err
 	}
 	builds := []*target{
-		{role: current, nodes: pair[current], other: pair[baseline], apis: map[string]*door{}},
-		{role: baseline, nodes: pair[baseline], other: pair[current], apis: map[string]*door{}},
+		{role: current, nodes: pair[current], other: pair[baseline], apis: map[string]*frontend{}},
+		{role: baseline, nodes: pair[baseline], other: pair[current], apis: map[string]*frontend{}},
 	}
 	c.phase(column + ": start and settle")
 	idle, err := c.cpuLoad(builds, c.idle)

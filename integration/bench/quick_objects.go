@@ -74,7 +74,7 @@ func (c *comparison) objectLine(apiName, method string, size, clients int) line 
 	return l
 }
 
-func (d *door) putIfMissing(key string, size int) error {
+func (d *frontend) putIfMissing(key string, size int) error {
 	_, err := d.send(http.MethodHead, d.bases[0]+key, size)
 	if err != nil {
 		_, err = d.send(http.MethodPut, d.bases[0]+key, size)
@@ -88,15 +88,15 @@ func (c *comparison) needAPI(name string) func(*target) error {
 		if t.apis[name] != nil {
 			return nil
 		}
-		var d door
+		var d frontend
 		switch name {
 		case s3API:
 			d, err = c.gateway(t.nodes)
 		case restAPI:
-			d, err = restDoor(t.nodes.Endpoints(0))
+			d, err = restAPI(t.nodes.Endpoints(0))
 		case clientAPI:
 			if err = c.needAPI(restAPI)(t); err == nil {
-				t.apis[name], err = clientDoor(c.ctx, t.nodes)
+				t.apis[name], err = clientAPI(c.ctx, t.nodes)
 			}
 			return err
 		}
@@ -108,13 +108,13 @@ func (c *comparison) needAPI(name string) func(*target) error {
 	}
 }
 
-// clientDoor reads the objects of the REST API through the working tree's api.Client.
-func clientDoor(ctx context.Context, d *deployment) (*door, error) {
+// clientAPI reads the objects of the REST API through the working tree's api.Client.
+func clientAPI(ctx context.Context, d *deployment) (*frontend, error) {
 	client, err := d.Client(0, api.ClientOptions{})
 	if err != nil {
 		return nil, err
 	}
-	return &door{bases: []string{restPrefix}, send: func(method, path string, _ int) (int64, error) {
+	return &frontend{bases: []string{restPrefix}, send: func(method, path string, _ int) (int64, error) {
 		bucket, key, _ := strings.Cut(path, "/")
 		if method == http.MethodHead {
 			_, err := client.Head(ctx, bucket, key, api.Conditions{})

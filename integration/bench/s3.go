@@ -31,11 +31,11 @@ const (
 	chunkedSize = 64 << 10 // too large to be stored inline
 	middleSize  = 1 << 20
 	listed      = 1000 // small objects that are read, and listed in one page
-	turns       = 2    // of each door at each operation
+	turns       = 2    // of each frontend at each operation
 )
 
-// door is a way to objects, of which ours are measured beside the others.
-type door struct {
+// frontend is a way to objects, of which ours are measured beside the others.
+type frontend struct {
 	what         string
 	bases, lists []string // URLs, one of each node: of all objects (BUCKET/KEY follows), and of the listing
 	send         func(method, url string, size int) (int64, error)
@@ -43,8 +43,8 @@ type door struct {
 	small, large string                        // the goals of our ratio to it
 }
 
-// buckets makes those of the bench, at a door to S3. Other systems need a while for that, and for the first object of each.
-func (b *bench) buckets(d *door) error {
+// buckets makes those of the bench, at a frontend to S3. Other systems need a while for that, and for the first object of each.
+func (b *bench) buckets(d *frontend) error {
 	put := func(path string, size int) error {
 		return harness.Poll(b.ctx, time.Minute, func() error {
 			_, err := d.send(http.MethodPut, d.bases[0]+path, size)
@@ -64,43 +64,43 @@ func (b *bench) buckets(d *door) error {
 
 // s3 measures the S3 gateway beside our own REST, beside bare net/http that verifies the same signatures and keeps nothing, and beside other systems.
 func (b *bench) s3() error {
-	ours, d, err := b.ourDoor("s3", b.binary, 1)
+	ours, d, err := b.ourAPI("s3", b.binary, 1)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	rest, err := restDoor(d.Endpoints(0))
+	rest, err := restAPI(d.Endpoints(0))
 	if err != nil {
 		return err
 	}
-	doors := []door{ours, rest}
+	frontends := []frontend{ours, rest}
 	if b.before != "" {
-		before, d, err := b.ourDoor("s3-before", b.before, 1)
+		before, d, err := b.ourAPI("s3-before", b.before, 1)
 		if err != nil {
 			return err
 		}
 		defer d.Close()
 		before.what = "the build " + b.before
-		doors = append(doors, before)
+		frontends = append(frontends, before)
 	}
 	address, stop, err := startServer(b.ctx, "signed")
 	if err != nil {
 		return err
 	}
 	defer stop()
-	bare := b.s3Door("bare net/http, same signatures", api.Credentials{AccessKey: bareKey, SecretKey: bareKey}, address)
+	bare := b.s3API("bare net/http, same signatures", api.Credentials{AccessKey: bareKey, SecretKey: bareKey}, address)
 	bare.small, bare.large = "0.5", "0.8"
-	return b.s3Beside("S3", append(doors, bare)...)
+	return b.s3Beside("S3", append(frontends, bare)...)
 }
 
 // s3Cluster measures three nodes beside one, and beside one of each other system.
 func (b *bench) s3Cluster() error {
-	ours, cluster, err := b.ourDoor("s3-cluster", b.binary, clusterNodes)
+	ours, cluster, err := b.ourAPI("s3-cluster", b.binary, clusterNodes)
 	if err != nil {
 		return err
 	}
 	defer cluster.Close()
-	one, alone, err := b.ourDoor("s3-alone", b.binary, 1)
+	one, alone, err := b.ourAPI("s3-alone", b.binary, 1)
 	if err != nil {
 		return err
 	}
@@ -108,18 +108,18 @@ func (b *bench) s3Cluster() error {
 	return b.s3Beside("S3, three nodes", ours, one)
 }
 
-// s3Beside sends the same load to our door and to the others, over 16 connections each, and to the peers.
-func (b *bench) s3Beside(name string, doors ...door) error {
+// s3Beside sends the same load to our frontend and to the others, over 16 connections each, and to the peers.
+func (b *bench) s3Beside(name string, frontends ...frontend) error {
 	others, stop, err := b.startPeers()
 	if err != nil {
 		return err
 	}
 	defer stop()
-	doors = append(doors, others...)
+	frontends = append(frontends, others...)
 	large := func(size, w, _ int) string { return fmt.Sprintf("new/%d-%d", size, w) }
-	for i := range doors {
-		if err := b.names(&doors[i]); err != nil {
-			return fmt.Errorf("%s: %w", doors[i].what, err)
+	for i := range frontends {
+		if err := b.names(&frontends[i]); err != nil {
+			return fmt.Errorf("%s: %w", frontends[i].what, err)
 		}
 	}
 	for _, l := range []load{
@@ -132,7 +132,7 @@ func (b *bench) s3Beside(name string, doors ...door) error {
 		{"64 MiB PUT", "MiB/s", 64, largeSize, http.MethodPut, large},
 		{"64 MiB GET", "MiB/s", 64, largeSize, http.MethodGet, large},
 	} {
-		if err := b.compare(name, l, doors); err != nil {
+		if err := b.compare(name, l, frontends); err != nil {
 			return err
 		}
 	}
@@ -148,22 +148,22 @@ type load struct {
 	key        func(size, worker, i int) string // nil: it is a listing
 }
 
-// compare puts the same load on each door, in turns, and prints the first beside the others.
-func (b *bench) compare(name string, l load, doors []door) error {
-	rates, costs := make([]float64, len(doors)), make([]time.Duration, len(doors))
+// compare puts the same load on each frontend, in turns, and prints the first beside the others.
+func (b *bench) compare(name string, l load, frontends []frontend) error {
+	rates, costs := make([]float64, len(frontends)), make([]time.Duration, len(frontends))
 	turns := turns
 	if l.size == largeSize {
 		turns = 1 // of a gigabyte and more
 	}
-	for i := range turns * len(doors) {
-		turn, at := i/len(doors), i%len(doors)
-		rate, cost, err := b.measure(&doors[at], func(w, n int) error { return doors[at].do(&l, w, turn<<24+n) })
+	for i := range turns * len(frontends) {
+		turn, at := i/len(frontends), i%len(frontends)
+		rate, cost, err := b.measure(&frontends[at], func(w, n int) error { return frontends[at].do(&l, w, turn<<24+n) })
 		if err != nil {
-			return fmt.Errorf("%s, %s: %w", l.what, doors[at].what, err)
+			return fmt.Errorf("%s, %s: %w", l.what, frontends[at].what, err)
 		}
 		rates[at], costs[at] = rates[at]+rate*l.each/float64(turns), costs[at]+cost/time.Duration(turns)
 	}
-	for i, d := range doors[1:] {
+	for i, d := range frontends[1:] {
 		what, goal := d.what, d.small
 		if l.size > smallSize {
 			goal = d.large
@@ -177,7 +177,7 @@ func (b *bench) compare(name string, l load, doors []door) error {
 }
 
 // do sends one request of a load.
-func (d *door) do(l *load, worker, i int) error {
+func (d *frontend) do(l *load, worker, i int) error {
 	if l.key == nil {
 		got, err := d.send(l.method, d.lists[worker%len(d.lists)], 0)
 		if err == nil && got < 50*listed {
@@ -193,8 +193,8 @@ func (d *door) do(l *load, worker, i int) error {
 	return err
 }
 
-// measure is how often a second a door does something, and what of the processors its server takes for each.
-func (b *bench) measure(d *door, do func(worker, i int) error) (rate float64, cost time.Duration, err error) {
+// measure is how often a second a frontend does something, and what of the processors its server takes for each.
+func (b *bench) measure(d *frontend, do func(worker, i int) error) (rate float64, cost time.Duration, err error) {
 	cpu := d.cpu
 	if cpu == nil {
 		cpu = func() (time.Duration, error) { return 0, nil }
@@ -218,7 +218,7 @@ func listedKey(_, worker, i int) string {
 }
 
 // names makes the objects that are read and listed.
-func (b *bench) names(d *door) error {
+func (b *bench) names(d *frontend) error {
 	var g errgroup.Group
 	g.SetLimit(readers)
 	for i := range listed {
@@ -230,30 +230,30 @@ func (b *bench) names(d *door) error {
 	return g.Wait()
 }
 
-// ourDoor starts a deployment and returns its S3 API.
-func (b *bench) ourDoor(name, binary string, nodes int) (door, *deployment, error) {
+// ourAPI starts a deployment and returns its S3 API.
+func (b *bench) ourAPI(name, binary string, nodes int) (frontend, *deployment, error) {
 	d, err := b.deploy(name, binary, nodes)
 	if err != nil {
-		return door{}, nil, err
+		return frontend{}, nil, err
 	}
 	s3, err := b.gateway(d)
 	if err != nil {
-		return door{}, nil, errors.Join(err, d.Close())
+		return frontend{}, nil, errors.Join(err, d.Close())
 	}
 	return s3, d, nil
 }
 
 // gateway returns the S3 API of a deployment and creates its buckets.
-func (b *bench) gateway(d *deployment) (door, error) {
+func (b *bench) gateway(d *deployment) (frontend, error) {
 	text, err := os.ReadFile(filepath.Join(d.Nodes[0].Metadata(), "root.credentials"))
 	if err != nil {
-		return door{}, err
+		return frontend{}, err
 	}
 	root, err := api.ParseCredentials(string(text))
 	if err != nil {
-		return door{}, err
+		return frontend{}, err
 	}
-	s3 := b.s3Door("one node", root, d.s3...)
+	s3 := b.s3API("one node", root, d.s3...)
 	s3.cpu = d.cpuTime
 	return s3, b.buckets(&s3)
 }
@@ -261,12 +261,12 @@ func (b *bench) gateway(d *deployment) (door, error) {
 // restPrefix keeps the buckets of the REST API apart from those of S3.
 const restPrefix = "rest-"
 
-// restDoor returns the REST API of the nodes at these URLs and creates its buckets.
-func restDoor(urls []string) (door, error) {
+// restAPI returns the REST API of the nodes at these URLs and creates its buckets.
+func restAPI(urls []string) (frontend, error) {
 	c, data := browser(), noise(largeSize)
 	for _, bucket := range []string{"names", "new"} {
 		if err := createBucket(urls[0], restPrefix+bucket); err != nil {
-			return door{}, err
+			return frontend{}, err
 		}
 	}
 	var bases, lists []string
@@ -274,7 +274,7 @@ func restDoor(urls []string) (door, error) {
 		bases = append(bases, url+"/objects/"+restPrefix)
 		lists = append(lists, fmt.Sprintf("%s/buckets/%snames/objects?limit=%d", url, restPrefix, listed))
 	}
-	return door{what: "our own REST", bases: bases, lists: lists,
+	return frontend{what: "our own REST", bases: bases, lists: lists,
 		send: func(method, url string, size int) (int64, error) {
 			if method != http.MethodPut {
 				size = 0
@@ -283,9 +283,9 @@ func restDoor(urls []string) (door, error) {
 		}}, nil
 }
 
-// s3Door signs as Amazon's client does by default, over plain HTTP: the hash of the body, and a CRC32 of it. The client's own work is kept
+// s3API signs as Amazon's client does by default, over plain HTTP: the hash of the body, and a CRC32 of it. The client's own work is kept
 // small, as it shares the processors with the servers: the sums are known, and what comes is counted only.
-func (b *bench) s3Door(what string, as api.Credentials, addresses ...string) door {
+func (b *bench) s3API(what string, as api.Credentials, addresses ...string) frontend {
 	c, data, signer := browser(), noise(largeSize), v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
 	credentials := aws.Credentials{AccessKeyID: as.AccessKey, SecretAccessKey: as.SecretKey}
 	type sums struct{ sha256, crc32 string }
@@ -294,7 +294,7 @@ func (b *bench) s3Door(what string, as api.Credentials, addresses ...string) doo
 		sum := sha256.Sum256(data[:size])
 		known[size] = sums{hex.EncodeToString(sum[:]), crcOf(data[:size])}
 	}
-	d := door{what: what}
+	d := frontend{what: what}
 	for _, a := range addresses {
 		d.bases, d.lists = append(d.bases, "http://"+a+"/"), append(d.lists, "http://"+a+"/names?list-type=2")
 	}

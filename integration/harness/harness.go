@@ -1,6 +1,8 @@
 // Package harness runs real bucketdb processes on loopback ports in temporary
 // directories: it starts them and waits until they serve, stops, kills and
 // pauses them, and mounts them.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package harness
 
 import (

@@ -16,13 +16,15 @@ const module = "github.com/skshohagmiah/bucketdb"
 // floors gives each package its floor: a package may import only packages on lower floors. A new
 // package declares its floor here.
 var floors = map[string]int{
-	"internal/escape":     0,
-	"internal/isolate":    0,
-	"internal/strictjson": 0,
-	"internal/testrand":   0,
-	"internal/textfile":   0,
-	"internal/wait":       0,
-	"internal/lifecycle":  80,
+	"internal/escape":       0,
+	"internal/isolate":      0,
+	"internal/pace":         0,
+	"server/internal/httpx": 80,
+	"internal/strictjson":   0,
+	"internal/testrand":     0,
+	"internal/textfile":     0,
+	"internal/wait":         0,
+	"internal/lifecycle":    80,
 
 	"storage/object":  10,
 	"storage/erasure": 20,

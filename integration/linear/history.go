@@ -1,6 +1,7 @@
-// Package linear records what clients asked and were answered, and checks with
-// porcupine (Wing and Gong's algorithm as Lowe made it fast) that it could have
-// happened one operation after the other.
+// Package linear records the requests and responses of clients, and checks that they are
+// linearizable with porcupine (the algorithm of Wing and Gong, as improved by Lowe).
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package linear
 
 import (

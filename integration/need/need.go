@@ -1,5 +1,7 @@
-// Package need says what a test needs of the machine: without it the test is
-// skipped, or fails where BUCKETDB_REQUIRE_ALL=1 (in CI) forbids skipping.
+// Package need declares what a test requires of the machine. A test whose requirement is missing is
+// skipped, or fails if BUCKETDB_REQUIRE_ALL=1, as in CI.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package need
 
 import (

@@ -3,6 +3,8 @@
 // with its errors, as root and as other users. It knows nothing of BucketDB; the
 // directory it is given may be on any filesystem. A check that fails on ext4 is a
 // wrong check: the tests run the suite there too.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package posix
 
 import (

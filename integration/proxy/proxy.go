@@ -1,5 +1,7 @@
 // Package proxy forwards TCP connections for tests and benchmarks: Proxy hangs, cuts and refuses
 // them on demand, and Delay adds a round-trip time.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package proxy
 
 import (

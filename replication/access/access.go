@@ -1,7 +1,7 @@
-// Package access reaches partitions wherever their replicas live: a coordinator
-// proposes entries to them and opens linearizable views of them, from any node.
+// Package access routes proposals and linearizable reads from any node to the replicas of a
+// partition. See DESIGN.md.
 //
-// DESIGN.md beside this file has the argument.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package access
 
 import (

@@ -1,9 +1,9 @@
-// Package control is the control state of a cluster: who its nodes are, where
-// replicas and chunks live, and what has to happen next for them to live where they should.
+// Package control is the control state of a cluster: its nodes, the placement of replicas and
+// chunks, and the steps toward the planned placement. The state is in partition 0, so every node
+// has it. Apply changes it deterministically; Next reads it and returns the steps to take. See
+// DESIGN.md.
 //
-// The state stands in partition 0, so every node has it. Commands change it (Apply,
-// deterministic); Next reads it and says what is to be done. DESIGN.md beside this
-// file lists records, commands and what a crash leaves.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package control
 
 import (

@@ -61,7 +61,7 @@ func TestUsers(t *testing.T) {
 		"a name twice":          {object.KindExists, "already", &Command{AddUser: &AddUser{Name: "ana"}}},
 		"root by hand":          {object.KindExists, "already", &Command{AddUser: &AddUser{Name: RootUser}}},
 		"a name with a slash":   {object.KindInvalid, "use 1 to 64", &Command{AddUser: &AddUser{Name: "a/b"}}},
-		"another's key":         {object.KindExists, "taken", &Command{AddKey: &AddKey{User: "bob", Key: secretKey("key1")}}},
+		"another's key":         {object.KindExists, "in use", &Command{AddKey: &AddKey{User: "bob", Key: secretKey("key1")}}},
 		"a key of nobody":       {object.KindNotFound, "no user", &Command{AddKey: &AddKey{User: "eve", Key: secretKey("k99")}}},
 		"a short secret":        {object.KindInvalid, "secret key", &Command{AddKey: &AddKey{User: "bob", Key: AccessKey{ID: "k99", Secret: "short"}}}},
 		"a secret with a space": {object.KindInvalid, "secret key", &Command{AddKey: &AddKey{User: "bob", Key: AccessKey{ID: "k99", Secret: "quite a long one"}}}},
@@ -116,7 +116,7 @@ func TestRootCredentials(t *testing.T) {
 	s.refused(object.KindInvalid, "root", &Command{AddKey: &AddKey{User: RootUser, Key: secretKey("another")}})
 	s.ok(&Command{AddUser: &AddUser{Name: "ana"}})
 	s.ok(&Command{AddKey: &AddKey{User: "ana", Key: secretKey("hers")}})
-	s.refused(object.KindExists, "taken", &Command{SetRoot: &SetRoot{Key: secretKey("hers"), Given: true}})
+	s.refused(object.KindExists, "in use", &Command{SetRoot: &SetRoot{Key: secretKey("hers"), Given: true}})
 }
 
 // TestOldNodesAndUsers: while a member could not apply what is about users, all refuse it alike; once there

@@ -1,7 +1,8 @@
-// Package copies keeps each chunk at several nodes, as copies or as Reed-Solomon
-// shards: a put is acknowledged when a quorum of the holders has it durably, a
-// read takes the nearest good copy and hedges. DESIGN.md beside this file has the
-// protocol and what a crash at each step leaves.
+// Package copies stores each chunk on several nodes, as copies or Reed-Solomon shards. A put is
+// acknowledged once a quorum has it durably; a read uses the nearest intact copy and hedges. See
+// DESIGN.md.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package copies
 
 import (

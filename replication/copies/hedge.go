@@ -5,13 +5,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // sink takes the checked bytes of one range from several sources at once. A chunk
 // never changes, so what one source began another may go on with.
 type sink struct {
-	moved chan struct{} // cap 1: there is more
+	moved wait.Signal // there is more
 
 	mu   sync.Mutex // guards what follows
 	dst  []byte
@@ -20,7 +21,7 @@ type sink struct {
 	shut bool
 }
 
-func newSink(dst []byte) *sink { return &sink{moved: make(chan struct{}, 1), dst: dst, end: len(dst)} }
+func newSink(dst []byte) *sink { return &sink{moved: wait.NewSignal(), dst: dst, end: len(dst)} }
 
 // put takes the bytes at offset at of the range; it reports false when nobody
 // wants more.
@@ -33,10 +34,7 @@ func (k *sink) put(at int, b []byte) bool {
 	if at <= k.n && at+len(b) > k.n {
 		copy(k.dst[at:], b)
 		k.n = at + len(b)
-		select {
-		case k.moved <- struct{}{}:
-		default:
-		}
+		k.moved.Notify()
 	}
 	return k.n < k.end
 }

@@ -1,7 +1,7 @@
-// Package group runs one partition's Raft group: it wraps hashicorp/raft over
-// the shared write-ahead log and a state machine that keeps its own disk.
+// Package group runs one partition's Raft group: hashicorp/raft over the shared write-ahead log and
+// a state machine with its own storage. See DESIGN.md.
 //
-// DESIGN.md beside this file has its rules and what was measured.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package group
 
 import (

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -49,7 +50,7 @@ func (p *Partition) leased() bool {
 
 // acquire gets a lease. One asks, the others wait for what comes of it.
 func (p *Partition) acquire(ctx context.Context) error {
-	wait, cancel := context.WithTimeout(ctx, min(acquireWait, p.t.o.Period))
+	bounded, cancel := context.WithTimeout(ctx, min(acquireWait, p.t.o.Period))
 	defer cancel()
 	err := error(object.Errorf(object.KindUnavailable, "no known leader responded"))
 	for attempt := 0; ; attempt++ {
@@ -63,21 +64,21 @@ func (p *Partition) acquire(ctx context.Context) error {
 				return nil
 			}
 			if node, ok := p.t.o.Leader(p.id); ok {
-				err = p.t.ask(wait, node, []*Partition{p})
+				err = p.t.ask(bounded, node, []*Partition{p})
 			}
 			<-p.turn
 			if err == nil && p.leased() {
 				return nil
 			}
 			if p.t.o.Find != nil {
-				_ = p.t.o.Find(wait, p.id) // else the next try fails, too
+				_ = p.t.o.Find(bounded, p.id) // else the next try fails, too
 			}
 			if !p.t.o.serial {
-				pause(wait, attempt)
+				pause(bounded, attempt)
 			}
-		case <-wait.Done():
+		case <-bounded.Done():
 		}
-		if wait.Err() != nil || p.t.o.serial {
+		if bounded.Err() != nil || p.t.o.serial {
 			if ctx.Err() != nil {
 				return &object.Error{Kind: object.KindOf(ctx.Err()), Err: context.Cause(ctx)}
 			}
@@ -88,12 +89,7 @@ func (p *Partition) acquire(ctx context.Context) error {
 
 // pause waits a moment that grows with the attempts.
 func pause(ctx context.Context, attempt int) {
-	t := time.NewTimer(5 * time.Millisecond << min(attempt, 5))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	_ = wait.Sleep(ctx, 5*time.Millisecond<<min(attempt, 5)) // the caller checks ctx
 }
 
 // ask asks one node for leases of partitions, and takes those that it gives.

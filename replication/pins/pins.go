@@ -1,8 +1,8 @@
-// Package pins is who still needs what is to be reclaimed: a coordinator's memory
-// of the versions that its readers pin and of the files that sessions hold open,
-// and the question of a partition's leader to all of them before it reclaims.
+// Package pins protects data in use from reclamation. Each coordinator tracks the versions that its
+// readers pin and the files that sessions have open, and a partition's leader queries all
+// coordinators before it reclaims anything. See DESIGN.md.
 //
-// DESIGN.md beside this file has the protocol, and why it is right.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package pins
 
 import (

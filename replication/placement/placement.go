@@ -5,6 +5,8 @@
 // is involved, so that equal arguments give equal results on every machine. The
 // one hash is XXH64 with seed 0. All functions are safe for concurrent use, and
 // none changes its arguments; results share no slices with them, except where said.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package placement
 
 import (

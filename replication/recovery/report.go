@@ -1,8 +1,8 @@
-// Package recovery plans how a cluster goes on that has lost a majority for good: from
-// what every node that is left says of itself to one plan that all of them carry out.
+// Package recovery plans the recovery of a cluster that has permanently lost a majority, from the
+// reports of the surviving nodes. It is pure: package replication reads the reports and applies the
+// plan on stopped nodes. See DESIGN.md.
 //
-// It is pure: package replication reads the reports and carries the plan out, on stopped
-// nodes. DESIGN.md beside this file argues each decision.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package recovery
 
 import (

@@ -1,4 +1,6 @@
-// Package sse is the arithmetic of server-side encryption: the file of master keys, and the keystream of a chunk.
+// Package sse implements server-side encryption: the master key file and the keystream of a chunk.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package sse
 
 import (

@@ -56,7 +56,7 @@ func TestParse(t *testing.T) {
 		t.Fatal(keys, err)
 	}
 	for text, says := range map[string]string{
-		"": "no key", "# none": "no key", one + "\n" + one: "line 2: another", "one:AAAA": "line 1: key one", strings.Repeat("A", 43) + "=": "line 1 does not", "a b" + one: "line 1 does not", one + "\nx": "line 2: key x",
+		"": "no key", "# none": "no key", one + "\n" + one: "line 2: duplicate", "one:AAAA": "line 1: key one", strings.Repeat("A", 43) + "=": "line 1 does not", "a b" + one: "line 1 does not", one + "\nx": "line 2: key x",
 	} {
 		_, err := Parse([]byte(text))
 		if !object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "AAAA") {

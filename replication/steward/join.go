@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -117,9 +118,7 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 			s.complain.warn("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
 			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)
 		}
-		select {
-		case <-time.After(pause/2 + rand.N(pause)):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pause/2+rand.N(pause)) != nil {
 			return nil, object.Errorf(object.KindOf(ctx.Err()), "this node has not registered with its cluster yet: %w", errors.Join(ctx.Err(), why))
 		}
 	}

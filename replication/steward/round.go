@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -39,22 +40,10 @@ func (s *Steward) loop() {
 		} else {
 			pause = min(2*pause, s.cfg.Tick)
 		}
-		if !sleep(s.ctx, s.cfg.Pause-s.cfg.now().Sub(began), nil) || !sleep(s.ctx, pause-s.cfg.Pause, s.wake) {
+		if wait.Sleep(s.ctx, s.cfg.Pause-s.cfg.now().Sub(began)) != nil || s.wake.Sleep(s.ctx, pause-s.cfg.Pause) != nil || s.ctx.Err() != nil {
 			return
 		}
 	}
-}
-
-// sleep waits; it returns early when woken, and false when ctx ends.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // round looks at the world and begins what is this node's turn. led says whether this

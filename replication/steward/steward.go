@@ -1,7 +1,7 @@
-// Package steward carries out what control.Next says: it watches this node and the
-// others, and makes the replicas of the cluster's partitions live where the plan has them.
+// Package steward is the reconciler: it observes this node and its peers, and executes the steps
+// that control.Next returns until the replicas match the plan. See DESIGN.md.
 //
-// DESIGN.md beside this file has the rounds, the records, and what a crash leaves.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package steward
 
 import (
@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -197,7 +198,7 @@ type Steward struct {
 	watch    *watch
 	complain *complaints
 
-	wake   chan struct{} // one token: something has changed
+	wake   wait.Signal // one token: something has changed
 	ctx    context.Context
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
@@ -235,7 +236,7 @@ func Open(cfg Config) (*Steward, error) {
 	}
 	s := &Steward{
 		cfg: cfg, log: cfg.Logger, identity: id, complain: newComplaints(cfg.Logger, cfg.now),
-		wake: make(chan struct{}, 1), slots: make(chan struct{}, maxJobs), jobs: map[string]bool{},
+		wake: wait.NewSignal(), slots: make(chan struct{}, maxJobs), jobs: map[string]bool{},
 		seen: map[object.PartitionID]control.GroupSeen{}, terms: map[object.PartitionID]uint64{}, kept: map[object.PartitionID]time.Time{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -270,10 +271,7 @@ func (s *Steward) Joined() bool {
 // Wake begins a round soon. Call it when an entry of the control group was
 // applied, and when a group's leader or members have changed. It never blocks.
 func (s *Steward) Wake() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Notify()
 }
 
 // Start opens the replicas that this node has, registers its incarnation, for which it

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -36,10 +37,10 @@ type lane struct {
 	p    *peer
 	role role
 
-	used atomic.Int64  // the clock at the last use
-	want chan struct{} // cap 1: somebody needs it
-	kick chan struct{} // cap 1: the peer is back: do not wait for the backoff
-	look chan struct{} // cap 1: the peer may have another address by now, or the secret changed
+	used atomic.Int64 // the clock at the last use
+	want wait.Signal  // somebody needs it
+	kick wait.Signal  // the peer is back: do not wait for the backoff
+	look wait.Signal  // the peer may have another address by now, or the secret changed
 
 	mu      sync.Mutex // guards what follows
 	state   laneState
@@ -50,7 +51,7 @@ type lane struct {
 }
 
 func newLane(p *peer, r role) *lane {
-	l := &lane{p: p, role: r, want: make(chan struct{}, 1), kick: make(chan struct{}, 1), look: make(chan struct{}, 1), changed: make(chan struct{})}
+	l := &lane{p: p, role: r, want: wait.NewSignal(), kick: wait.NewSignal(), look: wait.NewSignal(), changed: make(chan struct{})}
 	p.n.tasks.Go(l.run)
 	return l
 }
@@ -69,7 +70,7 @@ func (l *lane) get(ctx context.Context, wait bool) (*link, error) {
 		case state == laneDown && !wait:
 			return nil, l.down(why)
 		case state == laneIdleState:
-			nudge(l.want)
+			l.want.Notify()
 		}
 		select {
 		case <-changed:
@@ -93,7 +94,7 @@ func (l *lane) ready() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state == laneIdleState {
-		nudge(l.want)
+		l.want.Notify()
 	}
 	return l.link
 }
@@ -106,13 +107,6 @@ func (l *lane) down(why error) error {
 		k = kind // waiting does not help: a person has to act
 	}
 	return object.Errorf(k, "node %s cannot be reached: %w", l.p.node, why)
-}
-
-func nudge(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 func (l *lane) set(s laneState, link *link, err error) {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -49,7 +50,7 @@ type link struct {
 	max  int // largest payload received
 	room *semaphore.Weighted
 
-	wake   chan struct{} // cap 1: the queue is not empty
+	wake   wait.Signal   // the queue is not empty
 	done   chan struct{} // closed when the link has failed
 	pinged atomic.Int64  // the clock when a ping went out; 0: none, -1: one is queued
 
@@ -71,7 +72,7 @@ type outgoing struct {
 func newLink(w *wire, br *bufio.Reader, r role) *link {
 	l := &link{
 		w: w, br: br, max: r.limit(), room: semaphore.NewWeighted(linkRoom),
-		wake: make(chan struct{}, 1), done: make(chan struct{}), waiting: map[uint64]*exchange{},
+		wake: wait.NewSignal(), done: make(chan struct{}), waiting: map[uint64]*exchange{},
 	}
 	w.hasten()
 	w.n.tasks.Go(l.write)
@@ -140,10 +141,7 @@ func (l *link) enqueue(o outgoing) (uint64, error) {
 	id := l.lastID
 	l.queue = append(l.queue, o)
 	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	l.wake.Notify()
 	return id, nil
 }
 

@@ -2,8 +2,9 @@ package transport
 
 import (
 	"context"
-	"sync"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 )
 
 const (
@@ -14,22 +15,18 @@ const (
 	snapshotStreams = 4
 )
 
-// pace spreads the bytes of all snapshots that a node sends over time. It is a
-// leaky bucket kept as one moment: when everything taken so far will have passed.
-type pace struct {
-	streams chan struct{} // one token for each that is being sent
-
-	mu   sync.Mutex // guards what follows
-	rate int64      // bytes a second
-	next time.Time
+// snapshotLimits bounds the number and the total rate of the snapshots that a node sends.
+type snapshotLimits struct {
+	*pace.Pacer
+	streams chan struct{} // one token for each snapshot being sent
 }
 
-func newPace(rate int64) *pace {
-	return &pace{streams: make(chan struct{}, snapshotStreams), rate: rate}
+func newSnapshotLimits(rate int64) *snapshotLimits {
+	return &snapshotLimits{pace.New(rate, paceBurst), make(chan struct{}, snapshotStreams)}
 }
 
 // begin waits for its turn; end gives it up.
-func (p *pace) begin(ctx context.Context) (end func(), err error) {
+func (p *snapshotLimits) begin(ctx context.Context) (end func(), err error) {
 	select {
 	case p.streams <- struct{}{}:
 		return func() { <-p.streams }, nil
@@ -38,46 +35,13 @@ func (p *pace) begin(ctx context.Context) (end func(), err error) {
 	}
 }
 
-// wait returns once n more bytes may be sent.
-func (p *pace) wait(ctx context.Context, n int) error {
-	p.mu.Lock()
-	now := time.Now()
-	if p.next.Before(now.Add(-paceBurst)) {
-		p.next = now.Add(-paceBurst)
-	}
-	d := p.next.Sub(now)
-	p.next = p.next.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
-	p.mu.Unlock()
-	if d <= 0 {
-		return nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (p *pace) set(rate int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.rate = rate
-}
-
 // SnapshotRate is the rate now, in bytes a second.
-func (n *Node) SnapshotRate() int64 {
-	n.pace.mu.Lock()
-	defer n.pace.mu.Unlock()
-	return n.pace.rate
-}
+func (n *Node) SnapshotRate() int64 { return n.pace.Rate() }
 
 // SetSnapshotRate changes Options.SnapshotRate, also for what is under way.
 func (n *Node) SetSnapshotRate(bytesPerSecond int64) {
 	if bytesPerSecond <= 0 {
 		bytesPerSecond = DefaultSnapshotRate
 	}
-	n.pace.set(bytesPerSecond)
+	n.pace.SetRate(bytesPerSecond)
 }

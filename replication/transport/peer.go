@@ -46,7 +46,7 @@ func (p *peer) alive() {
 		down := l.state == laneDown
 		l.mu.Unlock()
 		if down {
-			nudge(l.kick)
+			l.kick.Notify()
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (n *Node) follow() {
 			old := l.link != nil && l.link.w.dialled != addr
 			l.mu.Unlock()
 			if old {
-				nudge(l.look)
+				l.look.Notify()
 			}
 		}
 	}

@@ -114,15 +114,15 @@ func snapshotLost(node string, err error) error {
 }
 
 // copy sends size bytes of data at the pace of the node.
-func (s *stream) copy(ctx context.Context, p *pace, data io.Reader, size int64) error {
+func (s *stream) copy(ctx context.Context, p *snapshotLimits, data io.Reader, size int64) error {
 	buf := newFrame(frameSnapshotData, snapshotPiece)
 	for left := size; left > 0; {
 		b := buf[:frameHeader+min(left, snapshotPiece)]
 		k, err := io.ReadFull(data, b[frameHeader:])
 		left -= int64(k)
 		if k > 0 {
-			if werr := p.wait(ctx, k); werr != nil {
-				return werr
+			if p.Wait(ctx, int64(k)) != nil {
+				return context.Cause(ctx)
 			}
 			if werr := s.write(b[:frameHeader+k]); werr != nil {
 				return werr

@@ -280,8 +280,8 @@ func TestSnapshotRate(t *testing.T) {
 	}
 	a.SetSnapshotRate(1 << 40)
 	began = time.Now()
-	must(t, a.pace.wait(t.Context(), 1<<30))
-	must(t, a.pace.wait(t.Context(), 1<<30))
+	must(t, a.pace.Wait(t.Context(), 1<<30))
+	must(t, a.pace.Wait(t.Context(), 1<<30))
 	if took := time.Since(began); took > 5*time.Second {
 		t.Errorf("the new rate is not used: %v", took)
 	}

@@ -1,9 +1,8 @@
-// Package transport is how nodes talk to each other: one listener per node,
-// authenticated and encrypted from the cluster's secret, that carries the raft
-// messages of all groups, calls, and bulk data.
+// Package transport connects nodes. Each node has one listener, authenticated and encrypted with
+// the cluster secret, that carries the Raft messages of all groups, calls and bulk data. See
+// DESIGN.md.
 //
-// DESIGN.md beside this file has the protocol, and what a lost connection means
-// at each point.
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package transport
 
 import (
@@ -151,12 +150,12 @@ type Node struct {
 	http        *http.Server
 	httpIn      *connQueue
 	httpHandler *atomic.Pointer[http.Handler]
-	inbound     atomic.Int64  // bytes of raft requests not handled yet
-	beatDue     atomic.Bool   // a timer sends what heartbeats have gathered
-	forged      logged        // raft requests in another node's name
-	pace        *pace         // of the snapshots that are sent
-	floor       atomic.Uint64 // see SetFloor
-	refused     atomic.Int64  // the clock when a refused connection was last logged
+	inbound     atomic.Int64    // bytes of raft requests not handled yet
+	beatDue     atomic.Bool     // a timer sends what heartbeats have gathered
+	forged      logged          // raft requests in another node's name
+	pace        *snapshotLimits // of the snapshots that are sent
+	floor       atomic.Uint64   // see SetFloor
+	refused     atomic.Int64    // the clock when a refused connection was last logged
 
 	handshakes handshakes
 
@@ -186,7 +185,7 @@ func Open(opt Options) (*Node, error) {
 		calls: map[uint16]method{}, conns: map[*wire]struct{}{}, clients: map[string]*http.Client{},
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.pace = newPace(opt.SnapshotRate)
+	n.pace = newSnapshotLimits(opt.SnapshotRate)
 	n.startHTTP()
 	n.tasks.Go(n.tick)
 	return n, nil
@@ -265,7 +264,7 @@ func (n *Node) SetSecrets(secrets ...Secret) error {
 	}
 	for _, p := range n.peerList() {
 		for _, l := range p.lanes() {
-			nudge(l.look)
+			l.look.Notify()
 		}
 	}
 	return nil

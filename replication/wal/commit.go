@@ -285,10 +285,7 @@ func (l *Log) publish(h header, reqs []*request) {
 	l.stats.Syncs++
 	l.stats.Written += uint64(h.span())
 	if l.worthCleaning() {
-		select {
-		case l.cleanWake <- struct{}{}:
-		default:
-		}
+		l.cleanWake.Notify()
 	}
 }
 

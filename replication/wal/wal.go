@@ -3,6 +3,8 @@
 //
 // DESIGN.md beside this file has the format, the protocol, and what a crash
 // leaves at each step.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package wal
 
 import (
@@ -12,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -96,7 +99,7 @@ type Log struct {
 	failure atomic.Pointer[object.Error] // why the log stopped
 	failed  chan struct{}                // closed when failure is set
 
-	cleanWake chan struct{}
+	cleanWake wait.Signal
 	cleanStop chan struct{}
 	cleanDone chan struct{}
 	cleanMu   sync.Mutex // one cleaning at a time
@@ -130,7 +133,7 @@ func Open(opts Options) (*Log, error) {
 		opts: opts, log: opts.Logger.With("component", "wal"),
 		groups: make(map[object.PartitionID]*Group), segs: make(map[uint64]*segment),
 		cache: newCache(opts.CacheBytes), failed: make(chan struct{}),
-		cleanWake: make(chan struct{}, 1), cleanStop: make(chan struct{}), cleanDone: make(chan struct{}),
+		cleanWake: wait.NewSignal(), cleanStop: make(chan struct{}), cleanDone: make(chan struct{}),
 	}
 	if err := l.recover(); err != nil {
 		return nil, object.WithOp(errors.Join(err, l.closeFiles()), "open log", "", "")

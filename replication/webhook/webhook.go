@@ -1,5 +1,7 @@
-// Package webhook tells an HTTP server of changes of objects: with S3's event message, as MinIO's webhooks send it, signed as
-// Standard Webhooks (standardwebhooks.com) has it.
+// Package webhook delivers object changes to an HTTP server as S3 event messages, in the form that
+// MinIO sends, signed according to Standard Webhooks (standardwebhooks.com).
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package webhook
 
 import (

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http/httptrace"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 // watchedFrom is the size from which a body is watched: the system takes smaller ones
@@ -22,15 +24,12 @@ var errSilent = errors.New("the node is not responding")
 // HTTP client's. The returned context belongs into the request, and stop is called when the attempt ends.
 func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(sent int64) time.Duration, cancel func(why error)) (_ context.Context, stop func()) {
 	done := make(chan struct{})
-	written := make(chan struct{}, 1)
+	written := wait.NewSignal()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(w httptrace.WroteRequestInfo) {
 		if w.Err != nil {
 			return // net/http may try another connection
 		}
-		select {
-		case written <- struct{}{}:
-		default:
-		}
+		written.Notify()
 	}})
 	go func() {
 		tick := time.NewTicker(max(stall/4, time.Millisecond))

@@ -1,5 +1,7 @@
-// Package auth says who may come in, and what they may do: users, access keys and grants are
-// those of the control group, and every door asks here. DESIGN.md beside this file has the rules.
+// Package auth authenticates and authorizes the requests of every API, using the users, access keys
+// and grants in the control group. See DESIGN.md.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package auth
 
 import (

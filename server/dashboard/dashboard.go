@@ -1,5 +1,7 @@
-// Package dashboard holds the web page that a node serves at / of its API: HTML, CSS and ES modules as they were
-// written, in the binary. It asks the REST API for everything it shows. DESIGN.md beside this file tells of it.
+// Package dashboard embeds the web page that a node serves at / of its API: plain HTML, CSS and ES
+// modules that get all their data from the REST API. See DESIGN.md.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package dashboard
 
 import (

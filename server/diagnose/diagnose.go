@@ -1,4 +1,6 @@
-// Package diagnose keeps the end of a log, and takes secrets out of texts that leave the cluster's hands.
+// Package diagnose buffers the end of a log, and redacts secrets from text that leaves the cluster.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package diagnose
 
 import (

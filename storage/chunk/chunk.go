@@ -1,6 +1,7 @@
-// Package chunk is the store of immutable chunks on one node's disks: each is a
-// file whose every byte is checked before it is given out, and which is durable
-// before its Put returns. storage/DESIGN.md tells the format and the protocol.
+// Package chunk stores immutable chunks on one node's disks. Each chunk is a file that is durable
+// before Put returns, and every byte is verified before it is returned. See storage/DESIGN.md.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package chunk
 
 import (

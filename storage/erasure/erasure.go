@@ -1,5 +1,7 @@
-// Package erasure cuts a chunk into k data and m parity shards, of which any k
-// give it back: Reed-Solomon over GF(2^8), by klauspost/reedsolomon.
+// Package erasure splits a chunk into k data and m parity shards, any k of which reconstruct it:
+// Reed-Solomon over GF(2^8), using klauspost/reedsolomon.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package erasure
 
 import (

@@ -2,6 +2,8 @@
 // key ranges by partition, whose state after any stop is a prefix of its commits.
 //
 // DESIGN.md beside this file says why the memtable logs are never read.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package meta
 
 import (

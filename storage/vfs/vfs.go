@@ -4,6 +4,8 @@
 //
 // Badger keeps its own files and does not pass through here; what protects it
 // is described in storage/DESIGN.md.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package vfs
 
 import (

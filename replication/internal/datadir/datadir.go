@@ -275,7 +275,7 @@ func (d *Dir) CheckFormats() error {
 		return err
 	}
 	if v, err := strconv.Atoi(strings.TrimSpace(string(format))); err == nil && v > meta.FormatVersion {
-		return object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program knows %d): upgrade this program",
+		return object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program",
 			d.metaPath(), v, meta.FormatVersion)
 	}
 	if err := steward.CheckRecords(d.FS, d.MetadataPath); err != nil {
@@ -331,7 +331,7 @@ func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {
 		return nil, object.Errorf(object.KindCorrupt, "%s in %s cannot be read: restore it from a backup", identityFile, dir)
 	}
 	if l.Version > FormatNewest {
-		return nil, object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program knows %d): upgrade this program", dir, l.Version, FormatNewest)
+		return nil, object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program", dir, l.Version, FormatNewest)
 	}
 	return &l, nil
 }

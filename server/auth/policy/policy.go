@@ -1,5 +1,7 @@
-// Package policy reads bucket policies in Amazon's language, and says what they allow and deny. What it does not understand of one it refuses,
-// when the policy is set: a rule that is passed over could be the one that denies.
+// Package policy parses and evaluates Amazon S3 bucket policies. It rejects anything unsupported
+// when the policy is set, because an ignored statement could be a Deny.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package policy
 
 import (

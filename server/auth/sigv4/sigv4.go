@@ -2,6 +2,8 @@
 //
 // The canonical request is made here and not by the AWS SDK's signer, which decides by itself what it signs: never a
 // Content-Length of 0 (s3cmd and the Java SDK do). The tests hold the two against each other.
+//
+// This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package sigv4
 
 import (

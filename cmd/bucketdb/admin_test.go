@@ -74,7 +74,7 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster partitions -unsettled", 0, []string{"PARTITION"}},
 		{"cluster join", 0, []string{"bucketdb -id n2 -join 127.0.0.1:", "-partitions 4", "no secret"}},
 		{"cluster join n7", 0, []string{"-id n7", "./n7/metadata"}},
-		{"cluster join n1", 1, []string{`has a node "n1" already`}},
+		{"cluster join n1", 1, []string{`already has a node "n1"`}},
 		{"cluster weight n1 42", 0, []string{"weight 42"}},
 		{"cluster weight n1 much", 2, []string{"whole number"}},
 		{"cluster weight n1", 2, []string{"--help"}},

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -88,10 +89,8 @@ func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, di
 	root, err := auth.EnsureRoot(ctx, node, s.root, dir)
 	for passing(err) { // the control group is between leaders, or has no majority yet
 		logger.Warn("cannot get the root credentials from the control group; retrying", "error", err)
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, time.Second) != nil {
 			return err
-		case <-time.After(time.Second):
 		}
 		root, err = auth.EnsureRoot(ctx, node, s.root, dir)
 	}
@@ -130,10 +129,8 @@ func untilUpgraded(ctx context.Context, pause time.Duration, logger *slog.Logger
 	go func() {
 		defer close(done)
 		for {
-			select {
-			case <-ctx.Done():
+			if wait.Sleep(ctx, pause) != nil {
 				return
-			case <-time.After(pause):
 			}
 			err := ensure(ctx)
 			if object.IsKind(err, object.KindVersion) {

@@ -1,4 +1,4 @@
-package copies
+package pace
 
 import (
 	"context"
@@ -6,10 +6,25 @@ import (
 	"time"
 )
 
-// TestRateChangesAtOnce: who waits under a small rate goes by the new one.
-func TestRateChangesAtOnce(t *testing.T) {
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTransferWaitsForEarlierOnes(t *testing.T) {
+	p := New(1000, 0)
+	for _, want := range []time.Duration{0, time.Hour, 2 * time.Hour} {
+		if got, _ := p.reserve(3600 * 1000); got > want || got < want-time.Minute {
+			t.Fatalf("the delay is %v, want %v", got, want)
+		}
+	}
+}
+
+func TestNewRateAppliesToWaitingCallers(t *testing.T) {
 	t.Parallel()
-	p := NewPacer(1)
+	p := New(1, 0)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	must(t, p.Wait(ctx, 1<<20)) // the first need not wait; the next would for twelve days
@@ -19,7 +34,7 @@ func TestRateChangesAtOnce(t *testing.T) {
 	}
 	for reserved := false; !reserved && ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		p.mu.Lock()
-		reserved = time.Until(p.next) > 4<<20*time.Second-time.Minute
+		reserved = -p.limiter.Tokens() > 4<<20-60
 		p.mu.Unlock()
 	}
 	p.SetRate(1 << 40)

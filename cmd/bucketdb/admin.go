@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -393,10 +394,8 @@ func (a *app) until(ctx context.Context, w waiting, name string, look func(conte
 		if w.not {
 			return object.Errorf(object.KindBusy, "the cluster is not balanced yet: %d moves remain, or placement is being planned", left)
 		}
-		select {
-		case <-ctx.Done():
-			return a.goesOn(ctx.Err())
-		case <-time.After(lookEvery):
+		if err := wait.Sleep(ctx, lookEvery); err != nil {
+			return a.goesOn(err)
 		}
 	}
 }
