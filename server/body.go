@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -172,7 +173,7 @@ func (s *Server) readVerified(c *gin.Context, limit int64) ([]byte, error) {
 	if err := refuseCoding(c.Request.Header); err != nil {
 		return nil, err
 	}
-	digests, err := declaredDigests(c.Request.Header)
+	digests, err := httpx.DeclaredDigests(c.Request.Header)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +181,7 @@ func (s *Server) readVerified(c *gin.Context, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	checked, err := verify(bytes.NewReader(value), int64(len(value)), digests)
+	checked, err := httpx.Verify(bytes.NewReader(value), int64(len(value)), digests)
 	if err != nil {
 		return nil, err
 	}

@@ -11,30 +11,34 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// bucketAPI serves buckets and their settings.
+type bucketAPI struct{ *Server }
 
 func (s *Server) bucketOf(b replication.Bucket) api.Bucket {
 	out := api.Bucket{Name: api.Name(b.Name), Owner: b.Owner, Root: api.ID(b.Root), Created: b.Created, Storage: api.StorageOf(b.Scheme)}
 	if q := b.Quota; q != (replication.Quota{}) {
 		out.Quota = &api.Quota{Bytes: q.Bytes, Files: q.Inodes}
 	}
-	if enabled, ever := s.node.VersioningOf(b.Root); enabled {
+	if enabled, ever := s.bucketStore.VersioningOf(b.Root); enabled {
 		out.Versioning = "enabled"
 	} else if ever {
 		out.Versioning = "suspended"
 	}
-	out.Encryption, out.Compression = s.node.Encrypts(b.Root), b.Compression
+	out.Encryption, out.Compression = s.bucketStore.Encrypts(b.Root), b.Compression
 	return out
 }
 
 // bucketNow is a bucket, what it holds, and how far the rewriting of its data is.
 func (s *Server) bucketNow(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
 	out := s.bucketOf(b)
-	if u, err := s.node.BucketUsage(ctx, b); err == nil { // without it rather than none, while a partition has no leader
+	if u, err := s.bucketStore.BucketUsage(ctx, b); err == nil { // without it rather than none, while a partition has no leader
 		out.Usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes}
 	}
-	r, err := s.node.Rewriting(ctx, b)
+	r, err := s.bucketStore.Rewriting(ctx, b)
 	if err == nil && r != nil {
 		out.Rewriting = &api.Rewriting{Started: r.Started.UTC(), Pass: r.Pass, Seen: r.Seen, Walked: r.Walked, Left: r.Left}
 	}
@@ -42,8 +46,8 @@ func (s *Server) bucketNow(ctx context.Context, b replication.Bucket) (api.Bucke
 }
 
 // listBuckets is GET /buckets.
-func (s *Server) listBuckets(c *gin.Context) error {
-	buckets, err := s.node.Buckets(c.Request.Context())
+func (s bucketAPI) listBuckets(c *gin.Context) error {
+	buckets, err := s.bucketStore.Buckets(c.Request.Context())
 	if err == nil {
 		buckets, err = s.visible(c, buckets)
 	}
@@ -72,7 +76,7 @@ func (s *Server) createBucket(c *gin.Context) error {
 			return object.WithOp(err, "create bucket", string(in.Name), "")
 		}
 	}
-	b, err := s.node.MakeBucket(ctx, string(in.Name), o)
+	b, err := s.bucketStore.MakeBucket(ctx, string(in.Name), o)
 	if err != nil {
 		return object.WithOp(err, "create bucket", string(in.Name), "")
 	}
@@ -81,12 +85,12 @@ func (s *Server) createBucket(c *gin.Context) error {
 }
 
 // getBucket is GET /buckets/:bucket.
-func (s *Server) getBucket(c *gin.Context) error {
-	name, err := decodeName("bucket's name", c.Param("bucket"))
+func (s bucketAPI) getBucket(c *gin.Context) error {
+	name, err := httpx.DecodeName("bucket's name", c.Param("bucket"))
 	if err != nil {
 		return err
 	}
-	b, err := s.node.Bucket(c.Request.Context(), name)
+	b, err := s.bucketStore.Bucket(c.Request.Context(), name)
 	if err != nil {
 		return object.WithOp(err, "bucket", name, "")
 	}
@@ -100,7 +104,7 @@ func (s *Server) getBucket(c *gin.Context) error {
 
 // patchBucket is PATCH /buckets/:bucket, which changes how its data is kept, or its quota.
 func (s *Server) patchBucket(c *gin.Context) error {
-	name, err := decodeName("bucket's name", c.Param("bucket"))
+	name, err := httpx.DecodeName("bucket's name", c.Param("bucket"))
 	if err != nil {
 		return err
 	}
@@ -150,31 +154,31 @@ func (s *Server) changeBucket(ctx context.Context, name string, in api.BucketCha
 	case in.Webhook != nil:
 		err = s.setWebhook(ctx, name, in.Webhook)
 	case in.Compression != nil:
-		err = s.node.SetCompression(ctx, name, *in.Compression)
+		err = s.bucketStore.SetCompression(ctx, name, *in.Compression)
 	case in.Encryption != nil:
-		err = s.node.SetEncryption(ctx, name, *in.Encryption)
+		err = s.bucketStore.SetEncryption(ctx, name, *in.Encryption)
 	case in.Versioning != nil:
-		err = s.node.SetVersioning(ctx, name, *in.Versioning)
+		err = s.bucketStore.SetVersioning(ctx, name, *in.Versioning)
 	case in.Quota != nil && (in.Quota.Bytes < 0 || in.Quota.Files < 0):
 		return b, object.Errorf(object.KindInvalid, "a quota cannot be negative: omit it, or give 0, for no limit")
 	case in.Quota != nil:
-		return s.node.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files})
+		return s.bucketStore.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files})
 	default:
 		scheme, err := in.Storage.Scheme()
 		if err != nil {
 			return b, err
 		}
-		return s.node.SetScheme(ctx, name, scheme)
+		return s.bucketStore.SetScheme(ctx, name, scheme)
 	}
 	if err != nil {
 		return b, err
 	}
-	return s.node.Bucket(ctx, name)
+	return s.bucketStore.Bucket(ctx, name)
 }
 
 // deleteBucket is DELETE /buckets/:bucket.
-func (s *Server) deleteBucket(c *gin.Context) error {
-	name, err := decodeName("bucket's name", c.Param("bucket"))
+func (s bucketAPI) deleteBucket(c *gin.Context) error {
+	name, err := httpx.DecodeName("bucket's name", c.Param("bucket"))
 	if err != nil {
 		return err
 	}
@@ -184,26 +188,26 @@ func (s *Server) deleteBucket(c *gin.Context) error {
 	}
 	if err := s.permit(c, auth.Own, policy.Request{Action: "s3:DeleteBucket", Bucket: name}); err != nil {
 		// Nobody owns a bucket that an earlier attempt deleted.
-		if done, rerr := s.node.Happened(ctx); !object.IsKind(err, object.KindPermission) || rerr != nil || !done {
+		if done, rerr := s.clusterAdmin.Happened(ctx); !object.IsKind(err, object.KindPermission) || rerr != nil || !done {
 			return err
 		}
 		return s.noContent(c)
 	}
-	if err := s.node.DeleteBucket(ctx, name); err != nil {
+	if err := s.bucketStore.DeleteBucket(ctx, name); err != nil {
 		return object.WithOp(err, "delete bucket", name, "")
 	}
 	return s.noContent(c)
 }
 
 // listObjects is GET /buckets/:bucket/objects.
-func (s *Server) listObjects(c *gin.Context) error {
+func (s bucketAPI) listObjects(c *gin.Context) error {
 	name, q, after, limit, err := page(c)
 	if err != nil {
 		return err
 	}
 	var list replication.ListPage
 	err = bounded(limit, func(limit int) (count, bytes int, err error) {
-		list, err = s.node.List(c.Request.Context(), name, replication.ListOptions{
+		list, err = s.objectStore.List(c.Request.Context(), name, replication.ListOptions{
 			Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Limit: limit})
 		return len(list.Objects) + len(list.Prefixes), listBytes(list), err
 	})
@@ -244,12 +248,12 @@ func listBytes(list replication.ListPage) (sum int) {
 }
 
 // listUploads is GET /buckets/:bucket/uploads.
-func (s *Server) listUploads(c *gin.Context) error {
+func (s bucketAPI) listUploads(c *gin.Context) error {
 	name, q, after, limit, err := page(c)
 	if err != nil {
 		return err
 	}
-	uploads, err := s.node.Uploads(c.Request.Context(), name, q.Get("prefix"), after, limit)
+	uploads, err := s.uploadStore.Uploads(c.Request.Context(), name, q.Get("prefix"), after, limit)
 	if err != nil {
 		return object.WithOp(err, "list uploads", name, "")
 	}
@@ -283,13 +287,13 @@ func wholeKeys(uploads []replication.Upload) []replication.Upload {
 // page reads what the listings of a bucket have in common. A limit above the
 // largest is cut to it.
 func page(c *gin.Context) (bucket string, q url.Values, after string, limit int, err error) {
-	if bucket, err = decodeName("bucket's name", c.Param("bucket")); err != nil {
+	if bucket, err = httpx.DecodeName("bucket's name", c.Param("bucket")); err != nil {
 		return
 	}
 	if q, err = query(c); err != nil {
 		return
 	}
-	n, err := intParam(q, "limit", replication.DefaultListLimit, 1, 1<<31-1)
+	n, err := httpx.IntParam(q, "limit", replication.DefaultListLimit, 1, 1<<31-1)
 	if err != nil {
 		return
 	}

@@ -22,7 +22,7 @@ const (
 
 // check is GET /cluster/check. A check takes its 64 MiB and all of a disk's
 // patience, so there is one at a time.
-func (s *Server) check(c *gin.Context) error {
+func (s adminAPI) check(c *gin.Context) error {
 	select {
 	case s.checking <- struct{}{}:
 		defer func() { <-s.checking }()
@@ -32,14 +32,14 @@ func (s *Server) check(c *gin.Context) error {
 	ctx, cancel := context.WithTimeout(c.Request.Context(), checkTime)
 	defer cancel()
 	defer context.AfterFunc(s.closing, cancel)()
-	r, err := steady(ctx, s.node.Check, checkPause)
+	r, err := steady(ctx, s.clusterAdmin.Check, checkPause)
 	if s.closing.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the server is shutting down")
 	}
 	if err != nil {
 		return object.WithOp(err, "check", "", "")
 	}
-	st, err := s.node.Status(ctx)
+	st, err := s.clusterAdmin.Status(ctx)
 	if err != nil {
 		return object.WithOp(err, "check", "", "")
 	}

@@ -18,6 +18,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// adminAPI serves cluster and user administration.
+type adminAPI struct{ *Server }
+
 func usageOf(u replication.Usage) api.Usage {
 	return api.Usage{TotalBytes: u.TotalBytes, FreeBytes: u.FreeBytes, TotalInodes: u.TotalInodes, FreeInodes: u.FreeInodes, Quota: u.Quota}
 }
@@ -26,7 +29,7 @@ func usageOf(u replication.Usage) api.Usage {
 const boundless = 1 << 50
 
 // usage is GET /fs/usage[?inode=].
-func (s *Server) usage(c *gin.Context) error {
+func (s adminAPI) usage(c *gin.Context) error {
 	q, err := query(c)
 	if err != nil {
 		return err
@@ -44,7 +47,7 @@ func (s *Server) usage(c *gin.Context) error {
 		}
 		ino = l.homes[ino][0] // what counts the file may be another bucket: its quota is not for them
 	}
-	u, err := s.node.UsageAt(c.Request.Context(), ino)
+	u, err := s.bucketStore.UsageAt(c.Request.Context(), ino)
 	if err != nil {
 		return object.WithOp(err, "statfs", "", "")
 	}
@@ -62,16 +65,16 @@ func (s *Server) withRoom(c *gin.Context, n *object.Inode) api.Inode {
 	}
 	left, few, in := int64(0), false, cmp.Or(n.Home(), object.RootInode)
 	if l := limitsOf(c); l == nil || l.reads {
-		left, few = s.node.Room(c.Request.Context(), n)
+		left, few = s.bucketStore.Room(c.Request.Context(), n)
 	} else if ino, err := inodeParam(c); err == nil && len(l.homes[ino]) > 0 { // as in usage
 		in = l.homes[ino][0]
-		left, few = s.node.QuotaRoom(c.Request.Context(), in)
+		left, few = s.bucketStore.QuotaRoom(c.Request.Context(), in)
 	}
 	if !few {
 		return s.shown(c, n)
 	}
 	told := *n // the engine's record stays as it is
-	told.Room, told.RoomIn, told.Keeps = &left, in, s.node.Keeps(n) || s.node.Watches(n)
+	told.Room, told.RoomIn, told.Keeps = &left, in, s.bucketStore.Keeps(n) || s.clusterAdmin.Watches(n)
 	return api.Inode{Inode: &told}
 }
 
@@ -89,7 +92,7 @@ func (s *Server) reserve(c *gin.Context) error {
 	if l := limitsOf(c); l != nil { // as in usage
 		dir, o.QuotaOnly = l.homes[dir][0], !l.reads
 	}
-	r, err := s.node.Reserve(ctx, dir, o)
+	r, err := s.bucketStore.Reserve(ctx, dir, o)
 	if err != nil {
 		return object.WithOp(err, "reserve", "", "")
 	}
@@ -97,19 +100,19 @@ func (s *Server) reserve(c *gin.Context) error {
 }
 
 // healthz is GET /healthz: the process answers.
-func (s *Server) healthz(c *gin.Context) error {
+func (s adminAPI) healthz(c *gin.Context) error {
 	return s.writeJSON(c, http.StatusOK, api.Health{Status: "ok"})
 }
 
 // readyz is GET /readyz: the node serves, reaches a majority, and is not about to stop.
-func (s *Server) readyz(c *gin.Context) error {
+func (s adminAPI) readyz(c *gin.Context) error {
 	if s.closing.Err() != nil {
 		return object.Errorf(object.KindUnavailable, "the server is shutting down")
 	}
 	if err := s.starting(); err != nil {
 		return err
 	}
-	if err := s.node.Ready(); err != nil {
+	if err := s.clusterAdmin.Ready(); err != nil {
 		return object.WithOp(err, "ready", "", "")
 	}
 	return s.writeJSON(c, http.StatusOK, api.Health{Status: "ok"})
@@ -121,7 +124,7 @@ const eventsApart = 10 * time.Millisecond
 
 // events is GET /events?since=: one JSON object a line, a heartbeat first and
 // whenever nothing else was sent for a while.
-func (s *Server) events(c *gin.Context) error {
+func (s adminAPI) events(c *gin.Context) error {
 	q, err := query(c)
 	if err != nil {
 		return err
@@ -130,7 +133,7 @@ func (s *Server) events(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	sub := s.node.Subscribe(since)
+	sub := s.clusterAdmin.Subscribe(since)
 	defer sub.Close()
 	ctx, cancel := context.WithCancel(c.Request.Context())
 	defer cancel()
@@ -142,7 +145,7 @@ func (s *Server) events(c *gin.Context) error {
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	c.Status(http.StatusOK)
 	// The subscription stands: what changes from here on will be told.
-	behind := s.node.Behind()
+	behind := s.clusterAdmin.Behind()
 	if err := s.writeEvents(c, nil, true, behind); err != nil {
 		return err
 	}
@@ -158,7 +161,7 @@ func (s *Server) events(c *gin.Context) error {
 			return err
 		}
 		was := behind
-		behind = s.node.Behind()
+		behind = s.clusterAdmin.Behind()
 		if err := s.writeEvents(c, events, len(events) == 0 || behind || was, behind); err != nil {
 			return err
 		}
@@ -180,7 +183,7 @@ func nextEvents(ctx context.Context, sub *replication.Subscription) ([]replicati
 }
 
 // writeEvents sends a batch, after a heartbeat if that is wanted.
-func (s *Server) writeEvents(c *gin.Context, events []replication.Event, heartbeat, behind bool) error {
+func (s adminAPI) writeEvents(c *gin.Context, events []replication.Event, heartbeat, behind bool) error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	if heartbeat {

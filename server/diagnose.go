@@ -23,13 +23,13 @@ var systemFiles = []string{"/etc/os-release", "/proc/version", "/proc/loadavg", 
 
 // diagnosis is GET /diagnosis: a tar archive with what the node knows of itself, its secrets removed. A node that is still
 // starting answers, too.
-func (s *Server) diagnosis(c *gin.Context) error {
+func (s adminAPI) diagnosis(c *gin.Context) error {
 	clean, log := diagnose.NewCleaner(), "No log is available: the node is embedded in another program.\n"
 	if s.opts.Log != nil {
 		log = string(s.opts.Log.Bytes())
 	}
 	if s.attached.Load() {
-		users, err := s.node.Users(c.Request.Context())
+		users, err := s.userStore.Users(c.Request.Context())
 		if err != nil { // a password that a person chose has no shape to know it by
 			log = fmt.Sprintf("Omitted, because it may contain a password that cannot be redacted right now: %v\n", err)
 		} else {
@@ -97,7 +97,7 @@ func systemText() (string, error) {
 	return b.String(), nil
 }
 
-func (s *Server) metricsText() (string, error) {
+func (s adminAPI) metricsText() (string, error) {
 	all, err := s.metrics.registry.Gather()
 	var b bytes.Buffer
 	for _, family := range all {

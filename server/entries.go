@@ -7,11 +7,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // unlink is DELETE /fs/dirs/:inode/entry?name=, and with &dir an rmdir.
-func (s *Server) unlink(c *gin.Context) error {
+func (s fileAPI) unlink(c *gin.Context) error {
 	dir, name, q, err := dirAndName(c)
 	if err != nil {
 		return err
@@ -23,9 +24,9 @@ func (s *Server) unlink(c *gin.Context) error {
 	if err := s.allowIn(c, dir); err != nil {
 		return err
 	}
-	op, remove := "unlink", s.node.Unlink
+	op, remove := "unlink", s.fileStore.Unlink
 	if q.Has("dir") {
-		op, remove = "rmdir", s.node.Rmdir
+		op, remove = "rmdir", s.fileStore.Rmdir
 	}
 	if err := remove(ctx, dir, name); err != nil {
 		return object.WithOp(err, op, "", name)
@@ -40,7 +41,7 @@ func (s *Server) unlink(c *gin.Context) error {
 // for it next: a kernel does, to judge who may make the next change. The change has
 // happened whatever comes of this; an implicit directory may have gone with it.
 func (s *Server) parent(c *gin.Context, dir object.InodeID) api.Inode {
-	n, err := s.node.GetAttr(c.Request.Context(), dir)
+	n, err := s.fileStore.GetAttr(c.Request.Context(), dir)
 	if err != nil {
 		return api.Inode{}
 	}
@@ -63,7 +64,7 @@ func (s *Server) link(c *gin.Context) error {
 	if err := s.judgeTwo(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
-	n, err := s.node.Link(ctx, object.InodeID(in.Inode), dir, name)
+	n, err := s.fileStore.Link(ctx, object.InodeID(in.Inode), dir, name)
 	if err != nil {
 		return object.WithOp(err, "link", "", name)
 	}
@@ -81,7 +82,7 @@ func (s *Server) rename(c *gin.Context) error {
 		return err
 	}
 	for _, name := range []api.Name{in.Name, in.NewName} {
-		if err := entryName(string(name)); err != nil {
+		if err := httpx.CheckEntryName(string(name)); err != nil {
 			return err
 		}
 	}
@@ -94,7 +95,7 @@ func (s *Server) rename(c *gin.Context) error {
 	if err := s.judgeTwo(c, dir, object.InodeID(in.NewDir)); err != nil {
 		return err
 	}
-	err = s.node.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName),
+	err = s.fileStore.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName),
 		replication.RenameFlags{NoReplace: in.NoReplace, Exchange: in.Exchange})
 	if err != nil {
 		return object.WithOp(err, "rename", "", string(in.Name))

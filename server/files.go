@@ -9,8 +9,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// fileAPI serves files by inode ID.
+type fileAPI struct{ *Server }
 
 // defaultDirLimit is the page of a directory when none is asked for.
 const defaultDirLimit = 1000
@@ -24,7 +28,7 @@ func dirAndName(c *gin.Context) (dir object.InodeID, name string, q url.Values, 
 		return
 	}
 	name = q.Get("name")
-	return dir, name, q, entryName(name)
+	return dir, name, q, httpx.CheckEntryName(name)
 }
 
 // attr answers with an inode's record, or with the error that stood in its way.
@@ -36,7 +40,7 @@ func (s *Server) attr(c *gin.Context, n *object.Inode, err error, op, name strin
 }
 
 // lookup is GET /fs/dirs/:inode/entry?name=.
-func (s *Server) lookup(c *gin.Context) error {
+func (s fileAPI) lookup(c *gin.Context) error {
 	dir, name, _, err := dirAndName(c)
 	if err != nil {
 		return err
@@ -44,18 +48,18 @@ func (s *Server) lookup(c *gin.Context) error {
 	if atTopOf(c, dir) {
 		return s.lookupBucket(c, name)
 	}
-	n, err := s.node.Lookup(c.Request.Context(), dir, name)
+	n, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
 	s.find(c, n)
 	return s.attr(c, n, err, "lookup", name)
 }
 
 // resolve is GET /fs/resolve?bucket=&path=.
-func (s *Server) resolve(c *gin.Context) error {
+func (s fileAPI) resolve(c *gin.Context) error {
 	q, err := query(c)
 	if err != nil {
 		return err
 	}
-	n, err := s.node.Resolve(c.Request.Context(), q.Get("bucket"), q.Get("path"))
+	n, err := s.fileStore.Resolve(c.Request.Context(), q.Get("bucket"), q.Get("path"))
 	if err != nil {
 		return object.WithOp(err, "resolve", q.Get("bucket"), q.Get("path"))
 	}
@@ -63,7 +67,7 @@ func (s *Server) resolve(c *gin.Context) error {
 }
 
 // getAttr is GET /fs/inodes/:inode[?content=N&known=VERSION].
-func (s *Server) getAttr(c *gin.Context) error {
+func (s fileAPI) getAttr(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -78,7 +82,7 @@ func (s *Server) getAttr(c *gin.Context) error {
 	if q.Has("content") {
 		return s.getWithContent(c, ino, q)
 	}
-	n, err := s.node.GetAttr(c.Request.Context(), ino)
+	n, err := s.fileStore.GetAttr(c.Request.Context(), ino)
 	if err == nil && q.Has("room") {
 		return s.writeJSON(c, http.StatusOK, s.withRoom(c, n))
 	}
@@ -104,7 +108,7 @@ func (s *Server) setAttr(c *gin.Context) error {
 			return err
 		}
 	}
-	n, err := s.node.SetAttr(ctx, ino, set)
+	n, err := s.fileStore.SetAttr(ctx, ino, set)
 	return s.attr(c, n, err, "setattr", "")
 }
 
@@ -116,12 +120,12 @@ func pageOfDir(c *gin.Context) (dir object.InodeID, q url.Values, limit int64, e
 	if q, err = query(c); err != nil {
 		return
 	}
-	limit, err = intParam(q, "limit", defaultDirLimit, 1, 1<<31-1)
+	limit, err = httpx.IntParam(q, "limit", defaultDirLimit, 1, 1<<31-1)
 	return dir, q, limit, err
 }
 
 // readDir is GET /fs/dirs/:inode/entries?cursor=&limit=[&plus|&all].
-func (s *Server) readDir(c *gin.Context) error {
+func (s fileAPI) readDir(c *gin.Context) error {
 	dir, q, limit, err := pageOfDir(c)
 	if err != nil {
 		return err
@@ -135,9 +139,9 @@ func (s *Server) readDir(c *gin.Context) error {
 	)
 	err = bounded(int(min(limit, replication.MaxListLimit)), func(limit int) (count, bytes int, err error) {
 		if q.Has("all") {
-			entries, next, err = s.node.AllEntries(c.Request.Context(), dir, q.Get("cursor"), limit)
+			entries, next, err = s.fileStore.AllEntries(c.Request.Context(), dir, q.Get("cursor"), limit)
 		} else {
-			entries, next, err = s.node.MountEntries(c.Request.Context(), dir, q.Get("cursor"), limit, q.Has("plus"))
+			entries, next, err = s.fileStore.MountEntries(c.Request.Context(), dir, q.Get("cursor"), limit, q.Has("plus"))
 		}
 		return len(entries), entryBytes(entries), err
 	})
@@ -200,7 +204,7 @@ func entryBytes(entries []object.DirEntry) (sum int) {
 }
 
 // readContent is GET /fs/inodes/:inode/content, with Range and ?version=.
-func (s *Server) readContent(c *gin.Context) error {
+func (s fileAPI) readContent(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -209,8 +213,8 @@ func (s *Server) readContent(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	from, to := firstRange(c.Request.Header.Get("Range"))
-	r, err := s.node.OpenInodeAt(c.Request.Context(), ino, from, to)
+	from, to := httpx.FirstRange(c.Request.Header.Get("Range"))
+	r, err := s.fileStore.OpenInodeAt(c.Request.Context(), ino, from, to)
 	if err != nil {
 		return object.WithOp(err, "read", "", "")
 	}
@@ -228,7 +232,7 @@ func (s *Server) readContent(c *gin.Context) error {
 }
 
 // seek is GET /fs/inodes/:inode/seek?offset=[&block=][&hole].
-func (s *Server) seek(c *gin.Context) error {
+func (s fileAPI) seek(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -237,15 +241,15 @@ func (s *Server) seek(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	offset, err := intParam(q, "offset", 0, 0, object.MaxFileSize)
+	offset, err := httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize)
 	if err != nil {
 		return err
 	}
-	block, err := intParam(q, "block", 1, 1, object.MaxFileSize)
+	block, err := httpx.IntParam(q, "block", 1, 1, object.MaxFileSize)
 	if err != nil {
 		return err
 	}
-	at, err := s.node.Seek(c.Request.Context(), ino, offset, block, q.Has("hole"))
+	at, err := s.fileStore.Seek(c.Request.Context(), ino, offset, block, q.Has("hole"))
 	if err != nil {
 		return object.WithOp(err, "seek", "", "")
 	}
@@ -253,7 +257,9 @@ func (s *Server) seek(c *gin.Context) error {
 }
 
 // hold is POST /fs/hold.
-func (s *Server) hold(c *gin.Context) error { return s.holdOrRelease(c, "hold", s.node.Hold) }
+func (s fileAPI) hold(c *gin.Context) error { return s.holdOrRelease(c, "hold", s.fileStore.Hold) }
 
 // release is POST /fs/release.
-func (s *Server) release(c *gin.Context) error { return s.holdOrRelease(c, "release", s.node.Release) }
+func (s fileAPI) release(c *gin.Context) error {
+	return s.holdOrRelease(c, "release", s.fileStore.Release)
+}

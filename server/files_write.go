@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -79,7 +80,7 @@ func (s *Server) create(c *gin.Context) error {
 	if err := s.allowNew(c, node); err != nil {
 		return err
 	}
-	n, created, err := s.node.Create(ctx, dir, name, node, in.Exclusive)
+	n, created, err := s.fileStore.Create(ctx, dir, name, node, in.Exclusive)
 	if err == nil {
 		err = s.made(c, dir, name, n)
 	}
@@ -118,7 +119,7 @@ func (s *Server) tmpfile(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := s.node.Tmpfile(ctx, session, dir, node, !in.Node.Exclusive)
+	n, err := s.fileStore.Tmpfile(ctx, session, dir, node, !in.Node.Exclusive)
 	if err != nil {
 		return object.WithOp(err, "tmpfile", "", "")
 	}
@@ -127,7 +128,7 @@ func (s *Server) tmpfile(c *gin.Context) error {
 
 // content reads what a write by inode has in common: body, attributes that
 // travel with it, digests, conditions.
-func (s *Server) content(c *gin.Context) (ctx context.Context, r io.Reader, o replication.WriteOptions, err error) {
+func (s fileAPI) content(c *gin.Context) (ctx context.Context, r io.Reader, o replication.WriteOptions, err error) {
 	if ctx, o.Cond, err = change(c); err != nil {
 		return
 	}
@@ -147,16 +148,16 @@ func (s *Server) content(c *gin.Context) (ctx context.Context, r io.Reader, o re
 			return
 		}
 	}
-	digests, err := declaredDigests(c.Request.Header)
+	digests, err := httpx.DeclaredDigests(c.Request.Header)
 	if err != nil {
 		return
 	}
-	r, err = verifyWhole(r, o.Size, digests)
+	r, err = httpx.VerifyWhole(r, o.Size, digests)
 	return
 }
 
 // createWith is PUT /fs/dirs/:inode/entry?name=: a file with its whole content.
-func (s *Server) createWith(c *gin.Context) error {
+func (s fileAPI) createWith(c *gin.Context) error {
 	dir, name, _, err := dirAndName(c)
 	if err != nil {
 		return err
@@ -178,7 +179,7 @@ func (s *Server) createWith(c *gin.Context) error {
 	if err := s.allowNew(c, node); err != nil {
 		return err
 	}
-	n, err := s.node.CreateWith(ctx, dir, name, node, r, o)
+	n, err := s.fileStore.CreateWith(ctx, dir, name, node, r, o)
 	if err == nil {
 		err = s.made(c, dir, name, n)
 	}
@@ -190,7 +191,7 @@ func (s *Server) createWith(c *gin.Context) error {
 }
 
 // writeContent is PUT /fs/inodes/:inode/content?offset=N|append[&truncate].
-func (s *Server) writeContent(c *gin.Context) error {
+func (s fileAPI) writeContent(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -202,7 +203,7 @@ func (s *Server) writeContent(c *gin.Context) error {
 	if q.Has("append") == q.Has("offset") {
 		return object.Errorf(object.KindInvalid, "a write needs either offset=N or append")
 	}
-	offset, err := intParam(q, "offset", 0, 0, object.MaxFileSize)
+	offset, err := httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize)
 	if err != nil {
 		return err
 	}
@@ -211,7 +212,7 @@ func (s *Server) writeContent(c *gin.Context) error {
 		return err
 	}
 	o.Append, o.Truncate = q.Has("append"), q.Has("truncate")
-	n, at, err := s.node.Write(ctx, ino, offset, r, o)
+	n, at, err := s.fileStore.Write(ctx, ino, offset, r, o)
 	if err != nil {
 		return object.WithOp(err, "write", "", "")
 	}
@@ -220,7 +221,7 @@ func (s *Server) writeContent(c *gin.Context) error {
 }
 
 // punch is DELETE /fs/inodes/:inode/content?offset=&length=[&grow].
-func (s *Server) punch(c *gin.Context) error {
+func (s fileAPI) punch(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -232,7 +233,7 @@ func (s *Server) punch(c *gin.Context) error {
 	if !q.Has("offset") || !q.Has("length") {
 		return object.Errorf(object.KindInvalid, "a hole needs offset=N and length=N")
 	}
-	offset, err := intParam(q, "offset", 0, 0, object.MaxFileSize)
+	offset, err := httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize)
 	if err != nil {
 		return err
 	}
@@ -240,7 +241,7 @@ func (s *Server) punch(c *gin.Context) error {
 	if q.Has("grow") {
 		least = 0
 	}
-	length, err := intParam(q, "length", 0, least, object.MaxFileSize)
+	length, err := httpx.IntParam(q, "length", 0, least, object.MaxFileSize)
 	if err != nil {
 		return err
 	}
@@ -248,7 +249,7 @@ func (s *Server) punch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := s.node.Punch(ctx, ino, offset, length, q.Has("grow"))
+	n, err := s.fileStore.Punch(ctx, ino, offset, length, q.Has("grow"))
 	return s.attr(c, n, err, "punch", "")
 }
 
@@ -269,7 +270,7 @@ func (s *Server) copyRange(c *gin.Context) error {
 	if err := s.judge(c, object.InodeID(in.Source), auth.Read); err != nil {
 		return err
 	}
-	n, copied, err := s.node.CopyRange(ctx, object.InodeID(in.Source), in.SourceOffset, ino, in.Offset, in.Length)
+	n, copied, err := s.fileStore.CopyRange(ctx, object.InodeID(in.Source), in.SourceOffset, ino, in.Offset, in.Length)
 	if err != nil {
 		return object.WithOp(err, "copy range", "", "")
 	}
@@ -277,7 +278,7 @@ func (s *Server) copyRange(c *gin.Context) error {
 }
 
 // draft is POST /fs/inodes/:inode/draft.
-func (s *Server) draft(c *gin.Context) error {
+func (s fileAPI) draft(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -286,7 +287,7 @@ func (s *Server) draft(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := s.node.Draft(ctx, ino)
+	n, err := s.fileStore.Draft(ctx, ino)
 	if err != nil {
 		return object.WithOp(err, "draft", "", "")
 	}
@@ -312,9 +313,9 @@ func (s *Server) publish(c *gin.Context) error {
 	}
 	var n *object.Inode
 	if in.Discard {
-		n, err = s.node.Discard(ctx, ino, object.InodeID(in.Draft))
+		n, err = s.fileStore.Discard(ctx, ino, object.InodeID(in.Draft))
 	} else {
-		n, err = s.node.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+		n, err = s.fileStore.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
 	}
 	if err != nil {
 		return object.WithOp(err, "publish", "", "")
@@ -323,7 +324,7 @@ func (s *Server) publish(c *gin.Context) error {
 }
 
 // setXattr is PUT /fs/inodes/:inode/xattr?name=.
-func (s *Server) setXattr(c *gin.Context) error {
+func (s fileAPI) setXattr(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -343,7 +344,7 @@ func (s *Server) setXattr(c *gin.Context) error {
 }
 
 // removeXattr is DELETE /fs/inodes/:inode/xattr?name=.
-func (s *Server) removeXattr(c *gin.Context) error {
+func (s fileAPI) removeXattr(c *gin.Context) error {
 	ino, name, _, err := dirAndName(c)
 	if err != nil {
 		return err
@@ -355,7 +356,7 @@ func (s *Server) removeXattr(c *gin.Context) error {
 	if err := s.allowXattr(c, ino, name); err != nil {
 		return err
 	}
-	if err := s.node.RemoveXattr(ctx, ino, name); err != nil {
+	if err := s.fileStore.RemoveXattr(ctx, ino, name); err != nil {
 		return object.WithOp(err, "remove xattr", "", name)
 	}
 	return s.noContent(c)
@@ -377,7 +378,7 @@ func (s *Server) accessed(c *gin.Context) error {
 		}
 		reads[i] = replication.Access{Inode: object.InodeID(a.Inode), Was: a.Was, At: a.At}
 	}
-	if err := s.node.Accessed(ctx, reads); err != nil {
+	if err := s.fileStore.Accessed(ctx, reads); err != nil {
 		return object.WithOp(err, "accessed", "", "")
 	}
 	return s.noContent(c)

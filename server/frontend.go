@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -127,15 +128,14 @@ func (d *Door) admit(c *gin.Context, h func(*gin.Context) error) error {
 	return d.s.run(c, h)
 }
 
-// OneRange resolves a Range header that asks for one range of size bytes. It is to be ignored where asked is false;
-// length 0 says that no byte of it exists.
+// OneRange resolves a Range header that requests one range of an object of size bytes. If asked is
+// false, the header must be ignored; length 0 means that the range is not satisfiable.
 func OneRange(header string, size int64) (offset, length int64, asked bool) {
-	ranges, ok := parseRange(header)
-	if !ok || len(ranges) != 1 || size == 0 && ranges[0].Start < 0 && ranges[0].End > 0 {
-		return 0, 0, false
-	}
-	if offset, length, ok = ranges[0].Resolve(size); !ok {
-		length = 0
-	}
-	return offset, length, true
+	return httpx.OneRange(header, size)
 }
+
+// JudgeRead evaluates the conditions of a read on n: KindPrecondition, KindNotModified or nil.
+func JudgeRead(c replication.Conditions, n *object.Inode) error { return httpx.EvaluateRead(c, n) }
+
+// IfRangeHolds reports whether an If-Range header lets the request's Range apply to n.
+func IfRangeHolds(header string, n *object.Inode) bool { return httpx.IfRangeHolds(header, n) }

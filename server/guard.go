@@ -114,7 +114,7 @@ func (s *Server) allowMeta(c *gin.Context, ino object.InodeID) error {
 	if !s.opts.RequireAuth {
 		return nil
 	}
-	n, err := s.node.GetAttr(c.Request.Context(), ino)
+	n, err := s.fileStore.GetAttr(c.Request.Context(), ino)
 	switch {
 	case object.IsKind(err, object.KindStale):
 		return nil // it is gone for ever; an earlier attempt's result may be there

@@ -133,7 +133,7 @@ func (s *Server) allowSomewhere(c *gin.Context) error {
 
 // bucketsOf are the buckets that who calls may read, in the order of their names.
 func (s *Server) bucketsOf(c *gin.Context) ([]replication.Bucket, error) {
-	all, err := s.node.Buckets(c.Request.Context())
+	all, err := s.bucketStore.Buckets(c.Request.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (s *Server) judge(c *gin.Context, ino object.InodeID, what auth.Action) err
 // allowHomes refuses who calls to do something with a number that stands in some buckets, unless they may in each.
 func (s *Server) allowHomes(c *gin.Context, ino object.InodeID, what auth.Action, homes []object.InodeID) error {
 	for _, root := range homes {
-		name, err := s.node.BucketAt(c.Request.Context(), root)
+		name, err := s.bucketStore.BucketAt(c.Request.Context(), root)
 		if object.IsKind(err, object.KindStale) { // the bucket is gone, or it is the directory of all of them
 			return errNoNumber(ino)
 		}
@@ -179,7 +179,7 @@ func (s *Server) allowHomes(c *gin.Context, ino object.InodeID, what auth.Action
 		if err != nil {
 			return err
 		}
-		if _, ever := s.node.VersioningOf(root); ever && what != auth.Read {
+		if _, ever := s.bucketStore.VersioningOf(root); ever && what != auth.Read {
 			return errHistory(name)
 		}
 	}
@@ -202,11 +202,11 @@ func (s *Server) homesOf(c *gin.Context, l *limits, ino object.InodeID, what aut
 	ctx := c.Request.Context()
 	var unsure error // of a way that may be right
 	for _, at := range l.ways[ino] {
-		if homes, err = s.node.DirHomes(ctx, at.Dir); err == nil {
+		if homes, err = s.fileStore.DirHomes(ctx, at.Dir); err == nil {
 			err = s.allowHomes(c, ino, what, homes)
 		}
 		if err == nil {
-			homes, err = s.node.FileHomes(ctx, ino, at)
+			homes, err = s.fileStore.FileHomes(ctx, ino, at)
 		}
 		if err == nil {
 			return homes, nil
@@ -219,7 +219,7 @@ func (s *Server) homesOf(c *gin.Context, l *limits, ino object.InodeID, what aut
 		return nil, unsure
 	}
 	if len(l.ways[ino]) == 0 {
-		homes, err = s.node.DirHomes(ctx, ino)
+		homes, err = s.fileStore.DirHomes(ctx, ino)
 	}
 	if isNowhere(err) {
 		return nil, errNoNumber(ino)
@@ -289,7 +289,7 @@ func (s *Server) made(c *gin.Context, dir object.InodeID, name string, n *object
 	if l == nil {
 		return nil
 	}
-	now, err := s.node.Lookup(c.Request.Context(), dir, name)
+	now, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
 	if err == nil && now.ID != n.ID || object.IsKind(err, object.KindNotFound) {
 		err = errNoNumber(n.ID)
 	}
@@ -328,7 +328,7 @@ func atTopOf(c *gin.Context, ino object.InodeID) bool {
 // lookupBucket is lookup at the top. Who may not read a bucket learns not whether it is there.
 func (s *Server) lookupBucket(c *gin.Context, name string) error {
 	seen := false
-	b, err := s.node.Bucket(c.Request.Context(), name)
+	b, err := s.bucketStore.Bucket(c.Request.Context(), name)
 	if err == nil {
 		seen, err = s.authority.AllowNumber(c.Request.Context(), s.caller(c), auth.Read, name, b.Root)
 	}
@@ -341,7 +341,7 @@ func (s *Server) lookupBucket(c *gin.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	n, err := s.node.GetAttr(c.Request.Context(), b.Root)
+	n, err := s.fileStore.GetAttr(c.Request.Context(), b.Root)
 	s.find(c, n)
 	return s.attr(c, n, err, "lookup", name)
 }
@@ -364,7 +364,7 @@ func (s *Server) readTop(c *gin.Context, q url.Values, limit int) error {
 		}
 		e := object.DirEntry{Dentry: object.Dentry{Name: b.Name, Inode: b.Root, Type: object.TypeDirectory}}
 		if q.Has("plus") {
-			e.Attr, err = s.node.GetAttr(c.Request.Context(), b.Root)
+			e.Attr, err = s.fileStore.GetAttr(c.Request.Context(), b.Root)
 			if object.IsKind(err, object.KindStale) {
 				continue // it was deleted meanwhile
 			}

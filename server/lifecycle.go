@@ -49,13 +49,13 @@ func (s *Server) setLifecycle(ctx context.Context, bucket string, rules []api.Li
 			return err
 		}
 	}
-	b, err := s.node.Bucket(ctx, bucket)
+	b, err := s.bucketStore.Bucket(ctx, bucket)
 	if err != nil {
 		return err
 	}
 	if raw != nil {
-		err = s.node.SetXattr(ctx, b.Root, l.Attribute, raw, false, false)
-	} else if err = s.node.RemoveXattr(ctx, b.Root, l.Attribute); object.IsKind(err, object.KindNoAttr) {
+		err = s.fileStore.SetXattr(ctx, b.Root, l.Attribute, raw, false, false)
+	} else if err = s.fileStore.RemoveXattr(ctx, b.Root, l.Attribute); object.IsKind(err, object.KindNoAttr) {
 		err = nil
 	}
 	s.authority.Forget(bucket)

@@ -10,11 +10,15 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// lockAPI serves file locks and client leases.
+type lockAPI struct{ *Server }
+
 // lease is how the session of a path is registered or renewed.
-func (s *Server) lease(c *gin.Context, op string, do func(context.Context, object.ClientID) (time.Duration, error)) error {
+func (s lockAPI) lease(c *gin.Context, op string, do func(context.Context, object.ClientID) (time.Duration, error)) error {
 	session, err := object.ParseClientID(c.Param("session"))
 	if err != nil {
 		return err
@@ -27,22 +31,22 @@ func (s *Server) lease(c *gin.Context, op string, do func(context.Context, objec
 }
 
 // openLease is POST /fs/sessions/:session.
-func (s *Server) openLease(c *gin.Context) error {
-	return s.lease(c, "register session", s.node.OpenLease)
+func (s lockAPI) openLease(c *gin.Context) error {
+	return s.lease(c, "register session", s.lockStore.OpenLease)
 }
 
 // renewLease is PUT /fs/sessions/:session.
-func (s *Server) renewLease(c *gin.Context) error {
-	return s.lease(c, "renew session", s.node.RenewLease)
+func (s lockAPI) renewLease(c *gin.Context) error {
+	return s.lease(c, "renew session", s.lockStore.RenewLease)
 }
 
 // closeLease is DELETE /fs/sessions/:session.
-func (s *Server) closeLease(c *gin.Context) error {
+func (s lockAPI) closeLease(c *gin.Context) error {
 	session, err := object.ParseClientID(c.Param("session"))
 	if err != nil {
 		return err
 	}
-	if err := s.node.CloseLease(c.Request.Context(), session); err != nil {
+	if err := s.lockStore.CloseLease(c.Request.Context(), session); err != nil {
 		return object.WithOp(err, "close session", "", "")
 	}
 	return s.noContent(c)
@@ -70,7 +74,7 @@ func (s *Server) lockRequest(c *gin.Context) (ctx context.Context, ino object.In
 }
 
 // lock is POST /fs/inodes/:inode/locks.
-func (s *Server) lock(c *gin.Context) error {
+func (s lockAPI) lock(c *gin.Context) error {
 	ctx, ino, l, wait, err := s.lockRequest(c)
 	if err == nil && wait > 0 {
 		err = object.Errorf(object.KindInvalid, "wait_ms applies only to /locks/wait")
@@ -78,12 +82,12 @@ func (s *Server) lock(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	a, err := s.node.Lock(ctx, ino, l, 0)
+	a, err := s.lockStore.Lock(ctx, ino, l, 0)
 	return s.lockAnswer(c, l.Session, a, err, "lock")
 }
 
 // waitForLock is POST /fs/inodes/:inode/locks/wait.
-func (s *Server) waitForLock(c *gin.Context) error {
+func (s lockAPI) waitForLock(c *gin.Context) error {
 	if limitsOf(c) != nil { // one bucket is enough to come here, and the streams are everybody's
 		defer s.waits.Add(-1)
 		if most := int64(max(1, s.opts.MaxStreams/4)); s.waits.Add(1) > most {
@@ -100,7 +104,7 @@ func (s *Server) waitForLock(c *gin.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.closing, cancel)()
-	a, err := s.node.Lock(ctx, ino, l, wait)
+	a, err := s.lockStore.Lock(ctx, ino, l, wait)
 	if err != nil && s.closing.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the node is stopping: try another node")
 	}
@@ -109,7 +113,7 @@ func (s *Server) waitForLock(c *gin.Context) error {
 
 // lockAnswer tells a session what came of its question. A lock in the way has its session's id for that one alone: who
 // knows the id can end the session, and use up its tokens.
-func (s *Server) lockAnswer(c *gin.Context, session object.ClientID, a replication.LockAnswer, err error, op string) error {
+func (s lockAPI) lockAnswer(c *gin.Context, session object.ClientID, a replication.LockAnswer, err error, op string) error {
 	if err != nil {
 		return object.WithOp(err, op, "", "")
 	}
@@ -126,7 +130,7 @@ func (s *Server) lockAnswer(c *gin.Context, session object.ClientID, a replicati
 }
 
 // cancelLock is POST /fs/inodes/:inode/locks/cancel.
-func (s *Server) cancelLock(c *gin.Context) error {
+func (s lockAPI) cancelLock(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
@@ -135,7 +139,7 @@ func (s *Server) cancelLock(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	granted, err := s.node.CancelLock(ctx, ino)
+	granted, err := s.lockStore.CancelLock(ctx, ino)
 	return s.lockAnswer(c, object.ClientID{}, replication.LockAnswer{Granted: granted}, err, "cancel lock")
 }
 
@@ -155,13 +159,13 @@ func lockInQuery(c *gin.Context) (ino object.InodeID, l object.Lock, err error) 
 	if in.Owner, err = strconv.ParseUint(q.Get("owner"), 10, 64); err != nil {
 		return ino, l, object.Errorf(object.KindInvalid, "owner=%q is not a 64-bit number", q.Get("owner"))
 	}
-	if in.First, err = intParam(q, "first", 0, 0, object.LastByte); err != nil {
+	if in.First, err = httpx.IntParam(q, "first", 0, 0, object.LastByte); err != nil {
 		return
 	}
-	if in.Last, err = intParam(q, "last", object.LastByte, 0, object.LastByte); err != nil {
+	if in.Last, err = httpx.IntParam(q, "last", object.LastByte, 0, object.LastByte); err != nil {
 		return
 	}
-	if in.Exclusive, err = boolParam(q, "exclusive"); err != nil {
+	if in.Exclusive, err = httpx.BoolParam(q, "exclusive"); err != nil {
 		return
 	}
 	in.Session = q.Get("session")
@@ -170,17 +174,17 @@ func lockInQuery(c *gin.Context) (ino object.InodeID, l object.Lock, err error) 
 }
 
 // testLock is GET /fs/inodes/:inode/locks.
-func (s *Server) testLock(c *gin.Context) error {
+func (s lockAPI) testLock(c *gin.Context) error {
 	ino, l, err := lockInQuery(c)
 	if err != nil {
 		return err
 	}
-	conflict, err := s.node.TestLock(c.Request.Context(), ino, l)
+	conflict, err := s.lockStore.TestLock(c.Request.Context(), ino, l)
 	return s.lockAnswer(c, l.Session, replication.LockAnswer{Granted: conflict == nil, Conflict: conflict}, err, "test lock")
 }
 
 // unlock is DELETE /fs/inodes/:inode/locks.
-func (s *Server) unlock(c *gin.Context) error {
+func (s lockAPI) unlock(c *gin.Context) error {
 	ino, l, err := lockInQuery(c)
 	if err != nil {
 		return err
@@ -189,7 +193,7 @@ func (s *Server) unlock(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.node.Unlock(ctx, ino, l); err != nil {
+	if err := s.lockStore.Unlock(ctx, ino, l); err != nil {
 		return object.WithOp(err, "unlock", "", "")
 	}
 	return s.noContent(c)

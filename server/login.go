@@ -14,11 +14,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// loginAPI serves the dashboard and its login.
+type loginAPI struct{ *Server }
+
 // maxLogin bounds the body of a login, which a stranger sends.
 const maxLogin = 4 << 10
 
 // dashboard is GET / and GET /dashboard/*file. It is there while the node starts, and tells of that.
-func (s *Server) dashboard(c *gin.Context) error {
+func (s loginAPI) dashboard(c *gin.Context) error {
 	name := cmp.Or(strings.TrimPrefix(c.Param("file"), "/"), dashboard.Index)
 	if !dashboard.Serve(c.Writer, c.Request, name) {
 		return object.Errorf(object.KindNotFound, "the dashboard has no file %q; its start page is /", name)
@@ -27,7 +30,7 @@ func (s *Server) dashboard(c *gin.Context) error {
 }
 
 // whoAmI is GET /login. That nobody is logged in is an answer, and no error.
-func (s *Server) whoAmI(c *gin.Context) error {
+func (s loginAPI) whoAmI(c *gin.Context) error {
 	if !s.opts.RequireAuth {
 		return s.writeJSON(c, http.StatusOK, api.Login{Role: auth.Own.String()})
 	}
@@ -45,7 +48,7 @@ func (s *Server) whoAmI(c *gin.Context) error {
 }
 
 // login is POST /login.
-func (s *Server) login(c *gin.Context) error {
+func (s loginAPI) login(c *gin.Context) error {
 	if !s.opts.RequireAuth {
 		return object.Errorf(object.KindInvalid, "this node does not require credentials, so there is no login")
 	}
@@ -72,7 +75,7 @@ func (s *Server) login(c *gin.Context) error {
 	return s.loggedIn(c, who)
 }
 
-func (s *Server) loggedIn(c *gin.Context, who auth.Identity) error {
+func (s loginAPI) loggedIn(c *gin.Context, who auth.Identity) error {
 	role, err := s.authority.Role(c.Request.Context(), who)
 	if err != nil {
 		return err
@@ -82,7 +85,7 @@ func (s *Server) loggedIn(c *gin.Context, who auth.Identity) error {
 }
 
 // logout is DELETE /login.
-func (s *Server) logout(c *gin.Context) error {
+func (s loginAPI) logout(c *gin.Context) error {
 	if s.opts.RequireAuth {
 		if who, err := s.authority.Authenticate(c.Request); err == nil {
 			c.Set(identityKey, who)

@@ -10,13 +10,14 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // cluster is GET /cluster. A node that has no map yet shows what it knows of itself.
-func (s *Server) cluster(c *gin.Context) error {
+func (s adminAPI) cluster(c *gin.Context) error {
 	ctx := c.Request.Context()
-	st, err := s.node.Status(ctx)
+	st, err := s.clusterAdmin.Status(ctx)
 	if err != nil {
 		return object.WithOp(err, "cluster", "", "")
 	}
@@ -26,7 +27,7 @@ func (s *Server) cluster(c *gin.Context) error {
 	for i, p := range st.Partitions {
 		out.Partitions[i] = api.Partition{ID: p.ID, Leader: p.Leader, Term: p.Term, Applied: p.Applied, Durable: p.Durable}
 	}
-	if v, err := s.node.View(ctx); err == nil {
+	if v, err := s.clusterAdmin.View(ctx); err == nil {
 		out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
 		out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)
 	}
@@ -34,8 +35,8 @@ func (s *Server) cluster(c *gin.Context) error {
 }
 
 // clusterNodes is GET /cluster/nodes.
-func (s *Server) clusterNodes(c *gin.Context) error {
-	v, err := s.node.View(c.Request.Context())
+func (s adminAPI) clusterNodes(c *gin.Context) error {
+	v, err := s.clusterAdmin.View(c.Request.Context())
 	if err != nil {
 		return err
 	}
@@ -43,8 +44,8 @@ func (s *Server) clusterNodes(c *gin.Context) error {
 }
 
 // clusterPartitions is GET /cluster/partitions.
-func (s *Server) clusterPartitions(c *gin.Context) error {
-	v, err := s.node.View(c.Request.Context())
+func (s adminAPI) clusterPartitions(c *gin.Context) error {
+	v, err := s.clusterAdmin.View(c.Request.Context())
 	if err != nil {
 		return err
 	}
@@ -87,8 +88,8 @@ func settingsOf(s replication.Settings) api.Settings {
 }
 
 // settings is GET /cluster/settings.
-func (s *Server) settings(c *gin.Context) error {
-	now, err := s.node.Settings(c.Request.Context())
+func (s adminAPI) settings(c *gin.Context) error {
+	now, err := s.clusterAdmin.Settings(c.Request.Context())
 	if err != nil {
 		return err
 	}
@@ -107,7 +108,7 @@ func (s *Server) configure(c *gin.Context) error {
 			return object.Errorf(object.KindInvalid, "gone_after is %q: give a duration such as 10m or 90s", *in.GoneAfter)
 		}
 	}
-	now, err := s.node.Configure(ctx, func(to *replication.Settings) {
+	now, err := s.clusterAdmin.Configure(ctx, func(to *replication.Settings) {
 		for at, v := range map[*int]*int{&to.RF: in.RF, &to.Voters: in.Voters, &to.Moves: in.Moves, &to.MovesPerNode: in.MovesPerNode,
 			&to.GroupMoves: in.GroupMoves, &to.GroupsPerNode: in.GroupsPerNode} {
 			if v != nil {
@@ -134,7 +135,7 @@ func (s *Server) configure(c *gin.Context) error {
 
 // changeNode is PATCH /cluster/nodes/:node.
 func (s *Server) changeNode(c *gin.Context) error {
-	node, err := decodeName("node's id", c.Param("node"))
+	node, err := httpx.DecodeName("node's id", c.Param("node"))
 	if err != nil {
 		return err
 	}
@@ -146,12 +147,12 @@ func (s *Server) changeNode(c *gin.Context) error {
 		return object.Errorf(object.KindInvalid, "nothing to change: give weight, zone or both")
 	}
 	if in.Weight != nil {
-		if err := s.node.SetWeight(ctx, node, *in.Weight); err != nil {
+		if err := s.clusterAdmin.SetWeight(ctx, node, *in.Weight); err != nil {
 			return err
 		}
 	}
 	if in.Zone != nil {
-		if err := s.node.SetZone(ctx, node, *in.Zone); err != nil {
+		if err := s.clusterAdmin.SetZone(ctx, node, *in.Zone); err != nil {
 			return err
 		}
 	}
@@ -160,15 +161,15 @@ func (s *Server) changeNode(c *gin.Context) error {
 
 // drain is POST /cluster/nodes/:node/drain, undrain the DELETE of it, and removeNode
 // DELETE /cluster/nodes/:node.
-func (s *Server) drain(c *gin.Context) error {
-	return s.onNode(c, func(ctx context.Context, node string) error { return s.node.Drain(ctx, node, false) })
+func (s adminAPI) drain(c *gin.Context) error {
+	return s.onNode(c, func(ctx context.Context, node string) error { return s.clusterAdmin.Drain(ctx, node, false) })
 }
 
-func (s *Server) undrain(c *gin.Context) error {
-	return s.onNode(c, func(ctx context.Context, node string) error { return s.node.Drain(ctx, node, true) })
+func (s adminAPI) undrain(c *gin.Context) error {
+	return s.onNode(c, func(ctx context.Context, node string) error { return s.clusterAdmin.Drain(ctx, node, true) })
 }
 
-func (s *Server) removeNode(c *gin.Context) error { return s.onNode(c, s.node.Remove) }
+func (s adminAPI) removeNode(c *gin.Context) error { return s.onNode(c, s.clusterAdmin.Remove) }
 
 // transfer is POST /cluster/partitions/:partition/transfer.
 func (s *Server) transfer(c *gin.Context) error {
@@ -186,15 +187,15 @@ func (s *Server) transfer(c *gin.Context) error {
 			return object.Errorf(object.KindInvalid, "keep is %q: give a duration such as 10m or 90s", in.Keep)
 		}
 	}
-	leader, err := s.node.TransferLeadership(ctx, object.PartitionID(id), in.Node, keep)
+	leader, err := s.clusterAdmin.TransferLeadership(ctx, object.PartitionID(id), in.Node, keep)
 	if err != nil {
 		return err
 	}
 	return s.writeJSON(c, http.StatusOK, api.Leadership{Partition: object.PartitionID(id), Leader: leader})
 }
 
-func (s *Server) onNode(c *gin.Context, do func(context.Context, string) error) error {
-	node, err := decodeName("node's id", c.Param("node"))
+func (s adminAPI) onNode(c *gin.Context, do func(context.Context, string) error) error {
+	node, err := httpx.DecodeName("node's id", c.Param("node"))
 	if err != nil {
 		return err
 	}

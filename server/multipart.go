@@ -9,13 +9,14 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const maxParts = 10000
 
 // createUpload is POST ?uploads: its headers describe the object to be.
-func (s *Server) createUpload(c *gin.Context, bucket, key string) error {
+func (s objectAPI) createUpload(c *gin.Context, bucket, key string) error {
 	ctx, err := unconditional(c)
 	if err != nil {
 		return err
@@ -27,7 +28,7 @@ func (s *Server) createUpload(c *gin.Context, bucket, key string) error {
 	if err := s.permitGiven(c, bucket, key); err != nil {
 		return err
 	}
-	u, err := s.node.CreateUpload(ctx, bucket, key, o)
+	u, err := s.uploadStore.CreateUpload(ctx, bucket, key, o)
 	if err != nil {
 		return object.WithOp(err, "create upload", bucket, key)
 	}
@@ -43,8 +44,8 @@ func partOf(p replication.Part) api.Part {
 }
 
 // putPart is PUT ?upload=ID&part=N.
-func (s *Server) putPart(c *gin.Context, bucket, key string, q url.Values) error {
-	number, err := intParam(q, "part", 0, 1, maxParts)
+func (s objectAPI) putPart(c *gin.Context, bucket, key string, q url.Values) error {
+	number, err := httpx.IntParam(q, "part", 0, 1, maxParts)
 	if err != nil {
 		return err
 	}
@@ -59,14 +60,14 @@ func (s *Server) putPart(c *gin.Context, bucket, key string, q url.Values) error
 	if err != nil {
 		return err
 	}
-	digests, err := declaredDigests(c.Request.Header)
+	digests, err := httpx.DeclaredDigests(c.Request.Header)
 	if err != nil {
 		return err
 	}
-	if r, err = verify(r, size, digests); err != nil {
+	if r, err = httpx.Verify(r, size, digests); err != nil {
 		return err
 	}
-	p, err := s.node.PutPart(ctx, bucket, key, q.Get("upload"), int(number), r, size)
+	p, err := s.uploadStore.PutPart(ctx, bucket, key, q.Get("upload"), int(number), r, size)
 	if err != nil {
 		return object.WithOp(err, "put part", bucket, key)
 	}
@@ -76,16 +77,16 @@ func (s *Server) putPart(c *gin.Context, bucket, key string, q url.Values) error
 }
 
 // listParts is GET ?upload=ID.
-func (s *Server) listParts(c *gin.Context, bucket, key string, q url.Values) error {
-	after, err := intParam(q, "after", 0, 0, maxParts)
+func (s objectAPI) listParts(c *gin.Context, bucket, key string, q url.Values) error {
+	after, err := httpx.IntParam(q, "after", 0, 0, maxParts)
 	if err != nil {
 		return err
 	}
-	limit, err := intParam(q, "limit", replication.DefaultListLimit, 1, maxParts)
+	limit, err := httpx.IntParam(q, "limit", replication.DefaultListLimit, 1, maxParts)
 	if err != nil {
 		return err
 	}
-	parts, err := s.node.Parts(c.Request.Context(), bucket, key, q.Get("upload"), int(after), int(limit))
+	parts, err := s.uploadStore.Parts(c.Request.Context(), bucket, key, q.Get("upload"), int(after), int(limit))
 	if err != nil {
 		return object.WithOp(err, "list parts", bucket, key)
 	}
@@ -119,7 +120,7 @@ func (s *Server) completeUpload(c *gin.Context, bucket, key, upload string) erro
 		}
 		parts[i] = replication.Part{Number: p.Number, Size: p.Size, ETag: p.ETag, SHA256: p.SHA256, Modified: p.Modified}
 	}
-	obj, err := s.node.CompleteUpload(ctx, bucket, key, upload, parts, cond)
+	obj, err := s.uploadStore.CompleteUpload(ctx, bucket, key, upload, parts, cond)
 	if err != nil {
 		return object.WithOp(err, "complete upload", bucket, key)
 	}
@@ -127,12 +128,12 @@ func (s *Server) completeUpload(c *gin.Context, bucket, key, upload string) erro
 }
 
 // abortUpload is DELETE ?upload=ID.
-func (s *Server) abortUpload(c *gin.Context, bucket, key, upload string) error {
+func (s objectAPI) abortUpload(c *gin.Context, bucket, key, upload string) error {
 	ctx, err := unconditional(c)
 	if err != nil {
 		return err
 	}
-	if err := s.node.AbortUpload(ctx, bucket, key, upload); err != nil {
+	if err := s.uploadStore.AbortUpload(ctx, bucket, key, upload); err != nil {
 		return object.WithOp(err, "abort upload", bucket, key)
 	}
 	return s.noContent(c)

@@ -14,8 +14,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// objectAPI serves objects by key.
+type objectAPI struct{ *Server }
 
 // change is what every mutation starts with: its context, which carries the
 // token, and its conditions.
@@ -24,11 +28,11 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 	if err != nil {
 		return nil, replication.Conditions{}, err
 	}
-	cond, err := conditionsOf(c.Request.Header)
+	cond, err := httpx.ParseConditions(c.Request.Header)
 	if err != nil {
 		return nil, cond, err
 	}
-	if err := checkDates(c.Request.Header, cond); err != nil {
+	if err := httpx.CheckDates(c.Request.Header, cond); err != nil {
 		return nil, cond, err
 	}
 	if !cond.IfModifiedSince.IsZero() {
@@ -45,7 +49,7 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 // would do what the client did not ask for.
 func unconditional(c *gin.Context) (context.Context, error) {
 	ctx, cond, err := change(c)
-	if err == nil && !isUnconditional(cond) {
+	if err == nil && !httpx.IsUnconditional(cond) {
 		err = object.Errorf(object.KindNotSupported, "this operation does not support conditional headers; omit them")
 	}
 	return ctx, err
@@ -122,7 +126,7 @@ func metaOf(h http.Header) (map[string]string, error) {
 }
 
 // putObject is PUT /objects/:bucket/*key, and its variants ?xattr= and ?upload=&part=.
-func (s *Server) putObject(c *gin.Context) error {
+func (s objectAPI) putObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -142,7 +146,7 @@ func (s *Server) putObject(c *gin.Context) error {
 
 // store is the PUT of a whole object. Everything that can refuse it is judged
 // before the first byte of the body is asked for.
-func (s *Server) store(c *gin.Context, bucket, key string) error {
+func (s objectAPI) store(c *gin.Context, bucket, key string) error {
 	ctx, cond, err := change(c)
 	if err != nil {
 		return err
@@ -158,14 +162,14 @@ func (s *Server) store(c *gin.Context, bucket, key string) error {
 	if err := s.permitGiven(c, bucket, key); err != nil {
 		return err
 	}
-	digests, err := declaredDigests(c.Request.Header)
+	digests, err := httpx.DeclaredDigests(c.Request.Header)
 	if err != nil {
 		return err
 	}
-	if r, err = verifyWhole(r, size, digests); err != nil {
+	if r, err = httpx.VerifyWhole(r, size, digests); err != nil {
 		return err
 	}
-	obj, err := s.node.Put(ctx, bucket, key, r, o)
+	obj, err := s.objectStore.Put(ctx, bucket, key, r, o)
 	if object.IsKind(err, object.KindConflict) { // nothing was changed, and to send it again helps: as in S3 a client is told so that it does
 		err = object.Errorf(object.KindUnavailable, "%w", err)
 	}
@@ -177,7 +181,7 @@ func (s *Server) store(c *gin.Context, bucket, key string) error {
 }
 
 // permitGiven asks about the tags that an object may have among the attributes that come with it.
-func (s *Server) permitGiven(c *gin.Context, bucket, key string) error {
+func (s objectAPI) permitGiven(c *gin.Context, bucket, key string) error {
 	if c.GetHeader(api.HeaderNode) == "" {
 		return nil
 	}
@@ -196,7 +200,7 @@ func (s *Server) stored(c *gin.Context, status int, bucket, key string, n *objec
 
 // postObject is POST /objects/:bucket/*key: the verbs ?rename, ?copy and ?link,
 // multipart's ?uploads and ?upload=, ?share=, and without any of them a PUT.
-func (s *Server) postObject(c *gin.Context) error {
+func (s objectAPI) postObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -240,7 +244,7 @@ func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
 	if to.Bucket == "" {
 		to.Bucket = api.Name(bucket)
 	}
-	if err := checkKey(string(to.Key)); err != nil {
+	if err := httpx.CheckKey(string(to.Key)); err != nil {
 		return object.Errorf(object.KindOf(err), "the target: %w", err)
 	}
 	if err := s.permit(c, auth.Write, policy.Request{Action: "s3:PutObject", Bucket: string(to.Bucket), Key: string(to.Key)}); err != nil {
@@ -267,11 +271,11 @@ func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
 		return err
 	}
 	if verb == "link" {
-		err = s.node.LinkObject(ctx, bucket, key, string(to.Bucket), string(to.Key))
+		err = s.objectStore.LinkObject(ctx, bucket, key, string(to.Bucket), string(to.Key))
 		err = object.WithOp(err, "link", bucket, key)
 	} else {
 		f := replication.RenameFlags{NoReplace: to.NoReplace, Exchange: to.Exchange}
-		err = s.node.RenameObject(ctx, bucket, key, string(to.Bucket), string(to.Key), f)
+		err = s.objectStore.RenameObject(ctx, bucket, key, string(to.Bucket), string(to.Key), f)
 		err = object.WithOp(err, "rename", bucket, key)
 	}
 	if err != nil {
@@ -308,7 +312,7 @@ func (s *Server) copyObject(c *gin.Context, bucket, key string, to api.Target) e
 	if err != nil {
 		return err
 	}
-	obj, err := s.node.Copy(ctx, bucket, key, string(to.Bucket), string(to.Key), replication.CopyOptions{Version: c.Query("version"),
+	obj, err := s.objectStore.Copy(ctx, bucket, key, string(to.Bucket), string(to.Key), replication.CopyOptions{Version: c.Query("version"),
 		SourceCond: replication.Conditions{IfMatch: to.SourceMatch}, Cond: cond,
 		Replace: to.Replace, ContentType: to.ContentType, Meta: meta,
 		Seal: func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) }}) // as with S3: a copy is not public because its source is
@@ -319,7 +323,7 @@ func (s *Server) copyObject(c *gin.Context, bucket, key string, to api.Target) e
 }
 
 // deleteObject is DELETE /objects/:bucket/*key, and its variants ?xattr= and ?upload=.
-func (s *Server) deleteObject(c *gin.Context) error {
+func (s objectAPI) deleteObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -340,7 +344,7 @@ func (s *Server) deleteObject(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.node.Delete(ctx, bucket, key, cond); err != nil {
+	if err := s.objectStore.Delete(ctx, bucket, key, cond); err != nil {
 		return object.WithOp(err, "delete", bucket, key)
 	}
 	return s.noContent(c)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -29,7 +30,7 @@ func TestFirstRange(t *testing.T) {
 		"": {0, math.MaxInt64}, "lines=1-2": {0, math.MaxInt64}, "bytes=5-9": {5, 10}, "bytes=5-": {5, math.MaxInt64}, "bytes=-5": {0, 0},
 		"bytes=7-8,1-2": {7, 9}, "bytes=0-9223372036854775807": {0, math.MaxInt64},
 	} {
-		if from, to := firstRange(header); [2]int64{from, to} != want {
+		if from, to := httpx.FirstRange(header); [2]int64{from, to} != want {
 			t.Errorf("%q: %d to %d, want %v", header, from, to, want)
 		}
 	}
@@ -67,8 +68,8 @@ func TestRanges(t *testing.T) {
 		{"bytes=" + strings.Repeat("0-1,", 70), 100, "ignored"},
 	} {
 		got := "ignored"
-		if ranges, ok := parseRange(tc.header); ok {
-			got = strings.ReplaceAll(fmt.Sprint(resolveRanges(ranges, tc.size)), "[]", "[]")
+		if ranges, ok := httpx.ParseRange(tc.header); ok {
+			got = strings.ReplaceAll(fmt.Sprint(httpx.ResolveRanges(ranges, tc.size)), "[]", "[]")
 		}
 		if got != tc.want {
 			t.Errorf("%q of %d: %s, want %s", tc.header, tc.size, got, tc.want)
@@ -84,22 +85,22 @@ func FuzzRange(f *testing.F) {
 		if size < 0 {
 			size = -(size + 1)
 		}
-		ranges, ok := parseRange(header)
+		ranges, ok := httpx.ParseRange(header)
 		if !ok {
 			return
 		}
 		var total int64
-		spans := resolveRanges(ranges, size)
+		spans := httpx.ResolveRanges(ranges, size)
 		for i, s := range spans {
-			if s.length <= 0 || s.offset < 0 || s.end() > size || s.end() < s.offset {
+			if s.Length <= 0 || s.Offset < 0 || s.End() > size || s.End() < s.Offset {
 				t.Fatalf("%q of %d: span %+v", header, size, s)
 			}
 			for _, o := range spans[:i] {
-				if s.offset < o.end() && o.offset < s.end() {
+				if s.Offset < o.End() && o.Offset < s.End() {
 					t.Fatalf("%q of %d: %+v and %+v overlap", header, size, o, s)
 				}
 			}
-			total += s.length
+			total += s.Length
 		}
 		if total > size {
 			t.Fatalf("%q of %d: %d bytes", header, size, total)
@@ -112,14 +113,14 @@ func FuzzContentRange(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, header string) {
-		s, err := parseContentRange(header)
+		s, err := httpx.ParseContentRange(header)
 		if err != nil {
 			if k := object.KindOf(err); k != object.KindInvalid && k != object.KindTooLarge {
 				t.Fatalf("%q: %v", header, err)
 			}
 			return
 		}
-		if s.offset < 0 || s.length <= 0 || s.end() > object.MaxFileSize {
+		if s.Offset < 0 || s.Length <= 0 || s.End() > object.MaxFileSize {
 			t.Fatalf("%q: %+v", header, s)
 		}
 	})
@@ -130,14 +131,14 @@ func FuzzDecodeKey(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, escaped string) {
-		key, err := decodeKey(escaped)
+		key, err := httpx.DecodeKey(escaped)
 		if err != nil {
 			if k := object.KindOf(err); k != object.KindInvalid && k != object.KindNameTooLong {
 				t.Fatalf("%q: %v", escaped, err)
 			}
 			return
 		}
-		again, err := decodeKey("/" + api.EscapeKey(key))
+		again, err := httpx.DecodeKey("/" + api.EscapeKey(key))
 		if err != nil || again != key {
 			t.Fatalf("%q is %q, then %q (%v)", escaped, key, again, err)
 		}
@@ -149,7 +150,7 @@ func FuzzETags(f *testing.F) {
 		f.Add(s, true)
 	}
 	f.Fuzz(func(t *testing.T, header string, weak bool) {
-		tags, err := parseETags(header, weak)
+		tags, err := httpx.ParseETags(header, weak)
 		if err == nil && len(tags) == 0 {
 			t.Fatalf("%q is no condition at all", header)
 		}
@@ -161,7 +162,7 @@ func FuzzContentDigest(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, header string) {
-		_, err := declaredDigests(http.Header{"Content-Digest": {header}})
+		_, err := httpx.DeclaredDigests(http.Header{"Content-Digest": {header}})
 		if err != nil && !object.IsKind(err, object.KindInvalid) {
 			t.Fatalf("%q: %v", header, err)
 		}
@@ -206,11 +207,11 @@ func TestDigests(t *testing.T) {
 				if wrong {
 					sent = "123456780"
 				}
-				digests, err := declaredDigests(h)
+				digests, err := httpx.DeclaredDigests(h)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				r, err := verify(iotest.OneByteReader(strings.NewReader(sent)), size, digests)
+				r, err := httpx.Verify(iotest.OneByteReader(strings.NewReader(sent)), size, digests)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -229,11 +230,11 @@ func TestDigests(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{"sha-256=:AA==:", "sha-256=AA==", "sha-256"} {
-		if _, err := declaredDigests(http.Header{"Content-Digest": {bad}}); !object.IsKind(err, object.KindInvalid) {
+		if _, err := httpx.DeclaredDigests(http.Header{"Content-Digest": {bad}}); !object.IsKind(err, object.KindInvalid) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}
-	if _, err := verify(strings.NewReader(""), 0, []declared{{"x", []byte{1}, newHash("md5")}}); !object.IsKind(err, object.KindDigest) {
+	if _, err := httpx.Verify(strings.NewReader(""), 0, []httpx.Digest{{"x", []byte{1}, httpx.NewHash("md5")}}); !object.IsKind(err, object.KindDigest) {
 		t.Errorf("empty body: %v", err)
 	}
 }
@@ -275,16 +276,16 @@ func TestReadConditions(t *testing.T) {
 			name, value, _ := strings.Cut(line, ": ")
 			h.Add(name, value)
 		}
-		cond, err := conditionsOf(h)
+		cond, err := httpx.ParseConditions(h)
 		if err == nil {
-			err = JudgeRead(cond, n)
+			err = httpx.EvaluateRead(cond, n)
 		}
 		if (err == nil) != (tc.want == 0) || (err != nil && object.KindOf(err) != tc.want) {
 			t.Errorf("%s: %v", tc.header, err)
 		}
 	}
 	for header, want := range map[string]bool{"": true, `"tag"`: true, `W/"tag"`: false, `"x"`: false, date(0): true, date(time.Second): false, "x": false} {
-		if got := IfRangeHolds(header, n); got != want {
+		if got := httpx.IfRangeHolds(header, n); got != want {
 			t.Errorf("If-Range %q: %v", header, got)
 		}
 	}
@@ -344,7 +345,7 @@ func FuzzIntParam(f *testing.F) {
 	f.Add("5")
 	f.Add("-1")
 	f.Fuzz(func(t *testing.T, s string) {
-		v, err := intParam(url.Values{"n": {s}}, "n", 3, 1, 10)
+		v, err := httpx.IntParam(url.Values{"n": {s}}, "n", 3, 1, 10)
 		if err == nil && (v < 1 || v > 10) {
 			t.Fatalf("%q: %d", s, v)
 		}

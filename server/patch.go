@@ -13,13 +13,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // patchObject is PATCH /objects/:bucket/*key, which changes an object in place
 // in one of four ways: Content-Range writes a range, ?append writes at the end,
 // ?truncate=N sets the size, ?attributes changes attributes.
-func (s *Server) patchObject(c *gin.Context) error {
+func (s objectAPI) patchObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -62,15 +63,15 @@ func (s *Server) patchObject(c *gin.Context) error {
 
 // inodeAt is the file behind a key now, and the context for a change of it: that is made only if
 // the key leads to this file at that moment, too.
-func (s *Server) inodeAt(ctx context.Context, bucket, key string) (context.Context, *object.Inode, error) {
-	obj, err := s.node.Stat(ctx, bucket, key)
+func (s objectAPI) inodeAt(ctx context.Context, bucket, key string) (context.Context, *object.Inode, error) {
+	obj, err := s.objectStore.Stat(ctx, bucket, key)
 	if err != nil {
 		return nil, nil, object.WithOp(err, "patch", bucket, key)
 	}
 	return replication.UnderKey(ctx, bucket, key), obj.Inode, nil
 }
 
-func (s *Server) patchBytes(ctx context.Context, c *gin.Context, n *object.Inode, contentRange string, cond replication.Conditions) (*object.Inode, error) {
+func (s objectAPI) patchBytes(ctx context.Context, c *gin.Context, n *object.Inode, contentRange string, cond replication.Conditions) (*object.Inode, error) {
 	r, size, err := s.openBody(c)
 	if err != nil {
 		return nil, err
@@ -78,39 +79,39 @@ func (s *Server) patchBytes(ctx context.Context, c *gin.Context, n *object.Inode
 	o := replication.WriteOptions{Size: size, Append: contentRange == "", Cond: cond}
 	var offset int64
 	if contentRange != "" {
-		sp, err := parseContentRange(contentRange)
+		sp, err := httpx.ParseContentRange(contentRange)
 		if err != nil {
 			return nil, err
 		}
-		if size >= 0 && size != sp.length {
-			return nil, object.Errorf(object.KindInvalid, "Content-Range names %d bytes, but the body has %d", sp.length, size)
+		if size >= 0 && size != sp.Length {
+			return nil, object.Errorf(object.KindInvalid, "Content-Range names %d bytes, but the body has %d", sp.Length, size)
 		}
-		offset, o.Size = sp.offset, sp.length
+		offset, o.Size = sp.Offset, sp.Length
 	}
-	digests, err := declaredDigests(c.Request.Header)
+	digests, err := httpx.DeclaredDigests(c.Request.Header)
 	if err != nil {
 		return nil, err
 	}
-	if r, err = verifyWhole(r, o.Size, digests); err != nil {
+	if r, err = httpx.VerifyWhole(r, o.Size, digests); err != nil {
 		return nil, err
 	}
-	n, _, err = s.node.Write(ctx, n.ID, offset, r, o)
+	n, _, err = s.fileStore.Write(ctx, n.ID, offset, r, o)
 	return n, err
 }
 
 // truncate is an empty write that ends the file where it stands: so its
 // conditions are judged where it is applied.
-func (s *Server) truncate(ctx context.Context, n *object.Inode, q url.Values, cond replication.Conditions) (*object.Inode, error) {
-	size, err := intParam(q, "truncate", 0, 0, object.MaxFileSize)
+func (s objectAPI) truncate(ctx context.Context, n *object.Inode, q url.Values, cond replication.Conditions) (*object.Inode, error) {
+	size, err := httpx.IntParam(q, "truncate", 0, 0, object.MaxFileSize)
 	if err != nil {
 		return nil, err
 	}
-	n, _, err = s.node.Write(ctx, n.ID, size, strings.NewReader(""), replication.WriteOptions{Size: 0, Truncate: true, Cond: cond})
+	n, _, err = s.fileStore.Write(ctx, n.ID, size, strings.NewReader(""), replication.WriteOptions{Size: 0, Truncate: true, Cond: cond})
 	return n, err
 }
 
 func (s *Server) patchAttributes(ctx context.Context, c *gin.Context, n *object.Inode, cond replication.Conditions) (*object.Inode, error) {
-	if !isUnconditional(cond) {
+	if !httpx.IsUnconditional(cond) {
 		return nil, object.Errorf(object.KindNotSupported, "?attributes does not support conditional headers; omit them")
 	}
 	var a api.SetAttr
@@ -121,7 +122,7 @@ func (s *Server) patchAttributes(ctx context.Context, c *gin.Context, n *object.
 	if err != nil {
 		return nil, err
 	}
-	return s.node.SetAttr(ctx, n.ID, set)
+	return s.fileStore.SetAttr(ctx, n.ID, set)
 }
 
 // setAttrOf checks a SetAttr from the wire.
@@ -161,8 +162,8 @@ func checkMeta(in map[string]string) (map[string]string, error) {
 func isToken(s string) bool { return fitID(s) }
 
 // getAttributes is GET ?attributes.
-func (s *Server) getAttributes(c *gin.Context, bucket, key string) error {
-	obj, err := s.node.Stat(c.Request.Context(), bucket, key)
+func (s objectAPI) getAttributes(c *gin.Context, bucket, key string) error {
+	obj, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
 	if err != nil {
 		return object.WithOp(err, "attributes", bucket, key)
 	}
@@ -180,8 +181,8 @@ func (s *Server) getAttributes(c *gin.Context, bucket, key string) error {
 }
 
 // getXattr is GET ?xattr=NAME: the value's bytes.
-func (s *Server) getXattr(c *gin.Context, bucket, key, name string) error {
-	obj, err := s.node.Stat(c.Request.Context(), bucket, key)
+func (s objectAPI) getXattr(c *gin.Context, bucket, key, name string) error {
+	obj, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
 	if err != nil {
 		return object.WithOp(err, "get xattr", bucket, key)
 	}
@@ -198,7 +199,7 @@ func (s *Server) getXattr(c *gin.Context, bucket, key, name string) error {
 }
 
 // putXattr is PUT ?xattr=NAME: the body is the value.
-func (s *Server) putXattr(c *gin.Context, bucket, key string, q url.Values) error {
+func (s objectAPI) putXattr(c *gin.Context, bucket, key string, q url.Values) error {
 	ctx, err := unconditional(c)
 	if err != nil {
 		return err
@@ -234,7 +235,7 @@ func (s *Server) writeXattr(ctx context.Context, c *gin.Context, ino object.Inod
 	if err != nil {
 		return err
 	}
-	if err := s.node.SetXattr(ctx, ino, name, value, q.Has("create"), q.Has("replace")); err != nil {
+	if err := s.fileStore.SetXattr(ctx, ino, name, value, q.Has("create"), q.Has("replace")); err != nil {
 		return object.WithOp(err, "set xattr", "", name)
 	}
 	return s.noContent(c)
@@ -248,7 +249,7 @@ func checkXattr(name string) error {
 }
 
 // deleteXattr is DELETE ?xattr=NAME.
-func (s *Server) deleteXattr(c *gin.Context, bucket, key, name string) error {
+func (s objectAPI) deleteXattr(c *gin.Context, bucket, key, name string) error {
 	ctx, err := unconditional(c)
 	if err != nil {
 		return err
@@ -257,7 +258,7 @@ func (s *Server) deleteXattr(c *gin.Context, bucket, key, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.node.RemoveXattr(ctx, n.ID, name); err != nil {
+	if err := s.fileStore.RemoveXattr(ctx, n.ID, name); err != nil {
 		return object.WithOp(err, "remove xattr", bucket, key)
 	}
 	return s.noContent(c)

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,7 +27,7 @@ func (s *Server) permit(c *gin.Context, what auth.Action, r policy.Request) erro
 
 // permitRoute is permit for what a route with a bucket in its path does.
 func (s *Server) permitRoute(c *gin.Context, path string, what auth.Action) error {
-	bucket, err := decodeName("bucket's name", c.Param("bucket"))
+	bucket, err := httpx.DecodeName("bucket's name", c.Param("bucket"))
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (s *Server) permitRoute(c *gin.Context, path string, what auth.Action) erro
 	}
 	plain := false
 	if r.Action, plain = actionOf(c.Request.Method, path, r.Query); path == objectRoute {
-		if r.Key, err = decodeKey(c.Param("key")); err != nil {
+		if r.Key, err = httpx.DecodeKey(c.Param("key")); err != nil {
 			return err
 		}
 	}

@@ -14,11 +14,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // getObject is GET /objects/:bucket/*key.
-func (s *Server) getObject(c *gin.Context) error {
+func (s objectAPI) getObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -38,7 +39,7 @@ func (s *Server) getObject(c *gin.Context) error {
 	if key[len(key)-1] == '/' {
 		return s.headObject(c) // a directory has no bytes
 	}
-	r, err := s.node.OpenVersion(c.Request.Context(), bucket, key, q.Get("version"))
+	r, err := s.objectStore.OpenVersion(c.Request.Context(), bucket, key, q.Get("version"))
 	if err != nil {
 		return object.WithOp(noMarker(err), "get", bucket, key)
 	}
@@ -47,7 +48,7 @@ func (s *Server) getObject(c *gin.Context) error {
 }
 
 // headObject is HEAD /objects/:bucket/*key.
-func (s *Server) headObject(c *gin.Context) error {
+func (s objectAPI) headObject(c *gin.Context) error {
 	bucket, key, err := bucketAndKey(c)
 	if err != nil {
 		return err
@@ -56,7 +57,7 @@ func (s *Server) headObject(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	obj, err := s.node.StatVersion(c.Request.Context(), bucket, key, q.Get("version"))
+	obj, err := s.objectStore.StatVersion(c.Request.Context(), bucket, key, q.Get("version"))
 	if err != nil {
 		return object.WithOp(noMarker(err), "head", bucket, key)
 	}
@@ -78,16 +79,16 @@ func (s *Server) serve(c *gin.Context, r *replication.Reader) error {
 	if len(spans) > 1 {
 		return s.serveParts(c, r, spans)
 	}
-	sp, status := span{0, size}, http.StatusOK
+	sp, status := httpx.Span{Length: size}, http.StatusOK
 	if len(spans) == 1 {
 		sp, status = spans[0], http.StatusPartialContent
 		c.Writer.Header()["Content-Range"] = []string{contentRange(sp, size)}
 	}
-	s.begin(c, status, sp.length)
-	if sp.length == 0 {
+	s.begin(c, status, sp.Length)
+	if sp.Length == 0 {
 		return nil
 	}
-	return r.WriteRange(c.Request.Context(), responseWriter{c.Writer}, sp.offset, sp.length)
+	return r.WriteRange(c.Request.Context(), responseWriter{c.Writer}, sp.Offset, sp.Length)
 }
 
 // begin sets status and length. They are written with the first byte of the
@@ -101,7 +102,7 @@ func (s *Server) begin(c *gin.Context, status int, length int64) {
 }
 
 // serveParts answers several ranges as multipart/byteranges (RFC 9110 section 14.6).
-func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span) error {
+func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []httpx.Span) error {
 	var raw [16]byte
 	if _, err := rand.Read(raw[:]); err != nil {
 		return object.WithOp(err, "get", "", "")
@@ -116,7 +117,7 @@ func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span)
 		if i == 0 {
 			heads[i] = heads[i][2:]
 		}
-		total += int64(len(heads[i])) + sp.length
+		total += int64(len(heads[i])) + sp.Length
 	}
 	c.Writer.Header()["Content-Type"] = []string{"multipart/byteranges; boundary=" + boundary}
 	s.begin(c, http.StatusPartialContent, total)
@@ -125,7 +126,7 @@ func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span)
 		if _, err := io.WriteString(w, heads[i]); err != nil {
 			return err
 		}
-		if err := r.WriteRange(c.Request.Context(), w, sp.offset, sp.length); err != nil {
+		if err := r.WriteRange(c.Request.Context(), w, sp.Offset, sp.Length); err != nil {
 			return err
 		}
 	}
@@ -135,26 +136,26 @@ func (s *Server) serveParts(c *gin.Context, r *replication.Reader, spans []span)
 
 // describe judges the request's conditions and ranges against a file and sets
 // the headers that tell about it. No span means the whole file.
-func describe(c *gin.Context, n *object.Inode) ([]span, error) {
+func describe(c *gin.Context, n *object.Inode) ([]httpx.Span, error) {
 	in, out := c.Request.Header, c.Writer.Header()
-	cond, err := conditionsOf(in)
+	cond, err := httpx.ParseConditions(in)
 	if err != nil {
 		return nil, err
 	}
 	setHeaders(out, typed(c.Request, n))
-	if err := JudgeRead(cond, n); err != nil {
+	if err := httpx.EvaluateRead(cond, n); err != nil {
 		return nil, err
 	}
 	header := first(in["Range"])
 	// RFC 9110 section 14.2 defines ranges for GET alone.
-	if header == "" || c.Request.Method != http.MethodGet || n.Type != object.TypeRegular && n.Type != object.TypeSymlink || !IfRangeHolds(first(in["If-Range"]), n) {
+	if header == "" || c.Request.Method != http.MethodGet || n.Type != object.TypeRegular && n.Type != object.TypeSymlink || !httpx.IfRangeHolds(first(in["If-Range"]), n) {
 		return nil, nil
 	}
-	ranges, ok := parseRange(header)
+	ranges, ok := httpx.ParseRange(header)
 	if !ok {
 		return nil, nil
 	}
-	spans := resolveRanges(ranges, n.Size)
+	spans := httpx.ResolveRanges(ranges, n.Size)
 	if len(spans) == 0 {
 		out["Content-Range"] = []string{"bytes */" + strconv.FormatInt(n.Size, 10)}
 		return nil, object.Errorf(object.KindRange, "the range %s is not satisfiable: the size is %d", header, n.Size)
@@ -283,6 +284,6 @@ func contentTypeOf(n *object.Inode) string {
 	return "application/octet-stream"
 }
 
-func contentRange(s span, size int64) string {
-	return "bytes " + strconv.FormatInt(s.offset, 10) + "-" + strconv.FormatInt(s.end()-1, 10) + "/" + strconv.FormatInt(size, 10)
+func contentRange(s httpx.Span, size int64) string {
+	return "bytes " + strconv.FormatInt(s.Offset, 10) + "-" + strconv.FormatInt(s.End()-1, 10) + "/" + strconv.FormatInt(size, 10)
 }

@@ -105,7 +105,8 @@ func (o Options) complete() (Options, error) {
 // Server serves one node. It is safe for concurrent use. It does not own the
 // node: close that after Shutdown.
 type Server struct {
-	node      *replication.Node // not to be touched before attached
+	backend                     // not to be used before attached
+	node      *replication.Node // likewise; only for Door.Node
 	authority *auth.Authority   // likewise
 	// attached: node, authority and clusterID are there.
 	attached atomic.Bool
@@ -180,6 +181,7 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 // Attach gives a server that was made without a node the one that it serves from now
 // on. Call it once.
 func (s *Server) Attach(node *replication.Node) {
+	s.backend = newBackend(node)
 	s.node, s.authority, s.clusterID = node, auth.New(node), []string{node.ClusterID()}
 	s.attached.Store(true)
 }

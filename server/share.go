@@ -9,16 +9,17 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // share is POST /objects/:bucket/*key?share=SECONDS: a link with which anybody may read the object, in the name of who asks.
-func (s *Server) share(c *gin.Context, bucket, key string, q url.Values) error {
-	seconds, err := intParam(q, "share", 0, 1, int64(sigv4.MaxExpires/time.Second))
+func (s objectAPI) share(c *gin.Context, bucket, key string, q url.Values) error {
+	seconds, err := httpx.IntParam(q, "share", 0, 1, int64(sigv4.MaxExpires/time.Second))
 	if err != nil {
 		return err
 	}
-	o, err := s.node.Stat(c.Request.Context(), bucket, key)
+	o, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
 	if err == nil && o.Inode.Type != object.TypeRegular {
 		err = object.Errorf(object.KindInvalid, "only files can be shared")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -21,16 +22,16 @@ const maxCarried = 1 << 20
 // getWithContent answers with a record and, where the file is small and of another
 // version than the client knows, its content behind that: an open of a small file for
 // reading is one request. Both are of one version.
-func (s *Server) getWithContent(c *gin.Context, ino object.InodeID, q url.Values) error {
-	most, err := intParam(q, "content", 0, 1, math.MaxInt64)
+func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values) error {
+	most, err := httpx.IntParam(q, "content", 0, 1, math.MaxInt64)
 	if err != nil {
 		return err
 	}
-	known, err := intParam(q, "known", 0, 0, math.MaxInt64)
+	known, err := httpx.IntParam(q, "known", 0, 0, math.MaxInt64)
 	if err != nil {
 		return err
 	}
-	r, err := s.node.OpenInode(c.Request.Context(), ino)
+	r, err := s.fileStore.OpenInode(c.Request.Context(), ino)
 	if err != nil {
 		return object.WithOp(err, "getattr", "", "")
 	}

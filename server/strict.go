@@ -12,6 +12,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -106,7 +107,7 @@ func checkQuery(r *http.Request, q url.Values, known []parameter) error {
 		case len(values) > 1:
 			return object.Errorf(object.KindInvalid, "the query names %q %d times; name it once", name, len(values))
 		case known[i].Flag && name != "exclusive": // whose handler reads its value
-			if on, _ := boolParam(q, name); !on {
+			if on, _ := httpx.BoolParam(q, name); !on {
 				return object.Errorf(object.KindInvalid, "%s=%q: %s is a flag; give it without a value, or omit it", name, values[0], name)
 			}
 		}
@@ -160,7 +161,7 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 		return unless(describesObject, onlyNewObjects)
 	case strings.HasPrefix(name, "Bucketdb-"), strings.HasPrefix(name, "X-Bucketdb-"):
 		return "no operation accepts this header"
-	case strings.HasPrefix(name, "X-Amz-") && !strings.HasPrefix(name, amzChecksumHeader):
+	case strings.HasPrefix(name, "X-Amz-") && !strings.HasPrefix(name, httpx.AmzChecksumHeader):
 		return "this is the REST API; S3 has its own port"
 	}
 	return ""

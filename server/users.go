@@ -10,16 +10,17 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // listUsers is GET /users. Grants of buckets that are gone are not shown.
-func (s *Server) listUsers(c *gin.Context) error {
-	users, err := s.node.UsersNow(c.Request.Context())
+func (s adminAPI) listUsers(c *gin.Context) error {
+	users, err := s.userStore.UsersNow(c.Request.Context())
 	if err != nil {
 		return err
 	}
-	buckets, err := s.node.Buckets(c.Request.Context())
+	buckets, err := s.bucketStore.Buckets(c.Request.Context())
 	if err != nil {
 		return object.WithOp(err, "users", "", "")
 	}
@@ -52,7 +53,7 @@ func userOf(u *control.User, buckets map[object.InodeID]string) api.User {
 func (s *Server) addUser(c *gin.Context) error {
 	ctx, in, err := request[api.NewUser](c, s)
 	if err == nil {
-		err = s.node.AddUser(ctx, in.Name)
+		err = s.userStore.AddUser(ctx, in.Name)
 	}
 	if err != nil {
 		return err
@@ -61,14 +62,14 @@ func (s *Server) addUser(c *gin.Context) error {
 }
 
 // removeUser is DELETE /users/:user.
-func (s *Server) removeUser(c *gin.Context) error {
-	name, err := decodeName("user's name", c.Param("user"))
+func (s adminAPI) removeUser(c *gin.Context) error {
+	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
 	ctx, err := unconditional(c)
 	if err == nil {
-		err = s.node.RemoveUser(ctx, name)
+		err = s.userStore.RemoveUser(ctx, name)
 	}
 	if err != nil {
 		return err
@@ -78,13 +79,13 @@ func (s *Server) removeUser(c *gin.Context) error {
 
 // addKey is POST /users/:user/keys.
 func (s *Server) addKey(c *gin.Context) error {
-	name, err := decodeName("user's name", c.Param("user"))
+	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
 	ctx, in, err := request[api.NewKey](c, s)
 	if err == nil {
-		err = s.node.AddKey(ctx, name, in.AccessKey, in.SecretKey, in.Instead)
+		err = s.userStore.AddKey(ctx, name, in.AccessKey, in.SecretKey, in.Instead)
 	}
 	if err != nil {
 		return err
@@ -93,18 +94,18 @@ func (s *Server) addKey(c *gin.Context) error {
 }
 
 // removeKey is DELETE /users/:user/keys/:key.
-func (s *Server) removeKey(c *gin.Context) error {
-	name, err := decodeName("user's name", c.Param("user"))
+func (s adminAPI) removeKey(c *gin.Context) error {
+	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
-	id, err := decodeName("access key", c.Param("key"))
+	id, err := httpx.DecodeName("access key", c.Param("key"))
 	if err != nil {
 		return err
 	}
 	ctx, err := unconditional(c)
 	if err == nil {
-		err = s.node.RemoveKey(ctx, name, id)
+		err = s.userStore.RemoveKey(ctx, name, id)
 	}
 	if err != nil {
 		return err
@@ -114,7 +115,7 @@ func (s *Server) removeKey(c *gin.Context) error {
 
 // grant is PUT /users/:user/grants.
 func (s *Server) grant(c *gin.Context) error {
-	name, err := decodeName("user's name", c.Param("user"))
+	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
@@ -128,13 +129,13 @@ func (s *Server) grant(c *gin.Context) error {
 	}
 	bucket := object.RootInode
 	if in.Bucket != api.AllBuckets {
-		b, err := s.node.Bucket(ctx, string(in.Bucket))
+		b, err := s.bucketStore.Bucket(ctx, string(in.Bucket))
 		if err != nil {
 			return err
 		}
 		bucket = b.Root
 	}
-	if err := s.node.Grant(ctx, name, bucket, role); err != nil {
+	if err := s.userStore.Grant(ctx, name, bucket, role); err != nil {
 		return err
 	}
 	return s.noContent(c)

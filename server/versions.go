@@ -8,11 +8,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // listVersions is GET /buckets/:bucket/versions.
-func (s *Server) listVersions(c *gin.Context) error {
+func (s objectAPI) listVersions(c *gin.Context) error {
 	name, q, after, limit, err := page(c)
 	if err != nil {
 		return err
@@ -22,7 +23,7 @@ func (s *Server) listVersions(c *gin.Context) error {
 	var list replication.VersionPage
 	err = bounded(limit, func(limit int) (count, bytes int, err error) {
 		o.Limit = limit
-		list, err = s.node.Versions(c.Request.Context(), name, o)
+		list, err = s.objectStore.Versions(c.Request.Context(), name, o)
 		for _, v := range list.Versions {
 			bytes += perEntry + len(v.Key) + object.AttributeBytes(nil, v.Inode.Meta)
 		}
@@ -55,12 +56,12 @@ func (s *Server) listVersions(c *gin.Context) error {
 }
 
 // deleteVersion is DELETE /objects/:bucket/*key?version=.
-func (s *Server) deleteVersion(c *gin.Context, bucket, key, id string) error {
+func (s objectAPI) deleteVersion(c *gin.Context, bucket, key, id string) error {
 	ctx, err := unconditional(c)
 	if err != nil {
 		return err
 	}
-	if _, err := s.node.DeleteVersion(ctx, bucket, key, id); err != nil {
+	if _, err := s.objectStore.DeleteVersion(ctx, bucket, key, id); err != nil {
 		return err
 	}
 	return s.noContent(c)
@@ -87,21 +88,21 @@ func (s *Server) snap(c *gin.Context) error {
 	if err := s.judgeTwo(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
-	if err := s.node.Snap(ctx, object.InodeID(in.Inode), dir, string(in.Name)); err != nil {
+	if err := s.fileStore.Snap(ctx, object.InodeID(in.Inode), dir, string(in.Name)); err != nil {
 		return object.WithOp(err, "snap", "", string(in.Name))
 	}
 	return s.noContent(c)
 }
 
 // earlierVersions is GET /fs/dirs/:inode/versions?cursor=&limit=[&name=[&version=]].
-func (s *Server) earlierVersions(c *gin.Context) error {
+func (s objectAPI) earlierVersions(c *gin.Context) error {
 	dir, q, limit, err := pageOfDir(c)
 	if err != nil {
 		return err
 	}
 	name, cursor := q.Get("name"), q.Get("cursor")
 	if name != "" {
-		if err := entryName(name); err != nil {
+		if err := httpx.CheckEntryName(name); err != nil {
 			return err
 		}
 	}
@@ -112,15 +113,15 @@ func (s *Server) earlierVersions(c *gin.Context) error {
 	)
 	switch {
 	case name == "":
-		entries, next, err = s.node.EarlierFiles(ctx, dir, cursor, int(min(limit, maxEarlierFiles)))
+		entries, next, err = s.fileStore.EarlierFiles(ctx, dir, cursor, int(min(limit, maxEarlierFiles)))
 	case q.Has("version"):
 		var n *object.Inode
-		if n, err = s.node.EarlierVersion(ctx, dir, name, q.Get("version")); err == nil {
+		if n, err = s.fileStore.EarlierVersion(ctx, dir, name, q.Get("version")); err == nil {
 			entries = []object.DirEntry{{Dentry: object.Dentry{Name: q.Get("version"), Inode: n.ID, Type: n.Type}, Attr: n}}
 		}
 	default:
 		err = bounded(int(min(limit, replication.MaxListLimit)), func(limit int) (count, bytes int, err error) {
-			entries, next, err = s.node.EarlierVersions(ctx, dir, name, cursor, limit)
+			entries, next, err = s.fileStore.EarlierVersions(ctx, dir, name, cursor, limit)
 			return len(entries), entryBytes(entries), err
 		})
 	}
@@ -136,7 +137,7 @@ const maxEarlierFiles = 100
 // shown is a record as a mount gets it: with whether the file's bucket keeps versions, or tells a webhook of changes.
 func (s *Server) shown(c *gin.Context, n *object.Inode) api.Inode {
 	n = s.seen(c, n)
-	if n == nil || !s.node.Keeps(n) && !s.node.Watches(n) {
+	if n == nil || !s.bucketStore.Keeps(n) && !s.clusterAdmin.Watches(n) {
 		return api.Inode{Inode: n}
 	}
 	told := *n // the engine's record stays as it is

@@ -14,7 +14,7 @@ import (
 
 // webhookOf is a bucket's webhook as those may see it who may set it, without its secrets; else nil. URLs have secrets in them, too.
 func (s *Server) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
-	h := s.node.Webhook(b.Root)
+	h := s.bucketStore.Webhook(b.Root)
 	if h == nil || s.allow(c, auth.Own, auth.Everything) != nil {
 		return nil
 	}
@@ -23,7 +23,7 @@ func (s *Server) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
 
 func (s *Server) setWebhook(ctx context.Context, bucket string, in *api.Webhook) error {
 	if in.URL == "" {
-		return s.node.SetWebhook(ctx, bucket, nil)
+		return s.bucketStore.SetWebhook(ctx, bucket, nil)
 	}
 	if in.Authorized && in.Authorization == "" || in.Signed && in.Secret == "" { // who sends back what was shown
 		return object.Errorf(object.KindInvalid, "a webhook is replaced as a whole: give its authorization and secret again, or omit \"authorized\" and \"signed\"")
@@ -32,6 +32,6 @@ func (s *Server) setWebhook(ctx context.Context, bucket string, in *api.Webhook)
 	if err != nil {
 		return err
 	}
-	return s.node.SetWebhook(ctx, bucket, &replication.Webhook{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix,
+	return s.bucketStore.SetWebhook(ctx, bucket, &replication.Webhook{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix,
 		Authorization: in.Authorization, Secret: secret})
 }

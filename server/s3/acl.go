@@ -14,6 +14,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// metadataCall is a call on ACLs, tags, Object Lock or encryption settings.
+type metadataCall struct{ *call }
+
 const (
 	headerACL   = "X-Amz-Acl"
 	headerGrant = "X-Amz-Grant-"
@@ -37,7 +40,7 @@ type grant struct {
 }
 
 // getACL tells who may do what by the access list; of users and policies it says nothing.
-func (x *call) getACL() error {
+func (x metadataCall) getACL() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err
@@ -72,7 +75,7 @@ func (x *call) getACL() error {
 func isGroup(to string) bool { return to == policy.Everybody || to == policy.KnownUsers }
 
 // putACL replaces the access list of a bucket or an object.
-func (x *call) putACL() error {
+func (x metadataCall) putACL() error {
 	raw, err := x.text(maxACL)
 	if err != nil {
 		return err
@@ -258,7 +261,7 @@ type accessControlPolicy struct {
 	} `xml:"AccessControlList>Grant"`
 }
 
-func (x *call) writtenGrants(raw []byte, owner string) (grants []policy.Grant, err error) {
+func (x metadataCall) writtenGrants(raw []byte, owner string) (grants []policy.Grant, err error) {
 	var in accessControlPolicy
 	if err := decode(raw, "", &in); err != nil {
 		return nil, err

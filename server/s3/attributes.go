@@ -59,7 +59,7 @@ func (r record) partSum(number int) string {
 }
 
 // partsPage is the part of the list of an object's parts that the headers ask for.
-func (x *call) partsPage(r record, count int) (*partsPage, error) {
+func (x objectCall) partsPage(r record, count int) (*partsPage, error) {
 	p := &partsPage{MaxParts: maxPage}
 	for name, to := range map[string]*int{"X-Amz-Max-Parts": &p.MaxParts, "X-Amz-Part-Number-Marker": &p.PartNumberMarker} {
 		if v := x.header(name); v != "" {
@@ -84,7 +84,7 @@ func (x *call) partsPage(r record, count int) (*partsPage, error) {
 	return p, nil
 }
 
-func (x *call) attributes() error {
+func (x objectCall) attributes() error {
 	if _, err := x.version(); err != nil {
 		return err
 	}

@@ -16,6 +16,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// bucketCall is a call that manages a bucket or its configuration.
+type bucketCall struct{ *call }
+
 type bucketEntry struct {
 	Name         string
 	CreationDate string
@@ -26,7 +29,7 @@ type bucketEntry struct {
 const maxBuckets = 10000
 
 // listBuckets lists the buckets that who calls may read.
-func (x *call) listBuckets() error {
+func (x bucketCall) listBuckets() error {
 	limit := maxBuckets
 	if v := x.query.Get("max-buckets"); v != "" {
 		var err error
@@ -108,7 +111,7 @@ func isReserved(name string) bool {
 }
 
 // createBucket makes a bucket that belongs to who calls.
-func (x *call) createBucket() error {
+func (x bucketCall) createBucket() error {
 	h := x.Request.Header
 	if err := checkStorageClass(h); err != nil {
 		return err
@@ -191,7 +194,7 @@ type bucketConfiguration struct {
 
 // constraint reads the body of CreateBucket. There is one place where buckets are, so any region will do, unless one was configured.
 // Its tags are returned, and the region.
-func (x *call) constraint() (tags url.Values, location string, err error) {
+func (x bucketCall) constraint() (tags url.Values, location string, err error) {
 	b, err := x.body(maxXML, nil)
 	if err != nil {
 		return nil, "", err
@@ -211,7 +214,7 @@ func (x *call) constraint() (tags url.Values, location string, err error) {
 	return tags, in.LocationConstraint, err
 }
 
-func (x *call) headBucket() error {
+func (x bucketCall) headBucket() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err
@@ -221,7 +224,7 @@ func (x *call) headBucket() error {
 	return x.empty(http.StatusOK)
 }
 
-func (x *call) deleteBucket() error {
+func (x bucketCall) deleteBucket() error {
 	if err := x.node.DeleteBucket(x.ctx, x.bucket); err != nil {
 		return err
 	}
@@ -229,7 +232,7 @@ func (x *call) deleteBucket() error {
 }
 
 // location tells the region; that of us-east-1 is empty.
-func (x *call) location() error {
+func (x bucketCall) location() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err

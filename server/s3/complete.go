@@ -28,7 +28,7 @@ type completedPart struct {
 }
 
 // completeUpload puts the parts together that the body names. Whose answer was lost may ask again.
-func (x *call) completeUpload() error {
+func (x uploadCall) completeUpload() error {
 	cond, err := x.writeConditions()
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ type whole struct {
 }
 
 // assemble finds the parts that the client names, and completes the record of the object with what they tell.
-func (x *call) assemble(named []completedPart, stored []replication.Part, r *record) (w whole, err error) {
+func (x uploadCall) assemble(named []completedPart, stored []replication.Part, r *record) (w whole, err error) {
 	algorithm := r.algorithm()
 	if algorithm == "" {
 		algorithm, r.Whole = defaultAlgorithm, true
@@ -170,7 +170,7 @@ func (p *completedPart) checkSum(r *record, algorithm string, s replication.Part
 }
 
 // checkWhole holds what the headers say of the whole object against it.
-func (x *call) checkWhole(w *whole, r record) error {
+func (x uploadCall) checkWhole(w *whole, r record) error {
 	if v := x.header("X-Amz-Mp-Object-Size"); v != "" {
 		size, err := strconv.ParseInt(v, 10, 64)
 		switch {
@@ -215,7 +215,7 @@ func (x *call) checkWhole(w *whole, r record) error {
 
 // completedBefore answers a completion that comes again as the first time, if the object is that upload's. Where the node died
 // between the two, the upload is still there, and goes now.
-func (x *call) completedBefore(id string, err error) error {
+func (x uploadCall) completedBefore(id string, err error) error {
 	obj, statErr := x.node.Stat(x.ctx, x.bucket, x.key)
 	if statErr != nil || recordOf(obj.Inode).Upload != id || id == "" {
 		return err
@@ -228,7 +228,7 @@ func (x *call) completedBefore(id string, err error) error {
 	return x.completed(obj.Inode)
 }
 
-func (x *call) completed(n *object.Inode) error {
+func (x uploadCall) completed(n *object.Inode) error {
 	r := recordOf(n)
 	kind := ""
 	x.set(headerVersion, x.node.VersionOf(x.ctx, x.bucket, n))
@@ -266,7 +266,7 @@ type uploadEntry struct {
 }
 
 // listUploads lists the uploads under way, by key and then by id.
-func (x *call) listUploads() error {
+func (x uploadCall) listUploads() error {
 	limit, encode, b, err := x.paged("max-uploads")
 	if err != nil {
 		return err
@@ -344,7 +344,7 @@ func commonOf(key, prefix, delimiter string) string {
 }
 
 // uploadsBehind are the uploads behind a key, and those of the key itself that are behind an id.
-func (x *call) uploadsBehind(key, id string) ([]replication.Upload, error) {
+func (x uploadCall) uploadsBehind(key, id string) ([]replication.Upload, error) {
 	prefix := x.query.Get("prefix")
 	var list []replication.Upload
 	if id != "" && strings.HasPrefix(key, prefix) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -55,9 +55,9 @@ func (x *call) conditional(err error, c replication.Conditions) error {
 	return err
 }
 
-// judgeSource judges the conditions of a copy on its source. One that is as the client has it is refused: a copy has no 304.
-func judgeSource(c replication.Conditions, n *object.Inode) error {
-	err := server.JudgeRead(c, n)
+// evaluateSource evaluates the conditions of a copy on its source. One that is as the client has it is refused: a copy has no 304.
+func evaluateSource(c replication.Conditions, n *object.Inode) error {
+	err := httpx.EvaluateRead(c, n)
 	if object.IsKind(err, object.KindNotModified) {
 		return fail(codePreconditionFailed, "")
 	}

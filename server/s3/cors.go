@@ -171,7 +171,7 @@ func (x *call) share(r *corsRule, allowed, origin string) {
 }
 
 // preflight answers a browser that asks whether a page may send a request. It never sends credentials with it.
-func (x *call) preflight() error {
+func (x bucketCall) preflight() error {
 	origin, method := x.header("Origin"), x.header(headerAllow+"Request-Method")
 	x.set("Vary", "Origin, "+headerAllow+"Request-Headers, "+headerAllow+"Request-Method")
 	if err := x.g.door.Enter(x.Context, x.who); err != nil {

@@ -84,7 +84,7 @@ func configurations(list string) func(*call) error {
 }
 
 // restore would bring an object back from an archive: all are at hand.
-func (x *call) restore() error {
+func (x bucketCall) restore() error {
 	if _, err := x.look(); err != nil {
 		return err
 	}

@@ -171,7 +171,7 @@ type encryptionConfiguration struct {
 	} `xml:"Rule"`
 }
 
-func (x *call) getEncryption() error {
+func (x metadataCall) getEncryption() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err
@@ -183,7 +183,7 @@ func (x *call) getEncryption() error {
 		`</SSEAlgorithm></ApplyServerSideEncryptionByDefault><BucketKeyEnabled>false</BucketKeyEnabled></Rule></ServerSideEncryptionConfiguration>`))
 }
 
-func (x *call) putEncryption() error {
+func (x metadataCall) putEncryption() error {
 	raw, err := x.text(maxXML)
 	if err != nil {
 		return err
@@ -208,7 +208,7 @@ func (x *call) putEncryption() error {
 	return x.empty(http.StatusOK)
 }
 
-func (x *call) deleteEncryption() error {
+func (x metadataCall) deleteEncryption() error {
 	if err := x.node.SetEncryption(x.ctx, x.bucket, false); err != nil {
 		return err
 	}

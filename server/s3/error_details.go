@@ -110,7 +110,7 @@ func (x *call) failedSourceCondition() string {
 		{"If-None-Match", replication.Conditions{IfNoneMatch: c.IfNoneMatch}},
 		{"If-Modified-Since", replication.Conditions{IfModifiedSince: c.IfModifiedSince}},
 	} {
-		if judgeSource(one.Conditions, obj.Inode) != nil {
+		if evaluateSource(one.Conditions, obj.Inode) != nil {
 			return one.name
 		}
 	}

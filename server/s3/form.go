@@ -55,7 +55,7 @@ type form struct {
 	file   *multipart.Part
 }
 
-func (x *call) readForm() (f form, err error) {
+func (x objectCall) readForm() (f form, err error) {
 	known, err := x.g.door.BoundStranger(x.Context, x.g.door.MaxObjectSize()+maxForm+maxAfterFile)
 	if err != nil {
 		return f, err
@@ -111,7 +111,7 @@ func formError(err error) error {
 }
 
 // postObject stores the file of a form.
-func (x *call) postObject() error {
+func (x objectCall) postObject() error {
 	if err := x.checkRequest(); err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (f *form) claimsSigner() bool {
 }
 
 // signedForm finds out who signed the policy document.
-func (x *call) signedForm(f *form) (err error) {
+func (x objectCall) signedForm(f *form) (err error) {
 	names, key := signing(), f.fields["awsaccesskeyid"]
 	old := f.fields["x-amz-signature"] == "" && key != ""
 	if old {
@@ -205,7 +205,7 @@ func (x *call) signedForm(f *form) (err error) {
 }
 
 // takeHeaders has the fields that describe the object take the place of the request's headers, which nobody signed.
-func (x *call) takeHeaders(fields map[string]string) error {
+func (x objectCall) takeHeaders(fields map[string]string) error {
 	h := http.Header{}
 	for _, name := range []string{"User-Agent", "Referer", "Origin"} {
 		if v, ok := x.Request.Header[name]; ok {
@@ -246,7 +246,7 @@ func (x *call) takeHeaders(fields map[string]string) error {
 }
 
 // storeFile stores the bytes of a form's file.
-func (x *call) storeFile(file io.Reader, rules *formPolicy) (*object.Inode, error) {
+func (x objectCall) storeFile(file io.Reader, rules *formPolicy) (*object.Inode, error) {
 	d, err := x.description()
 	if err != nil {
 		return nil, err
@@ -296,7 +296,7 @@ func (s *sizedFile) Read(p []byte) (int, error) {
 }
 
 // formDone answers as the form wants it: with another page, or with a status.
-func (x *call) formDone(f *form, etag string) error {
+func (x objectCall) formDone(f *form, etag string) error {
 	x.set("Etag", etag)
 	location := &url.URL{Scheme: "http", Host: x.Request.Host, Path: strings.TrimSuffix(x.Request.URL.Path, "/") + "/" + x.key} // the bucket stands in one of them
 	if x.Request.TLS != nil {

@@ -18,7 +18,6 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
-	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -68,7 +67,7 @@ func (g *Gateway) Serve(l net.Listener) error { return g.door.Serve(l) }
 type call struct {
 	*gin.Context
 	g           *Gateway
-	node        *replication.Node
+	node        backend
 	ctx         context.Context
 	signed      *sigv4.Signed
 	who         auth.Identity

@@ -8,8 +8,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -20,7 +20,7 @@ type span struct {
 	number         int // of the part of a multipart object; 0: it is none
 }
 
-func (x *call) getObject() error {
+func (x objectCall) getObject() error {
 	if strings.HasSuffix(x.key, "/") {
 		return x.headObject() // a directory has no bytes
 	}
@@ -43,7 +43,7 @@ func (x *call) getObject() error {
 	return r.WriteRange(x.ctx, x.g.door.Writer(x.Context), s.offset, s.length)
 }
 
-func (x *call) headObject() error {
+func (x objectCall) headObject() error {
 	n, err := x.look()
 	if err == nil {
 		_, err = x.keyFor(n, headerCustomer)
@@ -61,7 +61,7 @@ func (x *call) headObject() error {
 
 // begin sets status and length. They are written with the first byte of the body, so that trouble before it still gets
 // an answer of its own.
-func (x *call) begin(s span) {
+func (x objectCall) begin(s span) {
 	status := http.StatusOK
 	if s.part {
 		status = http.StatusPartialContent
@@ -74,13 +74,13 @@ func (x *call) begin(s span) {
 }
 
 // prepare judges conditions and ranges of a read, sets the headers that tell about the object, and finds what to send.
-func (x *call) prepare(n *object.Inode) (span, error) {
+func (x objectCall) prepare(n *object.Inode) (span, error) {
 	if err := x.sameObject(n); err != nil {
 		return span{}, err
 	}
 	h := x.Request.Header
 	r := recordOf(n)
-	if err := server.JudgeRead(conditionsOf(h, ""), n); err != nil {
+	if err := httpx.EvaluateRead(conditionsOf(h, ""), n); err != nil {
 		if object.IsKind(err, object.KindNotModified) { // what RFC 9110 wants beside a 304
 			x.describeObject(n, r)
 			x.Writer.Header().Del("Content-Type")
@@ -107,7 +107,7 @@ func (x *call) prepare(n *object.Inode) (span, error) {
 }
 
 // span is what the request asks for of an object of size bytes.
-func (x *call) span(n *object.Inode, r record, size int64) (span, error) {
+func (x objectCall) span(n *object.Inode, r record, size int64) (span, error) {
 	ranged := x.header("Range")
 	if strings.Contains(ranged, " ") { // it is not written as a range is: S3 sends everything
 		ranged = ""
@@ -115,10 +115,10 @@ func (x *call) span(n *object.Inode, r record, size int64) (span, error) {
 	if x.query.Has("partNumber") {
 		return x.partSpan(r, size, ranged)
 	}
-	if ranged == "" || !server.IfRangeHolds(x.header("If-Range"), n) {
+	if ranged == "" || !httpx.IfRangeHolds(x.header("If-Range"), n) {
 		return span{length: size}, nil
 	}
-	offset, length, asked := server.OneRange(ranged, size)
+	offset, length, asked := httpx.OneRange(ranged, size)
 	switch {
 	case !asked:
 		return span{length: size}, nil
@@ -129,7 +129,7 @@ func (x *call) span(n *object.Inode, r record, size int64) (span, error) {
 }
 
 // partSpan is the part of a multipart object that the query names; one that was put as a whole has one part.
-func (x *call) partSpan(r record, size int64, ranged string) (span, error) {
+func (x objectCall) partSpan(r record, size int64, ranged string) (span, error) {
 	number, err := x.partNumber()
 	switch {
 	case err != nil:
@@ -148,7 +148,7 @@ func (x *call) partSpan(r record, size int64, ranged string) (span, error) {
 }
 
 // override takes the headers of the answer that the query asks for. It has to be signed: nobody else decides what an object seems to be.
-func (x *call) override() error {
+func (x objectCall) override() error {
 	for _, name := range []string{"Content-Type", "Content-Language", "Expires", "Cache-Control", "Content-Disposition", "Content-Encoding"} {
 		value := x.query.Get("response-" + strings.ToLower(name))
 		if value != "" && x.who.User == "" {

@@ -13,6 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// listCall is a call that lists objects or versions, or configures versioning.
+type listCall struct{ *call }
+
 // maxPage is how many keys, uploads or parts one page has.
 const maxPage = 1000
 
@@ -178,7 +181,7 @@ func (l *listing) prefixes() []commonPrefix {
 	return out
 }
 
-func (x *call) listObjects() error {
+func (x listCall) listObjects() error {
 	marker := x.query.Get("marker")
 	l, err := x.list(marker)
 	if err != nil {
@@ -201,7 +204,7 @@ func (x *call) listObjects() error {
 		Contents: l.contents(true), CommonPrefixes: l.prefixes()})
 }
 
-func (x *call) listObjectsV2() error {
+func (x listCall) listObjectsV2() error {
 	if v := x.query.Get("list-type"); v != "2" {
 		return argument("list-type", v, "Invalid List Type specified in Request")
 	}

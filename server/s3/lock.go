@@ -149,7 +149,7 @@ type lockRule struct {
 	} `xml:"DefaultRetention"`
 }
 
-func (x *call) getLocks() error {
+func (x metadataCall) getLocks() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (x *call) getLocks() error {
 	return x.xml(out)
 }
 
-func (x *call) putLocks() error {
+func (x metadataCall) putLocks() error {
 	raw, err := x.text(maxXML)
 	if err != nil {
 		return err
@@ -240,7 +240,7 @@ type legalHold struct {
 }
 
 // locked is the version that a request about its lock names.
-func (x *call) locked() (*object.Inode, error) {
+func (x metadataCall) locked() (*object.Inode, error) {
 	if x.query.Get("versionId") == "" {
 		x.query.Del("versionId") // here an empty one is none
 	}
@@ -251,7 +251,7 @@ func (x *call) locked() (*object.Inode, error) {
 	return n, x.lockable("Object Lock Configuration")
 }
 
-func (x *call) getRetention() error {
+func (x metadataCall) getRetention() error {
 	n, err := x.locked()
 	if err != nil {
 		return err
@@ -266,7 +266,7 @@ func (x *call) getRetention() error {
 	}{Mode: modeName(n.Retain.Mode), Until: stamp(n.Retain.Until)})
 }
 
-func (x *call) putRetention() error {
+func (x metadataCall) putRetention() error {
 	if _, err := x.node.Bucket(x.ctx, x.bucket); err != nil {
 		return err
 	}
@@ -291,7 +291,7 @@ func (x *call) putRetention() error {
 	return x.relock(next, nil)
 }
 
-func (x *call) getLegalHold() error {
+func (x metadataCall) getLegalHold() error {
 	n, err := x.locked()
 	if err != nil {
 		return err
@@ -309,7 +309,7 @@ func (x *call) getLegalHold() error {
 	}{Status: status})
 }
 
-func (x *call) putLegalHold() error {
+func (x metadataCall) putLegalHold() error {
 	if _, err := x.node.Bucket(x.ctx, x.bucket); err != nil {
 		return err
 	}
@@ -328,7 +328,7 @@ func (x *call) putLegalHold() error {
 	return x.relock(nil, &on)
 }
 
-func (x *call) relock(retain *object.Retention, hold *bool) error {
+func (x metadataCall) relock(retain *object.Retention, hold *bool) error {
 	n, err := x.locked()
 	if err != nil {
 		return err

@@ -13,6 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// uploadCall is a call on a multipart upload.
+type uploadCall struct{ *call }
+
 const maxParts = 10000
 
 // number reads one from lo to hi.
@@ -34,7 +37,7 @@ func (x *call) partNumber() (int, error) {
 }
 
 // createUpload begins an upload. Its headers describe the object to be, and how its checksum will be made.
-func (x *call) createUpload() error {
+func (x uploadCall) createUpload() error {
 	d, err := x.description()
 	if err != nil {
 		return err
@@ -79,7 +82,7 @@ func (x *call) createUpload() error {
 }
 
 // upload finds the one that the query names, and what S3 knows of it.
-func (x *call) upload() (replication.Upload, record, error) {
+func (x uploadCall) upload() (replication.Upload, record, error) {
 	up, err := x.node.Upload(x.ctx, x.bucket, x.key, x.query.Get("uploadId"))
 	if err != nil {
 		return up, record{}, x.uploadError(err)
@@ -88,7 +91,7 @@ func (x *call) upload() (replication.Upload, record, error) {
 }
 
 // uploadError gives the error of an upload that is not there its own code.
-func (x *call) uploadError(err error) error {
+func (x uploadCall) uploadError(err error) error {
 	if !object.IsKind(err, object.KindNotFound) {
 		return err
 	}
@@ -98,7 +101,7 @@ func (x *call) uploadError(err error) error {
 	return tell(fail(codeNoSuchUpload, ""), "UploadId", x.query.Get("uploadId"))
 }
 
-func (x *call) uploadPart() error {
+func (x uploadCall) uploadPart() error {
 	n, err := x.partNumber()
 	if err != nil {
 		return err
@@ -153,7 +156,7 @@ func orNull(s string) string {
 }
 
 // storePart stores what is read from r, which b sees.
-func (x *call) storePart(up replication.Upload, n int, r io.Reader, b *body, keep string, key []byte) (replication.Part, error) {
+func (x uploadCall) storePart(up replication.Upload, n int, r io.Reader, b *body, keep string, key []byte) (replication.Part, error) {
 	p, err := x.node.StorePart(x.ctx, x.bucket, x.key, up.ID, n, r, replication.PartOptions{Size: b.size, Key: key, Seal: func(p *replication.Part) {
 		p.ETag, p.Checksum = hidden(key, b.etag()), telling(key, keep+":"+b.sum(keep))
 	}})
@@ -165,7 +168,7 @@ func (x *call) storePart(up replication.Upload, n int, r io.Reader, b *body, kee
 }
 
 // uploadPartCopy reads a part from another object.
-func (x *call) uploadPartCopy() error {
+func (x uploadCall) uploadPartCopy() error {
 	n, err := x.partNumber()
 	if err != nil {
 		return err
@@ -191,7 +194,7 @@ func (x *call) uploadPartCopy() error {
 		return err
 	}
 	x.nameSource(from, src.Inode())
-	if err := judgeSource(x.sourceConditions(), src.Inode()); err != nil {
+	if err := evaluateSource(x.sourceConditions(), src.Inode()); err != nil {
 		return err
 	}
 	offset, length, err := sourceRange(x.header("X-Amz-Copy-Source-Range"), src.Inode().ContentLength())
@@ -251,7 +254,7 @@ func sourceRange(header string, size int64) (offset, length int64, err error) {
 	return int64(a), int64(b-a) + 1, nil
 }
 
-func (x *call) abortUpload() error {
+func (x uploadCall) abortUpload() error {
 	if v := x.header("X-Amz-If-Match-Initiated-Time"); v != "" {
 		at, err := http.ParseTime(v)
 		if err != nil {
@@ -279,7 +282,7 @@ type partEntry struct {
 	Size int64
 }
 
-func (x *call) listParts() error {
+func (x uploadCall) listParts() error {
 	limit, err := x.limit("max-parts")
 	if err != nil {
 		return err

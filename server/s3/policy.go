@@ -33,7 +33,7 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 }
 
 // policyStatus tells whether the policy or the access list lets in everybody.
-func (x *call) policyStatus() error {
+func (x bucketCall) policyStatus() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err

@@ -17,8 +17,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// objectCall is a call that reads or writes an object.
+type objectCall struct{ *call }
+
 // putObject stores a body. Everything that can refuse it is judged before the first byte is asked for.
-func (x *call) putObject() error {
+func (x objectCall) putObject() error {
 	cond, err := x.writeConditions()
 	if err != nil {
 		return err
@@ -55,7 +58,7 @@ func (x *call) putObject() error {
 }
 
 // store stores a whole object, with its checksum of the algorithm that b knows at its end.
-func (x *call) store(b *body, d *description, algorithm string, cond replication.Conditions) (*object.Inode, error) {
+func (x objectCall) store(b *body, d *description, algorithm string, cond replication.Conditions) (*object.Inode, error) {
 	o := replication.PutOptions{Size: b.size, RawKey: x.rawKey, ContentType: d.contentType, Meta: d.meta, Cond: cond, Encryption: d.encryption, Seal: func(n *object.Inode) {
 		n.ETagValue = hidden(d.key(), b.etag())
 		d.record.ETag, d.record.Checksum, d.record.Whole = n.ETagValue, telling(d.key(), algorithm+":"+b.sum(algorithm)), true
@@ -75,7 +78,7 @@ func (x *call) store(b *body, d *description, algorithm string, cond replication
 }
 
 // retag replaces the tags of a directory.
-func (x *call) retag(n *object.Inode, tags []byte) error {
+func (x objectCall) retag(n *object.Inode, tags []byte) error {
 	switch {
 	case len(tags) > 0:
 		return x.node.SetXattr(x.ctx, n.ID, attrTags, tags, false, false)
@@ -99,7 +102,7 @@ func (d *description) seal(n *object.Inode) {
 	}
 }
 
-func (x *call) deleteObject() error {
+func (x objectCall) deleteObject() error {
 	id, err := x.version()
 	if err != nil {
 		return err
@@ -116,7 +119,7 @@ func (x *call) deleteObject() error {
 }
 
 // removeIf is remove with conditions on the size and the modification time; "" is no condition.
-func (x *call) removeIf(key, id, size, modified string, c replication.Conditions) (removed, error) {
+func (x objectCall) removeIf(key, id, size, modified string, c replication.Conditions) (removed, error) {
 	if size != "" || modified != "" {
 		if id != "" {
 			return removed{}, errVersionCondition()
@@ -170,7 +173,7 @@ type copyResult struct {
 }
 
 // copyObject makes a copy that shares the source's data.
-func (x *call) copyObject() error {
+func (x objectCall) copyObject() error {
 	cond, err := x.writeConditions()
 	if err != nil {
 		return err
@@ -244,7 +247,7 @@ func (x *call) copyObject() error {
 }
 
 // permitTags asks whether who calls may take the tags of a copy's source along, where it has any.
-func (x *call) permitTags(from source) error {
+func (x objectCall) permitTags(from source) error {
 	err := x.permit(auth.Read, "s3:GetObjectTagging", from.bucket, from.key)
 	if err == nil {
 		err = x.permit(auth.Write, "s3:PutObjectTagging", x.bucket, x.key)
@@ -268,7 +271,7 @@ func copied(mtime int64, etag string, r record) copyResult {
 }
 
 // wantedSum is the source's checksum of the kind that the copy shall have; where that is computed anew, only the content that was read may be copied.
-func (x *call) wantedSum(from source, algorithm string, c *replication.Conditions) (read, error) {
+func (x objectCall) wantedSum(from source, algorithm string, c *replication.Conditions) (read, error) {
 	obj, err := x.node.StatVersion(x.ctx, from.bucket, from.key, from.version)
 	if err != nil {
 		return read{}, err
@@ -276,7 +279,7 @@ func (x *call) wantedSum(from source, algorithm string, c *replication.Condition
 	if r := recordOf(obj.Inode); r.Whole && r.algorithm() == algorithm {
 		return read{}, nil
 	}
-	if err := judgeSource(*c, obj.Inode); err != nil {
+	if err := evaluateSource(*c, obj.Inode); err != nil {
 		return read{}, err
 	}
 	anew, err := x.read(from, algorithm)
@@ -337,7 +340,7 @@ func randomETag() string {
 }
 
 // directive says whether a copy takes something from the request instead of from its source.
-func (x *call) directive(header, what string) (replace bool, err error) {
+func (x objectCall) directive(header, what string) (replace bool, err error) {
 	switch v := x.header(header); v {
 	case "", "COPY":
 		return false, nil
@@ -378,7 +381,7 @@ type undeleted struct {
 const maxDeletions = 1000
 
 // permitDeletions authorizes each entry of a DeleteObjects request, and returns an error or nil for each.
-func (x *call) permitDeletions(in *deletion) ([]error, error) {
+func (x objectCall) permitDeletions(in *deletion) ([]error, error) {
 	keys, versions := make([]string, len(in.Objects)), make([]string, len(in.Objects))
 	for i, o := range in.Objects {
 		keys[i], versions[i] = escape.OriginalKey(o.Key), o.VersionID
@@ -387,7 +390,7 @@ func (x *call) permitDeletions(in *deletion) ([]error, error) {
 }
 
 // deleteObjects deletes up to 1,000 objects. Each is a change of its own.
-func (x *call) deleteObjects() error {
+func (x objectCall) deleteObjects() error {
 	var in deletion
 	raw, err := x.text(maxXML)
 	if err != nil {

@@ -63,7 +63,7 @@ func checkTags(tags []tag, most int) (url.Values, error) {
 }
 
 // tagged is the inode that carries the tags: the object's, or the bucket's directory.
-func (x *call) tagged() (*object.Inode, error) {
+func (x metadataCall) tagged() (*object.Inode, error) {
 	if x.key == "" {
 		b, err := x.node.Bucket(x.ctx, x.bucket)
 		if err != nil {
@@ -74,7 +74,7 @@ func (x *call) tagged() (*object.Inode, error) {
 	return x.look()
 }
 
-func (x *call) getTags() error {
+func (x metadataCall) getTags() error {
 	n, err := x.tagged()
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (x *call) getTags() error {
 	return x.xml(out)
 }
 
-func (x *call) putTags() error {
+func (x metadataCall) putTags() error {
 	var in tagSet
 	if err := x.document("Tagging", &in); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (x *call) putTags() error {
 	return x.empty(http.StatusOK)
 }
 
-func (x *call) deleteTags() error {
+func (x metadataCall) deleteTags() error {
 	n, err := x.tagged()
 	if err == nil {
 		err = x.node.RemoveXattr(x.ctx, n.ID, attrTags)

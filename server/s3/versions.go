@@ -23,7 +23,7 @@ type versioningConfiguration struct {
 	MFADelete string `xml:"MfaDelete,omitempty"`
 }
 
-func (x *call) getVersioning() error {
+func (x listCall) getVersioning() error {
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (x *call) getVersioning() error {
 	return x.xml(out)
 }
 
-func (x *call) putVersioning() error {
+func (x listCall) putVersioning() error {
 	var in versioningConfiguration
 	if err := x.document("", &in); err != nil {
 		return err
@@ -205,7 +205,7 @@ type markerEntry struct {
 	Owner        *owner
 }
 
-func (x *call) listVersions() error {
+func (x listCall) listVersions() error {
 	max, encode, b, err := x.paged("max-keys")
 	if err != nil {
 		return err

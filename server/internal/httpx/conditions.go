@@ -1,4 +1,4 @@
-package server
+package httpx
 
 import (
 	"net/http"
@@ -9,10 +9,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// parseETags reads a list of entity tags (RFC 9110 section 8.8.3). A weak tag
+// ParseETags reads a list of entity tags (RFC 9110 section 8.8.3). A weak tag
 // keeps its W/ where weak says so and is left out where the comparison is
 // strong: it matches nothing there.
-func parseETags(header string, weak bool) ([]string, error) {
+func ParseETags(header string, weak bool) ([]string, error) {
 	bad := func() ([]string, error) {
 		return nil, object.Errorf(object.KindInvalid, `%q is not a list of entity tags; write "TAG" with its quotes, or *`, header)
 	}
@@ -53,17 +53,17 @@ func parseETags(header string, weak bool) ([]string, error) {
 	return tags, nil
 }
 
-// conditionsOf reads the conditional headers. Dates that are not understood
+// ParseConditions reads the conditional headers. Dates that are not understood
 // are ignored, as RFC 9110 asks (a mutation refuses them: checkDates); tags are not: a write must not go through
 // because its condition was misread.
-func conditionsOf(h http.Header) (c replication.Conditions, err error) {
+func ParseConditions(h http.Header) (c replication.Conditions, err error) {
 	if v := h["If-Match"]; len(v) > 0 {
-		if c.IfMatch, err = parseETags(strings.Join(v, ","), false); err != nil {
+		if c.IfMatch, err = ParseETags(strings.Join(v, ","), false); err != nil {
 			return c, err
 		}
 	}
 	if v := h["If-None-Match"]; len(v) > 0 {
-		if c.IfNoneMatch, err = parseETags(strings.Join(v, ","), true); err != nil {
+		if c.IfNoneMatch, err = ParseETags(strings.Join(v, ","), true); err != nil {
 			return c, err
 		}
 	}
@@ -76,9 +76,9 @@ func conditionsOf(h http.Header) (c replication.Conditions, err error) {
 	return c, nil
 }
 
-// checkDates refuses the dates of a mutation that conditionsOf ignored because
+// CheckDates refuses the dates of a mutation that conditionsOf ignored because
 // it did not understand them: the change would go through unconditionally.
-func checkDates(h http.Header, c replication.Conditions) error {
+func CheckDates(h http.Header, c replication.Conditions) error {
 	for _, d := range []struct {
 		name    string
 		ignored bool
@@ -101,15 +101,15 @@ func parseDate(s string) time.Time {
 	return t
 }
 
-// isUnconditional reports that c asks nothing.
-func isUnconditional(c replication.Conditions) bool {
+// IsUnconditional reports that c asks nothing.
+func IsUnconditional(c replication.Conditions) bool {
 	return c.IfMatch == nil && c.IfNoneMatch == nil && c.IfModifiedSince.IsZero() && c.IfUnmodifiedSince.IsZero()
 }
 
-// JudgeRead evaluates the conditions of a read in the order of RFC 9110 section
+// EvaluateRead evaluates the conditions of a read in the order of RFC 9110 section
 // 13.2.2. The error is KindPrecondition (412) or KindNotModified (304).
-func JudgeRead(c replication.Conditions, n *object.Inode) error {
-	if isUnconditional(c) {
+func EvaluateRead(c replication.Conditions, n *object.Inode) error {
+	if IsUnconditional(c) {
 		return nil
 	}
 	etag, modified := n.ETag(), time.Unix(0, n.LastModified()).Truncate(time.Second)

@@ -1,4 +1,4 @@
-package server
+package httpx
 
 import (
 	"bytes"
@@ -24,16 +24,16 @@ import (
 // Set Specification, 5.2.1.3.4).
 const crc64NVME = 0x9a6c9329ac4bc9b5
 
-// declared is one digest that a client announced for its body.
-type declared struct {
+// Digest is one digest that a client announced for its body.
+type Digest struct {
 	name string // as the client wrote it, for the message
 	want []byte
 	sum  hash.Hash
 }
 
-// newHash makes the hash of an algorithm by its name in x-amz-checksum-* and
+// NewHash makes the hash of an algorithm by its name in x-amz-checksum-* and
 // Content-Digest; nil: not known here.
-func newHash(name string) hash.Hash {
+func NewHash(name string) hash.Hash {
 	switch name {
 	case "md5":
 		return md5.New()
@@ -56,24 +56,24 @@ func newHash(name string) hash.Hash {
 // amzChecksums are the algorithms of x-amz-checksum-*.
 func amzChecksums() []string { return []string{"crc32", "crc32c", "crc64nvme", "sha1", "sha256"} }
 
-// amzChecksumHeader starts the names of x-amz-checksum-*.
-const amzChecksumHeader = "X-Amz-Checksum-"
+// AmzChecksumHeader starts the names of x-amz-checksum-*.
+const AmzChecksumHeader = "X-Amz-Checksum-"
 
-// declaredDigests reads all digests that a request declares: Content-Digest
+// DeclaredDigests reads all digests that a request declares: Content-Digest
 // (RFC 9530), Content-MD5, x-amz-checksum-* and x-amz-content-sha256. Of the
 // last three, one that is not checked here is refused and not ignored.
-func declaredDigests(h http.Header) ([]declared, error) {
+func DeclaredDigests(h http.Header) ([]Digest, error) {
 	if err := refuseUnchecked(h); err != nil {
 		return nil, err
 	}
-	var all []declared
+	var all []Digest
 	add := func(header, algorithm, value string, decode func(string) ([]byte, error)) error {
-		sum := newHash(algorithm)
+		sum := NewHash(algorithm)
 		want, err := decode(value)
 		if err != nil || len(want) != sum.Size() {
 			return object.Errorf(object.KindInvalid, "%s is not a valid digest of %d bytes: %q", header, sum.Size(), value)
 		}
-		all = append(all, declared{header, want, sum})
+		all = append(all, Digest{header, want, sum})
 		return nil
 	}
 	base64Of := base64.StdEncoding.DecodeString
@@ -83,7 +83,7 @@ func declaredDigests(h http.Header) ([]declared, error) {
 		}
 	}
 	for _, a := range amzChecksums() {
-		for _, v := range h.Values(amzChecksumHeader + a) {
+		for _, v := range h.Values(AmzChecksumHeader + a) {
 			if err := add("x-amz-checksum-"+a, a, v, base64Of); err != nil {
 				return nil, err
 			}
@@ -118,7 +118,7 @@ const unsignedPayload = "UNSIGNED-PAYLOAD"
 // that is not known here: the client counts on it.
 func refuseUnchecked(h http.Header) error {
 	for name, values := range h {
-		algorithm, isChecksum := strings.CutPrefix(name, amzChecksumHeader)
+		algorithm, isChecksum := strings.CutPrefix(name, AmzChecksumHeader)
 		if isChecksum && !slices.ContainsFunc(amzChecksums(), func(known string) bool { return strings.EqualFold(known, algorithm) }) {
 			return object.Errorf(object.KindNotSupported, "%s is not supported; use x-amz-checksum-%s, or omit it", name, strings.Join(amzChecksums(), ", -"))
 		}
@@ -157,13 +157,13 @@ func parseContentDigest(header string) (pairs [][2]string, err error) {
 type verifier struct {
 	r       io.Reader
 	left    int64 // bytes still expected; negative: unknown
-	digests []declared
+	digests []Digest
 	err     error
 }
 
-// verify wraps r where digests were declared. An empty body is judged at once:
+// Verify wraps r where digests were declared. An empty body is judged at once:
 // nobody may ask for its bytes.
-func verify(r io.Reader, size int64, digests []declared) (io.Reader, error) {
+func Verify(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	if len(digests) == 0 {
 		return r, nil
 	}
@@ -174,11 +174,11 @@ func verify(r io.Reader, size int64, digests []declared) (io.Reader, error) {
 	return v, nil
 }
 
-// verifyWhole is verify for the whole of what is stored. Its SHA-256 becomes
+// VerifyWhole is verify for the whole of what is stored. Its SHA-256 becomes
 // known when the client declared one; hashing every byte for it a second time
 // (each chunk has a hash of its own) would cost large bodies a third of the CPU.
-func verifyWhole(r io.Reader, size int64, digests []declared) (io.Reader, error) {
-	checked, err := verify(r, size, digests)
+func VerifyWhole(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
+	checked, err := Verify(r, size, digests)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package server
+package httpx
 
 import (
 	"math"
@@ -12,14 +12,14 @@ import (
 // whole, as RFC 9110 section 14.2 permits against abuse.
 const maxRanges = 64
 
-// span is a resolved range: length > 0 bytes from offset.
-type span struct{ offset, length int64 }
+// Span is a resolved range: length > 0 bytes from offset.
+type Span struct{ Offset, Length int64 }
 
-func (s span) end() int64 { return s.offset + s.length }
+func (s Span) End() int64 { return s.Offset + s.Length }
 
-// parseRange reads a Range header (RFC 9110 section 14). ok is false when the
+// ParseRange reads a Range header (RFC 9110 section 14). ok is false when the
 // header must be ignored: another unit, a mistake in it, or too many ranges.
-func parseRange(header string) (ranges []object.Range, ok bool) {
+func ParseRange(header string) (ranges []object.Range, ok bool) {
 	unit, set, found := strings.Cut(header, "=")
 	if !found || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || strings.Count(set, ",") >= maxRanges {
 		return nil, false
@@ -38,10 +38,10 @@ func parseRange(header string) (ranges []object.Range, ok bool) {
 	return ranges, len(ranges) > 0
 }
 
-// firstRange is where a read will begin, as far as its Range says before the size is known:
+// FirstRange is where a read will begin, as far as its Range says before the size is known:
 // [from, to), all of the file where there is none.
-func firstRange(header string) (from, to int64) {
-	ranges, ok := parseRange(header)
+func FirstRange(header string) (from, to int64) {
+	ranges, ok := ParseRange(header)
 	switch {
 	case !ok:
 		return 0, math.MaxInt64
@@ -90,15 +90,15 @@ func digits(s string) (int64, bool) {
 	return v, true
 }
 
-// resolveRanges cuts ranges to a content of size bytes and drops those of which
+// ResolveRanges cuts ranges to a content of size bytes and drops those of which
 // nothing exists; none left means 416. Ranges that overlap or nearly touch are
 // joined where more than one is asked for, so that an answer is never longer
 // than the content and its framing.
-func resolveRanges(ranges []object.Range, size int64) []span {
-	var spans []span
+func ResolveRanges(ranges []object.Range, size int64) []Span {
+	var spans []Span
 	for _, r := range ranges {
 		if off, n, ok := r.Resolve(size); ok {
-			spans = append(spans, span{off, n})
+			spans = append(spans, Span{off, n})
 		}
 	}
 	if len(spans) < 2 {
@@ -113,16 +113,16 @@ const joinGap = 80
 
 // joinSpans keeps the order of what was asked; each span takes in later ones
 // that touch it, until nothing changes.
-func joinSpans(spans []span) []span {
+func joinSpans(spans []Span) []Span {
 	for changed := true; changed; {
 		changed = false
-		var out []span
+		var out []Span
 	next:
 		for _, s := range spans {
 			for i, o := range out {
-				if s.offset <= o.end()+joinGap && o.offset <= s.end()+joinGap {
-					lo, hi := min(s.offset, o.offset), max(s.end(), o.end())
-					out[i], changed = span{lo, hi - lo}, true
+				if s.Offset <= o.End()+joinGap && o.Offset <= s.End()+joinGap {
+					lo, hi := min(s.Offset, o.Offset), max(s.End(), o.End())
+					out[i], changed = Span{lo, hi - lo}, true
 					continue next
 				}
 			}
@@ -133,10 +133,10 @@ func joinSpans(spans []span) []span {
 	return spans
 }
 
-// parseContentRange reads the header of a range write: "bytes FIRST-LAST/*".
-func parseContentRange(header string) (span, error) {
-	bad := func() (span, error) {
-		return span{}, object.Errorf(object.KindInvalid, `Content-Range %q is malformed; write "bytes FIRST-LAST/*"`, header)
+// ParseContentRange reads the header of a range write: "bytes FIRST-LAST/*".
+func ParseContentRange(header string) (Span, error) {
+	bad := func() (Span, error) {
+		return Span{}, object.Errorf(object.KindInvalid, `Content-Range %q is malformed; write "bytes FIRST-LAST/*"`, header)
 	}
 	unit, rest, found := strings.Cut(header, " ")
 	if !found || !strings.EqualFold(unit, "bytes") {
@@ -153,7 +153,20 @@ func parseContentRange(header string) (span, error) {
 		return bad()
 	}
 	if end >= object.MaxFileSize {
-		return span{}, object.Errorf(object.KindTooLarge, "the range ends beyond the maximum file size, %d bytes", int64(object.MaxFileSize))
+		return Span{}, object.Errorf(object.KindTooLarge, "the range ends beyond the maximum file size, %d bytes", int64(object.MaxFileSize))
 	}
-	return span{start, end - start + 1}, nil
+	return Span{start, end - start + 1}, nil
+}
+
+// OneRange resolves a Range header that asks for one range of size bytes. It is to be ignored where asked is false;
+// length 0 says that no byte of it exists.
+func OneRange(header string, size int64) (offset, length int64, asked bool) {
+	ranges, ok := ParseRange(header)
+	if !ok || len(ranges) != 1 || size == 0 && ranges[0].Start < 0 && ranges[0].End > 0 {
+		return 0, 0, false
+	}
+	if offset, length, ok = ranges[0].Resolve(size); !ok {
+		length = 0
+	}
+	return offset, length, true
 }
