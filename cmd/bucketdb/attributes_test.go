@@ -102,7 +102,7 @@ func TestFileAttributes(t *testing.T) {
 			return true
 		})
 		for bucket, flags := range map[string][]string{"whole": nil, "parts": {"--parts-from", "6"}} {
-			for _, want := range []string{"1 objects copied, 0 already present", "0 objects copied, 1 were there"} {
+			for _, want := range []string{"1 objects copied, 0 already present", "0 objects copied, 1 already present"} {
 				imports(t, source, bucket, exitOK, want, flags...)
 				n := attr(t, bucket, "f")
 				if n.Mtime != old.UnixNano() || n.Meta["mtime"] != stated || time.Unix(0, n.LastModified()).UTC().Year() != 2020 {

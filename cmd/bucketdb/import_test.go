@@ -220,7 +220,7 @@ func TestImportFromOddSources(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := fakeSource(t, c.quirk)
-			for _, done := range []string{"3 objects copied, 0 already present", "0 objects copied, 3 were there"} {
+			for _, done := range []string{"3 objects copied, 0 already present", "0 objects copied, 3 already present"} {
 				wantCode, want := exitOK, done
 				if c.fails != "" {
 					wantCode, want = exitFailure, c.fails
