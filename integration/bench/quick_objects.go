@@ -93,10 +93,10 @@ func (c *comparison) needAPI(name string) func(*target) error {
 		case s3API:
 			d, err = c.gateway(t.nodes)
 		case restAPI:
-			d, err = restAPI(t.nodes.Endpoints(0))
+			d, err = restFrontend(t.nodes.Endpoints(0))
 		case clientAPI:
 			if err = c.needAPI(restAPI)(t); err == nil {
-				t.apis[name], err = clientAPI(c.ctx, t.nodes)
+				t.apis[name], err = clientFrontend(c.ctx, t.nodes)
 			}
 			return err
 		}
@@ -108,8 +108,8 @@ func (c *comparison) needAPI(name string) func(*target) error {
 	}
 }
 
-// clientAPI reads the objects of the REST API through the working tree's api.Client.
-func clientAPI(ctx context.Context, d *deployment) (*frontend, error) {
+// clientFrontend reads the objects of the REST API through the working tree's api.Client.
+func clientFrontend(ctx context.Context, d *deployment) (*frontend, error) {
 	client, err := d.Client(0, api.ClientOptions{})
 	if err != nil {
 		return nil, err

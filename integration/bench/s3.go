@@ -69,7 +69,7 @@ func (b *bench) s3() error {
 		return err
 	}
 	defer d.Close()
-	rest, err := restAPI(d.Endpoints(0))
+	rest, err := restFrontend(d.Endpoints(0))
 	if err != nil {
 		return err
 	}
@@ -261,8 +261,8 @@ func (b *bench) gateway(d *deployment) (frontend, error) {
 // restPrefix keeps the buckets of the REST API apart from those of S3.
 const restPrefix = "rest-"
 
-// restAPI returns the REST API of the nodes at these URLs and creates its buckets.
-func restAPI(urls []string) (frontend, error) {
+// restFrontend returns the REST API of the nodes at these URLs and creates its buckets.
+func restFrontend(urls []string) (frontend, error) {
 	c, data := browser(), noise(largeSize)
 	for _, bucket := range []string{"names", "new"} {
 		if err := createBucket(urls[0], restPrefix+bucket); err != nil {
