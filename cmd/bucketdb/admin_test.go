@@ -177,11 +177,11 @@ func TestDrainWaits(t *testing.T) {
 		code    int
 		says    string
 	}{
-		"done":       {[]api.ClusterNode{busy, {ID: "n3", State: "draining", Empty: true}}, 0, "n3 is empty"},
-		"stuck":      {[]api.ClusterNode{busy, stuck}, 1, "add a node"},
+		"done":          {[]api.ClusterNode{busy, {ID: "n3", State: "draining", Empty: true}}, 0, "n3 is empty"},
+		"stuck":         {[]api.ClusterNode{busy, stuck}, 1, "add a node"},
 		"was cancelled": {[]api.ClusterNode{busy, {ID: "n3", State: "up"}}, 1, "was cancelled"},
-		"too long":   {[]api.ClusterNode{busy}, 1, "continues in the background"},
-		"vanished":   {[]api.ClusterNode{{ID: "other"}}, 1, "no node"},
+		"too long":      {[]api.ClusterNode{busy}, 1, "continues in the background"},
+		"vanished":      {[]api.ClusterNode{{ID: "other"}}, 1, "no node"},
 	} {
 		d.say(tc.answers...)
 		timeout := "1m"
