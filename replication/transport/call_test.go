@@ -266,7 +266,7 @@ func TestBulkStreams(t *testing.T) {
 		if secrets != nil {
 			_, err := a.HTTPClient("x").Get("http://x/")
 			wantKind(t, err, object.KindUnauthenticated)
-			if !strings.Contains(err.Error(), "answers node b") {
+			if !strings.Contains(err.Error(), "is b, not x") {
 				t.Fatal(err)
 			}
 		}

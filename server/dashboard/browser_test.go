@@ -334,7 +334,7 @@ func (p *page) details() {
 		t.Errorf("the link answers %s with %d bytes", answer.Status, answer.ContentLength)
 	}
 	p.do(press("Cancel"), press("Actions for film.bin"), press("Type, metadata, tags…"), write("field-type", "video/x-test"), write("field-meta", "Author: Ana: and others"),
-		write("field-tags", "for: Ana & Ben"), press("Save"), until(`document.querySelector("dialog .problem").innerText.includes("does not fit")`))
+		write("field-tags", "for: Ana & Ben"), press("Save"), until(`document.querySelector("dialog .problem").innerText.includes("is invalid")`))
 	p.forgive(before, "status of 400")
 	p.do(write("field-tags", "for: Ana + Ben\nteam:name: größe"), press("Save"), until(`!document.querySelector("dialog")`))
 	if o, err := p.client.Head(t.Context(), "photos", "film.bin", api.Conditions{}); err != nil || o.ContentType != "video/x-test" || o.Meta["author"] != "Ana: and others" {
