@@ -1,5 +1,5 @@
-// Package encryption decides which key encrypts a new content: the cluster's, the client's own, or
-// none. Package content applies it.
+// Package encryption decides which key encrypts new content: the cluster key, a customer key, or
+// none. Package content applies it; see ../content/DESIGN.md, "Encryption".
 package encryption
 
 import (
@@ -26,10 +26,10 @@ type Policy struct {
 	Keys    *sse.File
 }
 
-// asked is the cover that a request wants, once all nodes can read it.
-func (pol *Policy) asked(ctx context.Context, e *types.Encryption) (*content.Cipher, error) {
+// forRequest returns the cipher that a request asks for, once all nodes can read its output.
+func (pol *Policy) forRequest(ctx context.Context, e *types.Encryption) (*content.Cipher, error) {
 	if e.Key != nil && len(e.Key) != sse.KeySize {
-		return nil, object.Errorf(object.KindInvalid, "the encryption key has %d bytes: give %d", len(e.Key), sse.KeySize)
+		return nil, object.Errorf(object.KindInvalid, "the encryption key has %d bytes: it must have %d", len(e.Key), sse.KeySize)
 	}
 	if e.Key == nil {
 		if _, err := pol.Keys.Current(); err != nil {
@@ -52,19 +52,21 @@ func (pol *Policy) asked(ctx context.Context, e *types.Encryption) (*content.Cip
 	return pol.Content.ClusterCipher()
 }
 
-// ForInode is the cover of what is written to a file, or made in a directory. It costs nothing while the cluster has no encrypted bucket.
+// ForInode returns the cipher for writes to a file or new files in a directory, or nil for none. It
+// reads nothing while the cluster does not use encryption.
 func (pol *Policy) ForInode(ctx context.Context, id object.InodeID) (*content.Cipher, error) {
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
 		return nil, nil
 	}
 	i, err := pol.Coord.GetAttr(ctx, id)
 	if err != nil {
-		return nil, types.IgnoreStale(err) // who writes to it hears of that
+		return nil, types.IgnoreStale(err) // the write itself reports it
 	}
-	return pol.coverOf(i)
+	return pol.cipherOf(i)
 }
 
-// RefuseCustomerKey refuses to cut a file whose client keeps the key: it would be a door through which one can destroy, and not write.
+// RefuseCustomerKey rejects a file that has a customer key. Truncation and hole punching call it,
+// so that a client that cannot write the file cannot destroy its data either.
 func (pol *Policy) RefuseCustomerKey(ctx context.Context, id object.InodeID) error {
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
 		return nil
@@ -76,7 +78,7 @@ func (pol *Policy) RefuseCustomerKey(ctx context.Context, id object.InodeID) err
 	return types.IgnoreStale(err)
 }
 
-func (pol *Policy) coverOf(i *object.Inode) (*content.Cipher, error) {
+func (pol *Policy) cipherOf(i *object.Inode) (*content.Cipher, error) {
 	switch {
 	case i.SSE.Customer():
 		return nil, content.ErrCustomer()
@@ -86,10 +88,10 @@ func (pol *Policy) coverOf(i *object.Inode) (*content.Cipher, error) {
 	return nil, nil
 }
 
-// ForObject is the cover of an object that a request puts into a bucket.
+// ForObject returns the cipher for a new object in a bucket, or nil for none.
 func (pol *Policy) ForObject(ctx context.Context, bucket string, e *types.Encryption) (*content.Cipher, error) {
 	if e != nil {
-		return pol.asked(ctx, e)
+		return pol.forRequest(ctx, e)
 	}
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
 		return nil, nil
@@ -101,7 +103,8 @@ func (pol *Policy) ForObject(ctx context.Context, bucket string, e *types.Encryp
 	return pol.Content.ClusterCipher()
 }
 
-// Set sets that of a bucket, or lets clients ask for encryption (bucket 0), and waits until nobody goes by what was before.
+// Set turns a bucket's encryption on or off, and waits for the nodes to adopt the setting. Root 0
+// lets clients request encryption.
 func (pol *Policy) Set(ctx context.Context, mut coord.Mutation, root object.InodeID, off bool) error {
 	err := pol.Coord.Administer(ctx, mut, "set encryption", &control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: off}})
 	if err == nil {
@@ -116,7 +119,7 @@ func (pol *Policy) Set(ctx context.Context, mut coord.Mutation, root object.Inod
 // Reencryption is a copy that cannot share its source's data.
 type Reencryption struct{ Cipher *content.Cipher }
 
-// ForCopy tells whether a copy has to be written anew, and how; nil: it shares what its source has.
+// ForCopy returns how to re-encrypt a copy, or nil if it can share the source's data.
 func (pol *Policy) ForCopy(ctx context.Context, src *object.Inode, bucket string, o types.CopyOptions) (*Reencryption, error) {
 	c, err := pol.ForObject(ctx, bucket, o.Encryption)
 	if err != nil || c == nil && !src.SSE.Customer() || c != nil && !c.Record.Customer() && src.SSE != nil && !src.SSE.Customer() && !o.Reencrypt {

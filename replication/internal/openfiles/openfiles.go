@@ -20,40 +20,42 @@ type Service struct {
 	Coord *coord.Coordinator
 }
 
-// Hold keeps files alive while a session has them open, until Release or until
-// it is not renewed (by Hold of the same files) for the lease period, at this node
-// or at another. All that are there are held; KindStale when one is gone already.
+// Hold takes or renews a session's open-file references. Each lasts until Release, or until no node
+// has renewed it for a lease period. If a file was already deleted, Hold references the rest and
+// returns KindStale.
 func (svc *Service) Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
 	byPartition := map[object.PartitionID][]object.InodeID{}
 	for _, ino := range inos {
 		byPartition[ino.Partition()] = append(byPartition[ino.Partition()], ino)
 	}
-	var parts errgroup.Group // side by side: one without a leader keeps no other from its holds
+	var parts errgroup.Group // in parallel, so that a leaderless partition blocks no other
 	var stale atomic.Pointer[error]
 	for id, all := range byPartition {
-		parts.Go(func() error { return svc.holdIn(ctx, id, session, all, max(1, holdsAtOnce/len(byPartition)), &stale) })
+		parts.Go(func() error {
+			return svc.holdInPartition(ctx, id, session, all, max(1, maxParallel/len(byPartition)), &stale)
+		})
 	}
 	if err := parts.Wait(); err != nil || stale.Load() == nil {
-		return err // an earlier hold stands as it did
+		return err // earlier references are unaffected
 	}
 	return *stale.Load()
 }
 
-// holdIn is Hold in one partition, of so many inodes at once; stale gets the error of an inode that is gone.
-func (svc *Service) holdIn(ctx context.Context, id object.PartitionID, session object.ClientID, inos []object.InodeID, atOnce int, stale *atomic.Pointer[error]) error {
-	var mu sync.Mutex // guards nameless
-	var nameless []object.InodeID
+// holdInPartition is Hold for one partition. It stores a deleted inode's error in stale.
+func (svc *Service) holdInPartition(ctx context.Context, id object.PartitionID, session object.ClientID, inos []object.InodeID, parallel int, stale *atomic.Pointer[error]) error {
+	var mu sync.Mutex // guards unlinked
+	var unlinked []object.InodeID
 	g, each := errgroup.WithContext(ctx)
-	g.SetLimit(atOnce)
+	g.SetLimit(parallel)
 	for _, ino := range inos {
 		g.Go(func() error {
-			links, err := svc.hold(each, session, ino)
+			links, err := svc.pin(each, session, ino)
 			if object.IsKind(err, object.KindStale) {
 				stale.Store(&err)
 				return nil
 			}
 			if mu.Lock(); err == nil && links == 0 {
-				nameless = append(nameless, ino)
+				unlinked = append(unlinked, ino)
 			}
 			mu.Unlock()
 			return err
@@ -62,44 +64,45 @@ func (svc *Service) holdIn(ctx context.Context, id object.PartitionID, session o
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	for list := range slices.Chunk(nameless, maxKeep) {
-		gone, err := svc.holdNameless(ctx, svc.Coord.Partitions[id], session, list)
+	for list := range slices.Chunk(unlinked, maxKeep) {
+		deleted, err := svc.confirmUnlinked(ctx, svc.Coord.Partitions[id], session, list)
 		if err != nil {
 			return err
 		}
-		if gone != nil {
-			stale.Store(&gone)
+		if deleted != nil {
+			stale.Store(&deleted)
 		}
 	}
 	return nil
 }
 
 const (
-	// maxKeep bounds the inodes of one Keep entry.
+	// maxKeep bounds the inodes in one Keep log entry.
 	maxKeep = 1000
-	// holdsAtOnce is how many inodes are looked at side by side: those of a partition share a round of its quorum.
-	holdsAtOnce = 64
-	// MaxAttempts is how often a hold that runs out while it is made is made anew.
+	// maxParallel bounds the inodes checked concurrently. Those of a partition share a quorum
+	// round.
+	maxParallel = 64
+	// MaxAttempts bounds the attempts to take a reference that expires before it is confirmed.
 	MaxAttempts = 5
 )
 
-// hold takes or renews one hold. links 0: the inode is there, has no name, and
-// may be going: the hold is not sure yet.
-func (svc *Service) hold(ctx context.Context, session object.ClientID, ino object.InodeID) (links uint32, err error) {
+// pin takes or renews one reference. If links is 0, the inode has no name and may be being
+// reclaimed, so the reference is not yet confirmed.
+func (svc *Service) pin(ctx context.Context, session object.ClientID, ino object.InodeID) (links uint32, err error) {
 	p, err := svc.Coord.Partition(ino.Partition())
 	if err != nil {
 		return 0, err
 	}
 	for range MaxAttempts {
-		var sure bool
+		var confirmed bool
 		err := svc.Coord.WithPinLease(ctx, p, func() (err error) {
-			sure, err = p.Pins.Hold(ctx, ino, session)
+			confirmed, err = p.Pins.Hold(ctx, ino, session)
 			return err
 		})
-		if err != nil || sure {
+		if err != nil || confirmed {
 			return 1, err
 		}
-		rec, err := svc.held(ctx, p, ino, session)
+		rec, err := svc.readPinned(ctx, p, ino, session)
 		if err != nil || rec.Nlink == 0 {
 			return 0, err
 		}
@@ -107,11 +110,11 @@ func (svc *Service) hold(ctx context.Context, session object.ClientID, ino objec
 			return rec.Nlink, nil
 		}
 	}
-	return 0, errHold(ino)
+	return 0, errPinExpired(ino)
 }
 
-// held looks at an inode after it was held, and lets go of one that is not there.
-func (svc *Service) held(ctx context.Context, p *coord.Partition, ino object.InodeID, session object.ClientID) (*object.Inode, error) {
+// readPinned reads an inode after it was pinned, and releases the pin if the inode was deleted.
+func (svc *Service) readPinned(ctx context.Context, p *coord.Partition, ino object.InodeID, session object.ClientID) (*object.Inode, error) {
 	rec, err := svc.Coord.GetAttr(ctx, ino)
 	if object.IsKind(err, object.KindStale) {
 		p.Pins.Release(ino, session)
@@ -119,16 +122,16 @@ func (svc *Service) held(ctx context.Context, p *coord.Partition, ino object.Ino
 	return rec, err
 }
 
-func errHold(ino object.InodeID) error {
-	return object.Errorf(object.KindUnavailable, "inode %s could not be held for long enough to look at it: the node is slow, try again", ino)
+func errPinExpired(ino object.InodeID) error {
+	return object.Errorf(object.KindUnavailable, "inode %s could not be opened before its reference expired: the node is slow, try again", ino)
 }
 
-// holdNameless makes holds of one partition's inodes without names sure: an
-// entry spares them from what is being reclaimed, and who is there after it stays.
-// stale: one is gone.
-func (svc *Service) holdNameless(ctx context.Context, p *coord.Partition, session object.ClientID, inos []object.InodeID) (stale, err error) {
+// confirmUnlinked confirms references to unlinked inodes of one partition. A log entry exempts them
+// from reclamation in progress, so those that exist after it are safe. stale is the error of an
+// inode that did not.
+func (svc *Service) confirmUnlinked(ctx context.Context, p *coord.Partition, session object.ClientID, inos []object.InodeID) (stale, err error) {
 	for range MaxAttempts {
-		for _, ino := range inos { // from here on once more: the entry takes its time
+		for _, ino := range inos { // renew first, because the commit takes time
 			err := svc.Coord.WithPinLease(ctx, p, func() error {
 				_, err := p.Pins.Hold(ctx, ino, session)
 				return err
@@ -140,26 +143,26 @@ func (svc *Service) holdNameless(ctx context.Context, p *coord.Partition, sessio
 		if _, err := svc.Coord.Apply(ctx, p.ID, &namespace.Command{Keep: &namespace.Keep{Inodes: inos}}); err != nil {
 			return stale, err
 		}
-		var again []object.InodeID
+		var retry []object.InodeID
 		for _, ino := range inos {
-			_, err := svc.held(ctx, p, ino, session)
+			_, err := svc.readPinned(ctx, p, ino, session)
 			switch {
 			case object.IsKind(err, object.KindStale):
 				stale = err
 			case err != nil:
 				return stale, err
 			case p.Pins.Sure(ino, session) != nil:
-				again = append(again, ino)
+				retry = append(retry, ino)
 			}
 		}
-		if inos = again; len(inos) == 0 {
+		if inos = retry; len(inos) == 0 {
 			return stale, nil
 		}
 	}
-	return stale, errHold(inos[0])
+	return stale, errPinExpired(inos[0])
 }
 
-// Release ends holds.
+// Release drops a session's open-file references.
 func (svc *Service) Release(_ context.Context, session object.ClientID, inos []object.InodeID) error {
 	for _, ino := range inos {
 		p, err := svc.Coord.Partition(ino.Partition())

@@ -15,17 +15,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Debounce notes files of a partition that were written in place and are quiet now, while this node leads it.
+// Debounce creates events for files that were written in place and are now quiet, whenever this
+// node leads p. It runs until the node stops.
 func (dp *Dispatcher) Debounce(p *coord.Partition) {
 	for dp.Background.Sleep(time.Duration(dp.Outboxes.SettleEvery.Load())) {
 		if dp.Cluster.HasWebhooks() {
-			dp.Background.LogFailure("files that webhooks are to be told of", dp.settleFiles(p))
+			dp.Background.LogFailure("debouncing webhook events", dp.debouncePartition(p))
 		}
 	}
 }
 
-func (dp *Dispatcher) settleFiles(p *coord.Partition) (failed error) {
-	for behind := object.InodeID(0); ; {
+func (dp *Dispatcher) debouncePartition(p *coord.Partition) (failed error) {
+	for after := object.InodeID(0); ; {
 		r := p.Led()
 		if r == nil {
 			return failed
@@ -34,63 +35,66 @@ func (dp *Dispatcher) settleFiles(p *coord.Partition) (failed error) {
 		if err != nil {
 			return err
 		}
-		files, err := v.Unsettled(behind, Batch)
+		files, err := v.Unsettled(after, Batch)
 		v.Close()
 		if err != nil || len(files) == 0 {
 			return cmp.Or(err, failed)
 		}
-		failed = cmp.Or(dp.settleThose(p, files), failed)
-		behind = files[len(files)-1].ID
+		failed = cmp.Or(dp.debounceBatch(p, files), failed)
+		after = files[len(files)-1].ID
 	}
 }
 
-// settleThose passes over those that fail, and returns an error of theirs: they are looked at again.
-func (dp *Dispatcher) settleThose(p *coord.Partition, files []namespace.Unsettled) error {
+// debounceBatch commits the events of the files that are due. It skips those that fail, which the
+// next scan retries, and returns one of their errors.
+func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsettled) error {
 	now, quiet := dp.Cluster.Now().UnixNano(), dp.Outboxes.Quiet.Load()
-	looked := make([]namespace.Notice, len(files))
+	due := make([]namespace.Notice, len(files))
 	var g errgroup.Group
-	g.SetLimit(tellLanes)
+	g.SetLimit(maxParallelKeys)
 	for i, f := range files {
-		if f.Inode != nil && now-f.Ctime < quiet && now-f.Since < int64(busyFor) {
+		if f.Inode != nil && now-f.Ctime < quiet && now-f.Since < int64(maxDebounce) {
 			continue
 		}
 		g.Go(func() (err error) {
 			ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.PlaceTimeout)
 			defer cancel()
-			if looked[i], err = dp.settled(ctx, &f); err != nil {
-				looked[i] = namespace.Notice{}
+			if due[i], err = dp.noticeFor(ctx, &f); err != nil {
+				due[i] = namespace.Notice{}
 			}
 			return err
 		})
 	}
 	failed := g.Wait()
-	looked = slices.DeleteFunc(looked, func(l namespace.Notice) bool { return l.Inode == 0 })
-	if len(looked) == 0 {
+	due = slices.DeleteFunc(due, func(l namespace.Notice) bool { return l.Inode == 0 })
+	if len(due) == 0 {
 		return failed
 	}
-	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Settle: &namespace.Settle{Files: looked}})
+	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Settle: &namespace.Settle{Files: due}})
 	return cmp.Or(err, failed)
 }
 
-// settled is what is to be noted of a file; without an inode: it is to be looked at again. Nothing, without a key, where it does not stand under its name any more, or nobody is to be told.
-func (dp *Dispatcher) settled(ctx context.Context, f *namespace.Unsettled) (notice namespace.Notice, err error) {
+// noticeFor returns the notice for a quiet file. A notice without an inode means "retry later". One
+// without a key produces no event: the file lost its name, or its bucket has no webhook.
+func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (notice namespace.Notice, err error) {
 	notice.Inode = f.ID
 	if f.Inode == nil || f.At == nil || f.Nlink == 0 {
 		return notice, nil
 	}
 	notice.At = f.At
 	err = dp.Coord.Retry(ctx, func() error {
-		known := dp.Cluster.State()
+		state := dp.Cluster.State()
 		p, err := dp.Notices.Locate(ctx, f.At.Dir, f.At.Name)
 		if err != nil {
 			return err
 		}
 		if p == nil {
-			return dp.newest(ctx, known)
+			return dp.checkStateCurrent(ctx, state)
 		}
 		e, err := dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
 		if err != nil || e == nil || e.Inode != f.ID {
-			if dp.Cluster.Now().UnixNano()-f.Ctime < 8*dp.Outboxes.Quiet.Load() { // a rename may owe it its new name yet
+			// A recent rename may not have recorded the new name yet.
+			if dp.Cluster.Now().UnixNano()-f.Ctime < 8*dp.Outboxes.Quiet.Load() {
 				notice = namespace.Notice{}
 			}
 			return err

@@ -1,4 +1,4 @@
-// Package outbox delivers the webhook events that wait in the partitions which this node leads: at
+// Package outbox delivers the webhook events stored in the partitions that this node leads: at
 // least once, and in order for each key.
 package outbox
 
@@ -57,75 +57,79 @@ func New(d Deps) *Dispatcher {
 func (dp *Dispatcher) Close() { dp.Outboxes.client.Close() }
 
 const (
-	// quietFor is how long a file that is written in place stays unchanged before it is told: longer than mounts keep what programs
-	// write (fs.DefaultWritebackDelay, and a quarter). One that never does is told every busyFor all the same.
-	quietFor = 8 * time.Second
-	busyFor  = time.Minute
-	// settleEvery is how often such files are looked at, and placeTimeout bounds the search for the key of one.
-	settleEvery = 2 * time.Second
-	// Batch is how many notices, or files, are looked at together, and tellLanes of how many keys messages are under way.
-	Batch     = 128
-	tellLanes = 8
-	// Back-off after a failure doubles from leastTellPause to mostTellPause.
-	leastTellPause = 500 * time.Millisecond
-	mostTellPause  = time.Minute
-	// maxOutbox bounds what waits of a bucket in a partition, and maxNoticeAge for how long. The oldest are given up.
-	maxOutbox    = 100_000
-	maxNoticeAge = 3 * 24 * time.Hour
-	// maxGone bounds outboxes.gone, which has buckets that were deleted, too.
-	maxGone = 1 << 14
-	// roundFor is how long a round lasts at most: that is judged where one begins.
-	roundFor = time.Minute
+	// quietPeriod is how long a file must be unchanged before an in-place write is reported. It
+	// outlasts a mount's buffering (1.25 times fs.DefaultWritebackDelay). A file that is never
+	// quiet is reported every maxDebounce.
+	quietPeriod = 8 * time.Second
+	maxDebounce = time.Minute
+	// debounceInterval is the time between scans for quiet files.
+	debounceInterval = 2 * time.Second
+	// Batch is how many events or files are read at once. maxParallelKeys bounds concurrent sends
+	// and key lookups.
+	Batch           = 128
+	maxParallelKeys = 8
+	// The pause after a failure doubles from minBackoff to maxBackoff.
+	minBackoff = 500 * time.Millisecond
+	maxBackoff = time.Minute
+	// maxOutbox and maxEventAge bound a bucket's pending events in a partition. The oldest are
+	// dropped first.
+	maxOutbox   = 100_000
+	maxEventAge = 3 * 24 * time.Hour
+	// maxCursors bounds Outboxes.cursors, which also has entries for deleted buckets.
+	maxCursors = 1 << 14
+	// maxRound bounds a round, because the limits above are enforced only when one begins.
+	maxRound = time.Minute
 )
 
-// Status is what a node knows of webhooks: what it told, and what waits where it leads.
+// Status counts the events that a node has sent, and those pending in the partitions that it leads.
 type Status struct {
 	Waiting   int64 // events
-	Delivered int64 // since the start, as are the others
+	Delivered int64 // since the node started, like Failed and Dropped
 	Failed    int64 // attempts
-	Dropped   int64 // events that were given up
+	Dropped   int64 // events
 }
 
-// Outboxes tells webhooks what partitions noted that this node leads.
+// Outboxes is a dispatcher's delivery state.
 type Outboxes struct {
 	client                     *webhook.Client
 	delivered, failed, dropped atomic.Int64
-	// Quiet is quietFor, but for tests, and so on.
+	// These are quietPeriod, debounceInterval, maxRound and maxOutbox, unless a test changes them.
 	Quiet, SettleEvery, RoundFor, Most atomic.Int64
 
-	// gone: up to it no notice waits, and none comes any more. Who looks for the first need not pass what was deleted.
-	gone *lru.Cache[outboxOf, namespace.NoticeID]
+	// cursors holds, for each outbox, an ID at or below which no event is or will be pending. Scans
+	// start there to skip tombstones.
+	cursors *lru.Cache[outboxID, namespace.NoticeID]
 }
 
-// outboxOf is what is noted of a bucket in a partition.
-type outboxOf struct {
+// outboxID identifies a bucket's outbox in a partition.
+type outboxID struct {
 	partition object.PartitionID
 	bucket    object.InodeID
 }
 
-func (o *Outboxes) start(of outboxOf) namespace.NoticeID {
-	id, _ := o.gone.Get(of)
+func (o *Outboxes) cursor(box outboxID) namespace.NoticeID {
+	id, _ := o.cursors.Get(box)
 	return id
 }
 
-// from notes the first notice that waits.
-func (o *Outboxes) from(of outboxOf, first namespace.NoticeID) {
+// setCursor moves an outbox's cursor to just before its first pending event.
+func (o *Outboxes) setCursor(box outboxID, first namespace.NoticeID) {
 	if first.Ord--; first.Ord == math.MaxUint16 {
 		first.Index--
 	}
-	o.gone.Add(of, first)
+	o.cursors.Add(box, first)
 }
 
 func (o *Outboxes) open() {
 	o.client = webhook.New()
-	o.Quiet.Store(int64(quietFor))
-	o.SettleEvery.Store(int64(settleEvery))
-	o.RoundFor.Store(int64(roundFor))
+	o.Quiet.Store(int64(quietPeriod))
+	o.SettleEvery.Store(int64(debounceInterval))
+	o.RoundFor.Store(int64(maxRound))
 	o.Most.Store(maxOutbox)
-	o.gone = types.NewCache[outboxOf, namespace.NoticeID](maxGone)
+	o.cursors = types.NewCache[outboxID, namespace.NoticeID](maxCursors)
 }
 
-// Status is part of Status.
+// Status returns this node's webhook counters.
 func (dp *Dispatcher) Status() Status {
 	s := Status{Delivered: dp.Outboxes.delivered.Load(), Failed: dp.Outboxes.failed.Load(), Dropped: dp.Outboxes.dropped.Load()}
 	if !dp.Cluster.HasWebhooks() {
@@ -141,7 +145,7 @@ func (dp *Dispatcher) Status() Status {
 	return s
 }
 
-// OutboxesOf lists what waits in a partition; nothing where others lead.
+// OutboxesOf lists a partition's outboxes, or nothing if another node leads it.
 func (dp *Dispatcher) OutboxesOf(p *coord.Partition) ([]namespace.Outbox, error) {
 	r := p.Led()
 	if r == nil {
@@ -155,8 +159,8 @@ func (dp *Dispatcher) OutboxesOf(p *coord.Partition) ([]namespace.Outbox, error)
 	return v.Outboxes()
 }
 
-// Deliver sees to what a partition noted, while this node leads it. Each bucket has a goroutine while something waits: a receiver that
-// is away holds up no other.
+// Deliver sends a partition's events whenever this node leads it, until the node stops. Each bucket
+// with pending events has its own goroutine, so an unreachable receiver delays no other.
 func (dp *Dispatcher) Deliver(p *coord.Partition) {
 	busy, ended := map[object.InodeID]bool{}, make(chan object.InodeID)
 	for {
@@ -164,14 +168,14 @@ func (dp *Dispatcher) Deliver(p *coord.Partition) {
 		if dp.Cluster.HasWebhooks() {
 			list, err := dp.OutboxesOf(p)
 			if err != nil {
-				dp.Background.LogFailure("what webhooks are to be told", err)
-				next = time.After(leastTellPause)
+				dp.Background.LogFailure("listing webhook outboxes", err)
+				next = time.After(minBackoff)
 			}
 			for _, o := range list {
 				if bucket := o.Bucket; !busy[bucket] {
 					busy[bucket] = true
 					dp.Background.Go(func() {
-						dp.tellBucket(p, bucket)
+						dp.deliverBucket(p, bucket)
 						select {
 						case ended <- bucket:
 						case <-dp.Background.Context().Done():
@@ -185,119 +189,120 @@ func (dp *Dispatcher) Deliver(p *coord.Partition) {
 			return
 		case <-next:
 		case <-p.NoticeAdded:
-		case bucket := <-ended: // and perhaps something was noted in the moment before
+		case bucket := <-ended: // an event may have been added just before the worker ended
 			delete(busy, bucket)
 		}
 	}
 }
 
-// round is a way through what a partition noted of a bucket, from the first notice to the last, or as far as it comes in roundFor.
+// round is one pass over an outbox. It ends at the last event or after maxRound.
 type round struct {
-	began  time.Time
-	behind namespace.NoticeID // zero: it has not begun
-	// held has the keys that were not taken, and until when they are left alone. It is looked at where a round begins, so that no later
-	// notice of a key overtakes the one that waits.
-	held map[string]time.Time
+	began time.Time
+	after namespace.NoticeID // zero at the start of the round
+	// deferred maps keys whose delivery failed to their retry time. Entries expire only when a
+	// round begins, so that a later event of a key never overtakes the failed one.
+	deferred map[string]time.Time
 }
 
-// tellBucket tells what a partition noted of a bucket, until nothing waits or others lead.
-func (dp *Dispatcher) tellBucket(p *coord.Partition, bucket object.InodeID) {
-	r := round{held: map[string]time.Time{}}
-	for wait := leastTellPause; dp.Background.Context().Err() == nil && p.Led() != nil; {
-		left, err := dp.tellSome(p, bucket, &r)
+// deliverBucket delivers a bucket's events until none is pending or leadership is lost.
+func (dp *Dispatcher) deliverBucket(p *coord.Partition, bucket object.InodeID) {
+	r := round{deferred: map[string]time.Time{}}
+	for wait := minBackoff; dp.Background.Context().Err() == nil && p.Led() != nil; {
+		left, err := dp.deliverBatch(p, bucket, &r)
 		switch {
 		case err == nil && !left:
 			return
 		case err == nil:
-			wait = leastTellPause
+			wait = minBackoff
 			continue
-		case ofOne(err):
-			wait = leastTellPause
+		case isEventError(err):
+			wait = minBackoff
 		}
-		dp.Background.LogFailure("telling a webhook", err)
+		dp.Background.LogFailure("delivering a webhook event", err)
 		if !dp.Background.Sleep(wait) {
 			return
 		}
-		wait = min(2*wait, mostTellPause)
+		wait = min(2*wait, maxBackoff)
 	}
 }
 
-// tellSome tells the next notices of a round; left: some may wait. It fails where it could tell of none.
-func (dp *Dispatcher) tellSome(p *coord.Partition, bucket object.InodeID, r *round) (left bool, err error) {
+// deliverBatch delivers the next events of a round, and reports whether more may be pending. Send
+// errors are returned only if no event was delivered.
+func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r *round) (left bool, err error) {
 	if dp.Cluster.Now().Sub(r.began) >= time.Duration(dp.Outboxes.RoundFor.Load()) {
-		dp.begin(r)
+		dp.beginRound(r)
 	}
-	first, behind := r.behind == namespace.NoticeID{}, r.behind
+	first, after := r.after == namespace.NoticeID{}, r.after
 	if first {
-		behind = dp.Outboxes.start(outboxOf{p.ID, bucket})
+		after = dp.Outboxes.cursor(outboxID{p.ID, bucket})
 	}
-	list, count, err := dp.waiting(p, bucket, behind)
+	list, count, err := dp.pending(p, bucket, after)
 	switch {
 	case err != nil || len(list) == 0 && first:
 		return err != nil, err
 	case len(list) == 0:
-		dp.again(r)
+		dp.nextRound(r)
 		return true, nil
 	}
 	if first {
-		dp.Outboxes.from(outboxOf{p.ID, bucket}, list[0].ID)
+		dp.Outboxes.setCursor(outboxID{p.ID, bucket}, list[0].ID)
 	}
-	known := dp.Cluster.State()
-	h := known.Webhook(bucket)
-	if h == nil { // it was taken away
-		if err := dp.newest(dp.Background.Context(), known); err != nil {
+	state := dp.Cluster.State()
+	h := state.Webhook(bucket)
+	if h == nil { // the webhook was removed
+		if err := dp.checkStateCurrent(dp.Background.Context(), state); err != nil {
 			return true, err
 		}
-		return true, dp.told(p, bucket, list)
+		return true, dp.remove(p, bucket, list)
 	}
-	if old := overdue(list, count, dp.Outboxes.Most.Load(), dp.Cluster.Now()); first && old > 0 {
-		if err = dp.told(p, bucket, list[:old]); err == nil {
+	if old := countOverdue(list, count, dp.Outboxes.Most.Load(), dp.Cluster.Now()); first && old > 0 {
+		if err = dp.remove(p, bucket, list[:old]); err == nil {
 			dp.Outboxes.dropped.Add(int64(old))
-			dp.Log.Error("events were given up, since the bucket's webhook does not take them", "bucket", h.Name, "events", old, "waiting", count-int64(old))
+			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old, "waiting", count-int64(old))
 		}
 		return true, err
 	}
-	done, err := dp.tellEach(p, h, list, r)
+	done, err := dp.sendBatch(p, h, list, r)
 	if len(done) > 0 {
-		dp.Background.LogFailure("telling a webhook", err)
-		if err = dp.told(p, bucket, done); err == nil {
+		dp.Background.LogFailure("delivering a webhook event", err)
+		if err = dp.remove(p, bucket, done); err == nil {
 			dp.Outboxes.delivered.Add(int64(len(done)))
 		}
 	}
 	return true, err
 }
 
-// again begins a new round, once there is something to do in it.
-func (dp *Dispatcher) again(r *round) {
-	now, left := dp.Cluster.Now(), 0 // keys that are left alone still
-	for _, until := range r.held {
+// nextRound begins a new round, or pauses if every deferred key is still waiting.
+func (dp *Dispatcher) nextRound(r *round) {
+	now, left := dp.Cluster.Now(), 0 // keys that are still deferred
+	for _, until := range r.deferred {
 		if until.After(now) {
 			left++
 		}
 	}
-	if left > 0 && left == len(r.held) {
-		dp.Background.Sleep(leastTellPause)
+	if left > 0 && left == len(r.deferred) {
+		dp.Background.Sleep(minBackoff)
 		return
 	}
-	dp.begin(r)
+	dp.beginRound(r)
 }
 
-func (dp *Dispatcher) begin(r *round) {
-	r.began, r.behind = dp.Cluster.Now(), namespace.NoticeID{}
-	maps.DeleteFunc(r.held, func(_ string, until time.Time) bool { return !until.After(r.began) })
+func (dp *Dispatcher) beginRound(r *round) {
+	r.began, r.after = dp.Cluster.Now(), namespace.NoticeID{}
+	maps.DeleteFunc(r.deferred, func(_ string, until time.Time) bool { return !until.After(r.began) })
 }
 
-// newest fails unless a map is still the newest: an older one may lack a webhook.
-func (dp *Dispatcher) newest(ctx context.Context, known *control.State) error {
+// checkStateCurrent fails unless state is the newest control state. An old one may lack a webhook.
+func (dp *Dispatcher) checkStateCurrent(ctx context.Context, state *control.State) error {
 	s, err := dp.Coord.Control(ctx)
-	if err == nil && s.Epoch != known.Epoch {
-		err = object.Errorf(object.KindUnavailable, "this node does not know the newest settings yet")
+	if err == nil && s.Epoch != state.Epoch {
+		err = object.Errorf(object.KindUnavailable, "this node does not have the latest settings yet")
 	}
 	return err
 }
 
-// waiting lists the first notices behind one that wait, and counts all.
-func (dp *Dispatcher) waiting(p *coord.Partition, bucket object.InodeID, behind namespace.NoticeID) (list []namespace.Posted, count int64, err error) {
+// pending returns the next batch of events after an ID, and the total number pending.
+func (dp *Dispatcher) pending(p *coord.Partition, bucket object.InodeID, after namespace.NoticeID) (list []namespace.Posted, count int64, err error) {
 	r := p.Led()
 	if r == nil {
 		return nil, 0, nil
@@ -316,20 +321,21 @@ func (dp *Dispatcher) waiting(p *coord.Partition, bucket object.InodeID, behind 
 			count = o.Count
 		}
 	}
-	list, err = v.Notices(bucket, behind, Batch)
+	list, err = v.Notices(bucket, after, Batch)
 	return list, count, err
 }
 
-// overdue is how many of the first notices are to be given up, of count that wait where most may.
-func overdue(list []namespace.Posted, count, most int64, now time.Time) (old int) {
-	for old < len(list) && (count-int64(old) > most || now.UnixNano()-list[old].Time > int64(maxNoticeAge)) {
+// countOverdue returns how many leading events to drop because they are too old, or because count,
+// the number pending, exceeds limit.
+func countOverdue(list []namespace.Posted, count, limit int64, now time.Time) (old int) {
+	for old < len(list) && (count-int64(old) > limit || now.UnixNano()-list[old].Time > int64(maxEventAge)) {
 		old++
 	}
 	return old
 }
 
-// told forgets notices.
-func (dp *Dispatcher) told(p *coord.Partition, bucket object.InodeID, list []namespace.Posted) error {
+// remove deletes events from the outbox.
+func (dp *Dispatcher) remove(p *coord.Partition, bucket object.InodeID, list []namespace.Posted) error {
 	ids := make([]namespace.NoticeID, len(list))
 	for i := range list {
 		ids[i] = list[i].ID
@@ -338,37 +344,37 @@ func (dp *Dispatcher) told(p *coord.Partition, bucket object.InodeID, list []nam
 	return err
 }
 
-// tellEach tells notices, those of one key one after the other, and returns those that the receiver has. Where it seems to be away, the
-// round goes on with the first one that was not tried.
-func (dp *Dispatcher) tellEach(p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round) (done []namespace.Posted, failed error) {
+// sendBatch sends events, in order for each key, and returns those delivered. If the receiver seems
+// unreachable, it stops, and the round resumes at the first event not tried.
+func (dp *Dispatcher) sendBatch(p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round) (done []namespace.Posted, failed error) {
 	var keys []string
-	of := map[string][]int{}
+	byKey := map[string][]int{}
 	for i := range list {
 		key := list[i].Key
-		if _, held := r.held[key]; held {
+		if _, deferred := r.deferred[key]; deferred {
 			continue
 		}
-		if of[key] == nil {
+		if byKey[key] == nil {
 			keys = append(keys, key)
 		}
-		of[key] = append(of[key], i)
+		byKey[key] = append(byKey[key], i)
 	}
-	var mu sync.Mutex // of done, failed, r.held and away
-	away := false
+	var mu sync.Mutex // guards done, failed, r.deferred and unreachable
+	unreachable := false
 	var g errgroup.Group
-	g.SetLimit(tellLanes)
-	r.behind = list[len(list)-1].ID
+	g.SetLimit(maxParallelKeys)
+	r.after = list[len(list)-1].ID
 	for _, key := range keys {
 		mu.Lock()
-		stop := away && len(done) == 0
+		stop := unreachable && len(done) == 0
 		mu.Unlock()
-		if first := of[key][0]; stop {
-			r.behind = list[first-1].ID
+		if first := byKey[key][0]; stop {
+			r.after = list[first-1].ID
 			break
 		}
 		g.Go(func() error {
-			for _, i := range of[key] {
-				err := dp.tellOne(p, h, &list[i])
+			for _, i := range byKey[key] {
+				err := dp.send(p, h, &list[i])
 				mu.Lock()
 				if err == nil {
 					done = append(done, list[i])
@@ -378,35 +384,38 @@ func (dp *Dispatcher) tellEach(p *coord.Partition, h *types.Webhook, list []name
 				if !errors.Is(err, webhook.ErrPaused) {
 					dp.Outboxes.failed.Add(1)
 				}
-				failed = fmt.Errorf("the webhook of bucket %s is not told of an event of %q: %w", h.Name, key, err)
-				away = away || !ofOne(err)
-				now := dp.Cluster.Now() // the next try is after as long again
-				r.held[key] = now.Add(min(max(now.Sub(time.Unix(0, list[i].Time)), leastTellPause), mostTellPause))
+				failed = fmt.Errorf("the webhook of bucket %s did not receive an event for %q: %w", h.Name, key, err)
+				unreachable = unreachable || !isEventError(err)
+				now := dp.Cluster.Now() // back off by the event's age
+				r.deferred[key] = now.Add(min(max(now.Sub(time.Unix(0, list[i].Time)), minBackoff), maxBackoff))
 				mu.Unlock()
 				return nil
 			}
 			return nil
 		})
 	}
-	_ = g.Wait() // they say by failed what failed
+	_ = g.Wait() // errors are reported through failed
 	return done, failed
 }
 
-// errNoKey is of a notice whose key cannot be found yet.
-var errNoKey = errors.New("its directories cannot be read")
+// errNoKey marks an event whose key cannot be resolved yet.
+var errNoKey = errors.New("its ancestor directories cannot be read")
 
-// ofOne reports whether an error is about one event: others may be told.
-func ofOne(err error) bool { return errors.Is(err, webhook.ErrRefused) || errors.Is(err, errNoKey) }
+// isEventError reports whether err concerns only one event, so that others can still be sent.
+func isEventError(err error) bool {
+	return errors.Is(err, webhook.ErrRefused) || errors.Is(err, errNoKey)
+}
 
-func (dp *Dispatcher) tellOne(p *coord.Partition, h *types.Webhook, w *namespace.Posted) error {
-	if w.At != nil { // who made the change could not find its key
+func (dp *Dispatcher) send(p *coord.Partition, h *types.Webhook, w *namespace.Posted) error {
+	if w.At != nil { // the coordinator could not resolve the key
 		ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.PlaceTimeout)
 		defer cancel()
 		at, err := dp.Notices.Locate(ctx, w.At.Dir, w.At.Name)
 		switch {
 		case types.IgnoreStale(err) != nil:
 			return fmt.Errorf("%w: %w", errNoKey, err)
-		case at == nil || at.Bucket != w.Bucket || !h.Wants(w.Event, at.Key+w.Key): // the directory went, which is told itself
+		// The directory was moved or removed, which has its own event.
+		case at == nil || at.Bucket != w.Bucket || !h.Wants(w.Event, at.Key+w.Key):
 			return nil
 		}
 		w.Key = at.Key + w.Key
@@ -415,8 +424,9 @@ func (dp *Dispatcher) tellOne(p *coord.Partition, h *types.Webhook, w *namespace
 	return dp.Outboxes.client.Send(dp.Background.Context(), to, dp.EventOf(p, h, w))
 }
 
+// EventOf builds the message for a stored event.
 func (dp *Dispatcher) EventOf(p *coord.Partition, h *types.Webhook, w *namespace.Posted) webhook.Event {
-	// The time sets apart the events of a cluster that was restored from a copy and repeats log indexes.
+	// The time distinguishes the events of a restored cluster, which repeats log indexes.
 	id := fmt.Sprintf("%s-%d-%d-%d-%x", dp.Cluster.ClusterID(), p.ID, w.ID.Index, w.ID.Ord, w.Time)
 	e := webhook.Event{ID: id, Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree}
 	if w.Born != 0 {

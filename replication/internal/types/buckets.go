@@ -7,36 +7,33 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Bucket is one bucket.
+// Bucket describes a bucket.
 type Bucket struct {
 	Name        string
 	Root        object.InodeID // the bucket's root directory
 	Owner       string
-	Scheme      object.Scheme // how its data is kept
-	Compression string        // "zstd", "snappy" or "none"; "": as each node does
+	Scheme      object.Scheme // replication or erasure coding
+	Compression string        // "zstd", "snappy" or "none"; "": each node's default
 	Created     time.Time
-	Quota       Quota             // as this node knows it
-	Xattrs      map[string][]byte // of its root directory, where doors keep what they know of it; not to be changed
+	Quota       Quota             // from this node's map
+	Xattrs      map[string][]byte // of the root directory, where APIs store settings; read-only
 }
 
-// Quota bounds what a bucket holds; 0 bounds nothing.
+// Quota limits a bucket's usage. Zero means unlimited.
 type Quota struct {
-	Bytes  int64 // allocated, each file's once, whatever the copies or shards
+	Bytes  int64 // allocated bytes, once per file, before replication
 	Inodes int64 // files, directories and everything else
 }
 
 // BucketOptions are the settings of a bucket.
 type BucketOptions struct {
 	Owner       string
-	Scheme      object.Scheme // how its data is kept; zero: the default
+	Scheme      object.Scheme // replication or erasure coding; zero: the default
 	Compression string        // as SetCompression takes it; "": the default
 }
 
-// Retention is for how long new objects of a bucket are locked.
+// Retention is the default object lock of a bucket's new objects.
 type Retention = control.Retention
 
-// The entry that changes what a key leads to notes what the bucket's webhook is to be told, and the partition's leader tells it
-// (package outbox).
-
-// Webhook is who is told of changes in a bucket.
+// Webhook is the receiver of a bucket's change events.
 type Webhook = control.Webhook

@@ -4,7 +4,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// IsIndeterminate errors leave open whether the entry was, or will be, applied.
+// IsIndeterminate reports whether err leaves open whether the log entry was or will be applied.
 func IsIndeterminate(err error) bool {
 	switch object.KindOf(err) {
 	case object.KindTimeout, object.KindInternal:
@@ -13,9 +13,10 @@ func IsIndeterminate(err error) bool {
 	return false
 }
 
+// ErrNoObject returns the KindNotFound error for a missing key.
 func ErrNoObject() error { return object.Errorf(object.KindNotFound, "no such object") }
 
-// IsTransient reports whether an error of a start is one that patience mends.
+// IsTransient reports whether an error during startup may clear on retry.
 func IsTransient(err error) bool {
 	switch object.KindOf(err) {
 	case object.KindUnavailable, object.KindOverload, object.KindTimeout:
@@ -24,7 +25,7 @@ func IsTransient(err error) bool {
 	return false
 }
 
-// IgnoreStale is err, or nil where it says that an inode is gone.
+// IgnoreStale returns err, or nil if it is KindStale.
 func IgnoreStale(err error) error {
 	if object.IsKind(err, object.KindStale) {
 		return nil
@@ -32,6 +33,7 @@ func IgnoreStale(err error) error {
 	return err
 }
 
+// IgnoreNotFound returns err, or nil if it is KindNotFound.
 func IgnoreNotFound(err error) error {
 	if object.IsKind(err, object.KindNotFound) {
 		return nil
@@ -39,6 +41,7 @@ func IgnoreNotFound(err error) error {
 	return err
 }
 
+// ErrNoVersion returns the KindNotFound error for a missing version.
 func ErrNoVersion() error {
 	return object.Errorf(object.KindNotFound, "the object has no such version")
 }

@@ -4,22 +4,23 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// NewNode describes an inode to be made.
+// NewNode describes an inode to create.
 type NewNode struct {
 	Type     object.FileType
 	Mode     uint32 // 07777
 	UID, GID uint32
 	Rdev     uint32
 	Target   string // of a symlink
-	// Xattrs and ETag (of the content that comes with it) are what a file that comes back from a backup has from the start.
+	// Xattrs and ETag are the initial values for a file that is restored from a backup.
 	Xattrs map[string][]byte
 	ETag   string
-	// Umasked are the permission bits that the maker's umask took from Mode. They
-	// count in a directory with a default ACL.
+	// Umasked holds the permission bits that the caller's umask removed from Mode. They apply after
+	// all in a directory with a default ACL.
 	Umasked uint32
 }
 
-// SetAttr changes those attributes that are not nil. Times are ns since 1970.
+// SetAttr changes the attributes that are not nil. Times are Unix nanoseconds. The proposer's clock
+// sets the ctime.
 type SetAttr struct {
 	Mode  *uint32
 	UID   *uint32
@@ -27,32 +28,32 @@ type SetAttr struct {
 	Size  *int64
 	Atime *int64
 	Mtime *int64
-	// Ctime is set by the proposer's clock.
+	// ContentType and Meta are the object's HTTP metadata.
 	ContentType *string
 	Meta        map[string]string // nil: unchanged; else the whole new set
 }
 
-// Access is a read of an inode at a time; Was is the atime that was seen before.
-// Both in ns since 1970.
+// Access records a read of an inode at time At. Was is the atime that the reader saw. Both are Unix
+// nanoseconds.
 type Access struct {
 	Inode   object.InodeID
 	Was, At int64
 }
 
-// WriteOptions go with a change of a file's content in place.
+// WriteOptions are the options of an in-place write.
 type WriteOptions struct {
 	Size     int64 // of the body; -1: unknown
-	Append   bool  // write at the end, wherever that is when it is applied; the offset is ignored
+	Append   bool  // write at the end of the file as of the commit; ignore the offset
 	Truncate bool  // the file ends where the write ends
 	Cond     Conditions
-	Attr     SetAttr // attributes that travel with the write (Size must be nil)
+	Attr     SetAttr // set with the write; Attr.Size must be nil
 }
 
-// RenameFlags as in renameat2.
+// RenameFlags are the flags of renameat2.
 type RenameFlags struct {
 	NoReplace bool
 	Exchange  bool
 }
 
-// DraftsProtocol is the version of the protocol that brought drafts.
+// DraftsProtocol is the protocol version that introduced drafts.
 const DraftsProtocol = 7

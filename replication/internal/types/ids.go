@@ -1,5 +1,5 @@
-// Package types defines the nouns that the subsystems of a node share: options, results, ids and
-// classes of errors. Package replication exports most of them under the same names.
+// Package types defines what the subsystems of a node share: options, results, IDs and error
+// classes. Package replication exports most of them under the same names.
 package types
 
 import (
@@ -8,19 +8,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Token makes a mutation exactly-once: its result is kept under (Session, Seq)
-// until the client acknowledges it (Ack: every sequence up to it is done with)
-// or its session ends. A retry with the same token gets the first one's result.
+// Token makes a mutation idempotent. The result is stored under (Session, Seq) until the client
+// acknowledges it with Ack or the session ends. A retry with the same token gets that result.
 type Token struct {
 	Session object.ClientID // random, one per client process; zero: no token
-	Seq     uint64          // counts from 1; one number, one mutation
+	Seq     uint64          // starts at 1; unique to one mutation
 	Ack     uint64          // results up to here are no longer needed
 	Retry   bool            // this token may have been sent before
 }
 
+// RandomID returns a random identifier.
 func RandomID() (u object.UploadID) {
 	rand.Read(u[:]) // never fails (crypto/rand)
 	return u
 }
 
+// NewContentID returns a random content ID.
 func NewContentID() object.ContentID { return object.ContentID(RandomID()) }

@@ -7,40 +7,40 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Conditions are those of HTTP, judged where the log is applied. ETags stand
-// without quotes; "*" means any existing object.
+// Conditions are HTTP preconditions, evaluated when the log entry is applied. ETags are unquoted;
+// "*" matches any existing object.
 type Conditions struct {
 	IfMatch           []string
 	IfNoneMatch       []string
 	IfUnmodifiedSince time.Time
 	IfModifiedSince   time.Time // reads only
-	// Version, of writes only, is that of the content which has to be there; 0: any.
+	// Version is the content version that a write requires; 0: any.
 	Version uint64
 }
 
-// PutOptions go with a whole-object write.
+// PutOptions are the options of a whole-object write.
 type PutOptions struct {
-	// Size is the declared length of the body; -1: unknown. A body that ends
-	// before it is KindIncomplete, one that goes on KindTooLarge.
+	// Size is the declared length of the body; -1: unknown. A shorter body is KindIncomplete, a
+	// longer one KindTooLarge.
 	Size        int64
 	ContentType string
-	ETag        string            // a given entity tag (an S3 MD5); "" for our own
+	ETag        string            // such as an S3 MD5; "": generated
 	Meta        map[string]string // user metadata
 	Mode        uint32            // permission bits; 0: the default (0644)
 	UID, GID    uint32            // both 0: inherited
 	RawKey      bool              // a new key need not be UTF-8
 	Mtime       time.Time         // zero: now
 	Cond        Conditions
-	Encryption  *Encryption // nil: as the bucket says
-	// Seal, where given, completes the record of the object to be with what only its whole body tells, once
-	// that was read; that of an upload is sealed when it is begun.
+	Encryption  *Encryption // nil: the bucket's setting
+	// Seal, if set, completes the new inode after the whole body has been read. For a multipart
+	// upload it is called when the upload is created.
 	Seal func(*object.Inode)
 	// HasMode, HasUID and HasGID mark Mode, UID and GID as given even if they are 0. If only one of
 	// UID and GID is marked, the other is inherited.
 	HasMode, HasUID, HasGID bool
 }
 
-// Object is one object by its path.
+// Object is an inode together with its bucket and key.
 type Object struct {
 	Bucket string
 	Key    string
@@ -51,7 +51,7 @@ type Object struct {
 type ListOptions struct {
 	Prefix    string
 	Delimiter string // "" or one that groups keys into common prefixes
-	After     string // only keys and prefixes that sort behind it
+	After     string // only keys and prefixes that sort after it
 	Limit     int    // 1..MaxListLimit; 0: DefaultListLimit
 }
 
@@ -75,52 +75,51 @@ type Part struct {
 	Size     int64
 	ETag     string
 	SHA256   []byte
-	Checksum string // what PartOptions.Seal kept with it
+	Checksum string // as set by PartOptions.Seal
 	Modified time.Time
 }
 
-// PartOptions go with StorePart.
+// PartOptions are the options of StorePart.
 type PartOptions struct {
 	Size int64 // as in PutOptions
-	// Key is the client's own, where the upload was begun with one.
+	// Key is the customer key, if the upload was created with one.
 	Key []byte
-	// Seal, where given, sets the part's ETag and Checksum once its whole body was read.
+	// Seal, if set, sets the part's ETag and Checksum after its whole body has been read.
 	Seal func(*Part)
 }
 
-// Upload is a multipart upload under way.
+// Upload is a multipart upload in progress.
 type Upload struct {
 	ID          string
 	Bucket, Key string
 	Started     time.Time
-	Inode       *object.Inode // the record of the object to be, where an upload was begun or looked up
+	Inode       *object.Inode // the future object's record, if known
 }
 
-// Bodies are encrypted where they are cut into chunks, and decrypted where extents are read; what lies between knows
-// ciphertext alone. See ../content/DESIGN.md, "Encryption".
-
-// Encryption is what a request asks of a content that it stores.
+// Encryption asks for stored content to be encrypted.
 type Encryption struct {
-	// Key is the client's own, of sse.KeySize bytes, which is needed again whenever the content is read; nil: the cluster's.
+	// Key is a customer key of sse.KeySize bytes, which every read must supply again; nil: the
+	// cluster key.
 	Key []byte
 }
 
-// CopyOptions go with Copy.
+// CopyOptions are the options of Copy.
 type CopyOptions struct {
-	Version     string     // of the source; "": what its key leads to
+	Version     string     // of the source; "": the current one
 	SourceCond  Conditions // on the source, as it is when it is opened
-	Cond        Conditions // on what newKey leads to
+	Cond        Conditions // on the destination
 	Replace     bool       // take ContentType and Meta from here instead of the source
 	ContentType string
 	Meta        map[string]string
-	Encryption  *Encryption // of the copy; nil: as its bucket says
+	Encryption  *Encryption // of the copy; nil: its bucket's setting
 	RawKey      bool        // as in PutOptions
 	Reencrypt   bool        // with the cluster's current key, if the source has an older one
-	// Unlock, where given, is asked for the key of a source, which may be one that the client keeps; nil: it takes none.
+	// Unlock, if set, returns the customer key of the source, or nil if it needs none.
 	Unlock func(*object.Inode) ([]byte, error)
-	Seal   func(*object.Inode) // changes the record of the copy to be, where given
+	Seal   func(*object.Inode) // if set, edits the copy's inode before the commit
 }
 
+// LogConditions converts conditions to their form in a log entry.
 func LogConditions(c Conditions) namespace.Cond {
 	out := namespace.Cond{Match: c.IfMatch, NoneMatch: c.IfNoneMatch, Version: c.Version}
 	if !c.IfUnmodifiedSince.IsZero() {

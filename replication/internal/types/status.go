@@ -1,27 +1,27 @@
 package types
 
-// Usage is the capacity of a node's disks, or of the cluster.
+// Usage is the capacity of a node's disks, or of the cluster. It crosses the wire as untagged JSON,
+// so its field names are protocol.
 type Usage struct {
 	TotalBytes, FreeBytes   uint64
 	TotalInodes, FreeInodes uint64
-	Quota                   bool `json:",omitempty"` // of a bucket whose quota leaves less than the disks have
+	Quota                   bool `json:",omitempty"` // a bucket's quota, not the disks, is the limit
 }
 
-// ChunkStatus is what a node knows of the chunks that it has to hold. Counts are of
-// this process.
+// ChunkStatus describes the chunks that a node must store. Counters start at zero with the process.
 type ChunkStatus struct {
-	UnderReplicated int64 `json:"under_replicated"` // live chunks that this node lacked when it last compared, less what it has fetched
-	Corrupt         int64 `json:"corrupt"`          // copies and shards here that were found damaged
-	Repaired        int64 `json:"repaired"`         // fetched from other holders, also of groups that moved here
-	RepairedBytes   int64 `json:"repaired_bytes"`   // bytes that came over the network for them
-	Failed          int64 `json:"failed"`           // repairs that came to nothing several times; the comparisons go on with them
-	Lost            int64 `json:"lost"`             // live chunks of which no holder has a good copy
-	Dropped         int64 `json:"dropped"`          // files of chunks that moved away
-	Waiting         int   `json:"waiting"`          // copies known to be missing or bad, here or at nodes that do not answer, and not dealt with yet
-	BytesToGo       int64 `json:"bytes_to_go"`      // that it lacks, and an estimate of those that are to move to it
-	MovingGroups    int   `json:"moving_groups"`    // chunk groups of the cluster that are on their way
-	MovesLeft       int   `json:"moves_left"`       // slots of groups that are not where the plan has them
-	Compared        int64 `json:"compared"`         // when this node last compared all owners' lists with its files, Unix seconds; 0: not yet
-	Scrubbed        int64 `json:"scrubbed"`         // when all its chunk files had last been read and checked, Unix seconds; 0: never
-	Scrubbing       int64 `json:"scrubbing"`        // how far the scrub that is under way is, 1 to 99 percent; 0: none is
+	UnderReplicated int64 `json:"under_replicated"` // live chunks missing at the last comparison and not yet fetched
+	Corrupt         int64 `json:"corrupt"`          // local copies and shards found damaged
+	Repaired        int64 `json:"repaired"`         // chunks fetched from other nodes, for repairs or moves
+	RepairedBytes   int64 `json:"repaired_bytes"`   // bytes received for them
+	Failed          int64 `json:"failed"`           // repairs that failed repeatedly; comparisons retry them
+	Lost            int64 `json:"lost"`             // live chunks with no good copy on any node
+	Dropped         int64 `json:"dropped"`          // chunk files deleted after a move
+	Waiting         int   `json:"waiting"`          // pending repairs, here or on unreachable nodes
+	BytesToGo       int64 `json:"bytes_to_go"`      // bytes missing, plus an estimate of those to move here
+	MovingGroups    int   `json:"moving_groups"`    // chunk groups that are moving, cluster-wide
+	MovesLeft       int   `json:"moves_left"`       // group slots not yet on their planned node
+	Compared        int64 `json:"compared"`         // last full comparison with the owners' lists, Unix seconds; 0: never
+	Scrubbed        int64 `json:"scrubbed"`         // last complete scrub, Unix seconds; 0: never
+	Scrubbing       int64 `json:"scrubbing"`        // progress of the running scrub, 1 to 99 percent; 0: none
 }

@@ -33,15 +33,13 @@ type Service struct {
 	Keys       *sse.File
 }
 
-// CreateBucket makes an empty bucket with default settings. KindBucketExists when
-// the name is taken.
+// CreateBucket is MakeBucket with default settings.
 func (svc *Service) CreateBucket(ctx context.Context, mut coord.Mutation, name, owner string) (types.Bucket, error) {
 	return svc.MakeBucket(ctx, mut, name, types.BucketOptions{Owner: owner})
 }
 
-// MakeBucket makes an empty bucket. KindBucketExists when the name is taken,
-// KindInvalid for a name that is none, or when the cluster has too few nodes to
-// keep data as the options say.
+// MakeBucket creates an empty bucket. It returns KindBucketExists if the name is taken, and
+// KindInvalid if the name is invalid or the cluster has too few nodes for the scheme.
 func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions) (types.Bucket, error) {
 	ino, err := svc.MakeRoot(ctx, mut, name, o, types.NewNode{Mode: 0o755})
 	if err != nil {
@@ -50,6 +48,8 @@ func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name str
 	return paths.AsBucket(name, ino), nil
 }
 
+// MakeRoot creates a bucket whose root directory has the attributes of node, and returns that
+// inode.
 func (svc *Service) MakeRoot(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions, node types.NewNode) (*object.Inode, error) {
 	if err := paths.CheckBucketName(name); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (svc *Service) MakeRoot(ctx context.Context, mut coord.Mutation, name strin
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.provide(ctx, o.Scheme); err != nil {
+	if err := svc.ensurePlacement(ctx, o.Scheme); err != nil {
 		return nil, err
 	}
 	var ino *object.Inode
@@ -81,7 +81,7 @@ func (svc *Service) MakeRoot(ctx context.Context, mut coord.Mutation, name strin
 	return ino, err
 }
 
-// DeleteBucket deletes an empty bucket. KindNotEmpty when it has entries.
+// DeleteBucket deletes an empty bucket. It returns KindNotEmpty if the bucket has entries.
 func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name string) error {
 	root := object.InodeID(0)
 	if s := svc.Cluster.State(); s != nil && len(s.Quotas)+len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) > 0 {
@@ -105,9 +105,8 @@ func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name s
 	return object.WithOp(err, "delete bucket", name, "")
 }
 
-// clearImplicit removes what a crash between making implicit directories and
-// the object they were for left behind: directories that no listing shows. True
-// when the bucket lists nothing, and so may be empty now.
+// clearImplicit removes empty implicit directories, which a crash during a put can leave and no
+// listing shows. It reports whether the bucket may now be empty.
 func (svc *Service) clearImplicit(ctx context.Context, name string) bool {
 	page, err := svc.Listing.List(ctx, name, types.ListOptions{Limit: 1})
 	if err != nil || len(page.Objects) > 0 {

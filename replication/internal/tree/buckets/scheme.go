@@ -15,18 +15,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// How chunks are kept is a setting of a bucket, handed down by its directories
-// (namespace/scheme.go). A scheme's width needs a layout in the control state: it is
-// there before any bucket names the scheme, and whoever meets it waits for its map.
+// A bucket's scheme is inherited through its directories (namespace/scheme.go). Each scheme width
+// needs a chunk placement in the control state. The placement is created before any bucket uses the
+// scheme, and a node that meets the scheme waits until its map has it.
 
 const (
-	// schemeTries is how often a layout is planned anew when nodes changed meanwhile.
-	schemeTries = 10
+	// maxPlanRetries bounds the replanning of a placement after membership changes.
+	maxPlanRetries = 10
 )
 
-// provide makes the layout of a scheme, unless there is one. KindInvalid: the cluster
-// cannot keep data so, and why.
-func (svc *Service) provide(ctx context.Context, scheme object.Scheme) error {
+// ensurePlacement creates the chunk placement for a scheme if there is none. It returns KindInvalid
+// if the cluster cannot support the scheme.
+func (svc *Service) ensurePlacement(ctx context.Context, scheme object.Scheme) error {
 	if err := scheme.Check(); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (svc *Service) provide(ctx context.Context, scheme object.Scheme) error {
 		if err != nil {
 			return err
 		}
-		if err := enoughNodes(s, scheme); err != nil {
+		if err := checkNodeCount(s, scheme); err != nil {
 			return err
 		}
 		if err := SpreadOut(s, scheme); err != nil {
@@ -56,7 +56,7 @@ func (svc *Service) provide(ctx context.Context, scheme object.Scheme) error {
 		if err != nil {
 			return err
 		}
-		if err := r.Err(); !object.IsKind(err, object.KindConflict) || attempt == schemeTries {
+		if err := r.Err(); !object.IsKind(err, object.KindConflict) || attempt == maxPlanRetries {
 			if err != nil {
 				return err
 			}
@@ -68,10 +68,9 @@ func (svc *Service) provide(ctx context.Context, scheme object.Scheme) error {
 	}
 }
 
-// enoughNodes refuses what a cluster cannot keep on as many different nodes as it
-// takes. Up to the default number of copies is always possible: those that have no
-// node yet are made when nodes join.
-func enoughNodes(s *control.State, scheme object.Scheme) error {
+// checkNodeCount rejects a scheme that needs more nodes than the cluster has. Up to the default
+// number of copies is always allowed: missing copies are made when nodes join.
+func checkNodeCount(s *control.State, scheme object.Scheme) error {
 	nodes, need := 0, scheme.Width()
 	for _, p := range s.Plannable() {
 		if p.Weight > 0 {
@@ -91,8 +90,8 @@ func enoughNodes(s *control.State, scheme object.Scheme) error {
 		scheme, need, nodes, nodes-1)
 }
 
-// SpreadOut refuses shards in a layout that copies or other shards have used since
-// there were fewer nodes, until its groups have got as many holders as there are shards.
+// SpreadOut rejects an erasure-coded scheme while its placement, created when the cluster was
+// smaller, still has groups with fewer replica nodes than shards.
 func SpreadOut(s *control.State, scheme object.Scheme) error {
 	l := s.Layout(scheme.Width())
 	if scheme.Copies() || l == nil {
@@ -107,17 +106,17 @@ func SpreadOut(s *control.State, scheme object.Scheme) error {
 	if short == 0 {
 		return nil
 	}
-	return object.Errorf(object.KindUnavailable, "data is still being moved to nodes that joined: %d of %d groups of chunks have not %d holders yet: try again when it is done, or choose copies",
+	return object.Errorf(object.KindUnavailable, "data is still being moved to nodes that joined: %d of %d chunk groups have fewer than %d nodes: try again when it is done, or choose copies",
 		short, len(l.Groups), scheme.Width())
 }
 
-// SetScheme changes how a bucket's data is kept: what is written from now on at once,
-// what is there in the background (see Rewriting). KindInvalid: the cluster has too few
-// nodes for it. The same setting once more has everything looked at again.
+// SetScheme changes a bucket's scheme. New writes use it at once, and existing data is re-encoded
+// in the background (see Rewriting). Setting the same scheme again rescans the bucket. It returns
+// KindInvalid if the cluster has too few nodes.
 func (svc *Service) SetScheme(ctx context.Context, mut coord.Mutation, bucket string, scheme object.Scheme) (types.Bucket, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.provide(ctx, scheme)
+		err = svc.ensurePlacement(ctx, scheme)
 	}
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
@@ -131,17 +130,17 @@ func (svc *Service) SetScheme(ctx context.Context, mut coord.Mutation, bucket st
 	return b, nil
 }
 
-// Rewriting is how far a bucket's data is with following its setting.
+// Rewriting is the progress of re-encoding a bucket's data.
 type Rewriting struct {
-	Scheme  object.Scheme // the setting
+	Scheme  object.Scheme // the target
 	Started time.Time
-	Pass    int    // over the bucket's names; the last one finds nothing to change
-	Seen    uint64 // names and directories that this pass has seen
-	Walked  bool   // the passes are over
-	Left    uint64 // then: about the files of the cluster that are still to be rewritten
+	Pass    int    // the current pass; the last one finds nothing to change
+	Seen    uint64 // names and directories visited in this pass
+	Walked  bool   // all passes have finished
+	Left    uint64 // once Walked, an estimate of the cluster's files awaiting re-encoding
 }
 
-// Rewriting tells how far the rewriting of a bucket's data is; nil: it has ended.
+// Rewriting returns the progress of re-encoding a bucket, or nil if none is running.
 func (svc *Service) Rewriting(ctx context.Context, b types.Bucket) (*Rewriting, error) {
 	var r *namespace.Rewrite
 	err := svc.Coord.InView(ctx, b.Root.Partition(), func(v *namespace.View) (err error) {

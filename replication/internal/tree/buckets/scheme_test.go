@@ -10,9 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// stateOf is a control state of nodes, with a layout of width 3 in which the first
-// holders have a slot each in every group.
-func stateOf(nodes, holders int) *control.State {
+// stateOf returns a control state with a placement of width 3 over its first replicas nodes.
+func stateOf(nodes, replicas int) *control.State {
 	s := &control.State{}
 	var list []placement.Node
 	for i := range nodes {
@@ -20,7 +19,7 @@ func stateOf(nodes, holders int) *control.State {
 		s.Nodes = append(s.Nodes, control.Node{ID: id, Life: control.NodeUp, Weight: 1})
 		list = append(list, placement.Node{ID: id, Weight: 1})
 	}
-	l, err := placement.NewLayout(list[:holders], 3, 4, 1)
+	l, err := placement.NewLayout(list[:replicas], 3, 4, 1)
 	if err != nil {
 		panic(err)
 	}
@@ -28,7 +27,7 @@ func stateOf(nodes, holders int) *control.State {
 	return s
 }
 
-func TestHowManyNodesASchemeNeeds(t *testing.T) {
+func TestSchemeRequiresEnoughNodes(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		nodes    int
@@ -39,7 +38,7 @@ func TestHowManyNodesASchemeNeeds(t *testing.T) {
 		{1, "replicated:1", true, ""}, {1, "replicated:3", true, ""}, {1, "replicated:4", false, "replicated:3"}, {4, "replicated:4", true, ""}, {5, "replicated:9", false, "replicated:5"},
 		{1, "rs:2+1", false, "choose copies"}, {2, "rs:2+1", false, "choose copies"}, {3, "rs:2+1", true, ""}, {5, "rs:4+2", false, "rs:4+1"}, {6, "rs:4+2", true, ""},
 	} {
-		err := enoughNodes(stateOf(test.nodes, 1), mustScheme(t, test.storage))
+		err := checkNodeCount(stateOf(test.nodes, 1), mustScheme(t, test.storage))
 		if (err == nil) != test.possible {
 			t.Errorf("%s on %d nodes: %v", test.storage, test.nodes, err)
 		}
@@ -47,23 +46,23 @@ func TestHowManyNodesASchemeNeeds(t *testing.T) {
 			t.Errorf("%s on %d nodes: %v", test.storage, test.nodes, err)
 		}
 	}
-	// Nodes that drain, are gone or have no weight take none of it.
+	// Draining, removed and zero-weight nodes do not count.
 	s := stateOf(6, 3)
 	s.Nodes[0].Draining, s.Nodes[1].Gone, s.Nodes[2].Weight = true, true, 0
-	if err := enoughNodes(s, mustScheme(t, "rs:2+1")); err != nil {
+	if err := checkNodeCount(s, mustScheme(t, "rs:2+1")); err != nil {
 		t.Error(err)
 	}
-	assert.Kind(t, enoughNodes(s, mustScheme(t, "rs:2+2")), object.KindInvalid)
+	assert.Kind(t, checkNodeCount(s, mustScheme(t, "rs:2+2")), object.KindInvalid)
 }
 
-func TestShardsWaitForTheirHolders(t *testing.T) {
+func TestErasureCodingWaitsForFullPlacement(t *testing.T) {
 	t.Parallel()
-	for holders, want := range map[int]bool{1: false, 2: false, 3: true} {
-		err := SpreadOut(stateOf(3, holders), mustScheme(t, "rs:2+1"))
+	for replicas, want := range map[int]bool{1: false, 2: false, 3: true} {
+		err := SpreadOut(stateOf(3, replicas), mustScheme(t, "rs:2+1"))
 		if (err == nil) != want || err != nil && !object.IsKind(err, object.KindUnavailable) {
-			t.Errorf("%d holders: %v", holders, err)
+			t.Errorf("%d replica nodes: %v", replicas, err)
 		}
-		if err := SpreadOut(stateOf(3, holders), object.DefaultScheme); err != nil {
+		if err := SpreadOut(stateOf(3, replicas), object.DefaultScheme); err != nil {
 			t.Error("copies do not wait:", err)
 		}
 	}

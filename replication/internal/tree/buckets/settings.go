@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// SetCompression says how what is written in a bucket from now on is compressed: "zstd", "snappy", "none" or DefaultCompression, else
-// KindInvalid. Other nodes follow within a second. What is there stays as it is.
+// SetCompression sets the compression of new writes to a bucket: "zstd", "snappy", "none" or
+// DefaultCompression; anything else is KindInvalid. Other nodes follow within a second.
 func (svc *Service) SetCompression(ctx context.Context, mut coord.Mutation, bucket, name string) error {
 	value, err := content.CompressionAttr(name)
 	var b types.Bucket
@@ -36,7 +36,7 @@ func (svc *Service) SetCompression(ctx context.Context, mut coord.Mutation, buck
 	return object.WithOp(err, "set compression", bucket, "")
 }
 
-// SetEncryption has what is written in a bucket from now on encrypted, through whichever door, or no longer. What is there stays as it is.
+// SetEncryption turns encryption of new writes on or off for all APIs. Existing data is unchanged.
 func (svc *Service) SetEncryption(ctx context.Context, mut coord.Mutation, bucket string, on bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil && on {
@@ -50,16 +50,16 @@ func (svc *Service) SetEncryption(ctx context.Context, mut coord.Mutation, bucke
 	return object.WithOp(err, "set encryption", bucket, "")
 }
 
-// dropEncryption forgets that of a bucket that is gone.
+// dropEncryption removes the encryption setting of a deleted bucket.
 func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
 	if root != 0 && svc.Cluster.Encrypts(root) {
 		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop encryption", &control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
-		svc.Background.LogFailure("the encryption of a bucket that was deleted", err)
+		svc.Background.LogFailure("removing a deleted bucket's encryption setting", err)
 	}
 }
 
-// SetQuota bounds what a bucket holds, or no longer; one that it is over already refuses what
-// grows, and removes nothing. Other nodes know of it in a moment.
+// SetQuota sets or removes a bucket's quota. A bucket that already exceeds it rejects growth but
+// loses nothing. Other nodes follow shortly.
 func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
@@ -67,7 +67,7 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	}
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root, Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes}}}
 	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
-		// What nobody counted yet is counted by a walk.
+		// Start a tree walk to count what has not been counted yet.
 		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(), &namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
 	}
 	if err == nil {
@@ -83,16 +83,16 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	return b, nil
 }
 
-// dropQuota forgets that of a bucket that is gone. A quota that stays after a crash bounds nothing: no other
-// bucket ever gets the number.
+// dropQuota removes the quota of a deleted bucket. One left by a crash is harmless, because inode
+// IDs are never reused.
 func (svc *Service) dropQuota(ctx context.Context, root object.InodeID) {
 	if root != 0 && svc.Cluster.Quota(root) != (types.Quota{}) {
 		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop quota", &control.Command{SetQuota: &control.SetQuota{Bucket: root}})
-		svc.Background.LogFailure("the quota of a bucket that was deleted", err)
+		svc.Background.LogFailure("removing a deleted bucket's quota", err)
 	}
 }
 
-// SetVersioning has a bucket keep what is replaced or deleted, or no longer: what it has kept stays.
+// SetVersioning enables or suspends versioning. Existing versions remain.
 func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucket string, enabled bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
@@ -110,15 +110,15 @@ func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucke
 	return object.WithOp(err, "set versioning", bucket, "")
 }
 
-// dropVersioning forgets that of a bucket that is gone.
+// dropVersioning removes the versioning setting of a deleted bucket.
 func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
 	if svc.Cluster.Versioning(root) != nil {
 		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop versioning", &control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
-		svc.Background.LogFailure("the versioning of a bucket that was deleted", err)
+		svc.Background.LogFailure("removing a deleted bucket's versioning setting", err)
 	}
 }
 
-// SetLocks lets objects of a bucket that keeps versions be locked, from now on and for ever, and sets how long new ones are.
+// SetLocks permanently enables object lock on a versioned bucket, and sets the default retention.
 func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket string, r types.Retention) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
@@ -133,8 +133,9 @@ func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket str
 	return object.WithOp(err, "set object lock", bucket, "")
 }
 
-// SetWebhook has somebody told of each change in a bucket that begins after this has returned, or with nil nobody any more: what
-// waits is not told then. KindInvalid: it cannot be; KindVersion: a node is of a release that would not tell.
+// SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
+// webhook and drops pending events. It returns KindInvalid for an invalid webhook, and KindVersion
+// if a node's release lacks webhooks.
 func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket string, h *types.Webhook) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil && h != nil {
@@ -157,20 +158,21 @@ func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket s
 	return object.WithOp(err, "set webhook", bucket, "")
 }
 
-// endWebhook has that of a bucket that was deleted last until all is told.
+// endWebhook marks a deleted bucket's webhook as ended. It remains to deliver pending events.
 func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
 	if svc.Cluster.Webhook(root) != nil {
 		err := svc.Coord.Administer(ctx, coord.Mutation{}, "end webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
-		svc.Background.LogFailure("the webhook of a bucket that was deleted", err)
+		svc.Background.LogFailure("ending a deleted bucket's webhook", err)
 	}
 }
 
-// DropEndedWebhooks takes those away whose buckets were deleted long ago, where this node leads the control group.
+// DropEndedWebhooks removes the webhooks of long-deleted buckets, if this node leads the control
+// group.
 func (svc *Service) DropEndedWebhooks(now time.Time) {
 	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions[object.Control].Led() != nil {
 		for _, h := range s.Webhooks {
 			if h.Over(now) {
-				svc.Background.LogFailure("the webhook of a bucket that was deleted", svc.Coord.Administer(svc.Background.Context(), coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
+				svc.Background.LogFailure("removing a deleted bucket's webhook", svc.Coord.Administer(svc.Background.Context(), coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
 			}
 		}
 	}

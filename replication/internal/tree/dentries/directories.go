@@ -1,5 +1,5 @@
-// Package dentries makes and removes names, with one entry where one partition is involved and a
-// two-phase commit otherwise. Objects, files, versions and renames are built on it.
+// Package dentries creates and removes names, with one log entry within a partition and a two-phase
+// commit across partitions. Objects, files, versions and renames are built on it.
 package dentries
 
 import (
@@ -25,7 +25,7 @@ type Editor struct {
 	Notices    *notices.Notifier
 }
 
-// NewInode is the record of a node to be made, stamped with the clock.
+// NewInode returns the record of a new inode, with all times set to now.
 func NewInode(t object.FileType, node types.NewNode) object.Inode {
 	now := time.Now().UnixNano()
 	i := object.Inode{Type: t, Mode: node.Mode & 0o7777, UID: node.UID, GID: node.GID, Rdev: node.Rdev, Target: node.Target,
@@ -36,13 +36,13 @@ func NewInode(t object.FileType, node types.NewNode) object.Inode {
 	return i
 }
 
-// ReplayedDir is the directory that an earlier attempt of the same token made, wherever it is by
-// now. One that was removed since is told as it was asked for: the mkdir succeeded.
-func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, asked object.Inode) (*object.Inode, error) {
+// ReplayedDir returns the directory that an earlier attempt with the same token created. If it has
+// since been removed, ReplayedDir returns it as requested, because the mkdir did succeed.
+func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, requested object.Inode) (*object.Inode, error) {
 	ino, err := ed.Coord.GetAttr(ctx, r.Made)
 	if object.IsKind(err, object.KindStale) {
-		asked.ID = r.Made
-		return &asked, nil
+		requested.ID = r.Made
+		return &requested, nil
 	}
 	return ino, err
 }
@@ -65,6 +65,7 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 	return err
 }
 
+// RemoveDir removes the empty directory ino and its name in one transaction.
 func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, epoch uint64, up *namespace.Cascade, mount bool) (*namespace.Result, error) {
 	drop := coord.Transaction{
 		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
@@ -78,11 +79,11 @@ func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, dir object.
 	if !object.IsKind(err, object.KindStale) {
 		return r, err
 	}
-	if lost, gerr := ed.Coord.IsGone(ctx, ino); gerr != nil || !lost {
+	if deleted, gerr := ed.Coord.IsGone(ctx, ino); gerr != nil || !deleted {
 		return r, err
 	}
-	// Either somebody else was faster, and the name is gone too; or it leads to an
-	// inode that is gone: then there is nothing to mark, and the name can go.
+	// Either a concurrent operation removed the name too, or the name is dangling. Then there is no
+	// inode to mark dead, and the name alone is dropped.
 	drop.Operations = []coord.Operation{{Partition: dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}}
 	return ed.Coord.Transact(ctx, mut, drop)
 }
@@ -96,11 +97,11 @@ func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
 	if err == nil {
 		namespace.InheritOwner(dir, parent)
 	}
-	return types.IgnoreStale(err) // creating the directory fails then
+	return types.IgnoreStale(err) // the mkdir itself then fails
 }
 
-// MakeMissing makes the implicit directories of a place; the last of them in
-// partition last, so that it owns chunks that were uploaded for it.
+// MakeMissing creates the implicit directories in p.Missing and updates p. The deepest goes in
+// partition last, so that it owns the chunks that were uploaded for it.
 func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID) error {
 	for len(p.Missing) > 0 {
 		part := ed.Coord.RandomPartition()
@@ -117,17 +118,17 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 		} else if err := ed.inheritOwner(ctx, &node); err != nil {
 			return err
 		}
-		// Not the mutation itself: it must not take the client's token.
+		// A side step must not consume the client's token.
 		ino, err := ed.makeDir(ctx, mut.SideStep(), p.Dir, name, node, part, p.Epoch, false)
 		if object.IsKind(err, object.KindExists) {
 			if ino, err = resolver.Subdir(ctx, p.Dir, name); err == nil && ino == 0 {
-				return coord.Again(object.Errorf(object.KindConflict, "a directory vanished meanwhile"))
+				return coord.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently"))
 			}
 		}
 		if err != nil {
 			return err
 		}
-		if len(p.Missing) <= object.MaxKey { // as in walkTo
+		if len(p.Missing) <= object.MaxKey { // as in paths.Resolver.Walk
 			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: name, Up: p.Ancestors}
 		}
 		p.Dir, p.Missing = ino, p.Missing[1:]
@@ -135,8 +136,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 	return nil
 }
 
-// WithParents runs op with the place's missing directories made, the last of
-// them in partition last; what was made for an op that fails goes again.
+// WithParents calls MakeMissing and then op. If either fails, it prunes the new directories.
 func (ed *Editor) WithParents(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error)) (*namespace.Result, error) {
 	if p.Found() {
 		return op()
@@ -152,8 +152,7 @@ func (ed *Editor) WithParents(ctx context.Context, mut coord.Mutation, p *paths.
 	return r, err
 }
 
-// PruneImplicit removes implicit directories of a place that an operation made, or came
-// to, and left empty: they exist for their entries only.
+// PruneImplicit removes the empty implicit directories of p, deepest first.
 func (ed *Editor) PruneImplicit(p *paths.Location) {
 	ctx, cancel := ed.Background.Detached()
 	defer cancel()
@@ -173,7 +172,7 @@ func (ed *Editor) PruneImplicit(p *paths.Location) {
 	}
 }
 
-// makeDir is mkdir: the inode first, then the dentry, which decides.
+// makeDir is MakeDir, but returns only the inode ID.
 func (ed *Editor) makeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (object.InodeID, error) {
 	ino, err := ed.MakeDir(ctx, mut, dir, name, node, part, epoch, mount)
 	if err != nil {
@@ -182,6 +181,8 @@ func (ed *Editor) makeDir(ctx context.Context, mut coord.Mutation, dir object.In
 	return ino.ID, nil
 }
 
+// MakeDir creates a directory in partition part. It prepares the inode, and commits with the
+// dentry.
 func (ed *Editor) MakeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (*object.Inode, error) {
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
 		return nil, err
@@ -191,15 +192,15 @@ func (ed *Editor) MakeDir(ctx context.Context, mut coord.Mutation, dir object.In
 		return nil, ed.Quota.PreferExists(ctx, err, dir, name)
 	}
 	defer done()
-	var born *object.Inode
+	var created *object.Inode
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node}}}},
 		Decider:      dir.Partition(),
 		Epoch:        epoch,
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
-			born = prepared[0].Inode
-			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: born.ID, Type: object.TypeDirectory, Mount: mount}
+			created = prepared[0].Inode
+			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: created.ID, Type: object.TypeDirectory, Mount: mount}
 			if dir != object.RootInode {
 				put.Inherits, put.Like, put.Home = true, node.Scheme, &node.Bucket
 			}
@@ -212,14 +213,14 @@ func (ed *Editor) MakeDir(ctx context.Context, mut coord.Mutation, dir object.In
 	case r.Recalled:
 		return ed.ReplayedDir(ctx, r, node)
 	}
-	return born, nil
+	return created, nil
 }
 
-// Inherit gives the record of a directory that is to be made the scheme of its parent, and its bucket.
-// A parent that is gone is for the transaction to find.
+// Inherit gives a new inode its parent's scheme and bucket. It ignores a deleted parent, which the
+// transaction detects.
 func (ed *Editor) Inherit(ctx context.Context, node *object.Inode, parent object.InodeID) error {
 	if parent == object.RootInode {
-		return nil // a bucket: it has its own
+		return nil // a bucket has its own
 	}
 	d, err := ed.Coord.GetAttr(ctx, parent)
 	switch {
@@ -232,12 +233,11 @@ func (ed *Editor) Inherit(ctx context.Context, node *object.Inode, parent object
 	return nil
 }
 
-// InheritMode gives a new directory what it has of its parent's mode and ACL, as
-// they are just before it is made.
+// InheritMode applies the parent's current mode and default ACL to a new directory.
 func (ed *Editor) InheritMode(ctx context.Context, node *object.Inode, parent object.InodeID, umasked uint32) error {
 	d, err := ed.Coord.GetAttr(ctx, parent)
 	if object.IsKind(err, object.KindStale) {
-		return nil // what is made there is refused
+		return nil // the mkdir itself then fails
 	}
 	if err == nil {
 		node.Inherit(d, umasked)

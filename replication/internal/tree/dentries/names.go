@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// Link adds a name for an existing inode.
 func (ed *Editor) Link(ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, epoch uint64, mount bool) (*namespace.Result, error) {
 	if ino.Partition() == dir.Partition() {
 		return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: epoch,
@@ -39,7 +40,7 @@ func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location
 	send := func() (*namespace.Result, error) {
 		return ed.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: put})
 	}
-	return ed.judged(ctx, send, func(id object.InodeID) (*namespace.Result, error) {
+	return ed.commitChecked(ctx, send, func(id object.InodeID) (*namespace.Result, error) {
 		return ed.PutLocked(ctx, mut, p, put, id)
 	}, func(id object.InodeID) (*namespace.Result, error) {
 		if !put.Cond.Empty() {
@@ -50,47 +51,48 @@ func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location
 	})
 }
 
-// PutLocked applies a Put while the name leads to an inode, which is held as it is until then.
+// PutLocked applies a Put that replaces inode id, under an intent lock on that inode.
 func (ed *Editor) PutLocked(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, id object.InodeID) (*namespace.Result, error) {
-	held := *put
-	held.Inode, held.Inherit, held.Ask, held.Cond = id, false, false, namespace.Cond{} // the hold judges them
-	hold := &namespace.Hold{Inode: id, Cond: put.Cond, Still: put.Inherit}
+	locked := *put
+	// The intent lock evaluates the conditions.
+	locked.Inode, locked.Inherit, locked.Ask, locked.Cond = id, false, false, namespace.Cond{}
+	intent := &namespace.Hold{Inode: id, Cond: put.Cond, Still: put.Inherit}
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: id.Partition(), Do: namespace.Half{Hold: hold}}},
+		Operations: []coord.Operation{{Partition: id.Partition(), Do: namespace.Half{Hold: intent}}},
 		Decider:    p.Dir.Partition(),
 		Epoch:      p.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			if put.Inherit {
-				held.Ownership = put.Ownership.Replacing(&held.Node, prepared[0].Inode)
+				locked.Ownership = put.Ownership.Replacing(&locked.Node, prepared[0].Inode)
 			}
-			return &namespace.Decide{Put: &held}
+			return &namespace.Decide{Put: &locked}
 		},
 	})
 }
 
-// judged sends an entry about a name. Where it answers that the name's inode
-// lives elsewhere and is to be asked first, held does both; dangling is called
-// instead where that inode is gone and the name leads to it nevertheless.
-func (ed *Editor) judged(ctx context.Context, send func() (*namespace.Result, error), held, dangling func(object.InodeID) (*namespace.Result, error)) (*namespace.Result, error) {
+// commitChecked calls send. If the result says that the name's inode must first be checked in
+// another partition, it calls locked, which checks and commits in one transaction. If that inode is
+// missing and the name still refers to it, it calls dangling.
+func (ed *Editor) commitChecked(ctx context.Context, send func() (*namespace.Result, error), locked, dangling func(object.InodeID) (*namespace.Result, error)) (*namespace.Result, error) {
 	r, err := send()
 	if r == nil || r.Elsewhere == 0 {
 		return r, err
 	}
 	id := r.Elsewhere
-	if r, err = held(id); !errors.Is(err, coord.ErrAgain) {
+	if r, err = locked(id); !errors.Is(err, coord.ErrAgain) {
 		return r, err
 	}
-	lost, gerr := ed.Coord.IsGone(ctx, id)
-	if gerr != nil || !lost {
+	deleted, gerr := ed.Coord.IsGone(ctx, id)
+	if gerr != nil || !deleted {
 		return r, err
 	}
-	// It is gone: does the name lead there still?
+	// The inode is missing. Find out whether the name still refers to it.
 	r, err = send()
 	if r == nil || r.Elsewhere == 0 {
 		return r, err
 	}
 	if r.Elsewhere != id {
-		return r, coord.Again(err) // replaced meanwhile
+		return r, coord.Again(err) // replaced concurrently
 	}
 	return dangling(id)
 }
@@ -98,20 +100,20 @@ func (ed *Editor) judged(ctx context.Context, send func() (*namespace.Result, er
 // Unlink removes a file's name on a condition, without regard to webhooks or versions.
 func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
 	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}
-	return ed.judged(ctx, func() (*namespace.Result, error) {
+	return ed.commitChecked(ctx, func() (*namespace.Result, error) {
 		r, err := ed.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Unlink: un})
 		if object.IsKind(err, object.KindIsDirectory) {
-			return r, types.ErrNoObject() // the key without "/" is not there
+			return r, types.ErrNoObject() // only the key with "/" exists
 		}
 		return r, err
 	}, func(id object.InodeID) (*namespace.Result, error) {
-		held := *un
-		held.Inode = id
-		return ed.UnlinkLocked(ctx, mut, p.Epoch, &held)
+		locked := *un
+		locked.Inode = id
+		return ed.UnlinkLocked(ctx, mut, p.Epoch, &locked)
 	}, func(id object.InodeID) (*namespace.Result, error) { return nil, paths.ErrDangling(id) })
 }
 
-// UnlinkLocked drops a name while it leads to an inode, which is held as it is until then.
+// UnlinkLocked removes a name that refers to un.Inode, under an intent lock on that inode.
 func (ed *Editor) UnlinkLocked(ctx context.Context, mut coord.Mutation, epoch uint64, un *namespace.Unlink) (*namespace.Result, error) {
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: un.Inode.Partition(), Do: namespace.Half{Hold: &namespace.Hold{Inode: un.Inode, Cond: un.Cond}}}},

@@ -10,11 +10,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxAccessed bounds the reads that one entry notes.
+// maxAccessed bounds the reads that one log entry records.
 const maxAccessed = 1000
 
-// Accessed notes when files were read last, where they have the atime still that was seen
-// then. It changes nothing else of them. Those that are gone are passed over.
+// Accessed sets the atime of each file whose atime is still the one that the reader saw. It changes
+// nothing else, and skips deleted files.
 func (svc *Service) Accessed(ctx context.Context, reads []types.Access) error {
 	byPart := map[object.PartitionID][]namespace.Access{}
 	for _, a := range reads {
@@ -34,7 +34,7 @@ func (svc *Service) Accessed(ctx context.Context, reads []types.Access) error {
 	return nil
 }
 
-// SetAttr changes attributes, and the size, in one step. See also UnderKey.
+// SetAttr atomically changes attributes and size. It honors mut.UnderKey.
 func (svc *Service) SetAttr(ctx context.Context, mut coord.Mutation, ino object.InodeID, a types.SetAttr) (*object.Inode, error) {
 	if a.Size != nil {
 		if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
@@ -55,19 +55,19 @@ func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
 		ContentType: a.ContentType, Meta: a.Meta, SetMeta: a.Meta != nil}
 }
 
-// SetXattr sets an extended attribute; create and replace as XATTR_CREATE and XATTR_REPLACE.
+// SetXattr sets an extended attribute. create and replace mean XATTR_CREATE and XATTR_REPLACE.
 func (svc *Service) SetXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string, value []byte, create, replace bool) error {
-	return svc.attr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Value: value, Create: create, Replace: replace})
+	return svc.changeXattr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Value: value, Create: create, Replace: replace})
 }
 
-// RemoveXattr removes an extended attribute; KindNoAttr when there is none.
+// RemoveXattr removes an extended attribute, or returns KindNoAttr.
 func (svc *Service) RemoveXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string) error {
-	return svc.attr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Remove: true})
+	return svc.changeXattr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Remove: true})
 }
 
-func (svc *Service) attr(ctx context.Context, mut coord.Mutation, c *namespace.SetXattr) error {
+func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *namespace.SetXattr) error {
 	if c.Name == "" || len(c.Name) > object.MaxName {
-		return object.Errorf(object.KindInvalid, "an attribute's name has 1 to %d bytes", object.MaxName)
+		return object.Errorf(object.KindInvalid, "an attribute name must have 1 to %d bytes", object.MaxName)
 	}
 	c.ACL = c.Name == object.XattrACL || c.Name == object.XattrDefaultACL
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
@@ -76,7 +76,8 @@ func (svc *Service) attr(ctx context.Context, mut coord.Mutation, c *namespace.S
 	return err
 }
 
-// Relock changes the lock of a file: its mode and time, its legal hold, or both. KindPermission: the lock that it has forbids it.
+// Relock changes a file's retention, legal hold, or both. It returns KindPermission if the current
+// object lock forbids the change.
 func (svc *Service) Relock(ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}})

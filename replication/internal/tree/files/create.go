@@ -41,9 +41,9 @@ type Service struct {
 	ChunkSize int64
 }
 
-// Create makes a new node (mkdir, mknod, symlink, open with O_CREAT). When the
-// name is taken: exclusive, or not a regular file → KindExists; else the
-// inode that is there, with created=false.
+// Create creates an inode for mkdir, mknod, symlink or open with O_CREAT, and reports whether it
+// did. If the name is taken, it returns KindExists, except that a non-exclusive create of a regular
+// file returns the existing file.
 func (svc *Service) Create(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool) (*object.Inode, bool, error) {
 	if err := checkNode(name, node); err != nil {
 		return nil, false, err
@@ -72,7 +72,7 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, dir object.I
 		ino, lerr := paths.RejectDangling(svc.Paths.Lookup(ctx, dir, name))
 		switch {
 		case object.IsKind(lerr, object.KindNotFound) && attempt < 10 && mut.LogToken() == nil:
-			continue // it went between the two
+			continue // deleted between the create and the lookup
 		case lerr != nil:
 			return nil, false, lerr
 		case ino.IsDir():
@@ -88,17 +88,17 @@ func checkNode(name string, node types.NewNode) error {
 	}
 	switch {
 	case node.Type < object.TypeRegular || node.Type > object.TypeBlockDevice:
-		return object.Errorf(object.KindInvalid, "there is no file type %d", node.Type)
+		return object.Errorf(object.KindInvalid, "unknown file type %d", node.Type)
 	case node.Type == object.TypeSymlink && (node.Target == "" || len(node.Target) > object.MaxSymlink):
-		return object.Errorf(object.KindInvalid, "a symlink's target has 1 to %d bytes", object.MaxSymlink)
+		return object.Errorf(object.KindInvalid, "a symlink target must have 1 to %d bytes", object.MaxSymlink)
 	}
 	return nil
 }
 
-// put is the exclusive create of a mount.
+// put creates a file exclusively.
 func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32, body namespace.Body) (*namespace.Result, error) {
 	if dir == object.RootInode {
-		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: body.Size, Inodes: 1}})
@@ -106,7 +106,8 @@ func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.Inod
 			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
 		}
 		defer done()
-		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil { // told once it is quiet: most of it may be yet to come
+		// The event is debounced, because most of the data may be yet to come.
+		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
 			node.At = svc.Notices.WatchedName(p)
 		}
 		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{
@@ -114,6 +115,7 @@ func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.Inod
 	})
 }
 
+// Mkdir creates a directory, or a bucket if dir is the root directory.
 func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode) (*object.Inode, error) {
 	if dir == object.RootInode {
 		ino, err := svc.Buckets.MakeRoot(ctx, mut, name, types.BucketOptions{}, node)
@@ -126,7 +128,7 @@ func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.In
 	rec := dentries.NewInode(object.TypeDirectory, node)
 	rec.Parent = dir
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (_ *namespace.Result, err error) {
-		rec := rec // what it inherits is looked at anew at each try
+		rec := rec // each attempt inherits afresh
 		if err := svc.Dentries.InheritMode(ctx, &rec, dir, node.Umasked); err != nil {
 			return nil, err
 		}
@@ -142,8 +144,8 @@ func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.In
 	return ino, err
 }
 
-// CreateWith creates a regular file with its whole content and attributes in
-// one step, durable when it returns. KindExists when the name is taken.
+// CreateWith atomically and durably creates a regular file with its content and attributes. It
+// returns KindExists if the name is taken.
 func (svc *Service) CreateWith(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader, o types.WriteOptions) (*object.Inode, error) {
 	node.Type = object.TypeRegular
 	if err := checkNode(name, node); err != nil {
@@ -171,7 +173,7 @@ func (svc *Service) CreateWith(ctx context.Context, mut coord.Mutation, dir obje
 	return r.Inode, nil
 }
 
-// overlay applies the attributes that travel with a new file.
+// overlay applies the attributes that were sent with a new file.
 func overlay(i *object.Inode, a types.SetAttr) {
 	set := func(dst, src *uint32) {
 		if src != nil {
@@ -195,13 +197,13 @@ func overlay(i *object.Inode, a types.SetAttr) {
 	}
 }
 
-// Link gives an inode one more name.
+// Link creates a hard link.
 func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string) (*object.Inode, error) {
 	if err := paths.CheckName(name); err != nil {
 		return nil, err
 	}
 	if dir == object.RootInode {
-		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
@@ -216,7 +218,7 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 	return r.Inode, nil
 }
 
-// Unlink removes a name that does not lead to a directory.
+// Unlink removes the name of anything but a directory.
 func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		name, err := svc.Paths.RealName(ctx, dir, name)
@@ -235,11 +237,11 @@ func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.I
 	return err
 }
 
-// Tmpfile makes a regular file without a name, which the session holds, in the
-// partition of the directory that it inherits of. Link gives it one, if linkable.
+// Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the
+// session. The file inherits from dir. If it is linkable, Link can name it.
 func (svc *Service) Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool) (*object.Inode, error) {
 	if dir == object.RootInode {
-		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be made at the top")
+		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
@@ -258,10 +260,10 @@ func (svc *Service) Tmpfile(ctx context.Context, session object.ClientID, dir ob
 		if err != nil {
 			return nil, err
 		}
-		// Garbage until it is held: it may be gone by then.
+		// The file is garbage until it is referenced, and may already have been reclaimed.
 		if err = svc.OpenFiles.Hold(ctx, session, []object.InodeID{r.Inode.ID}); !object.IsKind(err, object.KindStale) {
 			return r.Inode, err
 		}
 	}
-	return nil, object.Errorf(object.KindUnavailable, "a file without a name was gone each time before it could be held: the node is slow, try again")
+	return nil, object.Errorf(object.KindUnavailable, "the temporary file was repeatedly reclaimed before it could be opened: the node is slow, try again")
 }

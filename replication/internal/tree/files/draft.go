@@ -10,9 +10,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Draft makes a draft of a regular file: an empty file without a name, to be written and read by its number, of which the
-// file shows nothing until Publish. It counts in the bucket's quota, and goes with its file, or when nobody has written it
-// for 120 lease periods. KindVersion: a member is of a release without drafts. The protocol is in fs/DESIGN.md.
+// Draft creates a draft of a regular file: an empty, unnamed file that is read and written by inode
+// ID, and is invisible in the file until Publish. It counts towards the quota, and is deleted with
+// its file or after 120 client lease periods without a write. Draft returns KindVersion if a node's
+// release lacks drafts. See fs/DESIGN.md, "Drafts".
 func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.InodeID) (*object.Inode, error) {
 	if err := svc.Coord.RequireProtocol(ctx, types.DraftsProtocol); err != nil {
 		return nil, err
@@ -30,14 +31,18 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 	}))
 }
 
-// Publish cuts a file at a.Size, if that is given, lays what its draft holds over it, makes it at least size long, sets the
-// other attributes, and ends the draft. That is one step where nothing of the file stays, or some hundred pieces change; else
-// several, which go on though ctx ends. KindStale: the file is gone, or has no such draft. KindConflict: that was changed between them.
+// Publish truncates a file to a.Size if that is set, overlays the draft, extends the file to at
+// least size, sets the other attributes, and ends the draft. This is atomic if nothing of the file
+// remains or at most a few hundred extents change. Otherwise it takes several steps, which continue
+// even if ctx ends.
+//
+// It returns KindStale if the file or draft does not exist, and KindConflict if the draft changed
+// between steps.
 func (svc *Service) Publish(ctx context.Context, mut coord.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr) (*object.Inode, error) {
 	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size, Content: types.NewContentID(), Attr: *setAttr(ino, a)})
 }
 
-// Discard ends a draft, and returns the record of its file, which stays as it is. Errors are those of Publish.
+// Discard ends a draft and returns its unchanged file. Errors are as for Publish.
 func (svc *Service) Discard(ctx context.Context, mut coord.Mutation, ino, draft object.InodeID) (*object.Inode, error) {
 	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Discard: true})
 }
@@ -46,7 +51,7 @@ func (svc *Service) endDraft(ctx context.Context, mut coord.Mutation, c *namespa
 	if err := svc.Coord.RequireProtocol(ctx, types.DraftsProtocol); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline, and gets on
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline and makes progress
 	defer cancel()
 	defer context.AfterFunc(svc.Background.Context(), cancel)()
 	if err := svc.hashDraft(ctx, c); err != nil {
@@ -59,7 +64,7 @@ func (svc *Service) endDraft(ctx context.Context, mut coord.Mutation, c *namespa
 				return r, err
 			}
 			if r.Offset <= reached {
-				return nil, object.Errorf(object.KindConflict, "the draft was written, or published otherwise, while it was published: publish it again")
+				return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
 			}
 			reached = r.Offset
 		}

@@ -12,14 +12,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A file of up to one chunk that is written whole gets its MD5 as ETag. The proposer computes it, and
-// the state machine uses it if the bytes turn out to be the whole file.
+// A file of up to one chunk that is written whole gets its MD5 as ETag. The proposer computes it,
+// and the state machine uses it if the bytes turn out to be the whole file.
 
 // maxHashed is the largest write whose MD5 is computed: a mount sends no more in one request.
 const maxHashed = 4 << 20
 
-// hashWrite passes on the body of a write that could be a whole file, and returns a function for its
-// MD5 after it has been read. For other writes that is "".
+// hashWrite wraps the body of a write that could be a whole file, and returns a function that
+// yields its MD5 once it has been read. For other writes the function yields "".
 func (svc *Service) hashWrite(ctx context.Context, off int64, body io.Reader, o types.WriteOptions) (io.Reader, func() string) {
 	if off != 0 && !o.Append || o.Size <= 0 || o.Size > maxHashed || !svc.Coord.Upgraded(ctx) {
 		return body, func() string { return "" }
@@ -29,7 +29,7 @@ func (svc *Service) hashWrite(ctx context.Context, off int64, body io.Reader, o 
 	return content.Unsummed(io.TeeReader(body, h), func() []byte { return nil }), func() string { return hex.EncodeToString(h.Sum(nil)) }
 }
 
-// md5Of is the MD5 of a small file, or "" for a larger one.
+// md5Of returns the MD5 of a small file, or "" if it is large or has a customer key.
 func (svc *Service) md5Of(ctx context.Context, r *content.Reader) (string, error) {
 	if r.Inode().Size > max(maxHashed, svc.ChunkSize) || r.Inode().SSE.Customer() {
 		return "", nil
@@ -44,8 +44,8 @@ func (svc *Service) md5Of(ctx context.Context, r *content.Reader) (string, error
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// hasMD5ETag reports whether a file's ETag can be taken for its MD5. One that an import brought need
-// not be; such a file has a Last-Modified from before its creation, or none.
+// hasMD5ETag reports whether a file's ETag is its MD5. An imported ETag need not be; an imported
+// file has no Last-Modified, or one before its birth time.
 func hasMD5ETag(i *object.Inode) bool {
 	sum, err := hex.DecodeString(i.ETagValue)
 	return err == nil && len(sum) == md5.Size && (i.DraftOf != 0 || i.Modified >= i.Btime)
@@ -69,7 +69,7 @@ func (svc *Service) hashDraft(ctx context.Context, c *namespace.Publish) error {
 			c.ETagAt = r.Inode().Version
 		}
 	}
-	if object.IsKind(err, object.KindStale) { // published by an earlier attempt, perhaps: the entry finds out
+	if object.IsKind(err, object.KindStale) { // an earlier attempt may have published it; the commit decides
 		return nil
 	}
 	return err

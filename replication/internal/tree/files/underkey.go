@@ -11,9 +11,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// inPlace applies a command that changes a file in place. Where it is one of what a key names, that is
-// judged in the same entry, or, for a file that lives in another partition than its name, the name
-// is held as it is while the file changes (../DESIGN.md).
+// inPlace applies a command that changes a file in place. With mut.UnderKey, the key must still
+// name the file at commit. The same log entry checks that if it can; otherwise the name is under an
+// intent lock during the change. See ../DESIGN.md, "Operations by key".
 func (svc *Service) inPlace(ctx context.Context, mut coord.Mutation, ino object.InodeID, cmd *namespace.Command) (*namespace.Result, error) {
 	at := mut.UnderKey
 	if at == nil {
@@ -33,18 +33,18 @@ func (svc *Service) inPlace(ctx context.Context, mut coord.Mutation, ino object.
 	if p.IsDir {
 		name.Name += "/"
 	}
-	if versioned(cmd) && !p.IsDir {
+	if createsVersion(cmd) && !p.IsDir {
 		if err := svc.Notices.Watch(ctx, ino, p.Dir, p.Name); err != nil {
 			return nil, err
 		}
 	}
-	var kept func(context.Context) error
-	if enabled, _ := svc.Cluster.VersioningOf(p.Bucket); enabled && versioned(cmd) && !p.IsDir {
-		if kept, err = svc.keepBefore(ctx, &p, ino, cmd); err != nil {
+	var verify func(context.Context) error
+	if enabled, _ := svc.Cluster.VersioningOf(p.Bucket); enabled && createsVersion(cmd) && !p.IsDir {
+		if verify, err = svc.saveVersion(ctx, &p, ino, cmd); err != nil {
 			return nil, err
 		}
 	}
-	if kept == nil && p.Dir.Partition() == ino.Partition() {
+	if verify == nil && p.Dir.Partition() == ino.Partition() {
 		cmd.Epoch, cmd.Named = p.Epoch, name
 		return svc.Coord.Commit(ctx, mut, ino.Partition(), cmd)
 	}
@@ -52,47 +52,48 @@ func (svc *Service) inPlace(ctx context.Context, mut coord.Mutation, ino object.
 		Operations:   []coord.Operation{{Partition: p.Dir.Partition(), Do: namespace.Half{Stay: name}}},
 		Decider:      ino.Partition(),
 		Epoch:        p.Epoch,
-		BeforeDecide: kept,
+		BeforeDecide: verify,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{Splice: cmd.Splice, SetAttr: cmd.SetAttr, SetXattr: cmd.SetXattr}
 		},
 	})
 }
 
-// versioned reports whether a command changes what a version is made of: the content, its type, or metadata. Mode, owner, times
-// and extended attributes, S3's tags among them, are the file's.
-func versioned(cmd *namespace.Command) bool {
+// createsVersion reports whether a command changes content, content type or metadata. Mode, owner,
+// times and extended attributes, including S3 tags, are not versioned.
+func createsVersion(cmd *namespace.Command) bool {
 	a := cmd.SetAttr
 	return cmd.Splice != nil || a != nil && (a.Size != nil || a.ContentType != nil || a.SetMeta)
 }
 
-// keepBefore keeps what a key leads to as a version, for a command that is about to change it in place. Call still while the name is
-// held: everybody who comes by the key waits then, and who came between, and is not kept yet, makes this begin anew.
-func (svc *Service) keepBefore(ctx context.Context, p *paths.Location, ino object.InodeID, cmd *namespace.Command) (still func(context.Context) error, err error) {
-	was, _, err := svc.Paths.InodeAt(ctx, p)
-	if err != nil || was == nil || was.ID != ino {
-		return nil, err // the entry says what became of it
+// saveVersion saves the file at p as a noncurrent version before cmd changes it in place. Call
+// verify under the intent lock on the name, which blocks other writers by key. It returns
+// coord.ErrAgain if the file changed after it was saved.
+func (svc *Service) saveVersion(ctx context.Context, p *paths.Location, ino object.InodeID, cmd *namespace.Command) (verify func(context.Context) error, err error) {
+	saved, _, err := svc.Paths.InodeAt(ctx, p)
+	if err != nil || saved == nil || saved.ID != ino {
+		return nil, err // the commit reports what happened to the file
 	}
 	if cmd.Splice != nil {
-		if err := cmd.Splice.Cond.Check(was); err != nil {
+		if err := cmd.Splice.Cond.Check(saved); err != nil {
 			return nil, err
 		}
 	}
-	done, err := svc.Versions.ChargeCopy(ctx, p, was)
+	done, err := svc.Versions.ChargeCopy(ctx, p, saved)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	changed := coord.Again(object.Errorf(object.KindConflict, "the object is changed all the time: try again"))
-	if err := svc.Versions.KeepCopy(ctx, p, was, namespace.Cond{Version: was.Version}); err != nil {
+	changed := coord.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
+	if err := svc.Versions.KeepCopy(ctx, p, saved, namespace.Cond{Version: saved.Version}); err != nil {
 		if object.IsKind(err, object.KindPrecondition) {
 			err = changed
 		}
 		return nil, err
 	}
 	return func(ctx context.Context) error {
-		now, err := svc.Coord.GetAttr(ctx, ino)
-		if err == nil && (now.Version != was.Version || now.ContentType != was.ContentType || !maps.Equal(now.Meta, was.Meta)) {
+		current, err := svc.Coord.GetAttr(ctx, ino)
+		if err == nil && (current.Version != saved.Version || current.ContentType != saved.ContentType || !maps.Equal(current.Meta, saved.Meta)) {
 			return changed
 		}
 		return types.IgnoreStale(err)

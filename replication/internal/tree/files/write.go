@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// copyBytes is a step of CopyRange whose data cannot be shared.
+// copyBytes performs a step of CopyRange whose data cannot be shared.
 func (svc *Service) copyBytes(ctx context.Context, mut coord.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64) (*object.Inode, int64, error) {
 	var b bytes.Buffer
 	if err := r.WriteRange(ctx, &b, from, length); err != nil {
@@ -24,25 +24,25 @@ func (svc *Service) copyBytes(ctx context.Context, mut coord.Mutation, r *conten
 	return i, length, err
 }
 
-// Write changes bytes in place: durable and visible at once when it returns.
-// It returns the new record and where the bytes went. One call takes up to
-// MaxExtents chunks (1 GiB at the default chunk size): it is one entry. See also UnderKey.
+// Write changes bytes in place, durably and atomically, and returns the new inode and the offset
+// written. It is one log entry, so it takes at most MaxExtents chunks (1 GiB at the default chunk
+// size). It honors mut.UnderKey.
 func (svc *Service) Write(ctx context.Context, mut coord.Mutation, ino object.InodeID, off int64, body io.Reader, o types.WriteOptions) (*object.Inode, int64, error) {
 	if off < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
 	}
 	var rc *content.Received
 	body, etag := svc.hashWrite(ctx, off, body, o)
-	looked, err := svc.Quota.ChargeReserved(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)}, false)
+	release, err := svc.Quota.ChargeReserved(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)}, false)
 	c := (*content.Cipher)(nil)
 	if err == nil {
-		looked()
+		release()
 		c, err = svc.Encryption.ForInode(ctx, ino)
 	}
 	if err == nil {
 		rc, err = svc.Content.Receive(ctx, ino.Partition(), ino, body, o.Size, namespace.MaxExtents*svc.ChunkSize, c)
 	}
-	if err != nil { // no room, say, for what an earlier attempt brought
+	if err != nil { // an earlier attempt may have succeeded, and used up the quota
 		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
 		if err != nil {
 			return nil, 0, err
@@ -76,8 +76,8 @@ func (svc *Service) Write(ctx context.Context, mut coord.Mutation, ino object.In
 	return r.Inode, r.Offset, nil
 }
 
-// Punch makes a hole of [off, off+length), which may be empty. The size stays, or
-// with grow becomes at least off+length.
+// Punch makes a hole of [off, off+length), which may be empty. With grow, it extends the file to at
+// least off+length.
 func (svc *Service) Punch(ctx context.Context, mut coord.Mutation, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error) {
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
@@ -92,19 +92,18 @@ func (svc *Service) Punch(ctx context.Context, mut coord.Mutation, ino object.In
 	return r.Inode, nil
 }
 
-// CopyRange shares bytes of src with dst and moves no data. It returns how
-// many bytes were copied, which may be fewer than asked for (as
-// copy_file_range): each step is one entry.
+// CopyRange copies bytes from src to dst in one log entry, sharing chunks where encryption allows.
+// Like copy_file_range, it returns the number of bytes copied, which may be short.
 func (svc *Service) CopyRange(ctx context.Context, mut coord.Mutation, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
 	if srcOff < 0 || dstOff < 0 || length < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "an offset or the length is negative")
 	}
 	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
-		return spliced(r, err) // the source may be gone, or another, by now
+		return spliceResult(r, err) // the source may have changed or been deleted since
 	}
 	r, err := svc.Content.OpenInode(ctx, src)
 	if err != nil {
-		return spliced(svc.Coord.OrStoredResult(ctx, mut, err))
+		return spliceResult(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
 	defer r.Close()
 	length = min(length, r.Inode().Size-srcOff)
@@ -135,11 +134,11 @@ func (svc *Service) CopyRange(ctx context.Context, mut coord.Mutation, src objec
 			return nil, 0, err
 		}
 	}
-	return spliced(svc.spliceShared(ctx, mut, sp))
+	return spliceResult(svc.spliceShared(ctx, mut, sp))
 }
 
-// spliced is what an entry, maybe of an earlier attempt, wrote.
-func spliced(r *namespace.Result, err error) (*object.Inode, int64, error) {
+// spliceResult unpacks the result of a splice, which may be replayed.
+func spliceResult(r *namespace.Result, err error) (*object.Inode, int64, error) {
 	if err == nil {
 		err = r.Err()
 	}
@@ -149,8 +148,8 @@ func spliced(r *namespace.Result, err error) (*object.Inode, int64, error) {
 	return r.Inode, r.Length, nil
 }
 
-// spliceShared applies a splice whose chunks are shared: references on those of
-// other owners are taken first, at all owners in one transaction.
+// spliceShared applies a splice of shared chunks. The same transaction first takes references on
+// the chunks that other partitions own.
 func (svc *Service) spliceShared(ctx context.Context, mut coord.Mutation, sp *namespace.Splice) (*namespace.Result, error) {
 	part := sp.Inode.Partition()
 	owners := content.ForeignOwners(sp.Extents, part)

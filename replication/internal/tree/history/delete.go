@@ -15,8 +15,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// DeleteMarked is Delete as S3 has it: where the bucket keeps versions, a delete marker becomes the latest one, also of a
-// key that leads to nothing, and its id is returned.
+// DeleteMarked deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
+// the key does not exist, and returns the marker's ID.
 func (svc *Service) DeleteMarked(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions) (marker string, err error) {
 	err = svc.Objects.Delete(ctx, mut, bucket, key, c)
 	if err != nil && (!object.IsKind(err, object.KindNotFound) || len(c.IfMatch) > 0) {
@@ -29,7 +29,7 @@ func (svc *Service) DeleteMarked(ctx context.Context, mut coord.Mutation, bucket
 	return marker, err
 }
 
-// EndVersion removes a version that was listed, for good, unless it is not among the kept ones any more.
+// EndVersion permanently removes a listed version, provided that it is still noncurrent.
 func (svc *Service) EndVersion(ctx context.Context, mut coord.Mutation, root object.InodeID, v Version) error {
 	k, err := svc.Versions.Find(ctx, root, v.Key, v.ID)
 	switch {
@@ -41,8 +41,8 @@ func (svc *Service) EndVersion(ctx context.Context, mut coord.Mutation, root obj
 	return svc.Versions.Drop(ctx, mut, root, v.Key, k.Name)
 }
 
-// DeleteVersion removes a version for good, and tells whether it was a delete marker. Where it was the latest, the one
-// before it is the object again.
+// DeleteVersion permanently removes a version, and reports whether it was a delete marker. If it
+// was the latest, its predecessor becomes current.
 func (svc *Service) DeleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (marker bool, err error) {
 	err = paths.CheckPath(key)
 	if err == nil {
@@ -63,14 +63,14 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 		}
 		return false, svc.Objects.Delete(ctx, mut, bucket, key, types.Conditions{})
 	}
-	var now *object.Inode
+	var current *object.Inode
 	if p.Found() {
-		if now, _, err = svc.Paths.InodeAt(ctx, &p); err != nil {
+		if current, _, err = svc.Paths.InodeAt(ctx, &p); err != nil {
 			return false, err
 		}
 	}
-	if now != nil && versions.ID(versions.NameOf(v, now)) == id {
-		return false, svc.replaceByOlder(ctx, mut, &p, v, now)
+	if current != nil && versions.ID(versions.NameOf(v, current)) == id {
+		return false, svc.deleteCurrent(ctx, mut, &p, v, current)
 	}
 	k, err := svc.Versions.Find(ctx, p.Bucket, key, id)
 	if err != nil || k != nil && !k.IsMarker() {
@@ -78,7 +78,7 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 			err = svc.Versions.Drop(ctx, mut, p.Bucket, key, k.Name)
 		}
 		if object.IsKind(err, object.KindNotFound) {
-			err = coord.Again(err) // who deleted the marker above it brought it back
+			err = coord.Again(err) // restored by a concurrent deletion of the marker above it
 		}
 		return false, err
 	}
@@ -86,26 +86,28 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 	switch {
 	case err != nil:
 		return false, err
-	case k == nil && (now != nil || len(first) == 0 || first[0].IsMarker() || id != versions.ImpliedMarker(&first[0])):
-		if p.Found() { // or did it come back to its key between the two looks?
-			if next, _, err := svc.Paths.InodeAt(ctx, &p); err != nil || next != nil && (now == nil || now.ID != next.ID) {
+	case k == nil && (current != nil || len(first) == 0 || first[0].IsMarker() || id != versions.ImpliedMarker(&first[0])):
+		if p.Found() { // it may have been restored between the two reads
+			if next, _, err := svc.Paths.InodeAt(ctx, &p); err != nil || next != nil && (current == nil || current.ID != next.ID) {
 				return false, coord.Again(errors.Join(err, types.ErrNoVersion()))
 			}
 		}
 		return false, types.ErrNoVersion()
 	case k == nil:
-		return true, svc.bringBack(ctx, &p, first[0].Name, 0)
-	case now == nil && first[0].Name == k.Name && len(first) > 1 && !first[1].IsMarker(): // the deletion is taken back
-		if err := svc.bringBack(ctx, &p, first[1].Name, 0); err != nil {
+		return true, svc.restore(ctx, &p, first[0].Name, 0)
+	// Removing the latest marker undoes the deletion.
+	case current == nil && first[0].Name == k.Name && len(first) > 1 && !first[1].IsMarker():
+		if err := svc.restore(ctx, &p, first[1].Name, 0); err != nil {
 			return true, err
 		}
 	}
 	return true, types.IgnoreNotFound(svc.Versions.Drop(ctx, mut, p.Bucket, key, k.Name))
 }
 
-// replaceByOlder removes the object for good, in favour of the version before it.
-func (svc *Service) replaceByOlder(ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, now *object.Inode) error {
-	if copied, err := svc.Versions.FindCopy(ctx, p, now); err != nil || copied != nil { // it goes with what it is a copy of
+// deleteCurrent permanently removes the current version and restores its predecessor.
+func (svc *Service) deleteCurrent(ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, current *object.Inode) error {
+	// A hidden copy is deleted with its original.
+	if copied, err := svc.Versions.FindCopy(ctx, p, current); err != nil || copied != nil {
 		if err == nil {
 			err = types.IgnoreNotFound(svc.Versions.Drop(ctx, mut, p.Bucket, p.Key, copied.Name))
 		}
@@ -117,7 +119,7 @@ func (svc *Service) replaceByOlder(ctx context.Context, mut coord.Mutation, p *p
 	if err != nil {
 		return err
 	}
-	if len(older) > 0 && older[0].Name == versions.NameOf(v, now) { // kept by who did not come to replace it
+	if len(older) > 0 && older[0].Name == versions.NameOf(v, current) { // left by an unfinished replacement
 		if err := types.IgnoreNotFound(svc.Versions.Drop(ctx, mut, p.Bucket, p.Key, older[0].Name)); err != nil {
 			return err
 		}
@@ -125,20 +127,20 @@ func (svc *Service) replaceByOlder(ctx context.Context, mut coord.Mutation, p *p
 	}
 	switch {
 	case len(older) == 0 || older[0].IsMarker():
-		return svc.Versions.DropAt(ctx, svc.Notices.ForKey(mut, p.Bucket, p.Key, notices.EventDelete, namespace.ObjectOf(now)), p, now)
+		return svc.Versions.DropAt(ctx, svc.Notices.ForKey(mut, p.Bucket, p.Key, notices.EventDelete, namespace.ObjectOf(current)), p, current)
 	case !v.Locks:
-		return svc.bringBack(ctx, p, older[0].Name, now.ID)
+		return svc.restore(ctx, p, older[0].Name, current.ID)
 	}
-	// A rename does not ask for a lock: for a moment the key leads to nothing.
-	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Epoch: p.Epoch, Dir: p.Dir, Name: p.Name}, now); err != nil {
+	// A rename does not check object locks, so delete first. The key is briefly absent.
+	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Epoch: p.Epoch, Dir: p.Dir, Name: p.Name}, current); err != nil {
 		return err
 	}
-	return svc.bringBack(ctx, p, older[0].Name, 0)
+	return svc.restore(ctx, p, older[0].Name, 0)
 }
 
-// bringBack makes a kept version the object again, in the place of what the key leads to (0: nothing). Who finds another object
-// there begins anew, or, where nothing was to be there, is done.
-func (svc *Service) bringBack(ctx context.Context, p *paths.Location, name string, over object.InodeID) error {
+// restore makes a noncurrent version current in place of inode over, or of nothing if over is 0. If
+// the key names something else, restore returns coord.ErrAgain, or nil if over is 0.
+func (svc *Service) restore(ctx context.Context, p *paths.Location, name string, over object.InodeID) error {
 	mut := coord.Mutation{InVersions: true}
 	changed, missing := false, false
 	err := svc.Coord.Retry(ctx, func() error {
@@ -150,13 +152,13 @@ func (svc *Service) bringBack(ctx context.Context, p *paths.Location, name strin
 		if err != nil {
 			return err
 		}
-		var now *object.Inode
+		var current *object.Inode
 		if to.Found() {
-			if now, _, err = svc.Paths.InodeAt(ctx, &to); err != nil {
+			if current, _, err = svc.Paths.InodeAt(ctx, &to); err != nil {
 				return err
 			}
 		}
-		changed = now == nil && over != 0 || now != nil && now.ID != over
+		changed = current == nil && over != 0 || current != nil && current.ID != over
 		if missing = !from.Found(); changed || missing {
 			return nil
 		}
@@ -174,8 +176,8 @@ func (svc *Service) bringBack(ctx context.Context, p *paths.Location, name strin
 	case err != nil:
 		return err
 	case changed && over != 0:
-		return coord.Again(object.Errorf(object.KindConflict, "the object was replaced meanwhile"))
-	case !changed && missing: // deleted meanwhile: the one before it is to come back
+		return coord.Again(object.Errorf(object.KindConflict, "the object was replaced concurrently"))
+	case !changed && missing: // deleted concurrently: restore its predecessor instead
 		return coord.Again(types.ErrNoVersion())
 	}
 	return nil

@@ -10,16 +10,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount knows directories by number, and versions stand under paths: what follows finds the earlier versions of a directory's files.
+// A mount addresses directories by inode ID, but versions are stored by key. This file translates.
 
-// pathIn is a name of a directory as a key of its bucket. KindNotFound: the bucket never kept versions.
-func (svc *Service) pathIn(ctx context.Context, dir object.InodeID, name string) (bucket string, p *paths.Location, err error) {
+// locate returns the bucket and key of a name in dir, or KindNotFound if the bucket was never
+// versioned.
+func (svc *Service) locate(ctx context.Context, dir object.InodeID, name string) (bucket string, p *paths.Location, err error) {
 	err = svc.Coord.Retry(ctx, func() error {
 		if p, err = svc.Paths.LocateVersioned(ctx, dir, name); err != nil {
 			return err
 		}
 		if p == nil {
-			return object.Errorf(object.KindNotFound, "the directory is in no bucket that keeps versions: turn that on with bucketdb bucket versioning BUCKET on")
+			return object.Errorf(object.KindNotFound, "the directory is not in a versioned bucket: enable versioning with bucketdb bucket versioning BUCKET on")
 		}
 		bucket, err = svc.Paths.DirName(ctx, object.RootInode, p.Bucket)
 		return err
@@ -27,10 +28,11 @@ func (svc *Service) pathIn(ctx context.Context, dir object.InodeID, name string)
 	return bucket, p, err
 }
 
-// EarlierFiles lists the files of a directory that have earlier versions, removed ones too, in order of their names: each with the number of
-// the latest of those versions. next is the after of the next page, "" at the end. KindNotFound: its bucket never kept versions.
+// EarlierFiles lists, by name, the files of dir that have noncurrent versions, including deleted
+// files. Each entry has the inode of the newest such version. Pass next as after to continue; it is
+// "" at the end. It returns KindNotFound if the bucket was never versioned.
 func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after string, limit int) (list []object.DirEntry, next string, err error) {
-	bucket, p, err := svc.pathIn(ctx, dir, "")
+	bucket, p, err := svc.locate(ctx, dir, "")
 	if err != nil {
 		return nil, "", err
 	}
@@ -47,7 +49,7 @@ func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after 
 			}
 			_, _, stored, err = svc.Paths.WithVersions().ReadEntries(ctx, nil, at.Dir, from, types.DefaultListLimit, false, false)
 			if object.IsKind(err, object.KindStale) {
-				return nil // the last one went meanwhile, and the directory with it
+				return nil // the directory was removed with its last version
 			}
 			return err
 		})
@@ -55,12 +57,12 @@ func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after 
 			return nil, "", err
 		}
 		for _, s := range stored {
-			name, version, _ := strings.Cut(s, "\x00") // of a directory there is no second part
+			name, version, _ := strings.Cut(s, "\x00") // a directory has no version suffix
 			_, kind, ok := versions.ParseName(version)
 			if k := (versions.Noncurrent{Kind: kind}); !ok || k.IsMarker() || name == seen {
 				continue
 			}
-			versions, _, err := svc.earlier(ctx, bucket, p.Key+name, "", 1)
+			versions, _, err := svc.listNoncurrent(ctx, bucket, p.Key+name, "", 1)
 			if err != nil {
 				return nil, "", err
 			}
@@ -76,28 +78,28 @@ func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after 
 		}
 		from = stored[len(stored)-1] + "\x00"
 		if name, _, _ := strings.Cut(from, "\x00"); name == seen {
-			from = name + "\x00\xff" // its other versions, which may be many
+			from = name + "\x00\xff" // skip its other versions, which may be many
 		}
 	}
 }
 
-// EarlierVersions lists the versions of a file before the one that its name leads to, the latest first, each under its id and with its
-// record; of a removed file all. next is the after of the next page, "" at the end. KindNotFound: its bucket never kept versions.
+// EarlierVersions lists a file's noncurrent versions, newest first, as entries named by version ID
+// and with Attr set. Paging and errors are as for EarlierFiles.
 func (svc *Service) EarlierVersions(ctx context.Context, dir object.InodeID, name, after string, limit int) (list []object.DirEntry, next string, err error) {
-	bucket, p, err := svc.pathIn(ctx, dir, name)
+	bucket, p, err := svc.locate(ctx, dir, name)
 	if err != nil {
 		return nil, "", err
 	}
-	versions, next, err := svc.earlier(ctx, bucket, p.Key, after, limit)
+	versions, next, err := svc.listNoncurrent(ctx, bucket, p.Key, after, limit)
 	for _, v := range versions {
 		list = append(list, object.DirEntry{Dentry: object.Dentry{Name: v.ID, Inode: v.Inode.ID, Type: v.Inode.Type}, Attr: v.Inode})
 	}
 	return list, next, err
 }
 
-// EarlierVersion finds one of EarlierVersions by its id. KindNotFound: there is none.
+// EarlierVersion returns one of EarlierVersions by ID, or KindNotFound.
 func (svc *Service) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
-	_, p, err := svc.pathIn(ctx, dir, name)
+	_, p, err := svc.locate(ctx, dir, name)
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +117,8 @@ func (svc *Service) EarlierVersion(ctx context.Context, dir object.InodeID, name
 	return i, err
 }
 
-// earlier has up to limit versions of a key that it does not lead to, without delete markers.
-func (svc *Service) earlier(ctx context.Context, bucket, key, after string, limit int) (list []Version, next string, err error) {
+// listNoncurrent returns up to limit noncurrent versions of a key, without delete markers.
+func (svc *Service) listNoncurrent(ctx context.Context, bucket, key, after string, limit int) (list []Version, next string, err error) {
 	o := VersionOptions{Prefix: key, Delimiter: "/", Limit: limit}
 	for next = after; ; {
 		if next != "" {

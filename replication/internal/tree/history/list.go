@@ -39,7 +39,7 @@ type Service struct {
 type Version struct {
 	Key    string
 	ID     string
-	Latest bool // what the key leads to, or the delete marker because of which it leads to nothing
+	Latest bool // the current version, or the delete marker that hides the key
 	Marker bool // a delete marker
 	Inode  *object.Inode
 }
@@ -48,31 +48,34 @@ type Version struct {
 type VersionOptions struct {
 	Prefix    string
 	Delimiter string // as in ListOptions
-	// After is a key or a common prefix: what follows is behind it; with AfterID, an id or a page's NextID, behind that version of the key.
+	// After is the key or common prefix after which the page starts. With AfterID, a version ID or
+	// a page's NextID, it starts after that version of the key.
 	After, AfterID string
 	Limit          int
 }
 
-// VersionPage is a page of versions, by key, the latest of each first.
+// VersionPage is a page of versions in key order, newest first within a key.
 type VersionPage struct {
 	Versions []Version
 	Prefixes []string
-	// Next and NextID are the After and AfterID of the next page; Next is "" at the end. NextID is no id of a version.
+	// Next and NextID are the After and AfterID of the next page; Next is "" at the end. NextID is
+	// a cursor, not a version ID.
 	Next, NextID string
 }
 
-// versionEntry is a version or a common prefix on its way into a page.
+// versionEntry is a candidate for a page: a version or a common prefix.
 type versionEntry struct {
-	key  string
-	live *object.Inode // of what the key leads to
-	kept *versions.Noncurrent
-	attr *object.Inode // of kept
-	// common: the key is a common prefix.
+	key        string
+	live       *object.Inode // the current version
+	noncurrent *versions.Noncurrent
+	attr       *object.Inode // the inode of noncurrent
+	// common is set if key is a common prefix.
 	common bool
 }
 
-// List lists the versions of a bucket's objects. In one that never kept any, each object has one, NullVersion. What
-// changes while a page is put together may be in it as it was before or after; nothing that is there all the time is left out.
+// List lists the versions of a bucket's objects. In a bucket that was never versioned, each object
+// has the one version NullVersion. A concurrent change may appear in its old or new state; a
+// version that exists throughout the call is never omitted.
 func (svc *Service) List(ctx context.Context, bucket string, o VersionOptions) (page VersionPage, err error) {
 	if o.Limit <= 0 || o.Limit > types.MaxListLimit {
 		o.Limit = types.DefaultListLimit
@@ -82,7 +85,7 @@ func (svc *Service) List(ctx context.Context, bucket string, o VersionOptions) (
 		if err != nil || !more || len(page.Versions)+len(page.Prefixes) > 0 {
 			return page, object.WithOp(err, "list versions", bucket, o.Prefix)
 		}
-		o.After, o.AfterID = page.Next, page.NextID // all of it was hidden
+		o.After, o.AfterID = page.Next, page.NextID // the whole page was hidden
 	}
 }
 
@@ -91,10 +94,11 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if err != nil {
 		return false, err
 	}
-	// The objects first: one that is replaced meanwhile is then among the kept ones, too, and not in neither.
-	var here *object.Inode // what o.After leads to
+	// List current versions first: one that is replaced concurrently then appears in both lists
+	// rather than in neither.
+	var atCursor *object.Inode // the current version of o.After
 	if o.AfterID != "" {
-		if here, err = svc.Paths.StatKey(ctx, bucket, o.After); err != nil && !object.IsKind(err, object.KindNotFound) {
+		if atCursor, err = svc.Paths.StatKey(ctx, bucket, o.After); err != nil && !object.IsKind(err, object.KindNotFound) {
 			return false, err
 		}
 	}
@@ -106,7 +110,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	v := svc.Cluster.Versioning(root)
 	if v == nil {
 		v = &control.Versioning{Since: math.MaxInt64}
-	} else if older, err = svc.keptPage(ctx, bucket, root, v, o, here); err != nil {
+	} else if older, err = svc.noncurrentPage(ctx, bucket, root, v, o, atCursor); err != nil {
 		return false, err
 	}
 	var all []versionEntry
@@ -117,7 +121,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 		all = append(all, versionEntry{key: p, common: true})
 	}
 	end := live.Next
-	if older.Next != "" { // what lies behind it may have versions that are not here
+	if older.Next != "" { // later keys may have versions that were not read
 		last, _, _ := strings.Cut(strings.TrimPrefix(older.Next, paths.VersionsDir+"/"), "\x00")
 		if end == "" || last < end {
 			end = last
@@ -129,7 +133,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 		if !ok {
 			continue
 		}
-		e := versionEntry{key: key, kept: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Born: born, Kind: kind}, attr: ob.Inode}
+		e := versionEntry{key: key, noncurrent: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Born: born, Kind: kind}, attr: ob.Inode}
 		if i := strings.Index(strings.TrimPrefix(key, o.Prefix), o.Delimiter); o.Delimiter != "" && i >= 0 {
 			e = versionEntry{key: key[:len(o.Prefix)+i+len(o.Delimiter)], common: true}
 		}
@@ -142,7 +146,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if end != "" {
 		all = slices.DeleteFunc(all, func(e versionEntry) bool { return e.key > end })
 	}
-	if page.fill(all, v, o, here) {
+	if page.fill(all, v, o, atCursor) {
 		return true, nil
 	}
 	page.Next, page.NextID = end, ""
@@ -152,8 +156,9 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	return end != "", nil
 }
 
-// keptPage lists kept versions. Delimiters that may be in the names of versions are left to the caller.
-func (svc *Service) keptPage(ctx context.Context, bucket string, root object.InodeID, v *control.Versioning, o *VersionOptions, here *object.Inode) (types.ListPage, error) {
+// noncurrentPage lists noncurrent versions. It leaves delimiters other than "/" to the caller,
+// because they could match within a version suffix.
+func (svc *Service) noncurrentPage(ctx context.Context, bucket string, root object.InodeID, v *control.Versioning, o *VersionOptions, atCursor *object.Inode) (types.ListPage, error) {
 	in := types.ListOptions{Prefix: paths.VersionsDir + "/" + o.Prefix, Limit: o.Limit + 1}
 	if o.Delimiter == "/" {
 		in.Delimiter = "/"
@@ -162,11 +167,11 @@ func (svc *Service) keptPage(ctx context.Context, bucket string, root object.Ino
 	case o.After == "":
 	case o.AfterID != "":
 		in.After = paths.VersionsDir + "/" + o.After + "\x00"
-		if here != nil && (here.IsDir() || versions.NameOf(v, here) == o.AfterID || versions.ID(versions.NameOf(v, here)) == o.AfterID) {
-			break // all the kept ones follow
+		if atCursor != nil && (atCursor.IsDir() || versions.NameOf(v, atCursor) == o.AfterID || versions.ID(versions.NameOf(v, atCursor)) == o.AfterID) {
+			break // all noncurrent versions follow
 		}
 		name := o.AfterID
-		if name == versions.NullVersion { // of a client who made the marker himself
+		if name == versions.NullVersion { // the client built the cursor from a version ID
 			k, err := svc.Versions.FindNull(ctx, root, o.After)
 			if err != nil {
 				return types.ListPage{}, err
@@ -186,8 +191,8 @@ func (svc *Service) keptPage(ctx context.Context, bucket string, root object.Ino
 	return svc.Listing.WithVersions().List(ctx, bucket, in)
 }
 
-// fill takes entries, sorted by key and an object before its kept versions, until the page is full.
-func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *VersionOptions, here *object.Inode) (full bool) {
+// fill adds entries until the page is full. They are sorted by key, the current version first.
+func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *VersionOptions, atCursor *object.Inode) (full bool) {
 	add := func(key, id string, as *Version) bool {
 		if len(p.Versions)+len(p.Prefixes) == o.Limit {
 			return false
@@ -199,8 +204,8 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 		}
 		return true
 	}
-	live, first := here, o.AfterID == "" // of the key before, which the last page ended with
-	last, before := o.After, here
+	live, first := atCursor, o.AfterID == "" // the state of the key that ended the previous page
+	last, before := o.After, atCursor
 	for i, e := range all {
 		if e.key != last || i == 0 && o.AfterID == "" {
 			last, live, first, before = e.key, nil, true, nil
@@ -225,20 +230,20 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			live, first, before = e.live, false, e.live
 			continue
 		case before != nil && e.attr.Copies(before):
-			continue // nothing was changed since
-		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.kept.Name) || e.kept.IsMarker() && e.kept.Born > live.Btime):
-			continue // left by who did not come to replace, or to delete, what is there
+			continue // a copy that still equals its original
+		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) || e.noncurrent.IsMarker() && e.noncurrent.Born > live.Btime):
+			continue // left by an unfinished replacement or deletion
 		}
-		if first && !e.kept.IsMarker() {
-			id := versions.ImpliedMarker(e.kept)
+		if first && !e.noncurrent.IsMarker() {
+			id := versions.ImpliedMarker(e.noncurrent)
 			if !add(e.key, id, &Version{Key: e.key, ID: id, Latest: true, Marker: true, Inode: e.attr}) {
 				return true
 			}
 			first = false
 		}
 		before = e.attr
-		id := versions.ID(e.kept.Name)
-		if !add(e.key, e.kept.Name, &Version{Key: e.key, ID: id, Latest: first, Marker: e.kept.IsMarker(), Inode: e.attr}) {
+		id := versions.ID(e.noncurrent.Name)
+		if !add(e.key, e.noncurrent.Name, &Version{Key: e.key, ID: id, Latest: first, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
 			return true
 		}
 		first = false

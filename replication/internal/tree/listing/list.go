@@ -1,5 +1,5 @@
-// Package listing lists the keys of a bucket in order. A page shows the keys as they were at one
-// moment, although its directories live in different partitions.
+// Package listing lists the keys of a bucket in order. A page shows its keys as of one instant,
+// although its directories live in different partitions.
 package listing
 
 import (
@@ -18,11 +18,11 @@ type Service struct {
 	Paths *paths.Resolver
 }
 
-// List returns a page of keys in byte order. It walks directories depth first
-// in dentry order, which is key order, and holds a page at a time: memory does
-// not grow with the bucket. The keys of a page are those that were there at one moment after the call
-// began; each object's attributes are those that it had at some moment of the call. A page
-// may have fewer keys than were asked for, also when more follow: see Next.
+// List returns a page of keys in byte order. It walks directories depth first in dentry order,
+// which is key order, so memory use does not grow with the bucket.
+//
+// The keys are those of one instant during the call; each object's attributes may be of another. A
+// page may be short even if more keys follow: check Next.
 func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions) (types.ListPage, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
@@ -38,28 +38,28 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 		if o.Delimiter != "" && strings.HasPrefix(o.After, o.Prefix) && strings.HasSuffix(o.After, o.Delimiter) &&
 			len(o.After) >= len(o.Prefix)+len(o.Delimiter) &&
 			strings.Index(o.After[len(o.Prefix):], o.Delimiter) == len(o.After)-len(o.Prefix)-len(o.Delimiter) {
-			from = successor(o.After) // a common prefix: what is under it is behind us
+			from = successor(o.After) // skip everything under the common prefix
 		}
 	}
 	var page types.ListPage
-	seen, whole := newMoments(svc), true
-	defer seen.close()
+	snap, firstAttempt := newSnapshot(svc), true
+	defer snap.close()
 	err = svc.Coord.Retry(ctx, func() (err error) {
-		if err = seen.begin(ctx); err != nil {
+		if err = snap.begin(ctx); err != nil {
 			return err
 		}
-		l := &lister{svc: svc, ctx: ctx, bucket: bucket, o: o, from: from, seen: seen}
+		l := &lister{svc: svc, ctx: ctx, bucket: bucket, o: o, from: from, snap: snap}
 		if err = l.walk(b.Root, "", nil, pageEnd{}); err == nil {
-			err = l.atOnce(whole)
+			err = l.validate(firstAttempt)
 		}
-		if page = l.page; !whole {
-			o.Limit = max(o.Limit/4, min(o.Limit, minLook)) // a shorter walk leaves less time for changes
+		if page = l.page; !firstAttempt {
+			o.Limit = max(o.Limit/4, min(o.Limit, minBatch)) // a shorter walk sees fewer changes
 		}
-		whole = false
+		firstAttempt = false
 		return err
 	})
 	if object.IsKind(err, object.KindConflict) {
-		err = object.Errorf(object.KindUnavailable, "%w", err) // of a read: it is to be made again
+		err = object.Errorf(object.KindUnavailable, "%w", err) // a read can simply be retried
 	}
 	if err != nil {
 		return types.ListPage{}, object.WithOp(err, "list", bucket, o.Prefix)
@@ -76,84 +76,84 @@ type lister struct {
 	page   types.ListPage
 	last   string
 	full   bool
-	moved  int64    // the latest rename of a directory above the entries being listed
-	seen   *moments // nil: each directory as it is when it is read will do
-	// enter, which may be nil, is called for each directory before what is in it is read.
+	moved  int64     // the latest rename of a directory above the entries being listed
+	snap   *snapshot // nil if the page need not be consistent
+	// enter, if not nil, is called for each directory before its entries are read.
 	enter func(*object.Inode) error
 }
 
-// minLook is how many entries of a directory are asked for at least.
-const minLook = 16
+// minBatch is the fewest entries requested from a directory at once.
+const minBatch = 16
 
-// end is how much there is of the page.
+// end returns the current end of the page.
 func (l *lister) end() pageEnd {
 	return pageEnd{len(l.page.Objects), len(l.page.Prefixes), l.last}
 }
 
-// atOnce is nil where all keys of the page were there at one moment. Where directories change too
-// quickly for that, the page is read again, in views that are opened all at once, and then
-// cut short before the first directory that does not fit; else it is an errAgain.
-func (l *lister) atOnce(whole bool) error {
-	good := l.seen.together()
-	if good == len(l.seen.page) {
+// validate checks that all keys of the page existed at one instant. If not, it returns
+// coord.ErrAgain on the first attempt, and the page is reread in frozen views. Later attempts cut
+// the page before the first directory that does not fit, unless that would leave it empty.
+func (l *lister) validate(firstAttempt bool) error {
+	consistent := l.snap.consistentDirs()
+	if consistent == len(l.snap.page) {
 		return nil
 	}
 	l.svc.Coord.BetweenReads()
-	if err := l.seen.look(l.ctx); err != nil {
+	if err := l.snap.recheck(l.ctx); err != nil {
 		return err
 	}
-	if good = l.seen.together(); good == len(l.seen.page) {
+	if consistent = l.snap.consistentDirs(); consistent == len(l.snap.page) {
 		return nil
 	}
-	at := l.seen.page[good].before
-	if whole || at.objects+at.prefixes == 0 {
-		return coord.Again(object.Errorf(object.KindConflict, "names were changed all the time while they were listed"))
+	at := l.snap.page[consistent].before
+	if firstAttempt || at.objects+at.prefixes == 0 {
+		return coord.Again(object.Errorf(object.KindConflict, "the directories changed too often to be listed consistently"))
 	}
 	l.page = types.ListPage{Objects: l.page.Objects[:at.objects], Prefixes: l.page.Prefixes[:at.prefixes], Next: at.last}
 	return nil
 }
 
-// walk lists a directory whose keys all begin with base. named is its record as its parent was
-// read, and before the page without it; nil at the top.
-func (l *lister) walk(dir object.InodeID, base string, named *object.Inode, before pageEnd) error {
+// walk lists a directory whose keys all begin with base. fromParent is its inode as read with its
+// parent's entries, or nil at the top. before is the end of the page without this directory.
+func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode, before pageEnd) error {
 	start, ok := l.startIn(base)
 	if ok && start == "" && l.grouped(base) {
-		last, i := l.last, l.seen.shown()
+		last, i := l.last, l.snap.numDirs()
 		defer func() {
-			if l.last != last { // the common prefix: what else is here does not matter
-				l.seen.alive(i)
+			if l.last != last { // for a common prefix, only non-emptiness matters
+				l.snap.requireNonEmpty(i)
 			}
 		}()
 	}
 	for ok && !l.full {
-		// All that the page can take of it, and one to see whether there is more, in one
-		// look: between two a name could move from what is behind to what is ahead.
-		// (Pages above DefaultListLimit take several: each level of the walk holds one.)
-		look := min(max(l.o.Limit-len(l.page.Objects)-len(l.page.Prefixes)+1, minLook), types.DefaultListLimit+1)
-		if l.seen != nil && named != nil {
+		// Read all that the page can take, plus one to detect more, in one view: between two views,
+		// a rename could move a name across the cursor. Pages above DefaultListLimit take several
+		// reads, because each level of the walk holds one batch in memory.
+		batch := min(max(l.o.Limit-len(l.page.Objects)-len(l.page.Prefixes)+1, minBatch), types.DefaultListLimit+1)
+		if l.snap != nil && fromParent != nil {
 			l.svc.Coord.BetweenReads()
 		}
-		since := l.seen.tick()
-		at, entries, stored, err := l.svc.Paths.ReadEntries(l.ctx, l.seen.views(), dir, start, look, true, false)
-		if object.IsKind(err, object.KindStale) && l.seen.stands(dir.Partition()) {
-			if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // that view is from before it was made
-				return coord.Again(object.Errorf(object.KindConflict, "a directory was made meanwhile"))
+		since := l.snap.tick()
+		at, entries, stored, err := l.svc.Paths.ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
+		if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
+			if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
+				return coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
 			}
 		}
 		if object.IsKind(err, object.KindStale) {
-			l.seen.gone(dir, before)
+			l.snap.addDeleted(dir, before)
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		l.seen.saw(at, named, since, before)
+		l.snap.addDir(at, fromParent, since, before)
 		for i, e := range entries {
 			if more, err := l.entry(base+stored[i], e); err != nil || !more || l.full {
 				return err
 			}
 		}
-		if len(entries) < look {
+		if len(entries) < batch {
 			return nil
 		}
 		next := stored[len(stored)-1] + "\x00"
@@ -171,8 +171,8 @@ func (l *lister) grouped(base string) bool {
 	return ok && l.o.Delimiter != "" && strings.Contains(rest, l.o.Delimiter)
 }
 
-// startIn is the stored name at which the walk of a directory begins; false
-// when all of it lies behind.
+// startIn returns the stored name at which to start in a directory, or false if the cursor is past
+// all of it.
 func (l *lister) startIn(base string) (string, bool) {
 	if l.from <= base {
 		return "", true
@@ -187,14 +187,14 @@ func (l *lister) startIn(base string) (string, bool) {
 	return rel, true
 }
 
-// entry lists one entry; more is false when nothing behind it can match.
+// entry lists one entry, and reports whether later entries can still match.
 func (l *lister) entry(key string, e object.DirEntry) (more bool, err error) {
 	p := l.o.Prefix
 	if key > p && !strings.HasPrefix(key, p) && !strings.HasPrefix(p, key) {
-		return false, nil // behind all keys with the prefix
+		return false, nil // past all keys with the prefix
 	}
 	if e.Attr == nil {
-		l.seen.gone(e.Inode, l.end())
+		l.snap.addDeleted(e.Inode, l.end())
 		return true, nil
 	}
 	paths.AdvanceModified(e.Attr, l.moved)
@@ -243,7 +243,7 @@ func (l *lister) emit(key string, ino *object.Inode) {
 	l.last, l.from = key, key+"\x00"
 }
 
-// successor is the first key behind every key that begins with p.
+// successor returns the first key after all keys that begin with p.
 func successor(p string) string {
 	b := []byte(p)
 	for i := len(b) - 1; i >= 0; i-- {
@@ -251,7 +251,7 @@ func successor(p string) string {
 			return string(b[:i+1])
 		}
 	}
-	return "\U0010ffff\U0010ffff" // behind every valid key
+	return "\U0010ffff\U0010ffff" // after every valid key
 }
 
 // WithVersions returns a service that also lists the hidden directory of noncurrent versions.

@@ -12,104 +12,104 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// moments tells whether what a page shows of several directories, which are read one after
-// the other, stood there at one moment (../DESIGN.md, "Listings"). Time is counted in
-// steps of its own. It outlives the first reading of a page: what did not change since then is known
-// for longer. A nil one judges nothing.
-type moments struct {
-	svc     *Service
-	clock   int
-	reading int                      // counts the times that the page is read
-	known   map[object.InodeID]*span // each directory as it was seen last
-	living  map[object.InodeID]*span // directories that held something each time they were looked at
-	lost    map[object.InodeID]*span // inodes that are gone
-	page    []shown                  // of this reading, in its order
+// snapshot decides whether the directories of a page, which are read one after another, were all as
+// the page shows them at one instant (../DESIGN.md, "Listings"). Time is a logical clock. Spans
+// carry over between attempts, so those of unchanged directories grow. A nil snapshot records
+// nothing.
+type snapshot struct {
+	svc      *Service
+	clock    int
+	attempt  int                      // counts attempts
+	spans    map[object.InodeID]*span // the latest span of each directory
+	nonEmpty map[object.InodeID]*span // directories that were non-empty at each read
+	deleted  map[object.InodeID]*span // deleted inodes
+	page     []pageDir                // of this attempt, in order
 
-	// first and second are views of the partitions that the page needed before, opened all at once, one
-	// set after the other: from the second reading on, the first shows the page, the second what changed.
+	// first and second are two successive sets of views of the partitions that earlier attempts
+	// read. A retry reads the page from first, and detects changes in second.
 	first, second frozen
 }
 
-// span is how long a directory surely held the same entries: from lo to hi. One that was
-// looked at once was so at some moment between hi and lo: nothing else is known of it then.
+// span is the interval [lo, hi] in which a directory is known to have been unchanged. After a
+// single read hi < lo: the directory had that state at some instant in between.
 type span struct {
-	dir     object.InodeID
-	change  uint64 // the directory's: every entry that is made, dropped, replaced or marked raises it
-	alive   bool   // not that they are the same, only that there are any
-	lo, hi  int
-	reading int // in which it came to the page last
+	dir      object.InodeID
+	change   uint64 // Inode.Change, raised by every name change and rename intent
+	nonEmpty bool   // the span only asserts that the directory has entries
+	lo, hi   int
+	attempt  int // the last attempt that added it to the page
 }
 
-// shown is a directory's part in a page.
-type shown struct {
+// pageDir is a directory that contributes to the page.
+type pageDir struct {
 	*span
-	since, now int // when it was looked at
+	since, now int // the ticks that bound the read
 	before     pageEnd
 }
 
-// pageEnd is how much of a page there was at some time of its making.
+// pageEnd marks a position at which a page can be cut.
 type pageEnd struct {
 	objects, prefixes int
 	last              string
 }
 
-// frozen are views that were opened between two moments.
+// frozen is a set of views that were opened between the ticks since and now.
 type frozen struct {
 	views      paths.FrozenViews
 	since, now int
 }
 
-func newMoments(svc *Service) *moments {
-	return &moments{svc: svc, known: map[object.InodeID]*span{}, living: map[object.InodeID]*span{}, lost: map[object.InodeID]*span{}}
+func newSnapshot(svc *Service) *snapshot {
+	return &snapshot{svc: svc, spans: map[object.InodeID]*span{}, nonEmpty: map[object.InodeID]*span{}, deleted: map[object.InodeID]*span{}}
 }
 
-func (m *moments) tick() int {
-	if m == nil {
+func (snap *snapshot) tick() int {
+	if snap == nil {
 		return 0
 	}
-	m.clock++
-	return m.clock
+	snap.clock++
+	return snap.clock
 }
 
-// begin forgets the page, not what is known of its directories, and opens the views for it.
-func (m *moments) begin(ctx context.Context) error {
-	m.reading++
+// begin starts an attempt: it clears the page, keeps the spans, and opens the frozen views.
+func (snap *snapshot) begin(ctx context.Context) error {
+	snap.attempt++
 	var parts []object.PartitionID
-	for dir := range m.known {
+	for dir := range snap.spans {
 		parts = append(parts, dir.Partition())
 	}
 	slices.Sort(parts)
 	parts = slices.Compact(parts)
-	m.page = m.page[:0]
-	m.close()
+	snap.page = snap.page[:0]
+	snap.close()
 	if len(parts) == 0 {
 		return nil
 	}
-	if err := m.freeze(ctx, &m.first, parts); err != nil {
+	if err := snap.freeze(ctx, &snap.first, parts); err != nil {
 		return err
 	}
-	m.svc.Coord.BetweenReads()
-	return m.freeze(ctx, &m.second, parts)
+	snap.svc.Coord.BetweenReads()
+	return snap.freeze(ctx, &snap.second, parts)
 }
 
-// maxLooks bounds the partitions that one listing looks at at once.
-const maxLooks = 64
+// maxParallelViews bounds the partitions that one listing reads concurrently.
+const maxParallelViews = 64
 
-func (m *moments) freeze(ctx context.Context, f *frozen, parts []object.PartitionID) error {
-	f.since = m.tick()
+func (snap *snapshot) freeze(ctx context.Context, f *frozen, parts []object.PartitionID) error {
+	f.since = snap.tick()
 	views := make([]*namespace.View, len(parts))
-	var g errgroup.Group // without a context of its own: the views outlive it
-	g.SetLimit(maxLooks)
+	var g errgroup.Group // no group context: the views outlive the group
+	g.SetLimit(maxParallelViews)
 	for i, p := range parts {
 		g.Go(func() (err error) {
-			if views[i], err = m.svc.Coord.View(ctx, p); err == nil {
-				_, err = views[i].Epoch() // a view elsewhere is of the moment of its first read
+			if views[i], err = snap.svc.Coord.View(ctx, p); err == nil {
+				_, err = views[i].Epoch() // the first read fixes a remote view's instant
 			}
 			return err
 		})
 	}
 	err := g.Wait()
-	f.now, f.views = m.tick(), make(paths.FrozenViews, len(parts))
+	f.now, f.views = snap.tick(), make(paths.FrozenViews, len(parts))
 	for i, p := range parts {
 		if views[i] != nil {
 			f.views[p] = views[i]
@@ -118,9 +118,9 @@ func (m *moments) freeze(ctx context.Context, f *frozen, parts []object.Partitio
 	return err
 }
 
-// close ends the views.
-func (m *moments) close() {
-	for _, f := range []*frozen{&m.first, &m.second} {
+// close closes the frozen views.
+func (snap *snapshot) close() {
+	for _, f := range []*frozen{&snap.first, &snap.second} {
 		for _, v := range f.views {
 			v.Close()
 		}
@@ -128,27 +128,28 @@ func (m *moments) close() {
 	}
 }
 
-// stands reports whether a partition is read in a view that stays as it is.
-func (m *moments) stands(id object.PartitionID) bool { return m.views()[id] != nil }
+// isFrozen reports whether a partition is read in a frozen view.
+func (snap *snapshot) isFrozen(id object.PartitionID) bool { return snap.views()[id] != nil }
 
 // views returns the views in which the page is read.
-func (m *moments) views() paths.FrozenViews {
-	if m == nil {
+func (snap *snapshot) views() paths.FrozenViews {
+	if snap == nil {
 		return nil
 	}
-	return m.first.views
+	return snap.first.views
 }
 
-// window is when a partition was looked at that has been read since a time.
-func (m *moments) window(id object.PartitionID, since int) (int, int) {
-	if m.stands(id) {
-		return m.first.since, m.first.now
+// window returns the ticks that bound the view of a partition read that began at since.
+func (snap *snapshot) window(id object.PartitionID, since int) (int, int) {
+	if snap.isFrozen(id) {
+		return snap.first.since, snap.first.now
 	}
-	return since, m.tick()
+	return since, snap.tick()
 }
 
-// seen is a span that goes on, or a new one, after another look.
-func (m *moments) seen(in map[object.InodeID]*span, s span, since, now int) *span {
+// observe records a read. It extends the directory's span if that is unchanged, or starts a new
+// one.
+func (snap *snapshot) observe(in map[object.InodeID]*span, s span, since, now int) *span {
 	if old := in[s.dir]; old != nil && old.change == s.change {
 		old.hi = max(old.hi, since)
 		return old
@@ -158,116 +159,115 @@ func (m *moments) seen(in map[object.InodeID]*span, s span, since, now int) *spa
 	return &s
 }
 
-// saw notes a directory that was read for the page since a time; named is its record from when its
-// parent was read, nil at the top.
-func (m *moments) saw(dir, named *object.Inode, since int, before pageEnd) {
-	if m == nil {
+// addDir records a directory whose read began at since. fromParent is as in lister.walk.
+func (snap *snapshot) addDir(dir, fromParent *object.Inode, since int, before pageEnd) {
+	if snap == nil {
 		return
 	}
-	since, now := m.window(dir.ID.Partition(), since)
-	s := m.seen(m.known, span{dir: dir.ID, change: dir.Change}, since, now)
-	if named != nil && named.Implicit != dir.Implicit {
-		s = &span{dir: dir.ID, lo: math.MaxInt} // the page has it as a key, or has not, and that is over: never
+	since, now := snap.window(dir.ID.Partition(), since)
+	s := snap.observe(snap.spans, span{dir: dir.ID, change: dir.Change}, since, now)
+	if fromParent != nil && fromParent.Implicit != dir.Implicit {
+		// The page wrongly includes or omits the directory's own key: no instant fits.
+		s = &span{dir: dir.ID, lo: math.MaxInt}
 	}
-	m.show(s, since, now, before)
+	snap.addToPage(s, since, now, before)
 }
 
-func (m *moments) show(s *span, since, now int, before pageEnd) {
-	if s.reading != m.reading { // else it is there already
-		s.reading = m.reading
-		m.page = append(m.page, shown{s, since, now, before})
+func (snap *snapshot) addToPage(s *span, since, now int, before pageEnd) {
+	if s.attempt != snap.attempt { // otherwise it is on the page already
+		s.attempt = snap.attempt
+		snap.page = append(snap.page, pageDir{s, since, now, before})
 	}
 }
 
-// shown is how many directories are on the page.
-func (m *moments) shown() int {
-	if m == nil {
+// numDirs returns the number of directories on the page.
+func (snap *snapshot) numDirs() int {
+	if snap == nil {
 		return 0
 	}
-	return len(m.page)
+	return len(snap.page)
 }
 
-// alive notes that of the directory that came to the page as its i-th only that it holds something matters.
-// (One that is there for its entries alone never does so again once it has none.)
-func (m *moments) alive(i int) {
-	if m != nil && i < len(m.page) {
-		at := &m.page[i]
-		at.span = m.seen(m.living, span{dir: at.dir, alive: true}, at.since, at.now)
+// requireNonEmpty weakens the condition on the page's i-th directory to being non-empty. An
+// implicit directory that becomes empty is never refilled.
+func (snap *snapshot) requireNonEmpty(i int) {
+	if snap != nil && i < len(snap.page) {
+		at := &snap.page[i]
+		at.span = snap.observe(snap.nonEmpty, span{dir: at.dir, nonEmpty: true}, at.since, at.now)
 	}
 }
 
-// gone notes an inode that was not there any more after a name on the page was read that leads to it. It never
-// comes back: so it is no key at any moment from now on at which the name was still there (damage), and the page
-// is of none before.
-func (m *moments) gone(id object.InodeID, before pageEnd) {
-	if m == nil {
+// addDeleted records an inode that was found deleted after its name was read. Inodes never come
+// back, so omitting the key is right from now on, even if the name dangles, but not before.
+func (snap *snapshot) addDeleted(id object.InodeID, before pageEnd) {
+	if snap == nil {
 		return
 	}
-	now := m.tick()
-	if m.lost[id] == nil {
-		m.lost[id] = &span{dir: id, lo: now, hi: math.MaxInt}
+	now := snap.tick()
+	if snap.deleted[id] == nil {
+		snap.deleted[id] = &span{dir: id, lo: now, hi: math.MaxInt}
 	}
-	m.show(m.lost[id], now, now, before)
+	snap.addToPage(snap.deleted[id], now, now, before)
 }
 
-// together is how many of the page's directories, from the first on, were as it shows them at
-// one moment: any two of their spans meet, and so they all do.
-func (m *moments) together() int {
+// consistentDirs returns how many leading directories of the page share an instant. Intervals that
+// overlap pairwise have a common point.
+func (snap *snapshot) consistentDirs() int {
 	lo, hi := 0, math.MaxInt
-	for i, s := range m.page {
+	for i, s := range snap.page {
 		if s.lo > hi || lo > s.hi {
 			return i
 		}
 		lo, hi = max(lo, s.lo), min(hi, s.hi)
 	}
-	return len(m.page)
+	return len(snap.page)
 }
 
-// look looks at the page's directories again: what did not change until now was as it is all the time.
-func (m *moments) look(ctx context.Context) error {
-	since := m.tick()
+// recheck rereads the page's directories, and extends the spans of unchanged ones.
+func (snap *snapshot) recheck(ctx context.Context) error {
+	since := snap.tick()
 	parts := map[object.PartitionID][]*span{}
-	for _, s := range m.page {
+	for _, s := range snap.page {
 		parts[s.dir.Partition()] = append(parts[s.dir.Partition()], s.span)
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxLooks)
+	g.SetLimit(maxParallelViews)
 	for p, spans := range parts {
 		g.Go(func() error {
-			if v := m.second.views[p]; v != nil {
-				return lengthen(spans, v, m.second.since)
+			if v := snap.second.views[p]; v != nil {
+				return extendSpans(spans, v, snap.second.since)
 			}
-			return m.svc.Coord.InView(ctx, p, func(v *namespace.View) error { return lengthen(spans, v, since) })
+			return snap.svc.Coord.InView(ctx, p, func(v *namespace.View) error { return extendSpans(spans, v, since) })
 		})
 	}
 	return g.Wait()
 }
 
-// lengthen has those spans that a view shows to go on reach until it was opened.
-func lengthen(spans []*span, v *namespace.View, since int) error {
+// extendSpans extends to since each span that still holds in v.
+func extendSpans(spans []*span, v *namespace.View, since int) error {
 	for _, s := range spans {
-		on, err := s.goesOn(v)
+		holds, err := s.holdsIn(v)
 		if err != nil {
 			return err
 		}
-		if on {
+		if holds {
 			s.hi = max(s.hi, since)
 		}
 	}
 	return nil
 }
 
-func (s *span) goesOn(v *namespace.View) (on bool, err error) {
+func (s *span) holdsIn(v *namespace.View) (holds bool, err error) {
 	now, err := v.Inode(s.dir)
 	switch {
 	case object.IsKind(err, object.KindStale):
 		return false, nil
-	case err != nil || !s.alive:
+	case err != nil || !s.nonEmpty:
 		return err == nil && now.Change == s.change, err
 	}
 	err = v.ReadDir(s.dir, "", false, false, func(string, object.DirEntry, *namespace.TxRef) bool {
-		on = true
+		holds = true
 		return false
 	})
-	return on, err
+	return holds, err
 }

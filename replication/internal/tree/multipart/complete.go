@@ -13,7 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// AbortAbandoned gives up multipart uploads that ended half way, or whose bucket is gone.
+// AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
+// interrupted or whose bucket was deleted.
 func (svc *Service) AbortAbandoned() error {
 	for _, p := range svc.Coord.Partitions[1:] {
 		r := p.Led()
@@ -33,7 +34,7 @@ func (svc *Service) AbortAbandoned() error {
 				return err
 			}
 			for i, id := range ids {
-				if err := svc.endUploadIfOver(p.ID, id, &recs[i]); err != nil {
+				if err := svc.abortIfAbandoned(p.ID, id, &recs[i]); err != nil {
 					return err
 				}
 			}
@@ -45,18 +46,17 @@ func (svc *Service) AbortAbandoned() error {
 	return nil
 }
 
-func (svc *Service) endUploadIfOver(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
+func (svc *Service) abortIfAbandoned(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
 	if !r.Ended {
 		if _, err := svc.Coord.GetAttr(svc.Background.Context(), r.Bucket); !object.IsKind(err, object.KindStale) {
 			return err
 		}
 	}
-	return svc.endUpload(part, id)
+	return svc.endUploadDetached(part, id)
 }
 
-// CompleteUpload makes the object from the parts, in the given order (numbers
-// ascending; ETags, where given, must be the parts'). No data is moved. seal changes
-// the record of the object to be, as in PutOptions.
+// CompleteUpload creates the object from parts without moving data. Part numbers must ascend, and
+// any ETags given must match. seal is as in PutOptions.
 func (svc *Service) CompleteUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions, seal ...func(*object.Inode)) (types.Object, error) {
 	ino, err := svc.completeUpload(ctx, mut, bucket, key, upload, parts, c, seal)
 	if err != nil {
@@ -107,16 +107,16 @@ func (svc *Service) completeUpload(ctx context.Context, mut coord.Mutation, buck
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.endUpload(part, id); err != nil {
-		svc.Log.Warn("a completed upload's parts are left behind", "upload", upload, "err", err)
+	if err := svc.endUploadDetached(part, id); err != nil {
+		svc.Log.Warn("could not remove the parts of a completed upload", "upload", upload, "err", err)
 	}
 	return r.Inode, nil
 }
 
-// ChosenParts are the records of the parts that a completion names.
+// ChosenParts validates the parts that a completion lists, and returns their records.
 func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id object.UploadID, parts []types.Part) ([]namespace.PartRec, error) {
 	if len(parts) == 0 {
-		return nil, object.Errorf(object.KindInvalid, "no parts are named: list those to put together")
+		return nil, object.Errorf(object.KindInvalid, "no parts were given: list the parts to assemble")
 	}
 	recs, err := svc.partRecs(ctx, part, id, 0, namespace.MaxParts)
 	if err != nil {
@@ -131,19 +131,19 @@ func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id
 		r, ok := byNumber[p.Number]
 		switch {
 		case i > 0 && p.Number <= parts[i-1].Number:
-			return nil, object.Errorf(object.KindInvalid, "part %d is named behind part %d: name them in ascending order", p.Number, parts[i-1].Number)
+			return nil, object.Errorf(object.KindInvalid, "part %d is listed after part %d: list them in ascending order", p.Number, parts[i-1].Number)
 		case !ok:
 			return nil, object.Errorf(object.KindInvalid, "part %d was not uploaded", p.Number)
 		case p.ETag != "" && strings.Trim(p.ETag, `"`) != r.ETag:
-			return nil, object.Errorf(object.KindInvalid, "part %d is not the one with ETag %s: it was replaced", p.Number, p.ETag)
+			return nil, object.Errorf(object.KindInvalid, "part %d does not have ETag %s: it was replaced", p.Number, p.ETag)
 		}
 		out = append(out, r)
 	}
 	return out, nil
 }
 
-// ShareParts stages the parts' extents one after another. The upload keeps the
-// parts, and so their chunks, until it ends.
+// ShareParts stages the concatenated extents of parts in partition part. The upload keeps their
+// chunks alive until it ends.
 func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id object.UploadID, parts []namespace.PartRec, part object.PartitionID) (body namespace.Body, err error) {
 	body.Content = types.NewContentID()
 	var batch []object.Extent
@@ -165,7 +165,7 @@ func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id 
 			next := int64(-1)
 			err := svc.Coord.InView(ctx, from, func(v *namespace.View) (err error) {
 				if err := v.HasPart(id, pr.Number, pr.Content); err != nil {
-					return err // completed, aborted or replaced meanwhile
+					return err // completed, aborted or replaced concurrently
 				}
 				exts, next, err = v.Extents(pr.Content, ^uint64(0)-1, off, pr.Size, namespace.MaxExtents/2)
 				return err
@@ -200,14 +200,14 @@ func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id 
 	return body, flush()
 }
 
-func (svc *Service) endUpload(part object.PartitionID, id object.UploadID) error {
+func (svc *Service) endUploadDetached(part object.PartitionID, id object.UploadID) error {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
-	_, err := svc.endUploadFor(ctx, coord.Mutation{}, part, id)
+	_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
 	return err
 }
 
-func (svc *Service) endUploadFor(ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID) (*namespace.Result, error) {
+func (svc *Service) endUpload(ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID) (*namespace.Result, error) {
 	for {
 		r, err := svc.Coord.Commit(ctx, mut, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}})
 		if err != nil || !r.Partial {
@@ -216,14 +216,14 @@ func (svc *Service) endUploadFor(ctx context.Context, mut coord.Mutation, part o
 	}
 }
 
-// AbortUpload forgets an upload and its parts.
+// AbortUpload deletes an upload and its parts.
 func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		part, id, _, err := svc.Find(ctx, bucket, key, upload)
 		if err != nil {
 			return nil, err
 		}
-		return svc.endUploadFor(ctx, mut, part, id)
+		return svc.endUpload(ctx, mut, part, id)
 	})
 	return object.WithOp(err, "abort upload", bucket, key)
 }

@@ -40,13 +40,14 @@ type Service struct {
 	MaxObjectSize int64
 }
 
-// A multipart upload lives in the partition that its chunks belong to, which
-// its id names: four hexadecimal digits, then the upload's own id.
+// uploadName formats the ID that clients see: four hexadecimal digits for the partition that holds
+// the upload and owns its chunks, then the upload's own ID.
 
 func uploadName(p object.PartitionID, id object.UploadID) string {
 	return hex.EncodeToString([]byte{byte(p >> 8), byte(p)}) + id.String()
 }
 
+// ParseUploadName parses a client's upload ID. It returns KindNotFound if the ID is malformed.
 func ParseUploadName(s string) (p object.PartitionID, id object.UploadID, err error) {
 	bad := object.Errorf(object.KindNotFound, "no such multipart upload")
 	if len(s) < 4 {
@@ -99,7 +100,7 @@ func (svc *Service) createUpload(ctx context.Context, mut coord.Mutation, bucket
 	}))
 }
 
-// uploadOf is the upload that an entry began, maybe that of an earlier attempt.
+// uploadOf unpacks the result of NewUpload, which may be replayed.
 func uploadOf(r *namespace.Result, err error) (types.Upload, error) {
 	if err != nil {
 		return types.Upload{}, err
@@ -116,7 +117,7 @@ func asUpload(part object.PartitionID, id object.UploadID, r namespace.UploadRec
 	return types.Upload{ID: uploadName(part, id), Bucket: r.Name, Key: r.Key, Started: time.Unix(0, r.Started)}
 }
 
-// Upload describes an upload under way.
+// Upload describes an upload in progress.
 func (svc *Service) Upload(ctx context.Context, bucket, key, upload string) (types.Upload, error) {
 	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
@@ -127,7 +128,7 @@ func (svc *Service) Upload(ctx context.Context, bucket, key, upload string) (typ
 	return u, nil
 }
 
-// Find finds an upload and checks that it is the one for this key.
+// Find returns an upload's record, or KindNotFound unless the upload belongs to this key.
 func (svc *Service) Find(ctx context.Context, bucket, key, name string) (part object.PartitionID, id object.UploadID, rec *namespace.UploadRec, err error) {
 	if part, id, err = ParseUploadName(name); err != nil {
 		return
@@ -142,12 +143,12 @@ func (svc *Service) Find(ctx context.Context, bucket, key, name string) (part ob
 	return
 }
 
-// PutPart stores or replaces one part. size -1: unknown.
+// PutPart stores or replaces one part. size is -1 if unknown.
 func (svc *Service) PutPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, size int64) (types.Part, error) {
 	return svc.StorePart(ctx, mut, bucket, key, upload, number, body, types.PartOptions{Size: size})
 }
 
-// StorePart is PutPart for who gives the part an entity tag of its own.
+// StorePart is PutPart with options.
 func (svc *Service) StorePart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
 	p, err := svc.putPart(ctx, mut, bucket, key, upload, number, body, o)
 	return p, object.WithOp(err, "put part", bucket, key)
@@ -155,7 +156,7 @@ func (svc *Service) StorePart(ctx context.Context, mut coord.Mutation, bucket, k
 
 func (svc *Service) putPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
 	if number < 1 || number > namespace.MaxParts {
-		return types.Part{}, object.Errorf(object.KindInvalid, "part numbers go from 1 to %d", namespace.MaxParts)
+		return types.Part{}, object.Errorf(object.KindInvalid, "part numbers range from 1 to %d", namespace.MaxParts)
 	}
 	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
@@ -172,27 +173,27 @@ func (svc *Service) putPart(ctx context.Context, mut coord.Mutation, bucket, key
 	if err != nil {
 		return types.Part{}, err
 	}
-	if len(rc.Body.Inline) > 0 { // a part is a content, whatever its size
+	if len(rc.Body.Inline) > 0 { // parts are always stored as extents
 		rc.Body.Content = types.NewContentID()
 		rc.Body.Extents = []object.Extent{{Length: rc.Body.Size, Data: rc.Body.Inline}}
 		rc.Body.Inline = nil
 	}
-	made := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: time.Now().UnixNano()}
+	partRec := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: time.Now().UnixNano()}
 	if o.Seal != nil {
-		p := asPart(made)
+		p := asPart(partRec)
 		o.Seal(&p)
-		made.ETag, made.Checksum = p.ETag, p.Checksum
+		partRec.ETag, partRec.Checksum = p.ETag, p.Checksum
 	} else {
-		made.ETag = hex.EncodeToString(rc.SHA256[:16])
+		partRec.ETag = hex.EncodeToString(rc.SHA256[:16])
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: made, Body: rc.Body}})
+		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
 	})
 	svc.Content.FinishUpload(rc, r, err)
 	return partOf(r, err)
 }
 
-// partOf is the part that an entry put, maybe that of an earlier attempt.
+// partOf unpacks the result of PutPart, which may be replayed.
 func partOf(r *namespace.Result, err error) (types.Part, error) {
 	if err != nil {
 		return types.Part{}, err
@@ -207,7 +208,7 @@ func asPart(r namespace.PartRec) types.Part {
 	return types.Part{Number: r.Number, Size: r.Size, ETag: r.ETag, SHA256: r.SHA256, Checksum: r.Checksum, Modified: time.Unix(0, r.Mtime)}
 }
 
-// Parts lists up to limit parts behind a number.
+// Parts lists up to limit parts whose numbers are above after.
 func (svc *Service) Parts(ctx context.Context, bucket, key, upload string, after, limit int) ([]types.Part, error) {
 	part, id, _, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
@@ -232,7 +233,7 @@ func (svc *Service) partRecs(ctx context.Context, part object.PartitionID, id ob
 	return recs, err
 }
 
-// Uploads lists up to limit uploads of a bucket in key order, behind a key.
+// Uploads lists, in key order, up to limit uploads of a bucket with keys greater than after.
 func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, limit int) ([]types.Upload, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
@@ -250,7 +251,7 @@ func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, l
 					u.Inode = &r.Node
 					list = append(list, u)
 				}
-				if len(list) >= 2*limit { // keep the first ones only: bounded memory
+				if len(list) >= 2*limit { // bound memory use
 					list = firstUploads(list, limit)
 				}
 				return true

@@ -1,6 +1,6 @@
-// Package notices works out the webhook events of a change and adds them to its mutation. The
-// entry that commits the change stores them in its partition's outbox, from which package outbox
-// delivers them.
+// Package notices derives the webhook events of a change and adds them to its mutation. The log
+// entry that commits the change stores them in its partition's outbox, and package outbox delivers
+// them.
 package notices
 
 import (
@@ -26,6 +26,7 @@ type Notifier struct {
 	Paths      *paths.Resolver
 }
 
+// The S3 names of events.
 const (
 	EventPut      = namespace.Created + "Put"
 	EventCopy     = namespace.Created + "Copy"
@@ -34,80 +35,82 @@ const (
 	eventMarker   = "s3:ObjectRemoved:DeleteMarkerCreated"
 )
 
-// ForKey is the context of a change of what a key leads to, for the entry that makes it. It goes where the client's token goes.
-// What is said of the object is what the entry makes, unless it is given.
-func (nt *Notifier) ForKey(mut coord.Mutation, bucket object.InodeID, key, event string, of namespace.Object) coord.Mutation {
+// ForKey adds an event about a key to mut, if the bucket's webhook wants it. The event travels with
+// the client's token. If obj is zero, the commit fills it in from the object that it creates.
+func (nt *Notifier) ForKey(mut coord.Mutation, bucket object.InodeID, key, event string, obj namespace.Object) coord.Mutation {
 	h := nt.Cluster.Webhook(bucket)
 	if h == nil || strings.HasPrefix(key, "\x00") || !h.Wants(event, key) {
 		return mut
 	}
-	return mut.WithNotice(namespace.Notice{Bucket: bucket, Key: key, Event: event, Object: of})
+	return mut.WithNotice(namespace.Notice{Bucket: bucket, Key: key, Event: event, Object: obj})
 }
 
-// ForRemoval is telling for a key that is to lead to nothing.
+// ForRemoval is ForKey for the deletion of a key.
 func (nt *Notifier) ForRemoval(mut coord.Mutation, bucket object.InodeID, key string) coord.Mutation {
-	return nt.ForKey(mut, bucket, key, nt.removal(bucket, key), namespace.Object{})
+	return nt.ForKey(mut, bucket, key, nt.removalEvent(bucket, key), namespace.Object{})
 }
 
-func (nt *Notifier) removal(bucket object.InodeID, key string) string {
+func (nt *Notifier) removalEvent(bucket object.InodeID, key string) string {
 	if enabled, _ := nt.Cluster.VersioningOf(bucket); enabled && !strings.HasSuffix(key, "/") {
 		return eventMarker
 	}
 	return EventDelete
 }
 
-// mayTell reports whether a directory may be in a bucket with a webhook. Where others have one, it costs hardly anything.
-func (nt *Notifier) mayTell(ctx context.Context, dir object.InodeID) (bool, error) {
+// mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
+func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (bool, error) {
 	if !nt.Cluster.HasWebhooks() {
 		return false, nil
 	}
-	home, err := nt.Paths.ChargedBucket(ctx, dir)
-	return home == 0 || home == object.RootInode || nt.Cluster.Webhook(home) != nil, err
+	bucket, err := nt.Paths.ChargedBucket(ctx, dir)
+	return bucket == 0 || bucket == object.RootInode || nt.Cluster.Webhook(bucket) != nil, err
 }
 
-// Locate is where a name of a directory stands in a bucket with a webhook; nil in all others. KindStale: the directory is gone.
+// Locate returns the location of a name in dir, or nil if its bucket has no webhook. It returns
+// KindStale if dir was deleted.
 func (nt *Notifier) Locate(ctx context.Context, dir object.InodeID, name string) (*paths.Location, error) {
-	if may, err := nt.mayTell(ctx, dir); err != nil || !may {
+	if may, err := nt.mayHaveWebhook(ctx, dir); err != nil || !may {
 		return nil, err
 	}
 	p, err := nt.Paths.LocateName(ctx, dir, name, func(root object.InodeID) bool { return nt.Cluster.Webhook(root) != nil })
 	if object.IsKind(err, object.KindStale) {
-		if _, gone := nt.Coord.GetAttr(ctx, dir); gone == nil {
-			return nil, object.Errorf(object.KindConflict, "a directory above is not there: it is renamed just now, or run the checker (%w)", errors.Unwrap(err))
+		if _, dirErr := nt.Coord.GetAttr(ctx, dir); dirErr == nil {
+			return nil, object.Errorf(object.KindConflict, "an ancestor directory is missing: unless it is being renamed, run \"bucketdb cluster check\" (%w)", errors.Unwrap(err))
 		}
 	}
 	return p, err
 }
 
-// LocateChange is toldAt for a client's change, which is not refused because the directories above cannot be read just now. Then the key is
-// not known (""), and looked for when the change is told.
+// LocateChange is Locate for a client's mutation, which must not fail because an ancestor is
+// unreadable. The location then has an empty Key, which is resolved at delivery.
 func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name string) *paths.Location {
 	if !nt.Cluster.HasWebhooks() {
 		return nil
 	}
-	limit, cancel := context.WithTimeout(ctx, PlaceTimeout)
+	bounded, cancel := context.WithTimeout(ctx, PlaceTimeout)
 	defer cancel()
-	p, err := nt.Locate(limit, dir, name)
+	p, err := nt.Locate(bounded, dir, name)
 	if err == nil {
 		return p
 	}
-	home, herr := nt.Paths.ChargedBucket(ctx, dir)
-	if herr != nil || nt.Cluster.Webhook(home) == nil { // the change is of the same partition, and fails, too
+	bucket, bucketErr := nt.Paths.ChargedBucket(ctx, dir)
+	// If dir is unreadable, the mutation, which is in the same partition, fails too.
+	if bucketErr != nil || nt.Cluster.Webhook(bucket) == nil {
 		return nil
 	}
-	nt.Background.LogFailure("the key that a webhook is to be told of", err)
-	return &paths.Location{Dir: dir, Name: name, Bucket: home}
+	nt.Background.LogFailure("resolving the key of a webhook event", err)
+	return &paths.Location{Dir: dir, Name: name, Bucket: bucket}
 }
 
-// ForLocation is telling for a place that leads, or is to lead, to something of a type.
-func (nt *Notifier) ForLocation(mut coord.Mutation, p *paths.Location, t object.FileType, event string, of namespace.Object) coord.Mutation {
+// ForLocation is ForKey for a file of type t at a location from LocateChange.
+func (nt *Notifier) ForLocation(mut coord.Mutation, p *paths.Location, t object.FileType, event string, obj namespace.Object) coord.Mutation {
 	if p.Key != "" {
-		return nt.ForKey(mut, p.Bucket, keyOf(p, t), event, of)
+		return nt.ForKey(mut, p.Bucket, keyOf(p, t), event, obj)
 	}
-	return mut.WithNotice(namespace.Notice{Bucket: p.Bucket, Key: keyOf(p, t), Event: event, At: &object.Spot{Dir: p.Dir, Name: p.Name}, Object: of})
+	return mut.WithNotice(namespace.Notice{Bucket: p.Bucket, Key: keyOf(p, t), Event: event, At: &object.Spot{Dir: p.Dir, Name: p.Name}, Object: obj})
 }
 
-// keyOf is the key of a place whose name leads to something of a type.
+// keyOf returns the key of a file of type t at p.
 func keyOf(p *paths.Location, t object.FileType) string {
 	if t == object.TypeDirectory {
 		return p.Key + "/"
@@ -115,41 +118,42 @@ func keyOf(p *paths.Location, t object.FileType) string {
 	return p.Key
 }
 
-// ForUnlink is removing for a name of a directory. tree: what it leads to goes elsewhere with all that is under it.
+// ForUnlink is ForRemoval for a name in dir. tree means that a whole directory tree is moving away.
 func (nt *Notifier) ForUnlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, t object.FileType, tree bool) coord.Mutation {
 	p := nt.LocateChange(ctx, dir, name)
 	if p == nil {
 		return mut
 	}
-	return nt.ForLocation(mut, p, t, nt.removal(p.Bucket, keyOf(p, t)), namespace.Object{Tree: tree})
+	return nt.ForLocation(mut, p, t, nt.removalEvent(p.Bucket, keyOf(p, t)), namespace.Object{Tree: tree})
 }
 
-// ForLink is telling for a name of a directory that is to lead to something of a type that is there already.
+// ForLink adds the event for giving an existing inode a name in dir.
 func (nt *Notifier) ForLink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, t object.FileType) coord.Mutation {
 	p := nt.LocateChange(ctx, dir, name)
 	if p == nil {
 		return mut
 	}
-	limit, cancel := context.WithTimeout(ctx, PlaceTimeout)
+	bounded, cancel := context.WithTimeout(ctx, PlaceTimeout)
 	defer cancel()
-	i, err := nt.Coord.GetAttr(limit, ino)
+	i, err := nt.Coord.GetAttr(bounded, ino)
 	switch {
 	case object.IsKind(err, object.KindStale):
-		return mut // the entry says so
-	case err != nil: // the change may not need who does not answer
-		nt.Background.LogFailure("the size that a webhook is to be told of", err)
+		return mut // the commit reports it
+	case err != nil: // the mutation may not need the unreachable partition
+		nt.Background.LogFailure("reading the object size for a webhook event", err)
 		return nt.ForLocation(mut, p, t, EventCopy, namespace.Object{Tree: t == object.TypeDirectory})
 	}
-	of := namespace.ObjectOf(i)
-	of.Tree = i.IsDir()
-	told := nt.ForLocation(mut, p, i.Type, EventCopy, of)
-	if at := nt.WatchedName(p); at != nil && !i.IsDir() { // the entry has changes of its content told under the new name, too
-		told = told.WithNotice(namespace.Notice{Inode: ino, At: at})
+	obj := namespace.ObjectOf(i)
+	obj.Tree = i.IsDir()
+	withEvent := nt.ForLocation(mut, p, i.Type, EventCopy, obj)
+	if at := nt.WatchedName(p); at != nil && !i.IsDir() { // report later in-place writes under the new name
+		withEvent = withEvent.WithNotice(namespace.Notice{Inode: ino, At: at})
 	}
-	return told
+	return withEvent
 }
 
-// WatchedName is where an object that is put stands, if changes of its content are to be told.
+// WatchedName returns the (parent, name) under which to report in-place writes to an object at p,
+// or nil if they are not reported.
 func (nt *Notifier) WatchedName(p *paths.Location) *object.Spot {
 	if nt.Cluster.Webhook(p.Bucket) == nil || strings.HasPrefix(p.Key, "\x00") {
 		return nil
@@ -157,7 +161,7 @@ func (nt *Notifier) WatchedName(p *paths.Location) *object.Spot {
 	return &object.Spot{Dir: p.Dir, Name: p.Name}
 }
 
-// Watch has changes of a file's content told under a name, where that is in a bucket with a webhook.
+// Watch makes in-place writes to a file be reported under a name, if its bucket has a webhook.
 func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name string) error {
 	if nt.LocateChange(ctx, dir, name) == nil {
 		return nil

@@ -17,8 +17,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// copyAnew stores what a reader has as another object.
-func (svc *Service) copyAnew(ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher) (*object.Inode, error) {
+// copyData copies an object by reading its data and storing it again with cipher c.
+func (svc *Service) copyData(ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher) (*object.Inode, error) {
 	p, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (svc *Service) copyAnew(ctx context.Context, mut coord.Mutation, r *content
 	if p.Found() {
 		owner = p.Dir.Partition()
 	}
-	if err := svc.Quota.Check(ctx, svc.putting(&p, r.Inode().Size)); err != nil {
+	if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
 		return nil, err
 	}
 	body, stop := content.Stream(ctx, r)
@@ -64,7 +64,8 @@ func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, 
 	return object.WithOp(err, "link", bucket, key)
 }
 
-// Copy makes newKey a copy that shares chunks and moves no data.
+// Copy copies an object to newKey. The copy shares the source's chunks unless it must be
+// re-encrypted.
 func (svc *Service) Copy(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions) (types.Object, error) {
 	ino, err := svc.copyObject(ctx, mut, bucket, key, newBucket, newKey, o)
 	if err != nil {
@@ -82,7 +83,7 @@ func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, 
 		if err == nil {
 			err = r.Err()
 		}
-		return coord.InodeOf(r, err) // the source may be gone by now
+		return coord.InodeOf(r, err) // the source may have been deleted since
 	}
 	r, err := svc.Versions.OpenVersion(ctx, bucket, key, o.Version)
 	if err != nil {
@@ -94,11 +95,11 @@ func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, 
 		return nil, err
 	}
 	sameKey := bucket == newBucket && key == newKey
-	if sameKey && o.Version == "" && o.Cond.Version == 0 { // what is written meanwhile is newer
+	if sameKey && o.Version == "" && o.Cond.Version == 0 { // do not overwrite a concurrent write
 		o.Cond.Version = src.Version
 		defer func() {
 			if object.IsKind(failed, object.KindPrecondition) && checkConditions(o.Cond, src) == nil {
-				failed = object.Errorf(object.KindConflict, "the object was changed while it was copied over itself: try again")
+				failed = object.Errorf(object.KindConflict, "the object changed while it was being copied onto itself: try again")
 			}
 		}()
 	}
@@ -115,24 +116,24 @@ func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, 
 			return nil, err
 		}
 	}
-	var anew *encryption.Reencryption
+	var reencryption *encryption.Reencryption
 	if node.Type == object.TypeRegular {
-		if anew, err = svc.Encryption.ForCopy(ctx, src, newBucket, o); err != nil {
+		if reencryption, err = svc.Encryption.ForCopy(ctx, src, newBucket, o); err != nil {
 			return nil, err
 		}
 	}
-	if anew != nil {
-		node.SSE, node.SHA256 = anew.Cipher.SSE(), anew.Cipher.Digest(node.SHA256)
+	if reencryption != nil {
+		node.SSE, node.SHA256 = reencryption.Cipher.SSE(), reencryption.Cipher.Digest(node.SHA256)
 	}
 	if o.Seal != nil {
 		o.Seal(&node)
 	}
 	if node.IsDir() {
-		return svc.putMarker(ctx, mut, newBucket, newKey, types.PutOptions{Meta: node.Meta, Cond: o.Cond})
+		return svc.putDirKey(ctx, mut, newBucket, newKey, types.PutOptions{Meta: node.Meta, Cond: o.Cond})
 	}
 	put := svc.newCopyPut(ctx, node, o, sameKey)
-	if anew != nil {
-		return svc.copyAnew(ctx, mut, r, newBucket, newKey, put, anew.Cipher)
+	if reencryption != nil {
+		return svc.copyData(ctx, mut, r, newBucket, newKey, put, reencryption.Cipher)
 	}
 	if sameKey && o.Version == "" && svc.Cluster.Unified() {
 		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
@@ -156,8 +157,8 @@ func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, 
 	return res.Inode, nil
 }
 
-// copyNode is the record of a copy. The key of a directory is an empty object, so one can be copied
-// to and from an empty file.
+// copyNode returns the inode record of a copy. A directory's key is an empty object, so it can be
+// copied to and from an empty file.
 func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node object.Inode, err error) {
 	switch toDir := strings.HasSuffix(newKey, "/"); {
 	case src.Type != object.TypeRegular && src.Type != object.TypeSymlink && !src.IsDir():
@@ -168,7 +169,7 @@ func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node objec
 		node = dentries.NewInode(object.TypeDirectory, types.NewNode{Xattrs: maps.Clone(src.Xattrs)})
 	case src.IsDir():
 		node = dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o644})
-	default: // ETag and encryption are of the content, which is the same
+	default: // the content is the same, and so are its ETag and encryption
 		node = dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target, Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
 		node.SHA256, node.SSE = src.SHA256, src.SSE
 	}
@@ -181,7 +182,7 @@ func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node objec
 	return node, nil
 }
 
-// checkConditions judges conditions here, for reads and the source of a copy.
+// checkConditions evaluates the conditions on a copy's source locally.
 func checkConditions(c types.Conditions, i *object.Inode) error {
 	cc := types.LogConditions(c)
 	if err := cc.Check(i); err != nil {

@@ -10,9 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Delete removes the name; KindNotFound when there is none. Under "dir/" an
-// explicit directory: it goes when it is empty, and becomes implicit otherwise
-// (its marker goes, as in S3).
+// Delete removes a key, or returns KindNotFound. For a key that ends in "/", it removes an empty
+// directory and makes any other implicit, as deleting a directory marker does in S3.
 func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions) error {
 	if err := paths.CheckPath(key); err != nil {
 		return object.WithOp(err, "delete", bucket, key)
@@ -26,7 +25,7 @@ func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key 
 			return nil, types.ErrNoObject()
 		}
 		if p.IsDir {
-			return svc.deleteMarker(ctx, mut, &p, c)
+			return svc.deleteDirKey(ctx, mut, &p, c)
 		}
 		return svc.deleteFile(ctx, mut, &p, types.LogConditions(c))
 	})
@@ -41,7 +40,7 @@ func (svc *Service) deleteFile(ctx context.Context, mut coord.Mutation, p *paths
 	return svc.Dentries.Unlink(ctx, mut, p, c)
 }
 
-func (svc *Service) deleteMarker(ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions) (*namespace.Result, error) {
+func (svc *Service) deleteDirKey(ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions) (*namespace.Result, error) {
 	dir, err := svc.Paths.Subdir(ctx, p.Dir, p.Name)
 	if err != nil {
 		return nil, err
@@ -50,7 +49,7 @@ func (svc *Service) deleteMarker(ctx context.Context, mut coord.Mutation, p *pat
 		return nil, types.ErrNoObject()
 	}
 	if cc := types.LogConditions(c); !cc.Empty() {
-		return nil, object.Errorf(object.KindNotSupported, "a directory cannot be deleted on a condition")
+		return nil, object.Errorf(object.KindNotSupported, "a directory cannot be deleted conditionally")
 	}
 	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
 	r, err := svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, p.Epoch, p.Ancestors, false)

@@ -10,15 +10,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Explicit tells which attributes of a new object the client set.
+// Explicit records which attributes of a new object the client set.
 type Explicit struct{ Mode, uid, gid, Mtime bool }
 
+// ExplicitIn returns which attributes o sets.
 func ExplicitIn(o types.PutOptions) Explicit {
 	return Explicit{Mode: o.HasMode || o.Mode != 0, uid: o.HasUID, gid: o.HasGID, Mtime: !o.Mtime.IsZero()}
 }
 
-// over replaces what user metadata states with the attributes of node that were set explicitly.
-func (e Explicit) over(stated namespace.POSIXMetadata, node *object.Inode) namespace.POSIXMetadata {
+// override replaces attributes from user metadata with those of node that were set explicitly.
+func (e Explicit) override(stated namespace.POSIXMetadata, node *object.Inode) namespace.POSIXMetadata {
 	both := !e.uid && !e.gid && (node.UID != 0 || node.GID != 0)
 	if e.Mode {
 		stated.Mode = &node.Mode
@@ -35,11 +36,11 @@ func (e Explicit) over(stated namespace.POSIXMetadata, node *object.Inode) names
 	return stated
 }
 
-// attrExplicitOwner lists which of "uid" and "gid" were given when an upload began. Only the upload's
-// record has it, since version 8 of the protocol.
+// attrExplicitOwner lists which of "uid" and "gid" were set when an upload began. It appears only
+// in upload records, from protocol 8 on.
 const attrExplicitOwner = "trusted.bucketdb.explicit-owner"
 
-// NoteOwner records in an upload's node which parts of the owner were given.
+// NoteOwner records in an upload's inode which of UID and GID were set explicitly.
 func (e Explicit) NoteOwner(node *object.Inode) {
 	var given []string
 	if e.uid {
@@ -56,24 +57,24 @@ func (e Explicit) NoteOwner(node *object.Inode) {
 	}
 }
 
-// UploadInode returns the node of an upload, without the note of noteOwner, and what of it was given.
+// UploadInode returns an upload's inode without NoteOwner's attribute, and what was set explicitly.
 func UploadInode(rec *namespace.UploadRec) (object.Inode, Explicit) {
 	node := rec.Node
 	given := string(node.Xattrs[attrExplicitOwner])
 	node.Xattrs = maps.Clone(node.Xattrs)
 	delete(node.Xattrs, attrExplicitOwner)
 	return node, Explicit{Mode: !rec.Inherit, uid: strings.Contains(given, "uid"), gid: strings.Contains(given, "gid"),
-		Mtime: node.Mtime != node.Btime} // newInode makes them equal
+		Mtime: node.Mtime != node.Btime} // dentries.NewInode makes them equal
 }
 
-// NewPut is the command that stores an object under a key, without place and body. The attributes of
-// node that the client set explicitly take precedence over those in its user metadata.
+// NewPut returns the command that stores an object, without location and body. Explicit attributes
+// of node take precedence over those in its user metadata.
 func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Conditions, given Explicit) namespace.Put {
 	put := namespace.Put{Node: node, Cond: types.LogConditions(c), Inherit: !given.Mode}
 	if !svc.Coord.Upgraded(ctx) {
 		return put
 	}
-	stated := given.over(namespace.ParsePOSIXMetadata(node.Meta, false), &node)
+	stated := given.override(namespace.ParsePOSIXMetadata(node.Meta, false), &node)
 	if stated.Mtime != nil {
 		put.Node.Mtime = *stated.Mtime
 	}
@@ -81,8 +82,8 @@ func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Condi
 	return put
 }
 
-// newCopyPut is newPut for a copy, whose node has the source's attributes. A copy to another key is
-// owned as a new object is; one onto its own key keeps its owner.
+// newCopyPut is NewPut for a copy, whose node has the source's attributes. A copy to another key is
+// owned like a new object; a copy onto its own key keeps its owner.
 func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.CopyOptions, sameKey bool) namespace.Put {
 	if !svc.Coord.Upgraded(ctx) || sameKey && !o.Replace {
 		return namespace.Put{Node: node, Cond: types.LogConditions(o.Cond)}
@@ -99,11 +100,11 @@ func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.C
 	return put
 }
 
-// honorAttributes has the PUT of a directory's key set the attributes that its options or its user
-// metadata state.
-func (svc *Service) honorAttributes(ctx context.Context, a *namespace.SetAttr, o types.PutOptions) error {
+// applyDirAttributes adds to a the attributes from the options and user metadata of a directory
+// PUT.
+func (svc *Service) applyDirAttributes(ctx context.Context, a *namespace.SetAttr, o types.PutOptions) error {
 	given := object.Inode{Mode: o.Mode & 0o7777, UID: o.UID, GID: o.GID, Mtime: o.Mtime.UnixNano()}
-	stated := ExplicitIn(o).over(namespace.ParsePOSIXMetadata(o.Meta, true), &given)
+	stated := ExplicitIn(o).override(namespace.ParsePOSIXMetadata(o.Meta, true), &given)
 	if stated == (namespace.POSIXMetadata{}) || !svc.Coord.Upgraded(ctx) {
 		return nil
 	}

@@ -40,9 +40,9 @@ type Service struct {
 	MaxObjectSize int64
 }
 
-// Put stores the whole body as the object's new content: a new inode that one
-// step swaps in. An error of body stores nothing and is returned. A key that
-// ends in "/" makes an explicit directory and takes no body.
+// Put stores body in a new inode and atomically points the key at it. If reading body fails, Put
+// stores nothing and returns that error. A key that ends in "/" creates an explicit directory and
+// takes no body.
 func (svc *Service) Put(ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions) (types.Object, error) {
 	ino, err := svc.putObject(ctx, mut, bucket, key, body, o)
 	if err != nil {
@@ -56,18 +56,19 @@ func (svc *Service) putObject(ctx context.Context, mut coord.Mutation, bucket, k
 		return nil, err
 	}
 	isDir := strings.HasSuffix(key, "/")
-	owner, like := svc.Coord.RandomPartition(), object.RootInode // of no chunks, where the body is small: it is not looked for
+	// A small body has no chunks, so its directory need not be resolved yet.
+	owner, inheritFrom := svc.Coord.RandomPartition(), object.RootInode
 	if isDir || o.Size < 0 || o.Size > object.MaxInline {
 		p, err := svc.Paths.Locate(ctx, bucket, key)
 		if err != nil {
 			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		}
-		// The chunks belong to the partition that the object's directory lives in,
-		// or will live in; what is missing will be like the directory above it.
-		if like = p.Dir; p.Found() {
+		// The chunks belong to the partition of the object's directory. Missing directories inherit
+		// their settings from the deepest existing one.
+		if inheritFrom = p.Dir; p.Found() {
 			owner = p.Dir.Partition()
 		}
-		if err := svc.Quota.Check(ctx, svc.putting(&p, max(0, o.Size))); err != nil {
+		if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, max(0, o.Size))); err != nil {
 			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		}
 	}
@@ -77,7 +78,7 @@ func (svc *Service) putObject(ctx context.Context, mut coord.Mutation, bucket, k
 	}
 	rc := (*content.Received)(nil)
 	if err == nil {
-		rc, err = svc.Content.Receive(ctx, owner, like, body, o.Size, svc.MaxObjectSize, c)
+		rc, err = svc.Content.Receive(ctx, owner, inheritFrom, body, o.Size, svc.MaxObjectSize, c)
 	}
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
@@ -87,12 +88,12 @@ func (svc *Service) putObject(ctx context.Context, mut coord.Mutation, bucket, k
 		if rc.Body.Size > 0 {
 			return nil, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory and takes no body")
 		}
-		return svc.putMarker(ctx, mut, bucket, key, o)
+		return svc.putDirKey(ctx, mut, bucket, key, o)
 	}
 	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)))
 }
 
-// NewInode is the record of an object to be put.
+// NewInode returns the inode record of a new object.
 func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *content.Received) object.Inode {
 	mode := o.Mode
 	if !ExplicitIn(o).Mode {
@@ -113,8 +114,7 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 	return node
 }
 
-// commitObject gives a received body its name. Whatever happens, the body is
-// settled afterwards.
+// commitObject commits a received body under a key, and finishes the upload whatever the outcome.
 func (svc *Service) commitObject(ctx context.Context, mut coord.Mutation, bucket, key string, rc *content.Received, put namespace.Put) (*object.Inode, error) {
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		p, err := svc.Paths.Locate(ctx, bucket, key)
@@ -140,22 +140,19 @@ func (svc *Service) commitObject(ctx context.Context, mut coord.Mutation, bucket
 	return r.Inode, nil
 }
 
-// PutAt completes a command of newPut for one attempt.
+// PutAt completes a command from NewPut for one attempt.
 func PutAt(put namespace.Put, p *paths.Location, body namespace.Body) *namespace.Put {
 	put.Dir, put.Name, put.Body = p.Dir, p.Name, body
 	return &put
 }
 
-// swap applies a Put. Where its conditions, or what it inherits, are about an
-// inode of another partition, that is held as it is while the name changes. If
-// that is gone, and the name led to it all the same, an unconditional Put
-// replaces the name and inherits nothing.
+// swap applies a Put, subject to the bucket's quota, webhook and versioning.
 func (svc *Service) swap(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
 	size := quota.Allocated(&put.Body)
 	if put.Origin != nil && put.Origin.Inode.Partition() == p.Dir.Partition() && svc.Cluster.Versioning(p.Bucket) != nil {
 		size = 0 // the two versions are charged once
 	}
-	done, err := svc.Quota.Charge(ctx, svc.putting(p, size))
+	done, err := svc.Quota.Charge(ctx, svc.growthOfPut(p, size))
 	if err != nil {
 		return nil, err
 	}
@@ -168,25 +165,24 @@ func (svc *Service) swap(ctx context.Context, mut coord.Mutation, p *paths.Locat
 	return svc.Dentries.Put(ctx, mut, p, put)
 }
 
-// putting is the growth of a bucket that gets an object of a size in a place.
-func (svc *Service) putting(p *paths.Location, size int64) quota.Growth {
+// growthOfPut returns the quota usage of storing size bytes at p.
+func (svc *Service) growthOfPut(p *paths.Location, size int64) quota.Growth {
 	g := quota.Growth{In: p.Dir, Usage: namespace.Usage{Bytes: size, Inodes: 1}}
-	if p.Found() && !p.IsDir && svc.Cluster.Versioning(p.Bucket) == nil { // else what is replaced is kept
+	if p.Found() && !p.IsDir && svc.Cluster.Versioning(p.Bucket) == nil { // versioning frees nothing
 		g.Freed = svc.Quota.FreedByReplacing(p.Dir, p.Name)
 	}
 	return g
 }
 
-// PutStaged is swap with a content that was staged for it, which goes when the
-// swap did not happen.
+// PutStaged applies a Put whose content is staged, and releases the content if the Put fails.
 func (svc *Service) PutStaged(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
 	r, err := svc.swap(ctx, mut, p, put)
 	svc.Content.FinishStaged(p.Dir.Partition(), put.Body, r, err)
 	return r, err
 }
 
-// putMarker makes a directory explicit, and makes it first if it is missing.
-func (svc *Service) putMarker(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
+// putDirKey makes a directory explicit, creating it if necessary.
+func (svc *Service) putDirKey(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
 	c := types.LogConditions(o.Cond)
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		p, err := svc.Paths.Locate(ctx, bucket, key)
@@ -211,7 +207,7 @@ func (svc *Service) putMarker(ctx context.Context, mut coord.Mutation, bucket, k
 		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 			mut := svc.Notices.ForKey(mut, p.Bucket, p.Key, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
 			a := &namespace.SetAttr{Inode: p.Dir, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
-			if err := svc.honorAttributes(ctx, a, o); err != nil {
+			if err := svc.applyDirAttributes(ctx, a, o); err != nil {
 				return nil, err
 			}
 			return svc.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, SetAttr: a})

@@ -11,9 +11,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Keys can make entries that no path can name: "", ".", "..", names of more than 255 bytes, and a file
-// beside a directory of the same name. A mount sees each under an alias, which the operations by
-// directory and name resolve unless an entry has that very name.
+// Keys can create entries that no path can name: "", ".", "..", names over 255 bytes, and a file
+// beside a directory of the same name. A mount sees each under an alias. Operations by (parent,
+// name) resolve aliases, unless an entry has that exact name.
 
 // MountEntries is ReadDir with an alias for each entry that no path can name.
 func (res *Resolver) MountEntries(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
@@ -44,7 +44,7 @@ func (res *Resolver) MountEntries(ctx context.Context, dir object.InodeID, curso
 	return slices.DeleteFunc(entries, func(e object.DirEntry) bool { return plus && e.Attr == nil }), next, nil
 }
 
-// Aliased is the entry that a name is the alias of, or nil.
+// Aliased returns the entry that alias stands for, or nil.
 func (res *Resolver) Aliased(ctx context.Context, dir object.InodeID, alias string) (*namespace.Entry, error) {
 	stem, partial, ok := escape.AliasStem(alias)
 	if !ok {
@@ -63,13 +63,14 @@ func (res *Resolver) Aliased(ctx context.Context, dir object.InodeID, alias stri
 	switch {
 	case alias == escape.Alias(name, false):
 		return file, err
-	case alias == escape.Alias(name, true) && CheckName(name) != nil: // a kernel allows a directory one name
+	// The kernel allows a directory only one name.
+	case alias == escape.Alias(name, true) && CheckName(name) != nil:
 		return sub, err
 	}
 	return nil, err
 }
 
-// completeStem finds the name that begins with stem and has an alias. It returns stem if there is none.
+// completeStem finds the name that begins with stem and has the given alias, or returns stem.
 func (res *Resolver) completeStem(ctx context.Context, dir object.InodeID, stem, alias string) (string, error) {
 	for from := stem; ; {
 		_, entries, stored, err := res.ReadEntries(ctx, nil, dir, from, types.DefaultListLimit, false, false)
@@ -88,7 +89,7 @@ func (res *Resolver) completeStem(ctx context.Context, dir object.InodeID, stem,
 	}
 }
 
-// RealName is the name that an alias stands for, or name itself if it is none.
+// RealName resolves an alias. It returns any other name unchanged.
 func (res *Resolver) RealName(ctx context.Context, dir object.InodeID, name string) (string, error) {
 	e, err := res.Aliased(ctx, dir, name)
 	if e != nil {
@@ -97,7 +98,7 @@ func (res *Resolver) RealName(ctx context.Context, dir object.InodeID, name stri
 	return name, err
 }
 
-// MountEntry is entry for a name that may be an alias. It also returns the entry's own name.
+// MountEntry is Entries for a name that may be an alias. It also returns the entry's real name.
 func (res *Resolver) MountEntry(ctx context.Context, dir object.InodeID, name string) (own string, file, sub *namespace.Entry, err error) {
 	e, err := res.Aliased(ctx, dir, name)
 	switch {

@@ -12,51 +12,52 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Who may use a number is decided by where it stands now, which Inode.Bucket does not tell: it lags behind renames, and
-// follows hard links. What follows looks.
+// Access by inode ID is authorized against the bucket that contains the inode now. Inode.Bucket
+// cannot be used for that: it lags behind renames and follows hard links.
 
 const (
-	// maxSought is how many names of a directory are looked at for a file that was renamed in it.
-	maxSought = types.MaxListLimit
+	// maxScanned bounds the search of a directory for a file that was renamed within it.
+	maxScanned = types.MaxListLimit
 )
 
-func errNowhere() error {
-	return object.Errorf(object.KindStale, "it is gone, or stands elsewhere by now")
+func errDeletedOrMoved() error {
+	return object.Errorf(object.KindStale, "the file was deleted or moved")
 }
 
-// DirHomes are the root directories of the buckets that a directory stands in: one, or, while it or one above it is being moved from
-// one bucket to another, both. That of the directory of all buckets is itself. KindStale: it is gone, no directory, or
-// among the earlier versions, which no client knows by number.
+// DirHomes returns the roots of the buckets that contain dir: one, or two while dir or an ancestor
+// is moving between buckets. For the root directory it returns dir itself. It returns KindStale if
+// dir was deleted, is not a directory, or holds noncurrent versions.
 func (res *Resolver) DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error) {
-	err = res.looking(ctx, func() error {
-		roots, _, err = res.dirHomes(ctx, dir)
+	err = res.retryRead(ctx, func() error {
+		roots, _, err = res.owningBuckets(ctx, dir)
 		return err
 	})
 	return roots, err
 }
 
-// FileHomes is DirHomes for what is no directory and has a name in one: the one it is said to have, or another.
-// KindStale: it has none there.
+// FileHomes is DirHomes for a file. It returns KindStale unless the file has a name in at.Dir,
+// which need not be at.Name.
 func (res *Resolver) FileHomes(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error) {
-	err = res.looking(ctx, func() error {
-		before, _, err := res.dirHomes(ctx, at.Dir)
+	err = res.retryRead(ctx, func() error {
+		before, _, err := res.owningBuckets(ctx, at.Dir)
 		if err != nil {
 			return err
 		}
-		if err := res.standsIn(ctx, ino, at); err != nil {
+		if err := res.checkLinked(ctx, ino, at); err != nil {
 			return err
 		}
-		roots, _, err = res.dirHomes(ctx, at.Dir)
-		if err == nil && !slices.Equal(roots, before) { // other directories may be renamed all the time
-			err = errMovedMeanwhile()
+		roots, _, err = res.owningBuckets(ctx, at.Dir)
+		// Compare the roots, not the epoch: unrelated renames may be constant.
+		if err == nil && !slices.Equal(roots, before) {
+			err = errConcurrentRename()
 		}
 		return err
 	})
 	return roots, err
 }
 
-// looking is retry for who changes nothing: whoever is told that it was in vain may ask again.
-func (res *Resolver) looking(ctx context.Context, op func() error) error {
+// retryRead retries a read-only op, and reports a lasting conflict as the retryable KindOverload.
+func (res *Resolver) retryRead(ctx context.Context, op func() error) error {
 	err := res.Coord.Retry(ctx, op)
 	if object.IsKind(err, object.KindConflict) {
 		err = object.Errorf(object.KindOverload, "%w", err)
@@ -64,12 +65,12 @@ func (res *Resolver) looking(ctx context.Context, op func() error) error {
 	return err
 }
 
-func errMovedMeanwhile() error {
-	return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed meanwhile"))
+func errConcurrentRename() error {
+	return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 }
 
-// standsIn is nil if a file has a name in a directory, or is the draft of one that has.
-func (res *Resolver) standsIn(ctx context.Context, ino object.InodeID, at object.Spot) error {
+// checkLinked returns nil if the file, or the file whose draft it is, has a name in at.Dir.
+func (res *Resolver) checkLinked(ctx context.Context, ino object.InodeID, at object.Spot) error {
 	file, _, err := res.Entries(ctx, at.Dir, at.Name)
 	if err != nil || file != nil && file.Inode == ino {
 		return err
@@ -78,9 +79,9 @@ func (res *Resolver) standsIn(ctx context.Context, ino object.InodeID, at object
 	case err != nil:
 		return err
 	case i.DraftOf != 0:
-		return res.standsIn(ctx, i.DraftOf, at)
+		return res.checkLinked(ctx, i.DraftOf, at)
 	}
-	for cursor, seen := "", 0; seen < maxSought; {
+	for cursor, seen := "", 0; seen < maxScanned; {
 		entries, next, err := res.ReadPage(ctx, at.Dir, cursor, types.DefaultListLimit, false, false)
 		if err != nil {
 			return err
@@ -92,15 +93,15 @@ func (res *Resolver) standsIn(ctx context.Context, ino object.InodeID, at object
 			break
 		}
 	}
-	return errNowhere()
+	return errDeletedOrMoved()
 }
 
-// dirHomes is DirHomes, and the rename epoch under which that holds.
-func (res *Resolver) dirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, epoch uint64, err error) {
+// owningBuckets implements DirHomes, and also returns the rename epoch in which the result holds.
+func (res *Resolver) owningBuckets(ctx context.Context, dir object.InodeID) (roots []object.InodeID, epoch uint64, err error) {
 	if epoch, err = res.CurrentEpoch(ctx); err != nil || dir == object.RootInode {
 		return []object.InodeID{dir}, epoch, err
 	}
-	if root, ok := res.homes.get(epoch, dir); ok {
+	if root, ok := res.owners.get(epoch, dir); ok {
 		return []object.InodeID{root}, epoch, nil
 	}
 	var rename namespace.DirRename
@@ -117,32 +118,33 @@ func (res *Resolver) dirHomes(ctx context.Context, dir object.InodeID) (roots []
 	if err != nil {
 		return nil, 0, err
 	}
-	// No directory goes elsewhere before the control group knows a newer epoch.
+	// No directory moves before the control group has raised the epoch.
 	if now, err := res.CurrentEpoch(ctx); err != nil || now != epoch {
 		if err == nil {
-			err = errMovedMeanwhile()
+			err = errConcurrentRename()
 		}
 		return nil, 0, err
 	}
 	if !moving {
-		res.homes.set(epoch, dir, roots[0])
+		res.owners.set(epoch, dir, roots[0])
 	}
 	return roots, epoch, nil
 }
 
-// climb goes up to the buckets' roots. The parent of what a rename moves that has not ended may be the old one, or the new one; moving: that was met.
+// climb follows parent pointers up to the bucket roots. A directory that an unfinished rename is
+// moving may have either parent, so climb follows both and sets moving.
 func (res *Resolver) climb(ctx context.Context, dir object.InodeID, rename *namespace.DirRename) (roots []object.InodeID, moving bool, err error) {
-	way := []object.InodeID{dir} // without repetitions, so it ends
-	for i := 0; i < len(way); i++ {
-		at, err := res.Coord.GetAttr(ctx, way[i])
+	ancestors := []object.InodeID{dir} // no duplicates, so the loop ends
+	for i := 0; i < len(ancestors); i++ {
+		at, err := res.Coord.GetAttr(ctx, ancestors[i])
 		if object.IsKind(err, object.KindStale) && i > 0 {
-			continue // nothing is in a directory that is gone
+			continue // a deleted directory contains nothing
 		}
 		switch {
 		case err != nil:
 			return nil, false, err
 		case !at.IsDir() || at.Parent == 0:
-			return nil, false, errNowhere()
+			return nil, false, errDeletedOrMoved()
 		}
 		up := []object.InodeID{at.Parent}
 		if rename.Active && (at.ID == rename.Inode || at.ID == rename.Back) {
@@ -152,12 +154,12 @@ func (res *Resolver) climb(ctx context.Context, dir object.InodeID, rename *name
 			switch {
 			case parent == object.RootInode && !slices.Contains(roots, at.ID):
 				roots = append(roots, at.ID)
-			case parent != object.RootInode && !slices.Contains(way, parent):
-				way = append(way, parent)
+			case parent != object.RootInode && !slices.Contains(ancestors, parent):
+				ancestors = append(ancestors, parent)
 			}
 		}
-		if len(way) > object.MaxPath {
-			return nil, false, object.Errorf(object.KindCorrupt, "there are too many directories above inode %s: run the checker", dir)
+		if len(ancestors) > object.MaxPath {
+			return nil, false, object.Errorf(object.KindCorrupt, "inode %s has too many ancestors: run \"bucketdb cluster check\"", dir)
 		}
 	}
 	for _, root := range roots {
@@ -165,33 +167,34 @@ func (res *Resolver) climb(ctx context.Context, dir object.InodeID, rename *name
 		if err != nil {
 			return nil, false, err
 		}
-		if hidden != 0 && slices.Contains(way, hidden) {
-			return nil, false, errNowhere()
+		if hidden != 0 && slices.Contains(ancestors, hidden) {
+			return nil, false, errDeletedOrMoved()
 		}
 	}
 	if len(roots) == 0 {
-		return nil, false, errNowhere()
+		return nil, false, errDeletedOrMoved()
 	}
 	return roots, moving, nil
 }
 
-// BucketAt is the name of the bucket with a root directory. KindStale: there is none.
+// BucketAt returns the name of the bucket with the given root, or KindStale.
 func (res *Resolver) BucketAt(ctx context.Context, root object.InodeID) (string, error) {
 	name, err := res.DirName(ctx, object.RootInode, root)
 	if errors.Is(err, coord.ErrAgain) { // buckets are never renamed
-		err = errNowhere()
+		err = errDeletedOrMoved()
 	}
 	return name, err
 }
 
-// ChargedBucket is the bucket in which an inode, or what is made in it, counts; 0: in none, or it is gone.
+// ChargedBucket returns the bucket whose quota an inode and its new children count towards. It
+// returns 0 if there is none or the inode was deleted.
 func (res *Resolver) ChargedBucket(ctx context.Context, id object.InodeID) (object.InodeID, error) {
 	if c, ok := res.charged.Get(id); ok && time.Since(c.read) <= chargedTTL {
 		return c.root, nil
 	}
 	ino, err := res.Coord.GetAttr(ctx, id)
 	if err != nil {
-		return 0, types.IgnoreStale(err) // who changes it hears of that
+		return 0, types.IgnoreStale(err) // the mutation itself reports it
 	}
 	res.charged.Add(id, chargedBucket{ino.Home(), time.Now()})
 	return ino.Home(), nil

@@ -9,13 +9,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// caches are what a node remembers of the tree, by inode ID. They are safe for concurrent use.
+// caches holds a node's caches of the tree, by inode ID. It is safe for concurrent use.
 type caches struct {
 	moveTimes epochCache[int64]          // Inode.Moved of directories
-	homes     epochCache[object.InodeID] // the buckets that directories are in
-	// names are those of directories in their parents. They are hints, verified on each use.
+	owners    epochCache[object.InodeID] // the owning bucket of each directory
+	// names maps directories to their names. Entries are hints, verified on each use.
 	names *lru.Cache[object.InodeID, string]
-	// charged are the buckets whose quota inodes count towards, good for chargedTTL.
+	// charged maps inodes to the bucket they are charged to. Entries expire after chargedTTL.
 	charged *lru.Cache[object.InodeID, chargedBucket]
 }
 
@@ -32,7 +32,7 @@ func newCaches() *caches {
 		charged: types.NewCache[object.InodeID, chargedBucket](4096),
 	}
 	c.moveTimes.entries = types.NewCache[object.InodeID, inEpoch[int64]](1 << 16)
-	c.homes.entries = types.NewCache[object.InodeID, inEpoch[object.InodeID]](1 << 16)
+	c.owners.entries = types.NewCache[object.InodeID, inEpoch[object.InodeID]](1 << 16)
 	return c
 }
 

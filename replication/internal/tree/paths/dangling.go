@@ -5,18 +5,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A name that leads to an inode that is gone cannot come about: every operation
-// drops the name first, and inode numbers are never used again. After damage (a
-// partition restored without the other) it is there all the same. A single look
-// cannot tell it from a name that is being replaced, but two can: the inode was
-// found gone, and the name led there still *after* that.
+// A dangling name refers to a deleted inode. Only damage, such as a partition restored alone, can
+// cause one: operations drop the name first, and inode IDs are never reused. One read cannot tell
+// it from a name that is being replaced, but two can: the name still refers to the inode after the
+// inode was found missing.
 
-// gone notes, over the attempts of an operation, the inode that was found gone.
-type gone struct{ ino object.InodeID }
+// danglingDetector remembers the missing inode across the attempts of an operation.
+type danglingDetector struct{ ino object.InodeID }
 
-// again is the error for a name that led to ino, which was found gone just now:
-// KindCorrupt where it had been before, otherwise an errAgain.
-func (g *gone) again(ino object.InodeID, why error) error {
+// again records that ino is missing. It returns coord.ErrAgain the first time, and KindCorrupt if
+// the same inode was missing before.
+func (g *danglingDetector) again(ino object.InodeID, why error) error {
 	if g.ino == ino {
 		return ErrDangling(ino)
 	}
@@ -24,6 +23,8 @@ func (g *gone) again(ino object.InodeID, why error) error {
 	return coord.Again(why)
 }
 
+// ErrDangling returns the KindCorrupt error for a name that refers to the deleted inode ino.
 func ErrDangling(ino object.InodeID) error {
-	return object.Errorf(object.KindCorrupt, "the name leads to inode %s, which is gone: delete the name or write the object anew, without conditions, and let \"bucketdb cluster check\" look for more damage", ino)
+	return object.Errorf(object.KindCorrupt, "the name refers to missing inode %s: delete the name or overwrite it unconditionally, "+
+		"and run \"bucketdb cluster check\" to look for more damage", ino)
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// want is what find looks for besides the inode's number, where that is to be had
-// in one look: where the inode lives in the partition of its name.
+// want selects what Find reads besides the inode ID. It applies only if the inode is in the same
+// partition as its name, so that one view shows both.
 type want int
 
 const (
 	WantName    want = iota
 	wantRecord       // the inode's record
-	wantContent      // and the bytes that stand beside it
+	wantContent      // the record and its inline data
 )
 
-// Found is what a name was found to lead to.
+// Found is the result of Find.
 type Found struct {
 	Inode object.InodeID
-	file  namespace.File // its Inode is nil where there was no look
+	file  namespace.File // file.Inode is nil if it was not read
 	moved int64          // see lastMove
 }
 
-// Find is what a key names: a file, or under "dir/" an explicit directory.
-func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (s Found, err error) {
+// Find resolves a key to a file, or a key that ends in "/" to a directory.
+func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (found Found, err error) {
 	if !res.seesVersions {
 		if err := CheckPath(key); err != nil {
-			return s, err
+			return found, err
 		}
 	}
 	err = res.Coord.Retry(ctx, func() error {
@@ -40,63 +40,63 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (s Fo
 		if err != nil {
 			return err
 		}
-		s, err = res.named(ctx, &p, w)
+		found, err = res.findAt(ctx, &p, w)
 		if p.Dir == p.Bucket && p.Found() {
-			return err // no directory on the way that could have moved
+			return err // the path has no directory that could have moved
 		}
 		if err == nil && w != WantName {
-			s.moved, err = res.lastMove(ctx, &p)
+			found.moved, err = res.lastMove(ctx, &p)
 		}
 		if moved := res.CheckEpoch(ctx, &p); moved != nil {
 			return moved
 		}
 		return err
 	})
-	return s, err
+	return found, err
 }
 
-// named is what a place's own name leads to.
-func (res *Resolver) named(ctx context.Context, p *Location, w want) (s Found, err error) {
+// findAt looks up the last component of a location.
+func (res *Resolver) findAt(ctx context.Context, p *Location, w want) (found Found, err error) {
 	if !p.Found() {
-		return s, types.ErrNoObject()
+		return found, types.ErrNoObject()
 	}
 	if w != WantName && !p.IsDir {
-		here, err := res.Coord.CurrentMachine(ctx, p.Dir.Partition())
+		local, err := res.Coord.CurrentMachine(ctx, p.Dir.Partition())
 		if err != nil {
-			return s, err
+			return found, err
 		}
-		if here != nil {
-			if f, ok := here.File(p.Dir, p.Name); ok && (f.Whole || w == wantRecord) {
+		if local != nil {
+			if f, ok := local.File(p.Dir, p.Name); ok && (f.Whole || w == wantRecord) {
 				return Found{Inode: f.Inode.ID, file: f}, nil
 			}
 		}
 	}
 	e, err := res.Entry(ctx, p.Dir, p.Name, p.IsDir, func(v *namespace.View, e *namespace.Entry) (err error) {
-		s = Found{Inode: e.Inode}
+		found = Found{Inode: e.Inode}
 		if w != WantName && e.Inode.Partition() == p.Dir.Partition() {
-			s.file, err = v.File(p.Dir, e, w == wantContent)
+			found.file, err = v.File(p.Dir, e, w == wantContent)
 		}
 		return err
 	})
 	if object.IsKind(err, object.KindStale) || err == nil && e == nil {
-		return s, types.ErrNoObject()
+		return found, types.ErrNoObject()
 	}
-	return s, err
+	return found, err
 }
 
 // OpenObject pins the object's current version for reading.
 func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *content.Reader, err error) {
-	var before gone
+	var dangling danglingDetector
 	err = res.Coord.Retry(ctx, func() error {
-		s, err := res.Find(ctx, bucket, key, wantContent)
+		found, err := res.Find(ctx, bucket, key, wantContent)
 		switch {
 		case err != nil:
 			return err
-		case s.file.Whole && s.file.Inode.Type != object.TypeSymlink:
-			r = res.Content.InlineReader(s.file.Inode, s.file.Inline)
+		case found.file.Whole && found.file.Inode.Type != object.TypeSymlink:
+			r = res.Content.InlineReader(found.file.Inode, found.file.Inline)
 		default:
-			if r, err = res.openNamed(ctx, s.Inode, &before); err == nil {
-				if err = res.stillNamed(ctx, bucket, key, &s, r.Inode()); err != nil {
+			if r, err = res.openFound(ctx, found.Inode, &dangling); err == nil {
+				if err = res.checkStillNamed(ctx, bucket, key, &found, r.Inode()); err != nil {
 					r.Close()
 				}
 			}
@@ -106,7 +106,7 @@ func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *con
 			return types.ErrNoObject()
 		}
 		if err == nil {
-			AdvanceModified(r.Inode(), s.moved)
+			AdvanceModified(r.Inode(), found.moved)
 		}
 		return err
 	})
@@ -116,13 +116,12 @@ func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *con
 	return r, nil
 }
 
-// stillNamed is nil where a record, of a second look at what was found under a key, is one
-// that the key led to: the first look saw it so, or the key leads there after the second, too.
-// Else it is an errAgain: the file may have been given another name meanwhile, and then been
-// changed under that one, which the key never showed. (A file that came back under its first
-// name is taken for one that never left.)
-func (res *Resolver) stillNamed(ctx context.Context, bucket, key string, s *Found, rec *object.Inode) error {
-	if s.file.Inode != nil && s.file.Inode.Change == rec.Change {
+// checkStillNamed verifies that rec, read after Find returned s, is a state that the key showed:
+// either rec is unchanged since Find, or the key still names the inode. Otherwise it returns
+// coord.ErrAgain, because the file may have been renamed and then changed under its new name. A
+// file that was renamed away and back counts as never renamed.
+func (res *Resolver) checkStillNamed(ctx context.Context, bucket, key string, found *Found, rec *object.Inode) error {
+	if found.file.Inode != nil && found.file.Inode.Change == rec.Change {
 		return nil
 	}
 	now, err := res.Find(ctx, bucket, key, WantName)
@@ -131,31 +130,30 @@ func (res *Resolver) stillNamed(ctx context.Context, bucket, key string, s *Foun
 		return coord.Again(err)
 	case err != nil:
 		return err
-	case now.Inode != s.Inode:
-		return coord.Again(object.Errorf(object.KindConflict, "the object was replaced meanwhile"))
+	case now.Inode != found.Inode:
+		return coord.Again(object.Errorf(object.KindConflict, "the object was replaced concurrently"))
 	}
 	return nil
 }
 
-// openNamed opens an inode that was found under a name a moment ago.
-func (res *Resolver) openNamed(ctx context.Context, ino object.InodeID, before *gone) (*content.Reader, error) {
+// openFound opens an inode that Find has just returned.
+func (res *Resolver) openFound(ctx context.Context, ino object.InodeID, dangling *danglingDetector) (*content.Reader, error) {
 	res.Coord.BetweenReads()
 	r, err := res.Content.OpenInodeAt(ctx, ino, 0, math.MaxInt64)
 	switch {
 	case object.IsKind(err, object.KindStale):
-		return nil, before.again(ino, err) // replaced between the two looks
+		return nil, dangling.again(ino, err) // replaced between the two reads
 	case err == nil && r.Inode().Nlink == 0:
 		r.Close()
-		return nil, before.again(ino, types.ErrNoObject()) // replaced: what it was may be going already
+		return nil, dangling.again(ino, types.ErrNoObject()) // replaced, and may be being reclaimed
 	}
 	return r, err
 }
 
-// Stat describes an object. Explicit directories answer under "dir/".
+// Stat describes an object, or an explicit directory if the key ends in "/".
 //
-// With the token of a change that is about to follow (a PATCH by path looks its
-// inode up first) and may have been sent before, it is the object that the
-// earlier attempt changed, whatever the key leads to by now.
+// A PATCH by path calls Stat with the token of the mutation that follows. If an earlier attempt
+// used that token, Stat returns the object that it changed, whatever the key names now.
 func (res *Resolver) Stat(ctx context.Context, mut coord.Mutation, bucket, key string) (types.Object, error) {
 	r, err := res.Coord.StoredResult(ctx, mut)
 	if err == nil && (r == nil || r.Inode == nil && !r.Failed) {
@@ -163,7 +161,7 @@ func (res *Resolver) Stat(ctx context.Context, mut coord.Mutation, bucket, key s
 		if rec, err = res.StatKey(ctx, bucket, key); err == nil {
 			return types.Object{Bucket: bucket, Key: key, Inode: rec}, nil
 		}
-		r, err = res.Coord.OrStoredResult(ctx, mut, err) // it may have come through meanwhile
+		r, err = res.Coord.OrStoredResult(ctx, mut, err) // an earlier attempt may have just committed
 	} else if err == nil {
 		err = r.Err()
 	}
@@ -173,27 +171,28 @@ func (res *Resolver) Stat(ctx context.Context, mut coord.Mutation, bucket, key s
 	return types.Object{Bucket: bucket, Key: key, Inode: r.Inode}, nil
 }
 
+// StatKey returns the inode of the object under a key.
 func (res *Resolver) StatKey(ctx context.Context, bucket, key string) (rec *object.Inode, err error) {
-	var before gone
+	var dangling danglingDetector
 	err = res.Coord.Retry(ctx, func() error {
-		s, err := res.Find(ctx, bucket, key, wantRecord)
+		found, err := res.Find(ctx, bucket, key, wantRecord)
 		if err != nil {
 			return err
 		}
-		if rec = s.file.Inode; rec == nil {
+		if rec = found.file.Inode; rec == nil {
 			res.Coord.BetweenReads()
-			if rec, err = res.Coord.GetAttr(ctx, s.Inode); err == nil {
-				err = res.stillNamed(ctx, bucket, key, &s, rec)
+			if rec, err = res.Coord.GetAttr(ctx, found.Inode); err == nil {
+				err = res.checkStillNamed(ctx, bucket, key, &found, rec)
 			}
 		}
 		if object.IsKind(err, object.KindStale) {
-			return before.again(s.Inode, err)
+			return dangling.again(found.Inode, err)
 		}
 		if err == nil && rec.Implicit {
 			return types.ErrNoObject()
 		}
 		if err == nil {
-			AdvanceModified(rec, s.moved)
+			AdvanceModified(rec, found.moved)
 		}
 		return err
 	})

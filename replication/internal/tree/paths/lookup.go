@@ -9,12 +9,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Buckets are the directories of the root directory, which lives in the
-// control group: making one is mkdir, deleting one is rmdir.
+// Buckets are the subdirectories of the root directory, which lives in the control group.
 
-// MetaOwner is where a bucket's root directory keeps the bucket's owner.
+// MetaOwner is the metadata key under which a bucket's root directory stores the owner.
 const MetaOwner = "bucketdb-owner"
 
+// AsBucket describes the bucket whose root directory is ino, without its quota.
 func AsBucket(name string, ino *object.Inode) types.Bucket {
 	return types.Bucket{Name: name, Root: ino.ID, Owner: ino.Meta[MetaOwner], Scheme: ino.Scheme, Compression: content.CompressionOf(ino), Created: time.Unix(0, ino.Btime), Xattrs: ino.Xattrs}
 }
@@ -44,7 +44,7 @@ func (res *Resolver) Buckets(ctx context.Context) ([]types.Bucket, error) {
 		for _, e := range entries {
 			b := AsBucket(e.Name, e.Attr)
 			b.Quota = res.Cluster.Quota(b.Root)
-			b.Xattrs = nil // those of all would be too much
+			b.Xattrs = nil // too large in total
 			list = append(list, b)
 		}
 		if next == "" {
@@ -54,15 +54,13 @@ func (res *Resolver) Buckets(ctx context.Context) ([]types.Bucket, error) {
 	}
 }
 
-// Lookup is the inode under a name: the directory, where a file and a
-// directory of that name stand side by side. KindNotFound when there is none,
-// KindStale when the directory itself is gone. A name whose inode is gone, after
-// damage, answers with a record of that number with no link, no mode and no
-// content, so that who must look a name up before it drops it (a kernel) can.
+// Lookup returns the inode under a name, preferring a directory to a file of the same name. It
+// returns KindNotFound if there is none, and KindStale if dir was deleted. For a dangling name it
+// returns a record with only an ID and a type, because the kernel must look a name up to remove it.
 func (res *Resolver) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	var (
-		ino    *object.Inode
-		before gone
+		ino      *object.Inode
+		dangling danglingDetector
 	)
 	err := res.Coord.Retry(ctx, func() error {
 		_, file, sub, err := res.MountEntry(ctx, dir, name)
@@ -78,9 +76,9 @@ func (res *Resolver) Lookup(ctx context.Context, dir object.InodeID, name string
 		}
 		ino, err = res.Coord.GetAttr(ctx, e.Inode)
 		if object.IsKind(err, object.KindStale) || err == nil && ino.Nlink == 0 {
-			err = before.again(e.Inode, types.ErrNoObject()) // unlinked between the two looks
+			err = dangling.again(e.Inode, types.ErrNoObject()) // unlinked between the two reads
 		}
-		if object.IsKind(err, object.KindCorrupt) && before.ino == e.Inode {
+		if object.IsKind(err, object.KindCorrupt) && dangling.ino == e.Inode {
 			ino, err = &object.Inode{ID: e.Inode, Type: e.Type}, nil
 		}
 		return err
@@ -88,7 +86,7 @@ func (res *Resolver) Lookup(ctx context.Context, dir object.InodeID, name string
 	return ino, err
 }
 
-// RejectDangling is a record that Lookup found; KindCorrupt where the inode is gone.
+// RejectDangling passes on a result of Lookup, turning a dangling name into KindCorrupt.
 func RejectDangling(ino *object.Inode, err error) (*object.Inode, error) {
 	if err == nil && ino.Nlink == 0 {
 		return nil, ErrDangling(ino.ID)
@@ -96,7 +94,7 @@ func RejectDangling(ino *object.Inode, err error) (*object.Inode, error) {
 	return ino, err
 }
 
-// Resolve walks a path of a bucket ("" is its root) to its inode, following no symlink.
+// Resolve returns the inode at a path in a bucket; "" is the root. It does not follow symlinks.
 func (res *Resolver) Resolve(ctx context.Context, bucket, path string) (*object.Inode, error) {
 	p, err := res.Locate(ctx, bucket, path)
 	if err != nil {

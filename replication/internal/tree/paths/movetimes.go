@@ -7,12 +7,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Renaming a directory puts other content under all keys below it, without touching their inodes. The
-// directory records the time instead, and reads by key report no earlier Last-Modified than that.
+// Renaming a directory changes the content of all keys below it without touching their inodes. The
+// directory records the time instead, and reads by key report no earlier Last-Modified.
 
-// lastMove is when a directory above a place was last renamed, or 0.
+// lastMove returns when an ancestor of p was last renamed, or 0.
 func (res *Resolver) lastMove(ctx context.Context, p *Location) (last int64, err error) {
-	if p.Epoch <= 1 { // no directory ever was
+	if p.Epoch <= 1 { // no directory was ever renamed
 		return 0, nil
 	}
 	for dir, c := p.Dir, p.Ancestors; c != nil; dir, c = c.Parent, c.Up {
@@ -32,7 +32,7 @@ func (res *Resolver) lastMove(ctx context.Context, p *Location) (last int64, err
 	return last, nil
 }
 
-// AdvanceModified advances the Last-Modified of the caller's copy of a record to a rename above it.
+// AdvanceModified raises Last-Modified in the caller's copy of an inode to a rename time.
 func AdvanceModified(i *object.Inode, at int64) {
 	if at != 0 {
 		i.Modified = max(i.Modified, at)

@@ -10,9 +10,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ReadDir returns up to limit entries behind a cursor ("" starts) in name
-// order, and the next cursor ("" at the end). A file beside a directory of its
-// name is left out. Attr is set where plus is asked for.
+// ReadDir returns up to limit entries after cursor ("" to start) in name order, and the next cursor
+// ("" at the end). It omits a file shadowed by a directory of the same name. With plus, it sets
+// Attr.
 func (res *Resolver) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
 	entries, next, err := res.ReadPage(ctx, dir, cursor, limit, plus, true)
 	if plus {
@@ -21,12 +21,13 @@ func (res *Resolver) ReadDir(ctx context.Context, dir object.InodeID, cursor str
 	return entries, next, err
 }
 
-// AllEntries is ReadDir with plus, and with all that it leaves out: files beside directories of their names, and names whose
-// inode is gone, without Attr.
+// AllEntries is ReadDir with plus, but includes shadowed files, and dangling names without Attr.
 func (res *Resolver) AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error) {
 	return res.ReadPage(ctx, dir, cursor, limit, true, false)
 }
 
+// ReadPage is ReadDir, but keeps entries without Attr, and omits shadowed files only if shadow is
+// set.
 func (res *Resolver) ReadPage(ctx context.Context, dir object.InodeID, cursor string, limit int, plus, shadow bool) ([]object.DirEntry, string, error) {
 	if limit <= 0 || limit > types.MaxListLimit {
 		limit = types.DefaultListLimit
@@ -46,40 +47,39 @@ func (res *Resolver) ReadPage(ctx context.Context, dir object.InodeID, cursor st
 	return entries, next, nil
 }
 
-// ReadEntries reads entries whose stored names are >= from, with those names, and the directory's own
-// record of the same moment.
-// Attributes that live elsewhere are fetched by partition; an entry whose
-// inode went meanwhile has none. The names are read in a frozen view if there is one.
+// ReadEntries returns the entries whose stored names are >= from, those names, and the directory's
+// inode from the same view. It uses a frozen view if there is one. With plus, it fetches attributes
+// from other partitions; an entry whose inode was deleted has none.
 func (res *Resolver) ReadEntries(ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
 	for attempt, reread := 0, 0; ; attempt++ {
 		var moving *namespace.TxRef
 		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, dir, from, limit, plus, shadow)
 		if err == nil && moving != nil {
-			// A rename that is under way, or was left half way, shows under one name.
+			// Wait for an unfinished rename, so that the file appears under exactly one name.
 			if err = res.Coord.AwaitTx(ctx, *moving, dir.Partition(), attempt, nil); err == nil && frozen[dir.Partition()] == nil {
 				continue
 			} else if err == nil {
-				err = coord.Again(object.Errorf(object.KindConflict, "a name was being moved")) // in this view it always will be
+				// A frozen view never shows the outcome.
+				err = coord.Again(object.Errorf(object.KindConflict, "a name was being moved"))
 			}
 		}
 		if err != nil || !plus {
 			return at, entries, stored, err
 		}
-		whole, err := res.fillAttrs(ctx, entries)
-		if err != nil || whole || reread >= maxRereads || frozen[dir.Partition()] != nil {
+		complete, err := res.fillAttrs(ctx, entries)
+		if err != nil || complete || reread >= maxRereads || frozen[dir.Partition()] != nil {
 			return at, entries, stored, err
 		}
-		reread++ // an inode went before its partition was looked at: the name may lead to another by now
+		reread++ // an inode was deleted, so its name may refer to another by now
 	}
 }
 
-// maxRereads bounds how often a directory is read again for an inode that is gone:
-// it may be gone for good, and its name yet to be mended.
+// maxRereads bounds the rereads of a directory for a missing inode, as the name may be dangling.
 const maxRereads = 5
 
 func (res *Resolver) readDirOnce(ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
 	if from <= VersionsDir+"/" && !res.seesVersions {
-		from = VersionsDir + "/\x00" // behind what no client sees
+		from = VersionsDir + "/\x00" // skip the hidden directory
 	}
 	read := func(v *namespace.View) (err error) {
 		if at, err = v.Inode(dir); err != nil {
@@ -101,17 +101,16 @@ func (res *Resolver) readDirOnce(ctx context.Context, frozen FrozenViews, dir ob
 	return at, entries, stored, moving, err
 }
 
-// fillAttrs reads the inodes that live in other partitions; whole is false when one
-// was not there any more.
-func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (whole bool, err error) {
-	whole = true
-	elsewhere := map[object.PartitionID][]int{}
+// fillAttrs reads the inodes that live in other partitions, and reports whether all still exist.
+func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (complete bool, err error) {
+	complete = true
+	remote := map[object.PartitionID][]int{}
 	for i, e := range entries {
 		if e.Attr == nil {
-			elsewhere[e.Inode.Partition()] = append(elsewhere[e.Inode.Partition()], i)
+			remote[e.Inode.Partition()] = append(remote[e.Inode.Partition()], i)
 		}
 	}
-	for part, list := range elsewhere {
+	for part, list := range remote {
 		err := res.Coord.InView(ctx, part, func(v *namespace.View) error {
 			for _, i := range list {
 				ino, err := v.Inode(entries[i].Inode)
@@ -119,7 +118,7 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 					return err
 				}
 				entries[i].Attr = ino
-				whole = whole && ino != nil
+				complete = complete && ino != nil
 			}
 			return nil
 		})
@@ -127,7 +126,7 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 			return false, err
 		}
 	}
-	return whole, nil
+	return complete, nil
 }
 
 // FrozenViews are open views, by partition, in which a listing reads all its directories.

@@ -1,8 +1,8 @@
 // Package paths resolves keys and names to inodes, and inodes back to their buckets. It changes
 // nothing.
 //
-// A resolution records the rename epoch before its first step. A directory that is renamed
-// meanwhile raises the epoch, and the operation resolves again.
+// A resolution records the rename epoch before its first step. A concurrent directory rename raises
+// the epoch, and the operation resolves again.
 package paths
 
 import (
@@ -34,25 +34,24 @@ type Resolver struct {
 // New returns a resolver for clients: it does not see the directory of noncurrent versions.
 func New(d Deps) *Resolver { return &Resolver{Deps: d, caches: newCaches()} }
 
-// Location is where a key's last component belongs.
+// Location is the (parent, name) of a key, as far as its directories exist.
 type Location struct {
 	Epoch   uint64
 	Bucket  object.InodeID // its root directory
 	Key     string
 	Dir     object.InodeID // the deepest directory that exists
-	Missing []string       // directories below it that do not, in order
+	Missing []string       // the directories below Dir that do not exist, in order
 	Name    string         // the last component; "" for a bucket's root
 	IsDir   bool           // the key ended in "/"
-	// Ancestors says where dir hangs, so that it can vanish if it is implicit.
+	// Ancestors links Dir to its parents, so that implicit directories can be removed once empty.
 	Ancestors *namespace.Cascade
 }
 
 // Found reports whether the directory that would hold the name exists.
 func (p *Location) Found() bool { return len(p.Missing) == 0 }
 
-// Locate walks a key from its bucket. The rename epoch is read before the
-// first step: a directory that is renamed meanwhile is noticed where the
-// operation is applied.
+// Locate resolves a key in a bucket. It reads the rename epoch first, so that the partition that
+// applies the operation can detect a concurrent directory rename.
 func (res *Resolver) Locate(ctx context.Context, bucket, key string) (p Location, err error) {
 	if p.Epoch, p.Bucket, err = res.Root(ctx, bucket); err != nil {
 		return p, err
@@ -60,7 +59,7 @@ func (res *Resolver) Locate(ctx context.Context, bucket, key string) (p Location
 	return res.Walk(ctx, p.Epoch, p.Bucket, key)
 }
 
-// Walk is locate from a bucket's root directory on.
+// Walk is Locate from a given bucket root and epoch.
 func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID, key string) (p Location, err error) {
 	p = Location{Epoch: epoch, Bucket: root, Dir: root, Key: key}
 	rest, isDir := strings.CutSuffix(key, "/")
@@ -84,15 +83,15 @@ func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID
 	return p, nil
 }
 
-// Root is the rename epoch, and then a bucket's root directory.
+// Root reads the rename epoch, and then a bucket's root directory.
 func (res *Resolver) Root(ctx context.Context, bucket string) (epoch uint64, root object.InodeID, err error) {
-	here, err := res.Coord.CurrentMachine(ctx, object.Control)
+	local, err := res.Coord.CurrentMachine(ctx, object.Control)
 	if err != nil {
 		return 0, 0, err
 	}
-	if here != nil {
-		if epoch, ok := here.Epoch(); ok {
-			if root, ok = here.Dir(object.RootInode, bucket); ok {
+	if local != nil {
+		if epoch, ok := local.Epoch(); ok {
+			if root, ok = local.Dir(object.RootInode, bucket); ok {
 				return epoch, root, nil
 			}
 		}
@@ -115,68 +114,66 @@ func (res *Resolver) Root(ctx context.Context, bucket string) (epoch uint64, roo
 	return epoch, sub.Inode, nil
 }
 
-// CheckEpoch is nil while the rename epoch is still the one that a place was
-// resolved under.
+// CheckEpoch returns coord.ErrAgain if the rename epoch has changed since p was resolved.
 func (res *Resolver) CheckEpoch(ctx context.Context, p *Location) error {
 	epoch, err := res.CurrentEpoch(ctx)
 	if err != nil {
 		return err
 	}
 	if epoch != p.Epoch {
-		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed meanwhile"))
+		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 	}
 	return nil
 }
 
-// CurrentEpoch is the rename epoch, from memory where the control group's replica here is current.
+// CurrentEpoch returns the rename epoch, from memory if the local control replica is current.
 func (res *Resolver) CurrentEpoch(ctx context.Context) (uint64, error) {
-	here, err := res.Coord.CurrentMachine(ctx, object.Control)
+	local, err := res.Coord.CurrentMachine(ctx, object.Control)
 	if err != nil {
 		return 0, err
 	}
-	if here != nil {
-		if epoch, ok := here.Epoch(); ok {
+	if local != nil {
+		if epoch, ok := local.Epoch(); ok {
 			return epoch, nil
 		}
 	}
 	return res.ReadEpoch(ctx)
 }
 
-// Subdir is the directory under a name, or 0.
+// Subdir returns the directory under a name, or 0.
 func (res *Resolver) Subdir(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
 	if res.isHidden(name) {
 		return 0, nil
 	}
-	here, err := res.Coord.CurrentMachine(ctx, dir.Partition())
+	local, err := res.Coord.CurrentMachine(ctx, dir.Partition())
 	if err != nil {
 		return 0, err
 	}
-	if here != nil {
-		if sub, ok := here.Dir(dir, name); ok {
+	if local != nil {
+		if sub, ok := local.Dir(dir, name); ok {
 			return sub, nil
 		}
 	}
 	sub, err := res.Entry(ctx, dir, name, true, nil)
 	switch {
 	case object.IsKind(err, object.KindStale):
-		return 0, nil // it vanished meanwhile; what it held did too
+		return 0, nil // dir was deleted, so it has no entries
 	case err != nil || sub == nil:
 		return 0, err
 	}
 	return sub.Inode, nil
 }
 
-// Entry finds a name as a directory or as something else. An entry that is
-// being moved is waited for: nobody resolves through it. look, which may be nil,
-// gets it while the view that showed it stands; the last call counts.
-func (res *Resolver) Entry(ctx context.Context, dir object.InodeID, name string, isDir bool, look func(v *namespace.View, e *namespace.Entry) error) (e *namespace.Entry, err error) {
+// Entry looks a name up as a directory or as a file, waiting for any rename of it to finish. It
+// calls visit, if not nil, while the view that showed the entry is open; the last call counts.
+func (res *Resolver) Entry(ctx context.Context, dir object.InodeID, name string, isDir bool, visit func(v *namespace.View, e *namespace.Entry) error) (e *namespace.Entry, err error) {
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
 			e, err = v.LookupOne(dir, name, isDir)
-			if err != nil || e == nil || e.Tx != nil || look == nil {
+			if err != nil || e == nil || e.Tx != nil || visit == nil {
 				return err
 			}
-			return look(v, e)
+			return visit(v, e)
 		})
 		if err != nil || e == nil || e.Tx == nil {
 			return e, err
@@ -187,7 +184,7 @@ func (res *Resolver) Entry(ctx context.Context, dir object.InodeID, name string,
 	}
 }
 
-// Entries finds a name as a file and as a directory, waiting out what is being moved.
+// Entries looks a name up as both file and directory, waiting for any rename of it to finish.
 func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name string) (file, sub *namespace.Entry, err error) {
 	if res.isHidden(name) {
 		return nil, nil, nil
@@ -216,9 +213,9 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 	}
 }
 
-// EntriesUnder is entry in a directory that a path led to under an epoch, and
-// errAgain when it vanished meanwhile: the path is to be walked anew. With epoch 0
-// the directory was named by its number, and KindStale says that it is gone.
+// EntriesUnder is Entries in a directory that was resolved under epoch. If the directory was
+// deleted, it returns coord.ErrAgain, so that the caller resolves the path again. Epoch 0 means
+// that the client named the directory by ID, and the error is then KindStale.
 func (res *Resolver) EntriesUnder(ctx context.Context, epoch uint64, dir object.InodeID, name string) (file, sub *namespace.Entry, err error) {
 	file, sub, err = res.Entries(ctx, dir, name)
 	if epoch != 0 && object.IsKind(err, object.KindStale) {
@@ -237,7 +234,7 @@ func (res *Resolver) isHidden(name string) bool {
 	return strings.HasPrefix(name, "\x00") && !res.seesVersions
 }
 
-// ReadEpoch is the rename epoch that a path resolved from now on stands under.
+// ReadEpoch reads the rename epoch from a view of the control group.
 func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
 	err = res.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
 		epoch, err = v.Epoch()
@@ -246,28 +243,27 @@ func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
 	return epoch, err
 }
 
-// A bucket that keeps versions gives what a key leads to a second name before the key leads elsewhere: a hard link under
-// VersionsDir of the bucket's root directory, at the key's own path. See ../DESIGN.md, "Versions".
-
-// VersionsDir holds them. No key and no name of a client has a NUL in it, so nobody else gets there.
+// VersionsDir is the directory in a bucket's root that holds noncurrent versions, as hard links at
+// their keys' paths. Clients cannot reach it, because their keys and names contain no NUL. See
+// ../DESIGN.md, "Versions".
 const VersionsDir = "\x00versions"
 
-// InodeAt is what a place's name leads to, for who is about to replace it: nil where it is free. A name whose inode is gone is told as lost.
-func (res *Resolver) InodeAt(ctx context.Context, p *Location) (now *object.Inode, lost bool, err error) {
-	for was := object.InodeID(0); ; {
+// InodeAt returns the inode that p names, or nil if the name is free or dangling.
+func (res *Resolver) InodeAt(ctx context.Context, p *Location) (current *object.Inode, dangling bool, err error) {
+	for previous := object.InodeID(0); ; {
 		file, _, err := res.EntriesUnder(ctx, p.Epoch, p.Dir, p.Name)
 		if err != nil || file == nil {
 			return nil, false, err
 		}
-		now, err := res.Coord.GetAttr(ctx, file.Inode)
+		current, err := res.Coord.GetAttr(ctx, file.Inode)
 		switch {
 		case err != nil && !object.IsKind(err, object.KindStale):
 			return nil, false, err
-		case err == nil && now.Nlink > 0:
-			return now, false, nil
-		case was == file.Inode:
-			return nil, true, nil // the name led there after it was found gone
+		case err == nil && current.Nlink > 0:
+			return current, false, nil
+		case previous == file.Inode:
+			return nil, true, nil // the name outlived its inode
 		}
-		was = file.Inode
+		previous = file.Inode
 	}
 }

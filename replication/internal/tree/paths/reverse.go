@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// LocateVersioned is where a name of a directory stands in a bucket that keeps versions; nil in all others.
+// LocateVersioned is LocateName for buckets that have, or once had, versioning enabled.
 func (res *Resolver) LocateVersioned(ctx context.Context, dir object.InodeID, name string) (*Location, error) {
 	if s := res.Cluster.State(); s == nil || len(s.Versioned) == 0 || dir == object.RootInode {
 		return nil, nil
@@ -16,7 +16,8 @@ func (res *Resolver) LocateVersioned(ctx context.Context, dir object.InodeID, na
 	return res.LocateName(ctx, dir, name, func(root object.InodeID) bool { return res.Cluster.Versioning(root) != nil })
 }
 
-// LocateName is where a name of a directory stands, if its bucket is one that is asked for; else nil.
+// LocateName returns the location, with its key, of a name in dir. It returns nil unless wanted
+// accepts the bucket.
 func (res *Resolver) LocateName(ctx context.Context, dir object.InodeID, name string, wanted func(root object.InodeID) bool) (*Location, error) {
 	if dir == object.RootInode {
 		return nil, nil
@@ -34,16 +35,17 @@ func (res *Resolver) LocateName(ctx context.Context, dir object.InodeID, name st
 		if err != nil {
 			return nil, err
 		}
-		above, err := res.DirName(ctx, i.Parent, p.Bucket)
+		parentName, err := res.DirName(ctx, i.Parent, p.Bucket)
 		if err != nil {
 			return nil, err
 		}
-		p.Bucket, p.Key = i.Parent, above+"/"+p.Key
+		p.Bucket, p.Key = i.Parent, parentName+"/"+p.Key
 	}
-	return nil, object.Errorf(object.KindCorrupt, "the directories above inode %s go in a circle: run the checker", dir)
+	return nil, object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
 }
 
-// BucketRoot is the root directory of the bucket that a directory stands in now. (Where it counts may lag behind a rename.)
+// BucketRoot returns the root of the bucket that contains dir now. Unlike ChargedBucket, it does
+// not lag behind renames.
 func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object.InodeID, error) {
 	for range object.MaxPath {
 		i, err := res.Coord.GetAttr(ctx, dir)
@@ -52,12 +54,13 @@ func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object
 		}
 		dir = i.Parent
 	}
-	return 0, object.Errorf(object.KindCorrupt, "the directories above inode %s go in a circle: run the checker", dir)
+	return 0, object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
 }
 
-// DirName is the name of a directory in the one above it. Nothing leads there from below, so the first time it is looked for.
+// DirName returns the name of dir in parent. Inodes do not store their names, so a cache miss scans
+// the parent.
 func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (string, error) {
-	if name, known := res.names.Get(dir); known {
+	if name, cached := res.names.Get(dir); cached {
 		if now, err := res.Subdir(ctx, parent, name); err != nil || now == dir {
 			return name, err
 		}
@@ -75,7 +78,7 @@ func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (s
 			return e.Name, nil
 		}
 		if next == "" {
-			return "", coord.Again(object.Errorf(object.KindConflict, "a directory was renamed meanwhile"))
+			return "", coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 		}
 		cursor = next
 	}

@@ -8,6 +8,6 @@ import (
 
 // CachedBucket returns the cached bucket of a directory in a rename epoch, or 0.
 func CachedBucket(res *Resolver, epoch uint64, dir object.InodeID) object.InodeID {
-	root, _ := res.homes.get(epoch, dir)
+	root, _ := res.owners.get(epoch, dir)
 	return root
 }

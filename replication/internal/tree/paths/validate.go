@@ -8,7 +8,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CheckPath refuses a key that no file can have. Files of a mount have some that checkKey refuses.
+// CheckPath rejects a key that no file can have. It is laxer than CheckKey, because a mount can
+// create longer and non-UTF-8 paths.
 func CheckPath(key string) error {
 	switch {
 	case key == "":
@@ -21,7 +22,7 @@ func CheckPath(key string) error {
 	return nil
 }
 
-// CheckKey refuses a key that a new object cannot have. With raw, it need not be UTF-8.
+// CheckKey rejects a key that a new object cannot have. With raw, the key need not be UTF-8.
 func CheckKey(key string, raw bool) error {
 	switch {
 	case len(key) > object.MaxKey:
@@ -33,10 +34,10 @@ func CheckKey(key string, raw bool) error {
 }
 
 func keyTooLong(key string) error {
-	return object.Errorf(object.KindNameTooLong, "the key has %d bytes: %d are possible", len(key), object.MaxKey)
+	return object.Errorf(object.KindNameTooLong, "the key has %d bytes: the limit is %d", len(key), object.MaxKey)
 }
 
-// CheckTarget is checkKey, except that an existing object can be replaced whatever its key.
+// CheckTarget is CheckKey, except that an existing object can be replaced whatever its key.
 func (res *Resolver) CheckTarget(ctx context.Context, bucket, key string, raw bool) error {
 	refused := CheckKey(key, raw)
 	if refused == nil {
@@ -49,8 +50,8 @@ func (res *Resolver) CheckTarget(ctx context.Context, bucket, key string, raw bo
 	return err
 }
 
-// CheckDestination is checkTarget for a copy, link or rename. What only a mount could have created
-// can go to another such key.
+// CheckDestination is CheckTarget for a copy, link or rename. A source that only a mount could have
+// created may go to another such key.
 func (res *Resolver) CheckDestination(ctx context.Context, source, bucket, key string, raw bool) error {
 	if CheckKey(source, false) != nil {
 		return CheckPath(key)
@@ -58,15 +59,15 @@ func (res *Resolver) CheckDestination(ctx context.Context, source, bucket, key s
 	return res.CheckTarget(ctx, bucket, key, raw)
 }
 
-// CheckName refuses a name that no filesystem takes.
+// CheckName rejects an invalid file name.
 func CheckName(name string) error {
 	switch {
 	case name == "" || name == "." || name == "..":
-		return object.Errorf(object.KindInvalid, "%q is not the name of a file", name)
+		return object.Errorf(object.KindInvalid, "%q is not a valid file name", name)
 	case len(name) > object.MaxName:
-		return object.Errorf(object.KindNameTooLong, "the name has %d bytes: %d are possible", len(name), object.MaxName)
+		return object.Errorf(object.KindNameTooLong, "the name has %d bytes: the limit is %d", len(name), object.MaxName)
 	case strings.ContainsAny(name, "/\x00"):
-		return object.Errorf(object.KindInvalid, "a name contains neither \"/\" nor NUL")
+		return object.Errorf(object.KindInvalid, "a name cannot contain \"/\" or NUL")
 	}
 	return nil
 }
@@ -87,7 +88,7 @@ func CheckBucketName(name string) error {
 		}
 	}
 	if strings.Contains(name, "..") || strings.Contains(name, ".-") || strings.Contains(name, "-.") {
-		return bad("\".\" must stand between letters or digits")
+		return bad("\".\" must be between letters or digits")
 	}
 	return nil
 }

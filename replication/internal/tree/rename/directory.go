@@ -14,8 +14,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// fenceMove records that directories are being renamed, and then raises the epoch. In that order, a
-// time that is read under the new epoch is final.
+// fenceMove records the rename time in the moving directories, and then raises the epoch. In that
+// order, a time that is read under the new epoch is final.
 func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*namespace.Entry) error {
 	for _, e := range moving {
 		if e.Type != object.TypeDirectory || !svc.Coord.Upgraded(ctx) {
@@ -29,11 +29,9 @@ func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*name
 	return svc.RaiseEpochs(ctx, epoch)
 }
 
-// renameDir moves a directory. Renames of directories are serialised over the
-// whole cluster by a record in the control group, whose epoch fences a
-// predecessor that was given up, and every resolution that began before.
+// renameDir moves a directory. See ../DESIGN.md, "Directory renames".
 func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
-	if err := svc.movable(ctx, &rn, e); err != nil {
+	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
 	}
 	if rn.flags.Exchange {
@@ -42,23 +40,24 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 	if rn.Dir == rn.NewDir && rn.Name == rn.NewName {
 		return &namespace.Result{}, nil
 	}
-	done, err := svc.spendMove(ctx, mut, rn, e)
+	done, err := svc.chargeMove(ctx, mut, rn, e)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	mut = svc.tellingMove(ctx, mut, &rn, e)
-	return svc.serially(ctx, rn, &namespace.BeginRename{Inode: e.Inode}, func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
-		// The look at the entry was before the record: look again, under its epoch.
-		if err := svc.stillThere(ctx, rn, e); err != nil {
+	mut = svc.addMoveEvents(ctx, mut, &rn, e)
+	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode}, func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
+		// The entry was read before the record was taken, so check it again.
+		if err := svc.revalidate(ctx, rn, e); err != nil {
 			return nil, true, err
 		}
 		return svc.moveDir(ctx, mut, rn, e, rec)
 	})
 }
 
-// serially moves directories with the record taken. ended: nothing of it is left to do.
-func (svc *Service) serially(ctx context.Context, rn Request, cmd *namespace.BeginRename, move func(*namespace.DirRename) (_ *namespace.Result, ended bool, _ error)) (*namespace.Result, error) {
+// withRecord calls move while holding the cluster's rename record. It releases the record only if
+// move reports ended; otherwise the next rename resolves this one.
+func (svc *Service) withRecord(ctx context.Context, rn Request, cmd *namespace.BeginRename, move func(*namespace.DirRename) (_ *namespace.Result, ended bool, _ error)) (*namespace.Result, error) {
 	select { // one at a time from this node
 	case svc.dirRename <- struct{}{}:
 		defer func() { <-svc.dirRename }()
@@ -73,95 +72,95 @@ func (svc *Service) serially(ctx context.Context, rn Request, cmd *namespace.Beg
 	r, ended, err := move(rec)
 	if ended {
 		svc.endRename(rec)
-	} // else the next rename settles this one
+	}
 	return r, err
 }
 
-// stillThere checks, with the record taken, what was resolved before.
-func (svc *Service) stillThere(ctx context.Context, rn Request, e *namespace.Entry) error {
+// revalidate checks, under the record, that the source and paths are unchanged and form no loop.
+func (svc *Service) revalidate(ctx context.Context, rn Request, e *namespace.Entry) error {
 	if _, sub, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name); err != nil || sub == nil || sub.Inode != e.Inode {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "the directory was moved meanwhile")))
+		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "the directory was moved concurrently")))
 	}
-	if err := svc.stillEpoch(ctx, rn); err != nil {
+	if err := svc.checkEpoch(ctx, rn); err != nil {
 		return err
 	}
 	return svc.checkLoop(ctx, e.Inode, rn.NewDir)
 }
 
-// stillEpoch checks, with the record taken, that the paths of a rename were resolved since the last one.
-func (svc *Service) stillEpoch(ctx context.Context, rn Request) error {
+// checkEpoch checks, under the record, that no directory was renamed since rn was resolved.
+func (svc *Service) checkEpoch(ctx context.Context, rn Request) error {
 	if rn.Epoch == 0 {
 		return nil
 	}
 	if now, err := svc.Paths.ReadEpoch(ctx); err != nil || now != rn.Epoch {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "a directory was renamed meanwhile")))
+		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "a directory was renamed concurrently")))
 	}
 	return nil
 }
 
-// moveDir moves with the record taken. ended: nothing of it is left to do.
+// moveDir moves a directory under the record. ended reports that nothing is left to resolve.
 func (svc *Service) moveDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, rec *namespace.DirRename) (_ *namespace.Result, ended bool, _ error) {
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
 	switch {
 	case err != nil:
 		return nil, true, err
 	case old != nil && rn.Mount && sub == nil:
-		return nil, true, object.Errorf(object.KindNotDirectory, "the new name is a file's")
+		return nil, true, object.Errorf(object.KindNotDirectory, "the destination is not a directory")
 	case sub != nil && rn.flags.NoReplace:
-		return nil, true, object.Errorf(object.KindExists, "the new name is taken")
+		return nil, true, object.Errorf(object.KindExists, "the destination already exists")
 	}
 	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount, Look: !rn.flags.NoReplace}
-	halves := []coord.Operation{rn.Moving(e)}
+	ops := []coord.Operation{rn.Moving(e)}
 	if sub != nil {
 		put.Replace = sub.Inode
-		halves = append(halves, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
+		ops = append(ops, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
 	}
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   halves,
+		Operations:   ops,
 		Decider:      rn.NewDir.Partition(),
 		Epoch:        rec.Epoch,
 		BeforeDecide: func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e) },
 		KeepsRecord:  true,
 		Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} },
 	})
-	// What an earlier attempt moved is seen to by that one, or its record's successor; under the name may be another directory by now.
+	// A replayed move is finished by the earlier attempt, or by the record's next owner. The name
+	// may refer to another directory by now.
 	if err != nil || r.Recalled || rn.Dir == rn.NewDir {
 		if err == nil && !r.Recalled {
 			svc.Touch(ctx, e.Inode)
 		}
 		return r, err == nil || !types.IsIndeterminate(err), err
 	}
-	// The parent pointer follows before the record is given back, so that the
-	// next rename's loop check sees it; and the scheme, so that a successor sees to it.
+	// Update the parent pointer and scheme before releasing the record, so that the next loop check
+	// sees the pointer, and a successor finishes both after a failure.
 	bg, cancel := svc.Background.Detached()
 	defer cancel()
 	return r, svc.reparented(svc.reparent(bg, rn.NewDir, e.Inode), e.Inode), nil
 }
 
-// reparent sets the parent pointer of a directory that was moved, and has it kept as the data of
-// its new place is. One that is gone needs neither.
+// reparent updates a moved directory's parent pointer, scheme and bucket, unless it was deleted.
 func (svc *Service) reparent(ctx context.Context, dir, moved object.InodeID) error {
 	_, err := svc.Coord.Apply(ctx, moved.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: moved, Parent: dir}})
 	if err == nil {
-		err = svc.follow(ctx, dir, moved, object.TypeDirectory)
+		err = svc.adopt(ctx, dir, moved, object.TypeDirectory)
 	}
 	return types.IgnoreStale(err)
 }
 
-// reparented reports whether reparent is done with.
+// reparented reports whether reparent succeeded, and logs a failure.
 func (svc *Service) reparented(err error, moved object.InodeID) bool {
 	if err != nil {
-		svc.Log.Warn("a directory's parent pointer, or its scheme, is left to the next rename", "inode", moved, "err", err)
+		svc.Log.Warn("could not update a moved directory's parent or scheme; the next rename will", "inode", moved, "err", err)
 	}
 	return err == nil
 }
 
-// renameGrace is how long another node's rename of a directory is left alone.
+// renameGrace is how long another node's directory rename may run before it is presumed dead.
 const renameGrace = 2 * time.Second
 
-// BeginRename takes the record, settling a predecessor that did not end.
+// BeginRename takes the rename record, first resolving an unfinished predecessor.
 func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename) (*namespace.DirRename, error) {
-	var met object.UploadID // the predecessor's, and when it was seen first
+	var predecessor object.UploadID // the predecessor's nonce, first seen at since
 	var since time.Time
 	for {
 		r, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{BeginRename: cmd})
@@ -171,10 +170,10 @@ func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename)
 		if r == nil || r.Rename == nil {
 			return nil, err
 		}
-		// Another node's, which may be alive: settled at once it would fail, come back and
-		// settle ours, for ever. Who is at it for long is taken for dead.
-		if met != r.Rename.Nonce {
-			met, since = r.Rename.Nonce, time.Now()
+		// The record's owner may be alive. Resolving its rename at once would make it retry and
+		// resolve ours, forever.
+		if predecessor != r.Rename.Nonce {
+			predecessor, since = r.Rename.Nonce, time.Now()
 		}
 		if !svc.Cluster.Alone() && time.Since(since) < renameGrace {
 			if err := background.Backoff(ctx, 5); err != nil {
@@ -182,15 +181,15 @@ func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename)
 			}
 			continue
 		}
-		if err := svc.settleRename(ctx, r.Rename); err != nil {
+		if err := svc.resolveRename(ctx, r.Rename); err != nil {
 			return nil, err
 		}
 		cmd.Settled = r.Rename.Nonce
 	}
 }
 
-// settleRename fences a predecessor's entries and brings its move to an end.
-func (svc *Service) settleRename(ctx context.Context, rec *namespace.DirRename) error {
+// resolveRename fences a predecessor and finishes or aborts its move.
+func (svc *Service) resolveRename(ctx context.Context, rec *namespace.DirRename) error {
 	if err := svc.RaiseEpochs(ctx, rec.Epoch+1); err != nil {
 		return err
 	}
@@ -207,14 +206,14 @@ func (svc *Service) settleRename(ctx context.Context, rec *namespace.DirRename) 
 			return err
 		}
 	}
-	if err := svc.settleParent(ctx, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
+	if err := svc.reparentIfMoved(ctx, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
 		return err
 	}
-	return svc.settleParent(ctx, rec.Dir, rec.Name, rec.Back)
+	return svc.reparentIfMoved(ctx, rec.Dir, rec.Name, rec.Back)
 }
 
-// settleParent has a directory reparented whose move to a name came about.
-func (svc *Service) settleParent(ctx context.Context, dir object.InodeID, name string, moved object.InodeID) error {
+// reparentIfMoved reparents a directory if its move to (dir, name) committed.
+func (svc *Service) reparentIfMoved(ctx context.Context, dir object.InodeID, name string, moved object.InodeID) error {
 	var at *namespace.Entry
 	err := svc.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
 		at, err = v.LookupOne(dir, name, true)
@@ -230,13 +229,13 @@ func (svc *Service) endRename(rec *namespace.DirRename) {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
 	if _, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{EndRename: &namespace.EndRename{Nonce: rec.Nonce}}); err != nil {
-		svc.Log.Warn("a directory rename's record is left to the next rename", "err", err)
+		svc.Log.Warn("could not release the directory rename record; the next rename will", "err", err)
 	}
 }
 
-// RaiseEpochs tells every partition of a rename epoch: the control group first,
-// since paths are resolved under what it knows, then all others at once. A crash
-// between leaves partitions that know an older epoch, which refuse nothing.
+// RaiseEpochs raises the rename epoch in the control group, under whose epoch paths are resolved,
+// and then in all other partitions in parallel. A crash in between is safe: a partition with an
+// older epoch rejects nothing.
 func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
 	if _, err := svc.Coord.Propose(ctx, object.Control, &namespace.Command{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}}); err != nil {
 		return err
@@ -251,19 +250,19 @@ func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
 	return g.Wait()
 }
 
-// checkLoop refuses to move a directory below itself. Parents that lead round in a circle,
-// which only damage can bring about, are KindCorrupt: a walk up them would never end, and hold
-// the record that all renames of directories wait for.
+// checkLoop rejects moving a directory below itself. It returns KindCorrupt for a cycle of parent
+// pointers, which only damage can cause; following one forever would block all directory renames.
 func (svc *Service) checkLoop(ctx context.Context, dir, newDir object.InodeID) error {
-	// Brent's way to find a cycle (BIT 20, 1980): the place to come back to moves on after twice as many steps each time.
+	// Brent's cycle detection (BIT 20, 1980): the mark advances after twice as many steps each
+	// time.
 	mark, steps, limit := object.InodeID(0), 0, 1
 	for at := newDir; at != 0 && at != object.RootInode; steps++ {
 		switch {
 		case at == dir:
 			return object.Errorf(object.KindLoop, "a directory cannot be moved below itself")
 		case at == mark:
-			return object.Errorf(object.KindCorrupt, "the parents of directory %v, which is on the way to the new place, lead back to it: the metadata is damaged there; "+
-				"move to another directory, and copy what is in this one to a new one", at)
+			return object.Errorf(object.KindCorrupt, "the metadata is damaged: directory %v, on the destination path, is its own ancestor; "+
+				"choose another destination, and copy this directory's contents to a new one", at)
 		case steps == limit:
 			mark, steps, limit = at, 0, 2*limit
 		}
@@ -276,11 +275,11 @@ func (svc *Service) checkLoop(ctx context.Context, dir, newDir object.InodeID) e
 	return nil
 }
 
-// follow has what was moved to a directory kept as the data there is, and counted there. It may be repeated.
-func (svc *Service) follow(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
+// adopt gives a moved inode the scheme and quota bucket of its new directory. It is idempotent.
+func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
 	to, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
-		return types.IgnoreStale(err) // what it would follow is gone
+		return types.IgnoreStale(err) // the destination was deleted
 	}
 	ino, err := svc.Coord.GetAttr(ctx, moved)
 	home := to.Home()

@@ -45,11 +45,11 @@ type Service struct {
 // New returns a service with no rename in progress.
 func New(d Deps) *Service { return &Service{Deps: d, dirRename: make(chan struct{}, 1)} }
 
-// spendMove is spend for what is renamed into another bucket. Of a directory only itself is judged: what is in it
-// is counted by the walk that follows, and may take the bucket over its quota.
-func (svc *Service) spendMove(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (done func(), err error) {
-	q, there, err := svc.Quota.QuotaAt(ctx, rn.NewDir)
-	if err != nil || !there {
+// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
+// the directory itself: a later tree walk counts the contents, which may exceed the quota.
+func (svc *Service) chargeMove(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (done func(), err error) {
+	q, limited, err := svc.Quota.QuotaAt(ctx, rn.NewDir)
+	if err != nil || !limited {
 		return func() {}, err
 	}
 	from, err := svc.Paths.ChargedBucket(ctx, rn.Dir)
@@ -61,7 +61,7 @@ func (svc *Service) spendMove(ctx context.Context, mut coord.Mutation, rn Reques
 		return func() {}, types.IgnoreStale(err)
 	}
 	g := quota.Growth{In: rn.NewDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, Exempt: mut.InVersions}
-	if svc.Cluster.Versioning(q.Bucket) == nil { // else what is replaced is kept
+	if svc.Cluster.Versioning(q.Bucket) == nil { // versioning frees nothing
 		g.Freed = svc.Quota.FreedByReplacing(rn.NewDir, rn.NewName)
 	}
 	return svc.Quota.Charge(ctx, g)
@@ -74,14 +74,14 @@ type Request struct {
 	flags         types.RenameFlags
 	Mount         bool
 	Epoch         uint64
-	Chain         *namespace.Cascade // of dir
-	to            *paths.Location    // of the new name, where that is known
-	Over          *object.InodeID    // what the new name must lead to, 0 for nothing; nil: whatever it is
-	Back          bool               // a version comes back to its name
+	Chain         *namespace.Cascade // the ancestors of Dir
+	to            *paths.Location    // the destination, if known
+	Over          *object.InodeID    // the inode that the destination must name (0: none); nil: any
+	Back          bool               // the rename restores a noncurrent version
 }
 
-// Rename moves a name, as renameat2: over what the new name leads to (a file
-// over a file, a directory over an empty directory), in one step.
+// Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
+// empty directory.
 func (svc *Service) Rename(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, newDir object.InodeID, newName string, f types.RenameFlags) error {
 	if err := paths.CheckName(newName); err != nil {
 		return err
@@ -95,8 +95,8 @@ func (svc *Service) Rename(ctx context.Context, mut coord.Mutation, dir object.I
 	return err
 }
 
-// RenameObject moves an object or, with keys that end in "/", a directory with
-// all that is under it, at a cost that does not depend on that.
+// RenameObject moves an object or, if the keys end in "/", a directory tree. The cost does not
+// depend on the size of the tree.
 func (svc *Service) RenameObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags) error {
 	err := errors.Join(paths.CheckPath(key), svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false))
 	if err == nil {
@@ -127,7 +127,7 @@ func (svc *Service) renameKeys(ctx context.Context, mut coord.Mutation, bucket, 
 		return nil, err
 	}
 	if from.IsDir != to.IsDir {
-		return nil, object.Errorf(object.KindInvalid, "a directory's keys end in \"/\", an object's do not: give both of one sort")
+		return nil, object.Errorf(object.KindInvalid, "both keys must end in \"/\" (directories), or neither (objects)")
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 		rn := Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, flags: f, Epoch: from.Epoch, Chain: from.Ancestors, to: &to}
@@ -137,7 +137,7 @@ func (svc *Service) renameKeys(ctx context.Context, mut coord.Mutation, bucket, 
 		}
 		r, err := rename(ctx, mut, rn, e)
 		if !from.IsDir {
-			svc.renamed(ctx, rn, e, r, err)
+			svc.touchIfRemote(ctx, rn, e, r, err)
 		}
 		return r, err
 	})
@@ -151,7 +151,8 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 	target, err := svc.Paths.Aliased(ctx, rn.NewDir, rn.NewName)
 	if rn.Name = name; target != nil {
 		rn.NewName = target.Name
-		rn.Mount = (sub != nil) != (target.Type == object.TypeDirectory) // else an entry of the other type beside it is no obstacle
+		// An entry of the other type beside an aliased target is no obstacle.
+		rn.Mount = (sub != nil) != (target.Type == object.TypeDirectory)
 	}
 	switch {
 	case err != nil:
@@ -160,33 +161,34 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 		return svc.renameDir(ctx, mut, rn, sub)
 	case file != nil:
 		r, err := svc.MoveFile(ctx, mut, rn, file)
-		svc.renamed(ctx, rn, file, r, err)
+		svc.touchIfRemote(ctx, rn, file, r, err)
 		return r, err
 	}
 	return nil, object.Errorf(object.KindNotFound, "no such file or directory")
 }
 
+// MoveFile renames anything but a directory; e is the source entry.
 func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
-	if err := svc.movable(ctx, &rn, e); err != nil {
+	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
 	}
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
-	done, err := svc.spendMove(ctx, mut, rn, e)
+	done, err := svc.chargeMove(ctx, mut, rn, e)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	if rn.Over == nil && !rn.flags.NoReplace {
-		if err := svc.keepTarget(ctx, &rn, e); err != nil {
+		if err := svc.saveTarget(ctx, &rn, e); err != nil {
 			return nil, err
 		}
 	}
-	mut = svc.tellingMove(ctx, mut, &rn, e)
-	here, there := rn.Dir.Partition(), rn.NewDir.Partition()
-	if here == there {
-		return svc.Coord.Commit(ctx, mut, here, &namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
+	mut = svc.addMoveEvents(ctx, mut, &rn, e)
+	srcPart, dstPart := rn.Dir.Partition(), rn.NewDir.Partition()
+	if srcPart == dstPart {
+		return svc.Coord.Commit(ctx, mut, srcPart, &namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
 			NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Chain, Over: rn.Over, Back: rn.Back}})
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
@@ -194,11 +196,11 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	case err != nil:
 		return nil, err
 	case sub != nil && rn.Mount:
-		return nil, object.Errorf(object.KindIsDirectory, "a directory of the new name exists")
+		return nil, object.Errorf(object.KindIsDirectory, "the destination is a directory")
 	case old != nil && rn.flags.NoReplace:
-		return nil, object.Errorf(object.KindExists, "the new name is taken")
+		return nil, object.Errorf(object.KindExists, "the destination already exists")
 	case rn.Over != nil && (old == nil && *rn.Over != 0 || old != nil && old.Inode != *rn.Over):
-		return nil, coord.Again(object.Errorf(object.KindConflict, "the new name leads elsewhere by now"))
+		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount, Look: !rn.flags.NoReplace, Moved: true}
 	if old != nil {
@@ -206,7 +208,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	}
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{rn.Moving(e)},
-		Decider:    there,
+		Decider:    dstPart,
 		Epoch:      rn.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			put.Was, put.WasIn = prepared[0].Scheme, prepared[0].Bucket
@@ -214,18 +216,18 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		},
 	})
 	if err != nil && r != nil && r.Elsewhere == e.Inode {
-		// Two names of one file: rename does nothing (POSIX). Only the decision can
-		// tell: of two looks, the file may have moved from the one to the other.
+		// Renaming a file onto another of its links does nothing (POSIX). Only the commit can
+		// detect this: between two reads, the file may have moved from one name to the other.
 		return &namespace.Result{}, nil
 	}
 	return r, err
 }
 
-// touchTimeout bounds what a rename waits for its last touch where only the ctime is at stake.
+// touchTimeout bounds Touch when only the ctime depends on it.
 const touchTimeout = 2 * time.Second
 
-// Touch raises the ctime and the Last-Modified of what was renamed, where no entry of the rename was
-// one of its partition. The rename has happened by then, and stands if this fails.
+// Touch advances the ctime and Last-Modified of a renamed inode whose partition took no part in the
+// rename. The rename has committed, and stands if Touch fails.
 func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 	timeout := touchTimeout
 	if detached := context.WithoutCancel(ctx); svc.Coord.Upgraded(detached) { // caches rely on Last-Modified
@@ -234,26 +236,27 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := svc.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
-		svc.Log.Debug("the ctime and Last-Modified of what was renamed stay", "inode", ino, "err", err)
+		svc.Log.Debug("could not update ctime and Last-Modified after a rename", "inode", ino, "err", err)
 	}
 }
 
+// Moving returns the participant operation that puts an intent on the source name.
 func (rn *Request) Moving(e *namespace.Entry) coord.Operation {
 	return coord.Operation{Partition: rn.Dir.Partition(), Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
 		Inode: e.Inode, Cascade: rn.Chain, Explicit: rn.Mount, Back: rn.Back}}}
 }
 
-// renamed sees to the ctime of a file that was renamed (r.Made; two names of one file stay as they are)
-// and lives elsewhere than its old name. (That it is kept as the data of its new bucket is seen to where
-// the rename is applied.)
-func (svc *Service) renamed(ctx context.Context, rn Request, e *namespace.Entry, r *namespace.Result, err error) {
+// touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
+// 0 if both names were links to one file. The state machine updates the scheme itself.
+func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.Entry, r *namespace.Result, err error) {
 	if err == nil && r.Made != 0 && e.Inode.Partition() != rn.Dir.Partition() {
 		svc.Touch(ctx, e.Inode)
 	}
 }
 
-// keepTarget keeps what a rename is about to replace, and has it replace nothing else. What comes in becomes the latest version.
-func (svc *Service) keepTarget(ctx context.Context, rn *Request, e *namespace.Entry) error {
+// saveTarget saves the file that a rename will replace as a noncurrent version, and sets rn.Over so
+// that the rename replaces nothing else. The incoming file becomes the latest version.
+func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.Entry) error {
 	p, err := rn.to, error(nil)
 	if p == nil {
 		p, err = svc.Paths.LocateVersioned(ctx, rn.NewDir, rn.NewName)
@@ -265,34 +268,34 @@ func (svc *Service) keepTarget(ctx context.Context, rn *Request, e *namespace.En
 	if v == nil {
 		return nil
 	}
-	now, lost, err := svc.Paths.InodeAt(ctx, p)
-	if err != nil || lost || now != nil && now.ID == e.Inode {
+	current, dangling, err := svc.Paths.InodeAt(ctx, p)
+	if err != nil || dangling || current != nil && current.ID == e.Inode {
 		return err
 	}
-	latest, err := svc.Versions.LatestTime(ctx, p, v, now)
+	latest, err := svc.Versions.LatestTime(ctx, p, v, current)
 	if err != nil {
 		return err
 	}
-	comes, err := svc.Coord.GetAttr(ctx, e.Inode)
+	incoming, err := svc.Coord.GetAttr(ctx, e.Inode)
 	if err != nil {
 		return types.IgnoreStale(err)
 	}
-	if comes.Btime <= latest || comes.Null == v.Enabled() {
+	if incoming.Btime <= latest || incoming.Null == v.Enabled() {
 		born := &namespace.SetAttr{Inode: e.Inode, Born: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled()}
 		if _, err := svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: born}); err != nil {
 			return err
 		}
 	}
-	if rn.Over = new(object.InodeID); now == nil {
+	if rn.Over = new(object.InodeID); current == nil {
 		return nil
 	}
-	*rn.Over = now.ID
-	return svc.Versions.Keep(ctx, p, v, now)
+	*rn.Over = current.ID
+	return svc.Versions.Keep(ctx, p, v, current)
 }
 
-// movable refuses to rename what is locked, and in a bucket with locks every directory: versions stay under their keys. mv copies
-// and removes then, as between two filesystems.
-func (svc *Service) movable(ctx context.Context, rn *Request, e *namespace.Entry) error {
+// checkMovable rejects renaming a locked object, or any directory in a bucket with object lock,
+// because versions stay under their keys. KindCrossDevice makes mv copy and remove instead.
+func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.Entry) error {
 	if s := svc.Cluster.State(); rn.Back || s == nil || !slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }) {
 		return nil
 	}
@@ -304,7 +307,7 @@ func (svc *Service) movable(ctx context.Context, rn *Request, e *namespace.Entry
 		return nil
 	}
 	if e.Type == object.TypeDirectory {
-		return object.Errorf(object.KindCrossDevice, "objects of this bucket can be locked, so its directories are not renamed: copy them")
+		return object.Errorf(object.KindCrossDevice, "directories cannot be renamed in a bucket with object lock: copy them")
 	}
 	i, err := svc.Coord.GetAttr(ctx, e.Inode)
 	if err == nil && i.Retain.Holds(time.Now().UnixNano(), false) {
@@ -313,8 +316,9 @@ func (svc *Service) movable(ctx context.Context, rn *Request, e *namespace.Entry
 	return types.IgnoreStale(err)
 }
 
-// tellingMove is telling for a rename, which is to S3's clients a copy and a deletion. A version that comes back is not missed where it was.
-func (svc *Service) tellingMove(ctx context.Context, mut coord.Mutation, rn *Request, e *namespace.Entry) coord.Mutation {
+// addMoveEvents adds a rename's webhook events: a copy and a deletion, as S3 clients see it.
+// Restoring a version has no deletion event.
+func (svc *Service) addMoveEvents(ctx context.Context, mut coord.Mutation, rn *Request, e *namespace.Entry) coord.Mutation {
 	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
 	if !rn.Back {
 		mut = svc.Notices.ForUnlink(ctx, mut, rn.Dir, rn.Name, e.Type, e.Type == object.TypeDirectory)

@@ -15,11 +15,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxSnap bounds the files whose content is kept before they are written in place: who opens one waits for that.
-const maxSnap = 64 << 30
+// maxSnapshotSize bounds the files that are saved before an in-place write, since open waits for
+// it.
+const maxSnapshotSize = 64 << 30
 
-// Snap keeps the content of a file, which a name leads to, as a version, where its bucket keeps them: it is about to be changed in
-// place. The file then has a later time of birth, and is another version. That costs no data. Who was renamed meanwhile goes without.
+// Snap saves a file as a noncurrent version before an in-place change, if its bucket is versioned.
+// The copy shares the file's chunks, and the file gets a later birth time, which makes it a new
+// version. Snap does nothing if the name no longer refers to ino.
 func (kp *Keeper) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
 	name, err := kp.Paths.RealName(ctx, dir, name)
 	if err != nil {
@@ -33,22 +35,22 @@ func (kp *Keeper) Snap(ctx context.Context, ino, dir object.InodeID, name string
 		if err != nil || p == nil {
 			return err
 		}
-		now, _, err := kp.Paths.InodeAt(ctx, p)
-		if err != nil || now == nil || now.ID != ino || now.Size == 0 {
+		current, _, err := kp.Paths.InodeAt(ctx, p)
+		if err != nil || current == nil || current.ID != ino || current.Size == 0 {
 			return err
 		}
 		if enabled, _ := kp.Cluster.VersioningOf(p.Bucket); enabled && kp.Coord.Upgraded(ctx) {
-			done, err := kp.ChargeCopy(ctx, p, now)
+			done, err := kp.ChargeCopy(ctx, p, current)
 			if err != nil {
 				return err
 			}
 			defer done()
 		}
-		return kp.KeepCopy(ctx, p, now, namespace.Cond{})
+		return kp.KeepCopy(ctx, p, current, namespace.Cond{})
 	})
 }
 
-// ChargeCopy is spend for the version that keepCopy is about to make of a file.
+// ChargeCopy charges the quota for the version that KeepCopy is about to create.
 func (kp *Keeper) ChargeCopy(ctx context.Context, p *paths.Location, file *object.Inode) (done func(), err error) {
 	g := quota.Growth{In: file.ID, Usage: namespace.Usage{Inodes: 1}}
 	if !kp.Coord.Upgraded(ctx) {
@@ -63,43 +65,46 @@ func (kp *Keeper) ChargeCopy(ctx context.Context, p *paths.Location, file *objec
 	return kp.Quota.Charge(ctx, g)
 }
 
-// KeepCopy puts a copy of what a key leads to among its versions, and has the file be a later one, on a condition.
-func (kp *Keeper) KeepCopy(ctx context.Context, p *paths.Location, now *object.Inode, c namespace.Cond) error {
+// KeepCopy saves a copy of the current version and, if c holds, makes the file a newer version.
+func (kp *Keeper) KeepCopy(ctx context.Context, p *paths.Location, current *object.Inode, c namespace.Cond) error {
 	v := kp.Cluster.Versioning(p.Bucket)
-	if now.Type != object.TypeRegular || now.Size > maxSnap || v == nil || !v.Enabled() || now.Retain.Holds(time.Now().UnixNano(), false) {
+	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || v == nil || !v.Enabled() || current.Retain.Holds(time.Now().UnixNano(), false) {
 		return nil
 	}
-	if err := kp.snap(ctx, p, v, now.ID); err != nil {
+	if err := kp.saveCopy(ctx, p, v, current.ID); err != nil {
 		return err
 	}
-	latest, err := kp.LatestTime(ctx, p, v, now)
+	latest, err := kp.LatestTime(ctx, p, v, current)
 	if err == nil {
-		_, err = kp.Coord.Apply(ctx, now.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: now.ID, Born: max(time.Now().UnixNano(), latest+1), Cond: c}})
+		_, err = kp.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID, Born: max(time.Now().UnixNano(), latest+1), Cond: c}})
 	}
 	return err
 }
 
-// FindCopy is the latest version of a key where that is a copy of what the file has now, else nil.
-func (kp *Keeper) FindCopy(ctx context.Context, p *paths.Location, now *object.Inode) (*Noncurrent, error) {
+// FindCopy returns the newest noncurrent version if it is a copy of the current one, or nil.
+func (kp *Keeper) FindCopy(ctx context.Context, p *paths.Location, current *object.Inode) (*Noncurrent, error) {
 	first, err := kp.List(ctx, p.Bucket, p.Key, 1)
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	i, err := kp.Coord.GetAttr(ctx, first[0].Inode)
-	if err != nil || !i.Copies(now) {
+	if err != nil || !i.Copies(current) {
 		return nil, types.IgnoreStale(err)
 	}
 	return &first[0], nil
 }
 
-// snap puts a copy of a file among its versions, unless there is one. It takes nothing away there, whoever else is at it.
-func (kp *Keeper) snap(ctx context.Context, p *paths.Location, v *control.Versioning, ino object.InodeID) error {
+// saveCopy adds a copy of a file to its versions unless one exists. It never replaces a version, so
+// concurrent calls are safe.
+func (kp *Keeper) saveCopy(ctx context.Context, p *paths.Location, v *control.Versioning, ino object.InodeID) error {
 	r, err := kp.Content.OpenInode(ctx, ino)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	src := r.Inode() // who was faster made the copy before the file became a later version: so it is looked for now
+	// A concurrent caller saves its copy before it advances the file's version, so open the file
+	// first and look for a copy afterwards.
+	src := r.Inode()
 	if copied, err := kp.FindCopy(ctx, p, src); err != nil || copied != nil {
 		return err
 	}
@@ -118,16 +123,16 @@ func (kp *Keeper) snap(ctx context.Context, p *paths.Location, v *control.Versio
 		if !object.IsKind(err, object.KindExists) {
 			return err
 		}
-		there, _, err := kp.Paths.InodeAt(ctx, &at)
-		if err != nil || there != nil && there.Copies(src) {
-			return err // of somebody who opened it at the same time
+		existing, _, err := kp.Paths.InodeAt(ctx, &at)
+		if err != nil || existing != nil && existing.Copies(src) {
+			return err // a concurrent caller saved the same copy
 		}
-		node.Btime++ // the file itself stands there, for somebody who is replacing it, or was about to
+		node.Btime++ // an unfinished replacement linked the file itself there
 	}
 }
 
-// putSnapshot gives a copy of a file a free name. The copy is created in the file's partition, where
-// their shared bytes can be charged once.
+// putSnapshot stores a copy of a file under a free name. The copy is created in the file's
+// partition, where their shared bytes can be charged once.
 func (kp *Keeper) putSnapshot(ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader) (*namespace.Result, error) {
 	mut := coord.Mutation{InVersions: true}
 	if !kp.Coord.Upgraded(ctx) {

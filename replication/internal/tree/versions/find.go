@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Locate is where a version of a key stands, or would stand.
+// Locate returns the location of a noncurrent version, which need not exist.
 func (kp *Keeper) Locate(ctx context.Context, root object.InodeID, key, name string) (paths.Location, error) {
 	epoch, err := kp.Paths.CurrentEpoch(ctx)
 	if err != nil {
@@ -19,7 +19,7 @@ func (kp *Keeper) Locate(ctx context.Context, root object.InodeID, key, name str
 	return kp.Paths.WithVersions().Walk(ctx, epoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
 }
 
-// Noncurrent is a version that a key does not lead to any more.
+// Noncurrent is a noncurrent version or a delete marker.
 type Noncurrent struct {
 	Name  string
 	Inode object.InodeID
@@ -27,12 +27,13 @@ type Noncurrent struct {
 	Kind  byte
 }
 
+// IsMarker reports whether the version is a delete marker.
 func (k *Noncurrent) IsMarker() bool { return k.Kind == kindMarker || k.Kind == kindNullMarker }
 
-func (k *Noncurrent) null() bool { return k.Kind == kindNull || k.Kind == kindNullMarker }
+func (k *Noncurrent) isNull() bool { return k.Kind == kindNull || k.Kind == kindNullMarker }
 
-// eachKept calls f for the versions of a key that it does not lead to any more, latest first, until it returns false. It reads a page at a time.
-func (kp *Keeper) eachKept(ctx context.Context, root object.InodeID, key string, page int, f func(k Noncurrent) bool) error {
+// eachNoncurrent calls f for a key's noncurrent versions, newest first, until f returns false.
+func (kp *Keeper) eachNoncurrent(ctx context.Context, root object.InodeID, key string, page int, f func(k Noncurrent) bool) error {
 	for from := ""; ; {
 		var list []Noncurrent
 		more := false
@@ -43,7 +44,7 @@ func (kp *Keeper) eachKept(ctx context.Context, root object.InodeID, key string,
 			}
 			_, entries, stored, err := kp.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, p.Name+from, page, false, false)
 			if object.IsKind(err, object.KindStale) {
-				return nil // the last one went meanwhile, and the directory with it
+				return nil // the directory was removed with its last version
 			}
 			more = len(entries) == page
 			for i, e := range entries {
@@ -73,19 +74,19 @@ func (kp *Keeper) eachKept(ctx context.Context, root object.InodeID, key string,
 	}
 }
 
-// List are the first ones of a key.
+// List returns a key's newest noncurrent versions, up to limit.
 func (kp *Keeper) List(ctx context.Context, root object.InodeID, key string, limit int) (list []Noncurrent, err error) {
-	err = kp.eachKept(ctx, root, key, limit, func(k Noncurrent) bool {
+	err = kp.eachNoncurrent(ctx, root, key, limit, func(k Noncurrent) bool {
 		list = append(list, k)
 		return len(list) < limit
 	})
 	return list, err
 }
 
-// FindNull is the one without a number, or nil. It is looked for among all.
+// FindNull scans a key's noncurrent versions for the null version. It returns nil if there is none.
 func (kp *Keeper) FindNull(ctx context.Context, root object.InodeID, key string) (found *Noncurrent, err error) {
-	err = kp.eachKept(ctx, root, key, types.DefaultListLimit, func(k Noncurrent) bool {
-		if k.null() {
+	err = kp.eachNoncurrent(ctx, root, key, types.DefaultListLimit, func(k Noncurrent) bool {
+		if k.isNull() {
 			found = &k
 		}
 		return found == nil
@@ -93,11 +94,11 @@ func (kp *Keeper) FindNull(ctx context.Context, root object.InodeID, key string)
 	return found, err
 }
 
-// LatestTime is the time of the latest version that a key has, or had.
-func (kp *Keeper) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, now *object.Inode) (int64, error) {
+// LatestTime returns the birth time of a key's newest version, and at least v.Since.
+func (kp *Keeper) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
 	at := v.Since
-	if now != nil {
-		at = max(at, now.Btime)
+	if current != nil {
+		at = max(at, current.Btime)
 	}
 	last, err := kp.List(ctx, p.Bucket, p.Key, 1)
 	if len(last) > 0 {
@@ -106,7 +107,7 @@ func (kp *Keeper) LatestTime(ctx context.Context, p *paths.Location, v *control.
 	return at, err
 }
 
-// Find is the one with an id, or nil.
+// Find returns the noncurrent version with an ID, or nil.
 func (kp *Keeper) Find(ctx context.Context, root object.InodeID, key, id string) (k *Noncurrent, err error) {
 	if id == NullVersion {
 		return kp.FindNull(ctx, root, key)
@@ -129,6 +130,7 @@ func (kp *Keeper) Find(ctx context.Context, root object.InodeID, key, id string)
 	return k, err
 }
 
-// ImpliedMarker is the id of the delete marker that a key seems to have which leads to nothing, and whose latest version is none:
-// somebody removed or renamed the file on a mount, or a node stopped between the two steps of a deletion.
+// ImpliedMarker returns the ID of the delete marker shown for a missing key whose newest version is
+// not a marker. That happens when a mount removes or renames the file, or a node stops between the
+// two steps of a deletion.
 func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Born+1, kindMarker) }

@@ -1,5 +1,6 @@
-// Package versions keeps and finds noncurrent versions. Before a key in a versioned bucket names
-// something else, its inode gets a second name in a hidden directory of the bucket.
+// Package versions stores and finds noncurrent versions. Before a key in a versioned bucket is
+// replaced or deleted, its inode gets a hard link in a hidden directory of the bucket. See
+// ../DESIGN.md, "Versions".
 package versions
 
 import (
@@ -33,15 +34,15 @@ type Keeper struct {
 	Dentries   *dentries.Editor
 }
 
-// keepVersion gives what a key leads to its name among the versions.
-func (kp *Keeper) keepVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
+// linkVersion links the current version of a key into the hidden directory.
+func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
 	mut := coord.Mutation{InVersions: true}
 	name, born := NameOf(v, i), i.Btime
 	if isNull(v, i) {
 		switch other, err := kp.FindNull(ctx, p.Bucket, p.Key); {
 		case err != nil:
 			return err
-		case other != nil && other.Inode != i.ID: // a file that was renamed to this key: none of the two is lost
+		case other != nil && other.Inode != i.ID: // a file was renamed to this key: keep both
 			name = FormatName(born, KindNumbered)
 		}
 	}
@@ -55,33 +56,33 @@ func (kp *Keeper) keepVersion(ctx context.Context, p *paths.Location, v *control
 				return kp.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
 			})
 			if object.IsKind(err, object.KindExists) {
-				file, _, look := kp.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
-				if look != nil || file != nil && file.Inode == i.ID {
-					return look // whoever replaces it at the same time was faster
+				file, _, lookupErr := kp.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
+				if lookupErr != nil || file != nil && file.Inode == i.ID {
+					return lookupErr // a concurrent replacement linked it first
 				}
 			}
 			return err
 		})
 		if !object.IsKind(err, object.KindExists) {
 			if object.IsKind(err, object.KindStale) {
-				return coord.Again(err) // replaced, and gone
+				return coord.Again(err) // replaced and already reclaimed
 			}
 			return err
 		}
-		// Another version has that very time.
+		// Another version has the same birth time.
 		name = FormatName(born, KindNumbered)
 		born++
 	}
 }
 
-// Replace is swap where versions are kept.
+// Replace applies a Put in a versioned bucket, saving the version that it replaces.
 func (kp *Keeper) Replace(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, v *control.Versioning) (*namespace.Result, error) {
-	now, lost, err := kp.Paths.InodeAt(ctx, p)
+	current, dangling, err := kp.Paths.InodeAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	next := *put
-	latest, err := kp.LatestTime(ctx, p, v, now)
+	latest, err := kp.LatestTime(ctx, p, v, current)
 	if err != nil {
 		return nil, err
 	}
@@ -92,46 +93,48 @@ func (kp *Keeper) Replace(ctx context.Context, mut coord.Mutation, p *paths.Loca
 		next.Node.Retain = &l
 	}
 	var r *namespace.Result
-	if now == nil {
-		if lost && !put.Cond.Empty() {
-			return nil, object.Errorf(object.KindCorrupt, "the key leads to an inode that is gone: write the object anew without conditions")
+	if current == nil {
+		if dangling && !put.Cond.Empty() {
+			return nil, object.Errorf(object.KindCorrupt, "the key refers to a missing inode: overwrite the object unconditionally")
 		}
-		next.Free = !lost
+		next.Free = !dangling
 		r, err = kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &next})
 	} else {
-		if err := put.Cond.Check(now); err != nil {
+		if err := put.Cond.Check(current); err != nil {
 			return nil, err
 		}
-		if err := kp.Keep(ctx, p, v, now); err != nil {
+		if err := kp.Keep(ctx, p, v, current); err != nil {
 			return nil, err
 		}
-		r, err = kp.Dentries.PutLocked(ctx, mut, p, &next, now.ID)
+		r, err = kp.Dentries.PutLocked(ctx, mut, p, &next, current.ID)
 	}
-	if err == nil && !v.Enabled() && (now == nil || !isNull(v, now)) { // else that was the one
+	// If the replaced object was the null version, there is no other to drop.
+	if err == nil && !v.Enabled() && (current == nil || !isNull(v, current)) {
 		kp.dropNull(ctx, mut, p)
 	}
 	return r, err
 }
 
-// Keep is keepVersion; while versioning is suspended, what has no number is replaced for good.
-func (kp *Keeper) Keep(ctx context.Context, p *paths.Location, v *control.Versioning, now *object.Inode) error {
-	if !v.Enabled() && isNull(v, now) {
+// Keep saves the current version as noncurrent, unless it is the null version and versioning is
+// suspended.
+func (kp *Keeper) Keep(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
+	if !v.Enabled() && isNull(v, current) {
 		return nil
 	}
-	return kp.keepVersion(ctx, p, v, now)
+	return kp.linkVersion(ctx, p, v, current)
 }
 
-// dropNull removes the kept version without a number: another has taken its place. One that stays after an error is not shown.
+// dropNull removes a superseded null version. If that fails, listings hide it.
 func (kp *Keeper) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Location) {
 	k, err := kp.FindNull(ctx, p.Bucket, p.Key)
 	if k != nil {
 		err = types.IgnoreNotFound(kp.Drop(ctx, mut, p.Bucket, p.Key, k.Name))
 	}
-	kp.Background.LogFailure("the version that another one replaced", err)
+	kp.Background.LogFailure("removing a superseded null version", err)
 }
 
-// Drop removes a kept version for good, unless a lock holds it. KindNotFound: it is not there, or came back
-// to its key just now.
+// Drop permanently removes a noncurrent version, unless it is locked. It returns KindNotFound if
+// the version does not exist or has just been restored.
 func (kp *Keeper) Drop(ctx context.Context, mut coord.Mutation, root object.InodeID, key, name string) error {
 	mut = coord.Mutation{BypassGovernance: mut.BypassGovernance, InVersions: true}
 	return kp.Coord.Retry(ctx, func() error {
@@ -142,17 +145,17 @@ func (kp *Keeper) Drop(ctx context.Context, mut coord.Mutation, root object.Inod
 		if err != nil {
 			return err
 		}
-		now, _, err := kp.Paths.InodeAt(ctx, &at)
-		if err == nil && now == nil { // or it leads to what is gone
+		current, _, err := kp.Paths.InodeAt(ctx, &at)
+		if err == nil && current == nil { // missing or dangling
 			_, err = kp.Dentries.Unlink(ctx, mut, &at, namespace.Cond{})
 		} else if err == nil {
-			err = kp.DropAt(ctx, mut, &at, now)
+			err = kp.DropAt(ctx, mut, &at, current)
 		}
 		return err
 	})
 }
 
-// DropAt removes a version for good, unless a lock holds it. It may have other names.
+// DropAt permanently removes the version i at a location, unless it is locked. Other links remain.
 func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
 	_, err := kp.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: i.ID.Partition(), Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance}}}},
@@ -165,29 +168,30 @@ func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Loca
 	return err
 }
 
-// Delete is deleteFile where versions are kept.
+// Delete removes a key in a versioned bucket, saving its current version.
 func (kp *Keeper) Delete(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond, v *control.Versioning) (*namespace.Result, error) {
-	now, lost, err := kp.Paths.InodeAt(ctx, p)
+	current, dangling, err := kp.Paths.InodeAt(ctx, p)
 	switch {
 	case err != nil:
 		return nil, err
-	case lost:
+	case dangling:
 		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
 	}
-	if err := c.Check(now); err != nil {
+	if err := c.Check(current); err != nil {
 		return nil, err
 	}
-	if now == nil {
+	if current == nil {
 		return nil, types.ErrNoObject()
 	}
-	if err := kp.Keep(ctx, p, v, now); err != nil {
+	if err := kp.Keep(ctx, p, v, current); err != nil {
 		return nil, err
 	}
-	return kp.Dentries.UnlinkLocked(ctx, mut, p.Epoch, &namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: now.ID, Cond: c, Cascade: p.Ancestors})
+	return kp.Dentries.UnlinkLocked(ctx, mut, p.Epoch, &namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: current.ID, Cond: c, Cascade: p.Ancestors})
 }
 
-// AddDeleteMarker makes a delete marker the latest version of a key; "" where the bucket keeps none. A deletion is not refused for want of a quota,
-// so a marker counts, and may take the bucket over it; where nothing was deleted, and there is no room, there is none.
+// AddDeleteMarker adds a delete marker to a key and returns its ID, or "" in an unversioned bucket.
+// A quota never blocks a deletion, so the marker may exceed it. If nothing was deleted and the
+// quota is full, no marker is added.
 func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket, key string, deleted bool) (string, error) {
 	if strings.HasSuffix(key, "/") || !deleted && paths.CheckKey(key, true) != nil {
 		return "", nil
@@ -230,19 +234,19 @@ func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucke
 	return ID(name), err
 }
 
-// Unlink is Unlink where versions are kept.
+// Unlink is Delete for a mount.
 func (kp *Keeper) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location) (*namespace.Result, error) {
 	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Mount: true}
-	now, _, err := kp.Paths.InodeAt(ctx, p)
+	current, _, err := kp.Paths.InodeAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	if now == nil { // or it leads to what is gone
+	if current == nil { // missing or dangling
 		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Unlink: un})
 	}
-	if err := kp.Keep(ctx, p, kp.Cluster.Versioning(p.Bucket), now); err != nil {
+	if err := kp.Keep(ctx, p, kp.Cluster.Versioning(p.Bucket), current); err != nil {
 		return nil, err
 	}
-	un.Inode = now.ID
+	un.Inode = current.ID
 	return kp.Dentries.UnlinkLocked(ctx, mut, 0, un)
 }

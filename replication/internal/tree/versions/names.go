@@ -11,10 +11,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// NullVersion is the id of what was made while its bucket kept no versions.
+// NullVersion is the ID of a version that was created while versioning was not enabled.
 const NullVersion = "null"
 
-// The kinds of names under versionsDir: KEY, NUL, 16 hexadecimal digits that fall with the time, and one of these.
+// A name under paths.VersionsDir is the key, NUL, the inverted birth time as 16 hexadecimal digits,
+// and one of these kinds.
 const (
 	KindNumbered   = 'v'
 	kindNull       = 'n'
@@ -22,10 +23,10 @@ const (
 	kindNullMarker = 'e'
 )
 
-// FormatName is the end of the name of a version that was made at a time, ns since 1970. Later ones sort first.
+// FormatName returns the name suffix of a version born at a Unix time in ns. Newer ones sort first.
 func FormatName(born int64, kind byte) string { return fmt.Sprintf("%016x%c", ^uint64(born), kind) }
 
-// ParseName reads what versionName wrote.
+// ParseName is the inverse of FormatName.
 func ParseName(name string) (born int64, kind byte, ok bool) {
 	if len(name) != 17 || !strings.ContainsRune("vnde", rune(name[16])) {
 		return 0, 0, false
@@ -34,7 +35,7 @@ func ParseName(name string) (born int64, kind byte, ok bool) {
 	return int64(^at), name[16], err == nil
 }
 
-// ID is the id that clients know a version by.
+// ID returns the version ID that clients see for a name suffix.
 func ID(name string) string {
 	if _, kind, _ := ParseName(name); kind == kindNull || kind == kindNullMarker {
 		return NullVersion
@@ -42,7 +43,7 @@ func ID(name string) string {
 	return name
 }
 
-// VersionTime is when a version was made, which its id tells; zero for that of NullVersion.
+// VersionTime returns the birth time in a version ID, or the zero time for NullVersion.
 func VersionTime(id string) time.Time {
 	if born, _, ok := ParseName(id); ok {
 		return time.Unix(0, born)
@@ -50,10 +51,10 @@ func VersionTime(id string) time.Time {
 	return time.Time{}
 }
 
-// isNull reports whether an object has no version of its own.
+// isNull reports whether an object is a null version.
 func isNull(v *control.Versioning, i *object.Inode) bool { return i.Null || i.Btime < v.Since }
 
-// NameOf is the name that an object has, or would get, among the versions.
+// NameOf returns the name suffix that an object has, or would have, as a noncurrent version.
 func NameOf(v *control.Versioning, i *object.Inode) string {
 	if isNull(v, i) {
 		return FormatName(i.Btime, kindNull)
@@ -61,7 +62,7 @@ func NameOf(v *control.Versioning, i *object.Inode) string {
 	return FormatName(i.Btime, KindNumbered)
 }
 
-// VersionID is the id of the version that an object's record is of; "" in a bucket that never kept versions.
+// VersionID returns an object's version ID, or "" if its bucket was never versioned.
 func (kp *Keeper) VersionID(root object.InodeID, i *object.Inode) string {
 	v := kp.Cluster.Versioning(root)
 	switch {
@@ -73,7 +74,7 @@ func (kp *Keeper) VersionID(root object.InodeID, i *object.Inode) string {
 	return ID(NameOf(v, i))
 }
 
-// VersionOf is VersionID in a bucket that is known by its name.
+// VersionOf is VersionID with the bucket given by name.
 func (kp *Keeper) VersionOf(ctx context.Context, bucket string, i *object.Inode) string {
 	if s := kp.Cluster.State(); s == nil || len(s.Versioned) == 0 {
 		return ""
@@ -85,7 +86,7 @@ func (kp *Keeper) VersionOf(ctx context.Context, bucket string, i *object.Inode)
 	return kp.VersionID(root, i)
 }
 
-// LatestMarker is the id of the delete marker because of which a key leads to nothing, or "".
+// LatestMarker returns the ID of the delete marker that hides a missing key, or "".
 func (kp *Keeper) LatestMarker(ctx context.Context, bucket, key string) string {
 	if s := kp.Cluster.State(); s == nil || len(s.Versioned) == 0 {
 		return ""

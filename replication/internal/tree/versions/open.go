@@ -10,8 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// OpenVersion pins a version of an object for reading; "" is the one that the key leads to. KindNotFound: there is none with
-// this id; KindNotSupported: it is a delete marker.
+// OpenVersion pins a version of an object for reading; the ID "" means the current one. It returns
+// KindNotFound for an unknown ID, and KindNotSupported for a delete marker.
 func (kp *Keeper) OpenVersion(ctx context.Context, bucket, key, id string) (r *content.Reader, err error) {
 	if id == "" {
 		return kp.Paths.OpenObject(ctx, bucket, key)
@@ -28,7 +28,7 @@ func (kp *Keeper) OpenVersion(ctx context.Context, bucket, key, id string) (r *c
 	return r, nil
 }
 
-// StatVersion describes a version of an object: see OpenVersion.
+// StatVersion describes a version of an object. IDs and errors are as for OpenVersion.
 func (kp *Keeper) StatVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (o types.Object, err error) {
 	if id == "" {
 		return kp.Paths.Stat(ctx, mut, bucket, key)
@@ -41,20 +41,22 @@ func (kp *Keeper) StatVersion(ctx context.Context, mut coord.Mutation, bucket, k
 	return o, object.WithOp(err, "stat", bucket, key)
 }
 
-// atVersion has look find a version under the key that it has now: that of the object, or one among the versions. What the
-// first look found and is another version is given to drop.
-func (kp *Keeper) atVersion(ctx context.Context, bucket, key, id string, look func(*paths.Resolver, string) (*object.Inode, error), drop func()) error {
+// atVersion calls read with the object's key and, if that is not the wanted version, with the
+// version's hidden key. It calls release after a successful read of the wrong version.
+func (kp *Keeper) atVersion(ctx context.Context, bucket, key, id string, read func(*paths.Resolver, string) (*object.Inode, error), release func()) error {
 	_, root, err := kp.Paths.Root(ctx, bucket)
 	if err != nil {
 		return err
 	}
-	for range 2 { // it is kept before the key leads elsewhere: who does not find it there is late, or looks for none
-		now, err := look(kp.Paths, key)
+	// A version is saved before it is replaced, so only a concurrent restore can hide it from both
+	// reads. A second pass covers that.
+	for range 2 {
+		current, err := read(kp.Paths, key)
 		if err == nil {
-			if kp.VersionID(root, now) == id || id == NullVersion && kp.Cluster.Versioning(root) == nil {
+			if kp.VersionID(root, current) == id || id == NullVersion && kp.Cluster.Versioning(root) == nil {
 				return nil
 			}
-			drop()
+			release()
 		} else if !object.IsKind(err, object.KindNotFound) {
 			return err
 		}
@@ -65,9 +67,9 @@ func (kp *Keeper) atVersion(ctx context.Context, bucket, key, id string, look fu
 		case k == nil:
 			continue
 		case k.IsMarker():
-			return object.Errorf(object.KindNotSupported, "this version is a delete marker: the key led to nothing then")
+			return object.Errorf(object.KindNotSupported, "this version is a delete marker")
 		}
-		if _, err = look(kp.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err, object.KindNotFound) {
+		if _, err = read(kp.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err, object.KindNotFound) {
 			return err
 		}
 	}
