@@ -26,32 +26,6 @@ type Policy struct {
 	Keys    *sse.File
 }
 
-// forRequest returns the cipher that a request asks for, once all nodes can read its output.
-func (pol *Policy) forRequest(ctx context.Context, e *types.Encryption) (*content.Cipher, error) {
-	if e.Key != nil && len(e.Key) != sse.KeySize {
-		return nil, object.Errorf(object.KindInvalid, "the encryption key has %d bytes: it must have %d", len(e.Key), sse.KeySize)
-	}
-	if e.Key == nil {
-		if _, err := pol.Keys.Current(); err != nil {
-			return nil, err
-		}
-	}
-	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
-		if e.Key == nil {
-			if err := pol.Peers.CheckEncryptionKey(ctx); err != nil {
-				return nil, err
-			}
-		}
-		if err := pol.Set(ctx, coord.Mutation{}, 0, false); err != nil {
-			return nil, err
-		}
-	}
-	if e.Key != nil {
-		return content.CustomerCipher(e.Key), nil
-	}
-	return pol.Content.ClusterCipher()
-}
-
 // ForInode returns the cipher for writes to a file or new files in a directory, or nil for none. It
 // reads nothing while the cluster does not use encryption.
 func (pol *Policy) ForInode(ctx context.Context, id object.InodeID) (*content.Cipher, error) {
@@ -103,10 +77,37 @@ func (pol *Policy) ForObject(ctx context.Context, bucket string, e *types.Encryp
 	return pol.Content.ClusterCipher()
 }
 
+// forRequest returns the cipher that a request asks for, once all nodes can read its output.
+func (pol *Policy) forRequest(ctx context.Context, e *types.Encryption) (*content.Cipher, error) {
+	if e.Key != nil && len(e.Key) != sse.KeySize {
+		return nil, object.Errorf(object.KindInvalid, "the encryption key has %d bytes: it must have %d", len(e.Key), sse.KeySize)
+	}
+	if e.Key == nil {
+		if _, err := pol.Keys.Current(); err != nil {
+			return nil, err
+		}
+	}
+	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
+		if e.Key == nil {
+			if err := pol.Peers.CheckEncryptionKey(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if err := pol.Set(ctx, coord.Mutation{}, 0, false); err != nil {
+			return nil, err
+		}
+	}
+	if e.Key != nil {
+		return content.CustomerCipher(e.Key), nil
+	}
+	return pol.Content.ClusterCipher()
+}
+
 // Set turns a bucket's encryption on or off, and waits for the nodes to adopt the setting. Root 0
 // lets clients request encryption.
 func (pol *Policy) Set(ctx context.Context, mut coord.Mutation, root object.InodeID, off bool) error {
-	err := pol.Coord.Administer(ctx, mut, "set encryption", &control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: off}})
+	err := pol.Coord.Administer(ctx, mut, "set encryption",
+		&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: off}})
 	if err == nil {
 		err = pol.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Encrypts(root) == !off })
 	}
@@ -122,7 +123,8 @@ type Reencryption struct{ Cipher *content.Cipher }
 // ForCopy returns how to re-encrypt a copy, or nil if it can share the source's data.
 func (pol *Policy) ForCopy(ctx context.Context, src *object.Inode, bucket string, o types.CopyOptions) (*Reencryption, error) {
 	c, err := pol.ForObject(ctx, bucket, o.Encryption)
-	if err != nil || c == nil && !src.SSE.Customer() || c != nil && !c.Record.Customer() && src.SSE != nil && !src.SSE.Customer() && !o.Reencrypt {
+	if err != nil || c == nil && !src.SSE.Customer() ||
+		c != nil && !c.Record.Customer() && src.SSE != nil && !src.SSE.Customer() && !o.Reencrypt {
 		return nil, err
 	}
 	return &Reencryption{c}, nil

@@ -42,7 +42,10 @@ func (svc *Service) Hold(ctx context.Context, session object.ClientID, inos []ob
 }
 
 // holdInPartition is Hold for one partition. It stores a deleted inode's error in stale.
-func (svc *Service) holdInPartition(ctx context.Context, id object.PartitionID, session object.ClientID, inos []object.InodeID, parallel int, stale *atomic.Pointer[error]) error {
+func (svc *Service) holdInPartition(
+	ctx context.Context, id object.PartitionID, session object.ClientID, inos []object.InodeID, parallel int,
+	stale *atomic.Pointer[error],
+) error {
 	var mu sync.Mutex // guards unlinked
 	var unlinked []object.InodeID
 	g, each := errgroup.WithContext(ctx)
@@ -114,7 +117,9 @@ func (svc *Service) pin(ctx context.Context, session object.ClientID, ino object
 }
 
 // readPinned reads an inode after it was pinned, and releases the pin if the inode was deleted.
-func (svc *Service) readPinned(ctx context.Context, p *coord.Partition, ino object.InodeID, session object.ClientID) (*object.Inode, error) {
+func (svc *Service) readPinned(
+	ctx context.Context, p *coord.Partition, ino object.InodeID, session object.ClientID,
+) (*object.Inode, error) {
 	rec, err := svc.Coord.GetAttr(ctx, ino)
 	if object.IsKind(err, object.KindStale) {
 		p.Pins.Release(ino, session)
@@ -123,13 +128,16 @@ func (svc *Service) readPinned(ctx context.Context, p *coord.Partition, ino obje
 }
 
 func errPinExpired(ino object.InodeID) error {
-	return object.Errorf(object.KindUnavailable, "inode %s could not be opened before its reference expired: the node is slow, try again", ino)
+	return object.Errorf(object.KindUnavailable,
+		"inode %s could not be opened before its reference expired: the node is slow, try again", ino)
 }
 
 // confirmUnlinked confirms references to unlinked inodes of one partition. A log entry exempts them
 // from reclamation in progress, so those that exist after it are safe. stale is the error of an
 // inode that did not.
-func (svc *Service) confirmUnlinked(ctx context.Context, p *coord.Partition, session object.ClientID, inos []object.InodeID) (stale, err error) {
+func (svc *Service) confirmUnlinked(
+	ctx context.Context, p *coord.Partition, session object.ClientID, inos []object.InodeID,
+) (stale, err error) {
 	for range MaxAttempts {
 		for _, ino := range inos { // renew first, because the commit takes time
 			err := svc.Coord.WithPinLease(ctx, p, func() error {

@@ -258,7 +258,8 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 	if old := countOverdue(list, count, dp.Outboxes.Most.Load(), dp.Cluster.Now()); first && old > 0 {
 		if err = dp.remove(p, bucket, list[:old]); err == nil {
 			dp.Outboxes.dropped.Add(int64(old))
-			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old, "waiting", count-int64(old))
+			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old,
+				"waiting", count-int64(old))
 		}
 		return true, err
 	}
@@ -302,7 +303,9 @@ func (dp *Dispatcher) checkStateCurrent(ctx context.Context, state *control.Stat
 }
 
 // pending returns the next batch of events after an ID, and the total number pending.
-func (dp *Dispatcher) pending(p *coord.Partition, bucket object.InodeID, after namespace.NoticeID) (list []namespace.Posted, count int64, err error) {
+func (dp *Dispatcher) pending(
+	p *coord.Partition, bucket object.InodeID, after namespace.NoticeID,
+) (list []namespace.Posted, count int64, err error) {
 	r := p.Led()
 	if r == nil {
 		return nil, 0, nil
@@ -346,7 +349,9 @@ func (dp *Dispatcher) remove(p *coord.Partition, bucket object.InodeID, list []n
 
 // sendBatch sends events, in order for each key, and returns those delivered. If the receiver seems
 // unreachable, it stops, and the round resumes at the first event not tried.
-func (dp *Dispatcher) sendBatch(p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round) (done []namespace.Posted, failed error) {
+func (dp *Dispatcher) sendBatch(
+	p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round,
+) (done []namespace.Posted, failed error) {
 	var keys []string
 	byKey := map[string][]int{}
 	for i := range list {

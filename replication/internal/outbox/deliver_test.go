@@ -23,7 +23,8 @@ func TestOldestEventsAreDroppedFirst(t *testing.T) {
 	for i := range list {
 		list[i].Time = now.Add(time.Duration(i)*time.Minute - maxEventAge - 90*time.Second).UnixNano()
 	}
-	for _, test := range []struct{ count, want int }{{3, 2}, {maxOutbox, 2}, {maxOutbox + 2, 2}, {maxOutbox + 3, 3}, {maxOutbox + 9, 3}} {
+	for _, test := range []struct{ count, want int }{{3, 2}, {maxOutbox, 2}, {maxOutbox + 2, 2}, {maxOutbox + 3, 3},
+		{maxOutbox + 9, 3}} {
 		if got := countOverdue(list, int64(test.count), maxOutbox, now); got != test.want {
 			t.Errorf("%d pending: dropped %d, want %d", test.count, got, test.want)
 		}

@@ -50,7 +50,9 @@ func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name str
 
 // MakeRoot creates a bucket whose root directory has the attributes of node, and returns that
 // inode.
-func (svc *Service) MakeRoot(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions, node types.NewNode) (*object.Inode, error) {
+func (svc *Service) MakeRoot(
+	ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions, node types.NewNode,
+) (*object.Inode, error) {
 	if err := paths.CheckBucketName(name); err != nil {
 		return nil, err
 	}

@@ -48,7 +48,8 @@ func (svc *Service) ensurePlacement(ctx context.Context, scheme object.Scheme) e
 			return svc.Cluster.AwaitScheme(ctx, scheme)
 		}
 		all := svc.Peers.QueryMembers(ctx, s)
-		c, err := control.NewWidth(s, scheme.Width(), cluster.DataShards(scheme), func(id control.NodeID) bool { return all[string(id)].NearFull })
+		c, err := control.NewWidth(s, scheme.Width(), cluster.DataShards(scheme),
+			func(id control.NodeID) bool { return all[string(id)].NearFull })
 		if err != nil {
 			return err
 		}
@@ -81,12 +82,17 @@ func checkNodeCount(s *control.State, scheme object.Scheme) error {
 	case nodes >= need || scheme.Copies() && need <= object.DefaultScheme.Width():
 		return nil
 	case scheme.Copies():
-		return object.Errorf(object.KindInvalid, "%d copies need %d nodes that take data, the cluster has %d: add nodes, or choose replicated:%d", need, need, nodes,
+		return object.Errorf(object.KindInvalid,
+			"%d copies need %d nodes that take data, the cluster has %d: add nodes, or choose replicated:%d", need, need, nodes,
 			max(nodes, object.DefaultScheme.Width()))
 	case nodes < 3:
-		return object.Errorf(object.KindInvalid, "%s needs %d nodes that take data, one for each shard, and the cluster has %d: add nodes, or choose copies (replicated:3)", scheme, need, nodes)
+		return object.Errorf(object.KindInvalid,
+			"%s needs %d nodes that take data, one for each shard, and the cluster has %d: add nodes, or choose copies (replicated:3)",
+			scheme, need, nodes)
 	}
-	return object.Errorf(object.KindInvalid, "%s needs %d nodes that take data, one for each shard, and the cluster has %d: add nodes, choose copies (replicated:3), or fewer shards (rs:%d+1)",
+	return object.Errorf(object.KindInvalid,
+		"%s needs %d nodes that take data, one for each shard, and the cluster has %d: "+
+			"add nodes, choose copies (replicated:3), or fewer shards (rs:%d+1)",
 		scheme, need, nodes, nodes-1)
 }
 
@@ -106,7 +112,9 @@ func SpreadOut(s *control.State, scheme object.Scheme) error {
 	if short == 0 {
 		return nil
 	}
-	return object.Errorf(object.KindUnavailable, "data is still being moved to nodes that joined: %d of %d chunk groups have fewer than %d nodes: try again when it is done, or choose copies",
+	return object.Errorf(object.KindUnavailable,
+		"data is still being moved to nodes that joined: %d of %d chunk groups have fewer than %d nodes: "+
+			"try again when it is done, or choose copies",
 		short, len(l.Groups), scheme.Width())
 }
 
@@ -120,7 +128,8 @@ func (svc *Service) SetScheme(ctx context.Context, mut coord.Mutation, bucket st
 	}
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-			return svc.Coord.Commit(ctx, mut, b.Root.Partition(), &namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Scheme: scheme, Bucket: b.Root}})
+			return svc.Coord.Commit(ctx, mut, b.Root.Partition(),
+				&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Scheme: scheme, Bucket: b.Root}})
 		})
 	}
 	if err != nil {
@@ -151,5 +160,6 @@ func (svc *Service) Rewriting(ctx context.Context, b types.Bucket) (*Rewriting, 
 		return nil, err
 	}
 	p := r.Progress
-	return &Rewriting{Scheme: r.Scheme, Started: time.Unix(0, r.Started), Pass: p.Pass, Seen: p.Seen, Walked: p.Walked, Left: p.Left}, nil
+	return &Rewriting{Scheme: r.Scheme, Started: time.Unix(0, r.Started), Pass: p.Pass, Seen: p.Seen,
+		Walked: p.Walked, Left: p.Left}, nil
 }

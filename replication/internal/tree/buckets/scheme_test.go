@@ -35,14 +35,17 @@ func TestSchemeRequiresEnoughNodes(t *testing.T) {
 		possible bool
 		hint     string
 	}{
-		{1, "replicated:1", true, ""}, {1, "replicated:3", true, ""}, {1, "replicated:4", false, "replicated:3"}, {4, "replicated:4", true, ""}, {5, "replicated:9", false, "replicated:5"},
-		{1, "rs:2+1", false, "choose copies"}, {2, "rs:2+1", false, "choose copies"}, {3, "rs:2+1", true, ""}, {5, "rs:4+2", false, "rs:4+1"}, {6, "rs:4+2", true, ""},
+		{1, "replicated:1", true, ""}, {1, "replicated:3", true, ""}, {1, "replicated:4", false, "replicated:3"},
+		{4, "replicated:4", true, ""}, {5, "replicated:9", false, "replicated:5"},
+		{1, "rs:2+1", false, "choose copies"}, {2, "rs:2+1", false, "choose copies"}, {3, "rs:2+1", true, ""},
+		{5, "rs:4+2", false, "rs:4+1"}, {6, "rs:4+2", true, ""},
 	} {
 		err := checkNodeCount(stateOf(test.nodes, 1), mustScheme(t, test.storage))
 		if (err == nil) != test.possible {
 			t.Errorf("%s on %d nodes: %v", test.storage, test.nodes, err)
 		}
-		if err != nil && (!object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), test.hint) || !strings.Contains(err.Error(), "add nodes")) {
+		if err != nil && (!object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), test.hint) ||
+			!strings.Contains(err.Error(), "add nodes")) {
 			t.Errorf("%s on %d nodes: %v", test.storage, test.nodes, err)
 		}
 	}

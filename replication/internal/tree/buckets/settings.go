@@ -53,7 +53,8 @@ func (svc *Service) SetEncryption(ctx context.Context, mut coord.Mutation, bucke
 // dropEncryption removes the encryption setting of a deleted bucket.
 func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
 	if root != 0 && svc.Cluster.Encrypts(root) {
-		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop encryption", &control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop encryption",
+			&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
 		svc.Background.LogFailure("removing a deleted bucket's encryption setting", err)
 	}
 }
@@ -68,7 +69,8 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root, Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes}}}
 	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
 		// Start a tree walk to count what has not been counted yet.
-		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(), &namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
+		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(),
+			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
 	}
 	if err == nil {
 		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
@@ -87,7 +89,8 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 // IDs are never reused.
 func (svc *Service) dropQuota(ctx context.Context, root object.InodeID) {
 	if root != 0 && svc.Cluster.Quota(root) != (types.Quota{}) {
-		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop quota", &control.Command{SetQuota: &control.SetQuota{Bucket: root}})
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop quota",
+			&control.Command{SetQuota: &control.SetQuota{Bucket: root}})
 		svc.Background.LogFailure("removing a deleted bucket's quota", err)
 	}
 }
@@ -96,7 +99,8 @@ func (svc *Service) dropQuota(ctx context.Context, root object.InodeID) {
 func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucket string, enabled bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set versioning", &control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
+		err = svc.Coord.Administer(ctx, mut, "set versioning",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
 	}
 	if err == nil {
 		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
@@ -113,7 +117,8 @@ func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucke
 // dropVersioning removes the versioning setting of a deleted bucket.
 func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
 	if svc.Cluster.Versioning(root) != nil {
-		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop versioning", &control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop versioning",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
 		svc.Background.LogFailure("removing a deleted bucket's versioning setting", err)
 	}
 }
@@ -122,10 +127,12 @@ func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
 func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket string, r types.Retention) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set object lock", &control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
+		err = svc.Coord.Administer(ctx, mut, "set object lock",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool { v := s.Versioning(b.Root); return v != nil && v.Locks && v.Retain == r })
+		err = svc.Cluster.AwaitState(ctx,
+			func(s *control.State) bool { v := s.Versioning(b.Root); return v != nil && v.Locks && v.Retain == r })
 	}
 	if err == nil {
 		err = svc.Peers.AwaitSettings(ctx)
@@ -144,7 +151,8 @@ func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket s
 		err = h.Validate()
 	}
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
+		err = svc.Coord.Administer(ctx, mut, "set webhook",
+			&control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
 	}
 	if err == nil {
 		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
@@ -161,7 +169,8 @@ func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket s
 // endWebhook marks a deleted bucket's webhook as ended. It remains to deliver pending events.
 func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
 	if svc.Cluster.Webhook(root) != nil {
-		err := svc.Coord.Administer(ctx, coord.Mutation{}, "end webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
+		err := svc.Coord.Administer(ctx, coord.Mutation{}, "end webhook",
+			&control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
 		svc.Background.LogFailure("ending a deleted bucket's webhook", err)
 	}
 }
@@ -172,7 +181,8 @@ func (svc *Service) DropEndedWebhooks(now time.Time) {
 	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions[object.Control].Led() != nil {
 		for _, h := range s.Webhooks {
 			if h.Over(now) {
-				svc.Background.LogFailure("removing a deleted bucket's webhook", svc.Coord.Administer(svc.Background.Context(), coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
+				svc.Background.LogFailure("removing a deleted bucket's webhook", svc.Coord.Administer(svc.Background.Context(),
+					coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
 			}
 		}
 	}

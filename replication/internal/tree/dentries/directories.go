@@ -66,7 +66,10 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 }
 
 // RemoveDir removes the empty directory ino and its name in one transaction.
-func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, epoch uint64, up *namespace.Cascade, mount bool) (*namespace.Result, error) {
+func (ed *Editor) RemoveDir(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, epoch uint64,
+	up *namespace.Cascade, mount bool,
+) (*namespace.Result, error) {
 	drop := coord.Transaction{
 		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
 		Decider:    dir.Partition(),
@@ -137,7 +140,9 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 }
 
 // WithParents calls MakeMissing and then op. If either fails, it prunes the new directories.
-func (ed *Editor) WithParents(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error)) (*namespace.Result, error) {
+func (ed *Editor) WithParents(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error),
+) (*namespace.Result, error) {
 	if p.Found() {
 		return op()
 	}
@@ -159,8 +164,9 @@ func (ed *Editor) PruneImplicit(p *paths.Location) {
 	dir := p.Dir
 	for c := p.Ancestors; c != nil; c = c.Up {
 		_, err := ed.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
-			Operations: []coord.Operation{{Partition: dir.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: dir, Implicit: true}}}},
-			Decider:    c.Parent.Partition(),
+			Operations: []coord.Operation{{Partition: dir.Partition(),
+				Do: namespace.Half{Dead: &namespace.Dead{Dir: dir, Implicit: true}}}},
+			Decider: c.Parent.Partition(),
 			Decide: func([]*namespace.Result) *namespace.Decide {
 				return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: c.Parent, Name: c.Name, Inode: dir, Cascade: c.Up}}
 			},
@@ -173,7 +179,10 @@ func (ed *Editor) PruneImplicit(p *paths.Location) {
 }
 
 // makeDir is MakeDir, but returns only the inode ID.
-func (ed *Editor) makeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (object.InodeID, error) {
+func (ed *Editor) makeDir(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
+	epoch uint64, mount bool,
+) (object.InodeID, error) {
 	ino, err := ed.MakeDir(ctx, mut, dir, name, node, part, epoch, mount)
 	if err != nil {
 		return 0, err
@@ -183,7 +192,10 @@ func (ed *Editor) makeDir(ctx context.Context, mut coord.Mutation, dir object.In
 
 // MakeDir creates a directory in partition part. It prepares the inode, and commits with the
 // dentry.
-func (ed *Editor) MakeDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID, epoch uint64, mount bool) (*object.Inode, error) {
+func (ed *Editor) MakeDir(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
+	epoch uint64, mount bool,
+) (*object.Inode, error) {
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
 		return nil, err
 	}

@@ -12,7 +12,9 @@ import (
 )
 
 // Link adds a name for an existing inode.
-func (ed *Editor) Link(ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, epoch uint64, mount bool) (*namespace.Result, error) {
+func (ed *Editor) Link(
+	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, epoch uint64, mount bool,
+) (*namespace.Result, error) {
 	if ino.Partition() == dir.Partition() {
 		return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: epoch,
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount}})
@@ -25,7 +27,8 @@ func (ed *Editor) Link(ctx context.Context, mut coord.Mutation, ino, dir object.
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			rec = prepared[0].Inode
-			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Type: rec.Type, Mount: mount}}
+			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: dir, Name: name, Inode: ino,
+				Type: rec.Type, Mount: mount}}
 		},
 	})
 	if err == nil && !r.Recalled {
@@ -52,7 +55,9 @@ func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location
 }
 
 // PutLocked applies a Put that replaces inode id, under an intent lock on that inode.
-func (ed *Editor) PutLocked(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, id object.InodeID) (*namespace.Result, error) {
+func (ed *Editor) PutLocked(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, id object.InodeID,
+) (*namespace.Result, error) {
 	locked := *put
 	// The intent lock evaluates the conditions.
 	locked.Inode, locked.Inherit, locked.Ask, locked.Cond = id, false, false, namespace.Cond{}
@@ -73,7 +78,9 @@ func (ed *Editor) PutLocked(ctx context.Context, mut coord.Mutation, p *paths.Lo
 // commitChecked calls send. If the result says that the name's inode must first be checked in
 // another partition, it calls locked, which checks and commits in one transaction. If that inode is
 // missing and the name still refers to it, it calls dangling.
-func (ed *Editor) commitChecked(ctx context.Context, send func() (*namespace.Result, error), locked, dangling func(object.InodeID) (*namespace.Result, error)) (*namespace.Result, error) {
+func (ed *Editor) commitChecked(
+	ctx context.Context, send func() (*namespace.Result, error), locked, dangling func(object.InodeID) (*namespace.Result, error),
+) (*namespace.Result, error) {
 	r, err := send()
 	if r == nil || r.Elsewhere == 0 {
 		return r, err
@@ -114,11 +121,14 @@ func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Locat
 }
 
 // UnlinkLocked removes a name that refers to un.Inode, under an intent lock on that inode.
-func (ed *Editor) UnlinkLocked(ctx context.Context, mut coord.Mutation, epoch uint64, un *namespace.Unlink) (*namespace.Result, error) {
+func (ed *Editor) UnlinkLocked(
+	ctx context.Context, mut coord.Mutation, epoch uint64, un *namespace.Unlink,
+) (*namespace.Result, error) {
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: un.Inode.Partition(), Do: namespace.Half{Hold: &namespace.Hold{Inode: un.Inode, Cond: un.Cond}}}},
-		Decider:    un.Dir.Partition(),
-		Epoch:      epoch,
-		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Unlink: un} },
+		Operations: []coord.Operation{{Partition: un.Inode.Partition(),
+			Do: namespace.Half{Hold: &namespace.Hold{Inode: un.Inode, Cond: un.Cond}}}},
+		Decider: un.Dir.Partition(),
+		Epoch:   epoch,
+		Decide:  func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Unlink: un} },
 	})
 }

@@ -56,7 +56,9 @@ func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
 }
 
 // SetXattr sets an extended attribute. create and replace mean XATTR_CREATE and XATTR_REPLACE.
-func (svc *Service) SetXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string, value []byte, create, replace bool) error {
+func (svc *Service) SetXattr(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, name string, value []byte, create, replace bool,
+) error {
 	return svc.changeXattr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Value: value, Create: create, Replace: replace})
 }
 
@@ -78,9 +80,12 @@ func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *name
 
 // Relock changes a file's retention, legal hold, or both. It returns KindPermission if the current
 // object lock forbids the change.
-func (svc *Service) Relock(ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool) error {
+func (svc *Service) Relock(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool,
+) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}})
+		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino,
+			Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}})
 	})
 	return err
 }

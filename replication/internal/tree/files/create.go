@@ -44,7 +44,9 @@ type Service struct {
 // Create creates an inode for mkdir, mknod, symlink or open with O_CREAT, and reports whether it
 // did. If the name is taken, it returns KindExists, except that a non-exclusive create of a regular
 // file returns the existing file.
-func (svc *Service) Create(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool) (*object.Inode, bool, error) {
+func (svc *Service) Create(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool,
+) (*object.Inode, bool, error) {
 	if err := checkNode(name, node); err != nil {
 		return nil, false, err
 	}
@@ -96,7 +98,10 @@ func checkNode(name string, node types.NewNode) error {
 }
 
 // put creates a file exclusively.
-func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32, body namespace.Body) (*namespace.Result, error) {
+func (svc *Service) put(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32,
+	body namespace.Body,
+) (*namespace.Result, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
@@ -111,12 +116,15 @@ func (svc *Service) put(ctx context.Context, mut coord.Mutation, dir object.Inod
 			node.At = svc.Notices.WatchedName(p)
 		}
 		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{
-			Put: &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true, Mount: true, Parental: true, Umasked: umasked}})
+			Put: &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true, Mount: true, Parental: true,
+				Umasked: umasked}})
 	})
 }
 
 // Mkdir creates a directory, or a bucket if dir is the root directory.
-func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode) (*object.Inode, error) {
+func (svc *Service) Mkdir(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode,
+) (*object.Inode, error) {
 	if dir == object.RootInode {
 		ino, err := svc.Buckets.MakeRoot(ctx, mut, name, types.BucketOptions{}, node)
 		if object.IsKind(err, object.KindBucketExists) {
@@ -146,7 +154,10 @@ func (svc *Service) Mkdir(ctx context.Context, mut coord.Mutation, dir object.In
 
 // CreateWith atomically and durably creates a regular file with its content and attributes. It
 // returns KindExists if the name is taken.
-func (svc *Service) CreateWith(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader, o types.WriteOptions) (*object.Inode, error) {
+func (svc *Service) CreateWith(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
+	o types.WriteOptions,
+) (*object.Inode, error) {
 	node.Type = object.TypeRegular
 	if err := checkNode(name, node); err != nil {
 		return nil, err
@@ -232,14 +243,17 @@ func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.I
 			}
 			return svc.Versions.Unlink(ctx, mut, p)
 		}
-		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}})
+		return svc.Coord.Commit(ctx, mut, dir.Partition(),
+			&namespace.Command{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}})
 	})
 	return err
 }
 
 // Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the
 // session. The file inherits from dir. If it is linkable, Link can name it.
-func (svc *Service) Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool) (*object.Inode, error) {
+func (svc *Service) Tmpfile(
+	ctx context.Context, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool,
+) (*object.Inode, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
@@ -265,5 +279,6 @@ func (svc *Service) Tmpfile(ctx context.Context, session object.ClientID, dir ob
 			return r.Inode, err
 		}
 	}
-	return nil, object.Errorf(object.KindUnavailable, "the temporary file was repeatedly reclaimed before it could be opened: the node is slow, try again")
+	return nil, object.Errorf(object.KindUnavailable,
+		"the temporary file was repeatedly reclaimed before it could be opened: the node is slow, try again")
 }

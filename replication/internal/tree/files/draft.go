@@ -38,8 +38,11 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 //
 // It returns KindStale if the file or draft does not exist, and KindConflict if the draft changed
 // between steps.
-func (svc *Service) Publish(ctx context.Context, mut coord.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr) (*object.Inode, error) {
-	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size, Content: types.NewContentID(), Attr: *setAttr(ino, a)})
+func (svc *Service) Publish(
+	ctx context.Context, mut coord.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr,
+) (*object.Inode, error) {
+	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size,
+		Content: types.NewContentID(), Attr: *setAttr(ino, a)})
 }
 
 // Discard ends a draft and returns its unchanged file. Errors are as for Publish.

@@ -26,7 +26,8 @@ func (svc *Service) hashWrite(ctx context.Context, off int64, body io.Reader, o 
 	}
 	h := md5.New()
 	// Nothing uses the SHA-256 of a write in place.
-	return content.Unsummed(io.TeeReader(body, h), func() []byte { return nil }), func() string { return hex.EncodeToString(h.Sum(nil)) }
+	return content.Unsummed(io.TeeReader(body, h), func() []byte { return nil }),
+		func() string { return hex.EncodeToString(h.Sum(nil)) }
 }
 
 // md5Of returns the MD5 of a small file, or "" if it is large or has a customer key.

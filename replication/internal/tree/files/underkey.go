@@ -14,7 +14,9 @@ import (
 // inPlace applies a command that changes a file in place. With mut.UnderKey, the key must still
 // name the file at commit. The same log entry checks that if it can; otherwise the name is under an
 // intent lock during the change. See ../DESIGN.md, "Operations by key".
-func (svc *Service) inPlace(ctx context.Context, mut coord.Mutation, ino object.InodeID, cmd *namespace.Command) (*namespace.Result, error) {
+func (svc *Service) inPlace(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, cmd *namespace.Command,
+) (*namespace.Result, error) {
 	at := mut.UnderKey
 	if at == nil {
 		return svc.Coord.Commit(ctx, mut, ino.Partition(), cmd)
@@ -69,7 +71,9 @@ func createsVersion(cmd *namespace.Command) bool {
 // saveVersion saves the file at p as a noncurrent version before cmd changes it in place. Call
 // verify under the intent lock on the name, which blocks other writers by key. It returns
 // coord.ErrAgain if the file changed after it was saved.
-func (svc *Service) saveVersion(ctx context.Context, p *paths.Location, ino object.InodeID, cmd *namespace.Command) (verify func(context.Context) error, err error) {
+func (svc *Service) saveVersion(
+	ctx context.Context, p *paths.Location, ino object.InodeID, cmd *namespace.Command,
+) (verify func(context.Context) error, err error) {
 	saved, _, err := svc.Paths.InodeAt(ctx, p)
 	if err != nil || saved == nil || saved.ID != ino {
 		return nil, err // the commit reports what happened to the file
@@ -93,7 +97,8 @@ func (svc *Service) saveVersion(ctx context.Context, p *paths.Location, ino obje
 	}
 	return func(ctx context.Context) error {
 		current, err := svc.Coord.GetAttr(ctx, ino)
-		if err == nil && (current.Version != saved.Version || current.ContentType != saved.ContentType || !maps.Equal(current.Meta, saved.Meta)) {
+		if err == nil && (current.Version != saved.Version || current.ContentType != saved.ContentType ||
+			!maps.Equal(current.Meta, saved.Meta)) {
 			return changed
 		}
 		return types.IgnoreStale(err)

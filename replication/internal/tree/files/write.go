@@ -14,26 +14,19 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// copyBytes performs a step of CopyRange whose data cannot be shared.
-func (svc *Service) copyBytes(ctx context.Context, mut coord.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64) (*object.Inode, int64, error) {
-	var b bytes.Buffer
-	if err := r.WriteRange(ctx, &b, from, length); err != nil {
-		return nil, 0, err
-	}
-	i, _, err := svc.Write(ctx, mut, dst, to, &b, types.WriteOptions{Size: length})
-	return i, length, err
-}
-
 // Write changes bytes in place, durably and atomically, and returns the new inode and the offset
 // written. It is one log entry, so it takes at most MaxExtents chunks (1 GiB at the default chunk
 // size). It honors mut.UnderKey.
-func (svc *Service) Write(ctx context.Context, mut coord.Mutation, ino object.InodeID, off int64, body io.Reader, o types.WriteOptions) (*object.Inode, int64, error) {
+func (svc *Service) Write(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, off int64, body io.Reader, o types.WriteOptions,
+) (*object.Inode, int64, error) {
 	if off < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
 	}
 	var rc *content.Received
 	body, etag := svc.hashWrite(ctx, off, body, o)
-	release, err := svc.Quota.ChargeReserved(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)}, false)
+	release, err := svc.Quota.ChargeReserved(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)},
+		Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)}, false)
 	c := (*content.Cipher)(nil)
 	if err == nil {
 		release()
@@ -49,15 +42,17 @@ func (svc *Service) Write(ctx context.Context, mut coord.Mutation, ino object.In
 		}
 		return r.Inode, r.Offset, nil
 	}
-	sp := &namespace.Splice{Inode: ino, Cond: types.LogConditions(o.Cond), Offset: off, Length: rc.Body.Size, Append: o.Append, Truncate: o.Truncate,
-		Grow: rc.Body.Size > 0, Content: types.NewContentID(), Attr: setAttr(ino, o.Attr), ETag: etag()}
+	sp := &namespace.Splice{Inode: ino, Cond: types.LogConditions(o.Cond), Offset: off, Length: rc.Body.Size, Append: o.Append,
+		Truncate: o.Truncate,
+		Grow:     rc.Body.Size > 0, Content: types.NewContentID(), Attr: setAttr(ino, o.Attr), ETag: etag()}
 	if rc.Body.Size > 0 && len(rc.Body.Extents) == 0 && !rc.Body.Staged {
 		sp.Data = rc.Body.Inline
 	}
 	sp.Extents = rc.Body.Extents
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		if rc.Body.Staged {
-			return nil, object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it", namespace.MaxExtents*svc.ChunkSize)
+			return nil, object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it",
+				namespace.MaxExtents*svc.ChunkSize)
 		}
 		done, err := svc.Quota.ChargeReserved(ctx, mut, svc.Quota.GrowthOfSplice(sp), true)
 		if err != nil {
@@ -78,7 +73,9 @@ func (svc *Service) Write(ctx context.Context, mut coord.Mutation, ino object.In
 
 // Punch makes a hole of [off, off+length), which may be empty. With grow, it extends the file to at
 // least off+length.
-func (svc *Service) Punch(ctx context.Context, mut coord.Mutation, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error) {
+func (svc *Service) Punch(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, off, length int64, grow bool,
+) (*object.Inode, error) {
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
@@ -94,7 +91,9 @@ func (svc *Service) Punch(ctx context.Context, mut coord.Mutation, ino object.In
 
 // CopyRange copies bytes from src to dst in one log entry, sharing chunks where encryption allows.
 // Like copy_file_range, it returns the number of bytes copied, which may be short.
-func (svc *Service) CopyRange(ctx context.Context, mut coord.Mutation, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
+func (svc *Service) CopyRange(
+	ctx context.Context, mut coord.Mutation, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64,
+) (*object.Inode, int64, error) {
 	if srcOff < 0 || dstOff < 0 || length < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "an offset or the length is negative")
 	}
@@ -122,19 +121,33 @@ func (svc *Service) CopyRange(ctx context.Context, mut coord.Mutation, src objec
 	if err != nil {
 		return nil, 0, err
 	}
-	if plain := func(e object.Extent) bool { return e.Cipher == nil }; r.Inode().SSE.Customer() || c != nil && slices.ContainsFunc(exts, plain) {
+	if plain := func(e object.Extent) bool { return e.Cipher == nil }; r.Inode().SSE.Customer() ||
+		c != nil && slices.ContainsFunc(exts, plain) {
 		return svc.copyBytes(ctx, mut, r, srcOff, dst, dstOff, min(end-srcOff, svc.ChunkSize))
 	}
 	for i := range exts {
 		exts[i].Offset -= srcOff
 	}
-	sp := &namespace.Splice{Inode: dst, Offset: dstOff, Length: end - srcOff, Grow: true, Content: types.NewContentID(), Extents: exts, Existing: true}
+	sp := &namespace.Splice{Inode: dst, Offset: dstOff, Length: end - srcOff, Grow: true, Content: types.NewContentID(),
+		Extents: exts, Existing: true}
 	if srcOff == 0 && dstOff == 0 && end == r.Inode().Size && svc.Coord.Upgraded(ctx) {
 		if sp.ETag, err = svc.md5Of(ctx, r); err != nil {
 			return nil, 0, err
 		}
 	}
 	return spliceResult(svc.spliceShared(ctx, mut, sp))
+}
+
+// copyBytes performs a step of CopyRange whose data cannot be shared.
+func (svc *Service) copyBytes(
+	ctx context.Context, mut coord.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64,
+) (*object.Inode, int64, error) {
+	var b bytes.Buffer
+	if err := r.WriteRange(ctx, &b, from, length); err != nil {
+		return nil, 0, err
+	}
+	i, _, err := svc.Write(ctx, mut, dst, to, &b, types.WriteOptions{Size: length})
+	return i, length, err
 }
 
 // spliceResult unpacks the result of a splice, which may be replayed.
@@ -162,7 +175,8 @@ func (svc *Service) spliceShared(ctx context.Context, mut coord.Mutation, sp *na
 		if len(owners) == 0 {
 			return svc.Coord.Commit(ctx, mut, part, &namespace.Command{Splice: sp})
 		}
-		return svc.Coord.Transact(ctx, mut, coord.Transaction{Operations: content.RefOperations(sp.Extents, owners, false), Decider: part, FinishLazily: true,
-			Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Splice: sp} }})
+		return svc.Coord.Transact(ctx, mut,
+			coord.Transaction{Operations: content.RefOperations(sp.Extents, owners, false), Decider: part, FinishLazily: true,
+				Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Splice: sp} }})
 	})
 }

@@ -17,7 +17,9 @@ import (
 
 // DeleteMarked deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
 // the key does not exist, and returns the marker's ID.
-func (svc *Service) DeleteMarked(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions) (marker string, err error) {
+func (svc *Service) DeleteMarked(
+	ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions,
+) (marker string, err error) {
 	err = svc.Objects.Delete(ctx, mut, bucket, key, c)
 	if err != nil && (!object.IsKind(err, object.KindNotFound) || len(c.IfMatch) > 0) {
 		return "", err
@@ -105,7 +107,9 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 }
 
 // deleteCurrent permanently removes the current version and restores its predecessor.
-func (svc *Service) deleteCurrent(ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, current *object.Inode) error {
+func (svc *Service) deleteCurrent(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, current *object.Inode,
+) error {
 	// A hidden copy is deleted with its original.
 	if copied, err := svc.Versions.FindCopy(ctx, p, current); err != nil || copied != nil {
 		if err == nil {
@@ -127,7 +131,8 @@ func (svc *Service) deleteCurrent(ctx context.Context, mut coord.Mutation, p *pa
 	}
 	switch {
 	case len(older) == 0 || older[0].IsMarker():
-		return svc.Versions.DropAt(ctx, svc.Notices.ForKey(mut, p.Bucket, p.Key, notices.EventDelete, namespace.ObjectOf(current)), p, current)
+		return svc.Versions.DropAt(ctx,
+			svc.Notices.ForKey(mut, p.Bucket, p.Key, notices.EventDelete, namespace.ObjectOf(current)), p, current)
 	case !v.Locks:
 		return svc.restore(ctx, p, older[0].Name, current.ID)
 	}
@@ -167,7 +172,8 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 			return err
 		}
 		_, err = svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, Epoch: to.Epoch, Chain: from.Ancestors, Over: &over, Back: true}, e)
+			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir,
+				NewName: to.Name, Epoch: to.Epoch, Chain: from.Ancestors, Over: &over, Back: true}, e)
 		})
 		missing = object.IsKind(err, object.KindNotFound)
 		return types.IgnoreNotFound(err)

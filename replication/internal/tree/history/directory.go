@@ -20,7 +20,8 @@ func (svc *Service) locate(ctx context.Context, dir object.InodeID, name string)
 			return err
 		}
 		if p == nil {
-			return object.Errorf(object.KindNotFound, "the directory is not in a versioned bucket: enable versioning with bucketdb bucket versioning BUCKET on")
+			return object.Errorf(object.KindNotFound,
+				"the directory is not in a versioned bucket: enable versioning with bucketdb bucket versioning BUCKET on")
 		}
 		bucket, err = svc.Paths.DirName(ctx, object.RootInode, p.Bucket)
 		return err
@@ -31,7 +32,9 @@ func (svc *Service) locate(ctx context.Context, dir object.InodeID, name string)
 // EarlierFiles lists, by name, the files of dir that have noncurrent versions, including deleted
 // files. Each entry has the inode of the newest such version. Pass next as after to continue; it is
 // "" at the end. It returns KindNotFound if the bucket was never versioned.
-func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after string, limit int) (list []object.DirEntry, next string, err error) {
+func (svc *Service) EarlierFiles(
+	ctx context.Context, dir object.InodeID, after string, limit int,
+) (list []object.DirEntry, next string, err error) {
 	bucket, p, err := svc.locate(ctx, dir, "")
 	if err != nil {
 		return nil, "", err
@@ -67,7 +70,8 @@ func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after 
 				return nil, "", err
 			}
 			if seen = name; len(versions) > 0 {
-				list = append(list, object.DirEntry{Dentry: object.Dentry{Name: name, Inode: versions[0].Inode.ID, Type: object.TypeRegular}})
+				list = append(list, object.DirEntry{Dentry: object.Dentry{Name: name, Inode: versions[0].Inode.ID,
+					Type: object.TypeRegular}})
 			}
 			if len(list) == limit {
 				return list, name, nil
@@ -85,14 +89,17 @@ func (svc *Service) EarlierFiles(ctx context.Context, dir object.InodeID, after 
 
 // EarlierVersions lists a file's noncurrent versions, newest first, as entries named by version ID
 // and with Attr set. Paging and errors are as for EarlierFiles.
-func (svc *Service) EarlierVersions(ctx context.Context, dir object.InodeID, name, after string, limit int) (list []object.DirEntry, next string, err error) {
+func (svc *Service) EarlierVersions(
+	ctx context.Context, dir object.InodeID, name, after string, limit int,
+) (list []object.DirEntry, next string, err error) {
 	bucket, p, err := svc.locate(ctx, dir, name)
 	if err != nil {
 		return nil, "", err
 	}
 	versions, next, err := svc.listNoncurrent(ctx, bucket, p.Key, after, limit)
 	for _, v := range versions {
-		list = append(list, object.DirEntry{Dentry: object.Dentry{Name: v.ID, Inode: v.Inode.ID, Type: v.Inode.Type}, Attr: v.Inode})
+		list = append(list, object.DirEntry{Dentry: object.Dentry{Name: v.ID, Inode: v.Inode.ID,
+			Type: v.Inode.Type}, Attr: v.Inode})
 	}
 	return list, next, err
 }
@@ -118,7 +125,9 @@ func (svc *Service) EarlierVersion(ctx context.Context, dir object.InodeID, name
 }
 
 // listNoncurrent returns up to limit noncurrent versions of a key, without delete markers.
-func (svc *Service) listNoncurrent(ctx context.Context, bucket, key, after string, limit int) (list []Version, next string, err error) {
+func (svc *Service) listNoncurrent(
+	ctx context.Context, bucket, key, after string, limit int,
+) (list []Version, next string, err error) {
 	o := VersionOptions{Prefix: key, Delimiter: "/", Limit: limit}
 	for next = after; ; {
 		if next != "" {

@@ -102,7 +102,8 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 			return false, err
 		}
 	}
-	live, err := svc.Listing.List(ctx, bucket, types.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter, After: o.After, Limit: o.Limit})
+	live, err := svc.Listing.List(ctx, bucket,
+		types.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter, After: o.After, Limit: o.Limit})
 	if err != nil {
 		return false, err
 	}
@@ -133,7 +134,8 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 		if !ok {
 			continue
 		}
-		e := versionEntry{key: key, noncurrent: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Born: born, Kind: kind}, attr: ob.Inode}
+		e := versionEntry{key: key,
+			noncurrent: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Born: born, Kind: kind}, attr: ob.Inode}
 		if i := strings.Index(strings.TrimPrefix(key, o.Prefix), o.Delimiter); o.Delimiter != "" && i >= 0 {
 			e = versionEntry{key: key[:len(o.Prefix)+i+len(o.Delimiter)], common: true}
 		}
@@ -158,7 +160,9 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 
 // noncurrentPage lists noncurrent versions. It leaves delimiters other than "/" to the caller,
 // because they could match within a version suffix.
-func (svc *Service) noncurrentPage(ctx context.Context, bucket string, root object.InodeID, v *control.Versioning, o *VersionOptions, atCursor *object.Inode) (types.ListPage, error) {
+func (svc *Service) noncurrentPage(
+	ctx context.Context, bucket string, root object.InodeID, v *control.Versioning, o *VersionOptions, atCursor *object.Inode,
+) (types.ListPage, error) {
 	in := types.ListOptions{Prefix: paths.VersionsDir + "/" + o.Prefix, Limit: o.Limit + 1}
 	if o.Delimiter == "/" {
 		in.Delimiter = "/"
@@ -167,7 +171,8 @@ func (svc *Service) noncurrentPage(ctx context.Context, bucket string, root obje
 	case o.After == "":
 	case o.AfterID != "":
 		in.After = paths.VersionsDir + "/" + o.After + "\x00"
-		if atCursor != nil && (atCursor.IsDir() || versions.NameOf(v, atCursor) == o.AfterID || versions.ID(versions.NameOf(v, atCursor)) == o.AfterID) {
+		if atCursor != nil && (atCursor.IsDir() || versions.NameOf(v, atCursor) == o.AfterID ||
+			versions.ID(versions.NameOf(v, atCursor)) == o.AfterID) {
 			break // all noncurrent versions follow
 		}
 		name := o.AfterID
@@ -231,7 +236,8 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			continue
 		case before != nil && e.attr.Copies(before):
 			continue // a copy that still equals its original
-		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) || e.noncurrent.IsMarker() && e.noncurrent.Born > live.Btime):
+		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) ||
+			e.noncurrent.IsMarker() && e.noncurrent.Born > live.Btime):
 			continue // left by an unfinished replacement or deletion
 		}
 		if first && !e.noncurrent.IsMarker() {
@@ -243,7 +249,8 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 		}
 		before = e.attr
 		id := versions.ID(e.noncurrent.Name)
-		if !add(e.key, e.noncurrent.Name, &Version{Key: e.key, ID: id, Latest: first, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
+		if !add(e.key, e.noncurrent.Name,
+			&Version{Key: e.key, ID: id, Latest: first, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
 			return true
 		}
 		first = false

@@ -261,7 +261,9 @@ func (svc *Service) WithVersions() *Service {
 
 // Scan lists the keys below a directory that sort after a key. Unlike List, it reads each directory
 // as it is at that time. It calls enter for each directory before it reads the entries.
-func (svc *Service) Scan(ctx context.Context, dir object.InodeID, after string, limit int, enter func(*object.Inode) error) (types.ListPage, error) {
+func (svc *Service) Scan(
+	ctx context.Context, dir object.InodeID, after string, limit int, enter func(*object.Inode) error,
+) (types.ListPage, error) {
 	l := &lister{svc: svc, ctx: ctx, o: types.ListOptions{Limit: limit}, enter: enter}
 	if after != "" {
 		l.from = after + "\x00"

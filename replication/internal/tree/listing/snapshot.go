@@ -60,7 +60,8 @@ type frozen struct {
 }
 
 func newSnapshot(svc *Service) *snapshot {
-	return &snapshot{svc: svc, spans: map[object.InodeID]*span{}, nonEmpty: map[object.InodeID]*span{}, deleted: map[object.InodeID]*span{}}
+	return &snapshot{svc: svc, spans: map[object.InodeID]*span{}, nonEmpty: map[object.InodeID]*span{},
+		deleted: map[object.InodeID]*span{}}
 }
 
 func (snap *snapshot) tick() int {

@@ -13,51 +13,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
-// interrupted or whose bucket was deleted.
-func (svc *Service) AbortAbandoned() error {
-	for _, p := range svc.Coord.Partitions[1:] {
-		r := p.Led()
-		for after, more := (object.UploadID{}), r != nil; more; {
-			var ids []object.UploadID
-			var recs []namespace.UploadRec
-			v, err := r.Machine.Local()
-			if err != nil {
-				return err
-			}
-			err = v.Uploads(after, func(id object.UploadID, r namespace.UploadRec) bool {
-				ids, recs = append(ids, id), append(recs, r)
-				return len(ids) < coord.ScanBatch
-			})
-			v.Close()
-			if err != nil {
-				return err
-			}
-			for i, id := range ids {
-				if err := svc.abortIfAbandoned(p.ID, id, &recs[i]); err != nil {
-					return err
-				}
-			}
-			if more = len(ids) == coord.ScanBatch; more {
-				after = ids[len(ids)-1]
-			}
-		}
-	}
-	return nil
-}
-
-func (svc *Service) abortIfAbandoned(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
-	if !r.Ended {
-		if _, err := svc.Coord.GetAttr(svc.Background.Context(), r.Bucket); !object.IsKind(err, object.KindStale) {
-			return err
-		}
-	}
-	return svc.endUploadDetached(part, id)
-}
-
 // CompleteUpload creates the object from parts without moving data. Part numbers must ascend, and
 // any ETags given must match. seal is as in PutOptions.
-func (svc *Service) CompleteUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions, seal ...func(*object.Inode)) (types.Object, error) {
+func (svc *Service) CompleteUpload(
+	ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions,
+	seal ...func(*object.Inode),
+) (types.Object, error) {
 	ino, err := svc.completeUpload(ctx, mut, bucket, key, upload, parts, c, seal)
 	if err != nil {
 		return types.Object{}, object.WithOp(err, "complete upload", bucket, key)
@@ -65,7 +26,10 @@ func (svc *Service) CompleteUpload(ctx context.Context, mut coord.Mutation, buck
 	return types.Object{Bucket: bucket, Key: key, Inode: ino}, nil
 }
 
-func (svc *Service) completeUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions, seal []func(*object.Inode)) (*object.Inode, error) {
+func (svc *Service) completeUpload(
+	ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions,
+	seal []func(*object.Inode),
+) (*object.Inode, error) {
 	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
 		if err == nil {
 			err = r.Err()
@@ -114,7 +78,9 @@ func (svc *Service) completeUpload(ctx context.Context, mut coord.Mutation, buck
 }
 
 // ChosenParts validates the parts that a completion lists, and returns their records.
-func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id object.UploadID, parts []types.Part) ([]namespace.PartRec, error) {
+func (svc *Service) ChosenParts(
+	ctx context.Context, part object.PartitionID, id object.UploadID, parts []types.Part,
+) ([]namespace.PartRec, error) {
 	if len(parts) == 0 {
 		return nil, object.Errorf(object.KindInvalid, "no parts were given: list the parts to assemble")
 	}
@@ -131,7 +97,8 @@ func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id
 		r, ok := byNumber[p.Number]
 		switch {
 		case i > 0 && p.Number <= parts[i-1].Number:
-			return nil, object.Errorf(object.KindInvalid, "part %d is listed after part %d: list them in ascending order", p.Number, parts[i-1].Number)
+			return nil, object.Errorf(object.KindInvalid, "part %d is listed after part %d: list them in ascending order",
+				p.Number, parts[i-1].Number)
 		case !ok:
 			return nil, object.Errorf(object.KindInvalid, "part %d was not uploaded", p.Number)
 		case p.ETag != "" && strings.Trim(p.ETag, `"`) != r.ETag:
@@ -144,7 +111,9 @@ func (svc *Service) ChosenParts(ctx context.Context, part object.PartitionID, id
 
 // ShareParts stages the concatenated extents of parts in partition part. The upload keeps their
 // chunks alive until it ends.
-func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id object.UploadID, parts []namespace.PartRec, part object.PartitionID) (body namespace.Body, err error) {
+func (svc *Service) ShareParts(
+	ctx context.Context, from object.PartitionID, id object.UploadID, parts []namespace.PartRec, part object.PartitionID,
+) (body namespace.Body, err error) {
 	body.Content = types.NewContentID()
 	var batch []object.Extent
 	flush := func() error {
@@ -193,37 +162,10 @@ func (svc *Service) ShareParts(ctx context.Context, from object.PartitionID, id 
 			}
 		}
 		if covered != pr.Size {
-			return body, object.Errorf(object.KindCorrupt, "part %d ends at %d of %d bytes: upload it again", pr.Number, covered, pr.Size)
+			return body, object.Errorf(object.KindCorrupt, "part %d ends at %d of %d bytes: upload it again",
+				pr.Number, covered, pr.Size)
 		}
 		body.Size += pr.Size
 	}
 	return body, flush()
-}
-
-func (svc *Service) endUploadDetached(part object.PartitionID, id object.UploadID) error {
-	ctx, cancel := svc.Background.Detached()
-	defer cancel()
-	_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
-	return err
-}
-
-func (svc *Service) endUpload(ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID) (*namespace.Result, error) {
-	for {
-		r, err := svc.Coord.Commit(ctx, mut, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}})
-		if err != nil || !r.Partial {
-			return r, err
-		}
-	}
-}
-
-// AbortUpload deletes an upload and its parts.
-func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string) error {
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		part, id, _, err := svc.Find(ctx, bucket, key, upload)
-		if err != nil {
-			return nil, err
-		}
-		return svc.endUpload(ctx, mut, part, id)
-	})
-	return object.WithOp(err, "abort upload", bucket, key)
 }

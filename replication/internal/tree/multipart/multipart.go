@@ -64,12 +64,16 @@ func ParseUploadName(s string) (p object.PartitionID, id object.UploadID, err er
 }
 
 // CreateUpload begins a multipart upload.
-func (svc *Service) CreateUpload(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (types.Upload, error) {
+func (svc *Service) CreateUpload(
+	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+) (types.Upload, error) {
 	up, err := svc.createUpload(ctx, mut, bucket, key, o)
 	return up, object.WithOp(err, "create upload", bucket, key)
 }
 
-func (svc *Service) createUpload(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (types.Upload, error) {
+func (svc *Service) createUpload(
+	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+) (types.Upload, error) {
 	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return types.Upload{}, err
 	}
@@ -94,7 +98,8 @@ func (svc *Service) createUpload(ctx context.Context, mut coord.Mutation, bucket
 	if svc.Coord.Upgraded(ctx) {
 		given.NoteOwner(&node)
 	}
-	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node, Inherit: !given.Mode}
+	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node,
+		Inherit: !given.Mode}
 	return uploadOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}})
 	}))
@@ -129,7 +134,9 @@ func (svc *Service) Upload(ctx context.Context, bucket, key, upload string) (typ
 }
 
 // Find returns an upload's record, or KindNotFound unless the upload belongs to this key.
-func (svc *Service) Find(ctx context.Context, bucket, key, name string) (part object.PartitionID, id object.UploadID, rec *namespace.UploadRec, err error) {
+func (svc *Service) Find(
+	ctx context.Context, bucket, key, name string,
+) (part object.PartitionID, id object.UploadID, rec *namespace.UploadRec, err error) {
 	if part, id, err = ParseUploadName(name); err != nil {
 		return
 	}
@@ -144,17 +151,23 @@ func (svc *Service) Find(ctx context.Context, bucket, key, name string) (part ob
 }
 
 // PutPart stores or replaces one part. size is -1 if unknown.
-func (svc *Service) PutPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, size int64) (types.Part, error) {
+func (svc *Service) PutPart(
+	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, size int64,
+) (types.Part, error) {
 	return svc.StorePart(ctx, mut, bucket, key, upload, number, body, types.PartOptions{Size: size})
 }
 
 // StorePart is PutPart with options.
-func (svc *Service) StorePart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
+func (svc *Service) StorePart(
+	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
+) (types.Part, error) {
 	p, err := svc.putPart(ctx, mut, bucket, key, upload, number, body, o)
 	return p, object.WithOp(err, "put part", bucket, key)
 }
 
-func (svc *Service) putPart(ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions) (types.Part, error) {
+func (svc *Service) putPart(
+	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
+) (types.Part, error) {
 	if number < 1 || number > namespace.MaxParts {
 		return types.Part{}, object.Errorf(object.KindInvalid, "part numbers range from 1 to %d", namespace.MaxParts)
 	}
@@ -187,7 +200,8 @@ func (svc *Service) putPart(ctx context.Context, mut coord.Mutation, bucket, key
 		partRec.ETag = hex.EncodeToString(rc.SHA256[:16])
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
+		return svc.Coord.Commit(ctx, mut, part,
+			&namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
 	})
 	svc.Content.FinishUpload(rc, r, err)
 	return partOf(r, err)
@@ -205,7 +219,8 @@ func partOf(r *namespace.Result, err error) (types.Part, error) {
 }
 
 func asPart(r namespace.PartRec) types.Part {
-	return types.Part{Number: r.Number, Size: r.Size, ETag: r.ETag, SHA256: r.SHA256, Checksum: r.Checksum, Modified: time.Unix(0, r.Mtime)}
+	return types.Part{Number: r.Number, Size: r.Size, ETag: r.ETag, SHA256: r.SHA256, Checksum: r.Checksum,
+		Modified: time.Unix(0, r.Mtime)}
 }
 
 // Parts lists up to limit parts whose numbers are above after.
@@ -222,7 +237,9 @@ func (svc *Service) Parts(ctx context.Context, bucket, key, upload string, after
 	return list, err
 }
 
-func (svc *Service) partRecs(ctx context.Context, part object.PartitionID, id object.UploadID, after, limit int) (recs []namespace.PartRec, err error) {
+func (svc *Service) partRecs(
+	ctx context.Context, part object.PartitionID, id object.UploadID, after, limit int,
+) (recs []namespace.PartRec, err error) {
 	if limit <= 0 || limit > namespace.MaxParts {
 		limit = types.DefaultListLimit
 	}

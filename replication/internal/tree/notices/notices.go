@@ -75,7 +75,9 @@ func (nt *Notifier) Locate(ctx context.Context, dir object.InodeID, name string)
 	p, err := nt.Paths.LocateName(ctx, dir, name, func(root object.InodeID) bool { return nt.Cluster.Webhook(root) != nil })
 	if object.IsKind(err, object.KindStale) {
 		if _, dirErr := nt.Coord.GetAttr(ctx, dir); dirErr == nil {
-			return nil, object.Errorf(object.KindConflict, "an ancestor directory is missing: unless it is being renamed, run \"bucketdb cluster check\" (%w)", errors.Unwrap(err))
+			return nil, object.Errorf(object.KindConflict,
+				"an ancestor directory is missing: unless it is being renamed, run \"bucketdb cluster check\" (%w)",
+				errors.Unwrap(err))
 		}
 	}
 	return p, err
@@ -103,11 +105,14 @@ func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name s
 }
 
 // ForLocation is ForKey for a file of type t at a location from LocateChange.
-func (nt *Notifier) ForLocation(mut coord.Mutation, p *paths.Location, t object.FileType, event string, obj namespace.Object) coord.Mutation {
+func (nt *Notifier) ForLocation(
+	mut coord.Mutation, p *paths.Location, t object.FileType, event string, obj namespace.Object,
+) coord.Mutation {
 	if p.Key != "" {
 		return nt.ForKey(mut, p.Bucket, keyOf(p, t), event, obj)
 	}
-	return mut.WithNotice(namespace.Notice{Bucket: p.Bucket, Key: keyOf(p, t), Event: event, At: &object.Spot{Dir: p.Dir, Name: p.Name}, Object: obj})
+	return mut.WithNotice(namespace.Notice{Bucket: p.Bucket, Key: keyOf(p, t), Event: event,
+		At: &object.Spot{Dir: p.Dir, Name: p.Name}, Object: obj})
 }
 
 // keyOf returns the key of a file of type t at p.
@@ -119,7 +124,9 @@ func keyOf(p *paths.Location, t object.FileType) string {
 }
 
 // ForUnlink is ForRemoval for a name in dir. tree means that a whole directory tree is moving away.
-func (nt *Notifier) ForUnlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, t object.FileType, tree bool) coord.Mutation {
+func (nt *Notifier) ForUnlink(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, t object.FileType, tree bool,
+) coord.Mutation {
 	p := nt.LocateChange(ctx, dir, name)
 	if p == nil {
 		return mut
@@ -128,7 +135,9 @@ func (nt *Notifier) ForUnlink(ctx context.Context, mut coord.Mutation, dir objec
 }
 
 // ForLink adds the event for giving an existing inode a name in dir.
-func (nt *Notifier) ForLink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, t object.FileType) coord.Mutation {
+func (nt *Notifier) ForLink(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, t object.FileType,
+) coord.Mutation {
 	p := nt.LocateChange(ctx, dir, name)
 	if p == nil {
 		return mut

@@ -17,56 +17,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// copyData copies an object by reading its data and storing it again with cipher c.
-func (svc *Service) copyData(ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher) (*object.Inode, error) {
-	p, err := svc.Paths.Locate(ctx, bucket, key)
-	if err != nil {
-		return nil, err
-	}
-	owner := svc.Coord.RandomPartition()
-	if p.Found() {
-		owner = p.Dir.Partition()
-	}
-	if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
-		return nil, err
-	}
-	body, stop := content.Stream(ctx, r)
-	defer stop()
-	rc, err := svc.Content.Receive(ctx, owner, p.Dir, body, r.Inode().Size, object.MaxFileSize, c)
-	if err != nil {
-		return nil, err
-	}
-	return svc.commitObject(ctx, mut, bucket, key, rc, put)
-}
-
-// LinkObject makes newKey a hard link to the object.
-func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string) error {
-	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false); err != nil {
-		return object.WithOp(err, "link", newBucket, newKey)
-	}
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		src, err := svc.Paths.Find(ctx, bucket, key, paths.WantName)
-		if err != nil {
-			return nil, err
-		}
-		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
-		if err != nil {
-			return nil, err
-		}
-		if p.IsDir {
-			return nil, object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\"")
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
-			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Epoch, false)
-		})
-	})
-	return object.WithOp(err, "link", bucket, key)
-}
-
 // Copy copies an object to newKey. The copy shares the source's chunks unless it must be
 // re-encrypted.
-func (svc *Service) Copy(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions) (types.Object, error) {
+func (svc *Service) Copy(
+	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
+) (types.Object, error) {
 	ino, err := svc.copyObject(ctx, mut, bucket, key, newBucket, newKey, o)
 	if err != nil {
 		return types.Object{}, object.WithOp(err, "copy", bucket, key)
@@ -74,7 +29,9 @@ func (svc *Service) Copy(ctx context.Context, mut coord.Mutation, bucket, key, n
 	return types.Object{Bucket: newBucket, Key: newKey, Inode: ino}, nil
 }
 
-func (svc *Service) copyObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions) (_ *object.Inode, failed error) {
+func (svc *Service) copyObject(
+	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
+) (_ *object.Inode, failed error) {
 	mut.Event = notices.EventCopy
 	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, o.RawKey); err != nil {
 		return nil, err
@@ -164,13 +121,15 @@ func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node objec
 	case src.Type != object.TypeRegular && src.Type != object.TypeSymlink && !src.IsDir():
 		return node, object.Errorf(object.KindInvalid, "a device, FIFO or socket cannot be copied")
 	case toDir && src.ContentLength() > 0:
-		return node, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory: only an empty object can be copied to it")
+		return node, object.Errorf(object.KindInvalid,
+			"a key that ends in \"/\" is a directory: only an empty object can be copied to it")
 	case toDir:
 		node = dentries.NewInode(object.TypeDirectory, types.NewNode{Xattrs: maps.Clone(src.Xattrs)})
 	case src.IsDir():
 		node = dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o644})
 	default: // the content is the same, and so are its ETag and encryption
-		node = dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target, Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
+		node = dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target,
+			Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
 		node.SHA256, node.SSE = src.SHA256, src.SSE
 	}
 	if node.ContentType, node.Meta = src.ContentType, src.Meta; o.Replace {
@@ -192,4 +151,53 @@ func checkConditions(c types.Conditions, i *object.Inode) error {
 		return object.Errorf(object.KindPrecondition, "the source was not modified since")
 	}
 	return nil
+}
+
+// copyData copies an object by reading its data and storing it again with cipher c.
+func (svc *Service) copyData(
+	ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher,
+) (*object.Inode, error) {
+	p, err := svc.Paths.Locate(ctx, bucket, key)
+	if err != nil {
+		return nil, err
+	}
+	owner := svc.Coord.RandomPartition()
+	if p.Found() {
+		owner = p.Dir.Partition()
+	}
+	if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
+		return nil, err
+	}
+	body, stop := content.Stream(ctx, r)
+	defer stop()
+	rc, err := svc.Content.Receive(ctx, owner, p.Dir, body, r.Inode().Size, object.MaxFileSize, c)
+	if err != nil {
+		return nil, err
+	}
+	return svc.commitObject(ctx, mut, bucket, key, rc, put)
+}
+
+// LinkObject makes newKey a hard link to the object.
+func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string) error {
+	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false); err != nil {
+		return object.WithOp(err, "link", newBucket, newKey)
+	}
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		src, err := svc.Paths.Find(ctx, bucket, key, paths.WantName)
+		if err != nil {
+			return nil, err
+		}
+		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
+		if err != nil {
+			return nil, err
+		}
+		if p.IsDir {
+			return nil, object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\"")
+		}
+		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
+			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Epoch, false)
+		})
+	})
+	return object.WithOp(err, "link", bucket, key)
 }

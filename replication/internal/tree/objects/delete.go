@@ -32,7 +32,9 @@ func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key 
 	return object.WithOp(err, "delete", bucket, key)
 }
 
-func (svc *Service) deleteFile(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
+func (svc *Service) deleteFile(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond,
+) (*namespace.Result, error) {
 	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
 	if v := svc.Cluster.Versioning(p.Bucket); v != nil {
 		return svc.Versions.Delete(ctx, mut, p, c, v)
@@ -40,7 +42,9 @@ func (svc *Service) deleteFile(ctx context.Context, mut coord.Mutation, p *paths
 	return svc.Dentries.Unlink(ctx, mut, p, c)
 }
 
-func (svc *Service) deleteDirKey(ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions) (*namespace.Result, error) {
+func (svc *Service) deleteDirKey(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions,
+) (*namespace.Result, error) {
 	dir, err := svc.Paths.Subdir(ctx, p.Dir, p.Name)
 	if err != nil {
 		return nil, err
@@ -56,5 +60,6 @@ func (svc *Service) deleteDirKey(ctx context.Context, mut coord.Mutation, p *pat
 	if !object.IsKind(err, object.KindNotEmpty) {
 		return r, err
 	}
-	return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: p.Epoch, SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
+	return svc.Coord.Commit(ctx, mut, dir.Partition(),
+		&namespace.Command{Epoch: p.Epoch, SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
 }

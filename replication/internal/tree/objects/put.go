@@ -43,7 +43,9 @@ type Service struct {
 // Put stores body in a new inode and atomically points the key at it. If reading body fails, Put
 // stores nothing and returns that error. A key that ends in "/" creates an explicit directory and
 // takes no body.
-func (svc *Service) Put(ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions) (types.Object, error) {
+func (svc *Service) Put(
+	ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
+) (types.Object, error) {
 	ino, err := svc.putObject(ctx, mut, bucket, key, body, o)
 	if err != nil {
 		return types.Object{}, object.WithOp(err, "put", bucket, key)
@@ -51,7 +53,9 @@ func (svc *Service) Put(ctx context.Context, mut coord.Mutation, bucket, key str
 	return types.Object{Bucket: bucket, Key: key, Inode: ino}, nil
 }
 
-func (svc *Service) putObject(ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions) (*object.Inode, error) {
+func (svc *Service) putObject(
+	ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
+) (*object.Inode, error) {
 	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return nil, err
 	}
@@ -115,7 +119,9 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 }
 
 // commitObject commits a received body under a key, and finishes the upload whatever the outcome.
-func (svc *Service) commitObject(ctx context.Context, mut coord.Mutation, bucket, key string, rc *content.Received, put namespace.Put) (*object.Inode, error) {
+func (svc *Service) commitObject(
+	ctx context.Context, mut coord.Mutation, bucket, key string, rc *content.Received, put namespace.Put,
+) (*object.Inode, error) {
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		p, err := svc.Paths.Locate(ctx, bucket, key)
 		if err != nil {
@@ -147,7 +153,9 @@ func PutAt(put namespace.Put, p *paths.Location, body namespace.Body) *namespace
 }
 
 // swap applies a Put, subject to the bucket's quota, webhook and versioning.
-func (svc *Service) swap(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
+func (svc *Service) swap(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put,
+) (*namespace.Result, error) {
 	size := quota.Allocated(&put.Body)
 	if put.Origin != nil && put.Origin.Inode.Partition() == p.Dir.Partition() && svc.Cluster.Versioning(p.Bucket) != nil {
 		size = 0 // the two versions are charged once
@@ -175,14 +183,18 @@ func (svc *Service) growthOfPut(p *paths.Location, size int64) quota.Growth {
 }
 
 // PutStaged applies a Put whose content is staged, and releases the content if the Put fails.
-func (svc *Service) PutStaged(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
+func (svc *Service) PutStaged(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put,
+) (*namespace.Result, error) {
 	r, err := svc.swap(ctx, mut, p, put)
 	svc.Content.FinishStaged(p.Dir.Partition(), put.Body, r, err)
 	return r, err
 }
 
 // putDirKey makes a directory explicit, creating it if necessary.
-func (svc *Service) putDirKey(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
+func (svc *Service) putDirKey(
+	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+) (*object.Inode, error) {
 	c := types.LogConditions(o.Cond)
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		p, err := svc.Paths.Locate(ctx, bucket, key)

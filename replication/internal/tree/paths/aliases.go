@@ -16,7 +16,9 @@ import (
 // name) resolve aliases, unless an entry has that exact name.
 
 // MountEntries is ReadDir with an alias for each entry that no path can name.
-func (res *Resolver) MountEntries(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
+func (res *Resolver) MountEntries(
+	ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool,
+) ([]object.DirEntry, string, error) {
 	entries, next, err := res.ReadPage(ctx, dir, cursor, limit, plus, false)
 	if err != nil {
 		return nil, "", err
@@ -99,7 +101,9 @@ func (res *Resolver) RealName(ctx context.Context, dir object.InodeID, name stri
 }
 
 // MountEntry is Entries for a name that may be an alias. It also returns the entry's real name.
-func (res *Resolver) MountEntry(ctx context.Context, dir object.InodeID, name string) (own string, file, sub *namespace.Entry, err error) {
+func (res *Resolver) MountEntry(
+	ctx context.Context, dir object.InodeID, name string,
+) (own string, file, sub *namespace.Entry, err error) {
 	e, err := res.Aliased(ctx, dir, name)
 	switch {
 	case err != nil:

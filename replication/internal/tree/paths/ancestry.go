@@ -133,7 +133,9 @@ func (res *Resolver) owningBuckets(ctx context.Context, dir object.InodeID) (roo
 
 // climb follows parent pointers up to the bucket roots. A directory that an unfinished rename is
 // moving may have either parent, so climb follows both and sets moving.
-func (res *Resolver) climb(ctx context.Context, dir object.InodeID, rename *namespace.DirRename) (roots []object.InodeID, moving bool, err error) {
+func (res *Resolver) climb(
+	ctx context.Context, dir object.InodeID, rename *namespace.DirRename,
+) (roots []object.InodeID, moving bool, err error) {
 	ancestors := []object.InodeID{dir} // no duplicates, so the loop ends
 	for i := 0; i < len(ancestors); i++ {
 		at, err := res.Coord.GetAttr(ctx, ancestors[i])
@@ -159,7 +161,8 @@ func (res *Resolver) climb(ctx context.Context, dir object.InodeID, rename *name
 			}
 		}
 		if len(ancestors) > object.MaxPath {
-			return nil, false, object.Errorf(object.KindCorrupt, "inode %s has too many ancestors: run \"bucketdb cluster check\"", dir)
+			return nil, false, object.Errorf(object.KindCorrupt,
+				"inode %s has too many ancestors: run \"bucketdb cluster check\"", dir)
 		}
 	}
 	for _, root := range roots {

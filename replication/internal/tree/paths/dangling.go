@@ -25,6 +25,7 @@ func (g *danglingDetector) again(ino object.InodeID, why error) error {
 
 // ErrDangling returns the KindCorrupt error for a name that refers to the deleted inode ino.
 func ErrDangling(ino object.InodeID) error {
-	return object.Errorf(object.KindCorrupt, "the name refers to missing inode %s: delete the name or overwrite it unconditionally, "+
-		"and run \"bucketdb cluster check\" to look for more damage", ino)
+	return object.Errorf(object.KindCorrupt,
+		"the name refers to missing inode %s: delete the name or overwrite it unconditionally, "+
+			"and run \"bucketdb cluster check\" to look for more damage", ino)
 }

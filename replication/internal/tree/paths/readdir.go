@@ -13,7 +13,9 @@ import (
 // ReadDir returns up to limit entries after cursor ("" to start) in name order, and the next cursor
 // ("" at the end). It omits a file shadowed by a directory of the same name. With plus, it sets
 // Attr.
-func (res *Resolver) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
+func (res *Resolver) ReadDir(
+	ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool,
+) ([]object.DirEntry, string, error) {
 	entries, next, err := res.ReadPage(ctx, dir, cursor, limit, plus, true)
 	if plus {
 		entries = slices.DeleteFunc(entries, func(e object.DirEntry) bool { return e.Attr == nil })
@@ -22,13 +24,17 @@ func (res *Resolver) ReadDir(ctx context.Context, dir object.InodeID, cursor str
 }
 
 // AllEntries is ReadDir with plus, but includes shadowed files, and dangling names without Attr.
-func (res *Resolver) AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error) {
+func (res *Resolver) AllEntries(
+	ctx context.Context, dir object.InodeID, cursor string, limit int,
+) ([]object.DirEntry, string, error) {
 	return res.ReadPage(ctx, dir, cursor, limit, true, false)
 }
 
 // ReadPage is ReadDir, but keeps entries without Attr, and omits shadowed files only if shadow is
 // set.
-func (res *Resolver) ReadPage(ctx context.Context, dir object.InodeID, cursor string, limit int, plus, shadow bool) ([]object.DirEntry, string, error) {
+func (res *Resolver) ReadPage(
+	ctx context.Context, dir object.InodeID, cursor string, limit int, plus, shadow bool,
+) ([]object.DirEntry, string, error) {
 	if limit <= 0 || limit > types.MaxListLimit {
 		limit = types.DefaultListLimit
 	}
@@ -47,10 +53,15 @@ func (res *Resolver) ReadPage(ctx context.Context, dir object.InodeID, cursor st
 	return entries, next, nil
 }
 
+// FrozenViews are open views, by partition, in which a listing reads all its directories.
+type FrozenViews map[object.PartitionID]*namespace.View
+
 // ReadEntries returns the entries whose stored names are >= from, those names, and the directory's
 // inode from the same view. It uses a frozen view if there is one. With plus, it fetches attributes
 // from other partitions; an entry whose inode was deleted has none.
-func (res *Resolver) ReadEntries(ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
+func (res *Resolver) ReadEntries(
+	ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool,
+) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
 	for attempt, reread := 0, 0; ; attempt++ {
 		var moving *namespace.TxRef
 		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, dir, from, limit, plus, shadow)
@@ -77,7 +88,9 @@ func (res *Resolver) ReadEntries(ctx context.Context, frozen FrozenViews, dir ob
 // maxRereads bounds the rereads of a directory for a missing inode, as the name may be dangling.
 const maxRereads = 5
 
-func (res *Resolver) readDirOnce(ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
+func (res *Resolver) readDirOnce(
+	ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool,
+) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
 	if from <= VersionsDir+"/" && !res.seesVersions {
 		from = VersionsDir + "/\x00" // skip the hidden directory
 	}
@@ -128,6 +141,3 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 	}
 	return complete, nil
 }
-
-// FrozenViews are open views, by partition, in which a listing reads all its directories.
-type FrozenViews map[object.PartitionID]*namespace.View

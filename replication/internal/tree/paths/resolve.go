@@ -34,6 +34,21 @@ type Resolver struct {
 // New returns a resolver for clients: it does not see the directory of noncurrent versions.
 func New(d Deps) *Resolver { return &Resolver{Deps: d, caches: newCaches()} }
 
+// VersionsDir is the directory in a bucket's root that holds noncurrent versions, as hard links at
+// their keys' paths. Clients cannot reach it, because their keys and names contain no NUL. See
+// ../DESIGN.md, "Versions".
+const VersionsDir = "\x00versions"
+
+// WithVersions returns a resolver that also sees the hidden directory of noncurrent versions.
+func (res *Resolver) WithVersions() *Resolver {
+	return &Resolver{Deps: res.Deps, caches: res.caches, seesVersions: true}
+}
+
+// isHidden reports whether a name is one that clients must not reach.
+func (res *Resolver) isHidden(name string) bool {
+	return strings.HasPrefix(name, "\x00") && !res.seesVersions
+}
+
 // Location is the (parent, name) of a key, as far as its directories exist.
 type Location struct {
 	Epoch   uint64
@@ -109,7 +124,8 @@ func (res *Resolver) Root(ctx context.Context, bucket string) (epoch uint64, roo
 		return 0, 0, err
 	}
 	if sub == nil {
-		return 0, 0, &object.Error{Kind: object.KindBucketNotFound, Bucket: bucket, Err: errors.New("there is no bucket " + bucket + ": create it first")}
+		return 0, 0, &object.Error{Kind: object.KindBucketNotFound, Bucket: bucket,
+			Err: errors.New("there is no bucket " + bucket + ": create it first")}
 	}
 	return epoch, sub.Inode, nil
 }
@@ -140,6 +156,15 @@ func (res *Resolver) CurrentEpoch(ctx context.Context) (uint64, error) {
 	return res.ReadEpoch(ctx)
 }
 
+// ReadEpoch reads the rename epoch from a view of the control group.
+func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
+	err = res.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		epoch, err = v.Epoch()
+		return err
+	})
+	return epoch, err
+}
+
 // Subdir returns the directory under a name, or 0.
 func (res *Resolver) Subdir(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
 	if res.isHidden(name) {
@@ -166,7 +191,9 @@ func (res *Resolver) Subdir(ctx context.Context, dir object.InodeID, name string
 
 // Entry looks a name up as a directory or as a file, waiting for any rename of it to finish. It
 // calls visit, if not nil, while the view that showed the entry is open; the last call counts.
-func (res *Resolver) Entry(ctx context.Context, dir object.InodeID, name string, isDir bool, visit func(v *namespace.View, e *namespace.Entry) error) (e *namespace.Entry, err error) {
+func (res *Resolver) Entry(
+	ctx context.Context, dir object.InodeID, name string, isDir bool, visit func(v *namespace.View, e *namespace.Entry) error,
+) (e *namespace.Entry, err error) {
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
 			e, err = v.LookupOne(dir, name, isDir)
@@ -216,37 +243,15 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 // EntriesUnder is Entries in a directory that was resolved under epoch. If the directory was
 // deleted, it returns coord.ErrAgain, so that the caller resolves the path again. Epoch 0 means
 // that the client named the directory by ID, and the error is then KindStale.
-func (res *Resolver) EntriesUnder(ctx context.Context, epoch uint64, dir object.InodeID, name string) (file, sub *namespace.Entry, err error) {
+func (res *Resolver) EntriesUnder(
+	ctx context.Context, epoch uint64, dir object.InodeID, name string,
+) (file, sub *namespace.Entry, err error) {
 	file, sub, err = res.Entries(ctx, dir, name)
 	if epoch != 0 && object.IsKind(err, object.KindStale) {
 		return nil, nil, coord.Again(err)
 	}
 	return file, sub, err
 }
-
-// WithVersions returns a resolver that also sees the hidden directory of noncurrent versions.
-func (res *Resolver) WithVersions() *Resolver {
-	return &Resolver{Deps: res.Deps, caches: res.caches, seesVersions: true}
-}
-
-// isHidden reports whether a name is one that clients must not reach.
-func (res *Resolver) isHidden(name string) bool {
-	return strings.HasPrefix(name, "\x00") && !res.seesVersions
-}
-
-// ReadEpoch reads the rename epoch from a view of the control group.
-func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
-	err = res.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-		epoch, err = v.Epoch()
-		return err
-	})
-	return epoch, err
-}
-
-// VersionsDir is the directory in a bucket's root that holds noncurrent versions, as hard links at
-// their keys' paths. Clients cannot reach it, because their keys and names contain no NUL. See
-// ../DESIGN.md, "Versions".
-const VersionsDir = "\x00versions"
 
 // InodeAt returns the inode that p names, or nil if the name is free or dangling.
 func (res *Resolver) InodeAt(ctx context.Context, p *Location) (current *object.Inode, dangling bool, err error) {

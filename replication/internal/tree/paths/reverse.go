@@ -18,7 +18,9 @@ func (res *Resolver) LocateVersioned(ctx context.Context, dir object.InodeID, na
 
 // LocateName returns the location, with its key, of a name in dir. It returns nil unless wanted
 // accepts the bucket.
-func (res *Resolver) LocateName(ctx context.Context, dir object.InodeID, name string, wanted func(root object.InodeID) bool) (*Location, error) {
+func (res *Resolver) LocateName(
+	ctx context.Context, dir object.InodeID, name string, wanted func(root object.InodeID) bool,
+) (*Location, error) {
 	if dir == object.RootInode {
 		return nil, nil
 	}

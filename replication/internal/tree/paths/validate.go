@@ -75,7 +75,8 @@ func CheckName(name string) error {
 // CheckBucketName applies S3's rules for bucket names.
 func CheckBucketName(name string) error {
 	bad := func(why string) error {
-		return object.Errorf(object.KindInvalid, "%q is not a bucket name: %s (3 to 63 of a-z, 0-9, \"-\" and \".\", beginning and ending with a letter or digit)", name, why)
+		return object.Errorf(object.KindInvalid,
+			"%q is not a bucket name: %s (3 to 63 of a-z, 0-9, \"-\" and \".\", beginning and ending with a letter or digit)", name, why)
 	}
 	if len(name) < 3 || len(name) > 63 {
 		return bad("wrong length")

@@ -14,21 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// fenceMove records the rename time in the moving directories, and then raises the epoch. In that
-// order, a time that is read under the new epoch is final.
-func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*namespace.Entry) error {
-	for _, e := range moving {
-		if e.Type != object.TypeDirectory || !svc.Coord.Upgraded(ctx) {
-			continue
-		}
-		cmd := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode, Moving: true}}
-		if _, err := svc.Coord.Propose(ctx, e.Inode.Partition(), cmd); err != nil {
-			return err
-		}
-	}
-	return svc.RaiseEpochs(ctx, epoch)
-}
-
 // renameDir moves a directory. See ../DESIGN.md, "Directory renames".
 func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
 	if err := svc.checkMovable(ctx, &rn, e); err != nil {
@@ -46,18 +31,22 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 	}
 	defer done()
 	mut = svc.addMoveEvents(ctx, mut, &rn, e)
-	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode}, func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
-		// The entry was read before the record was taken, so check it again.
-		if err := svc.revalidate(ctx, rn, e); err != nil {
-			return nil, true, err
-		}
-		return svc.moveDir(ctx, mut, rn, e, rec)
-	})
+	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode},
+		func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
+			// The entry was read before the record was taken, so check it again.
+			if err := svc.revalidate(ctx, rn, e); err != nil {
+				return nil, true, err
+			}
+			return svc.moveDir(ctx, mut, rn, e, rec)
+		})
 }
 
 // withRecord calls move while holding the cluster's rename record. It releases the record only if
 // move reports ended; otherwise the next rename resolves this one.
-func (svc *Service) withRecord(ctx context.Context, rn Request, cmd *namespace.BeginRename, move func(*namespace.DirRename) (_ *namespace.Result, ended bool, _ error)) (*namespace.Result, error) {
+func (svc *Service) withRecord(
+	ctx context.Context, rn Request, cmd *namespace.BeginRename,
+	move func(*namespace.DirRename) (_ *namespace.Result, ended bool, _ error),
+) (*namespace.Result, error) {
 	select { // one at a time from this node
 	case svc.dirRename <- struct{}{}:
 		defer func() { <-svc.dirRename }()
@@ -99,7 +88,9 @@ func (svc *Service) checkEpoch(ctx context.Context, rn Request) error {
 }
 
 // moveDir moves a directory under the record. ended reports that nothing is left to resolve.
-func (svc *Service) moveDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, rec *namespace.DirRename) (_ *namespace.Result, ended bool, _ error) {
+func (svc *Service) moveDir(
+	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, rec *namespace.DirRename,
+) (_ *namespace.Result, ended bool, _ error) {
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
 	switch {
 	case err != nil:
@@ -109,11 +100,13 @@ func (svc *Service) moveDir(ctx context.Context, mut coord.Mutation, rn Request,
 	case sub != nil && rn.flags.NoReplace:
 		return nil, true, object.Errorf(object.KindExists, "the destination already exists")
 	}
-	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount, Look: !rn.flags.NoReplace}
+	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
+		Look: !rn.flags.NoReplace}
 	ops := []coord.Operation{rn.Moving(e)}
 	if sub != nil {
 		put.Replace = sub.Inode
-		ops = append(ops, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
+		ops = append(ops, coord.Operation{Partition: sub.Inode.Partition(),
+			Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
 	}
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   ops,
@@ -136,6 +129,21 @@ func (svc *Service) moveDir(ctx context.Context, mut coord.Mutation, rn Request,
 	bg, cancel := svc.Background.Detached()
 	defer cancel()
 	return r, svc.reparented(svc.reparent(bg, rn.NewDir, e.Inode), e.Inode), nil
+}
+
+// fenceMove records the rename time in the moving directories, and then raises the epoch. In that
+// order, a time that is read under the new epoch is final.
+func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*namespace.Entry) error {
+	for _, e := range moving {
+		if e.Type != object.TypeDirectory || !svc.Coord.Upgraded(ctx) {
+			continue
+		}
+		cmd := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode, Moving: true}}
+		if _, err := svc.Coord.Propose(ctx, e.Inode.Partition(), cmd); err != nil {
+			return err
+		}
+	}
+	return svc.RaiseEpochs(ctx, epoch)
 }
 
 // reparent updates a moved directory's parent pointer, scheme and bucket, unless it was deleted.
@@ -228,7 +236,8 @@ func (svc *Service) reparentIfMoved(ctx context.Context, dir object.InodeID, nam
 func (svc *Service) endRename(rec *namespace.DirRename) {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
-	if _, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{EndRename: &namespace.EndRename{Nonce: rec.Nonce}}); err != nil {
+	if _, err := svc.Coord.Apply(ctx, object.Control,
+		&namespace.Command{EndRename: &namespace.EndRename{Nonce: rec.Nonce}}); err != nil {
 		svc.Log.Warn("could not release the directory rename record; the next rename will", "err", err)
 	}
 }
@@ -237,7 +246,8 @@ func (svc *Service) endRename(rec *namespace.DirRename) {
 // and then in all other partitions in parallel. A crash in between is safe: a partition with an
 // older epoch rejects nothing.
 func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
-	if _, err := svc.Coord.Propose(ctx, object.Control, &namespace.Command{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}}); err != nil {
+	if _, err := svc.Coord.Propose(ctx, object.Control,
+		&namespace.Command{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}}); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -261,8 +271,9 @@ func (svc *Service) checkLoop(ctx context.Context, dir, newDir object.InodeID) e
 		case at == dir:
 			return object.Errorf(object.KindLoop, "a directory cannot be moved below itself")
 		case at == mark:
-			return object.Errorf(object.KindCorrupt, "the metadata is damaged: directory %v, on the destination path, is its own ancestor; "+
-				"choose another destination, and copy this directory's contents to a new one", at)
+			return object.Errorf(object.KindCorrupt,
+				"the metadata is damaged: directory %v, on the destination path, is its own ancestor; "+
+					"choose another destination, and copy this directory's contents to a new one", at)
 		case steps == limit:
 			mark, steps, limit = at, 0, 2*limit
 		}

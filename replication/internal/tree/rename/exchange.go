@@ -41,23 +41,29 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 		}
 		return r, err
 	}
-	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode, Back: other.Inode}, func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
-		return svc.exchangeDirs(ctx, mut, rn, e, other, rec)
-	})
+	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode, Back: other.Inode},
+		func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
+			return svc.exchangeDirs(ctx, mut, rn, e, other, rec)
+		})
 }
 
 // exchangeFiles swaps two files, in one log entry if both names are in one partition.
-func (svc *Service) exchangeFiles(ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry) (*namespace.Result, error) {
+func (svc *Service) exchangeFiles(
+	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry,
+) (*namespace.Result, error) {
 	if rn.Dir.Partition() != rn.NewDir.Partition() {
 		return svc.swapNames(ctx, mut, rn, e, other, rn.Epoch, nil)
 	}
-	return svc.Coord.Commit(ctx, mut, rn.Dir.Partition(), &namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
-		NewDir: rn.NewDir, NewName: rn.NewName, Exchange: true, Mount: rn.Mount}})
+	return svc.Coord.Commit(ctx, mut, rn.Dir.Partition(),
+		&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
+			NewDir: rn.NewDir, NewName: rn.NewName, Exchange: true, Mount: rn.Mount}})
 }
 
 // exchangeDirs swaps two names, at least one a directory, under the rename record. Preparing the
 // intents verifies what the names refer to.
-func (svc *Service) exchangeDirs(ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, rec *namespace.DirRename) (_ *namespace.Result, ended bool, _ error) {
+func (svc *Service) exchangeDirs(
+	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, rec *namespace.DirRename,
+) (_ *namespace.Result, ended bool, _ error) {
 	if err := svc.checkEpoch(ctx, rn); err != nil {
 		return nil, true, err
 	}
@@ -73,7 +79,8 @@ func (svc *Service) exchangeDirs(ctx context.Context, mut coord.Mutation, rn Req
 			return nil, true, err
 		}
 	}
-	r, err := svc.swapNames(ctx, mut, rn, e, other, rec.Epoch, func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e, other) })
+	r, err := svc.swapNames(ctx, mut, rn, e, other, rec.Epoch,
+		func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e, other) })
 	if err != nil || r.Recalled { // see moveDir
 		return r, !types.IsIndeterminate(err), err
 	}
@@ -92,13 +99,17 @@ func (svc *Service) exchangeDirs(ctx context.Context, mut coord.Mutation, rn Req
 	return r, ended, nil
 }
 
-func (svc *Service) swapNames(ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, epoch uint64, fence func(context.Context) error) (*namespace.Result, error) {
+func (svc *Service) swapNames(
+	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, epoch uint64, fence func(context.Context) error,
+) (*namespace.Result, error) {
 	return svc.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{
-			{Partition: rn.Dir.Partition(), Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.Dir, Name: rn.Name, Inode: e.Inode, Type: e.Type,
-				To: other.Inode, ToType: other.Type, Explicit: rn.Mount}}},
-			{Partition: rn.NewDir.Partition(), Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.NewDir, Name: rn.NewName, Inode: other.Inode, Type: other.Type,
-				To: e.Inode, ToType: e.Type, Explicit: rn.Mount}}},
+			{Partition: rn.Dir.Partition(),
+				Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.Dir, Name: rn.Name, Inode: e.Inode, Type: e.Type,
+					To: other.Inode, ToType: other.Type, Explicit: rn.Mount}}},
+			{Partition: rn.NewDir.Partition(),
+				Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.NewDir, Name: rn.NewName, Inode: other.Inode, Type: other.Type,
+					To: e.Inode, ToType: e.Type, Explicit: rn.Mount}}},
 		},
 		Decider:      rn.NewDir.Partition(),
 		Epoch:        epoch,

@@ -45,28 +45,6 @@ type Service struct {
 // New returns a service with no rename in progress.
 func New(d Deps) *Service { return &Service{Deps: d, dirRename: make(chan struct{}, 1)} }
 
-// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
-// the directory itself: a later tree walk counts the contents, which may exceed the quota.
-func (svc *Service) chargeMove(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (done func(), err error) {
-	q, limited, err := svc.Quota.QuotaAt(ctx, rn.NewDir)
-	if err != nil || !limited {
-		return func() {}, err
-	}
-	from, err := svc.Paths.ChargedBucket(ctx, rn.Dir)
-	if err != nil || from == q.Bucket {
-		return func() {}, err
-	}
-	i, err := svc.Coord.GetAttr(ctx, e.Inode)
-	if err != nil {
-		return func() {}, types.IgnoreStale(err)
-	}
-	g := quota.Growth{In: rn.NewDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, Exempt: mut.InVersions}
-	if svc.Cluster.Versioning(q.Bucket) == nil { // versioning frees nothing
-		g.Freed = svc.Quota.FreedByReplacing(rn.NewDir, rn.NewName)
-	}
-	return svc.Quota.Charge(ctx, g)
-}
-
 // Request is one rename with both ends resolved.
 type Request struct {
 	Dir, NewDir   object.InodeID
@@ -82,7 +60,10 @@ type Request struct {
 
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
 // empty directory.
-func (svc *Service) Rename(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, newDir object.InodeID, newName string, f types.RenameFlags) error {
+func (svc *Service) Rename(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, newDir object.InodeID, newName string,
+	f types.RenameFlags,
+) error {
 	if err := paths.CheckName(newName); err != nil {
 		return err
 	}
@@ -97,7 +78,9 @@ func (svc *Service) Rename(ctx context.Context, mut coord.Mutation, dir object.I
 
 // RenameObject moves an object or, if the keys end in "/", a directory tree. The cost does not
 // depend on the size of the tree.
-func (svc *Service) RenameObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags) error {
+func (svc *Service) RenameObject(
+	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
+) error {
 	err := errors.Join(paths.CheckPath(key), svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false))
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
@@ -107,7 +90,9 @@ func (svc *Service) RenameObject(ctx context.Context, mut coord.Mutation, bucket
 	return object.WithOp(err, "rename", bucket, key)
 }
 
-func (svc *Service) renameKeys(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags) (*namespace.Result, error) {
+func (svc *Service) renameKeys(
+	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
+) (*namespace.Result, error) {
 	from, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
 		return nil, err
@@ -130,7 +115,8 @@ func (svc *Service) renameKeys(ctx context.Context, mut coord.Mutation, bucket, 
 		return nil, object.Errorf(object.KindInvalid, "both keys must end in \"/\" (directories), or neither (objects)")
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-		rn := Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, flags: f, Epoch: from.Epoch, Chain: from.Ancestors, to: &to}
+		rn := Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, flags: f, Epoch: from.Epoch,
+			Chain: from.Ancestors, to: &to}
 		e, rename := file, svc.MoveFile
 		if from.IsDir {
 			e, rename = sub, svc.renameDir
@@ -188,8 +174,10 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	mut = svc.addMoveEvents(ctx, mut, &rn, e)
 	srcPart, dstPart := rn.Dir.Partition(), rn.NewDir.Partition()
 	if srcPart == dstPart {
-		return svc.Coord.Commit(ctx, mut, srcPart, &namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
-			NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Chain, Over: rn.Over, Back: rn.Back}})
+		return svc.Coord.Commit(ctx, mut, srcPart,
+			&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
+				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Chain,
+				Over: rn.Over, Back: rn.Back}})
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
 	switch {
@@ -202,7 +190,8 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	case rn.Over != nil && (old == nil && *rn.Over != 0 || old != nil && old.Inode != *rn.Over):
 		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
-	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount, Look: !rn.flags.NoReplace, Moved: true}
+	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
+		Look: !rn.flags.NoReplace, Moved: true}
 	if old != nil {
 		put.Replace = old.Inode
 	}
@@ -235,15 +224,17 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if _, err := svc.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
+	if _, err := svc.Coord.Apply(ctx, ino.Partition(),
+		&namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
 		svc.Log.Debug("could not update ctime and Last-Modified after a rename", "inode", ino, "err", err)
 	}
 }
 
 // Moving returns the participant operation that puts an intent on the source name.
 func (rn *Request) Moving(e *namespace.Entry) coord.Operation {
-	return coord.Operation{Partition: rn.Dir.Partition(), Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
-		Inode: e.Inode, Cascade: rn.Chain, Explicit: rn.Mount, Back: rn.Back}}}
+	return coord.Operation{Partition: rn.Dir.Partition(),
+		Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
+			Inode: e.Inode, Cascade: rn.Chain, Explicit: rn.Mount, Back: rn.Back}}}
 }
 
 // touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
@@ -252,6 +243,28 @@ func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.
 	if err == nil && r.Made != 0 && e.Inode.Partition() != rn.Dir.Partition() {
 		svc.Touch(ctx, e.Inode)
 	}
+}
+
+// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
+// the directory itself: a later tree walk counts the contents, which may exceed the quota.
+func (svc *Service) chargeMove(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (done func(), err error) {
+	q, limited, err := svc.Quota.QuotaAt(ctx, rn.NewDir)
+	if err != nil || !limited {
+		return func() {}, err
+	}
+	from, err := svc.Paths.ChargedBucket(ctx, rn.Dir)
+	if err != nil || from == q.Bucket {
+		return func() {}, err
+	}
+	i, err := svc.Coord.GetAttr(ctx, e.Inode)
+	if err != nil {
+		return func() {}, types.IgnoreStale(err)
+	}
+	g := quota.Growth{In: rn.NewDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, Exempt: mut.InVersions}
+	if svc.Cluster.Versioning(q.Bucket) == nil { // versioning frees nothing
+		g.Freed = svc.Quota.FreedByReplacing(rn.NewDir, rn.NewName)
+	}
+	return svc.Quota.Charge(ctx, g)
 }
 
 // saveTarget saves the file that a rename will replace as a noncurrent version, and sets rn.Over so
@@ -296,7 +309,8 @@ func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.En
 // checkMovable rejects renaming a locked object, or any directory in a bucket with object lock,
 // because versions stay under their keys. KindCrossDevice makes mv copy and remove instead.
 func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.Entry) error {
-	if s := svc.Cluster.State(); rn.Back || s == nil || !slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }) {
+	if s := svc.Cluster.State(); rn.Back || s == nil ||
+		!slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }) {
 		return nil
 	}
 	root, err := svc.Paths.BucketRoot(ctx, rn.Dir)

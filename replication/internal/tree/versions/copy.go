@@ -68,7 +68,8 @@ func (kp *Keeper) ChargeCopy(ctx context.Context, p *paths.Location, file *objec
 // KeepCopy saves a copy of the current version and, if c holds, makes the file a newer version.
 func (kp *Keeper) KeepCopy(ctx context.Context, p *paths.Location, current *object.Inode, c namespace.Cond) error {
 	v := kp.Cluster.Versioning(p.Bucket)
-	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || v == nil || !v.Enabled() || current.Retain.Holds(time.Now().UnixNano(), false) {
+	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || v == nil || !v.Enabled() ||
+		current.Retain.Holds(time.Now().UnixNano(), false) {
 		return nil
 	}
 	if err := kp.saveCopy(ctx, p, v, current.ID); err != nil {
@@ -76,7 +77,8 @@ func (kp *Keeper) KeepCopy(ctx context.Context, p *paths.Location, current *obje
 	}
 	latest, err := kp.LatestTime(ctx, p, v, current)
 	if err == nil {
-		_, err = kp.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID, Born: max(time.Now().UnixNano(), latest+1), Cond: c}})
+		_, err = kp.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID,
+			Born: max(time.Now().UnixNano(), latest+1), Cond: c}})
 	}
 	return err
 }
@@ -109,7 +111,8 @@ func (kp *Keeper) saveCopy(ctx context.Context, p *paths.Location, v *control.Ve
 		return err
 	}
 	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID})
-	node.ContentType, node.Meta, node.SHA256, node.Xattrs, node.ETagValue = src.ContentType, src.Meta, src.SHA256, src.Xattrs, src.ETagValue
+	node.ContentType, node.Meta, node.SHA256, node.Xattrs, node.ETagValue = src.ContentType, src.Meta, src.SHA256,
+		src.Xattrs, src.ETagValue
 	node.Mtime, node.Btime, node.Null, node.CopyOf, node.CopyAt = src.Mtime, src.Btime, src.Null, src.ID, src.Version
 	node.SSE = src.SSE
 	for name := NameOf(v, src); ; name = FormatName(node.Btime, KindNumbered) {
@@ -117,9 +120,10 @@ func (kp *Keeper) saveCopy(ctx context.Context, p *paths.Location, v *control.Ve
 		if err != nil {
 			return err
 		}
-		_, err = kp.Dentries.WithParents(ctx, coord.Mutation{InVersions: true}, &at, ino.Partition(), func() (*namespace.Result, error) {
-			return kp.putSnapshot(ctx, &at, node, r)
-		})
+		_, err = kp.Dentries.WithParents(ctx, coord.Mutation{InVersions: true}, &at, ino.Partition(),
+			func() (*namespace.Result, error) {
+				return kp.putSnapshot(ctx, &at, node, r)
+			})
 		if !object.IsKind(err, object.KindExists) {
 			return err
 		}
@@ -133,14 +137,17 @@ func (kp *Keeper) saveCopy(ctx context.Context, p *paths.Location, v *control.Ve
 
 // putSnapshot stores a copy of a file under a free name. The copy is created in the file's
 // partition, where their shared bytes can be charged once.
-func (kp *Keeper) putSnapshot(ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader) (*namespace.Result, error) {
+func (kp *Keeper) putSnapshot(
+	ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader,
+) (*namespace.Result, error) {
 	mut := coord.Mutation{InVersions: true}
 	if !kp.Coord.Upgraded(ctx) {
 		body, err := kp.Content.Share(ctx, []*content.Reader{r}, at.Dir.Partition())
 		if err != nil {
 			return nil, err
 		}
-		result, err := kp.Dentries.Put(ctx, mut, at, &namespace.Put{Dir: at.Dir, Name: at.Name, Node: node, Body: body, Exclusive: true})
+		result, err := kp.Dentries.Put(ctx, mut, at,
+			&namespace.Put{Dir: at.Dir, Name: at.Name, Node: node, Body: body, Exclusive: true})
 		kp.Content.FinishStaged(at.Dir.Partition(), body, result, err)
 		return result, err
 	}
@@ -160,7 +167,8 @@ func (kp *Keeper) putSnapshot(ctx context.Context, at *paths.Location, node obje
 		Decider:    at.Dir.Partition(),
 		Epoch:      at.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
-			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: at.Dir, Name: at.Name, Inode: prepared[0].Inode.ID, Type: node.Type}}
+			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: at.Dir, Name: at.Name,
+				Inode: prepared[0].Inode.ID, Type: node.Type}}
 		},
 	})
 	if err != nil {

@@ -34,49 +34,10 @@ type Keeper struct {
 	Dentries   *dentries.Editor
 }
 
-// linkVersion links the current version of a key into the hidden directory.
-func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
-	mut := coord.Mutation{InVersions: true}
-	name, born := NameOf(v, i), i.Btime
-	if isNull(v, i) {
-		switch other, err := kp.FindNull(ctx, p.Bucket, p.Key); {
-		case err != nil:
-			return err
-		case other != nil && other.Inode != i.ID: // a file was renamed to this key: keep both
-			name = FormatName(born, KindNumbered)
-		}
-	}
-	for {
-		err := kp.Coord.Retry(ctx, func() error {
-			at, err := kp.Locate(ctx, p.Bucket, p.Key, name)
-			if err != nil {
-				return err
-			}
-			_, err = kp.Dentries.WithParents(ctx, mut, &at, kp.Coord.RandomPartition(), func() (*namespace.Result, error) {
-				return kp.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
-			})
-			if object.IsKind(err, object.KindExists) {
-				file, _, lookupErr := kp.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
-				if lookupErr != nil || file != nil && file.Inode == i.ID {
-					return lookupErr // a concurrent replacement linked it first
-				}
-			}
-			return err
-		})
-		if !object.IsKind(err, object.KindExists) {
-			if object.IsKind(err, object.KindStale) {
-				return coord.Again(err) // replaced and already reclaimed
-			}
-			return err
-		}
-		// Another version has the same birth time.
-		name = FormatName(born, KindNumbered)
-		born++
-	}
-}
-
 // Replace applies a Put in a versioned bucket, saving the version that it replaces.
-func (kp *Keeper) Replace(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, v *control.Versioning) (*namespace.Result, error) {
+func (kp *Keeper) Replace(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, v *control.Versioning,
+) (*namespace.Result, error) {
 	current, dangling, err := kp.Paths.InodeAt(ctx, p)
 	if err != nil {
 		return nil, err
@@ -124,6 +85,47 @@ func (kp *Keeper) Keep(ctx context.Context, p *paths.Location, v *control.Versio
 	return kp.linkVersion(ctx, p, v, current)
 }
 
+// linkVersion links the current version of a key into the hidden directory.
+func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
+	mut := coord.Mutation{InVersions: true}
+	name, born := NameOf(v, i), i.Btime
+	if isNull(v, i) {
+		switch other, err := kp.FindNull(ctx, p.Bucket, p.Key); {
+		case err != nil:
+			return err
+		case other != nil && other.Inode != i.ID: // a file was renamed to this key: keep both
+			name = FormatName(born, KindNumbered)
+		}
+	}
+	for {
+		err := kp.Coord.Retry(ctx, func() error {
+			at, err := kp.Locate(ctx, p.Bucket, p.Key, name)
+			if err != nil {
+				return err
+			}
+			_, err = kp.Dentries.WithParents(ctx, mut, &at, kp.Coord.RandomPartition(), func() (*namespace.Result, error) {
+				return kp.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
+			})
+			if object.IsKind(err, object.KindExists) {
+				file, _, lookupErr := kp.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
+				if lookupErr != nil || file != nil && file.Inode == i.ID {
+					return lookupErr // a concurrent replacement linked it first
+				}
+			}
+			return err
+		})
+		if !object.IsKind(err, object.KindExists) {
+			if object.IsKind(err, object.KindStale) {
+				return coord.Again(err) // replaced and already reclaimed
+			}
+			return err
+		}
+		// Another version has the same birth time.
+		name = FormatName(born, KindNumbered)
+		born++
+	}
+}
+
 // dropNull removes a superseded null version. If that fails, listings hide it.
 func (kp *Keeper) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Location) {
 	k, err := kp.FindNull(ctx, p.Bucket, p.Key)
@@ -158,9 +160,10 @@ func (kp *Keeper) Drop(ctx context.Context, mut coord.Mutation, root object.Inod
 // DropAt permanently removes the version i at a location, unless it is locked. Other links remain.
 func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
 	_, err := kp.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: i.ID.Partition(), Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance}}}},
-		Decider:    at.Dir.Partition(),
-		Epoch:      at.Epoch,
+		Operations: []coord.Operation{{Partition: i.ID.Partition(),
+			Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance}}}},
+		Decider: at.Dir.Partition(),
+		Epoch:   at.Epoch,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{Unlink: &namespace.Unlink{Dir: at.Dir, Name: at.Name, Inode: i.ID, Cascade: at.Ancestors}}
 		},
@@ -169,13 +172,16 @@ func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Loca
 }
 
 // Delete removes a key in a versioned bucket, saving its current version.
-func (kp *Keeper) Delete(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond, v *control.Versioning) (*namespace.Result, error) {
+func (kp *Keeper) Delete(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond, v *control.Versioning,
+) (*namespace.Result, error) {
 	current, dangling, err := kp.Paths.InodeAt(ctx, p)
 	switch {
 	case err != nil:
 		return nil, err
 	case dangling:
-		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
+		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch,
+			Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
 	}
 	if err := c.Check(current); err != nil {
 		return nil, err
@@ -186,7 +192,8 @@ func (kp *Keeper) Delete(ctx context.Context, mut coord.Mutation, p *paths.Locat
 	if err := kp.Keep(ctx, p, v, current); err != nil {
 		return nil, err
 	}
-	return kp.Dentries.UnlinkLocked(ctx, mut, p.Epoch, &namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: current.ID, Cond: c, Cascade: p.Ancestors})
+	return kp.Dentries.UnlinkLocked(ctx, mut, p.Epoch,
+		&namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: current.ID, Cond: c, Cascade: p.Ancestors})
 }
 
 // AddDeleteMarker adds a delete marker to a key and returns its ID, or "" in an unversioned bucket.
@@ -227,7 +234,8 @@ func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucke
 			return err
 		}
 		_, err = kp.Dentries.WithParents(ctx, mut, &at, kp.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			return kp.Dentries.Put(ctx, mut, &at, &namespace.Put{Dir: at.Dir, Name: at.Name, Node: dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o444})})
+			return kp.Dentries.Put(ctx, mut, &at,
+				&namespace.Put{Dir: at.Dir, Name: at.Name, Node: dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o444})})
 		})
 		return err
 	})

@@ -43,7 +43,9 @@ func (kp *Keeper) StatVersion(ctx context.Context, mut coord.Mutation, bucket, k
 
 // atVersion calls read with the object's key and, if that is not the wanted version, with the
 // version's hidden key. It calls release after a successful read of the wrong version.
-func (kp *Keeper) atVersion(ctx context.Context, bucket, key, id string, read func(*paths.Resolver, string) (*object.Inode, error), release func()) error {
+func (kp *Keeper) atVersion(
+	ctx context.Context, bucket, key, id string, read func(*paths.Resolver, string) (*object.Inode, error), release func(),
+) error {
 	_, root, err := kp.Paths.Root(ctx, bucket)
 	if err != nil {
 		return err
@@ -69,7 +71,8 @@ func (kp *Keeper) atVersion(ctx context.Context, bucket, key, id string, read fu
 		case k.IsMarker():
 			return object.Errorf(object.KindNotSupported, "this version is a delete marker")
 		}
-		if _, err = read(kp.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err, object.KindNotFound) {
+		if _, err = read(kp.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err,
+			object.KindNotFound) {
 			return err
 		}
 	}

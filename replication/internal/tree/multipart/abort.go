@@ -1,0 +1,81 @@
+package multipart
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// AbortUpload deletes an upload and its parts.
+func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string) error {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		part, id, _, err := svc.Find(ctx, bucket, key, upload)
+		if err != nil {
+			return nil, err
+		}
+		return svc.endUpload(ctx, mut, part, id)
+	})
+	return object.WithOp(err, "abort upload", bucket, key)
+}
+
+// AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
+// interrupted or whose bucket was deleted.
+func (svc *Service) AbortAbandoned() error {
+	for _, p := range svc.Coord.Partitions[1:] {
+		r := p.Led()
+		for after, more := (object.UploadID{}), r != nil; more; {
+			var ids []object.UploadID
+			var recs []namespace.UploadRec
+			v, err := r.Machine.Local()
+			if err != nil {
+				return err
+			}
+			err = v.Uploads(after, func(id object.UploadID, r namespace.UploadRec) bool {
+				ids, recs = append(ids, id), append(recs, r)
+				return len(ids) < coord.ScanBatch
+			})
+			v.Close()
+			if err != nil {
+				return err
+			}
+			for i, id := range ids {
+				if err := svc.abortIfAbandoned(p.ID, id, &recs[i]); err != nil {
+					return err
+				}
+			}
+			if more = len(ids) == coord.ScanBatch; more {
+				after = ids[len(ids)-1]
+			}
+		}
+	}
+	return nil
+}
+
+func (svc *Service) abortIfAbandoned(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
+	if !r.Ended {
+		if _, err := svc.Coord.GetAttr(svc.Background.Context(), r.Bucket); !object.IsKind(err, object.KindStale) {
+			return err
+		}
+	}
+	return svc.endUploadDetached(part, id)
+}
+
+func (svc *Service) endUploadDetached(part object.PartitionID, id object.UploadID) error {
+	ctx, cancel := svc.Background.Detached()
+	defer cancel()
+	_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
+	return err
+}
+
+func (svc *Service) endUpload(
+	ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID,
+) (*namespace.Result, error) {
+	for {
+		r, err := svc.Coord.Commit(ctx, mut, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}})
+		if err != nil || !r.Partial {
+			return r, err
+		}
+	}
+}
