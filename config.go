@@ -104,6 +104,9 @@ type ClusterConfig struct {
 	// Waiting is told what Open waits for, in words for people, whenever that changes: other nodes,
 	// a majority. It must not block, and may be called from several goroutines. nil: nobody asks.
 	Waiting func(what string)
+	// NoLeaderLeases makes a leader ask a majority before every read. Set it on all nodes if a
+	// machine's clock may stop while the others run, as in a paused virtual machine.
+	NoLeaderLeases bool
 }
 
 // DefaultConfig is a node alone that keeps its data below the working directory.
@@ -234,6 +237,7 @@ func (c *Config) node() replication.Config {
 		Secret:            c.Cluster.Secret,
 		SecretFile:        c.Cluster.SecretFile,
 		Closed:            c.Cluster.Closed,
+		NoLeaderLeases:    c.Cluster.NoLeaderLeases,
 		MetadataPath:      c.MetadataPath,
 		StoragePaths:      append([]string{c.StoragePath}, c.ExtraStoragePaths...),
 		MetadataReserve:   c.MetadataReserve,

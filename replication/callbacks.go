@@ -2,6 +2,7 @@ package replication
 
 import (
 	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,4 +50,9 @@ func (n *Node) onRestore(p *coord.Partition, applied uint64) {
 	if p.ID == object.Control {
 		n.cluster.NotifyChanged()
 	}
+}
+
+// usesLeases reports whether reads may rely on leader leases.
+func (n *Node) usesLeases() bool {
+	return !n.cfg.NoLeaderLeases && n.cluster.HasFloor(cluster.LeaseProtocol)
 }

@@ -86,6 +86,9 @@ type Config struct {
 	// RepairRate limits, in bytes per second, what this node fetches to repair chunks, and
 	// separately what it fetches to take over chunks. A cluster setting overrides it.
 	RepairRate int64
+	// NoLeaderLeases makes every read that this node serves as a leader ask a majority first. Set it
+	// on all nodes if a machine's clock may stop while the others run, as in a paused VM.
+	NoLeaderLeases bool
 	// Waiting, if set, receives a sentence on what Open is waiting for whenever that changes. It
 	// must not block, and may be called from several goroutines.
 	Waiting func(what string)

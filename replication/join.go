@@ -69,7 +69,8 @@ func (n *Node) openTransport() (err error) {
 	n.pins.Serve(n.cluster.Net)
 	n.handleCalls()
 	n.coord.Access, err = access.New(access.Config{
-		Self: n.cfg.NodeID, Transport: n.cluster.Net, Check: n.admission.AdmitProposal, Logger: n.log,
+		Self: n.cfg.NodeID, Transport: n.cluster.Net, Check: n.admission.AdmitProposal,
+		Leases: n.usesLeases, Logger: n.log,
 	})
 	return err
 }

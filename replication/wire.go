@@ -94,6 +94,7 @@ func (n *Node) wire() error {
 		FS:         n.cfg.FS,
 		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.opened,
 		OnMembers: func() { n.steward.Wake() },
+		Leases:    n.usesLeases,
 	})
 	return nil
 }

@@ -51,6 +51,7 @@ type serverFlags struct {
 	rf, weight                           int
 	zone                                 string
 	peer                                 bool // the port for other nodes is wanted
+	noLeaderLeases                       bool
 	bootstrap, allowAnonymous            bool
 	requireAuth                          bool
 	rootFile, tlsCert, tlsKey, auditFile string
@@ -121,6 +122,7 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 	f.Var(&s.chunkSize, "chunk-size", "split objects into chunks of this size")
 	f.Var(&s.maxObject, "max-object-size", "maximum size of one request body")
 	f.StringVar(&s.compression, "compression", bucketdb.DefaultCompression, "compression `KIND`: none, snappy or zstd")
+	f.BoolVar(&s.noLeaderLeases, "no-leader-leases", false, "ask a majority before every read; set it on all nodes if a clock may stop, as in a paused virtual machine")
 	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials on loopback too; they are always required on other addresses, or when root credentials are given")
 	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
 	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
@@ -160,7 +162,8 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 		ChunkSize: int64(s.chunkSize), MaxObjectSize: int64(s.maxObject), CompressionType: s.compression, BufferMemory: int64(s.buffers),
 		StoragePath: s.storage[0], ExtraStoragePaths: s.storage[1:], MetadataPath: s.metadata, MetadataReserve: int64(s.reserve), Partitions: s.partitions, EncryptionKeyFile: s.encryptionKeys,
 		Cluster: bucketdb.ClusterConfig{NodeID: s.id, Bootstrap: s.bootstrap, Advertise: s.advertise, Join: s.join,
-			Secret: s.secret, SecretFile: s.secretFile, ReplicationFactor: s.rf, Zone: s.zone, Weight: s.weight}, Logger: logger,
+			Secret: s.secret, SecretFile: s.secretFile, ReplicationFactor: s.rf, Zone: s.zone, Weight: s.weight,
+			NoLeaderLeases: s.noLeaderLeases}, Logger: logger,
 		LifecycleExpiry: true,
 	}
 	if s.secretFile != "" {

@@ -22,6 +22,8 @@ const (
 	MethodPropose uint16 = 0x20
 	MethodIndex   uint16 = 0x21
 	MethodView    uint16 = 0x22
+	// MethodLeasedIndexes exists from protocol 9 on.
+	MethodLeasedIndexes uint16 = 0x23
 )
 
 const (
@@ -51,6 +53,9 @@ type Config struct {
 	// wherever it came from (a full disk refuses growth). KindUnavailable: another
 	// leader may take it; any other error is the answer. It must not block.
 	Check func(ctx context.Context, id object.PartitionID, entry []byte) error
+
+	// Leases, if set, reports whether leaders are expected to have leases: see group.Config.
+	Leases func() bool
 
 	Logger *slog.Logger
 
@@ -84,12 +89,13 @@ func (c *Config) complete() error {
 // Partitions are all partitions of the cluster, as seen from this node. Safe for
 // concurrent use.
 type Partitions struct {
-	cfg      Config
-	log      *slog.Logger
-	views    *remote.Server
-	spool    *spool
-	suspects suspects
-	process  object.IncarnationID // random: tells views of this process from those before it
+	cfg        Config
+	log        *slog.Logger
+	views      *remote.Server
+	spool      *spool
+	suspects   suspects
+	indexCalls sync.Map             // node → *indexCalls
+	process    object.IncarnationID // random: tells views of this process from those before it
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -114,6 +120,7 @@ func New(cfg Config) (*Partitions, error) {
 	p.views = remote.NewServer(p.openView)
 	cfg.Transport.HandleCall(MethodPropose, p.servePropose)
 	cfg.Transport.HandleCall(MethodIndex, p.serveIndex)
+	cfg.Transport.HandleCall(MethodLeasedIndexes, p.serveLeasedIndexes)
 	cfg.Transport.HandleCall(MethodView, p.serveViews)
 	return p, nil
 }

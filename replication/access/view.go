@@ -176,11 +176,18 @@ func (p *Partitions) current(ctx context.Context, pt *partition, l *local, lag t
 	if l.leads() {
 		return l.Group.Read(ctx)
 	}
-	index, err := pt.index.get(ctx, func() (uint64, error) { return p.readIndex(pt) })
-	if err != nil {
-		return err
+	var err error
+	index := p.leasedIndex(ctx, pt)
+	if index == 0 {
+		if index, err = pt.index.get(ctx, func() (uint64, error) { return p.readIndex(pt) }); err != nil {
+			return err
+		}
 	}
-	if applied := l.Machine.Applied(); applied < index && lag == lagWait && pt.lagged.Load() == applied+1 {
+	applied := l.Machine.Applied()
+	if applied >= index {
+		return nil
+	}
+	if lag == lagWait && pt.lagged.Load() == applied+1 {
 		return object.Errorf(object.KindUnavailable, "%w: it has applied %d, not yet %d", errLags, applied, index)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lag)

@@ -160,12 +160,19 @@ type cluster struct {
 	t   testing.TB
 	net *network
 	all []*replica
+	// configure, if set, changes the configuration of each replica that is started.
+	configure func(*replica, *group.Config)
 }
 
 // newCluster starts n voters, of which the first leads.
 func newCluster(t testing.TB, n int) *cluster {
 	t.Helper()
-	c := &cluster{t: t, net: newNetwork()}
+	return newClusterWith(t, n, nil)
+}
+
+func newClusterWith(t testing.TB, n int, configure func(*replica, *group.Config)) *cluster {
+	t.Helper()
+	c := &cluster{t: t, net: newNetwork(), configure: configure}
 	var list []group.Member
 	for i := range n {
 		id := string(rune('a' + i))
@@ -232,6 +239,9 @@ func (c *cluster) config(r *replica, cfg group.Config) group.Config {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.members = list
+	}
+	if c.configure != nil {
+		c.configure(r, &cfg)
 	}
 	return cfg
 }

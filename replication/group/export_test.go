@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -12,7 +13,26 @@ import (
 // What the tests of several replicas need of the inside.
 
 // Campaign makes the replica stand for election now.
-func (g *Group) Campaign() { g.now().campaign() }
+func (g *Group) Campaign() {
+	g.promise.released.Store(g.now().CurrentTerm())
+	g.now().campaign()
+}
+
+// SetLeaseTiming replaces the clock, and the lease's length unless that is 0.
+func (c *Config) SetLeaseTiming(clock func() time.Duration, length time.Duration) {
+	c.clock, c.leaseLength = clock, length
+}
+
+// HasLease reports whether a read would be served under the lease.
+func (g *Group) HasLease() bool { return g.hasLease() }
+
+// SendTimeoutNow sends the request that a transfer in a term sent, however late.
+func (g *Group) SendTimeoutNow(term uint64, id, address string) error {
+	i := g.now()
+	h := toward(withTerm(g.heartbeat(i, term).RPCHeader, term), raft.ServerID(id))
+	req := &raft.TimeoutNowRequest{RPCHeader: h}
+	return i.link.Peers.TimeoutNow(raft.ServerID(id), raft.ServerAddress(address), req, new(raft.TimeoutNowResponse))
+}
 
 // KeepOnly lowers how much log is kept for others.
 func (g *Group) KeepOnly(several, lagging uint64) {

@@ -44,6 +44,9 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	if !g.leadsIn(term) {
 		return 0, g.refused()
 	}
+	if g.hasLease() { // no probe has told the reader's replica what is committed
+		g.announceUpTo(index)
+	}
 	return index, nil
 }
 

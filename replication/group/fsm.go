@@ -156,6 +156,7 @@ func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
 	}
 	f.seen = max(f.seen, index)
 	f.mu.Unlock()
+	f.g.dropLease()
 	f.g.reads.seal() // who asks from now on asks these voters
 	if tell := f.g.cfg.OnMembers; tell != nil {
 		tell(index, members(c.Servers))

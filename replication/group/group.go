@@ -122,6 +122,12 @@ type Config struct {
 	OnRestore func(applied uint64)
 	// MaxInflight bounds the proposals under way; 0: DefaultMaxInflight.
 	MaxInflight int
+	// Leases, if set, reports whether this replica may serve reads under a leader lease. It must
+	// stay false while any replica may run a build without leases, and must not block.
+	Leases func() bool
+
+	clock       func() time.Duration // replaces the clocks of lease and promise in tests
+	leaseLength time.Duration        // replaces leaseFor in tests
 }
 
 func (c *Config) complete() error {
@@ -166,6 +172,8 @@ type Group struct {
 	progress  progress
 	changing  turn
 	announcer announcer
+	lease     lease
+	promise   promise
 
 	life    sync.Mutex               // held while raft is stopped, replaced or started
 	current atomic.Pointer[instance] // raft; a stopped one while a state is restored
@@ -207,6 +215,7 @@ func Open(cfg Config) (*Group, error) {
 		changing: turn{token: make(chan struct{}, 1)},
 		keep:     trailing{several: trailingOfSeveral, lagging: trailingForLagging, image: trailingForImage},
 	}
+	g.initLease()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	if err := g.open(); err != nil {
 		g.cancel()

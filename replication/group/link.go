@@ -120,11 +120,15 @@ func (l *link) appendEntries(id raft.ServerID, to raft.ServerAddress, args *raft
 	c.RPCHeader = toward(args.RPCHeader, id)
 	// Taken before it is handed over: what waits for more began later.
 	seq, answer := l.g.reads.seal(), new(raft.AppendEntriesResponse)
+	sent, leases := l.g.sendTime()
 	if err := l.call(func() error { return send(id, to, &c, answer) }); err != nil {
 		return err
 	}
 	*resp = *answer
 	l.g.peers.heard(id, args.Term, resp, l.g.now().LastIndex())
+	if leases && resp.Success && resp.Term == args.Term {
+		l.g.extendLease(id, args.Term, sent)
+	}
 	l.g.reads.answered(id, args.Term, seq, resp)
 	return nil
 }
@@ -161,6 +165,9 @@ func (l *link) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.R
 	}
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, id)
+	if err := l.g.screenCandidacy(&c); err != nil {
+		return err
+	}
 	answer := new(raft.RequestVoteResponse)
 	if err := l.call(func() error { return l.Peers.RequestVote(id, to, &c, answer) }); err != nil {
 		return err
@@ -189,8 +196,12 @@ var errHangs = errors.New("the intended leader is not responding")
 // TimeoutNow is raft.Transport's. It ends when raft gives the transfer up: raft takes
 // no proposals until the call returns, and the other replica may hang.
 func (l *link) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	term, ok := l.g.releaseForTransfer()
+	if !ok {
+		return l.g.refused()
+	}
 	c := *args
-	c.RPCHeader = toward(args.RPCHeader, id)
+	c.RPCHeader = toward(withTerm(args.RPCHeader, term), id)
 	answer, done := new(raft.TimeoutNowResponse), make(chan error, 1)
 	go func() { done <- l.Peers.TimeoutNow(id, to, &c, answer) }()
 	t := time.NewTimer(heartbeatTimeout)
@@ -253,6 +264,10 @@ func (g *Group) pump() {
 
 func (g *Group) incoming(rpc raft.RPC) {
 	if err := g.accept(rpc.Command); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	if err := g.screen(rpc.Command); err != nil {
 		rpc.Respond(nil, err)
 		return
 	}

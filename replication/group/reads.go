@@ -50,8 +50,7 @@ type ack struct{ term, seq uint64 }
 // leader without a majority does within 2 s; KindTimeout or KindCanceled when ctx
 // ends first.
 //
-// With one voter no other leader can exist, so leading with the term's barrier
-// behind us suffices instead of a majority's word.
+// It sends nothing if this replica is the only voter, or has a leader lease.
 func (g *Group) Read(ctx context.Context) error {
 	if !g.isReady() {
 		if err := g.waitToLead(ctx); err != nil {
@@ -60,13 +59,18 @@ func (g *Group) Read(ctx context.Context) error {
 	}
 	i := g.now()
 	committed := i.CommitIndex()
-	// In this order: who leads alone now led alone when it was last asked.
-	if !g.alone() || !g.isReady() {
+	if !g.LeadsForSure() {
 		if err := g.confirm(ctx); err != nil {
 			return err
 		}
 	}
 	return g.catchUp(ctx, i, committed)
+}
+
+// LeadsForSure reports whether this node knows that it leads without asking a majority.
+func (g *Group) LeadsForSure() bool {
+	// In this order: a replica that leads now, and was the only voter before, led then too.
+	return g.alone() && g.isReady() || g.hasLease()
 }
 
 // catchUp waits until the machine has what was committed when a read began. It need not
@@ -180,10 +184,15 @@ func (g *Group) joinBatch() (*batch, error) {
 	return b, nil
 }
 
-// newBatch looks who must confirm: a majority of the newest configuration. Any
-// majority that elected another leader before shares a voter with it.
 func (g *Group) newBatch(term uint64) *batch {
 	b := &batch{term: term, done: make(chan struct{})}
+	b.voters, b.need = g.quorum()
+	return b
+}
+
+// quorum returns the other voters of the newest configuration, and how many of them make a majority
+// with this replica. Any majority that elects another leader shares a voter with that one.
+func (g *Group) quorum() (others []raft.Server, need int) {
 	all, self := 0, 0
 	for _, s := range g.servers() {
 		if s.Suffrage != raft.Voter {
@@ -192,11 +201,10 @@ func (g *Group) newBatch(term uint64) *batch {
 		if all++; s.ID == raft.ServerID(g.cfg.Node) {
 			self = 1
 		} else {
-			b.voters = append(b.voters, s)
+			others = append(others, s)
 		}
 	}
-	b.need = all/2 + 1 - self
-	return b
+	return others, all/2 + 1 - self
 }
 
 // seal is called before a request is handed to the transport: later readers need

@@ -2,6 +2,7 @@ package group
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -52,5 +53,14 @@ func TestAloneFollowsTheCommittedLists(t *testing.T) {
 	f.StoreConfiguration(11, raft.Configuration{Servers: []raft.Server{other}}) // an old one comes by again after a start
 	if !f.lone.Load() {
 		t.Error("an old list counts")
+	}
+}
+
+func TestCommittedConfigurationEndsTheLease(t *testing.T) {
+	g := &Group{}
+	g.lease.granted.Store(&grant{term: 1, until: time.Hour})
+	newFSM(g, snapshotRecord{}).StoreConfiguration(3, raft.Configuration{})
+	if g.lease.granted.Load() != nil {
+		t.Error("the promises of the earlier voters still count")
 	}
 }

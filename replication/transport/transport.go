@@ -43,10 +43,10 @@ const (
 // The versions of the protocol that this build speaks. 2: users in the control state (replication/control), and kinds of log
 // entries that nodes of before refuse while others apply them: the two cannot work side by side. 3: entries that count
 // what buckets hold, and quotas. 4: buckets that keep versions. 5: encrypted content. 6: buckets with webhooks. 7: drafts of files.
-// 8: Last-Modified, ETags, ownership and shared versions, as in replication/namespace/DESIGN.md.
+// 8: Last-Modified, ETags, ownership and shared versions, as in replication/namespace/DESIGN.md. 9: leader leases.
 const (
 	MinVersion = 3
-	MaxVersion = 8
+	MaxVersion = 9
 )
 
 // Peer is the other end of a connection, as authenticated.

@@ -35,7 +35,8 @@ var MethodNames = map[uint16]string{
 	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts", MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead",
 	MethodSpace: "Room", MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
-	steward.MethodReport: "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",
+	access.MethodLeasedIndexes: "LeasedIndexes",
+	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",
 	pins.MethodLease: "PinLease", pins.MethodPins: "Pins",
 }
 

@@ -117,9 +117,15 @@ func (m *Member) Now() time.Time {
 }
 
 // Unified reports whether entries are applied by the rules of namespace.UnifiedProtocol.
-func (m *Member) Unified() bool {
+func (m *Member) Unified() bool { return m.HasFloor(namespace.UnifiedProtocol) }
+
+// LeaseProtocol is the version of the node protocol that brought leader leases.
+const LeaseProtocol = 9
+
+// HasFloor reports whether every node speaks a version of the protocol, and always will.
+func (m *Member) HasFloor(version uint64) bool {
 	s := m.State()
-	return s != nil && s.Floor.Version >= namespace.UnifiedProtocol
+	return s != nil && s.Floor.Version >= version
 }
 
 // AwaitScheme waits until this node's map has a scheme. Its layout alone would not do:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,10 +38,11 @@ type floorRaiser struct {
 	failed time.Time
 }
 
-// Upgraded reports whether the cluster uses version 8 of the protocol. If all members speak that, it
-// raises the floor first, after which no older node can join or return.
+// Upgraded reports whether the cluster uses version 8 of the protocol. It first raises the floor
+// as far as all members allow, after which no older node can join or return.
 func (co *Coordinator) Upgraded(ctx context.Context) bool {
-	if s := co.Cluster.State(); s == nil || co.Cluster.Unified() || !s.AllSpeak(namespace.UnifiedProtocol) {
+	floor := nextFloor(co.Cluster.State())
+	if floor == 0 {
 		return co.Cluster.Unified()
 	}
 	co.floor.mu.Lock()
@@ -49,7 +51,7 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 		own, cancel := context.WithTimeout(co.Background.Context(), raiseTimeout)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
-		if err := co.RequireProtocol(own, namespace.UnifiedProtocol); err != nil && ctx.Err() == nil {
+		if err := co.RequireProtocol(own, floor); err != nil && ctx.Err() == nil {
 			co.floor.failed = time.Now()
 			co.Background.LogFailure("raising the protocol version", err)
 		}
@@ -57,11 +59,21 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 	return co.Cluster.Unified()
 }
 
+// nextFloor returns the highest version above the floor that all members speak, or 0.
+func nextFloor(s *control.State) uint64 {
+	for _, version := range [...]uint64{cluster.LeaseProtocol, namespace.UnifiedProtocol} {
+		if s != nil && s.Floor.Version < version && s.AllSpeak(version) {
+			return version
+		}
+	}
+	return 0
+}
+
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
 // floor, so a cluster that was upgraded but not written to can still be downgraded.
 func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 	changes := c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil || c.Prepare != nil
-	if co.Cluster.Unified() || changes && co.Upgraded(ctx) {
+	if changes && co.Upgraded(ctx) || co.Cluster.Unified() {
 		c.Protocol = namespace.UnifiedProtocol
 	}
 }

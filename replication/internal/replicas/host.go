@@ -39,6 +39,7 @@ type Deps struct {
 	OnLeader  func(p *coord.Partition, leads bool, term uint64)
 	OnMembers func()
 	OnRestore func(p *coord.Partition, applied uint64)
+	Leases    func() bool
 	// Opened, if set, is called with each replica that was opened.
 	Opened func(*coord.Replica)
 }
@@ -172,6 +173,7 @@ func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.
 		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine, Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
 		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
 		OnLeader:  func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
+		Leases:    h.Leases,
 		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
 		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
 	}, func() error { defer func() { <-h.tokens[p.ID] }(); return link.Close() })

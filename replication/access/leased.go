@@ -1,0 +1,138 @@
+package access
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A leader with a lease knows its read index without asking anybody, so one call fetches the
+// indexes of many partitions for many readers. The request is a list of 2-byte partition ids, the
+// response a list of 8-byte indexes, both big-endian. An index of 0 means "use MethodIndex".
+
+// leasedWait bounds how long a node lets all partitions of one call apply what they have committed.
+const leasedWait = 20 * time.Millisecond
+
+// indexCalls runs one call at a time to one node. Readers join the next call, never the one in
+// flight, whose indexes may have been taken before they began.
+type indexCalls struct {
+	mu   sync.Mutex // guards the fields below, and next.ids
+	next *indexCall
+	busy bool
+}
+
+type indexCall struct {
+	ids     []object.PartitionID
+	done    chan struct{} // closed once indexes is set
+	indexes []byte        // nil if the call failed
+}
+
+// pendingIndex is one partition's place in a call.
+type pendingIndex struct {
+	call *indexCall
+	at   int
+}
+
+// wait returns the read index, or 0 if there is none.
+func (w pendingIndex) wait(ctx context.Context) uint64 {
+	if w.call == nil {
+		return 0
+	}
+	select {
+	case <-w.call.done:
+	case <-ctx.Done():
+		return 0
+	}
+	if w.call.indexes == nil {
+		return 0
+	}
+	return binary.BigEndian.Uint64(w.call.indexes[8*w.at:])
+}
+
+func (p *Partitions) usesLeases() bool { return p.cfg.Leases != nil && p.cfg.Leases() }
+
+// requestIndex asks for a partition's read index in the next call to its leader. It does not block.
+// start, if not nil, must be run to send the call.
+func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) {
+	node := pt.leaderBut(p.cfg.Self)
+	if node == "" || p.suspects.has(node) {
+		return w, nil
+	}
+	found, ok := p.indexCalls.Load(node)
+	if !ok {
+		found, _ = p.indexCalls.LoadOrStore(node, &indexCalls{})
+	}
+	calls := found.(*indexCalls)
+	calls.mu.Lock()
+	defer calls.mu.Unlock()
+	if calls.next == nil {
+		calls.next = &indexCall{done: make(chan struct{})}
+	}
+	w = pendingIndex{calls.next, slices.Index(calls.next.ids, pt.id)}
+	if w.at < 0 {
+		w.at, w.call.ids = len(w.call.ids), append(w.call.ids, pt.id)
+	}
+	if !calls.busy {
+		calls.busy, start = true, func() { p.runIndexCalls(node, calls) }
+	}
+	return w, start
+}
+
+// leasedIndex returns a partition's read index if its leader has a lease, and 0 otherwise.
+func (p *Partitions) leasedIndex(ctx context.Context, pt *partition) uint64 {
+	if !p.usesLeases() {
+		return 0
+	}
+	w, start := p.requestIndex(pt)
+	if start != nil {
+		go start()
+	}
+	return w.wait(ctx)
+}
+
+func (p *Partitions) runIndexCalls(node string, calls *indexCalls) {
+	for {
+		calls.mu.Lock()
+		call := calls.next
+		calls.next, calls.busy = nil, call != nil
+		calls.mu.Unlock()
+		if call == nil {
+			return
+		}
+		request := make([]byte, 0, 2*len(call.ids))
+		for _, id := range call.ids {
+			request = binary.BigEndian.AppendUint16(request, uint16(id))
+		}
+		ctx, cancel := context.WithTimeout(p.ctx, p.cfg.ReadWait)
+		if b, err := p.call(ctx, node, MethodLeasedIndexes, request); err == nil && len(b) == 8*len(call.ids) {
+			call.indexes = b
+		}
+		cancel()
+		close(call.done)
+	}
+}
+
+func (p *Partitions) serveLeasedIndexes(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+	if len(request)%2 != 0 || len(request) > 2*object.MaxPartitions {
+		return nil, object.Errorf(object.KindInvalid, "malformed request for read indexes: %d bytes", len(request))
+	}
+	ctx, cancel := context.WithTimeout(ctx, leasedWait)
+	defer cancel()
+	response := make([]byte, 0, 4*len(request))
+	for id := range slices.Chunk(request, 2) {
+		var index uint64
+		if _, l, _ := p.replica(object.PartitionID(binary.BigEndian.Uint16(id))); l != nil {
+			if l.Group.LeadsForSure() {
+				index, _ = l.Group.ReadIndex(ctx) // 0 on an error
+			}
+			l.uses.Done()
+		}
+		response = binary.BigEndian.AppendUint64(response, index)
+	}
+	return response, nil
+}
