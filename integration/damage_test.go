@@ -147,7 +147,7 @@ func TestClusterCheck(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	wantWords(t, out, "2 problems", "missing-data (1)", "chunk "+filepath.Base(files[0])+" is missing on disk", "backup",
-		"stray-data (1)", "chunk "+filepath.Base(stray)+" is on disk and nobody knows it", "bucketdb: the store of node n1 does not hold its invariants")
+		"stray-data (1)", "chunk "+filepath.Base(stray)+" is on disk but has no record", "bucketdb: the store of node n1 does not hold its invariants")
 	code, out = exitCode(t, n, "cluster", "check", "--json")
 	check(t, json.NewDecoder(strings.NewReader(out)).Decode(&r))
 	kinds := []string{}

@@ -1,5 +1,4 @@
-// Package check verifies the invariants of a whole store, in bounded memory, and reports what is
-// broken.
+// Package check verifies the invariants of a whole store in bounded memory, and reports violations.
 package check
 
 import (
@@ -21,7 +20,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Service is safe for concurrent use.
+// Service runs consistency checks. It is safe for concurrent use.
 type Service struct {
 	Cluster *cluster.Member
 	Coord   *coord.Coordinator
@@ -32,23 +31,23 @@ type Service struct {
 	Places *chunks.Placement
 }
 
-// ProblemKind tells broken invariants apart by what they do to the data. Append only.
+// ProblemKind classifies a violated invariant by its effect on data. The list is append-only.
 type ProblemKind uint8
 
-// The kinds of problems: the gravest first, but for those that came later.
+// The kinds of problems, most severe first, except for later additions.
 const (
-	ProblemMissing    ProblemKind = iota // a chunk is on record, its file is not on disk
-	ProblemReferences                    // a chunk's count of references is wrong
-	ProblemNames                         // names, inodes and link counts do not fit together
-	ProblemStray                         // a chunk's file is on disk and no record names it
-	ProblemUnchecked                     // a node did not say whether it has what belongs there
-	ProblemLocks                         // the locks of a file do not fit together
-	ProblemUsage                         // a bucket's usage is not what its files and directories add up to
+	ProblemMissing    ProblemKind = iota // a recorded chunk has no file
+	ProblemReferences                    // a chunk's reference count is wrong
+	ProblemNames                         // names, inodes and link counts disagree
+	ProblemStray                         // an orphan chunk: a file that no record refers to
+	ProblemUnchecked                     // a node did not respond, so its chunks were not checked
+	ProblemLocks                         // a file's locks are inconsistent
+	ProblemUsage                         // a bucket's recorded usage differs from the sum of its inodes
 
 	problemKinds
 )
 
-// String is the kind's name on the wire.
+// String returns the kind's name on the wire.
 func (k ProblemKind) String() string {
 	switch k {
 	case ProblemMissing:
@@ -69,7 +68,7 @@ func (k ProblemKind) String() string {
 	return fmt.Sprintf("ProblemKind(%d)", uint8(k))
 }
 
-// ProblemKinds are all kinds, in their order.
+// ProblemKinds returns all kinds in order.
 func ProblemKinds() []ProblemKind {
 	list := make([]ProblemKind, problemKinds)
 	for k := range list {
@@ -78,110 +77,107 @@ func ProblemKinds() []ProblemKind {
 	return list
 }
 
-// Problem is one place where an invariant is broken.
+// Problem is one violation of an invariant.
 type Problem struct {
 	Kind ProblemKind
-	Text string // what and where, for people
+	Text string // a human-readable description
 }
 
 func (p Problem) String() string { return p.Kind.String() + ": " + p.Text }
 
-// Report is what Check found.
+// Report is the result of Check.
 type Report struct {
-	// What was looked at. Chunks are those on record with their owners here.
+	// The numbers of records examined. Chunks counts the records in the owner partitions.
 	Inodes, Dentries, Extents, Chunks int
-	// Open counts transactions under way and Garbage what waits to be reclaimed:
-	// neither is a fault, but with both at zero every count must be exact.
+	// Open counts transactions in progress, and Garbage the items awaiting reclamation. Neither is
+	// a fault, but when both are zero every count must be exact.
 	Open, Garbage int
-	// Problems are broken invariants, sorted by kind and text; at most
-	// MaxProblems of a kind.
+	// Problems lists at most MaxProblems of each kind, sorted by kind and text.
 	Problems []Problem
-	// Unlisted is how many more there are of a kind; kinds with none are not in
-	// it. Which of a kind's problems are listed is chance.
+	// Unlisted counts the omitted problems of each kind that has any. Which problems are listed is
+	// arbitrary.
 	Unlisted map[ProblemKind]int
 }
 
-// Truncated tells whether there are more problems of a kind than the report lists.
+// Truncated reports whether problems of a kind were omitted.
 func (r *Report) Truncated(k ProblemKind) bool { return r.Unlisted[k] > 0 }
 
-// MaxProblems is how many problems of one kind a CheckReport lists.
+// MaxProblems is how many problems of one kind a report lists.
 const MaxProblems = 1000
 
-// Check compares the namespace with its invariants: every dentry names an
-// inode, link counts are right, every inode has a name, every extent's chunk
-// is on record with the right number of references and on disk, and nothing is
-// on disk that no record names, locks exclude each other, and the usage of buckets is what it says. Every chunk is looked for at every node that holds it
-// under the map; files that no record names are looked for at this node alone, as each
-// node's audit does. It is exact on a store at rest; changes under way may show up as problems.
+// Check verifies that every dentry refers to an inode, every inode has a name, link counts are
+// right, every extent's chunk is recorded with the right reference count and is on disk, no chunk
+// file is an orphan, locks do not conflict, and recorded bucket usage is right. It looks for each
+// chunk on all its replica nodes, but for orphans only on this node. It is exact on an idle store;
+// concurrent changes may appear as problems.
 //
-// It takes up to 64 MiB, whatever the store holds: all metadata is walked once
-// and summed up, and walked again only for the ids that the sums do not clear,
-// once for each 256 Ki of them (DESIGN.md). It ends with ctx.
+// Check uses at most 64 MiB at any store size. It walks all metadata once, and once more for every
+// 256 Ki suspect IDs (see DESIGN.md). It stops when ctx ends.
 func (svc *Service) Check(ctx context.Context) (*Report, error) {
 	return svc.CheckWithin(ctx, defaultLimits())
 }
 
-// CheckWithin is Check within other limits.
+// CheckWithin is like Check, with the given limits.
 func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, error) {
-	return newChecker(checkedNode{svc}, limits).run(ctx)
+	return newChecker(nodeTarget{svc}, limits).run(ctx)
 }
 
-// defaultLimits is 8 MiB of sums, and rows that take less than 56 MiB with all that
-// a map keeps free.
-func defaultLimits() Limits { return Limits{Hold: checkHold, Sums: 1 << 19, Rows: 1 << 18} }
+// defaultLimits allows 8 MiB of sums and under 56 MiB of rows, including the maps' spare capacity.
+func defaultLimits() Limits { return Limits{Hold: maxViewIdle, Sums: 1 << 19, Rows: 1 << 18} }
 
-// Limits bound what a check holds.
+// Limits bounds the resources of a check.
 type Limits struct {
-	Hold time.Duration // of a view before it is read
-	Sums int           // in each of two arrays, 8 bytes a sum; a power of two, at least 2
-	Rows int           // of a closer look, some 130 bytes each
-	All  bool          // in tests: look closer at everything, whatever the sums say
+	Hold time.Duration // how long a view may stay open unread
+	Sums int           // per array (there are two), 8 bytes each; a power of two, at least 2
+	Rows int           // per detail walk, about 130 bytes each
+	All  bool          // for tests: treat every ID as suspect
 }
 
-// checked is what a check looks at: a node, or the facts of a test. For one goroutine.
-type checked interface {
+// target is the store being checked: a node, or a test's fake. It is used by one goroutine.
+type target interface {
 	partitions() []object.PartitionID
-	// views opens a view of each partition, all of nearly the same moment.
-	views(ctx context.Context, parts []object.PartitionID) ([]checkedView, error)
-	// owners are the partitions that chunk files may belong to, in order.
+	// views opens a view of each partition, at nearly the same time.
+	views(ctx context.Context, parts []object.PartitionID) ([]targetView, error)
+	// owners returns, in order, the partitions that may own chunk files.
 	owners() ([]object.PartitionID, error)
-	// files calls fn for each chunk file of an owner, in the order of their ids.
+	// files calls fn for each chunk file of an owner, in ID order.
 	files(ctx context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error
-	// known, onDisk and writing tell of a single chunk as it is now: is it on
-	// record, is it being released; is its file there; is its upload under way.
-	known(ctx context.Context, id object.ChunkID) (live, releasing bool, err error)
+	// chunkState, onDisk and uploading report the current state of one chunk's record, file and
+	// upload.
+	chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error)
 	onDisk(id object.ChunkID) (bool, error)
-	writing(context.Context, object.UploadID) (bool, error)
-	// holders says whether this node, and whether others, are to have a chunk now.
-	holders(c copies.Chunk) (here, elsewhere bool)
-	// lookFor asks the other holders of a chunk that ask picks. Safe for concurrent use.
-	lookFor(ctx context.Context, c copies.Chunk, ask func(node string) bool) ([]copies.Holding, error)
+	uploading(context.Context, object.UploadID) (bool, error)
+	// replicas reports whether this node, and whether any other, should store a chunk now.
+	replicas(c copies.Chunk) (here, elsewhere bool)
+	// probe looks for a chunk on the other replica nodes that include selects. It is safe for
+	// concurrent use.
+	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
 }
 
-// checkedView is a namespace.View.
-type checkedView interface {
+// targetView is the part of namespace.View that a check uses.
+type targetView interface {
 	Walk(context.Context, namespace.Visitor) error
 	Close()
 }
 
-type checkedNode struct{ svc *Service }
+type nodeTarget struct{ svc *Service }
 
-func (c checkedNode) partitions() []object.PartitionID {
+func (c nodeTarget) partitions() []object.PartitionID {
 	return slices.Collect(c.svc.Coord.PartitionIDs(object.Control))
 }
 
-func (c checkedNode) views(ctx context.Context, parts []object.PartitionID) ([]checkedView, error) {
-	here := make([]bool, len(parts)) // what was acknowledged so far is at this node
+func (c nodeTarget) views(ctx context.Context, parts []object.PartitionID) ([]targetView, error) {
+	local := make([]bool, len(parts)) // the local replica has every acknowledged entry
 	for i, id := range parts {
 		m, err := c.svc.Coord.CurrentMachine(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		here[i] = m != nil
+		local[i] = m != nil
 	}
-	list := make([]checkedView, len(parts))
-	for i, id := range parts { // those here wait for nothing
-		v, err := c.viewOf(ctx, id, here[i])
+	list := make([]targetView, len(parts))
+	for i, id := range parts { // local views open without waiting
+		v, err := c.viewOf(ctx, id, local[i])
 		if err != nil {
 			closeViews(list[:i])
 			return nil, err
@@ -191,10 +187,10 @@ func (c checkedNode) views(ctx context.Context, parts []object.PartitionID) ([]c
 	return list, nil
 }
 
-// viewOf opens a view of a partition, here if that was current a moment ago and its
-// state has not begun to be replaced since.
-func (c checkedNode) viewOf(ctx context.Context, id object.PartitionID, here bool) (checkedView, error) {
-	if r := c.svc.Coord.Partitions[id].Local(); here && r != nil {
+// viewOf opens a view of a partition. It uses the local replica if that was just found current and
+// is not being replaced by a snapshot.
+func (c nodeTarget) viewOf(ctx context.Context, id object.PartitionID, local bool) (targetView, error) {
+	if r := c.svc.Coord.Partitions[id].Local(); local && r != nil {
 		if v, err := r.Machine.Local(); err == nil {
 			return v, nil
 		}
@@ -202,13 +198,13 @@ func (c checkedNode) viewOf(ctx context.Context, id object.PartitionID, here boo
 	return c.svc.Coord.View(ctx, id)
 }
 
-func (c checkedNode) owners() ([]object.PartitionID, error) { return c.svc.Store.Partitions() }
+func (c nodeTarget) owners() ([]object.PartitionID, error) { return c.svc.Store.Partitions() }
 
-func (c checkedNode) files(ctx context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error {
+func (c nodeTarget) files(ctx context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error {
 	return c.svc.Store.Each(ctx, owner, object.ChunkID{}, fn)
 }
 
-func (c checkedNode) known(ctx context.Context, id object.ChunkID) (live, releasing bool, err error) {
+func (c nodeTarget) chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error) {
 	if int(id.Owner) >= len(c.svc.Coord.Partitions) {
 		return false, false, nil
 	}
@@ -219,17 +215,17 @@ func (c checkedNode) known(ctx context.Context, id object.ChunkID) (live, releas
 	return live, releasing, err
 }
 
-func (c checkedNode) onDisk(id object.ChunkID) (bool, error) { return c.svc.Store.Has(id) }
+func (c nodeTarget) onDisk(id object.ChunkID) (bool, error) { return c.svc.Store.Has(id) }
 
-func (c checkedNode) writing(ctx context.Context, u object.UploadID) (bool, error) {
+func (c nodeTarget) uploading(ctx context.Context, u object.UploadID) (bool, error) {
 	spared, err := c.svc.Orphans.InProgress(ctx, []object.UploadID{u})
 	return spared[u], err
 }
 
-func (c checkedNode) holders(ch copies.Chunk) (here, elsewhere bool) {
+func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
 	site, err := c.svc.Places.Locate(ch.ID, ch.Scheme)
 	if err != nil {
-		return true, false // of a scheme that no map has: there can be no other
+		return true, false // without a placement, no other node can have it
 	}
 	for i := range site.Width() {
 		switch site.Now(i) {
@@ -243,43 +239,43 @@ func (c checkedNode) holders(ch copies.Chunk) (here, elsewhere bool) {
 	return here, elsewhere
 }
 
-func (c checkedNode) lookFor(ctx context.Context, ch copies.Chunk, ask func(node string) bool) ([]copies.Holding, error) {
-	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return node != c.svc.Cluster.NodeID && ask(node) })
+func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
+	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return node != c.svc.Cluster.NodeID && include(node) })
 }
 
-// checker makes one report. For one goroutine, but for problem and unsaid.
+// checker produces one report. Only the methods that lock mu are safe for concurrent use.
 type checker struct {
-	on     checked
+	store  target
 	limits Limits
 	r      *Report
 	hash   hasher
 	inodes *sums
 	chunks *sums
-	// releasing counts chunks whose files are being dropped: garbage, but no
-	// inode without a name is among it.
+	// releasing counts the chunks whose files are being deleted. They are garbage, but cannot
+	// account for an inode without a name.
 	releasing int
-	// looks and most, for tests: closer looks taken, and the most rows of one.
-	looks, most int
+	// For tests: the number of detail walks, and the most rows in one.
+	detailWalks, maxRows int
 
-	mu     sync.Mutex // guards what follows, and r.Problems
-	counts [problemKinds]int
-	silent map[string]*silence // nodes that did not answer
+	mu          sync.Mutex // guards what follows, and r.Problems
+	counts      [problemKinds]int
+	unreachable map[string]*unreachableNode // by node ID
 }
 
-// silence is a node that did not answer, and is asked no more.
-type silence struct {
-	chunks int // that belong there and were not looked for
-	why    error
+// unreachableNode is a node that failed to respond and is no longer probed.
+type unreachableNode struct {
+	chunks int // how many of its chunks were not checked
+	cause  error
 }
 
-func newChecker(on checked, limits Limits) *checker {
-	return &checker{on: on, limits: limits, r: &Report{}, hash: newHasher(),
+func newChecker(store target, limits Limits) *checker {
+	return &checker{store: store, limits: limits, r: &Report{}, hash: newHasher(),
 		inodes: newSums(limits.Sums), chunks: newSums(limits.Sums)}
 }
 
-// problem lists a problem. Each kind has its own limit, so that many of one do
-// not hide another.
-func (c *checker) problem(k ProblemKind, format string, args ...any) {
+// addProblem records a problem. Each kind has its own limit, so that many of one kind do not hide
+// another.
+func (c *checker) addProblem(k ProblemKind, format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.counts[k]++; c.counts[k] <= MaxProblems {
@@ -287,17 +283,16 @@ func (c *checker) problem(k ProblemKind, format string, args ...any) {
 	}
 }
 
-// run surveys the store, looks closer where that found no balance, and closes
-// the report.
+// run surveys the store, inspects the suspect IDs, and completes the report.
 func (c *checker) run(ctx context.Context) (*Report, error) {
 	if err := c.survey(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.lookCloser(ctx); err != nil {
+	if err := c.inspectSuspects(ctx); err != nil {
 		return nil, err
 	}
-	for node, s := range c.silent {
-		c.problem(ProblemUnchecked, "node %s did not answer: %d chunks that belong there were not looked for (%v)", node, s.chunks, s.why)
+	for node, s := range c.unreachable {
+		c.addProblem(ProblemUnchecked, "node %s did not answer: %d chunks that it should store were not checked (%v)", node, s.chunks, s.cause)
 	}
 	for k, n := range c.counts {
 		if n > MaxProblems {

@@ -9,53 +9,53 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// fileJoin merges the chunks on record of one owner with its files: both come in
-// the order of ids, so that none needs to be kept. What does not meet is asked
-// about anew, for the view and the listing are of different times.
+// fileJoin merge-joins one owner's chunk records with its files. Both arrive in ID order, so
+// neither is kept in memory. It rechecks each mismatch, because the view and the listing are from
+// different times.
 type fileJoin struct {
-	c     *checker
-	ctx   context.Context
-	fail  context.CancelCauseFunc // ends the walk
-	pull  func() (object.ChunkID, error, bool)
-	at    object.ChunkID // the next file
-	there bool           // it is there
-	err   error
-	asks  errgroup.Group // about the chunks' other holders
+	c      *checker
+	ctx    context.Context
+	fail   context.CancelCauseFunc // ends the walk
+	pull   func() (object.ChunkID, error, bool)
+	file   object.ChunkID // the next file
+	valid  bool           // false once the files are exhausted
+	err    error
+	probes errgroup.Group // probes of the other replica nodes
 }
 
-// step goes on to the next file.
+// step advances to the next file.
 func (j *fileJoin) step() {
 	var err error
-	if j.at, err, j.there = j.pull(); err != nil {
-		j.end(err)
+	if j.file, err, j.valid = j.pull(); err != nil {
+		j.abort(err)
 	}
 }
 
-func (j *fileJoin) end(err error) {
+func (j *fileJoin) abort(err error) {
 	if j.err == nil {
 		j.err = err
 	}
-	j.there = false
+	j.valid = false
 	j.fail(err)
 }
 
-// recorded takes the next chunk on record.
-func (j *fileJoin) recorded(ch copies.Chunk) {
-	for j.there && j.at.Compare(ch.ID) < 0 {
-		j.stray()
+// checkRecorded processes the next chunk record.
+func (j *fileJoin) checkRecorded(ch copies.Chunk) {
+	for j.valid && j.file.Compare(ch.ID) < 0 {
+		j.checkOrphan()
 	}
-	here, elsewhere := j.c.on.holders(ch)
+	here, elsewhere := j.c.store.replicas(ch)
 	switch {
 	case j.err != nil:
 		return
-	case j.there && j.at == ch.ID:
+	case j.valid && j.file == ch.ID:
 		j.step()
 	case here:
-		j.missing(ch.ID)
+		j.checkMissing(ch.ID)
 	}
 	if elsewhere && j.ctx.Err() == nil {
-		j.asks.Go(func() error {
-			err := j.c.lookElsewhere(j.ctx, ch)
+		j.probes.Go(func() error {
+			err := j.c.checkRemote(j.ctx, ch)
 			if err != nil {
 				j.fail(err)
 			}
@@ -64,13 +64,13 @@ func (j *fileJoin) recorded(ch copies.Chunk) {
 	}
 }
 
-// checkAsks is how many chunks are looked for at other nodes at once.
-const checkAsks = 16
+// probeConcurrency is how many chunks are probed on other nodes at a time.
+const probeConcurrency = 16
 
-// lookElsewhere lists a chunk that another holder lacks. Who does not answer is
-// asked no more; what it holds is counted.
-func (c *checker) lookElsewhere(ctx context.Context, ch copies.Chunk) error {
-	list, err := c.on.lookFor(ctx, ch, c.says)
+// checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
+// longer probed, and its chunks are only counted.
+func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk) error {
+	list, err := c.store.probe(ctx, ch, c.shouldProbe)
 	if err != nil {
 		return err
 	}
@@ -80,86 +80,86 @@ func (c *checker) lookElsewhere(ctx context.Context, ch copies.Chunk) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case kind == object.KindNotFound || kind == object.KindCorrupt:
-			live, _, err := c.on.known(ctx, ch.ID)
+			live, _, err := c.store.chunkState(ctx, ch.ID)
 			if err != nil {
 				return err
 			}
-			if live { // after it was not there
-				c.problem(ProblemMissing, "chunk %s is missing at node %s, which is to hold it (%v)", ch.ID, h.Node, h.Err)
+			if live { // still recorded after its file was absent
+				c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
 			}
 		default:
-			c.unsaid(h.Node, h.Err)
+			c.recordUnreachable(h.Node, h.Err)
 		}
 	}
 	return nil
 }
 
-// says reports whether a node has answered so far; what is not asked is counted.
-func (c *checker) says(node string) bool {
+// shouldProbe reports whether a node has responded so far. If not, it counts the skipped chunk.
+func (c *checker) shouldProbe(node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.silent[node]
+	s := c.unreachable[node]
 	if s != nil {
 		s.chunks++
 	}
 	return s == nil
 }
 
-// unsaid notes that a node did not answer about a chunk.
-func (c *checker) unsaid(node string, why error) {
+// recordUnreachable records that a node did not respond about a chunk.
+func (c *checker) recordUnreachable(node string, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.silent == nil {
-		c.silent = map[string]*silence{}
+	if c.unreachable == nil {
+		c.unreachable = map[string]*unreachableNode{}
 	}
-	if c.silent[node] == nil {
-		c.silent[node] = &silence{why: why}
+	if c.unreachable[node] == nil {
+		c.unreachable[node] = &unreachableNode{cause: cause}
 	}
-	c.silent[node].chunks++
+	c.unreachable[node].chunks++
 }
 
-// missing lists a chunk that has no file. A file goes only after its record: one
-// that is on record after the file was not there has lost it.
-func (j *fileJoin) missing(id object.ChunkID) {
-	there, err := j.c.on.onDisk(id)
-	if err == nil && !there {
-		if there, _, err = j.c.on.known(j.ctx, id); err == nil && there {
-			j.c.problem(ProblemMissing, "chunk %s is missing on disk", id)
+// checkMissing reports a chunk that has no file. A file is deleted only after its record, so a
+// chunk that is still recorded after its file was absent is lost.
+func (j *fileJoin) checkMissing(id object.ChunkID) {
+	found, err := j.c.store.onDisk(id)
+	if err == nil && !found {
+		if found, _, err = j.c.store.chunkState(j.ctx, id); err == nil && found {
+			j.c.addProblem(ProblemMissing, "chunk %s is missing on disk", id)
 		}
 	}
 	if err != nil {
-		j.end(err)
+		j.abort(err)
 	}
 }
 
-// stray lists the file at hand if it is one, and goes on.
-func (j *fileJoin) stray() {
-	stray, err := j.isStray(j.at)
+// checkOrphan reports the current file if it is an orphan, and advances.
+func (j *fileJoin) checkOrphan() {
+	orphan, err := j.isOrphan(j.file)
 	if err != nil {
-		j.end(err)
+		j.abort(err)
 		return
 	}
-	if stray {
-		j.c.problem(ProblemStray, "chunk %s is on disk and nobody knows it", j.at)
+	if orphan {
+		j.c.addProblem(ProblemStray, "chunk %s is on disk but has no record", j.file)
 	}
 	j.step()
 }
 
-// isStray reports whether a file is there that no record names. A record is there before
-// its upload ends, and goes after its file: one that has neither record nor upload, in this
-// order, has none. The first look spares most questions about uploads.
-func (j *fileJoin) isStray(id object.ChunkID) (bool, error) {
-	on := j.c.on
-	for look := range 2 {
-		live, releasing, err := on.known(j.ctx, id)
+// isOrphan reports whether a file exists that no record refers to. A record is created before its
+// upload ends and removed after its file, so the order of tests is upload, record, file. An extra
+// test of the record at the start avoids most requests about uploads.
+func (j *fileJoin) isOrphan(id object.ChunkID) (bool, error) {
+	store := j.c.store
+	for pass := range 2 {
+		live, releasing, err := store.chunkState(j.ctx, id)
 		if err != nil || live || releasing {
 			return false, err
 		}
-		if look == 0 {
-			if writing, err := on.writing(j.ctx, id.Upload); err != nil || writing {
+		if pass == 0 {
+			if active, err := store.uploading(j.ctx, id.Upload); err != nil || active {
 				return false, err
 			}
 		}
 	}
-	return on.onDisk(id)
+	return store.onDisk(id)
 }

@@ -12,53 +12,53 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// facts are a store to be checked, as a test puts it together.
-type facts struct {
-	parts []*partFacts // by PartitionID
+// fakeStore is an in-memory store for tests to check.
+type fakeStore struct {
+	parts []*fakePartition // by PartitionID
 	files map[object.ChunkID]bool
 	busy  map[object.UploadID]bool
-	fail  error // of the listing of files, after the first
-	// look is what other holders say of a chunk; nil: there are none.
-	look func(object.ChunkID) map[string]error
+	fail  error // returned by the file listing after the first file
+	// remote returns the other replica nodes' responses about a chunk. It is nil if there are none.
+	remote func(object.ChunkID) map[string]error
 	// batches counts the times that views were opened.
 	batches int
 }
 
-type partFacts struct {
+type fakePartition struct {
 	id       object.PartitionID
 	inodes   []object.Inode
-	dentries []dentryFact
+	dentries []fakeDentry
 	extents  []object.ChunkID
 	chunks   map[object.ChunkID]int
-	foreign  map[object.ChunkID]foreignFact
+	foreign  map[object.ChunkID]fakeForeignRef
 	release  []object.ChunkID
 	garbage  int
-	open     int // views
+	open     int // open views
 }
 
-type dentryFact struct {
+type fakeDentry struct {
 	dir object.InodeID
 	object.Dentry
 }
 
-type foreignFact struct{ refs, held int }
+type fakeForeignRef struct{ refs, held int }
 
-func newFacts(parts int) *facts {
-	f := &facts{files: map[object.ChunkID]bool{}, busy: map[object.UploadID]bool{}}
+func newFakeStore(parts int) *fakeStore {
+	f := &fakeStore{files: map[object.ChunkID]bool{}, busy: map[object.UploadID]bool{}}
 	for p := range parts {
-		f.parts = append(f.parts, &partFacts{id: object.PartitionID(p), chunks: map[object.ChunkID]int{}, foreign: map[object.ChunkID]foreignFact{}})
+		f.parts = append(f.parts, &fakePartition{id: object.PartitionID(p), chunks: map[object.ChunkID]int{}, foreign: map[object.ChunkID]fakeForeignRef{}})
 	}
 	return f
 }
 
-func (f *facts) partitions() (list []object.PartitionID) {
+func (f *fakeStore) partitions() (list []object.PartitionID) {
 	for _, p := range f.parts {
 		list = append(list, p.id)
 	}
 	return list
 }
 
-func (f *facts) views(_ context.Context, parts []object.PartitionID) (list []checkedView, err error) {
+func (f *fakeStore) views(_ context.Context, parts []object.PartitionID) (list []targetView, err error) {
 	f.batches++
 	for _, p := range parts {
 		f.parts[p].open++
@@ -67,7 +67,7 @@ func (f *facts) views(_ context.Context, parts []object.PartitionID) (list []che
 	return list, nil
 }
 
-func (f *facts) owners() (list []object.PartitionID, err error) {
+func (f *fakeStore) owners() (list []object.PartitionID, err error) {
 	for id := range f.files {
 		list = append(list, id.Owner)
 	}
@@ -75,7 +75,7 @@ func (f *facts) owners() (list []object.PartitionID, err error) {
 	return slices.Compact(list), nil
 }
 
-func (f *facts) filesOf(owner object.PartitionID) (list []object.ChunkID) {
+func (f *fakeStore) filesOf(owner object.PartitionID) (list []object.ChunkID) {
 	for id := range f.files {
 		if id.Owner == owner {
 			list = append(list, id)
@@ -85,7 +85,7 @@ func (f *facts) filesOf(owner object.PartitionID) (list []object.ChunkID) {
 	return list
 }
 
-func (f *facts) known(_ context.Context, id object.ChunkID) (live, releasing bool, err error) {
+func (f *fakeStore) chunkState(_ context.Context, id object.ChunkID) (live, releasing bool, err error) {
 	if int(id.Owner) >= len(f.parts) {
 		return false, false, nil
 	}
@@ -93,25 +93,27 @@ func (f *facts) known(_ context.Context, id object.ChunkID) (live, releasing boo
 	return p.chunks[id] > 0, slices.Contains(p.release, id), nil
 }
 
-func (f *facts) onDisk(id object.ChunkID) (bool, error) { return f.files[id], nil }
+func (f *fakeStore) onDisk(id object.ChunkID) (bool, error) { return f.files[id], nil }
 
-func (f *facts) writing(_ context.Context, u object.UploadID) (bool, error) { return f.busy[u], nil }
+func (f *fakeStore) uploading(_ context.Context, u object.UploadID) (bool, error) {
+	return f.busy[u], nil
+}
 
-func (f *facts) holders(copies.Chunk) (here, elsewhere bool) { return true, f.look != nil }
+func (f *fakeStore) replicas(copies.Chunk) (here, elsewhere bool) { return true, f.remote != nil }
 
-func (f *facts) lookFor(_ context.Context, c copies.Chunk, ask func(string) bool) (list []copies.Holding, err error) {
-	for node, bad := range f.look(c.ID) {
-		if ask(node) {
-			list = append(list, copies.Holding{Node: node, Now: true, Err: bad})
+func (f *fakeStore) probe(_ context.Context, c copies.Chunk, include func(string) bool) (list []copies.Holding, err error) {
+	for node, nodeErr := range f.remote(c.ID) {
+		if include(node) {
+			list = append(list, copies.Holding{Node: node, Now: true, Err: nodeErr})
 		}
 	}
 	return list, nil
 }
 
-// checkedFacts gives files its name.
-type checkedFacts struct{ *facts }
+// fakeTarget adds the method files, whose name is also a field of fakeStore.
+type fakeTarget struct{ *fakeStore }
 
-func (f checkedFacts) files(_ context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error {
+func (f fakeTarget) files(_ context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error {
 	for _, id := range f.filesOf(owner) {
 		if err := fn(id); err != nil {
 			return err
@@ -123,10 +125,10 @@ func (f checkedFacts) files(_ context.Context, owner object.PartitionID, fn func
 	return nil
 }
 
-func (p *partFacts) Close() { p.open-- }
+func (p *fakePartition) Close() { p.open-- }
 
-// Walk shows the facts in the order of a partition's keys.
-func (p *partFacts) Walk(ctx context.Context, to namespace.Visitor) error {
+// Walk visits the records in the order of a partition's keys.
+func (p *fakePartition) Walk(ctx context.Context, to namespace.Visitor) error {
 	for _, id := range slices.SortedFunc(maps.Keys(p.chunks), object.ChunkID.Compare) {
 		to.Chunk(namespace.ChunkRef{ID: id}, p.chunks[id])
 	}
@@ -151,8 +153,8 @@ func (p *partFacts) Walk(ctx context.Context, to namespace.Visitor) error {
 	return ctx.Err()
 }
 
-// problems is what a check must find, worked out with everything in memory.
-func (f *facts) problems() []Problem {
+// problems computes, entirely in memory, what a check must find.
+func (f *fakeStore) problems() []Problem {
 	var list []Problem
 	add := func(k ProblemKind, format string, args ...any) {
 		list = append(list, Problem{k, fmt.Sprintf(format, args...)})
@@ -163,8 +165,8 @@ func (f *facts) problems() []Problem {
 	return list
 }
 
-func (f *facts) nameProblems(add func(k ProblemKind, format string, args ...any)) {
-	inodes, names, subdirs, garbage := map[object.InodeID]object.Inode{}, map[object.InodeID][]dentryFact{}, map[object.InodeID]int{}, 0
+func (f *fakeStore) nameProblems(add func(k ProblemKind, format string, args ...any)) {
+	inodes, names, subdirs, garbage := map[object.InodeID]object.Inode{}, map[object.InodeID][]fakeDentry{}, map[object.InodeID]int{}, 0
 	for _, p := range f.parts {
 		garbage += p.garbage
 		for _, i := range p.inodes {
@@ -184,7 +186,7 @@ func (f *facts) nameProblems(add func(k ProblemKind, format string, args ...any)
 		}
 	}
 	for id, of := range names {
-		last, other := of[len(of)-1], dentryFact{}
+		last, other := of[len(of)-1], fakeDentry{}
 		for n := 1; n < len(of); n++ {
 			if of[n].Type != of[n-1].Type {
 				other = of[n-1]
@@ -193,13 +195,13 @@ func (f *facts) nameProblems(add func(k ProblemKind, format string, args ...any)
 		if other.dir != 0 {
 			add(ProblemNames, "inode %s is of type %d by its name in directory %s, of type %d by its name in directory %s", id, other.Type, other.dir, last.Type, last.dir)
 		}
-		if _, there := inodes[id]; !there {
+		if _, ok := inodes[id]; !ok {
 			add(ProblemNames, "a name in directory %s leads to inode %s, which does not exist", last.dir, id)
 		}
 	}
 	for id, i := range inodes {
 		of := names[id]
-		var last dentryFact
+		var last fakeDentry
 		if len(of) > 0 {
 			last = of[len(of)-1]
 		}
@@ -222,7 +224,7 @@ func (f *facts) nameProblems(add func(k ProblemKind, format string, args ...any)
 	}
 }
 
-func (f *facts) chunkProblems(add func(k ProblemKind, format string, args ...any)) {
+func (f *fakeStore) chunkProblems(add func(k ProblemKind, format string, args ...any)) {
 	recs, want, lost := map[chunkAt]int{}, map[chunkAt]int{}, map[object.ChunkID]bool{}
 	for _, p := range f.parts {
 		for _, id := range p.extents {
@@ -254,9 +256,9 @@ func (f *facts) chunkProblems(add func(k ProblemKind, format string, args ...any
 		}
 	}
 	for id := range f.files {
-		live, releasing, _ := f.known(context.Background(), id)
+		live, releasing, _ := f.chunkState(context.Background(), id)
 		if !live && !releasing && !f.busy[id.Upload] {
-			add(ProblemStray, "chunk %s is on disk and nobody knows it", id)
+			add(ProblemStray, "chunk %s is on disk but has no record", id)
 		}
 	}
 }

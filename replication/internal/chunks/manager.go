@@ -39,12 +39,12 @@ type Deps struct {
 	MovePage int
 }
 
-// Manager is safe for concurrent use.
+// Manager moves, repairs and scrubs this node's chunks. It is safe for concurrent use.
 type Manager struct {
 	Deps
 	// Copies reads and writes chunks at all their replica nodes.
 	Copies *copies.Store
-	// Places is where chunks belong.
+	// Places maps chunks to their replica nodes.
 	Places *Placement
 	Moves  Moves
 
@@ -52,15 +52,16 @@ type Manager struct {
 	suspect wait.Signal         // requests a scrub
 }
 
-// open returns a manager that locates no chunk until BeginServing.
+// Open returns a manager that locates no chunk until BeginServing.
 func Open(d Deps) (*Manager, error) {
 	mgr := &Manager{Deps: d, damaged: make(chan object.ChunkID, maxDamaged), suspect: wait.NewSignal()}
 	mgr.Moves.open(d.RepairRate, d.MovePage)
 	return mgr, mgr.openCopies()
 }
 
-// BeginServing is called once the node has adopted a map that is newer than its start.
-func (mgr *Manager) BeginServing() { mgr.Places.shut.Store(false) }
+// BeginServing lets the manager locate chunks. Call it once the node has adopted a cluster map that
+// is newer than its start.
+func (mgr *Manager) BeginServing() { mgr.Places.starting.Store(false) }
 
 // ScrubSoon starts a scrub, because a disk has shown damage.
 func (mgr *Manager) ScrubSoon() { mgr.suspect.Notify() }

@@ -22,52 +22,53 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// How a chunk group comes to this node: the control leader makes it joint, this node
-// adopts that, lists what the old holders have, fetches and verifies it, and says so.
-// See replication/copies/DESIGN.md, "Moves".
+// A chunk group moves to this node in steps: the control leader makes the group joint, and this
+// node adopts that placement, lists the chunks on the old replica nodes, fetches and verifies them,
+// and reports the group as verified. See replication/copies/DESIGN.md, "Moves".
 
 const (
-	// Fetchers are the chunks that are fetched, or read through, side by side.
+	// Fetchers is how many chunks are fetched or verified concurrently.
 	Fetchers = 4
-	// fetchBound is for one chunk.
-	fetchBound = 5 * time.Minute
-	// ownerBatch is how many chunks an owner is asked about at once.
+	// fetchTimeout bounds the transfer of one chunk.
+	fetchTimeout = 5 * time.Minute
+	// ownerBatch is how many chunks one request to an owner covers.
 	ownerBatch = 256
-	// ReadFactor is how much faster what is here may be read through than others fetched.
+	// ReadFactor is the rate of verifying local chunks, as a multiple of the fetch rate.
 	ReadFactor = 4
-	// copyRounds is how often one try lists a page anew.
+	// copyRounds bounds how often one attempt lists a page.
 	copyRounds = 3
-	// pageChunks bounds the ids that a mover works on at a time, of all old holders
-	// together; each takes 200 bytes or so, and 22 for as many that were listed ahead. pageLeast is what one holder lists at least.
-	pageChunks = 1 << 16
-	pageLeast  = 256
-	// leastSnapshotRate keeps a replica from waiting for its state for hours, in which the loss of
-	// another one would cost its partition the majority.
-	leastSnapshotRate = 16 << 20
+	// pageChunks bounds the IDs that a move works on at a time, over all old replica nodes. Each
+	// takes about 200 bytes, plus 22 for each ID listed ahead. minPagePerNode is the smallest
+	// listing requested from one node.
+	pageChunks     = 1 << 16
+	minPagePerNode = 256
+	// minSnapshotRate keeps a replica from waiting hours for its snapshot, during which the loss of
+	// another replica would cost the partition its majority.
+	minSnapshotRate = 16 << 20
 )
 
-// Moves is a node's part in moving and mending chunks. Safe for concurrent use.
+// Moves is a node's state for moving and repairing chunks. It is safe for concurrent use.
 type Moves struct {
-	Fetch  *copies.Pacer // of what comes from other nodes because it moves
-	Repair *copies.Pacer // of what comes because it is missing
-	Read   *copies.Pacer // of what is read here
-	Scrub  *copies.Pacer // of what is read here though nobody asks for it
+	Fetch  *copies.Pacer // paces transfers for moves
+	Repair *copies.Pacer // paces transfers of missing chunks
+	Read   *copies.Pacer // paces verification of local chunks
+	Scrub  *copies.Pacer // paces the scrub
 
-	epoch atomic.Uint64 // of the map whose layouts are adopted
+	epoch atomic.Uint64 // the epoch of the adopted placements
 
-	// placing is held while layouts are adopted, and while files are dropped because
-	// they belong elsewhere: so what is verified after a group came here is not
-	// dropped by who has looked at an older map.
-	placing sync.Mutex
+	// placementMu is held while adopting placements and while deleting files that belong elsewhere.
+	// Otherwise a deletion based on an older map could remove a chunk that was verified after its
+	// group moved here.
+	placementMu sync.Mutex
 
-	mu       sync.Mutex // guards verified; a leaf
+	mu       sync.Mutex // guards verified; a leaf lock
 	verified map[control.GroupKey]bool
 
-	page    int          // pageChunks, but in tests
-	Pages   atomic.Int64 // lists of pages so far
-	Most    atomic.Int64 // the ids in the largest of them
-	Compare wait.Signal  // a token: this node may lack chunks
-	drop    wait.Signal  // a token: this node may have chunks that belong elsewhere
+	page    int          // pageChunks, except in tests
+	Pages   atomic.Int64 // page listings so far
+	Most    atomic.Int64 // IDs in the largest page listing
+	Compare wait.Signal  // this node may lack chunks
+	drop    wait.Signal  // this node may have chunks that belong elsewhere
 	counts  chunkCounts
 }
 
@@ -78,9 +79,9 @@ func (m *Moves) open(rate int64, page int) {
 	m.Compare, m.drop = wait.NewSignal(), wait.NewSignal()
 }
 
-// SetRates takes the rates that the cluster's settings say, or else this node's own. What goes to replicas that
-// join or were away too long, the state of a partition, follows the setting only, down to leastSnapshotRate: it is small beside
-// the chunks, and needed first.
+// SetRates applies the cluster's repair rate, or this node's own if none is set. Raft snapshots
+// follow only the cluster's setting, down to minSnapshotRate: they are small compared with the
+// chunks, and needed first.
 func (mgr *Manager) SetRates(s *control.State) {
 	rate := cmp.Or(s.Settings.RepairRate, mgr.RepairRate)
 	m := &mgr.Moves
@@ -89,14 +90,14 @@ func (mgr *Manager) SetRates(s *control.State) {
 	m.Read.SetRate(ReadFactor * rate)
 	m.Scrub.SetRate(rate / ScrubShare)
 	mgr.Copies.SetRepairRate(rate)
-	snapshots := s.Settings.RepairRate // 0: the transport's own
+	snapshots := s.Settings.RepairRate // 0 selects the transport's default
 	if snapshots > 0 {
-		snapshots = max(snapshots, leastSnapshotRate)
+		snapshots = max(snapshots, minSnapshotRate)
 	}
 	mgr.Cluster.Net.SetSnapshotRate(snapshots)
 }
 
-// list is steward.Config.Verified.
+// list returns the verified groups in order.
 func (m *Moves) list() []control.GroupKey {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,14 +117,14 @@ func (m *Moves) has(k control.GroupKey) bool {
 	return m.verified[k]
 }
 
-func (m *Moves) done(k control.GroupKey) {
+func (m *Moves) markVerified(k control.GroupKey) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.verified[k] = true
 }
 
-// forget drops the moves that have ended.
-func (m *Moves) forget(s *control.State) {
+// dropFinished forgets the verified groups whose moves have ended.
+func (m *Moves) dropFinished(s *control.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for k := range m.verified {
@@ -134,42 +135,42 @@ func (m *Moves) forget(s *control.State) {
 	}
 }
 
-// AdoptedEpoch is steward.Config.Adopted: the epoch that puts here are judged by. It outlives
-// a crash, since nothing is taken before openPlaces.
+// AdoptedEpoch returns the epoch that this node validates puts against (steward.Config.Adopted). It
+// holds across a crash, because the node accepts nothing before BeginServing.
 func (mgr *Manager) AdoptedEpoch() uint64 {
-	if mgr.Places.shut.Load() {
+	if mgr.Places.starting.Load() {
 		return 0
 	}
 	return mgr.Moves.epoch.Load()
 }
 
-// AdoptPlacement takes the layouts of a newer map; old may be nil.
+// AdoptPlacement adopts the chunk placements of a newer cluster map. old may be nil.
 func (mgr *Manager) AdoptPlacement(old, s *control.State) {
-	mgr.Moves.placing.Lock()
-	left := false
+	mgr.Moves.placementMu.Lock()
+	lostGroup := false
 	for _, l := range s.Layouts {
-		was := mgr.Places.ByWidth[l.Width].Load()
+		previous := mgr.Places.ByWidth[l.Width].Load()
 		mgr.Places.Adopt(l.Layout)
-		left = left || leaves(placement.NodeID(mgr.Cluster.NodeID), was, l.Layout)
+		lostGroup = lostGroup || losesGroup(placement.NodeID(mgr.Cluster.NodeID), previous, l.Layout)
 	}
-	mgr.Moves.placing.Unlock()
-	mgr.Moves.epoch.Store(s.Epoch) // after them: takeMap's are in order
-	mgr.Moves.forget(s)
-	if left {
+	mgr.Moves.placementMu.Unlock()
+	mgr.Moves.epoch.Store(s.Epoch) // only after the placements; maps arrive in order
+	mgr.Moves.dropFinished(s)
+	if lostGroup {
 		mgr.Moves.drop.Notify()
 	}
 	self := control.NodeID(mgr.Cluster.NodeID)
 	if orphans.ProcessEnded(self, old, s) {
 		mgr.Orphans.Wake.Notify()
-		mgr.Moves.Compare.Notify() // what that process knew this node to lack, it can tell nobody any more
+		mgr.Moves.Compare.Notify() // that process can no longer report what this node lacks
 	}
 	if old != nil && old.Node(self) != nil && s.Node(self) != nil && old.Node(self).Gone && !s.Node(self).Gone {
 		mgr.Moves.Compare.Notify()
 	}
 }
 
-// leaves reports whether a node holds less by the newer layout.
-func leaves(id placement.NodeID, old, l *placement.Layout) bool {
+// losesGroup reports whether a node stores fewer groups under l than under old.
+func losesGroup(id placement.NodeID, old, l *placement.Layout) bool {
 	if old == nil || old == l || len(old.Groups) != len(l.Groups) {
 		return old != nil && old != l
 	}
@@ -181,28 +182,28 @@ func leaves(id placement.NodeID, old, l *placement.Layout) bool {
 	return false
 }
 
-// HasSlot reports whether a node holds a slot of a group, now or after its move.
+// HasSlot reports whether a node has a slot in a group, now or after the group's move.
 func HasSlot(g placement.Group, id placement.NodeID) bool {
 	return slices.Contains(g.Holders, id) || slices.Contains(g.Next, id)
 }
 
-// taking is a group that this node gets complete.
-type taking struct {
+// incomingGroup is a chunk group that is being copied to this node.
+type incomingGroup struct {
 	steward.CopyMove
-	from  []control.NodeID // the old holders
-	open  int              // chunks of the pages so far that could not be settled
-	bytes int64            // of those that were
+	from       []control.NodeID // the old replica nodes
+	unresolved int              // chunks of the pages so far that are not resolved
+	bytes      int64            // the size of the resolved chunks
 
-	// Of the page that is being worked on:
-	settled map[object.ChunkID]bool // verified here, or not to be had here
-	fresh   map[object.ChunkID]bool // of the last lists, not settled yet
-	said    int                     // old holders that gave their list in this round
+	// State of the current page.
+	resolved map[object.ChunkID]bool // verified here, or no longer needed or obtainable
+	pending  map[object.ChunkID]bool // in the latest listings and not yet resolved
+	listed   int                     // old replica nodes that returned a listing in this round
 }
 
-// CopyGroups is steward.Config.Copy. What it began and did not end is found here by
-// the next call, also after a crash: a chunk that is whole is not fetched again.
+// CopyGroups copies the listed groups to this node (steward.Config.Copy). The next call resumes
+// unfinished work, even after a crash, because intact chunks are not fetched again.
 func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) error {
-	byWidth := map[int]map[int]*taking{}
+	byWidth := map[int]map[int]*incomingGroup{}
 	for _, m := range list {
 		k := m.Group
 		l := mgr.Places.ByWidth[k.Width].Load()
@@ -211,12 +212,12 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 		}
 		g := l.Groups[k.Group]
 		if g.Next == nil || g.Since != k.Since || mgr.AdoptedEpoch() < k.Since {
-			continue // the map moved on, or is adopted in a moment: that begins another round
+			continue // the map changed or is about to be adopted; either starts another round
 		}
 		if byWidth[k.Width] == nil {
-			byWidth[k.Width] = map[int]*taking{}
+			byWidth[k.Width] = map[int]*incomingGroup{}
 		}
-		byWidth[k.Width][k.Group] = &taking{CopyMove: m, from: g.Holders}
+		byWidth[k.Width][k.Group] = &incomingGroup{CopyMove: m, from: g.Holders}
 	}
 	var errs []error
 	for width, todo := range byWidth {
@@ -225,12 +226,11 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 	return errors.Join(errs...)
 }
 
-// copyWidth takes the groups over a page of chunks at a time, in the order of their ids.
-// KindUnavailable: some groups wait, for nodes that do not answer or for chunks that are
-// still being written.
-func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, todo map[int]*taking) error {
+// copyWidth copies groups of one width a page at a time, in order of chunk ID. It returns
+// KindUnavailable if some groups must wait for unreachable nodes or uncommitted chunks.
+func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, todo map[int]*incomingGroup) error {
 	var errs []error
-	for p := (page{ahead: map[control.NodeID]*holderList{}}); len(todo) > 0; p = (page{after: p.end, ahead: p.ahead}) {
+	for p := (page{ahead: map[control.NodeID]*nodeListing{}}); len(todo) > 0; p = (page{after: p.end, ahead: p.ahead}) {
 		err, fatal := mgr.copyPage(ctx, l, todo, &p)
 		if errs = append(errs, err); fatal {
 			return errors.Join(errs...)
@@ -239,85 +239,86 @@ func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, todo map
 			break
 		}
 	}
-	open := 0
+	unresolved := 0
 	for _, t := range todo {
-		if open += t.open; t.open == 0 {
-			mgr.Moves.counts.backlog.moved(l.Width, t.bytes)
-			mgr.Moves.done(t.Group)
+		if unresolved += t.unresolved; t.unresolved == 0 {
+			mgr.Moves.counts.backlog.recordGroup(l.Width, t.bytes)
+			mgr.Moves.markVerified(t.Group)
 		}
 	}
-	if open > 0 {
-		errs = append(errs, object.Errorf(object.KindUnavailable, "%d chunks of groups that move here are not committed yet, or could not be fetched", open))
+	if unresolved > 0 {
+		errs = append(errs, object.Errorf(object.KindUnavailable, "%d chunks of incoming groups are not committed yet or could not be fetched", unresolved))
 	}
 	return errors.Join(errs...)
 }
 
-// page is a range of chunk ids: those behind after, up to end.
+// page is the range of chunk IDs (after, end].
 type page struct {
 	after, end object.ChunkID
-	last       bool // there is no end
-	// ahead has what old holders listed for this page, or an earlier one: one whose chunks lie
-	// thinly would else read its names to the end again for each page.
-	ahead map[control.NodeID]*holderList
+	last       bool // the range has no upper bound
+	// ahead caches the listings for this page or an earlier one. Without it, a node with few
+	// matching chunks would scan its file names to the end for every page.
+	ahead map[control.NodeID]*nodeListing
 }
 
-// holderList is a list of an old holder.
-type holderList struct {
+// nodeListing is a list of the chunks on an old replica node.
+type nodeListing struct {
 	ids []object.ChunkID // in order
-	all bool             // there was no more
+	all bool             // the node has no further chunks
 }
 
-// from is what of the list lies behind a chunk; ok: it is worth a page, and need not be asked for again.
-func (l *holderList) from(after object.ChunkID, most int) (rest []object.ChunkID, ok bool) {
+// past returns the IDs greater than after. ok reports that they suffice for a page, so the node
+// need not list again.
+func (l *nodeListing) past(after object.ChunkID, limit int) (rest []object.ChunkID, ok bool) {
 	i, found := slices.BinarySearchFunc(l.ids, after, object.ChunkID.Compare)
 	if found {
 		i++
 	}
 	rest = l.ids[i:]
-	return rest, l.all || len(rest) > most/2
+	return rest, l.all || len(rest) > limit/2
 }
 
-// has reports whether an id that lies behind after is of the page.
+// has reports whether id, which must be greater than p.after, is in the page.
 func (p *page) has(id object.ChunkID) bool { return p.last || id.Compare(p.end) <= 0 }
 
-// copyPage lists and fetches until the lists of one page have nothing new, and sets its
-// end. Groups that cannot be listed leave todo. fatal: nothing can be taken over now.
-func (mgr *Manager) copyPage(ctx context.Context, l *placement.Layout, todo map[int]*taking, p *page) (err error, fatal bool) {
+// copyPage lists and fetches until the page's listings show nothing new, and sets the page's end.
+// It removes groups that cannot be listed from todo. fatal means that no group can proceed now.
+func (mgr *Manager) copyPage(ctx context.Context, l *placement.Layout, todo map[int]*incomingGroup, p *page) (err error, fatal bool) {
 	p.last = true
 	for _, t := range todo {
-		t.settled = map[object.ChunkID]bool{}
+		t.resolved = map[object.ChunkID]bool{}
 	}
 	var errs []error
 	for round := range copyRounds {
-		errs = append(errs, mgr.listOld(ctx, mgr.askHolder, len(l.Groups), todo, p, round > 0))
-		fresh := 0
+		errs = append(errs, mgr.listSources(ctx, mgr.listNode, len(l.Groups), todo, p, round > 0))
+		pending := 0
 		for _, t := range todo {
-			fresh += len(t.fresh)
+			pending += len(t.pending)
 		}
-		if fresh == 0 || ctx.Err() != nil {
+		if pending == 0 || ctx.Err() != nil {
 			break
 		}
-		silent, err := mgr.settleLists(ctx, l.Width, todo)
-		if errs = append(errs, silent, err); err != nil {
+		unreachable, err := mgr.fetchPending(ctx, l.Width, todo)
+		if errs = append(errs, unreachable, err); err != nil {
 			return errors.Join(errs...), true
 		}
-		if silent != nil {
-			break // asking again at once gets no other answer
+		if unreachable != nil {
+			break // an immediate retry would fail too
 		}
 	}
 	for _, t := range todo {
-		for id := range t.fresh {
-			if p.has(id) && !t.settled[id] {
-				t.open++
+		for id := range t.pending {
+			if p.has(id) && !t.resolved[id] {
+				t.unresolved++
 			}
 		}
-		t.settled, t.fresh = nil, nil
+		t.resolved, t.pending = nil, nil
 	}
 	return errors.Join(append(errs, ctx.Err())...), ctx.Err() != nil
 }
 
-// askHolder is List of a node, at once.
-func (mgr *Manager) askHolder(ctx context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, err error) {
+// listNode returns a node's chunks that match sel.
+func (mgr *Manager) listNode(ctx context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, err error) {
 	err = mgr.Copies.List(ctx, string(node), sel, func(id object.ChunkID) error {
 		ids = append(ids, id)
 		return nil
@@ -325,65 +326,67 @@ func (mgr *Manager) askHolder(ctx context.Context, node control.NodeID, sel copi
 	return ids, err
 }
 
-// listOld asks the old holders what they have of a page, at most n.moves.page chunks, and
-// has the page end where the first of them could not list on. Groups of which too few say
-// it leave todo. What they said for an earlier page is good for this one, too, since they had adopted
-// the epoch; again: it was gone through, and what they have now is asked for, up to the page's end.
-func (mgr *Manager) listOld(ctx context.Context, ask func(context.Context, control.NodeID, copies.Selection) ([]object.ChunkID, error), of int, todo map[int]*taking, p *page, again bool) error {
+// listSources lists a page on the old replica nodes, at most Moves.page chunks in total, and ends
+// the page where the first listing was truncated. It removes groups with too few listings from
+// todo.
+//
+// A listing for an earlier page is valid for this one too, because its node had adopted the epoch.
+// With refresh, the page has been processed once and is listed again up to its end.
+func (mgr *Manager) listSources(ctx context.Context, listFrom func(context.Context, control.NodeID, copies.Selection) ([]object.ChunkID, error), groupCount int, todo map[int]*incomingGroup, p *page, refresh bool) error {
 	groups, since := map[control.NodeID][]int{}, uint64(0)
 	for i, t := range todo {
 		since = max(since, t.Group.Since)
-		t.fresh, t.said = map[object.ChunkID]bool{}, 0
+		t.pending, t.listed = map[object.ChunkID]bool{}, 0
 		for _, id := range t.from {
 			if id != placement.None {
 				groups[id] = append(groups[id], i)
 			}
 		}
 	}
-	most := max(mgr.Moves.page/max(len(groups), 1), min(pageLeast, mgr.Moves.page))
+	limit := max(mgr.Moves.page/max(len(groups), 1), min(minPagePerNode, mgr.Moves.page))
 	var mu sync.Mutex // guards what todo points to, the page's end, lists and errs
 	var lists [][]object.ChunkID
 	var errs []error
 	var all sync.WaitGroup
-	take := func(ids []object.ChunkID, list []int, more bool) { // more: it may have others behind its last
+	accept := func(ids []object.ChunkID, list []int, more bool) { // more: the listing may be truncated
 		for _, i := range list {
-			todo[i].said++
+			todo[i].listed++
 		}
 		if lists = append(lists, ids); more && p.has(ids[len(ids)-1]) {
 			p.end, p.last = ids[len(ids)-1], false
 		}
 	}
-	sel := copies.Selection{Of: of, Since: since, After: p.after, End: p.end, Max: most} // p.end is zero where there is none
-	known := func(node control.NodeID, list []int) bool {
+	sel := copies.Selection{Of: groupCount, Since: since, After: p.after, End: p.end, Max: limit} // a zero End is unbounded
+	useCached := func(node control.NodeID, list []int) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		l := p.ahead[node]
-		if l == nil || again {
+		if l == nil || refresh {
 			return false
 		}
-		ids, ok := l.from(p.after, most)
+		ids, ok := l.past(p.after, limit)
 		if ok {
-			take(ids, list, !l.all)
+			accept(ids, list, !l.all)
 		}
 		return ok
 	}
 	for node, list := range groups {
-		if known(node, list) {
+		if useCached(node, list) {
 			continue
 		}
 		all.Go(func() {
 			sel := sel
 			sel.Groups = list
-			ids, err := ask(ctx, node, sel)
+			ids, err := listFrom(ctx, node, sel)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				errs = append(errs, object.Errorf(object.KindUnavailable, "node %s does not say which chunks it has: %w", node, err))
+				errs = append(errs, object.Errorf(object.KindUnavailable, "listing the chunks on node %s: %w", node, err))
 				return
 			}
-			take(ids, list, len(ids) == most)
-			if !again {
-				p.ahead[node] = &holderList{ids: ids, all: len(ids) < most}
+			accept(ids, list, len(ids) == limit)
+			if !refresh {
+				p.ahead[node] = &nodeListing{ids: ids, all: len(ids) < limit}
 			}
 		})
 	}
@@ -392,45 +395,45 @@ func (mgr *Manager) listOld(ctx context.Context, ask func(context.Context, contr
 	for _, ids := range lists {
 		total += len(ids)
 		for _, id := range ids {
-			if t := todo[int(placement.Hash(id)%uint64(of))]; t != nil && p.has(id) && !t.settled[id] {
-				t.fresh[id] = true
+			if t := todo[int(placement.Hash(id)%uint64(groupCount))]; t != nil && p.has(id) && !t.resolved[id] {
+				t.pending[id] = true
 			}
 		}
 	}
 	mgr.Moves.Pages.Add(1)
-	mgr.Moves.Most.Store(max(mgr.Moves.Most.Load(), int64(total))) // movers come here one after the other
-	few := false
+	mgr.Moves.Most.Store(max(mgr.Moves.Most.Load(), int64(total))) // calls are serialized
+	tooFew := false
 	for i, t := range todo {
-		if t.said < t.Lists {
-			few = true
+		if t.listed < t.Lists {
+			tooFew = true
 			delete(todo, i)
 		}
 	}
-	if !few {
-		return nil // one of them may be down
+	if !tooFew {
+		return nil // enough nodes responded
 	}
 	return errors.Join(errs...)
 }
 
-// settleLists fetches and verifies what the lists have. silent: owners that did not answer;
-// what is theirs waits, and nothing else.
-func (mgr *Manager) settleLists(ctx context.Context, width int, todo map[int]*taking) (silent, fatal error) {
-	var mu sync.Mutex // guards the takings' settled and bytes
+// fetchPending fetches and verifies the pending chunks. unreachable collects the errors of owners
+// that did not respond; only their chunks are delayed.
+func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*incomingGroup) (unreachable, fatal error) {
+	var mu sync.Mutex // guards resolved and bytes of the groups
 	byOwner := map[object.PartitionID][]object.ChunkID{}
-	of := map[object.ChunkID]*taking{}
+	groupOf := map[object.ChunkID]*incomingGroup{}
 	for _, t := range todo {
-		for id := range t.fresh {
+		for id := range t.pending {
 			byOwner[id.Owner] = append(byOwner[id.Owner], id)
-			of[id] = t
+			groupOf[id] = t
 		}
 	}
 	var errs []error
 	for owner, ids := range byOwner {
 		slices.SortFunc(ids, object.ChunkID.Compare)
-		for some := range slices.Chunk(ids, ownerBatch) {
-			refs, settled, err := mgr.lookUp(ctx, owner, some)
+		for batch := range slices.Chunk(ids, ownerBatch) {
+			refs, resolved, err := mgr.lookUpChunks(ctx, owner, batch)
 			if err == nil {
-				settled, err = mgr.refuseOrphans(ctx, owner, some, refs, settled)
+				resolved, err = mgr.refuseOrphans(ctx, owner, batch, refs, resolved)
 			}
 			if err != nil {
 				errs = append(errs, err)
@@ -439,27 +442,27 @@ func (mgr *Manager) settleLists(ctx context.Context, width int, todo map[int]*ta
 			g, gctx := errgroup.WithContext(ctx)
 			g.SetLimit(Fetchers)
 			for _, c := range refs {
-				if copies.SchemeOf(c.Scheme).Width() != width { // another layout's
-					settled = append(settled, c.ID)
+				if copies.SchemeOf(c.Scheme).Width() != width { // belongs to another width's placement
+					resolved = append(resolved, c.ID)
 					continue
 				}
 				g.Go(func() error {
 					ok, lost, err := mgr.fetch(gctx, c, mgr.Moves.Fetch)
 					if lost {
-						mgr.Moves.counts.backlog.change(owner, func(l *lack) { l.lost++ })
+						mgr.Moves.counts.backlog.change(owner, func(l *deficit) { l.lost++ })
 					}
 					if ok {
 						mu.Lock()
 						defer mu.Unlock()
-						of[c.ID].settled[c.ID] = true
-						of[c.ID].bytes += keptBytes(c)
+						groupOf[c.ID].resolved[c.ID] = true
+						groupOf[c.ID].bytes += storedBytes(c)
 					}
 					return err
 				})
 			}
 			err = g.Wait()
-			for _, id := range settled {
-				of[id].settled[id] = true
+			for _, id := range resolved {
+				groupOf[id].resolved[id] = true
 			}
 			if err != nil {
 				return errors.Join(errs...), err
@@ -469,11 +472,11 @@ func (mgr *Manager) settleLists(ctx context.Context, width int, todo map[int]*ta
 	return errors.Join(errs...), nil
 }
 
-// lookUp asks an owner about chunks. refs are those that are live, gone those that are
-// being dropped. What is in neither is not committed yet, was dropped, or is an orphan.
-func (mgr *Manager) lookUp(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (refs []namespace.ChunkRef, gone []object.ChunkID, err error) {
+// lookUpChunks returns the chunks that their owner records as live (refs) and as being released
+// (dead). The rest are uncommitted, already deleted, or orphans.
+func (mgr *Manager) lookUpChunks(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
 	if int(owner) >= len(mgr.Coord.Partitions) {
-		return nil, ids, nil // of a store that this is not
+		return nil, ids, nil // chunks of another store
 	}
 	err = mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {
 		for _, id := range ids {
@@ -490,26 +493,26 @@ func (mgr *Manager) lookUp(ctx context.Context, owner object.PartitionID, ids []
 				return err
 			}
 			if releasing {
-				gone = append(gone, id)
+				dead = append(dead, id)
 			}
 		}
 		return nil
 	})
-	return refs, gone, err
+	return refs, dead, err
 }
 
-// refuseOrphans adds to gone what no entry will ever name: of ids that are in neither refs nor
-// gone, those of uploads that nobody has under way. As the orphan audit does, which drops
-// their files, the owner refuses the upload first. The others are waited for.
-func (mgr *Manager) refuseOrphans(ctx context.Context, owner object.PartitionID, ids []object.ChunkID, refs []namespace.ChunkRef, gone []object.ChunkID) ([]object.ChunkID, error) {
-	if len(refs)+len(gone) == len(ids) {
-		return gone, nil
+// refuseOrphans adds to dead the IDs that no entry will ever refer to: those in neither refs nor
+// dead whose uploads are not in progress. Like the orphan audit, which deletes their files, it
+// first makes the owner refuse the upload. The move waits for the remaining IDs.
+func (mgr *Manager) refuseOrphans(ctx context.Context, owner object.PartitionID, ids []object.ChunkID, refs []namespace.ChunkRef, dead []object.ChunkID) ([]object.ChunkID, error) {
+	if len(refs)+len(dead) == len(ids) {
+		return dead, nil
 	}
 	known := map[object.ChunkID]bool{}
 	for _, c := range refs {
 		known[c.ID] = true
 	}
-	for _, id := range gone {
+	for _, id := range dead {
 		known[id] = true
 	}
 	orphans := map[object.UploadID][]object.ChunkID{}
@@ -518,41 +521,42 @@ func (mgr *Manager) refuseOrphans(ctx context.Context, owner object.PartitionID,
 			orphans[id.Upload] = append(orphans[id.Upload], id)
 		}
 	}
-	spared, err := mgr.Orphans.InProgress(ctx, slices.Collect(maps.Keys(orphans)))
+	active, err := mgr.Orphans.InProgress(ctx, slices.Collect(maps.Keys(orphans)))
 	if err != nil {
-		return gone, err
+		return dead, err
 	}
 	for upload, list := range orphans {
-		if spared[upload] {
+		if active[upload] {
 			continue
 		}
 		if mgr.Cluster.GCPaused() { // the files stay where they are
-			gone = append(gone, list...)
+			dead = append(dead, list...)
 			continue
 		}
 		if _, err := mgr.Coord.Apply(ctx, owner, &namespace.Command{Refuse: &namespace.RefuseUpload{Upload: upload}}); err != nil {
-			return gone, err
+			return dead, err
 		}
-		unknown, err := mgr.Orphans.Unrecorded(ctx, owner, list) // after it: what is committed by now is fetched in the next round
+		// Look again after the refusal. The next round fetches what was committed before it.
+		unknown, err := mgr.Orphans.Unrecorded(ctx, owner, list)
 		if err != nil {
-			return gone, err
+			return dead, err
 		}
-		gone = append(gone, unknown...)
+		dead = append(dead, unknown...)
 	}
-	return gone, nil
+	return dead, nil
 }
 
-// fetch makes sure that this node has its copy or shard of a live chunk, whole. ok:
-// it has, or the chunk is gone, or nobody has it any more (lost). Otherwise it is to be tried again, and
-// err says why that should not be at once.
+// fetch ensures that this node has an intact copy or shard of a live chunk. ok means that it does,
+// that the chunk was deleted, or that no good copy is left (lost). Otherwise the caller should
+// retry, but not at once if err is set.
 func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copies.Pacer) (ok, lost bool, err error) {
 	here, err := mgr.Store.Has(c.ID)
-	if err != nil { // of one file or directory, perhaps: the others go on
+	if err != nil { // may affect just one file or directory, so continue with the others
 		mgr.Background.LogFailure("looking for chunk "+c.ID.String(), err)
 		return false, false, nil
 	}
-	kept := FromRef(c)
-	if size := keptBytes(c); here {
+	chunk := FromRef(c)
+	if size := storedBytes(c); here {
 		err = mgr.Moves.Read.Wait(ctx, size)
 	} else {
 		err = pace.Wait(ctx, size)
@@ -560,9 +564,9 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 	if err != nil {
 		return false, false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchBound)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	switch err = mgr.Copies.Repair(ctx, kept); {
+	switch err = mgr.Copies.Repair(ctx, chunk); {
 	case err == nil:
 		return true, false, nil
 	case object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindCorrupt):
@@ -570,13 +574,13 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 		if werr != nil {
 			return false, false, werr
 		}
-		if live { // every holder was asked: moving on loses nothing more
-			mgr.Log.Error("a chunk is lost: no holder has a good copy; restore the object from a backup", "chunk", c.ID.String(), "err", err)
+		if live { // every replica node was tried, so moving on loses nothing more
+			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup", "chunk", c.ID.String(), "err", err)
 		}
 		return true, live, nil
 	case ctx.Err() != nil:
 		return false, false, err
 	}
-	mgr.Log.Debug("a chunk could not be fetched; it is tried again", "chunk", c.ID.String(), "err", err)
+	mgr.Log.Debug("fetching a chunk failed; will retry", "chunk", c.ID.String(), "err", err)
 	return false, false, nil
 }

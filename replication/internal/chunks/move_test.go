@@ -11,17 +11,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TestMoverReadsNamesOnce: a holder that has little of what moves among many others is not asked to read all its names
-// again for each page that the others fill.
-func TestMoverReadsNamesOnce(t *testing.T) {
+// A node with few of the moving chunks must not scan all its file names again for each page that
+// the other nodes fill.
+func TestMoveDoesNotRescanSparseNode(t *testing.T) {
 	t.Parallel()
-	const names, most = 1000, 60
+	const names, pageSize = 1000, 60
 	mgr := &Manager{}
-	mgr.Moves.page = most
+	mgr.Moves.page = pageSize
 	id := func(i int) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: uint32(i + 1)} }
 	read := map[control.NodeID]int{}
 	var mu sync.Mutex
-	ask := func(_ context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, _ error) {
+	listFrom := func(_ context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, _ error) {
 		mu.Lock()
 		defer mu.Unlock()
 		for i := int(sel.After.Ordinal); i < names && len(ids) < sel.Max && (sel.End == object.ChunkID{} || id(i).Compare(sel.End) <= 0); i++ {
@@ -31,25 +31,25 @@ func TestMoverReadsNamesOnce(t *testing.T) {
 		}
 		return ids, nil
 	}
-	todo := map[int]*taking{0: {from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
+	todo := map[int]*incomingGroup{0: {from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
 	seen, pages := map[object.ChunkID]bool{}, 0
-	for p := (page{last: false, ahead: map[control.NodeID]*holderList{}}); !p.last; pages++ {
+	for p := (page{last: false, ahead: map[control.NodeID]*nodeListing{}}); !p.last; pages++ {
 		p = page{after: p.end, last: true, ahead: p.ahead}
-		for _, again := range []bool{false, true} {
-			todo[0].settled = map[object.ChunkID]bool{}
-			if err := mgr.listOld(t.Context(), ask, 1, todo, &p, again); err != nil {
+		for _, refresh := range []bool{false, true} {
+			todo[0].resolved = map[object.ChunkID]bool{}
+			if err := mgr.listSources(t.Context(), listFrom, 1, todo, &p, refresh); err != nil {
 				t.Fatal(err)
 			}
-			for id := range todo[0].fresh {
+			for id := range todo[0].pending {
 				seen[id] = true
 			}
 		}
 	}
-	if len(seen) != names || pages < names/most || pages > 2*names/most+2 {
+	if len(seen) != names || pages < names/pageSize || pages > 2*names/pageSize+2 {
 		t.Errorf("%d of %d chunks in %d pages", len(seen), names, pages)
 	}
 	for node, times := range read {
-		if times > 4*names { // twice at most for the pages, and once to compare
+		if times > 4*names { // at most twice for the pages and once for the refresh
 			t.Errorf("%s read %d names, and has %d", node, times, names)
 		}
 	}

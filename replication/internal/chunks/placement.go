@@ -11,17 +11,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Network is how a node keeps chunks at others: the map that says where, and the
-// way there. A node alone has the one that aloneNet makes.
+// Network provides the placement of chunks and the connections to their replica nodes.
 type Network struct {
 	Places *Placement
 	Client func(node string) *http.Client
 	newer  func(ctx context.Context, epoch uint64) error
 }
 
-// singleNode is of a cluster of one node: it holds every chunk, whatever the scheme,
-// by layouts that have room for the nodes to come. They are of epoch 0, so that any
-// of the control group's takes their place.
+// singleNode returns the network of a one-node cluster, which stores every chunk of every scheme.
+// Its placements have slots for future nodes, and epoch 0, so that any placement from the control
+// group replaces them.
 func singleNode(self string) (*Network, error) {
 	p := &Placement{}
 	for width := 1; width <= object.MaxWidth; width++ {
@@ -32,7 +31,7 @@ func singleNode(self string) (*Network, error) {
 		p.Adopt(l)
 	}
 	none := &http.Client{Transport: roundTripper(func(*http.Request) (*http.Response, error) {
-		return nil, object.Errorf(object.KindUnavailable, "this node is the only one of its cluster")
+		return nil, object.Errorf(object.KindUnavailable, "this node is the only one in its cluster")
 	})}
 	return &Network{Places: p, Client: func(string) *http.Client { return none }}, nil
 }
@@ -41,16 +40,16 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// Placement is where chunks belong by the newest map that this node has adopted: one
-// layout for each width. It is safe for concurrent use, and never blocks.
+// Placement maps chunks to nodes by the newest cluster map that this node has adopted, with one
+// placement.Layout per width. It is safe for concurrent use and never blocks.
 type Placement struct {
-	// shut: what is here may be older than what this node adopted before it was
-	// started, so nothing is located by it yet.
-	shut    atomic.Bool
-	ByWidth [object.MaxWidth + 1]atomic.Pointer[placement.Layout]
+	// starting disables Locate while the placements may be older than those that this node adopted
+	// before it restarted.
+	starting atomic.Bool
+	ByWidth  [object.MaxWidth + 1]atomic.Pointer[placement.Layout]
 }
 
-// Adopt takes a layout in place of that of its width, unless it is older.
+// Adopt replaces the placement of l's width, if l is newer.
 func (p *Placement) Adopt(l *placement.Layout) {
 	for at := &p.ByWidth[l.Width]; ; {
 		old := at.Load()
@@ -60,7 +59,7 @@ func (p *Placement) Adopt(l *placement.Layout) {
 	}
 }
 
-// epoch is that of the last change of a layout. Nodes that have the same agree on them all.
+// epoch returns the epoch of the latest change. Nodes with equal epochs agree on all placements.
 func (p *Placement) epoch() (epoch uint64) {
 	for i := range p.ByWidth {
 		if l := p.ByWidth[i].Load(); l != nil {
@@ -70,14 +69,14 @@ func (p *Placement) epoch() (epoch uint64) {
 	return epoch
 }
 
-// Locate is copies.Options.Locate.
+// Locate returns a chunk's replica nodes, or KindUnavailable if they are not known yet.
 func (p *Placement) Locate(id object.ChunkID, s copies.Scheme) (placement.Site, error) {
-	if p.shut.Load() {
-		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node is starting, and has not heard of the newest map yet: try again")
+	if p.starting.Load() {
+		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node is starting and has not received the newest cluster map yet: try again")
 	}
 	l := p.ByWidth[s.Width()].Load()
 	if l == nil {
-		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node's map does not say where chunks kept as %v are: try again", s)
+		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node's cluster map has no placement for scheme %v: try again", s)
 	}
 	return l.Locate(id), nil
 }
@@ -85,7 +84,7 @@ func (p *Placement) Locate(id object.ChunkID, s copies.Scheme) (placement.Site, 
 func (mgr *Manager) openCopies() (err error) {
 	net := mgr.Net
 	if net == nil {
-		if net, err = mgr.clusterNet(); err != nil {
+		if net, err = mgr.clusterNetwork(); err != nil {
 			return err
 		}
 	}
@@ -93,7 +92,7 @@ func (mgr *Manager) openCopies() (err error) {
 	mgr.Copies, err = copies.New(copies.Options{
 		Self: mgr.Cluster.NodeID, Local: mgr.Store, Locate: net.Places.Locate, Client: net.Client, Newer: net.newer, Live: mgr.IsReferenced,
 		Late: min(copies.DefaultLate, mgr.BufferMemory/2), RepairRate: mgr.RepairRate, Logger: mgr.Log,
-		Compare: mgr.fellBehind, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
+		Compare: mgr.onMissedChunks, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
 		Near: func(node string) bool {
 			s := mgr.Cluster.State()
 			return s != nil && mgr.Cluster.Distance(s, node) == 0
@@ -102,9 +101,9 @@ func (mgr *Manager) openCopies() (err error) {
 	return err
 }
 
-// clusterNet is how this node's cluster keeps chunks. Until the control state says
-// where, a store that founds its cluster holds them all; one that joins knows nothing.
-func (mgr *Manager) clusterNet() (*Network, error) {
+// clusterNetwork returns the network of this node's cluster. Until the control state supplies
+// placements, a founding node stores all chunks and a joining node locates none.
+func (mgr *Manager) clusterNetwork() (*Network, error) {
 	net := &Network{Places: &Placement{}}
 	if len(mgr.Join) == 0 {
 		var err error
@@ -114,11 +113,11 @@ func (mgr *Manager) clusterNet() (*Network, error) {
 	}
 	net.Client = func(node string) *http.Client { return mgr.Cluster.Net.HTTPClient(node) }
 	net.newer = mgr.Cluster.AwaitEpoch
-	net.Places.shut.Store(true)
+	net.Places.starting.Store(true)
 	return net, nil
 }
 
-// IsReferenced asks the owner of a chunk whether anything references it.
+// IsReferenced reports whether a chunk's owner records any reference to it.
 func (mgr *Manager) IsReferenced(ctx context.Context, id object.ChunkID) (live bool, err error) {
 	err = mgr.Coord.InView(ctx, id.Owner, func(v *namespace.View) error {
 		_, live, err = v.Chunk(id)
@@ -127,18 +126,18 @@ func (mgr *Manager) IsReferenced(ctx context.Context, id object.ChunkID) (live b
 	return live, err
 }
 
-// maxDamaged bounds the chunks in quarantine whose owners were not asked yet. What
-// does not fit is found by who reads it, or by the comparison with the owner's list.
+// maxDamaged bounds the queue of quarantined chunks. A later read or comparison finds those that do
+// not fit.
 const maxDamaged = 1024
 
-// OnCorrupt notes a chunk of this node that went to quarantine. It does not block.
+// OnCorrupt records that a local chunk was quarantined. It does not block.
 func (mgr *Manager) OnCorrupt(id object.ChunkID, _ error) {
 	mgr.Moves.counts.corrupt.Add(1)
 	mgr.suspect.Notify()
 	mgr.repairLater(id)
 }
 
-// repairLater has the mender look at a chunk. It does not block.
+// repairLater queues a chunk for RunRepair. It does not block.
 func (mgr *Manager) repairLater(id object.ChunkID) {
 	select {
 	case mgr.damaged <- id:
@@ -146,15 +145,15 @@ func (mgr *Manager) repairLater(id object.ChunkID) {
 	}
 }
 
-// RunRepair has what went to quarantine fetched from the other holders. Whoever met the
-// damage may be gone: a read that another holder answered, the scrub.
+// RunRepair requests the repair of quarantined chunks until the node closes. The operation that
+// found the damage, such as a scrub or a read served by another node, may have ended.
 func (mgr *Manager) RunRepair() {
 	for {
 		select {
 		case <-mgr.Background.Context().Done():
 			return
 		case id := <-mgr.damaged:
-			mgr.Background.LogFailure("damaged chunk", mgr.Coord.InView(mgr.Background.Context(), id.Owner, func(v *namespace.View) error {
+			mgr.Background.LogFailure("repairing a damaged chunk", mgr.Coord.InView(mgr.Background.Context(), id.Owner, func(v *namespace.View) error {
 				c, live, err := v.Chunk(id)
 				if live {
 					mgr.Copies.Report(FromRef(c))
@@ -165,7 +164,7 @@ func (mgr *Manager) RunRepair() {
 	}
 }
 
-// FromRef is a chunk as its owner knows it, for those who keep it.
+// FromRef converts an owner's record of a chunk to the form that package copies uses.
 func FromRef(r namespace.ChunkRef) copies.Chunk {
 	c := copies.Chunk{ID: r.ID, Length: r.Length, Scheme: copies.SchemeOf(r.Scheme)}
 	copy(c.SHA256[:], r.SHA256)

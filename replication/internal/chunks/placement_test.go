@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestPlaces(t *testing.T) {
+func TestPlacementKeepsNewestEpoch(t *testing.T) {
 	t.Parallel()
 	p := &Placement{}
 	layout := func(epoch uint64, id placement.NodeID) *placement.Layout {

@@ -15,59 +15,60 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A node without a replica of an owner does not read the owner's whole list: it asks the
-// leader for a hash of each range of what it has to hold, and reads the ranges that differ.
+// A node without a replica of an owner partition does not read the owner's whole chunk list. It
+// requests a hash of each range of the chunks it should store, and reads only the ranges that
+// differ.
 
 const (
-	// Ranges is how many there are: by the first byte of a chunk's upload id, as its file's directory.
-	Ranges      = 256
-	rangesBytes = 8 + 16*Ranges
-	// walkBatch is how many records are read between two looks at the context.
+	// Ranges is the number of ranges. The first byte of a chunk's upload ID selects its range, as
+	// it does its directory.
+	Ranges            = 256
+	encodedRangesSize = 8 + 16*Ranges
+	// walkBatch is how many records are read between checks of the context.
 	walkBatch = 4096
 )
 
-// rangeSum is a set of chunks in short. The sum of the ids' hashes does not depend on
-// their order; that two sets that differ by accident have the same is a matter of 2^-64.
+// rangeSum is an order-independent digest of a set of chunks. Two different sets collide with
+// probability 2^-64.
 type rangeSum struct{ count, sum uint64 }
 
-// rangeSums are those of one owner's chunks for one node, under the layouts that changed
-// last at an epoch.
+// rangeSums digests one owner's chunks for one node, under the placements of an epoch.
 type rangeSums struct {
-	epoch uint64
-	of    [Ranges]rangeSum
+	epoch  uint64
+	ranges [Ranges]rangeSum
 }
 
 func (s *rangeSums) add(id object.ChunkID) {
-	r := &s.of[id.Upload[0]]
+	r := &s.ranges[id.Upload[0]]
 	r.count++
 	r.sum += placement.Hash(id)
 }
 
 func (s *rangeSums) encode() []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, rangesBytes), s.epoch)
-	for _, r := range s.of {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, encodedRangesSize), s.epoch)
+	for _, r := range s.ranges {
 		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, r.count), r.sum)
 	}
 	return b
 }
 
-// decodeRanges reads what encode wrote; KindInvalid for anything else.
+// decodeRanges is the inverse of encode. It returns KindInvalid for malformed input.
 func decodeRanges(b []byte) (*rangeSums, error) {
-	if len(b) != rangesBytes {
-		return nil, object.Errorf(object.KindInvalid, "an answer of %d bytes about ranges of chunks, not %d", len(b), rangesBytes)
+	if len(b) != encodedRangesSize {
+		return nil, object.Errorf(object.KindInvalid, "chunk range response has %d bytes, want %d", len(b), encodedRangesSize)
 	}
 	s := &rangeSums{epoch: binary.BigEndian.Uint64(b)}
-	for i := range s.of {
-		s.of[i] = rangeSum{binary.BigEndian.Uint64(b[8+16*i:]), binary.BigEndian.Uint64(b[16+16*i:])}
+	for i := range s.ranges {
+		s.ranges[i] = rangeSum{binary.BigEndian.Uint64(b[8+16*i:]), binary.BigEndian.Uint64(b[16+16*i:])}
 	}
 	return s, nil
 }
 
-// serveRanges sums up what the node that asks has to hold: partition(2) → epoch(8), then
-// count(8) and sum(8) of each range, big-endian.
+// serveRanges digests the chunks that the calling node should store. The request is partition(2);
+// the response is epoch(8), then count(8) and sum(8) of each range, all big-endian.
 func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, request []byte) ([]byte, error) {
 	if len(request) != 2 {
-		return nil, object.Errorf(object.KindInvalid, "a question of %d bytes about ranges of chunks", len(request))
+		return nil, object.Errorf(object.KindInvalid, "chunk range request has an invalid length of %d bytes", len(request))
 	}
 	p, err := mgr.Coord.Partition(object.PartitionID(binary.BigEndian.Uint16(request)))
 	if err != nil {
@@ -84,16 +85,16 @@ func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, reques
 			}
 		})
 	})
-	if mgr.Places.epoch() != out.epoch { // in the middle: the asker's is another, whatever it is
+	if mgr.Places.epoch() != out.epoch { // the placement changed during the scan: force a mismatch
 		out.epoch = 0
 	}
 	return out.encode(), err
 }
 
-// eachChunk shows all live chunks of an owner, in the order of their ids.
+// eachChunk calls fn for each live chunk of an owner, in ID order.
 func eachChunk(ctx context.Context, v *namespace.View, fn func(namespace.ChunkRef)) error {
-	for behind := (object.ChunkID{}); ; {
-		page, err := v.Chunks(behind, walkBatch)
+	for after := (object.ChunkID{}); ; {
+		page, err := v.Chunks(after, walkBatch)
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -106,45 +107,46 @@ func eachChunk(ctx context.Context, v *namespace.View, fn func(namespace.ChunkRe
 		if len(page) < walkBatch {
 			return nil
 		}
-		behind = page[len(page)-1].ID
+		after = page[len(page)-1].ID
 	}
 }
 
-// StoresNow reports whether a node is a holder in force of a chunk; one that is to come is the mover's.
+// StoresNow reports whether a node is a current replica node of a chunk. A future one gets the
+// chunk through the move.
 func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
 	site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil {
-		return false // of a scheme that no map has yet
+		return false // the map has no placement for the scheme yet
 	}
 	i := site.Shard(id)
 	return i >= 0 && site.Now(i) == id
 }
 
-// Differing are the ranges in which this node's files are not what an owner's leader
-// says they are to be; all of them where that cannot be told.
+// Differing returns the ranges in which this node's files differ from what the owner's leader
+// expects, or all ranges if that cannot be determined.
 func (mgr *Manager) Differing(ctx context.Context, owner object.PartitionID) (list []int, err error) {
-	here := &rangeSums{epoch: mgr.Places.epoch()}
+	local := &rangeSums{epoch: mgr.Places.epoch()}
 	err = mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
-		here.add(id)
+		local.add(id)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	there, err := mgr.askRanges(ctx, owner)
+	expected, err := mgr.requestRanges(ctx, owner)
 	if err != nil {
-		mgr.Log.Debug("an owner's whole list is compared", "partition", owner, "err", err)
-		there = &rangeSums{}
+		mgr.Log.Debug("range digests are unavailable; comparing the whole chunk list", "partition", owner, "err", err)
+		expected = &rangeSums{}
 	}
-	for i := range here.of {
-		if there.epoch != here.epoch || there.epoch != mgr.Places.epoch() || there.of[i] != here.of[i] {
+	for i := range local.ranges {
+		if expected.epoch != local.epoch || expected.epoch != mgr.Places.epoch() || expected.ranges[i] != local.ranges[i] {
 			list = append(list, i)
 		}
 	}
 	return list, nil
 }
 
-func (mgr *Manager) askRanges(ctx context.Context, owner object.PartitionID) (*rangeSums, error) {
+func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID) (*rangeSums, error) {
 	if err := mgr.Coord.Access.FindLeader(ctx, owner); err != nil {
 		return nil, err
 	}
@@ -159,11 +161,11 @@ func (mgr *Manager) askRanges(ctx context.Context, owner object.PartitionID) (*r
 	return decodeRanges(b)
 }
 
-// eachMissing tells what this node lacks of an owner's live chunks. Where the owner
-// is here, reading its list costs no more than summing it up.
-func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, tell func(namespace.ChunkRef)) error {
+// eachMissing calls report for each live chunk of an owner that this node lacks. With a local
+// replica of the owner it skips the digests, which would cost as much as reading the list.
+func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, report func(namespace.ChunkRef)) error {
 	if mgr.Coord.Partitions[owner].Local() != nil {
-		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, tell)
+		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
 	}
 	list, err := mgr.Differing(ctx, owner)
 	for k := 0; k < len(list) && err == nil; {
@@ -173,19 +175,19 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, t
 		}
 		first := object.ChunkID{Owner: owner}
 		first.Upload[0] = byte(list[k])
-		err = mgr.compareFrom(ctx, owner, first, list[end-1]+1, tell)
+		err = mgr.compareFrom(ctx, owner, first, list[end-1]+1, report)
 		k = end
 	}
 	return err
 }
 
-// compareFrom is eachMissing of the ranges from that of an id, below end. The id itself is
-// nobody's: uploads are random.
-func (mgr *Manager) compareFrom(ctx context.Context, owner object.PartitionID, behind object.ChunkID, end int, tell func(namespace.ChunkRef)) error {
+// compareFrom does the work of eachMissing from the ID after up to, but excluding, range end. No
+// chunk has the ID after itself, because upload IDs are random.
+func (mgr *Manager) compareFrom(ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef)) error {
 	for {
 		var page []namespace.ChunkRef
 		err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) (err error) {
-			page, err = v.Chunks(behind, ownerBatch)
+			page, err = v.Chunks(after, ownerBatch)
 			return err
 		})
 		if err != nil {
@@ -199,55 +201,56 @@ func (mgr *Manager) compareFrom(ctx context.Context, owner object.PartitionID, b
 			if !mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) {
 				continue
 			}
-			if here, err := mgr.Store.Has(c.ID); err != nil || !here { // what cannot be looked at is of no use, and hides no others
-				tell(c)
+			// An inaccessible file counts as missing and must not end the comparison.
+			if here, err := mgr.Store.Has(c.ID); err != nil || !here {
+				report(c)
 			}
 		}
 		if !full {
 			return nil
 		}
-		behind = page[len(page)-1].ID
+		after = page[len(page)-1].ID
 	}
 }
 
-// CompareOnce fetches what this node lacks of all owners' live chunks. left: not all
-// of it could be had.
-func (mgr *Manager) CompareOnce(ctx context.Context) (left bool, err error) {
-	backlog, behind := &mgr.Moves.counts.backlog, mgr.Moves.counts.behind.Load()
-	if mgr.Cluster.Alone() || !mgr.holdsAny() {
-		backlog.forget()
-		mgr.Moves.counts.behind.Add(-behind)
+// CompareOnce fetches the live chunks that this node lacks. remaining reports that some could not
+// be fetched.
+func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error) {
+	backlog, reported := &mgr.Moves.counts.backlog, mgr.Moves.counts.reportedMissing.Load()
+	if mgr.Cluster.Alone() || !mgr.hasAnySlot() {
+		backlog.reset()
+		mgr.Moves.counts.reportedMissing.Add(-reported)
 		mgr.Moves.counts.compared.Store(time.Now().Unix())
 		return false, nil
 	}
 	var errs []error
-	var short []object.PartitionID
-	for id := range mgr.Coord.PartitionIDs(coord.FirstData) { // all is counted before the first is fetched, which may take days
+	var incomplete []object.PartitionID
+	for id := range mgr.Coord.PartitionIDs(coord.FirstData) { // count everything first: fetching may take days
 		if ctx.Err() != nil {
 			return true, ctx.Err()
 		}
-		var found lack
+		var found deficit
 		if err := mgr.eachMissing(ctx, id, func(c namespace.ChunkRef) { found.add(c, 1) }); err != nil {
-			errs = append(errs, err) // one that has no leader keeps nobody
+			errs = append(errs, err) // a partition without a leader must not delay the others
 			continue
 		}
-		backlog.change(id, func(l *lack) { *l = lack{found.chunks, found.bytes, min(l.lost, found.chunks)} })
+		backlog.change(id, func(l *deficit) { *l = deficit{found.chunks, found.bytes, min(l.lost, found.chunks)} })
 		if found.chunks > 0 {
-			short = append(short, id)
+			incomplete = append(incomplete, id)
 		}
 	}
-	for _, id := range short {
+	for _, id := range incomplete {
 		errs = append(errs, mgr.fetchMissing(ctx, id))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return true, err
 	}
-	mgr.Moves.counts.behind.Add(-behind)
+	mgr.Moves.counts.reportedMissing.Add(-reported)
 	mgr.Moves.counts.compared.Store(time.Now().Unix())
 	return backlog.sum().chunks > 0, nil
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handler for range requests from other nodes.
 func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(cluster.MethodRanges, mgr.serveRanges)
 }

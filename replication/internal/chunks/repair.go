@@ -16,33 +16,33 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A holder compares its files with the owners' lists of live chunks: what it lacks it
-// fetches, what belongs elsewhere by now, and is there, it drops.
+// A replica node compares its files with the owners' lists of live chunks. It fetches those it
+// lacks, and deletes those that have safely moved elsewhere.
 
 const (
-	compareEvery = time.Hour
-	// againAfter is how soon what came to nothing is tried again.
-	againAfter = time.Minute
-	// restAfter is between such a try and the next one, however urgently that is asked for.
-	restAfter = 5 * time.Second
+	compareInterval = time.Hour
+	// retryInterval is how soon unfinished work is retried.
+	retryInterval = time.Minute
+	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
+	minRetryPause = 5 * time.Second
 )
 
-// chunkCounts are kept while the node runs.
+// chunkCounts are the statistics since the node started.
 type chunkCounts struct {
 	backlog backlog
 
 	corrupt, dropped, compared, scrubbed, scrubbing atomic.Int64
 
-	behind atomic.Int64 // chunks that this node was said to lack since it last compared, nobody said which
+	reportedMissing atomic.Int64 // unidentified chunks reported missing since the last comparison
 }
 
-// Status is the state of now. It costs a look at the map that is in memory.
+// Status returns the current chunk statistics. It reads only memory.
 func (mgr *Manager) Status() types.ChunkStatus {
 	c, s := &mgr.Moves.counts, mgr.Copies.Stats()
-	lacks, self := c.backlog.sum(), placement.NodeID(mgr.Cluster.NodeID)
-	out := types.ChunkStatus{UnderReplicated: lacks.chunks, Corrupt: c.corrupt.Load(), Lost: lacks.lost, Dropped: c.dropped.Load(),
-		BytesToGo: lacks.bytes, Compared: c.compared.Load(), Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
-		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.behind.Load())}
+	missing, self := c.backlog.sum(), placement.NodeID(mgr.Cluster.NodeID)
+	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost, Dropped: c.dropped.Load(),
+		BytesToGo: missing.bytes, Compared: c.compared.Load(), Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
+		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load())}
 	state := mgr.Cluster.State()
 	if state == nil {
 		return out
@@ -66,62 +66,62 @@ func (mgr *Manager) Status() types.ChunkStatus {
 	return out
 }
 
-// fellBehind is copies.Options.Compare.
-func (mgr *Manager) fellBehind(chunks int) {
-	mgr.Moves.counts.behind.Add(int64(chunks))
+// onMissedChunks requests a comparison because this node missed writes (copies.Options.Compare).
+func (mgr *Manager) onMissedChunks(chunks int) {
+	mgr.Moves.counts.reportedMissing.Add(int64(chunks))
 	mgr.Moves.Compare.Notify()
 }
 
-// RunCompare compares after the start, when this node was away or another one has started anew, and hourly.
+// RunCompare runs CompareOnce at startup, after this node was marked gone or another restarted, and
+// hourly.
 func (mgr *Manager) RunCompare() {
-	mgr.repeat(mgr.Moves.Compare, "comparison of chunks", mgr.CompareOnce)
+	mgr.repeat(mgr.Moves.Compare, "comparing chunks", mgr.CompareOnce)
 }
 
-// RunDrop drops after the start, when a group has left, and hourly.
-func (mgr *Manager) RunDrop() { mgr.repeat(mgr.Moves.drop, "chunks that moved away", mgr.DropMoved) }
+// RunDrop runs DropMoved at startup, after a group has moved away, and hourly.
+func (mgr *Manager) RunDrop() { mgr.repeat(mgr.Moves.drop, "deleting moved chunks", mgr.DropMoved) }
 
-// repeat does something at once, hourly, and when there is a token for it; soon
-// again, when something is left to do.
-func (mgr *Manager) repeat(now <-chan struct{}, what string, do func(context.Context) (left bool, err error)) {
-	wait := time.NewTimer(0)
-	defer wait.Stop()
+// repeat runs do at once, about hourly, and on each signal. It retries sooner if work remains.
+func (mgr *Manager) repeat(wake <-chan struct{}, activity string, do func(context.Context) (remaining bool, err error)) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		select {
 		case <-mgr.Background.Context().Done():
 			return
-		case <-now:
-		case <-wait.C:
+		case <-wake:
+		case <-timer.C:
 		}
-		left, err := do(mgr.Background.Context())
-		mgr.Background.LogFailure(what, err)
-		if left || err != nil { // a full disk asks for it with each chunk that it cannot take
-			mgr.Background.Sleep(restAfter)
+		remaining, err := do(mgr.Background.Context())
+		mgr.Background.LogFailure(activity, err)
+		if remaining || err != nil { // a full disk signals for every chunk that it rejects
+			mgr.Background.Sleep(minRetryPause)
 		}
-		if next := compareEvery/2 + rand.N(compareEvery); left || err != nil {
-			wait.Reset(againAfter)
+		if next := compareInterval/2 + rand.N(compareInterval); remaining || err != nil {
+			timer.Reset(retryInterval)
 		} else {
-			wait.Reset(next)
+			timer.Reset(next)
 		}
 	}
 }
 
-// fetchMissing fetches what this node lacks of an owner's live chunks.
+// fetchMissing fetches the live chunks of an owner that this node lacks.
 func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(Fetchers)
-	backlog, left := &mgr.Moves.counts.backlog, lack{} // left is under the backlog's lock
+	backlog, remaining := &mgr.Moves.counts.backlog, deficit{} // the backlog's lock guards remaining
 	err := mgr.eachMissing(gctx, owner, func(c namespace.ChunkRef) {
 		g.Go(func() error {
 			ok, lost, err := mgr.fetch(gctx, c, mgr.Moves.Repair)
-			backlog.change(owner, func(l *lack) {
+			backlog.change(owner, func(l *deficit) {
 				if lost {
-					left.lost++
-					l.lost = max(l.lost, left.lost)
+					remaining.lost++
+					l.lost = max(l.lost, remaining.lost)
 				}
 				if ok {
 					l.add(c, -1)
 				} else {
-					left.add(c, 1)
+					remaining.add(c, 1)
 				}
 			})
 			return err
@@ -130,12 +130,12 @@ func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID) 
 	if err := cmp.Or(g.Wait(), err); err != nil {
 		return err
 	}
-	backlog.change(owner, func(l *lack) { *l = left })
+	backlog.change(owner, func(l *deficit) { *l = remaining })
 	return nil
 }
 
-// holdsAny reports whether this node holds a chunk group, or is to.
-func (mgr *Manager) holdsAny() bool {
+// hasAnySlot reports whether this node stores a chunk group, now or after a move.
+func (mgr *Manager) hasAnySlot() bool {
 	state, self := mgr.Cluster.State(), placement.NodeID(mgr.Cluster.NodeID)
 	if state == nil {
 		return false
@@ -150,9 +150,9 @@ func (mgr *Manager) holdsAny() bool {
 	return false
 }
 
-// DropMoved drops the files of chunks that belong elsewhere, each when a quorum of its
-// holders has read its own and found it good. left: some had to stay.
-func (mgr *Manager) DropMoved(ctx context.Context) (left bool, err error) {
+// DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
+// nodes has verified its own copy. remaining reports that some files had to stay.
+func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
 	if mgr.Cluster.Alone() {
 		return false, nil
 	}
@@ -163,12 +163,12 @@ func (mgr *Manager) DropMoved(ctx context.Context) (left bool, err error) {
 	for _, owner := range owners {
 		var batch []object.ChunkID
 		flush := func() error {
-			some, err := mgr.dropBatch(ctx, owner, batch)
-			left, batch = left || some, batch[:0]
+			skipped, err := mgr.dropBatch(ctx, owner, batch)
+			remaining, batch = remaining || skipped, batch[:0]
 			return err
 		}
 		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
-			if mgr.Places.all(id, placement.NodeID(mgr.Cluster.NodeID)) {
+			if mgr.Places.inEveryWidth(id, placement.NodeID(mgr.Cluster.NodeID)) {
 				return nil
 			}
 			if batch = append(batch, id); len(batch) < ownerBatch {
@@ -183,12 +183,12 @@ func (mgr *Manager) DropMoved(ctx context.Context) (left bool, err error) {
 			return true, err
 		}
 	}
-	return left, nil
+	return remaining, nil
 }
 
-// all reports whether a node holds the chunk's group in every layout there is: then
-// the scheme need not be known.
-func (p *Placement) all(id object.ChunkID, node placement.NodeID) bool {
+// inEveryWidth reports whether a node has a slot for the chunk in every placement, in which case
+// the chunk's scheme does not matter.
+func (p *Placement) inEveryWidth(id object.ChunkID, node placement.NodeID) bool {
 	for i := range p.ByWidth {
 		if l := p.ByWidth[i].Load(); l != nil && !HasSlot(l.Groups[l.Group(id)], node) {
 			return false
@@ -197,12 +197,13 @@ func (p *Placement) all(id object.ChunkID, node placement.NodeID) bool {
 	return true
 }
 
-// dropBatch is dropMoved of chunks of one owner. What the owner does not know is the orphan audit's.
-func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (left bool, err error) {
+// dropBatch does the work of DropMoved for chunks of one owner. It leaves chunks that the owner has
+// no record of to the orphan audit.
+func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (remaining bool, err error) {
 	if len(ids) == 0 {
 		return false, nil
 	}
-	refs, _, err := mgr.lookUp(ctx, owner, ids)
+	refs, _, err := mgr.lookUpChunks(ctx, owner, ids)
 	if err != nil {
 		return true, err
 	}
@@ -214,40 +215,40 @@ func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids
 		if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
 			return true, err
 		}
-		_, enough, err := mgr.Copies.Survey(ctx, FromRef(c))
+		_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
 		if err != nil {
 			return true, err
 		}
-		if enough {
-			enough, err = mgr.dropOne(ctx, c, site.Since)
+		if hasQuorum {
+			hasQuorum, err = mgr.dropOne(ctx, c, site.Since)
 		} else {
 			mgr.push(ctx, c)
 		}
 		if err != nil {
 			return true, err
 		}
-		left = left || !enough
+		remaining = remaining || !hasQuorum
 	}
-	return left, nil
+	return remaining, nil
 }
 
-// push brings a chunk that moved away, and lacks its quorum where it belongs, there once more:
-// what is here may be the last good copy. Whether that did it, the next round finds out.
+// push sends a moved chunk that lacks a quorum to its replica nodes, because the local copy may be
+// the last good one. The next round checks the result.
 func (mgr *Manager) push(ctx context.Context, c namespace.ChunkRef) {
 	if err := mgr.Moves.Fetch.Wait(ctx, max(c.Length/int64(FromRef(c).Scheme.Data), 1)); err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchBound)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	if err := mgr.Copies.Push(ctx, FromRef(c)); err != nil {
-		mgr.Log.Debug("a chunk that moved away lacks its quorum, and could not be brought there; it stays here", "chunk", c.ID.String(), "err", err)
+		mgr.Log.Debug("pushing a moved chunk that lacks a quorum failed; keeping the local copy", "chunk", c.ID.String(), "err", err)
 	}
 }
 
-// dropOne drops a file, unless the map has changed since the holders were asked.
+// dropOne deletes a chunk's file, unless its placement changed after the quorum was verified.
 func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uint64) (dropped bool, err error) {
-	mgr.Moves.placing.Lock()
-	defer mgr.Moves.placing.Unlock()
+	mgr.Moves.placementMu.Lock()
+	defer mgr.Moves.placementMu.Unlock()
 	site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil || site.Since != since || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
 		return false, err

@@ -13,11 +13,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// chunkScrubEvery is how often every chunk file is read in full, at a quarter of
-// RepairRate: 16 MiB/s are 10 TB in a week.
+// Every chunk file is read in full once per scrubInterval, at RepairRate/ScrubShare. At 16 MiB/s
+// that covers 10 TB a week.
 const (
-	chunkScrubEvery = 7 * 24 * time.Hour
-	ScrubShare      = 4
+	scrubInterval = 7 * 24 * time.Hour
+	ScrubShare    = 4
 )
 
 const (
@@ -25,85 +25,86 @@ const (
 	opScrub   = vfs.Op("scrub.mark")
 )
 
-// scrubMark is how far the scrub of chunks is. A scrub takes days, so it has to outlive the process: else a node that is restarted
-// every week never reads its last chunks. A mark that is lost costs time alone.
-type scrubMark struct {
-	Ended int64              `json:"ended"` // Unix seconds, of the last whole one; 0: there was none
-	Next  object.PartitionID `json:"next"`  // the owner whose chunks are next; 0: none is under way
+// scrubProgress is the persistent position of the scrub. A scrub takes days, so without it a node
+// that restarts weekly would never read its last chunks. Losing it costs only time.
+type scrubProgress struct {
+	Ended int64              `json:"ended"` // Unix time of the last complete scrub; 0 if none
+	Next  object.PartitionID `json:"next"`  // the next owner to scrub; 0 if no scrub is running
 }
 
-// due is how long to wait for the scrub. The first begins at a time of the week that follows from the store's id: another one at
-// each node, and the same after a restart.
-func (m scrubMark) due(store string) time.Duration {
+// untilDue returns the time until the next scrub. The first starts at a time of the week derived
+// from the store's ID, which differs between nodes and survives restarts.
+func (m scrubProgress) untilDue(store string) time.Duration {
 	switch {
 	case m.Next != 0:
 		return 0
 	case m.Ended == 0:
 		phase := time.Duration(crc32.ChecksumIEEE([]byte(store))) * time.Second
-		return chunkScrubEvery - (time.Duration(time.Now().UnixNano())+phase)%chunkScrubEvery
+		return scrubInterval - (time.Duration(time.Now().UnixNano())+phase)%scrubInterval
 	}
-	return min(time.Until(time.Unix(m.Ended, 0).Add(chunkScrubEvery)), chunkScrubEvery) // the clock may have been wrong
+	return min(time.Until(time.Unix(m.Ended, 0).Add(scrubInterval)), scrubInterval) // the clock may have been wrong
 }
 
-func (mgr *Manager) readScrubMark() (m scrubMark) {
+func (mgr *Manager) readScrubProgress() (m scrubProgress) {
 	b, err := datadir.ReadPrefix(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 1<<10)
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &m)
 	}
-	mgr.Background.LogFailure("reading how far the scrub was", err)
+	mgr.Background.LogFailure("reading the scrub's progress", err)
 	return m
 }
 
-func (mgr *Manager) writeScrubMark(m scrubMark) {
+func (mgr *Manager) writeScrubProgress(m scrubProgress) {
 	b, err := json.Marshal(m)
 	if err == nil {
 		err = vfs.WriteBytes(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 0o644, b)
 	}
-	mgr.Background.LogFailure("noting how far the scrub is", err)
+	mgr.Background.LogFailure("saving the scrub's progress", err)
 }
 
-// RunScrub scrubs when that is due; and at once when a chunk or the log was found damaged: such a disk has more of it.
+// RunScrub scrubs on schedule, and at once when a chunk or the log is found damaged, because such a
+// disk is likely to have more damage.
 func (mgr *Manager) RunScrub() {
-	mark := mgr.readScrubMark()
-	mgr.Moves.counts.scrubbed.Store(mark.Ended)
-	wait := time.NewTimer(mark.due(mgr.StoreID))
-	defer wait.Stop()
-	for from := mark.Next; ; from = 0 {
+	progress := mgr.readScrubProgress()
+	mgr.Moves.counts.scrubbed.Store(progress.Ended)
+	timer := time.NewTimer(progress.untilDue(mgr.StoreID))
+	defer timer.Stop()
+	for from := progress.Next; ; from = 0 {
 		select {
 		case <-mgr.Background.Context().Done():
 			return
-		case <-wait.C:
+		case <-timer.C:
 		case <-mgr.suspect:
 			from = 0
 		}
-		mgr.Background.LogFailure("scrub of chunks", mgr.ScrubChunks(mgr.Background.Context(), from))
+		mgr.Background.LogFailure("scrubbing chunks", mgr.ScrubChunks(mgr.Background.Context(), from))
 		if from == 0 {
 			select {
-			case <-mgr.suspect: // what this scrub has found itself
+			case <-mgr.suspect: // raised by this scrub's own findings
 			default:
 			}
 		}
-		wait.Reset(chunkScrubEvery)
+		timer.Reset(scrubInterval)
 	}
 }
 
-// ScrubChunks reads the chunk files of this node, from those of one owner on. What is damaged goes to quarantine,
-// and is fetched from the other holders: by the mender, or, where that had too many at
-// once, by the comparison that follows.
+// ScrubChunks verifies this node's chunk files, starting with those of the owner from. Damaged
+// chunks are quarantined and fetched again by RunRepair or, if its queue overflows, by the
+// comparison that follows.
 func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) error {
 	owners, err := mgr.Store.Partitions()
 	if err != nil {
 		return err
 	}
 	slices.Sort(owners)
-	counts, began, files, bad := &mgr.Moves.counts, time.Now(), 0, 0
+	counts, started, files, bad := &mgr.Moves.counts, time.Now(), 0, 0
 	defer counts.scrubbing.Store(0)
 	for i, owner := range owners {
 		if owner < from {
 			continue
 		}
 		counts.scrubbing.Store(int64(max(1, 100*i/len(owners))))
-		mgr.writeScrubMark(scrubMark{Ended: counts.scrubbed.Load(), Next: owner})
+		mgr.writeScrubProgress(scrubProgress{Ended: counts.scrubbed.Load(), Next: owner})
 		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
 			switch err := mgr.scrubChunk(ctx, id); {
 			case err == nil:
@@ -111,9 +112,9 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) er
 			case ctx.Err() != nil, object.IsKind(err, object.KindNotFound): // deleted meanwhile
 			case object.IsKind(err, object.KindCorrupt):
 				bad++
-			default: // no reason to leave all behind it unread
+			default: // continue with the remaining chunks
 				bad++
-				mgr.Log.Error("the scrub cannot read a chunk: look at this node's disks", "chunk", id, "err", err)
+				mgr.Log.Error("the scrub cannot read a chunk: check this node's disks", "chunk", id, "err", err)
 				mgr.repairLater(id)
 			}
 			return ctx.Err()
@@ -123,16 +124,16 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) er
 		}
 		if err != nil {
 			bad++
-			mgr.Log.Error("the scrub cannot list the chunks of a partition: look at this node's disks", "partition", owner, "err", err)
+			mgr.Log.Error("the scrub cannot list the chunks of a partition: check this node's disks", "partition", owner, "err", err)
 		}
 	}
 	if bad > 0 {
 		mgr.Moves.Compare.Notify()
 	}
 	ended := time.Now().Unix()
-	mgr.writeScrubMark(scrubMark{Ended: ended})
+	mgr.writeScrubProgress(scrubProgress{Ended: ended})
 	counts.scrubbed.Store(ended)
-	mgr.Log.Info("the scrub of chunks has ended", "files", files, "damaged", bad, "took", time.Since(began))
+	mgr.Log.Info("chunk scrub finished", "files", files, "damaged", bad, "took", time.Since(started))
 	return nil
 }
 

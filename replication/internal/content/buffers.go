@@ -12,38 +12,37 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// pieceSize is what a body is read into at a time: one frame of a chunk. A body
-// that stands still holds one, whatever it sent before.
+// pieceSize is the unit in which a body is buffered: one frame of a chunk. A stalled body occupies
+// one piece, however much it sent before.
 const pieceSize = chunk.FrameSize
 
-// buffers hands out memory for bodies in flight in pieces, bounded in total: who
-// wants more waits, in turn. Room is reserved first and then taken piece by
-// piece, so that what was reserved and is not used costs no memory. Who waits
-// while holding some must be able to do without, or to give what it holds away.
-type buffers struct {
-	total   int64               // pieces
-	sem     *semaphore.Weighted // of pieces
-	pool    sync.Pool
-	waiters atomic.Int64
-	reading sync.Pool // of *[readPiece]byte; those are bounded by the requests in flight
+// bufferPool bounds the memory of bodies in flight; waiters are served in order. A caller reserves
+// budget first and then takes pieces one by one, so an unused reservation costs no memory. A caller
+// that waits while holding pieces must be able to proceed without more, or to give up those it has.
+type bufferPool struct {
+	total    int64               // in pieces
+	sem      *semaphore.Weighted // counts pieces
+	pool     sync.Pool
+	waiters  atomic.Int64
+	readPool sync.Pool // *[readBufferSize]byte, bounded only by the requests in flight
 }
 
-// bufferWait bounds the wait for memory: then the caller is to come again.
-const bufferWait = 20 * time.Second
+// bufferTimeout bounds the wait for buffer memory. After it the client must retry.
+const bufferTimeout = 20 * time.Second
 
-// newBuffers makes memory of total bytes, and at least for two chunks.
-func newBuffers(total, chunk int64) *buffers {
-	total = max(total/pieceSize, 2*piecesOf(chunk))
-	b := &buffers{total: total, sem: semaphore.NewWeighted(total)}
+// newBufferPool returns a pool of total bytes, but of at least two chunks.
+func newBufferPool(total, chunk int64) *bufferPool {
+	total = max(total/pieceSize, 2*piecesFor(chunk))
+	b := &bufferPool{total: total, sem: semaphore.NewWeighted(total)}
 	b.pool.New = func() any { return new([pieceSize]byte) }
 	return b
 }
 
-// piecesOf is how many pieces hold so many bytes.
-func piecesOf(bytes int64) int64 { return (bytes + pieceSize - 1) / pieceSize }
+// piecesFor returns the number of pieces needed to store bytes.
+func piecesFor(bytes int64) int64 { return (bytes + pieceSize - 1) / pieceSize }
 
-// reserve waits, up to wait, for room for n pieces: KindOverload when there is none.
-func (b *buffers) reserve(ctx context.Context, n int64, wait time.Duration) error {
+// reserve reserves n pieces. It returns KindOverload if they are not free within wait.
+func (b *bufferPool) reserve(ctx context.Context, n int64, wait time.Duration) error {
 	if b.sem.TryAcquire(n) {
 		return nil
 	}
@@ -55,41 +54,43 @@ func (b *buffers) reserve(ctx context.Context, n int64, wait time.Duration) erro
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return object.Errorf(object.KindOverload, "no memory for another body came free: try again (%w)", err)
+		return object.Errorf(object.KindOverload, "timed out waiting for buffer memory: try again (%w)", err)
 	}
 	return nil
 }
 
-// release gives up room that was reserved and not taken.
-func (b *buffers) release(n int64) { b.sem.Release(n) }
+// release returns n pieces that were reserved but not taken.
+func (b *bufferPool) release(n int64) { b.sem.Release(n) }
 
-// wanted reports whether somebody waits for room.
-func (b *buffers) wanted() bool { return b.waiters.Load() > 0 }
+// hasWaiters reports whether a call of reserve is blocked.
+func (b *bufferPool) hasWaiters() bool { return b.waiters.Load() > 0 }
 
-// take is a piece of reserved room; put gives it back, and its room.
-func (b *buffers) take() []byte { return b.pool.Get().(*[pieceSize]byte)[:] }
+// take returns one reserved piece.
+func (b *bufferPool) take() []byte { return b.pool.Get().(*[pieceSize]byte)[:] }
 
-func (b *buffers) put(pieces ...[]byte) {
+// put returns pieces to the pool and releases their reservation.
+func (b *bufferPool) put(pieces ...[]byte) {
 	for _, p := range pieces {
 		b.pool.Put((*[pieceSize]byte)(p[:pieceSize]))
 	}
 	b.sem.Release(int64(len(pieces)))
 }
 
-// forReading is n bytes, up to readPiece, with any content. Fresh memory of that size costs more than reading into it.
-func (b *buffers) forReading(n int64) []byte {
-	if n <= readPiece/2 {
+// getReadBuffer returns n uninitialized bytes, at most readBufferSize. Large buffers are pooled
+// because allocating one costs more than reading into it.
+func (b *bufferPool) getReadBuffer(n int64) []byte {
+	if n <= readBufferSize/2 {
 		return make([]byte, n)
 	}
-	if used, ok := b.reading.Get().(*[readPiece]byte); ok {
+	if used, ok := b.readPool.Get().(*[readBufferSize]byte); ok {
 		return used[:n]
 	}
-	return make([]byte, n, readPiece)
+	return make([]byte, n, readBufferSize)
 }
 
-// read takes back what forReading gave.
-func (b *buffers) read(buf []byte) {
-	if cap(buf) == readPiece {
-		b.reading.Put((*[readPiece]byte)(buf[:readPiece]))
+// putReadBuffer recycles a buffer from getReadBuffer.
+func (b *bufferPool) putReadBuffer(buf []byte) {
+	if cap(buf) == readBufferSize {
+		b.readPool.Put((*[readBufferSize]byte)(buf[:readBufferSize]))
 	}
 }

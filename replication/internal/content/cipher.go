@@ -5,12 +5,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Cipher is what a new content is encrypted with; nil: it is not.
+// Cipher is the encryption context of new content. A nil Cipher means no encryption.
 type Cipher struct {
 	key    sse.Key
-	Record *object.SSE // of the file's record
+	Record *object.SSE // stored in the file's inode
 }
 
+// SSE returns the record to store in the inode, or nil without encryption.
 func (c *Cipher) SSE() *object.SSE {
 	if c == nil {
 		return nil
@@ -18,7 +19,8 @@ func (c *Cipher) SSE() *object.SSE {
 	return c.Record
 }
 
-// Digest is what may be kept of the SHA-256 of a content: it tells who guesses it that the guess is right.
+// Digest returns the content's SHA-256 if it may be stored. With SSE-C it returns nil, because the
+// hash would confirm a guess of the plaintext.
 func (c *Cipher) Digest(sum []byte) []byte {
 	if c.SSE().Customer() {
 		return nil
@@ -26,13 +28,13 @@ func (c *Cipher) Digest(sum []byte) []byte {
 	return sum
 }
 
-// CustomerCipher is the cover of a client's key, for a content that begins.
+// CustomerCipher returns an encryption context for new content under a client's key (SSE-C).
 func CustomerCipher(key []byte) *Cipher {
 	k := sse.Key{Bytes: key}
 	return &Cipher{k, k.Lock()}
 }
 
-// ClusterCipher is the cover of the cluster's current key.
+// ClusterCipher returns an encryption context under the cluster's current key.
 func (store *Store) ClusterCipher() (*Cipher, error) {
 	k, err := store.Keys.Current()
 	if err != nil {
@@ -41,25 +43,26 @@ func (store *Store) ClusterCipher() (*Cipher, error) {
 	return &Cipher{k, &object.SSE{}}, nil
 }
 
+// ErrCustomer returns the KindPermission error for access to an SSE-C object without its key.
 func ErrCustomer() error {
-	return object.Errorf(object.KindPermission, "the object is encrypted with a key that its owner gives with each request (SSE-C): read and replace it through S3, with that key")
+	return object.Errorf(object.KindPermission, "the object is encrypted with a customer-provided key (SSE-C): read or replace it through S3 with that key")
 }
 
-func errOtherKey() error {
+func errWrongKey() error {
 	return object.Errorf(object.KindPermission, "the object was not encrypted with this key")
 }
 
-// Unlock gives a reader the key of a content that its client keeps. KindPermission: it is another one.
+// Unlock supplies the key of an SSE-C object. It returns KindPermission if the key is wrong.
 func (r *Reader) Unlock(key []byte) error {
 	k := sse.Key{Bytes: key}
 	if !r.Inode().SSE.Customer() || !k.Opens(r.Inode().SSE) {
-		return errOtherKey()
+		return errWrongKey()
 	}
 	r.key = &k
 	return nil
 }
 
-// decrypt makes b, which lies in an extent behind skip bytes, what was written.
+// decrypt decrypts b in place. b starts skip bytes into the extent.
 func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 	c := e.Cipher
 	if c == nil {
@@ -80,7 +83,7 @@ func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 	return err
 }
 
-// PartCipher is the cover of a part of an upload, which was begun with s.
+// PartCipher returns the encryption context for a part of a multipart upload created with s.
 func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
 	k := sse.Key{Bytes: key}
 	switch {
@@ -91,7 +94,7 @@ func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
 	case key == nil:
 		return nil, ErrCustomer()
 	case !k.Opens(s):
-		return nil, errOtherKey()
+		return nil, errWrongKey()
 	}
 	return &Cipher{k, s}, nil
 }

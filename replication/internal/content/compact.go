@@ -12,31 +12,30 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Compaction packs runs of small extents (what small writes left) into chunks.
-// The bytes stay the same, and so does the content's version; readers that
-// pinned the old extents keep them until they are done.
+// Compaction packs runs of small extents, which small writes leave behind, into chunks. Neither the
+// bytes nor the content version change. Readers that pinned the old extents keep them.
 
 const (
-	// compactAfter is how many small writes to one file call for a compaction.
+	// compactAfter is the number of small writes to a file that triggers a compaction.
 	compactAfter = 256
-	// compactRun is the smallest number of extents worth packing together.
-	compactRun = 4
-	// compactData bounds the inline bytes that one step replaces, compactMost the extents.
-	compactData = 768 << 10
-	compactMost = 2048
-	// compactors bounds the files that are compacted at a time, and so the memory.
-	compactors = 2
+	// minRunExtents is the shortest run worth packing.
+	minRunExtents = 4
+	// maxRunInlineBytes and maxRunExtents bound what one log entry replaces.
+	maxRunInlineBytes = 768 << 10
+	maxRunExtents     = 2048
+	// maxCompactions bounds concurrent compactions, and with them memory.
+	maxCompactions = 2
 )
 
-// scatter counts small writes to files, and which are being compacted.
-type scatter struct {
+// fragmentation counts the small writes to each file and tracks the files being compacted.
+type fragmentation struct {
 	mu    sync.Mutex
 	count *lru.Cache[object.InodeID, int] // losing a count does no harm
 	busy  map[object.InodeID]bool
 }
 
-// note counts one small write; true: now is the time to compact.
-func (s *scatter) note(ino object.InodeID) bool {
+// record counts one small write and reports whether a compaction is due.
+func (s *fragmentation) record(ino object.InodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	count, _ := s.count.Get(ino)
@@ -44,8 +43,8 @@ func (s *scatter) note(ino object.InodeID) bool {
 	return (count+1)%compactAfter == 0
 }
 
-// forget returns how many small writes of a file were counted, and counts anew.
-func (s *scatter) forget(ino object.InodeID) int {
+// reset clears a file's count of small writes and returns it.
+func (s *fragmentation) reset(ino object.InodeID) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	count, _ := s.count.Peek(ino)
@@ -53,8 +52,8 @@ func (s *scatter) forget(ino object.InodeID) int {
 	return count
 }
 
-// take reserves a file for one compaction at a time.
-func (s *scatter) take(ino object.InodeID) bool {
+// tryLock claims a file for compaction. It fails if the file is already claimed.
+func (s *fragmentation) tryLock(ino object.InodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.busy == nil {
@@ -67,28 +66,29 @@ func (s *scatter) take(ino object.InodeID) bool {
 	return true
 }
 
-func (s *scatter) give(ino object.InodeID) {
+func (s *fragmentation) unlock(ino object.InodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busy, ino)
 }
 
-// NoteSmallWrite is told of every write whose bytes travelled in the log.
+// NoteSmallWrite counts a write whose data is stored in its log entry, and starts a background
+// compaction when one is due.
 func (store *Store) NoteSmallWrite(ino *object.Inode) {
-	if ino == nil || ino.Content.IsZero() || !store.scatter.note(ino.ID) || !store.scatter.take(ino.ID) {
+	if ino == nil || ino.Content.IsZero() || !store.fragmentation.record(ino.ID) || !store.fragmentation.tryLock(ino.ID) {
 		return
 	}
 	store.Background.Go(func() {
-		defer store.scatter.give(ino.ID)
+		defer store.fragmentation.unlock(ino.ID)
 		err := store.CompactFile(store.Background.Context(), ino.ID)
 		if !object.IsKind(err, object.KindPrecondition) && !object.IsKind(err, object.KindStale) {
-			store.Background.LogFailure("compaction", err)
+			store.Background.LogFailure("compacting a file", err)
 		}
 	})
 }
 
-// CompactFile packs the runs of small extents of a file. KindPrecondition: it
-// changed meanwhile where it was being packed; what was packed until then is.
+// CompactFile packs a file's runs of small extents. It returns KindPrecondition if a concurrent
+// write changed a run; runs packed before that stay packed.
 func (store *Store) CompactFile(ctx context.Context, ino object.InodeID) error {
 	select {
 	case store.compacting <- struct{}{}:
@@ -101,16 +101,17 @@ func (store *Store) CompactFile(ctx context.Context, ino object.InodeID) error {
 		return err
 	}
 	defer r.Close()
-	run := &packing{}
+	run := &extentRun{}
 	err = EachExtent(ctx, r, 0, r.inode.Size, func(e object.Extent) error {
-		big := e.Data == nil && e.Length >= store.ChunkSize/4 || e.Cipher != nil && e.Cipher.Key == "" // nobody here can read it
-		if big || !run.takes(e, store.ChunkSize) {
+		// SSE-C extents are skipped because the node lacks their key.
+		skip := e.Data == nil && e.Length >= store.ChunkSize/4 || e.Cipher != nil && e.Cipher.Key == ""
+		if skip || !run.fits(e, store.ChunkSize) {
 			if err := store.packRun(ctx, r, run); err != nil {
 				return err
 			}
-			run = &packing{}
+			run = &extentRun{}
 		}
-		if !big {
+		if !skip {
 			run.add(e)
 		}
 		return nil
@@ -121,27 +122,27 @@ func (store *Store) CompactFile(ctx context.Context, ino object.InodeID) error {
 	return store.packRun(ctx, r, run)
 }
 
-// packRun packs a run if that is worth it.
-func (store *Store) packRun(ctx context.Context, r *Reader, run *packing) error {
-	if len(run.list) < compactRun {
+// packRun packs a run if it is long enough.
+func (store *Store) packRun(ctx context.Context, r *Reader, run *extentRun) error {
+	if len(run.list) < minRunExtents {
 		return nil
 	}
 	return store.pack(ctx, r, run)
 }
 
-// packing is a run of small extents, with holes between them where the file has some.
-type packing struct {
+// extentRun is a sequence of small extents, possibly separated by holes.
+type extentRun struct {
 	list   []object.Extent
 	bytes  int64
 	inline int
 	pieces int
 }
 
-func (p *packing) takes(e object.Extent, chunk int64) bool {
-	return p.bytes+e.Length <= chunk && p.inline+len(e.Data) <= compactData && len(p.list) < compactMost && p.pieces < namespace.MaxExtents
+func (p *extentRun) fits(e object.Extent, chunk int64) bool {
+	return p.bytes+e.Length <= chunk && p.inline+len(e.Data) <= maxRunInlineBytes && len(p.list) < maxRunExtents && p.pieces < namespace.MaxExtents
 }
 
-func (p *packing) add(e object.Extent) {
+func (p *extentRun) add(e object.Extent) {
 	if n := len(p.list); n == 0 || p.list[n-1].End() != e.Offset {
 		p.pieces++
 	}
@@ -150,8 +151,8 @@ func (p *packing) add(e object.Extent) {
 	p.inline += len(e.Data)
 }
 
-// pack replaces a run by one chunk that holds its pieces one after another.
-func (store *Store) pack(ctx context.Context, r *Reader, run *packing) error {
+// pack replaces a run with one chunk that stores its pieces back to back.
+func (store *Store) pack(ctx context.Context, r *Reader, run *extentRun) error {
 	pieces := namespace.Covered(run.list, 0)
 	from, to := pieces[0].From, pieces[len(pieces)-1].To
 	var b bytes.Buffer
@@ -162,7 +163,7 @@ func (store *Store) pack(ctx context.Context, r *Reader, run *packing) error {
 		}
 	}
 	if int64(b.Len()) != run.bytes {
-		return object.Errorf(object.KindCorrupt, "%d bytes to pack, %d were read", run.bytes, b.Len())
+		return object.Errorf(object.KindCorrupt, "compaction expected %d bytes but read %d", run.bytes, b.Len())
 	}
 	c := (*Cipher)(nil)
 	if slices.ContainsFunc(run.list, func(e object.Extent) bool { return e.Cipher != nil }) {
@@ -175,10 +176,11 @@ func (store *Store) pack(ctx context.Context, r *Reader, run *packing) error {
 	if err != nil {
 		return err
 	}
-	return store.replaceExtents(ctx, r, from, to, rc, packed(pieces, from, &rc.Body))
+	return store.replaceExtents(ctx, r, from, to, rc, packedExtents(pieces, from, &rc.Body))
 }
 
-// replaceExtents has a body take the place of the extents with the same bytes, unless somebody changed these.
+// replaceExtents replaces the extents in [from, to) with list, which has the same bytes, unless
+// they changed after r was opened.
 func (store *Store) replaceExtents(ctx context.Context, r *Reader, from, to int64, rc *Received, list []object.Extent) error {
 	res, err := store.Coord.Apply(ctx, r.part.ID, &namespace.Command{Compact: &namespace.CompactExtents{Inode: r.inode.ID, Content: r.inode.Content,
 		Pin: r.inode.Change, Offset: from, Length: to - from, Extents: list}})
@@ -186,9 +188,9 @@ func (store *Store) replaceExtents(ctx context.Context, r *Reader, from, to int6
 	return err
 }
 
-// packed is the extents of pieces that lie one after another in a body of one
-// chunk, or of inline bytes. A body of several chunks is of one piece.
-func packed(pieces []namespace.Piece, base int64, body *namespace.Body) (list []object.Extent) {
+// packedExtents returns the extents of pieces stored back to back in a body that is inline or has
+// one chunk. A body of several chunks must consist of a single piece.
+func packedExtents(pieces []namespace.Piece, base int64, body *namespace.Body) (list []object.Extent) {
 	if len(body.Extents) > 1 {
 		return body.Extents
 	}
@@ -206,15 +208,15 @@ func packed(pieces []namespace.Piece, base int64, body *namespace.Body) (list []
 	return list
 }
 
-// TryLockFile reserves a file for one compaction or rewrite at a time on this node.
-func (store *Store) TryLockFile(ino object.InodeID) bool { return store.scatter.take(ino) }
+// TryLockFile claims a file, so that this node runs one compaction or rewrite of it at a time.
+func (store *Store) TryLockFile(ino object.InodeID) bool { return store.fragmentation.tryLock(ino) }
 
-// UnlockFile ends what TryLockFile began.
-func (store *Store) UnlockFile(ino object.InodeID) { store.scatter.give(ino) }
+// UnlockFile releases the claim of TryLockFile.
+func (store *Store) UnlockFile(ino object.InodeID) { store.fragmentation.unlock(ino) }
 
-// MoveSmallWrites counts the small writes of a draft towards the file that it was published to.
+// MoveSmallWrites transfers a draft's count of small writes to the file it was published to.
 func (store *Store) MoveSmallWrites(draft object.InodeID, file *object.Inode) {
-	for range min(store.scatter.forget(draft), compactAfter) {
+	for range min(store.fragmentation.reset(draft), compactAfter) {
 		store.NoteSmallWrite(file)
 	}
 }

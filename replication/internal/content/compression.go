@@ -11,17 +11,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A bucket's compression is an attribute of its root directory, and reaches the disks in the ids of its chunks.
-// storage/DESIGN.md, "Chunk files", says why.
+// A bucket's compression setting is an attribute of its root directory. It reaches the disks
+// encoded in chunk IDs; see storage/DESIGN.md, "Chunk files".
 
 const (
-	// compressionTTL is how long a node goes by what it has read of a bucket's compression, and how long a write waits to read it.
+	// compressionTTL is how long a node caches a bucket's setting, and also how long a write waits
+	// to read it.
 	compressionTTL = time.Second
-	// maxCompressions is of how many buckets it remembers that.
-	maxCompressions = 4096
+	// maxCachedCompressions bounds the number of buckets in the cache.
+	maxCachedCompressions = 4096
 )
 
-// CompressionAttr is the attribute's value for a setting: nil for the default.
+// CompressionAttr returns the attribute value for a setting, or nil for the default.
 func CompressionAttr(name string) ([]byte, error) {
 	switch name {
 	case "", DefaultCompression:
@@ -29,72 +30,73 @@ func CompressionAttr(name string) ([]byte, error) {
 	case "none", "snappy", "zstd":
 		return []byte(name), nil
 	}
-	return nil, object.Errorf(object.KindInvalid, "%q is not a compression: use zstd, snappy, none, or default for that of the nodes", name)
+	return nil, object.Errorf(object.KindInvalid, "%q is not a compression algorithm: use zstd, snappy, none, or default for each node's setting", name)
 }
 
-// CompressionOf is the setting of the bucket with that root directory; "" for the default, and for what this release does not know.
+// CompressionOf returns a bucket's setting, or "" if it is the default or unknown to this release.
 func CompressionOf(root *object.Inode) string {
-	known, _ := CompressionAttr(string(root.Xattrs[AttrCompression]))
-	return string(known)
+	attr, _ := CompressionAttr(string(root.Xattrs[AttrCompression]))
+	return string(attr)
 }
 
-// firstOrdinal is where the ordinals of an upload's chunks begin, for a file or for what is made in a directory. No write fails
-// for its sake: while the bucket's root does not answer, what was known last counts.
+// firstOrdinal returns the first chunk ordinal of an upload to the file or directory like. It never
+// fails a write: if the bucket's root is unavailable, it uses the cached setting.
 func (store *Store) firstOrdinal(ctx context.Context, like *object.Inode) uint32 {
 	root := like.Home()
-	seen := store.compressions.get(root)
+	cached := store.compressions.get(root)
 	switch {
 	case root == like.ID:
-		seen.name = CompressionOf(like)
-	case root != 0 && time.Since(seen.at) > compressionTTL:
+		cached.name = CompressionOf(like)
+	case root != 0 && time.Since(cached.at) > compressionTTL:
 		ctx, cancel := context.WithTimeout(ctx, compressionTTL)
 		defer cancel()
-		asked := time.Now()
+		started := time.Now()
 		if i, err := store.Coord.GetAttr(ctx, root); err == nil {
-			seen = seenCompression{CompressionOf(i), asked}
+			cached = cachedCompression{CompressionOf(i), started}
 		} else {
-			seen = seenCompression{store.compressions.get(root).name, time.Now()}
+			cached = cachedCompression{store.compressions.get(root).name, time.Now()}
 		}
-		store.compressions.note(root, seen)
+		store.compressions.update(root, cached)
 	}
-	kind, err := chunk.ParseCompression(seen.name)
-	if seen.name == "" || err != nil {
+	kind, err := chunk.ParseCompression(cached.name)
+	if cached.name == "" || err != nil {
 		return 0
 	}
 	return kind.FirstOrdinal()
 }
 
-type seenCompression struct {
+type cachedCompression struct {
 	name string
 	at   time.Time
 }
 
-// compressions is what a node knows of the settings of buckets, by their roots. It is safe for concurrent use.
-type compressions struct {
-	mu sync.Mutex
-	of *lru.Cache[object.InodeID, seenCompression]
+// compressionCache caches the settings of buckets. It is safe for concurrent use.
+type compressionCache struct {
+	mu     sync.Mutex
+	byRoot *lru.Cache[object.InodeID, cachedCompression]
 }
 
-func (c *compressions) get(root object.InodeID) seenCompression {
-	s, _ := c.of.Get(root)
+func (c *compressionCache) get(root object.InodeID) cachedCompression {
+	s, _ := c.byRoot.Get(root)
 	return s
 }
 
-// note keeps s, unless something later is known.
-func (c *compressions) note(root object.InodeID, s seenCompression) {
+// update stores s unless the cached entry is newer.
+func (c *compressionCache) update(root object.InodeID, s cachedCompression) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.at.After(c.get(root).at) {
-		c.of.Add(root, s)
+		c.byRoot.Add(root, s)
 	}
 }
 
 // NoteCompression makes this node use a bucket's new compression at once.
 func (store *Store) NoteCompression(root object.InodeID, name string) {
-	store.compressions.note(root, seenCompression{name, time.Now()})
+	store.compressions.update(root, cachedCompression{name, time.Now()})
 }
 
+// AttrCompression is the attribute of a bucket's root that stores its compression setting.
 const AttrCompression = "trusted.bucketdb.compression"
 
-// DefaultCompression leaves it to each node how it compresses (Config.Compression).
+// DefaultCompression selects each node's own setting (Config.Compression).
 const DefaultCompression = "default"

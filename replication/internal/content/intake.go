@@ -18,66 +18,65 @@ import (
 )
 
 const (
-	// uploadWindow is how many chunks of one body are written at a time.
+	// uploadWindow is how many chunks of one body are written concurrently.
 	uploadWindow = 4
-	// readAhead is how many pieces the reader of a body has at most.
+	// readAhead bounds the pieces lent to the goroutine that reads the body.
 	readAhead = 4
-	// roomWait is how long a body that has begun a chunk waits for the room for
-	// the rest of it; then the chunk ends where it is.
-	roomWait = 10 * time.Second
-	// While others wait for memory a chunk ends where it is at the age of
-	// slowChunk, or when nothing came for stillStand; lookAround is how often a
-	// body looks for that.
-	slowChunk  = time.Second
-	stillStand = 200 * time.Millisecond
-	lookAround = 100 * time.Millisecond
+	// reserveTimeout bounds the wait for memory for the rest of a chunk. After it the chunk is cut
+	// short.
+	reserveTimeout = 10 * time.Second
+	// While other requests wait for memory, a chunk is cut short once it is slowChunkAge old or has
+	// received nothing for stallTimeout.
+	slowChunkAge       = time.Second
+	stallTimeout       = 200 * time.Millisecond
+	stallCheckInterval = 100 * time.Millisecond
 )
 
-// intake cuts one body into chunks. A goroutine of its own reads the body into
-// pieces, so that one that stands still can be cut; others write the chunks.
+// intake splits one body into chunks. A separate goroutine reads the body, so that a stalled body
+// can still be cut; further goroutines write the chunks.
 //
-// A chunk begins with room for one piece. Only when that is full is room for the
-// rest reserved, and while others wait for memory a slow chunk ends early and
-// gives its room back: bodies that trickle hold a piece each.
+// A chunk starts with a reservation of one piece and reserves the rest only when that is full.
+// While other requests wait for memory, a slow chunk ends early and releases its reservation, so a
+// trickling body occupies a single piece.
 type intake struct {
 	store     *Store
 	rc        *Received
 	r         io.Reader
 	size, max int64
-	steady    bool // the body is in memory and never keeps us waiting
+	inMemory  bool // reading the body never blocks
 	sum       func() []byte
-	whole     hash.Hash // of the body, where that is needed and it has more than one chunk
+	bodyHash  hash.Hash // nil unless hashPending needs it
 
-	want chan []byte  // empty pieces for the reader
-	got  chan reading // what it made of them, in order; closed when it is gone
+	empty  chan []byte     // empty pieces for the reader
+	filled chan readResult // the results, in order; closed when the reader exits
 
 	total   int64
 	ordinal uint32
 	batch   []*object.Extent
 	writers *errgroup.Group
-	wctx    context.Context // of the writers: ends when one fails
+	wctx    context.Context // canceled when a writer fails
 
 	// The chunk that is being filled.
-	held  [][]byte
-	began time.Time
-	moved time.Time // when the reader last brought, or was last given, something
-	out   int64     // pieces the reader has
-	spare int64     // pieces reserved and not taken
+	pending      [][]byte
+	started      time.Time
+	lastProgress time.Time // when the reader last delivered or received a piece
+	lent         int64     // pieces that the reader has
+	reserved     int64     // pieces reserved but not taken
 }
 
-// reading is a piece that was filled, the last one perhaps in part.
-type reading struct {
-	piece []byte // its full length; n bytes of it are the body's
+// readResult is one piece read from the body. Only the last may be partly filled.
+type readResult struct {
+	piece []byte // at full length; the first n bytes are valid
 	n     int
 	end   bool
 	err   error
 }
 
 func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max int64) *intake {
-	in := &intake{store: store, rc: rc, size: size, max: max, want: make(chan []byte, readAhead), got: make(chan reading, readAhead)}
+	in := &intake{store: store, rc: rc, size: size, max: max, empty: make(chan []byte, readAhead), filled: make(chan readResult, readAhead)}
 	switch r := r.(type) {
 	case *bytes.Buffer, *bytes.Reader, *strings.Reader:
-		in.steady = true
+		in.inMemory = true
 	case *unsummed:
 		in.sum = r.sum
 	}
@@ -85,25 +84,25 @@ func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max i
 	return in
 }
 
-// run takes the body in. When it returns nobody reads it any more.
+// run ingests the body. Nothing reads the body after run returns.
 func (in *intake) run(ctx context.Context) error {
 	in.newWriters(ctx)
 	go in.read()
-	err := in.take(ctx)
-	close(in.want)
-	for p := range in.want {
+	err := in.consume(ctx)
+	close(in.empty)
+	for p := range in.empty {
 		in.store.bufs.put(p)
 	}
-	in.store.bufs.put(in.held...)
-	in.store.bufs.release(in.spare)
-	for r := range in.got {
+	in.store.bufs.put(in.pending...)
+	in.store.bufs.release(in.reserved)
+	for r := range in.filled {
 		in.store.bufs.put(r.piece)
 		if r.err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
-			err = bodyError(r.err) // the client left: the body tells more about it
+			err = bodyError(r.err) // the client disconnected, and the body's error says more
 		}
 	}
 	if werr := in.writers.Wait(); err == nil || errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		err = werr // a writer that failed ends the wait of the others
+		err = werr // a failed writer caused the cancellation
 	}
 	if err == nil {
 		in.rc.Body.Size = in.total
@@ -114,31 +113,31 @@ func (in *intake) run(ctx context.Context) error {
 
 // read fills pieces until the body ends.
 func (in *intake) read() {
-	defer close(in.got)
-	for p := range in.want {
+	defer close(in.filled)
+	for p := range in.empty {
 		n, end, err := fill(in.r, p)
-		in.got <- reading{p, n, end, err}
+		in.filled <- readResult{p, n, end, err}
 		if end || err != nil {
 			return
 		}
 	}
 }
 
-// take cuts the body until its end, or until something fails.
-func (in *intake) take(ctx context.Context) error {
-	look := time.NewTicker(lookAround)
-	defer look.Stop()
+// consume cuts the body into chunks until it ends or a step fails.
+func (in *intake) consume(ctx context.Context) error {
+	ticker := time.NewTicker(stallCheckInterval)
+	defer ticker.Stop()
 	for {
-		if err := in.feed(); err != nil {
+		if err := in.feedReader(); err != nil {
 			return err
 		}
 		select {
-		case r := <-in.got:
-			if done, err := in.piece(ctx, r); done || err != nil {
+		case r := <-in.filled:
+			if done, err := in.addPiece(ctx, r); done || err != nil {
 				return err
 			}
-		case <-look.C:
-			if err := in.yield(ctx); err != nil {
+		case <-ticker.C:
+			if err := in.yieldMemory(ctx); err != nil {
 				return err
 			}
 		case <-in.wctx.Done():
@@ -147,43 +146,44 @@ func (in *intake) take(ctx context.Context) error {
 	}
 }
 
-// feed gives the reader pieces, and reserves the room they need.
-func (in *intake) feed() error {
+// feedReader lends empty pieces to the reader, reserving memory at the start of a chunk.
+func (in *intake) feedReader() error {
 	bufs := in.store.bufs
-	if in.out == 0 && in.spare == 0 && len(in.held) == 0 {
-		room := int64(1)
-		if in.steady {
-			room = in.chunkPieces()
+	if in.lent == 0 && in.reserved == 0 && len(in.pending) == 0 {
+		pieces := int64(1)
+		if in.inMemory {
+			pieces = in.chunkPieces()
 		}
-		if err := bufs.reserve(in.wctx, room, bufferWait); err != nil {
+		if err := bufs.reserve(in.wctx, pieces, bufferTimeout); err != nil {
 			return err
 		}
-		in.spare, in.began, in.moved = room, time.Now(), time.Now()
+		in.reserved, in.started, in.lastProgress = pieces, time.Now(), time.Now()
 	}
-	for in.out < readAhead && in.spare > 0 {
-		in.want <- bufs.take()
-		in.out++
-		in.spare--
+	for in.lent < readAhead && in.reserved > 0 {
+		in.empty <- bufs.take()
+		in.lent++
+		in.reserved--
 	}
 	return nil
 }
 
-// chunkPieces is how many pieces the chunk that is being filled gets: the
-// configured size in whole pieces, or what is left of the body.
+// chunkPieces returns the size of the current chunk in pieces: the configured chunk size, or the
+// rest of the body if that is smaller.
 func (in *intake) chunkPieces() int64 {
-	n := piecesOf(in.store.ChunkSize)
+	n := piecesFor(in.store.ChunkSize)
 	if in.size >= 0 {
-		n = min(n, max(1, piecesOf(in.size-in.total)))
+		n = min(n, max(1, piecesFor(in.size-in.total)))
 	}
 	return n
 }
 
-// piece takes in what was read. done: it was the last, and all is written.
-func (in *intake) piece(ctx context.Context, r reading) (done bool, err error) {
-	in.out--
-	in.moved = time.Now()
+// addPiece appends a piece to the current chunk. It reports done once the body has ended and all
+// chunks are written.
+func (in *intake) addPiece(ctx context.Context, r readResult) (done bool, err error) {
+	in.lent--
+	in.lastProgress = time.Now()
 	if r.n > 0 {
-		in.held = append(in.held, r.piece[:r.n])
+		in.pending = append(in.pending, r.piece[:r.n])
 		in.total += int64(r.n)
 	} else {
 		in.store.bufs.put(r.piece)
@@ -192,68 +192,68 @@ func (in *intake) piece(ctx context.Context, r reading) (done bool, err error) {
 	case r.err != nil:
 		return false, bodyError(r.err)
 	case in.total > in.max:
-		return false, tooLarge(in.max)
+		return false, errTooLarge(in.max)
 	case in.size >= 0 && in.total > in.size:
-		return false, overlong(in.size)
+		return false, errOverlong(in.size)
 	case r.end && in.size >= 0 && in.total < in.size:
-		return false, incomplete(in.total, in.size)
+		return false, errIncomplete(in.total, in.size)
 	case r.end:
 		if err := in.cut(ctx, true); err != nil {
 			return false, err
 		}
-		in.rc.Body.Extents, err = in.written(ctx)
+		in.rc.Body.Extents, err = in.awaitWriters(ctx)
 		return true, err
 	}
 	return false, in.grow(ctx)
 }
 
-// grow ends a chunk that is full, and reserves the rest of one that has begun.
+// grow cuts the current chunk if it is full, and otherwise reserves memory for the rest of it.
 func (in *intake) grow(ctx context.Context) error {
-	rest := in.chunkRest()
+	rest := in.missingPieces()
 	if rest <= 0 {
 		return in.cut(ctx, false)
 	}
-	if in.out > 0 || in.spare > 0 {
+	if in.lent > 0 || in.reserved > 0 {
 		return nil
 	}
-	err := in.store.bufs.reserve(in.wctx, rest, roomWait)
+	err := in.store.bufs.reserve(in.wctx, rest, reserveTimeout)
 	switch {
 	case err == nil:
-		in.spare, in.moved = rest, time.Now()
+		in.reserved, in.lastProgress = rest, time.Now()
 		return nil
-	case object.IsKind(err, object.KindOverload) && in.mayCut():
+	case object.IsKind(err, object.KindOverload) && in.mayCutShort():
 		return in.cut(ctx, false)
 	}
 	return err
 }
 
-// chunkRest is how many pieces the chunk still lacks.
-func (in *intake) chunkRest() int64 {
-	n := piecesOf(in.store.ChunkSize)
+// missingPieces returns how many more pieces the current chunk needs.
+func (in *intake) missingPieces() int64 {
+	n := piecesFor(in.store.ChunkSize)
 	if in.size >= 0 {
-		n = min(n, int64(len(in.held))+piecesOf(in.size-in.total))
+		n = min(n, int64(len(in.pending))+piecesFor(in.size-in.total))
 	}
-	return n - int64(len(in.held))
+	return n - int64(len(in.pending))
 }
 
-// yield makes room for others who wait for memory: a slow chunk ends here.
-func (in *intake) yield(ctx context.Context) error {
-	age := time.Since(in.began)
-	slow := age >= slowChunk || time.Since(in.moved) >= stillStand
+// yieldMemory cuts a slow chunk short if other requests are waiting for memory.
+func (in *intake) yieldMemory(ctx context.Context) error {
+	age := time.Since(in.started)
+	slow := age >= slowChunkAge || time.Since(in.lastProgress) >= stallTimeout
 	switch {
-	case in.steady || len(in.held) == 0 || !slow || !in.store.bufs.wanted():
+	case in.inMemory || len(in.pending) == 0 || !slow || !in.store.bufs.hasWaiters():
 		return nil
-	case in.mayCut():
+	case in.mayCutShort():
 		return in.cut(ctx, false)
-	case age > bufferWait/2:
-		return object.Errorf(object.KindOverload, "the body comes too slowly while others wait for memory: try again")
+	case age > bufferTimeout/2:
+		return object.Errorf(object.KindOverload, "the body is arriving too slowly while other requests wait for memory: try again")
 	}
 	return nil
 }
 
-// mayCut reports whether a chunk may be shorter than it could be: what goes into
-// one entry (a write in place) must still fit there.
-func (in *intake) mayCut() bool {
+// mayCutShort reports whether the current chunk may end early. The extents of an in-place write
+// must still fit in one log entry.
+func (in *intake) mayCutShort() bool {
 	if in.max > namespace.MaxExtents*in.store.ChunkSize {
 		return true
 	}
@@ -263,15 +263,15 @@ func (in *intake) mayCut() bool {
 	return in.size-in.total <= int64(namespace.MaxExtents-len(in.batch)-1)*in.store.ChunkSize
 }
 
-// cut hands what is held to a writer as one chunk. The room that the chunk did
-// not use is given back; what the reader has is the next one's.
+// cut passes the pending pieces to a writer as one chunk and releases the unused reservation. A
+// piece that the reader is filling goes to the next chunk.
 func (in *intake) cut(ctx context.Context, end bool) error {
-	in.retract()
-	if len(in.held) == 0 {
+	in.releaseUnused()
+	if len(in.pending) == 0 {
 		return nil
 	}
 	if len(in.batch) == namespace.MaxExtents {
-		exts, err := in.written(ctx)
+		exts, err := in.awaitWriters(ctx)
 		if err == nil {
 			err = in.stage(ctx, exts)
 		}
@@ -280,17 +280,17 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 		}
 	}
 	length := int64(0)
-	for _, p := range in.held {
+	for _, p := range in.pending {
 		length += int64(len(p))
 	}
 	e := &object.Extent{Offset: in.total - length, Length: length, ChunkLength: length, Scheme: in.rc.scheme,
 		Chunk: object.ChunkID{Owner: in.rc.Owner, Upload: in.rc.upload, Ordinal: in.rc.first + in.ordinal}}
-	in.hashWhole(end)
+	in.hashPending(end)
 	if in.rc.Cipher != nil {
 		e.Cipher = in.rc.Cipher.key.New()
 	}
-	pieces, wctx := in.held, in.wctx
-	in.ordinal, in.held, in.began = in.ordinal+1, nil, time.Now()
+	pieces, wctx := in.pending, in.wctx
+	in.ordinal, in.pending, in.started = in.ordinal+1, nil, time.Now()
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
 	in.writers.Go(func() error {
 		if e.Cipher != nil {
@@ -306,21 +306,20 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	return nil
 }
 
-// retract takes back what the chunk's end leaves unused: reserved room, and
-// pieces that the reader has not begun.
-func (in *intake) retract() {
+// releaseUnused releases the remaining reservation and the pieces that the reader has not started.
+func (in *intake) releaseUnused() {
 	for {
 		select {
-		case p := <-in.want:
+		case p := <-in.empty:
 			in.store.bufs.put(p)
-			in.out--
+			in.lent--
 			continue
 		default:
 		}
 		break
 	}
-	in.store.bufs.release(in.spare)
-	in.spare = 0
+	in.store.bufs.release(in.reserved)
+	in.reserved = 0
 }
 
 func (in *intake) newWriters(ctx context.Context) {
@@ -328,8 +327,8 @@ func (in *intake) newWriters(ctx context.Context) {
 	in.writers.SetLimit(uploadWindow)
 }
 
-// written waits for the writers and returns the extents since the last call.
-func (in *intake) written(ctx context.Context) ([]object.Extent, error) {
+// awaitWriters waits for the writers and returns the extents written since the last call.
+func (in *intake) awaitWriters(ctx context.Context) ([]object.Extent, error) {
 	if err := in.writers.Wait(); err != nil {
 		return nil, err
 	}
@@ -342,25 +341,26 @@ func (in *intake) written(ctx context.Context) ([]object.Extent, error) {
 	return exts, nil
 }
 
-// hashWhole feeds the hash of the whole body, which one of a single chunk does not need, unless that is encrypted.
-func (in *intake) hashWhole(end bool) {
+// hashPending adds the pending pieces to the body's hash. It skips an unencrypted body of one
+// chunk, whose chunk hash serves, and an Unsummed body of several.
+func (in *intake) hashPending(end bool) {
 	single := end && in.ordinal == 0
 	if single && in.rc.Cipher == nil || !single && in.sum != nil {
 		return
 	}
-	if in.whole == nil {
-		in.whole = sha256.New()
+	if in.bodyHash == nil {
+		in.bodyHash = sha256.New()
 	}
-	for _, p := range in.held {
-		in.whole.Write(p)
+	for _, p := range in.pending {
+		in.bodyHash.Write(p)
 	}
 }
 
-// digest is the SHA-256 of the whole body, or nil where nobody wanted it.
+// digest returns the SHA-256 of the whole body, or nil if the caller opted out.
 func (in *intake) digest() []byte {
 	switch {
-	case in.whole != nil:
-		return in.whole.Sum(nil)
+	case in.bodyHash != nil:
+		return in.bodyHash.Sum(nil)
 	case in.ordinal == 1 && in.rc.Cipher == nil:
 		return append([]byte(nil), in.rc.Body.Extents[0].SHA256[:]...)
 	case in.sum != nil:
@@ -369,7 +369,7 @@ func (in *intake) digest() []byte {
 	return nil
 }
 
-// stage hands a full batch of extents to the owner partition.
+// stage stages a full batch of extents in the owner partition.
 func (in *intake) stage(ctx context.Context, exts []object.Extent) error {
 	b := namespace.Body{Content: in.rc.Body.Content, Extents: exts, Staged: in.rc.Body.Staged}
 	_, err := in.store.Coord.Apply(ctx, in.rc.Owner, &namespace.Command{Stage: &namespace.Stage{Owner: in.store.Cluster.Incarnation, Body: b}})

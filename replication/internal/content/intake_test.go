@@ -7,8 +7,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TestCutsFitOneEntry: a write in place is one entry, however scarce memory is.
-func TestCutsFitOneEntry(t *testing.T) {
+// An in-place write must fit in one log entry, however scarce memory is.
+func TestShortChunksStillFitOneEntry(t *testing.T) {
 	t.Parallel()
 	store := &Store{Deps: Deps{ChunkSize: 1 << 20}}
 	limit := namespace.MaxExtents * store.ChunkSize
@@ -16,10 +16,17 @@ func TestCutsFitOneEntry(t *testing.T) {
 		size, max int64
 		cut       int
 		want      bool
-	}{{10 << 20, limit, 200, true}, {10 << 20, limit, 246, false}, {-1, limit, 0, true}, {-1, limit, 128, false}, {limit, limit, 0, false}, {10 << 30, 20 << 30, 255, true}} {
+	}{
+		{10 << 20, limit, 200, true},
+		{10 << 20, limit, 246, false},
+		{-1, limit, 0, true},
+		{-1, limit, 128, false},
+		{limit, limit, 0, false},
+		{10 << 30, 20 << 30, 255, true},
+	} {
 		in := newIntake(store, &Received{}, nil, nil, c.size, c.max)
 		in.batch = make([]*object.Extent, c.cut)
-		if got := in.mayCut(); got != c.want {
+		if got := in.mayCutShort(); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

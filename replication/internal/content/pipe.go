@@ -12,9 +12,9 @@ func writeZeros(w io.Writer, n int64) error {
 	if n <= 0 {
 		return nil
 	}
-	zero := make([]byte, min(n, 64<<10))
+	zeros := make([]byte, min(n, 64<<10))
 	for n > 0 {
-		m, err := w.Write(zero[:min(n, int64(len(zero)))])
+		m, err := w.Write(zeros[:min(n, int64(len(zeros)))])
 		if err != nil {
 			return err
 		}
@@ -23,24 +23,24 @@ func writeZeros(w io.Writer, n int64) error {
 	return nil
 }
 
-// readPiece is how much is read and checked at a time.
-const readPiece = 1 << 20
+// readBufferSize is how many bytes are read and verified at a time.
+const readBufferSize = 1 << 20
 
-// readPipe reads the next piece while the last one is written out.
+// readPipe overlaps reading the next segment with writing the previous one.
 type readPipe struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	r      *Reader
 	w      io.Writer
-	queue  chan piece
+	queue  chan segment
 	done   chan error
 	free   chan []byte
 }
 
-type piece struct {
-	data []byte
-	own  bool  // data goes back to free
-	zero int64 // or this many zeros
+type segment struct {
+	data   []byte
+	pooled bool  // data must be returned to readPipe.free
+	zeros  int64 // the length of a hole, if data is nil
 }
 
 func newReadPipe(ctx context.Context, r *Reader, w io.Writer) *readPipe {
@@ -49,18 +49,18 @@ func newReadPipe(ctx context.Context, r *Reader, w io.Writer) *readPipe {
 	return p
 }
 
-// start begins the writing side, once there is more than one piece.
+// start launches the writing goroutine, which only extents larger than one buffer need.
 func (p *readPipe) start() {
-	p.queue, p.done, p.free = make(chan piece, 1), make(chan error, 1), make(chan []byte, 3)
+	p.queue, p.done, p.free = make(chan segment, 1), make(chan error, 1), make(chan []byte, 3)
 	go func() {
 		var err error
 		for q := range p.queue {
 			if err == nil {
-				if err = writePiece(p.w, q); err != nil {
+				if err = writeSegment(p.w, q); err != nil {
 					p.cancel()
 				}
 			}
-			if q.own {
+			if q.pooled {
 				p.free <- q.data[:cap(q.data)]
 			}
 		}
@@ -71,15 +71,15 @@ func (p *readPipe) start() {
 	}
 }
 
-func writePiece(w io.Writer, q piece) error {
+func writeSegment(w io.Writer, q segment) error {
 	if q.data == nil {
-		return writeZeros(w, q.zero)
+		return writeZeros(w, q.zeros)
 	}
 	_, err := w.Write(q.data)
 	return err
 }
 
-func (p *readPipe) send(q piece) error {
+func (p *readPipe) send(q segment) error {
 	select {
 	case p.queue <- q:
 		return nil
@@ -88,17 +88,17 @@ func (p *readPipe) send(q piece) error {
 	}
 }
 
-func (p *readPipe) zeros(n int64) error {
+func (p *readPipe) sendZeros(n int64) error {
 	if n <= 0 {
 		return nil
 	}
 	if p.queue == nil {
 		return writeZeros(p.w, n)
 	}
-	return p.send(piece{zero: n})
+	return p.send(segment{zeros: n})
 }
 
-func (p *readPipe) extent(e object.Extent) error {
+func (p *readPipe) sendExtent(e object.Extent) error {
 	if e.Data != nil {
 		if e.Cipher != nil {
 			e.Data = bytes.Clone(e.Data)
@@ -110,11 +110,11 @@ func (p *readPipe) extent(e object.Extent) error {
 			_, err := p.w.Write(e.Data)
 			return err
 		}
-		return p.send(piece{data: e.Data})
+		return p.send(segment{data: e.Data})
 	}
-	if p.queue == nil && e.Length <= readPiece {
-		buf := p.r.store.bufs.forReading(e.Length)
-		defer p.r.store.bufs.read(buf)
+	if p.queue == nil && e.Length <= readBufferSize {
+		buf := p.r.store.bufs.getReadBuffer(e.Length)
+		defer p.r.store.bufs.putReadBuffer(buf)
 		if err := p.read(e, 0, buf); err != nil {
 			return err
 		}
@@ -132,15 +132,15 @@ func (p *readPipe) extent(e object.Extent) error {
 			return p.ctx.Err()
 		}
 		if buf == nil {
-			buf = p.r.store.bufs.forReading(readPiece)
+			buf = p.r.store.bufs.getReadBuffer(readBufferSize)
 		}
-		buf = buf[:min(readPiece, e.Length-done)]
+		buf = buf[:min(readBufferSize, e.Length-done)]
 		if err := p.read(e, done, buf); err != nil {
 			p.free <- buf[:cap(buf)]
 			return err
 		}
 		done += int64(len(buf))
-		if err := p.send(piece{data: buf, own: true}); err != nil {
+		if err := p.send(segment{data: buf, pooled: true}); err != nil {
 			return err
 		}
 	}
@@ -149,14 +149,14 @@ func (p *readPipe) extent(e object.Extent) error {
 
 func (p *readPipe) read(e object.Extent, skip int64, dst []byte) error {
 	if err := p.r.pin.Err(); err != nil {
-		return err // a lost lease ends the answer, it does not wait for a chunk to be missing
+		return err // fail as soon as the pin is lost, not when a chunk goes missing
 	}
 	got, err := p.r.store.Copies.ReadAt(p.ctx, ChunkOf(&e), e.ChunkOffset+skip, dst)
 	if got < len(dst) && (err == nil || err == io.EOF) {
 		err = object.Errorf(object.KindCorrupt, "chunk %s is shorter than its extent", e.Chunk)
 	}
 	if object.IsKind(err, object.KindNotFound) {
-		err = object.Errorf(object.KindCorrupt, "chunk %s is missing at all its holders", e.Chunk)
+		err = object.Errorf(object.KindCorrupt, "chunk %s is missing on all its replica nodes", e.Chunk)
 	}
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (p *readPipe) read(e object.Extent, skip int64, dst []byte) error {
 	return p.r.decrypt(&e, skip, dst)
 }
 
-// close waits for the writing side and returns the first error.
+// close waits for the writing goroutine and returns its error, or else err.
 func (p *readPipe) close(err error) error {
 	if p.queue != nil {
 		close(p.queue)
@@ -172,7 +172,7 @@ func (p *readPipe) close(err error) error {
 			err = werr
 		}
 		for len(p.free) > 0 {
-			p.r.store.bufs.read(<-p.free)
+			p.r.store.bufs.putReadBuffer(<-p.free)
 		}
 	}
 	p.cancel()

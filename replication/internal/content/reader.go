@@ -13,12 +13,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ChunkOf is the chunk that an extent names, for those who keep it.
+// ChunkOf returns the chunk that an extent refers to.
 func ChunkOf(e *object.Extent) copies.Chunk {
 	return copies.Chunk{ID: e.Chunk, SHA256: e.SHA256, Length: e.ChunkLength, Scheme: copies.SchemeOf(e.Scheme)}
 }
 
-// Stream is a reader's whole content as a body; stop ends it, whoever reads on.
+// Stream returns r's whole content as an io.Reader. stop ends the stream even if it is being read.
 func Stream(ctx context.Context, r *Reader) (body io.Reader, stop func()) {
 	pr, pw := io.Pipe()
 	done := make(chan struct{})
@@ -29,29 +29,29 @@ func Stream(ctx context.Context, r *Reader) (body io.Reader, stop func()) {
 	return pr, func() { pr.Close(); <-done }
 }
 
-// Reader reads one pinned version of a file: what it returns is of that
-// version from first byte to last. It is safe for concurrent use; Close it.
+// Reader reads one pinned version of a file, unaffected by later writes. It is safe for concurrent
+// use and must be closed.
 type Reader struct {
-	store  *Store
-	part   *coord.Partition
-	inode  *object.Inode
-	Inline []byte
-	leased bool // pin keeps its content where it stands; else inline is all of it
-	pin    pins.Pin
-	once   sync.Once
-	key    *sse.Key // that the client keeps and gave; see Unlock
-	ahead  struct { // extents that came with the record, of [from, to)
+	store      *Store
+	part       *coord.Partition
+	inode      *object.Inode
+	Inline     []byte
+	hasPin     bool // false if Inline is the whole content
+	pin        pins.Pin
+	once       sync.Once
+	key        *sse.Key // the SSE-C key; see Unlock
+	prefetched struct { // the extents of [from, to), fetched with the inode
 		from, to int64
 		list     []object.Extent
 	}
 }
 
-// Inode is the pinned version's record; do not modify it.
+// Inode returns the inode of the pinned version. The caller must not modify it.
 func (r *Reader) Inode() *object.Inode { return r.inode }
 
-// Close ends the lease.
+// Close releases the pin.
 func (r *Reader) Close() {
-	if !r.leased {
+	if !r.hasPin {
 		return
 	}
 	r.once.Do(func() {
@@ -60,21 +60,21 @@ func (r *Reader) Close() {
 	})
 }
 
-// OpenInode pins the current version of a regular file for reading. A symlink
-// reads as its target; of other types only the record is there.
+// OpenInode pins the current version of a file for reading. A symlink reads as its target; other
+// non-regular types have no content.
 func (store *Store) OpenInode(ctx context.Context, ino object.InodeID) (*Reader, error) {
 	return store.OpenInodeAt(ctx, ino, 0, 0)
 }
 
-// OpenInodeAt is OpenInode for who will read [from, to) first: where those bytes are
-// is learned from the same view of the partition, which may lie with another node.
+// OpenInodeAt is like OpenInode, but also fetches the extents of [from, to) from the same view,
+// which saves a round trip if the partition is remote.
 func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*Reader, error) {
 	p, err := store.Coord.Partition(ino.Partition())
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{store: store, part: p, leased: true}
-	// The pin is there before the state is looked at: nothing can be reclaimed between.
+	r := &Reader{store: store, part: p, hasPin: true}
+	// Pin before reading the inode, so that nothing is reclaimed in between.
 	err = store.Coord.WithPinLease(ctx, p, func() error {
 		r.pin, err = p.Pins.Pin(ctx, ino)
 		return err
@@ -94,7 +94,7 @@ func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, t
 			return err
 		}
 		if to = min(to, r.inode.Size); from < to && !r.inode.Content.IsZero() {
-			return r.lookAhead(v, from, to)
+			return r.prefetchExtents(v, from, to)
 		}
 		return nil
 	})
@@ -106,39 +106,40 @@ func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, t
 	return r, nil
 }
 
-// pinned runs fn on a linearizable view that still has the whole pinned version,
-// and is the error if its lease was lost meanwhile.
-func (r *Reader) pinned(ctx context.Context, fn func(v *namespace.View) error) error {
+// inPinnedView runs fn on a linearizable view that still has the whole pinned version. It fails if
+// the pin was lost meanwhile.
+func (r *Reader) inPinnedView(ctx context.Context, fn func(v *namespace.View) error) error {
 	err := r.store.Coord.InView(ctx, r.part.ID, func(v *namespace.View) error {
 		if err := v.Pinned(r.inode.ID, r.inode.Change); err != nil {
-			return err // never answer with what is left
+			return err // never serve a partly reclaimed version
 		}
 		return fn(v)
 	})
-	if err == nil && r.leased {
+	if err == nil && r.hasPin {
 		err = r.pin.Err()
 	}
 	return err
 }
 
-// lookAhead keeps the first extents of a range, from the view that told the record.
-func (r *Reader) lookAhead(v *namespace.View, from, to int64) error {
-	list, next, err := v.Extents(r.inode.Content, r.inode.Change, from, to, aheadExtents)
+// prefetchExtents caches the first extents of a range, from the view that supplied the inode.
+func (r *Reader) prefetchExtents(v *namespace.View, from, to int64) error {
+	list, next, err := v.Extents(r.inode.Content, r.inode.Change, from, to, prefetchedExtents)
 	if next >= 0 {
 		to = next
 	}
-	r.ahead.from, r.ahead.to, r.ahead.list = from, to, list
+	r.prefetched.from, r.prefetched.to, r.prefetched.list = from, to, list
 	return err
 }
 
 const (
-	pageExtents  = 256 // how many a reader asks for at a time
-	aheadExtents = 16  // how many come with the record: 64 MiB of chunks of the usual size
+	pageExtents       = 256 // extents per request
+	prefetchedExtents = 16  // extents fetched with the inode: 64 MiB at the default chunk size
 )
 
-// where is the extents that touch [off, end), or those up to next, if that is not negative.
-func (r *Reader) where(ctx context.Context, off, end int64) (list []object.Extent, next int64, err error) {
-	if a := &r.ahead; off >= a.from && off < a.to {
+// extentsIn returns the extents that overlap [off, end). If next is not negative, the list is
+// complete only up to next.
+func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.Extent, next int64, err error) {
+	if a := &r.prefetched; off >= a.from && off < a.to {
 		next = -1
 		if a.to < end {
 			next = a.to
@@ -148,23 +149,23 @@ func (r *Reader) where(ctx context.Context, off, end int64) (list []object.Exten
 				list = append(list, e)
 			}
 		}
-		if r.leased {
+		if r.hasPin {
 			err = r.pin.Err()
 		}
 		return list, next, err
 	}
-	err = r.pinned(ctx, func(v *namespace.View) (err error) {
+	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
 		list, next, err = v.Extents(r.inode.Content, r.inode.Change, off, end, pageExtents)
 		return err
 	})
 	return list, next, err
 }
 
-// EachExtent calls fn for the extents of the pinned version that touch [off,
-// end), cut to it, in order.
+// EachExtent calls fn, in order, for each extent of the pinned version that overlaps [off, end),
+// clipped to that range.
 func EachExtent(ctx context.Context, r *Reader, off, end int64, fn func(e object.Extent) error) error {
 	for off < end {
-		list, next, err := r.where(ctx, off, end)
+		list, next, err := r.extentsIn(ctx, off, end)
 		if err != nil {
 			return err
 		}
@@ -182,14 +183,13 @@ func EachExtent(ctx context.Context, r *Reader, off, end int64, fn func(e object
 	return nil
 }
 
-// clip is the piece of an extent inside [from, to).
+// clip returns the part of e within [from, to).
 func clip(e object.Extent, from, to int64) object.Extent {
 	return e.Piece(max(e.Offset, from), min(e.End(), to))
 }
 
-// WriteRange streams verified bytes [off, off+length) to w; holes are zeros. A
-// range that the file does not have is cut to what it has. An error after the
-// first byte leaves w short, never wrong.
+// WriteRange writes the verified bytes [off, off+length) to w, with zeros for holes. The range is
+// clipped to the file. After an error w may have too few bytes, but never wrong ones.
 func (r *Reader) WriteRange(ctx context.Context, w io.Writer, off, length int64) error {
 	end := min(off+length, r.inode.Size)
 	if off < 0 || off >= end {
@@ -202,29 +202,29 @@ func (r *Reader) WriteRange(ctx context.Context, w io.Writer, off, length int64)
 	pipe := newReadPipe(ctx, r, w)
 	err := EachExtent(ctx, r, off, end, func(e object.Extent) error {
 		if e.Offset < pos {
-			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run the checker", r.inode.ID, e.Offset)
+			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run bucketdb cluster check", r.inode.ID, e.Offset)
 		}
-		if err := pipe.zeros(e.Offset - pos); err != nil {
+		if err := pipe.sendZeros(e.Offset - pos); err != nil {
 			return err
 		}
 		pos = e.End()
-		return pipe.extent(e)
+		return pipe.sendExtent(e)
 	})
 	if err == nil {
-		err = pipe.zeros(end - pos)
+		err = pipe.sendZeros(end - pos)
 	}
-	return r.lost(pipe.close(err))
+	return r.explainMissing(pipe.close(err))
 }
 
-// lost tells a chunk that is missing from one that was dropped because the lease
-// was lost, or came too late: the inode, opened by number, had lost its last name.
-func (r *Reader) lost(err error) error {
+// explainMissing distinguishes a missing chunk from one that was reclaimed because the pin was lost
+// or came too late, as when an inode is opened by ID after its last name was removed.
+func (r *Reader) explainMissing(err error) error {
 	if !object.IsKind(err, object.KindCorrupt) {
 		return err
 	}
-	gone := r.pinned(r.store.Background.Context(), func(*namespace.View) error { return nil })
-	if object.IsKind(gone, object.KindStale) || object.IsKind(gone, object.KindUnavailable) {
-		return gone
+	pinErr := r.inPinnedView(r.store.Background.Context(), func(*namespace.View) error { return nil })
+	if object.IsKind(pinErr, object.KindStale) || object.IsKind(pinErr, object.KindUnavailable) {
+		return pinErr
 	}
 	return err
 }
@@ -239,14 +239,14 @@ func (r *Reader) writeInline(w io.Writer, off, end int64) error {
 	return writeZeros(w, end-off)
 }
 
-// InlineReader returns a reader of a file whose whole content is at hand. It needs no pin.
+// InlineReader returns a reader for a file whose whole content is data. It needs no pin.
 func (store *Store) InlineReader(inode *object.Inode, data []byte) *Reader {
 	return &Reader{store: store, part: store.Coord.Partitions[inode.ID.Partition()], inode: inode, Inline: data}
 }
 
-// ExtentPage is a bounded number of the pinned version's extents from off on, and
-// how far they (and the holes between them) reach.
-func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.Extent, reach int64, err error) {
+// ExtentPage returns a bounded number of the pinned version's extents in [off, end), and the offset
+// up to which they and the holes between them cover the file.
+func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.Extent, covered int64, err error) {
 	if r.Inode().Content.IsZero() {
 		if have := min(end, int64(len(r.Inline))); off < have {
 			list = []object.Extent{{Offset: off, Length: have - off, Data: r.Inline[off:have]}}
@@ -254,7 +254,7 @@ func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.E
 		return list, end, nil
 	}
 	next := int64(-1)
-	err = r.pinned(ctx, func(v *namespace.View) (err error) {
+	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
 		list, next, err = v.Extents(r.Inode().Content, r.Inode().Change, off, end, namespace.MaxExtents/2)
 		return err
 	})
@@ -267,7 +267,7 @@ func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.E
 	var bytes int
 	for i := range list {
 		list[i] = clip(list[i], off, end)
-		// Bytes that travel in the entry are bounded too.
+		// Embedded data ends up in a log entry, so it is bounded too.
 		if bytes += len(list[i].Data); bytes > 256<<10 {
 			return list[:i], list[i].Offset, nil
 		}

@@ -11,38 +11,37 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// FinishUpload ends an upload after the entry that was to commit it.
+// FinishUpload ends an upload, given the outcome of the entry that was to commit it.
 func (store *Store) FinishUpload(rc *Received, r *namespace.Result, err error) {
 	switch {
 	case err == nil && !r.Recalled:
-		store.keep(rc)
+		store.endCommitted(rc)
 	case err == nil:
-		store.Discard(rc) // an earlier attempt's body is the one that counts
+		store.Discard(rc) // replayed: an earlier attempt's body was committed
 	default:
 		rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
 		store.Discard(rc)
 	}
 }
 
-// Received is a body whose bytes are durable but belong to nothing yet.
+// Received is a body that has been read and stored but not yet committed.
 type Received struct {
 	Body   namespace.Body
 	Owner  object.PartitionID
 	upload object.UploadID
 	first  uint32        // the ordinal of its first chunk
 	scheme object.Scheme // of all its chunks
-	Cipher *Cipher       // likewise; nil: they are not encrypted
+	Cipher *Cipher       // nil if the body is not encrypted
 	SHA256 []byte        // of the whole body
 	chunks []object.ChunkID
-	// indeterminate: an entry that may have used it was proposed and its outcome
-	// is not known; what becomes of the chunks is the orphan audit's to find out.
+	// indeterminate is set if an entry that may refer to the chunks has an unknown outcome. The
+	// orphan audit then decides what happens to them.
 	indeterminate bool
 }
 
-// Unsummed is a body of which the SHA-256 is not to be computed as a whole: sum,
-// asked at its end, tells the one that the caller knows by then, or nil. (A body
-// of one chunk gets it anyway.) Not for parts of a multipart upload: their ETag
-// is made of it.
+// Unsummed wraps a body so that its SHA-256 is not computed, unless it has only one chunk. sum is
+// called at the end of the body and returns the hash if the caller knows it, or nil. Do not use it
+// for parts of a multipart upload, whose ETag derives from the hash.
 func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{r, sum} }
 
 type unsummed struct {
@@ -50,14 +49,15 @@ type unsummed struct {
 	sum func() []byte
 }
 
-// Receive reads a body to its end and makes it durable as chunks owned by a
-// partition and kept as those of the inode like (a file, or the directory where
-// one is made), or keeps it for the log when it is small. size -1: unknown. max:
-// the largest body taken. c: what it is encrypted with. On an error nothing is left. A body in memory is cut at
-// the chunk's size and nowhere else; others may be where memory was scarce.
+// Receive reads a body to its end. It keeps a small body in memory for the log entry, and stores a
+// larger one as durable chunks that belong to owner, encoded like those of the file or parent
+// directory like. size is -1 if unknown, max bounds it, and c encrypts the body. After an error
+// nothing is left behind.
+//
+// An in-memory body is cut only at the chunk size; others may be cut short when memory is scarce.
 func (store *Store) Receive(ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher) (_ *Received, err error) {
 	if size > max {
-		return nil, tooLarge(max)
+		return nil, errTooLarge(max)
 	}
 	rc := &Received{Owner: owner, upload: store.Orphans.NewUploadID(), Cipher: c}
 	head := int64(object.MaxInline)
@@ -70,22 +70,23 @@ func (store *Store) Receive(ctx context.Context, owner object.PartitionID, like 
 	case err != nil:
 		return nil, bodyError(err)
 	case size >= 0 && int64(got) > size:
-		return nil, overlong(size)
+		return nil, errOverlong(size)
 	case int64(got) > max:
-		return nil, tooLarge(max)
+		return nil, errTooLarge(max)
 	case end && size >= 0 && int64(got) < size:
-		return nil, incomplete(int64(got), size)
+		return nil, errIncomplete(int64(got), size)
 	case end && got <= object.MaxInline:
 		sum := sha256.Sum256(small[:got])
 		rc.SHA256, rc.Body = sum[:], namespace.Body{Size: int64(got), Inline: small[:got]}
-		if c != nil && got > 0 { // a file's inline bytes are changed in place, each extent has its own cipher
+		// Inline bytes are changed in place, which would mix keystreams, so use an extent.
+		if c != nil && got > 0 {
 			e := object.Extent{Length: int64(got), Data: small[:got], Cipher: c.key.New()}
 			c.key.Stream(e.Cipher, 0).Apply(e.Data)
 			rc.Body = namespace.Body{Size: e.Length, Content: types.NewContentID(), Extents: []object.Extent{e}}
 		}
 		return rc, nil
 	}
-	if rc.scheme, rc.first, err = store.encodingLike(ctx, like); err != nil {
+	if rc.scheme, rc.first, err = store.encodingFor(ctx, like); err != nil {
 		return nil, err
 	}
 	rc.Body.Made = rc.scheme
@@ -102,19 +103,19 @@ func (store *Store) Receive(ctx context.Context, owner object.PartitionID, like 
 	return rc, nil
 }
 
-func tooLarge(max int64) error {
+func errTooLarge(max int64) error {
 	return object.Errorf(object.KindTooLarge, "the body is larger than %d bytes: send it as a multipart upload, or raise the limit (MaxObjectSize)", max)
 }
 
-func overlong(size int64) error {
-	return object.Errorf(object.KindTooLarge, "the body goes on behind its declared length of %d bytes", size)
+func errOverlong(size int64) error {
+	return object.Errorf(object.KindTooLarge, "the body is longer than its declared length of %d bytes", size)
 }
 
-func incomplete(got, size int64) error {
+func errIncomplete(got, size int64) error {
 	return object.Errorf(object.KindIncomplete, "the body ended after %d of %d bytes: send it again", got, size)
 }
 
-// bodyError is an error of the client's side of a body.
+// bodyError classifies an error from reading the client's body, by default as KindIncomplete.
 func bodyError(err error) error {
 	if object.KindOf(err) != object.KindInternal {
 		return err
@@ -122,8 +123,8 @@ func bodyError(err error) error {
 	return object.Errorf(object.KindIncomplete, "reading the body: %w", err)
 }
 
-// Discard gives a received body up. Chunks that no entry can have named go at
-// once; the rest by way of the owner, or of the audit.
+// Discard abandons a received body. It deletes at once the chunks that no entry can refer to, and
+// leaves the rest to the owner partition or the orphan audit.
 func (store *Store) Discard(rc *Received) {
 	defer store.Orphans.EndUpload(rc.upload)
 	if len(rc.chunks) == 0 || rc.indeterminate && !rc.Body.Staged {
@@ -141,16 +142,15 @@ func (store *Store) Discard(rc *Received) {
 		})
 	}
 	if err != nil {
-		store.Log.Warn("chunks of an upload that failed are left to the orphan audit", "upload", rc.upload, "err", err)
+		store.Log.Warn("leaving the chunks of a failed upload to the orphan audit", "upload", rc.upload, "err", err)
 	}
 }
 
-// keep ends a received body that was committed.
-func (store *Store) keep(rc *Received) { store.Orphans.EndUpload(rc.upload) }
+// endCommitted ends the upload of a committed body.
+func (store *Store) endCommitted(rc *Received) { store.Orphans.EndUpload(rc.upload) }
 
-// fill reads until buf is full or the body ends. A body that breaks off
-// (io.ErrUnexpectedEOF of an HTTP body) is an error, not an end, which is why
-// io.ReadFull will not do.
+// fill reads until buf is full or the body ends. Unlike io.ReadFull, it distinguishes the end from
+// a truncated HTTP body, which returns io.ErrUnexpectedEOF.
 func fill(r io.Reader, buf []byte) (n int, end bool, err error) {
 	for n < len(buf) {
 		m, err := r.Read(buf[n:])
@@ -165,10 +165,10 @@ func fill(r io.Reader, buf []byte) (n int, end bool, err error) {
 	return n, false, nil
 }
 
-// encodingLike is how new chunks of a file, or of what is made in a directory, are kept,
-// once this node can place them, and the first of their ordinals. An inode that is gone
-// gets the default: what is made for it comes to nothing.
-func (store *Store) encodingLike(ctx context.Context, like object.InodeID) (_ object.Scheme, first uint32, _ error) {
+// encodingFor returns the scheme and first ordinal for new chunks of a file or directory, waiting
+// until this node can place that scheme. A deleted inode gets the default, since the write will
+// fail anyway.
+func (store *Store) encodingFor(ctx context.Context, like object.InodeID) (_ object.Scheme, first uint32, _ error) {
 	ino, err := store.Coord.GetAttr(ctx, like)
 	if err != nil {
 		return object.DefaultScheme, 0, types.IgnoreStale(err)

@@ -8,7 +8,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Consolidate makes a file ready for a command that was refused as r says.
+// Consolidate prepares a file for a retry of cmd, which r refused for replacing too many extents.
+// It compacts the file first, and restages it if that cannot help.
 func (store *Store) Consolidate(ctx context.Context, part object.PartitionID, cmd *namespace.Command, r *namespace.Result, attempt int) error {
 	if attempt == 0 && !r.Pieces {
 		if err := store.CompactFile(ctx, cmd.Target()); err != nil && !object.IsKind(err, object.KindPrecondition) {
@@ -20,13 +21,13 @@ func (store *Store) Consolidate(ctx context.Context, part object.PartitionID, cm
 	if change == nil {
 		return r.Err()
 	}
-	store.FinishRestaged(part, cmd, r, r.Err()) // of the attempt before
+	store.FinishRestaged(part, cmd, r, r.Err()) // clean up after the previous attempt
 	over, err := store.restage(ctx, cmd)
 	change.Over = over
 	return err
 }
 
-// restage stages what a command leaves of a file's content.
+// restage stages, as a new content, the extents that cmd leaves in place.
 func (store *Store) restage(ctx context.Context, cmd *namespace.Command) (*namespace.Restaged, error) {
 	r, err := store.OpenInode(ctx, cmd.Target())
 	if err != nil {
@@ -44,7 +45,7 @@ func (store *Store) restage(ctx context.Context, cmd *namespace.Command) (*names
 	return &namespace.Restaged{Content: body.Content, Empty: !body.Staged, Was: r.inode.Content, Version: r.inode.Version}, nil
 }
 
-// FinishRestaged ends what was staged for a command, unless the command took it.
+// FinishRestaged drops the content that was restaged for cmd, unless cmd committed it.
 func (store *Store) FinishRestaged(part object.PartitionID, cmd *namespace.Command, r *namespace.Result, err error) {
 	change := cmd.Change()
 	if change == nil || change.Over == nil {

@@ -8,11 +8,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Seek is the first offset from off on that has data, or that has none (hole): the end of the file is one. It goes by blocks
-// of so many bytes, from 1 on: one with any data is data. KindRange where off is not in the file, or no data follows.
+// Seek returns the first offset at or after off that is data, or a hole if hole is set. The end of
+// the file counts as a hole, and a block with any data counts as data. It returns KindRange if off
+// is outside the file or no data follows.
 func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
 	if block < 1 || block > object.MaxFileSize {
-		return 0, object.Errorf(object.KindInvalid, "a block of %d bytes: give from 1 to %d", block, int64(object.MaxFileSize))
+		return 0, object.Errorf(object.KindInvalid, "invalid block size %d: it must be from 1 to %d", block, int64(object.MaxFileSize))
 	}
 	r, err := store.OpenInode(ctx, ino)
 	if err != nil {
@@ -24,11 +25,11 @@ func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int
 		return 0, object.Errorf(object.KindRange, "offset %d is not in the file, which has %d bytes", off, size)
 	}
 	for at := off - off%block; at < size; {
-		list, reach, err := ExtentPage(ctx, r, at, size)
+		list, covered, err := ExtentPage(ctx, r, at, size)
 		if err != nil {
 			return 0, err
 		}
-		for from, to := range blocksOfData(list, block) {
+		for from, to := range dataBlocks(list, block) {
 			switch gap := from > off; {
 			case to <= off:
 			case gap == hole:
@@ -39,7 +40,7 @@ func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int
 				off = to
 			}
 		}
-		at = reach
+		at = covered
 	}
 	if hole {
 		return min(off, size), nil
@@ -47,9 +48,9 @@ func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int
 	return 0, object.Errorf(object.KindRange, "no data follows in the file")
 }
 
-// blocksOfData are the ranges of whole blocks in which extents have data, in order; they may overlap. What is kept
-// inline has zeros in place of its holes, so there a block of zeros is taken for one, as lseek(2) allows.
-func blocksOfData(list []object.Extent, block int64) iter.Seq2[int64, int64] {
+// dataBlocks yields, in order, the block-aligned ranges that contain data; they may overlap. Inline
+// content stores holes as zeros, so there a block of zeros counts as a hole, as lseek(2) allows.
+func dataBlocks(list []object.Extent, block int64) iter.Seq2[int64, int64] {
 	return func(yield func(from, to int64) bool) {
 		for _, e := range list {
 			from, to := e.Offset-e.Offset%block, (e.End()+block-1)/block*block

@@ -9,15 +9,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Adopt makes a received body fit for a partition that does not own its
-// chunks (somebody else made the directory meanwhile): it is staged there, with
-// references at the owner.
+// Adopt prepares a received body for a partition that does not own its chunks, as when another
+// client created the directory meanwhile. It stages the body there and takes references at the
+// owner.
 func (store *Store) Adopt(ctx context.Context, rc *Received, part object.PartitionID) error {
 	if part == rc.Owner || len(rc.chunks) == 0 {
 		return nil
 	}
 	if rc.Body.Staged {
-		return object.Errorf(object.KindConflict, "the directory was made elsewhere meanwhile: send the object again")
+		return object.Errorf(object.KindConflict, "the directory was created concurrently in another partition: send the object again")
 	}
 	st := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
 	_, err := store.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
@@ -36,7 +36,7 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 	return nil
 }
 
-// FinishStaged drops a staged content unless the entry with this outcome took it.
+// FinishStaged drops a staged content unless the entry with outcome r, err committed it.
 func (store *Store) FinishStaged(part object.PartitionID, body namespace.Body, r *namespace.Result, err error) {
 	switch {
 	case err != nil && types.IsIndeterminate(err):
@@ -46,12 +46,11 @@ func (store *Store) FinishStaged(part object.PartitionID, body namespace.Body, r
 	}
 }
 
-// Share stages, in a partition, a content that is the readers' contents one
-// after another, and moves no data.
+// Share stages the concatenation of sources in a partition, without copying chunks.
 func (store *Store) Share(ctx context.Context, sources []*Reader, part object.PartitionID) (namespace.Body, error) {
 	body := namespace.Body{Content: types.NewContentID()}
 	for _, r := range sources {
-		if err := store.shareOne(ctx, r, part, &body); err != nil {
+		if err := store.shareSource(ctx, r, part, &body); err != nil {
 			store.Unstage(part, body)
 			return body, err
 		}
@@ -59,14 +58,14 @@ func (store *Store) Share(ctx context.Context, sources []*Reader, part object.Pa
 	return body, nil
 }
 
-func (store *Store) shareOne(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body) error {
+func (store *Store) shareSource(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body) error {
 	base := body.Size
 	if base == 0 && r.inode.Content.IsZero() && r.inode.Size == int64(len(r.Inline)) && len(r.Inline) > 0 {
-		body.Inline, body.Size = r.Inline, r.inode.Size // of a single small source
+		body.Inline, body.Size = r.Inline, r.inode.Size // a single inline source
 		return nil
 	}
 	if len(body.Inline) > 0 {
-		return object.Errorf(object.KindInternal, "a small part stands before another")
+		return object.Errorf(object.KindInternal, "an inline part is followed by another part")
 	}
 	if err := store.sharePages(ctx, r, part, body, base, 0, r.inode.Size); err != nil {
 		return err
@@ -78,14 +77,14 @@ func (store *Store) shareOne(ctx context.Context, r *Reader, part object.Partiti
 // sharePages stages [off, end) of a reader's content, shifted by base.
 func (store *Store) sharePages(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body, base, off, end int64) error {
 	for off < end {
-		exts, reach, err := ExtentPage(ctx, r, off, end)
+		exts, covered, err := ExtentPage(ctx, r, off, end)
 		if err == nil {
 			err = store.StageShared(ctx, part, body, base, exts)
 		}
 		if err != nil {
 			return err
 		}
-		off = reach
+		off = covered
 	}
 	return nil
 }
@@ -115,7 +114,7 @@ func (store *Store) StageShared(ctx context.Context, part object.PartitionID, bo
 	return err
 }
 
-// Unstage gives a staged content up.
+// Unstage drops a staged content.
 func (store *Store) Unstage(part object.PartitionID, body namespace.Body) {
 	if !body.Staged {
 		return
@@ -123,11 +122,11 @@ func (store *Store) Unstage(part object.PartitionID, body namespace.Body) {
 	ctx, cancel := store.Background.Detached()
 	defer cancel()
 	if _, err := store.Coord.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
-		store.Log.Warn("a staged content is left to the sweeper", "content", body.Content, "err", err)
+		store.Log.Warn("leaving a staged content to the sweeper", "content", body.Content, "err", err)
 	}
 }
 
-// ForeignOwners are the owners of the extents' chunks besides part, each once.
+// ForeignOwners returns the distinct partitions, other than part, that own the extents' chunks.
 func ForeignOwners(exts []object.Extent, part object.PartitionID) (owners []object.PartitionID) {
 	seen := map[object.PartitionID]bool{part: true}
 	for _, e := range exts {
@@ -139,8 +138,8 @@ func ForeignOwners(exts []object.Extent, part object.PartitionID) (owners []obje
 	return owners
 }
 
-// RefOperations takes one reference on each foreign chunk at its owner.
-func RefOperations(exts []object.Extent, owners []object.PartitionID, fresh bool) (halves []coord.Operation) {
+// RefOperations returns the operations that take one reference to each chunk at its owner.
+func RefOperations(exts []object.Extent, owners []object.PartitionID, fresh bool) (ops []coord.Operation) {
 	for _, o := range owners {
 		refs := &namespace.Refs{New: fresh}
 		seen := map[object.ChunkID]bool{}
@@ -150,7 +149,7 @@ func RefOperations(exts []object.Extent, owners []object.PartitionID, fresh bool
 				refs.Chunks = append(refs.Chunks, namespace.RefOf(&e))
 			}
 		}
-		halves = append(halves, coord.Operation{Partition: o, Do: namespace.Half{Refs: refs}})
+		ops = append(ops, coord.Operation{Partition: o, Do: namespace.Half{Refs: refs}})
 	}
-	return halves
+	return ops
 }

@@ -1,6 +1,6 @@
-// Package content turns bytes into extents and back. It cuts request bodies into durable chunks,
-// reads pinned versions of files, shares chunks between files, and compacts small extents. It
-// knows nothing of names.
+// Package content turns bytes into extents and back. It splits request bodies into durable chunks,
+// reads pinned versions of files, shares chunks between files, and compacts small extents. It does
+// not deal with names.
 package content
 
 import (
@@ -29,27 +29,27 @@ type Deps struct {
 	ChunkSize int64
 }
 
-// Store is safe for concurrent use.
+// Store reads and writes file contents. It is safe for concurrent use.
 type Store struct {
 	Deps
 	// RewritePacer limits the bytes that are rewritten in the background.
 	RewritePacer *copies.Pacer
 
-	bufs         *buffers
-	scatter      scatter
-	compacting   chan struct{} // a semaphore for files that are being compacted
-	compressions compressions
+	bufs          *bufferPool
+	fragmentation fragmentation
+	compacting    chan struct{} // a semaphore that bounds concurrent compactions
+	compressions  compressionCache
 }
 
-// New returns a store whose bodies in flight take at most bufferMemory bytes, and that rewrites at
-// most rewriteRate bytes a second.
+// New returns a store that buffers at most bufferMemory bytes of bodies and rewrites at most
+// rewriteRate bytes per second.
 func New(d Deps, bufferMemory, rewriteRate int64) *Store {
 	return &Store{
-		Deps:         d,
-		RewritePacer: copies.NewPacer(rewriteRate),
-		bufs:         newBuffers(bufferMemory, d.ChunkSize),
-		scatter:      scatter{count: types.NewCache[object.InodeID, int](10_000)},
-		compressions: compressions{of: types.NewCache[object.InodeID, seenCompression](maxCompressions)},
-		compacting:   make(chan struct{}, compactors),
+		Deps:          d,
+		RewritePacer:  copies.NewPacer(rewriteRate),
+		bufs:          newBufferPool(bufferMemory, d.ChunkSize),
+		fragmentation: fragmentation{count: types.NewCache[object.InodeID, int](10_000)},
+		compressions:  compressionCache{byRoot: types.NewCache[object.InodeID, cachedCompression](maxCachedCompressions)},
+		compacting:    make(chan struct{}, maxCompactions),
 	}
 }

@@ -5,11 +5,11 @@ package content
 // DropPin releases a reader's pin without its knowledge, as if its node had been cut off.
 func DropPin(r *Reader) {
 	r.pin.Release()
-	r.leased = false
+	r.hasPin = false
 }
 
-// PrefetchedExtents returns how many extents a reader got with the file's record.
-func PrefetchedExtents(r *Reader) int { return len(r.ahead.list) }
+// PrefetchedExtents returns how many extents a reader fetched with the inode.
+func PrefetchedExtents(r *Reader) int { return len(r.prefetched.list) }
 
 // BuffersAreFree reports whether no body holds any of the buffer budget.
 func BuffersAreFree(store *Store) bool {

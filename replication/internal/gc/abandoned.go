@@ -11,31 +11,32 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RunSweeper settles what a crash left, at once after a start and now and then.
+// RunSweeper resolves the transactions and drops the staged contents that crashes leave behind, at
+// startup and then periodically.
 func (gc *Collector) RunSweeper() {
-	gc.Background.LogFailure("transactions", gc.Coord.SweepTransactions(0))
-	gc.Background.LogFailure("staged contents", gc.DropStaged(gc.Incarnations))
-	gc.Background.Every(sweepEvery, func() {
-		gc.Background.LogFailure("transactions", gc.Coord.SweepTransactions(sweepEvery))
-		gc.Background.LogFailure("staged contents", gc.DropStaged(gc.Incarnations)) // of those who ended, wherever: so not at the start alone
-		gc.Background.LogFailure("staged contents in doubt", gc.Coord.DropDeferredStaging(time.Now().Add(-sweepEvery)))
+	gc.Background.LogFailure("resolving transactions", gc.Coord.SweepTransactions(0))
+	gc.Background.LogFailure("dropping abandoned staged contents", gc.DropStaged(gc.Incarnations))
+	gc.Background.Every(sweepInterval, func() {
+		gc.Background.LogFailure("resolving transactions", gc.Coord.SweepTransactions(sweepInterval))
+		gc.Background.LogFailure("dropping abandoned staged contents", gc.DropStaged(gc.Incarnations)) // any node may have crashed
+		gc.Background.LogFailure("dropping staged contents of indeterminate operations", gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
 	})
 }
 
-// ExpireSessions ends idle sessions. When one was seen is told by the clocks of those who
-// served it: where clocks are far apart, none is ended.
+// ExpireSessions ends idle sessions. A session's last use is stamped by the node that served it, so
+// none is ended while the nodes' clocks are far apart.
 func (gc *Collector) ExpireSessions() {
-	gc.Peers.Exchange() // a clock may have jumped since they were compared
-	if worst := gc.Peers.MaxClockSkew(); worst > SessionIdle/4 {
-		gc.Background.LogFailure("sessions", object.Errorf(object.KindPrecondition, "the nodes' clocks are %v apart: none is ended before they agree", worst.Round(time.Second)))
+	gc.Peers.Exchange() // a clock may have jumped since the last exchange
+	if skew := gc.Peers.MaxClockSkew(); skew > SessionIdle/4 {
+		gc.Background.LogFailure("expiring sessions", object.Errorf(object.KindPrecondition, "the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
-	gc.Background.LogFailure("sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle)))
+	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle)))
 }
 
-// DropStaged gives up what incarnations staged that have ended. Each is in the
-// control state before it stages anything, so what belongs to none that is there, read
-// after the list, belongs to nobody.
+// DropStaged drops the contents staged by incarnations that have ended. An incarnation registers in
+// the control state before it stages anything, so a content is abandoned if alive, called after the
+// content was listed, does not return its owner.
 func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, error)) error {
 	var errs []error
 	for _, p := range gc.Coord.Partitions[1:] {
@@ -49,7 +50,7 @@ func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, err
 			list, err := v.Staged(after, coord.ScanBatch)
 			v.Close()
 			if err == nil && len(list) > 0 {
-				err = gc.dropStagedOf(p.ID, list, alive)
+				err = gc.dropAbandoned(p.ID, list, alive)
 			}
 			if err != nil {
 				errs = append(errs, err)
@@ -63,14 +64,14 @@ func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, err
 	return errors.Join(errs...)
 }
 
-// dropStagedOf gives up those contents of a list whose stagers have ended.
-func (gc *Collector) dropStagedOf(part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error)) error {
-	stagers, err := alive()
+// dropAbandoned drops the listed contents whose owners have ended.
+func (gc *Collector) dropAbandoned(part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error)) error {
+	running, err := alive()
 	if err != nil {
 		return err
 	}
 	for _, s := range list {
-		if stagers[s.Owner] {
+		if running[s.Owner] {
 			continue
 		}
 		if _, err := gc.Coord.Propose(gc.Background.Context(), part, &namespace.Command{Unstage: &namespace.Unstage{Content: s.Content}}); err != nil {
@@ -80,7 +81,7 @@ func (gc *Collector) dropStagedOf(part object.PartitionID, list []namespace.Stag
 	return nil
 }
 
-// Incarnations are those that may stage contents.
+// Incarnations returns the incarnations that may stage contents.
 func (gc *Collector) Incarnations() (map[object.IncarnationID]bool, error) {
 	state, err := gc.Coord.Control(gc.Background.Context())
 	if err != nil {
@@ -95,7 +96,7 @@ func (gc *Collector) Incarnations() (map[object.IncarnationID]bool, error) {
 	return alive, nil
 }
 
-// EndIdleSessions forgets the sessions that were not seen since a time.
+// EndIdleSessions ends the sessions that have not been used since the given time.
 func (gc *Collector) EndIdleSessions(since time.Time) error {
 	for _, p := range gc.Coord.Partitions {
 		r := p.Led()
@@ -120,7 +121,7 @@ func (gc *Collector) EndIdleSessions(since time.Time) error {
 	return nil
 }
 
-// endSession forgets a session in one partition, unless it was seen since.
+// endSession ends a session in one partition, unless it was used after since.
 func (gc *Collector) endSession(ctx context.Context, part object.PartitionID, s object.ClientID, since time.Time) error {
 	for {
 		r, err := gc.Coord.Propose(ctx, part, &namespace.Command{EndSession: &namespace.EndSession{Session: s, Since: since.UnixNano()}})

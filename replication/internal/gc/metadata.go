@@ -15,22 +15,22 @@ import (
 )
 
 // compactEvery is how often the Raft logs are compacted.
-const compactEvery = time.Minute
+const compactInterval = time.Minute
 
 // CompactLogs drops expired pins and compacts the Raft logs, until the node closes.
 func (gc *Collector) CompactLogs() {
-	gc.Background.Every(compactEvery, func() {
+	gc.Background.Every(compactInterval, func() {
 		for _, p := range gc.Coord.Partitions {
 			p.Pins.Expire()
 			if r := p.Local(); r != nil {
-				gc.Background.LogFailure("log compaction", r.Group.Compact())
+				gc.Background.LogFailure("compacting the Raft log", r.Group.Compact())
 			}
 		}
 	})
 }
 
-// viewsWait is how long a round waits for the readers of old metadata.
-const viewsWait = 5 * time.Second
+// viewsTimeout is how long a round waits for the readers of old metadata.
+const viewsTimeout = 5 * time.Second
 
 // metadataReclaimer frees the disk space of deleted metadata, in Badger's tables and in the
 // write-ahead log. Both do that by themselves only while new writes push the old data out.
@@ -42,11 +42,11 @@ type metadataReclaimer struct {
 	memTable  int64                 // bytes; the unit of all thresholds
 	log       *slog.Logger
 
-	polled    meta.Activity // at the last round
-	measured  meta.Activity // at the last measurement
-	settled   bool          // that measurement left nothing to do
-	atReserve bool          // the disk was at its reserve then
-	wanted    int64         // free bytes that a refused step needs; 0: none was refused
+	polled     meta.Activity // at the last round
+	measured   meta.Activity // at the last measurement
+	upToDate   bool          // that measurement left nothing to do
+	atReserve  bool          // the disk was at its reserve then
+	freeNeeded int64         // the free bytes that a refused step needs; 0 if none was refused
 }
 
 func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
@@ -56,8 +56,8 @@ func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
 	}
 	r.groups = func() (list []*group.Group) {
 		for _, p := range gc.Coord.Partitions {
-			if here := p.Local(); here != nil {
-				list = append(list, here.Group)
+			if replica := p.Local(); replica != nil {
+				list = append(list, replica.Group)
 			}
 		}
 		return list
@@ -75,13 +75,13 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 	now := r.db.Activity()
 	busy := now.WrittenBytes-r.polled.WrittenBytes > r.memTable/2
 	r.polled = now
-	mayHaveDied := now.WrittenBytes - r.measured.WrittenBytes + (now.DeletedKeys-r.measured.DeletedKeys)*object.MaxInline
-	if r.wanted > 0 {
-		if free, err := r.freeBytes(); err == nil && free >= r.wanted {
-			r.wanted, r.settled = 0, false
+	maybeDead := now.WrittenBytes - r.measured.WrittenBytes + (now.DeletedKeys-r.measured.DeletedKeys)*object.MaxInline
+	if r.freeNeeded > 0 {
+		if free, err := r.freeBytes(); err == nil && free >= r.freeNeeded {
+			r.freeNeeded, r.upToDate = 0, false
 		}
 	}
-	if busy && !atReserve || r.settled && atReserve == r.atReserve && mayHaveDied < r.memTable/4 {
+	if busy && !atReserve || r.upToDate && atReserve == r.atReserve && maybeDead < r.memTable/4 {
 		return nil
 	}
 	space, err := r.db.Space()
@@ -93,9 +93,9 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 		compact = space.DeadBytes >= max(r.memTable/4, space.TableBytes/16)
 	}
 	if compact {
-		wait, cancel := context.WithTimeout(ctx, viewsWait)
+		waitCtx, cancel := context.WithTimeout(ctx, viewsTimeout)
 		defer cancel()
-		if r.db.AwaitViews(wait) != nil {
+		if r.db.AwaitViews(waitCtx) != nil {
 			return nil // a check or a snapshot transfer still reads the deleted values
 		}
 	}
@@ -104,11 +104,11 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 	}
 	if compact && err == nil {
 		live := space.TableBytes - space.DeadBytes
-		err = r.db.Compact(ctx, func(step int64) error { return r.needFree(min(step, 2*live)) })
+		err = r.db.Compact(ctx, func(step int64) error { return r.requireFree(min(step, 2*live)) })
 	}
-	r.measured, r.settled, r.atReserve = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.wanted > 0, atReserve
+	r.measured, r.upToDate, r.atReserve = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.freeNeeded > 0, atReserve
 	if object.IsKind(err, object.KindBusy) {
-		return nil // the next quiet round goes on
+		return nil // the next idle round continues
 	}
 	if compact && err == nil {
 		r.log.Info("reclaimed the space of deleted metadata", "bytes", space.DeadBytes)
@@ -119,24 +119,24 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 // shrinkLog flushes the memtable, drops the log entries that this makes redundant, and frees
 // their segments.
 func (r *metadataReclaimer) shrinkLog(ctx context.Context) error {
-	err := r.needFree(0)
+	err := r.requireFree(0)
 	if err == nil {
 		err = r.db.Flush(ctx)
 	}
 	for _, g := range r.groups() {
-		if truncated := g.Truncate(); !object.IsKind(truncated, object.KindUnavailable) { // it was closed meanwhile
-			err = errors.Join(err, truncated)
+		if truncErr := g.Truncate(); !object.IsKind(truncErr, object.KindUnavailable) { // it was closed meanwhile
+			err = errors.Join(err, truncErr)
 		}
 	}
 	return errors.Join(err, r.wal.Shrink())
 }
 
-// needFree fails unless the disk has so many bytes beside room for the memtables. Badger writes
-// through mapped files, so a full disk would end the process.
-func (r *metadataReclaimer) needFree(bytes int64) error {
+// requireFree returns KindNoSpace unless the disk has bytes free in addition to space for the
+// memtables. Badger writes through mapped files, so a full disk would kill the process.
+func (r *metadataReclaimer) requireFree(bytes int64) error {
 	free, err := r.freeBytes()
 	if missing := bytes + 3*r.memTable - free; err == nil && missing > 0 {
-		r.wanted = free + missing
+		r.freeNeeded = free + missing
 		return object.Errorf(object.KindNoSpace, "reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
 	}
 	return err
@@ -150,30 +150,30 @@ func (gc *Collector) RunMetadataGC() {
 	})
 }
 
-// scrubEvery is how often the tables of the metadata are read in full. What a
-// request reads is checked on its way; this finds what nobody reads.
-const scrubEvery = 24 * time.Hour
+// scrubInterval is how often the metadata tables are read in full. Requests verify what they read;
+// the scrub finds damage in the rest.
+const scrubInterval = 24 * time.Hour
 
-// RunMetadataScrub starts at a random hour, so that the nodes of a cluster that was
-// started as one do not scrub as one.
+// RunMetadataScrub verifies the metadata daily, until the node closes. It starts at a random time,
+// so that nodes that were started together do not scrub together.
 func (gc *Collector) RunMetadataScrub() {
-	wait := time.NewTimer(rand.N(scrubEvery))
-	defer wait.Stop()
+	timer := time.NewTimer(rand.N(scrubInterval))
+	defer timer.Stop()
 	for {
 		select {
 		case <-gc.Background.Context().Done():
 			return
-		case <-wait.C:
+		case <-timer.C:
 		}
-		began := time.Now()
+		started := time.Now()
 		switch err := gc.Meta.Verify(gc.Background.Context()); {
-		case gc.Background.Context().Err() != nil: // the node closes, and waits for this
+		case gc.Background.Context().Err() != nil: // the node is closing
 			return
 		case err != nil:
-			gc.Log.Error("the metadata's scrub found damage", "err", err)
+			gc.Log.Error("the metadata scrub found damage", "err", err)
 		default:
-			gc.Log.Debug("the metadata's scrub found nothing", "took", time.Since(began))
+			gc.Log.Debug("the metadata scrub found no damage", "took", time.Since(started))
 		}
-		wait.Reset(scrubEvery)
+		timer.Reset(scrubInterval)
 	}
 }

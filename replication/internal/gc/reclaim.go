@@ -25,7 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// Collector is safe for concurrent use.
+// Collector runs a node's garbage collection. It is safe for concurrent use.
 type Collector struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -44,32 +44,30 @@ type Collector struct {
 	ReclaimEvery time.Duration
 }
 
-// What a leader does on its own: it settles transactions that nobody drives,
-// reclaims garbage that no lease needs, has released chunks dropped, ends idle
-// sessions, compacts its log, and audits chunks that no entry names.
-
 const (
-	sweepEvery   = 10 * time.Second
-	reclaimBatch = 128
-	SessionIdle  = 24 * time.Hour
+	sweepInterval = 10 * time.Second
+	reclaimBatch  = 128
+	// SessionIdle is how long an unused session lasts.
+	SessionIdle = 24 * time.Hour
 
-	// Garbage is left for a fifteenth of a lease, within these bounds: a mount tells of an open file half a second late, and
-	// it may have lost its name by then. What came together meanwhile shares an entry, too: each costs an fsync.
-	reclaimSoonest = 64 * time.Millisecond
-	reclaimGrace   = 2 * time.Second
+	// Garbage waits for a fifteenth of a lease period, within these bounds. A mount reports an open
+	// file half a second late, and the file may be unlinked by then. The wait also batches garbage
+	// into fewer entries, each of which costs an fsync.
+	minGrace = 64 * time.Millisecond
+	maxGrace = 2 * time.Second
 )
 
-// progress is what the collector remembers of one partition.
+// progress is the collector's state for one partition.
 type progress struct {
 	*coord.Partition
 	garbage uint64 // no garbage lies below this index
-	drafts  drafts
+	drafts  draftTracker
 }
 
-// Collect works on a partition's garbage whenever there may be some.
+// Collect reclaims a partition's garbage while this node leads it, until the node closes.
 func (gc *Collector) Collect(part *coord.Partition) {
-	p := &progress{Partition: part, drafts: drafts{}}
-	p.WakeGC() // what was there before the start
+	p := &progress{Partition: part, drafts: draftTracker{}}
+	p.WakeGC() // garbage may predate the start
 	retry := time.NewTimer(time.Hour)
 	defer retry.Stop()
 	for {
@@ -82,71 +80,71 @@ func (gc *Collector) Collect(part *coord.Partition) {
 		r := p.Led()
 		if r == nil {
 			clear(p.drafts)
-			continue // who leads does it
+			continue // only the leader collects
 		}
 		if wait := p.Pins.Wait(); wait > 0 {
 			retry.Reset(wait)
 			continue
 		}
 		upTo := r.Machine.Applied()
-		if !gc.Background.Sleep(min(max(gc.LeasePeriod/15, reclaimSoonest), reclaimGrace)) {
+		if !gc.Background.Sleep(min(max(gc.LeasePeriod/15, minGrace), maxGrace)) {
 			return
 		}
 		if p.Led() != r || p.Pins.Wait() > 0 {
 			p.WakeGC()
 			continue
 		}
-		left, err := gc.reclaim(p, r, upTo)
+		remaining, err := gc.reclaim(p, r, upTo)
 		if err == nil {
-			err = gc.release(part, r)
+			err = gc.releaseChunks(part, r)
 		}
-		gc.Background.LogFailure("reclaiming", err)
-		left = left || gc.Cluster.GCPaused()
-		if left || err != nil {
-			retry.Reset(gc.LeasePeriod) // a hold that ran out says nothing
+		gc.Background.LogFailure("reclaiming garbage", err)
+		remaining = remaining || gc.Cluster.GCPaused()
+		if remaining || err != nil {
+			retry.Reset(gc.LeasePeriod) // nothing signals the expiry of a GC pause
 		}
 	}
 }
 
-// reclaim proposes what nobody needs of the garbage up to an index; left: something had to stay.
-func (gc *Collector) reclaim(p *progress, here *coord.Replica, upTo uint64) (left bool, err error) {
-	at, ord, low := p.garbage, uint8(0), uint64(0)
+// reclaim reclaims the unpinned garbage up to log index upTo, and reports whether any had to stay.
+func (gc *Collector) reclaim(p *progress, replica *coord.Replica, upTo uint64) (remaining bool, err error) {
+	at, ord, oldest := p.garbage, uint8(0), uint64(0)
 	for {
-		seen := here.Machine.Applied() // the view shows at least this
-		v, err := here.Machine.Local()
+		seen := replica.Machine.Applied() // the view is at least this recent
+		v, err := replica.Machine.Local()
 		if err != nil {
-			return left, err
+			return remaining, err
 		}
 		list, err := v.Garbage(at, ord, reclaimBatch)
 		v.Close()
 		list = slices.DeleteFunc(list, func(g namespace.Garbage) bool { return g.At > upTo })
 		if err == nil && len(list) == 0 {
 			p.garbage = at
-			if left {
-				p.garbage = low
+			if remaining {
+				p.garbage = oldest
 			}
 		}
 		if err != nil || len(list) == 0 {
-			return left, err
+			return remaining, err
 		}
 		last := list[len(list)-1]
 		at, ord = last.At, last.Ord
 		if ord++; ord == 0 {
 			at++
 		}
-		first, some, err := gc.reclaimList(p, list, seen)
-		if some && !left {
-			left, low = true, first
+		first, skipped, err := gc.reclaimList(p, list, seen)
+		if skipped && !remaining {
+			remaining, oldest = true, first
 		}
 		if err != nil {
-			return left, err
+			return remaining, err
 		}
 	}
 }
 
-// reclaimList proposes what nobody needs of a list that was found in the state
-// at seen. some: a piece had to stay, the oldest maybe since first.
-func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uint64) (first uint64, some bool, err error) {
+// reclaimList reclaims the unpinned items of a list that was read at index seen. If it skips any,
+// first is a lower bound on their indexes.
+func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uint64) (first uint64, skipped bool, err error) {
 	items := make([]pins.Item, len(list))
 	for i, g := range list {
 		items[i] = pins.Item{Inode: g.Inode, At: g.At, Whole: g.Whole}
@@ -157,36 +155,36 @@ func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uin
 	}
 	cmd := &namespace.Reclaim{Seen: seen}
 	for i, g := range list {
-		if free[i] && !p.drafts.spares(g, DraftLeases*gc.LeasePeriod) {
+		if free[i] && !p.drafts.isActive(g, DraftLeases*gc.LeasePeriod) {
 			cmd.Items = append(cmd.Items, g)
-		} else if !some {
-			first, some = g.At, true
+		} else if !skipped {
+			first, skipped = g.At, true
 		}
 	}
-	spared, err := gc.ReclaimItems(p.Partition, cmd)
-	if spared {
-		first, some = list[0].At, true
+	partial, err := gc.ReclaimItems(p.Partition, cmd)
+	if partial {
+		first, skipped = list[0].At, true
 	}
-	return first, some, err
+	return first, skipped, err
 }
 
-// ReclaimItems proposes until nothing is left of the items; spared: but inodes
-// that were kept meanwhile.
-func (gc *Collector) ReclaimItems(p *coord.Partition, cmd *namespace.Reclaim) (spared bool, err error) {
+// ReclaimItems proposes cmd until all its items are processed. skipped reports that some inodes
+// were referenced again meanwhile and had to stay.
+func (gc *Collector) ReclaimItems(p *coord.Partition, cmd *namespace.Reclaim) (skipped bool, err error) {
 	for done := len(cmd.Items) == 0; !done; {
 		r, err := gc.Coord.Apply(gc.Background.Context(), p.ID, &namespace.Command{Reclaim: cmd})
 		if err != nil {
-			return spared, err
+			return skipped, err
 		}
-		done, spared = r.Done, spared || r.Partial
+		done, skipped = r.Done, skipped || r.Partial
 	}
-	return spared, nil
+	return skipped, nil
 }
 
-// release has the files of released chunks dropped, then forgets them.
-func (gc *Collector) release(p *coord.Partition, here *coord.Replica) error {
+// releaseChunks deletes the files of released chunks, and then their records.
+func (gc *Collector) releaseChunks(p *coord.Partition, replica *coord.Replica) error {
 	for !gc.Cluster.GCPaused() {
-		v, err := here.Machine.Local()
+		v, err := replica.Machine.Local()
 		if err != nil {
 			return err
 		}
@@ -209,7 +207,7 @@ func (gc *Collector) release(p *coord.Partition, here *coord.Replica) error {
 	return nil
 }
 
-// deleteReleased has the holders of chunks drop them; of refs, ids and schemes count.
+// deleteReleased deletes chunks on their replica nodes. It uses only the IDs and schemes of refs.
 func (gc *Collector) deleteReleased(ctx context.Context, refs []namespace.ChunkRef) error {
 	byScheme := map[object.Scheme][]object.ChunkID{}
 	for _, r := range refs {
@@ -223,19 +221,20 @@ func (gc *Collector) deleteReleased(ctx context.Context, refs []namespace.ChunkR
 	return nil
 }
 
-// DraftLeases is for how many lease periods a draft is kept that nobody writes: an hour by default.
+// DraftLeases is how many lease periods an idle draft survives: an hour by default.
 const DraftLeases = 120
 
-// drafts is since when a leader has seen each draft of a partition as it is: by its own clock, which no other has to agree with.
-type drafts map[object.InodeID]draftSeen
+// draftTracker records when the leader first saw each draft's current version. It uses only the
+// leader's clock, so skew does not matter.
+type draftTracker map[object.InodeID]draftState
 
-type draftSeen struct {
+type draftState struct {
 	version uint64
 	since   time.Time
 }
 
-// spares reports whether a piece of garbage is a draft that was written within its life.
-func (d drafts) spares(g namespace.Garbage, life time.Duration) bool {
+// isActive reports whether g is a draft that was written within lifetime.
+func (d draftTracker) isActive(g namespace.Garbage, lifetime time.Duration) bool {
 	if !g.Whole {
 		return false
 	}
@@ -244,9 +243,9 @@ func (d drafts) spares(g namespace.Garbage, life time.Duration) bool {
 		return false
 	}
 	if d[g.Inode].version != g.Draft {
-		d[g.Inode] = draftSeen{g.Draft, time.Now()}
+		d[g.Inode] = draftState{g.Draft, time.Now()}
 	}
-	if time.Since(d[g.Inode].since) < life {
+	if time.Since(d[g.Inode].since) < lifetime {
 		return true
 	}
 	delete(d, g.Inode)

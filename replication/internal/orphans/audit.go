@@ -1,6 +1,8 @@
-// Package orphans finds and drops chunk files that no entry names, which a crash between writing a
-// chunk and committing it leaves behind. It also tracks the uploads in progress, whose chunks it
-// spares.
+// Package orphans finds and deletes orphan chunks: files that no log entry refers to, left by a
+// crash between writing a chunk and committing it.
+//
+// The audit skips uploads in progress on any node, but safety does not depend on that: the owner
+// partition permanently refuses an upload before any of its chunks is deleted.
 package orphans
 
 import (
@@ -19,7 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Auditor is safe for concurrent use.
+// Auditor audits this node's chunk files and tracks its uploads. It is safe for concurrent use.
 type Auditor struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -27,7 +29,7 @@ type Auditor struct {
 	Log        *slog.Logger
 	Store      *chunk.Store
 
-	// DeleteLocal drops chunk files of this node.
+	// DeleteLocal deletes chunk files on this node.
 	DeleteLocal func(context.Context, []object.ChunkID) error
 	// Wake requests an audit.
 	Wake wait.Signal
@@ -35,42 +37,38 @@ type Auditor struct {
 	active activeUploads
 }
 
-// The orphan audit: chunks on this node's disks that no entry names, since a crash came
-// between the chunk and its commit. Uploads that are under way are spared, wherever; that
-// is a courtesy: the owner refuses an upload for ever before anything of it is dropped.
-
 const (
-	auditEvery = time.Hour
-	// auditShare bounds audits that others' restarts ask for: one lasts at most this part of the
-	// time between two.
-	auditShare = 20
-	// auditBatch is how many files are looked at together: one view of their owner,
-	// one question to each node that may still upload some of them.
+	auditInterval = time.Hour
+	// auditIdleFactor is the pause before a requested audit, as a multiple of the last one's
+	// duration. It keeps a node in a restart loop from saturating the others' disks.
+	auditIdleFactor = 20
+	// auditBatch is how many files share one view of their owner and one request to each node that
+	// may still be uploading them.
 	auditBatch = 1024
-	// uploadsWait bounds that question.
-	uploadsWait = 5 * time.Second
-	// uploadTag is the part of an upload's id that names the process it belongs to: the
-	// same bytes of its incarnation. The rest of the id is random.
-	uploadTag = 10
+	// uploadsTimeout bounds that request.
+	uploadsTimeout = 5 * time.Second
+	// incarnationOffset is where the random part of an upload ID ends. The remaining bytes are
+	// those of the uploading process's incarnation.
+	incarnationOffset = 10
 )
 
-// Run audits after the start, when the process of another node has ended (its uploads are over
-// then), and now and then: an entry whose outcome was not known may have left chunks since.
+// Run audits at startup, when another node's process has ended along with its uploads, and hourly,
+// because an entry with an indeterminate outcome may have left chunks.
 func (au *Auditor) Run() {
-	tick := time.NewTicker(auditEvery)
+	tick := time.NewTicker(auditInterval)
 	defer tick.Stop()
 	for {
-		began := time.Now()
-		au.Background.LogFailure("orphan audit", au.AuditOnce(au.Background.Context()))
-		rest := time.NewTimer(max(auditShare*time.Since(began), time.Second)) // who restarts for ever shall not keep disks busy
+		started := time.Now()
+		au.Background.LogFailure("auditing orphan chunks", au.AuditOnce(au.Background.Context()))
+		pause := time.NewTimer(max(auditIdleFactor*time.Since(started), time.Second))
 		select {
 		case <-au.Background.Context().Done():
-			rest.Stop()
+			pause.Stop()
 			return
-		case <-tick.C: // the hourly one waits for no rest
-			rest.Stop()
+		case <-tick.C: // the hourly audit skips the pause
+			pause.Stop()
 			continue
-		case <-rest.C:
+		case <-pause.C:
 		}
 		select {
 		case <-au.Background.Context().Done():
@@ -81,22 +79,22 @@ func (au *Auditor) Run() {
 	}
 }
 
-// ProcessEnded reports whether, by a newer map, the process of another node has ended that
-// may have had uploads under way.
+// ProcessEnded reports whether the newer cluster map s shows that another node's process, which may
+// have had uploads in progress, has ended.
 func ProcessEnded(self control.NodeID, old, s *control.State) bool {
 	if old == nil {
 		return false
 	}
 	for i := range old.Nodes {
-		was, is := &old.Nodes[i], s.Node(old.Nodes[i].ID)
-		if was.ID != self && was.Life != control.NodeRemoved && (is == nil || is.Incarnation != was.Incarnation || is.Life == control.NodeRemoved || is.Gone && !was.Gone) {
+		before, now := &old.Nodes[i], s.Node(old.Nodes[i].ID)
+		if before.ID != self && before.Life != control.NodeRemoved && (now == nil || now.Incarnation != before.Incarnation || now.Life == control.NodeRemoved || now.Gone && !before.Gone) {
 			return true
 		}
 	}
 	return false
 }
 
-// AuditOnce looks at every chunk file of this node.
+// AuditOnce audits every chunk file on this node, unless garbage collection is paused.
 func (au *Auditor) AuditOnce(ctx context.Context) error {
 	if au.Cluster.GCPaused() {
 		return nil
@@ -107,22 +105,22 @@ func (au *Auditor) AuditOnce(ctx context.Context) error {
 	}
 	for _, owner := range owners {
 		if int(owner) >= len(au.Coord.Partitions) {
-			au.Log.Warn("chunks of a partition that this store does not have are left alone", "partition", owner)
+			au.Log.Warn("ignoring the chunks of a partition that this store does not have", "partition", owner)
 			continue
 		}
 		for after, more := (object.ChunkID{}), true; more; {
 			var ids []object.ChunkID
-			full := errors.New("enough")
+			errBatchFull := errors.New("batch is full")
 			err := au.Store.Each(ctx, owner, after, func(id object.ChunkID) error {
 				if ids = append(ids, id); len(ids) == auditBatch {
-					return full
+					return errBatchFull
 				}
 				return nil
 			})
-			if more = errors.Is(err, full); err != nil && !more {
+			if more = errors.Is(err, errBatchFull); err != nil && !more {
 				return err
 			}
-			if err := au.auditBatch(ctx, owner, ids); err != nil {
+			if err := au.auditChunks(ctx, owner, ids); err != nil {
 				return err
 			}
 			if more {
@@ -133,8 +131,8 @@ func (au *Auditor) AuditOnce(ctx context.Context) error {
 	return nil
 }
 
-// auditBatch judges files of one owner.
-func (au *Auditor) auditBatch(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) error {
+// auditChunks deletes the orphans among chunks of one owner.
+func (au *Auditor) auditChunks(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) error {
 	unknown, err := au.Unrecorded(ctx, owner, ids)
 	if err != nil || len(unknown) == 0 {
 		return err
@@ -147,12 +145,12 @@ func (au *Auditor) auditBatch(ctx context.Context, owner object.PartitionID, ids
 	for u := range orphans {
 		uploads = append(uploads, u)
 	}
-	spared, err := au.InProgress(ctx, uploads)
+	inProgress, err := au.InProgress(ctx, uploads)
 	if err != nil {
 		return err
 	}
 	for upload, ids := range orphans {
-		if spared[upload] {
+		if inProgress[upload] {
 			continue
 		}
 		if _, err := au.Coord.Apply(ctx, owner, &namespace.Command{Refuse: &namespace.RefuseUpload{Upload: upload}}); err != nil {
@@ -166,7 +164,7 @@ func (au *Auditor) auditBatch(ctx context.Context, owner object.PartitionID, ids
 	return nil
 }
 
-// Unrecorded are those of an owner's chunks that it has no record of.
+// Unrecorded returns the chunks that their owner has no record of.
 func (au *Auditor) Unrecorded(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (list []object.ChunkID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -186,11 +184,11 @@ func (au *Auditor) Unrecorded(ctx context.Context, owner object.PartitionID, ids
 	return list, err
 }
 
-// DropUnrecorded drops those of one upload's chunks that the owner has no record
-// of. No entry that could name them is under way.
+// DropUnrecorded passes to drop those chunks of one upload that their owner has no record of. The
+// caller must ensure that no entry in flight can refer to them.
 func (au *Auditor) DropUnrecorded(ctx context.Context, ids []object.ChunkID, drop func(context.Context, []object.ChunkID) error) error {
 	var unknown []object.ChunkID
-	if len(ids) > 0 { // all of one owner
+	if len(ids) > 0 { // an upload has a single owner
 		var err error
 		if unknown, err = au.Unrecorded(ctx, ids[0].Owner, ids); err != nil {
 			return err

@@ -12,117 +12,116 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// NewUploadID makes the id of an upload of this process. Its first byte is random: files
-// are spread over directories by it.
+// NewUploadID returns an ID for an upload by this process. Its first byte is random, because it
+// selects the directory of the chunk files.
 func (au *Auditor) NewUploadID() object.UploadID {
 	u := types.RandomID()
-	copy(u[uploadTag:], au.Cluster.Incarnation[uploadTag:])
+	copy(u[incarnationOffset:], au.Cluster.Incarnation[incarnationOffset:])
 	return u
 }
 
-// InProgress tells which uploads, of which something was seen before the call, may be under
-// way. An upload belongs to a process, and that is in the control state before it uploads
-// anything: where none there has its tag, the process has ended. Uploads of a node that
-// does not answer may be under way.
+// InProgress reports which uploads may still be in progress. Each must have started before the
+// call. A process registers in the control state before it uploads, so an upload that matches no
+// incarnation there has ended. Uploads of an unresponsive node count as in progress.
 func (au *Auditor) InProgress(ctx context.Context, uploads []object.UploadID) (map[object.UploadID]bool, error) {
-	spared := map[object.UploadID]bool{}
-	elsewhere := uploads[:0:0]
+	inProgress := map[object.UploadID]bool{}
+	remote := uploads[:0:0]
 	for _, u := range uploads {
 		if au.active.has(u) {
-			spared[u] = true
-		} else if !bytes.Equal(u[uploadTag:], au.Cluster.Incarnation[uploadTag:]) {
-			elsewhere = append(elsewhere, u)
+			inProgress[u] = true
+		} else if !bytes.Equal(u[incarnationOffset:], au.Cluster.Incarnation[incarnationOffset:]) {
+			remote = append(remote, u)
 		}
 	}
-	if len(elsewhere) == 0 {
-		return spared, nil
+	if len(remote) == 0 {
+		return inProgress, nil
 	}
 	s, err := au.Coord.Control(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for i := range s.Nodes {
-		var its []object.UploadID
-		for _, u := range elsewhere {
-			if bytes.Equal(u[uploadTag:], s.Nodes[i].Incarnation[uploadTag:]) {
-				its = append(its, u)
+		var nodeUploads []object.UploadID
+		for _, u := range remote {
+			if bytes.Equal(u[incarnationOffset:], s.Nodes[i].Incarnation[incarnationOffset:]) {
+				nodeUploads = append(nodeUploads, u)
 			}
 		}
-		// Of a node that is gone: others take over what it has, and cannot wait for it.
-		if len(its) > 0 && s.Nodes[i].Life != control.NodeRemoved && !s.Nodes[i].Gone {
-			au.AskUploads(ctx, &s.Nodes[i], its, spared)
+		// Skip a node that is marked gone: those taking over its chunks cannot wait for it.
+		if len(nodeUploads) > 0 && s.Nodes[i].Life != control.NodeRemoved && !s.Nodes[i].Gone {
+			au.AskUploads(ctx, &s.Nodes[i], nodeUploads, inProgress)
 		}
 	}
-	return spared, nil
+	return inProgress, nil
 }
 
-// AskUploads adds those uploads that a node has under way, or all if it does not say.
-func (au *Auditor) AskUploads(ctx context.Context, at *control.Node, uploads []object.UploadID, spared map[object.UploadID]bool) {
-	ctx, cancel := context.WithTimeout(ctx, uploadsWait)
+// AskUploads adds to inProgress the uploads that a node reports as active, or all of them if the
+// request fails.
+func (au *Auditor) AskUploads(ctx context.Context, node *control.Node, uploads []object.UploadID, inProgress map[object.UploadID]bool) {
+	ctx, cancel := context.WithTimeout(ctx, uploadsTimeout)
 	defer cancel()
 	for len(uploads) > 0 {
-		some := uploads[:min(len(uploads), auditBatch)]
-		uploads = uploads[len(some):]
-		request := make([]byte, 0, len(some)*len(object.UploadID{}))
-		for _, u := range some {
+		batch := uploads[:min(len(uploads), auditBatch)]
+		uploads = uploads[len(batch):]
+		request := make([]byte, 0, len(batch)*len(object.UploadID{}))
+		for _, u := range batch {
 			request = append(request, u[:]...)
 		}
-		answer, err := au.Cluster.Net.Call(ctx, string(at.ID), cluster.MethodUploads, request)
+		response, err := au.Cluster.Net.Call(ctx, string(node.ID), cluster.MethodUploads, request)
 		var active []bool
 		if err == nil {
-			active, err = decodeUploads(answer, at.Incarnation, len(some))
+			active, err = decodeUploads(response, node.Incarnation, len(batch))
 		}
 		if err != nil {
-			au.Log.Info("a node does not say what it uploads: such chunks are left alone", "node", at.ID, "uploads", len(some), "err", err)
+			au.Log.Info("a node did not report its uploads; keeping their chunks", "node", node.ID, "uploads", len(batch), "err", err)
 		}
-		for i, u := range some {
+		for i, u := range batch {
 			if err != nil || active[i] {
-				spared[u] = true
+				inProgress[u] = true
 			}
 		}
 	}
 }
 
-// serveUploads answers askUploads: this process's incarnation, then one byte for each upload.
+// serveUploads responds to AskUploads with this process's incarnation and one byte per upload.
 func (au *Auditor) serveUploads(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	const size = len(object.UploadID{})
 	if len(request)%size != 0 || len(request) > auditBatch*size {
-		return nil, object.Errorf(object.KindInvalid, "a question about uploads of %d bytes is none", len(request))
+		return nil, object.Errorf(object.KindInvalid, "upload status request has an invalid length of %d bytes", len(request))
 	}
-	answer := append(make([]byte, 0, size+len(request)/size), au.Cluster.Incarnation[:]...)
+	response := append(make([]byte, 0, size+len(request)/size), au.Cluster.Incarnation[:]...)
 	for ; len(request) > 0; request = request[size:] {
 		b := byte(0)
 		if au.active.has(object.UploadID(request[:size])) {
 			b = 1
 		}
-		answer = append(answer, b)
+		response = append(response, b)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// decodeUploads reads what serveUploads wrote about count uploads of an incarnation. If
-// another one answers, that has ended, with its uploads.
-func decodeUploads(b []byte, of control.Incarnation, count int) ([]bool, error) {
-	if len(b) != len(of)+count {
-		return nil, object.Errorf(object.KindInternal, "an answer of %d bytes about %d uploads is none", len(b), count)
+// decodeUploads decodes a response about count uploads of an incarnation. If a different
+// incarnation responded, the expected one has ended, and so have its uploads.
+func decodeUploads(b []byte, incarnation control.Incarnation, count int) ([]bool, error) {
+	if len(b) != len(incarnation)+count {
+		return nil, object.Errorf(object.KindInternal, "upload status response of %d bytes is invalid for %d uploads", len(b), count)
 	}
 	active := make([]bool, count)
-	if control.Incarnation(b[:len(of)]) != of {
+	if control.Incarnation(b[:len(incarnation)]) != incarnation {
 		return active, nil
 	}
-	for i, x := range b[len(of):] {
+	for i, x := range b[len(incarnation):] {
 		active[i] = x != 0
 	}
 	return active, nil
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handler for upload status requests from other nodes.
 func (au *Auditor) HandleCalls() {
 	au.Cluster.Net.HandleCall(cluster.MethodUploads, au.serveUploads)
 }
 
-// activeUploads are the uploads that this process has under way: the orphan
-// audit leaves them alone (only to spare them; it would refuse them first).
+// activeUploads is the set of this process's uploads in progress.
 type activeUploads struct {
 	mu      sync.Mutex
 	uploads map[object.UploadID]bool
@@ -150,5 +149,5 @@ func (a *activeUploads) has(u object.UploadID) bool {
 // BeginUpload protects an upload's chunks from the audit until EndUpload.
 func (au *Auditor) BeginUpload(u object.UploadID) { au.active.set(u, true) }
 
-// EndUpload ends what BeginUpload began.
+// EndUpload ends the protection of BeginUpload.
 func (au *Auditor) EndUpload(u object.UploadID) { au.active.set(u, false) }

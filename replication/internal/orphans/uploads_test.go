@@ -14,13 +14,13 @@ func FuzzUploads(f *testing.F) {
 	au := &Auditor{Cluster: &cluster.Member{}}
 	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
 		if list, err := decodeUploads(b, control.Incarnation{}, int(count)); err == nil && len(list) != int(count) {
-			t.Errorf("%d answers about %d uploads", len(list), count)
+			t.Errorf("%d results for %d uploads", len(list), count)
 		}
-		answer, err := au.serveUploads(t.Context(), transport.Peer{}, b)
+		response, err := au.serveUploads(t.Context(), transport.Peer{}, b)
 		if err != nil {
 			return
 		}
-		if _, err := decodeUploads(answer, control.Incarnation{}, len(b)/16); err != nil {
+		if _, err := decodeUploads(response, control.Incarnation{}, len(b)/16); err != nil {
 			t.Error(err)
 		}
 	})

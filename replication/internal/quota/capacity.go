@@ -18,84 +18,88 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// How much the disks of all nodes take, and what is reserved at each (reserve.go). See DESIGN.md.
-
 const (
-	// censusWait is for how long a node is waited for. One that missed it is asked on, and not waited for until it has answered.
-	censusWait = 3 * time.Second
-	// censusDisks is for how long it waits for its disks then.
-	censusDisks = 500 * time.Millisecond
-	// censusOld is the age of news from which on even who wants only an estimate waits for the next.
-	censusOld = 10 * time.Second
-	// scarce is how much room is little enough to tell who writes.
-	scarce = 4 << 30
+	// pollTimeout bounds the wait for a node's report. A node that misses it is still polled, but
+	// not waited for until it responds again.
+	pollTimeout = 3 * time.Second
+	// diskTimeout is how long the polled node waits for its disks.
+	diskTimeout = 500 * time.Millisecond
+	// maxEstimateAge is the age at which a report is too old even for an estimate.
+	maxEstimateAge = 10 * time.Second
+	// lowSpace is the free space below which writers are warned.
+	lowSpace = 4 << 30
 )
 
-// roomNews is what a node tells of its room.
-type roomNews struct {
-	Disks    types.Usage `cbor:"1,keyasint"` // FreeBytes are those that writes get; zero: they do not say
-	Reserved []reserved  `cbor:"2,keyasint,omitempty"`
+// spaceReport is a node's report of its disk space and reservations.
+type spaceReport struct {
+	Disks    types.Usage       `cbor:"1,keyasint"` // FreeBytes is what writes may use; zero if unknown
+	Reserved []reservationInfo `cbor:"2,keyasint,omitempty"`
 }
 
-// census is what the other nodes told last. Safe for concurrent use.
-type census struct {
+// spaceCache stores the last report of each other node. It is safe for concurrent use.
+type spaceCache struct {
 	mu    sync.Mutex
-	nodes map[control.NodeID]*counted
+	nodes map[control.NodeID]*nodeSpace
 }
 
-// counted is one node in the census.
-type counted struct {
-	roomNews
-	heard  time.Time     // when the question was begun that it answered last
-	asked  time.Time     // and the last one
-	asking chan struct{} // of the one under way; closed at its end
-	silent bool          // it did not answer the last one that has ended
+// nodeSpace is one node's entry in the spaceCache.
+type nodeSpace struct {
+	spaceReport
+	reportedAt   time.Time     // the start of the last successful poll
+	polledAt     time.Time     // the start of the last poll
+	polling      chan struct{} // closed when the poll in flight ends; nil if there is none
+	unresponsive bool          // the last completed poll failed
 }
 
-// ownRoom is this node's news. What is reserved comes first: bytes on their way from there to a disk count once at least.
-func (enf *Enforcer) ownRoom(ctx context.Context) (news roomNews, err error) {
-	news.Reserved = enf.reservations.list()
-	news.Disks, err = enf.Disks.Writable(ctx)
-	return news, err
+// localSpace returns this node's report. It reads reservations before disks, so that bytes moving
+// from one to the other count at least once.
+func (enf *Enforcer) localSpace(ctx context.Context) (report spaceReport, err error) {
+	report.Reserved = enf.reservations.list()
+	report.Disks, err = enf.Disks.Writable(ctx)
+	return report, err
 }
 
-// serveSpace is ownRoom for another node, which hears of reservations also where a disk does not answer.
+// serveSpace returns this node's report to another node. It reports the reservations even if a disk
+// does not respond.
 func (enf *Enforcer) serveSpace(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, censusDisks)
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	news, _ := enf.ownRoom(ctx)
-	return cbor.Marshal(news)
+	report, _ := enf.localSpace(ctx)
+	return cbor.Marshal(report)
 }
 
-// othersRoom is the news of the other nodes: of after a time, from those that answer; the zero time: of late.
-func (enf *Enforcer) othersRoom(ctx context.Context, since time.Time) map[control.NodeID]roomNews {
+// remoteSpace returns the other nodes' reports. Those of responsive nodes are newer than since, or
+// merely recent if since is zero.
+func (enf *Enforcer) remoteSpace(ctx context.Context, since time.Time) map[control.NodeID]spaceReport {
 	s := enf.Cluster.State()
 	if s == nil || enf.Cluster.Standalone {
 		return nil
 	}
-	renew := since
-	if since.IsZero() { // then a slow node holds up nobody
-		renew, since = time.Now().Add(-usageFresh), time.Now().Add(-censusOld)
+	pollBefore := since
+	if since.IsZero() { // an estimate does not wait for a slow node
+		pollBefore, since = time.Now().Add(-usageTTL), time.Now().Add(-maxEstimateAge)
 	}
-	for waits := enf.askRoom(s, renew, since); len(waits) > 0; waits = enf.askRoom(s, renew, since) { // twice at most: a question under way may be too old
-		for _, answered := range waits {
+	// This runs at most twice: a poll that is already in flight may be too old.
+	for waits := enf.startPolls(s, pollBefore, since); len(waits) > 0; waits = enf.startPolls(s, pollBefore, since) {
+		for _, done := range waits {
 			select {
-			case <-answered:
+			case <-done:
 			case <-ctx.Done():
-				return enf.census.news()
+				return enf.space.reports()
 			}
 		}
 	}
-	return enf.census.news()
+	return enf.space.reports()
 }
 
-// askRoom asks the nodes that were not asked since renew, and returns what to wait for to have news of after since.
-func (enf *Enforcer) askRoom(s *control.State, renew, since time.Time) (waits []chan struct{}) {
-	c := &enf.census
+// startPolls polls the nodes that were last polled before pollBefore. It returns the polls to wait
+// for in order to have reports newer than since.
+func (enf *Enforcer) startPolls(s *control.State, pollBefore, since time.Time) (waits []chan struct{}) {
+	c := &enf.space
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.nodes == nil {
-		c.nodes = map[control.NodeID]*counted{}
+		c.nodes = map[control.NodeID]*nodeSpace{}
 	}
 	for i := range s.Nodes {
 		id := s.Nodes[i].ID
@@ -105,108 +109,114 @@ func (enf *Enforcer) askRoom(s *control.State, renew, since time.Time) (waits []
 		}
 		x := c.nodes[id]
 		if x == nil {
-			x = &counted{}
+			x = &nodeSpace{}
 			c.nodes[id] = x
 		}
-		if x.asking == nil && x.asked.Before(renew) {
-			x.asked, x.asking = time.Now(), make(chan struct{})
-			go enf.count(id, x)
+		if x.polling == nil && x.polledAt.Before(pollBefore) {
+			x.polledAt, x.polling = time.Now(), make(chan struct{})
+			go enf.poll(id, x)
 		}
-		if x.asking != nil && x.heard.Before(since) && !x.silent {
-			waits = append(waits, x.asking)
+		if x.polling != nil && x.reportedAt.Before(since) && !x.unresponsive {
+			waits = append(waits, x.polling)
 		}
 	}
 	return waits
 }
 
-// count is the question to a node that askRoom has begun.
-func (enf *Enforcer) count(id control.NodeID, x *counted) {
-	ctx, cancel := context.WithTimeout(enf.Background.Context(), censusWait)
+// poll requests a node's report and stores it in x.
+func (enf *Enforcer) poll(id control.NodeID, x *nodeSpace) {
+	ctx, cancel := context.WithTimeout(enf.Background.Context(), pollTimeout)
 	defer cancel()
-	news, err := cluster.Call[roomNews](ctx, enf.Cluster, string(id), cluster.MethodSpace, nil)
-	enf.census.mu.Lock()
-	defer enf.census.mu.Unlock()
-	if x.silent = err != nil; !x.silent {
-		x.Disks, x.Reserved, x.heard = cmp.Or(news.Disks, x.Disks), news.Reserved, x.asked
+	report, err := cluster.Call[spaceReport](ctx, enf.Cluster, string(id), cluster.MethodSpace, nil)
+	enf.space.mu.Lock()
+	defer enf.space.mu.Unlock()
+	if x.unresponsive = err != nil; !x.unresponsive {
+		x.Disks, x.Reserved, x.reportedAt = cmp.Or(report.Disks, x.Disks), report.Reserved, x.polledAt
 	}
-	close(x.asking)
-	x.asking = nil
+	close(x.polling)
+	x.polling = nil
 }
 
-// news is what each has said last. Its disks stay as they were; what was reserved there lapses.
-func (c *census) news() map[control.NodeID]roomNews {
+// reports returns each node's last report. Disk usage never expires, but reservations do.
+func (c *spaceCache) reports() map[control.NodeID]spaceReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := make(map[control.NodeID]roomNews, len(c.nodes))
+	all := make(map[control.NodeID]spaceReport, len(c.nodes))
 	for id, x := range c.nodes {
-		if time.Since(x.heard) > reservationLease {
+		if time.Since(x.reportedAt) > reservationLease {
 			x.Reserved = nil
 		}
-		all[id] = x.roomNews
+		all[id] = x.spaceReport
 	}
 	return all
 }
 
-// capacity is what the disks of the cluster take of data that is kept in a scheme, and how much of it is reserved; by news as of othersRoom.
-func (enf *Enforcer) capacity(ctx context.Context, scheme object.Scheme, since time.Time) (u types.Usage, kept int64, err error) {
-	others := enf.othersRoom(ctx, since)
-	own, err := enf.ownRoom(ctx)
-	kept = sumReserved(own.Reserved, others, func(r reserved) bool { return r.OnDisks })
-	all := map[control.NodeID]roomNews{control.NodeID(enf.Cluster.NodeID): own}
+// capacity returns how much data of a scheme the cluster's disks can store, and how many bytes are
+// reserved on them. since is as for remoteSpace.
+func (enf *Enforcer) capacity(ctx context.Context, scheme object.Scheme, since time.Time) (u types.Usage, reservedBytes int64, err error) {
+	others := enf.remoteSpace(ctx, since)
+	own, err := enf.localSpace(ctx)
+	reservedBytes = sumReserved(own.Reserved, others, func(r reservationInfo) bool { return r.OnDisks })
+	all := map[control.NodeID]spaceReport{control.NodeID(enf.Cluster.NodeID): own}
 	maps.Copy(all, others)
-	var taking, leaving []types.Usage
+	var active, draining []types.Usage
 	s := enf.Cluster.State()
-	for id, news := range all {
+	for id, report := range all {
 		switch {
-		case news.Disks.TotalBytes == 0:
+		case report.Disks.TotalBytes == 0:
 		case s != nil && !takesChunks(s.Node(id)):
-			leaving = append(leaving, news.Disks)
+			draining = append(draining, report.Disks)
 		default:
-			taking = append(taking, news.Disks)
+			active = append(active, report.Disks)
 		}
 	}
-	if len(taking) < scheme.Width() { // then nobody can take over from them
-		taking = append(taking, leaving...)
+	if len(active) < scheme.Width() { // no other node can replace them
+		active = append(active, draining...)
 	}
-	if len(taking) == 0 {
+	if len(active) == 0 {
 		return u, 0, err
 	}
-	of := func(scheme object.Scheme, part func(types.Usage) uint64) uint64 {
-		room := make([]uint64, len(taking))
-		for i, u := range taking {
-			room[i] = part(u)
+	usable := func(scheme object.Scheme, part func(types.Usage) uint64) uint64 {
+		free := make([]uint64, len(active))
+		for i, u := range active {
+			free[i] = part(u)
 		}
-		return storable(room, copies.SchemeOf(scheme))
+		return usableCapacity(free, copies.SchemeOf(scheme))
 	}
 	return types.Usage{
-		TotalBytes:  of(scheme, func(u types.Usage) uint64 { return u.TotalBytes }),
-		FreeBytes:   of(scheme, func(u types.Usage) uint64 { return u.FreeBytes }),
-		TotalInodes: of(object.DefaultScheme, func(u types.Usage) uint64 { return u.TotalInodes }),
-		FreeInodes:  of(object.DefaultScheme, func(u types.Usage) uint64 { return u.FreeInodes }),
-	}, kept, nil
+		TotalBytes:  usable(scheme, func(u types.Usage) uint64 { return u.TotalBytes }),
+		FreeBytes:   usable(scheme, func(u types.Usage) uint64 { return u.FreeBytes }),
+		TotalInodes: usable(object.DefaultScheme, func(u types.Usage) uint64 { return u.TotalInodes }),
+		FreeInodes:  usable(object.DefaultScheme, func(u types.Usage) uint64 { return u.FreeInodes }),
+	}, reservedBytes, nil
 }
 
-func takesChunks(c *control.Node) bool { return c != nil && !c.Draining && !c.Gone && c.Weight > 0 }
+func takesChunks(node *control.Node) bool {
+	return node != nil && !node.Draining && !node.Gone && node.Weight > 0
+}
 
-// storable is how much data of a scheme nodes take that have some room each, one node at least. Each copy or shard needs a node of
-// its own: so it is the highest level S to which Width of them can be filled side by side, Σ min(room, S) ≥ Width·S (McNaughton's bound
-// for preemptive scheduling, 1959). Or more, where a quorum has more: writes go on without those that are full.
-func storable(room []uint64, scheme copies.Scheme) uint64 {
-	slices.SortFunc(room, func(a, b uint64) int { return cmp.Compare(b, a) })
-	width := min(scheme.Width(), len(room))
+// usableCapacity returns how much data of a scheme fits on nodes with the given free space; there
+// must be at least one. Each copy or shard needs its own node, so the limit is the highest level S
+// to which Width nodes can be filled in parallel: Σ min(free, S) ≥ Width·S (McNaughton's bound for
+// preemptive scheduling, 1959). It is higher if a quorum has more, since writes proceed without
+// full nodes.
+func usableCapacity(free []uint64, scheme copies.Scheme) uint64 {
+	slices.SortFunc(free, func(a, b uint64) int { return cmp.Compare(b, a) })
+	width := min(scheme.Width(), len(free))
 	var rest uint64
-	for _, r := range room {
+	for _, r := range free {
 		rest += r
 	}
 	level := rest / uint64(width)
-	for i := 0; room[i] > level; i++ { // it has a piece of everything, and room left
-		rest -= room[i]
+	for i := 0; free[i] > level; i++ { // node i stores a piece of every chunk and has space to spare
+		rest -= free[i]
 		level = rest / uint64(width-i-1)
 	}
-	return max(level, room[min(scheme.Quorum(width), width)-1]) * uint64(scheme.Data)
+	return max(level, free[min(scheme.Quorum(width), width)-1]) * uint64(scheme.Data)
 }
 
-// schemeAt is how what is written to an inode, or made in it, is kept, where that matters for the capacity.
+// schemeAt returns the scheme of data written to or under an inode, or the default where the scheme
+// does not affect capacity.
 func (enf *Enforcer) schemeAt(ctx context.Context, id object.InodeID) (object.Scheme, error) {
 	if s := enf.Cluster.State(); id == 0 || s == nil || len(s.Nodes) == 1 {
 		return object.DefaultScheme, nil
@@ -218,8 +228,9 @@ func (enf *Enforcer) schemeAt(ctx context.Context, id object.InodeID) (object.Sc
 	return ino.Scheme, nil
 }
 
-// UsageAt is the capacity of the cluster as an inode has it (0: none), in bytes of files: what the disks of all nodes take of
-// data that is kept as there, and no more than its bucket's quota. A node that does not answer counts as it last did.
+// UsageAt returns the cluster's capacity, in bytes of files, for an inode's scheme and limited by
+// its bucket's quota. Inode 0 selects the default scheme and no quota. An unresponsive node counts
+// with its last report.
 func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usage, error) {
 	now := time.Now()
 	scheme, err := enf.schemeAt(ctx, ino)
@@ -230,11 +241,11 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 	if err != nil || ino == 0 {
 		return u, err
 	}
-	q, there, err := enf.QuotaAt(ctx, ino)
-	if err != nil || !there {
+	q, ok, err := enf.QuotaAt(ctx, ino)
+	if err != nil || !ok {
 		return u, err
 	}
-	left, _, err := enf.left(ctx, q, now)
+	left, _, err := enf.remaining(ctx, q, now)
 	bound := func(total, free *uint64, quota, left int64) {
 		if quota > 0 {
 			u.Quota = u.Quota || uint64(left) < *free
@@ -246,31 +257,31 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 	return u, err
 }
 
-// Room is about how many bytes more fit the bucket of a file; false: there is plenty. Where there is not, who keeps bytes back
-// before he sends them asks for a reservation.
-func (enf *Enforcer) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
-	left = scarce
+// Room estimates how many more bytes fit in a file's bucket, and reports whether space is low. A
+// client that buffers writes should then request a reservation.
+func (enf *Enforcer) Room(ctx context.Context, ino *object.Inode) (left int64, low bool) {
+	left = lowSpace
 	if u, _, err := enf.capacity(ctx, ino.Scheme, time.Time{}); err == nil {
-		left = int64(min(u.FreeBytes, scarce))
+		left = int64(min(u.FreeBytes, lowSpace))
 	}
-	if quota, few := enf.QuotaRoom(ctx, ino.Home()); few && quota < left {
+	if quota, low := enf.QuotaRoom(ctx, ino.Home()); low && quota < left {
 		return quota, true
 	}
-	return left, left < scarce
+	return left, left < lowSpace
 }
 
-// QuotaRoom is Room by the quota alone of a bucket, named by its root directory.
-func (enf *Enforcer) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool) {
+// QuotaRoom is like Room, but considers only the quota of the bucket with the given root.
+func (enf *Enforcer) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, low bool) {
 	if s := enf.Cluster.State(); s != nil && len(s.Quotas) > 0 {
-		if q, there := s.Quota(bucket); there && q.Bytes > 0 {
-			u, _, err := enf.left(ctx, q, time.Time{})
-			return u.Bytes, err == nil && u.Bytes < scarce
+		if q, ok := s.Quota(bucket); ok && q.Bytes > 0 {
+			u, _, err := enf.remaining(ctx, q, time.Time{})
+			return u.Bytes, err == nil && u.Bytes < lowSpace
 		}
 	}
 	return 0, false
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handler for space requests from other nodes.
 func (enf *Enforcer) HandleCalls() {
 	enf.Cluster.Net.HandleCall(cluster.MethodSpace, enf.serveSpace)
 }

@@ -32,12 +32,12 @@ type Deps struct {
 	Paths      *paths.Resolver
 }
 
-// Enforcer is safe for concurrent use.
+// Enforcer enforces quotas and grants reservations. It is safe for concurrent use.
 type Enforcer struct {
 	Deps
 	budgets      *lru.Cache[object.InodeID, *budget] // by bucket
 	reservations reservations
-	census       census
+	space        spaceCache
 }
 
 // New returns an enforcer that knows no usage yet.
@@ -45,95 +45,101 @@ func New(d Deps) *Enforcer {
 	return &Enforcer{Deps: d, budgets: types.NewCache[object.InodeID, *budget](maxBudgets)}
 }
 
-// A bucket's quota is judged by the node that makes a change, before it sends the first entry:
-// what the bucket has is the sum of what the partitions count (namespace/usage.go). A sum is good
-// for usageFresh, and a node gives away no more than its share of what it showed to be left; for more, and
-// for all that comes near the end, it takes a new one. So one node alone never goes over, and several do by
-// no more than what they write in the same moment. DESIGN.md has the argument.
+// The coordinating node checks a bucket's quota before it proposes a change's first entry. Usage is
+// the sum of the partitions' counts (namespace/usage.go). A sum is valid for usageTTL, during which
+// the node admits only its share of the remainder; beyond that, or near the limit, it sums again.
+// So a single node never exceeds a quota, and several exceed it by at most their concurrent writes.
+// See DESIGN.md, "Enforcement".
 
 const (
-	// usageFresh is for how long a node goes by the last sum of a bucket.
-	usageFresh = time.Second
-	// quotaWait bounds the wait for changes under way that may be counted twice, and for reservations that may be given back.
+	// usageTTL is how long a node relies on a bucket's last sum.
+	usageTTL = time.Second
+	// quotaWait bounds the wait for changes in flight that may be counted twice, and for
+	// reservations that may be released.
 	quotaWait = 2 * time.Second
-	// usageAsks is how many partitions are asked at a time, and usageWait for how long each.
-	usageAsks = 32
-	usageWait = 2 * time.Second
-	// maxBudgets bounds the buckets of which a sum is remembered; deleted ones are among them.
+	// usageConcurrency is how many partitions are queried at a time, each for up to usageTimeout.
+	usageConcurrency = 32
+	usageTimeout     = 2 * time.Second
+	// maxBudgets bounds the buckets, including deleted ones, whose sums are cached.
 	maxBudgets = 4096
 )
 
-// Usage of a bucket.
+// BucketUsage is the bytes and inodes that a bucket uses.
 type BucketUsage = namespace.Usage
 
-// Growth is by how much a change makes a bucket larger at most.
+// Growth is an upper bound on how much a change adds to a bucket.
 type Growth struct {
-	In object.InodeID // the directory that it happens in, or the file
+	In object.InodeID // the file, or the directory in which the change happens
 	namespace.Usage
-	// Exempt: the change maintains noncurrent versions, so that a bucket at its quota still allows deletes.
+	// Exempt marks a change that maintains noncurrent versions, so that a bucket at its quota still
+	// allows deletes.
 	Exempt bool
-	// Freed, which may be nil, is how much of it is not so, as what is replaced goes: asked only where that decides.
+	// Freed, if not nil, returns the usage of what the change replaces. It is called only if the
+	// growth does not fit otherwise.
 	Freed func(ctx context.Context) (namespace.Usage, error)
 }
 
-// budget is what may be given away of a bucket's quota.
+// budget is the part of a bucket's quota that this node may still admit.
 type budget struct {
-	sum    chan struct{}                          // taken by who sums
-	parts  map[object.PartitionID]namespace.Usage // what each said last; of who sums
-	mu     sync.Mutex                             // guards what follows
-	asked  time.Time                              // when the last sum was begun
-	summed time.Time                              // and ended
-	left   namespace.Usage
-	share  namespace.Usage // of left, that is given away without another sum
-	doubt  namespace.Usage // by how much left may be too little: changes that were under way while it was summed, and reservations
-	under  namespace.Usage // of changes under way now
-	total  namespace.Usage // of all that ever were
+	sumLock    chan struct{}                          // held while summing
+	parts      map[object.PartitionID]namespace.Usage // each partition's last usage; guarded by sumLock
+	mu         sync.Mutex                             // guards what follows
+	sumStarted time.Time                              // when the last sum started
+	sumEnded   time.Time
+	left       namespace.Usage
+	share      namespace.Usage // the part of left that may be admitted without a new sum
+	uncertain  namespace.Usage // how far left may be too low: changes in flight during the sum, and reservations
+	inFlight   namespace.Usage // admitted changes that have not ended
+	admitted   namespace.Usage // all changes ever admitted
 }
 
-// fits reports whether a growth fits what is left. What does not grow always does: who is over may go on with what he has.
+// fits reports whether g fits in left. A change that does not grow always fits, so that a bucket
+// over its quota remains usable.
 func fits(g, left namespace.Usage) bool {
 	return (g.Bytes <= 0 || g.Bytes <= left.Bytes) && (g.Inodes <= 0 || g.Inodes <= left.Inodes)
 }
 
-// QuotaAt is the quota that an inode, or what is made in it, is under.
-func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.Quota, there bool, err error) {
+// QuotaAt returns the quota that applies to an inode and to anything created in it.
+func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.Quota, ok bool, err error) {
 	s := enf.Cluster.State()
 	if s == nil || len(s.Quotas) == 0 {
 		return q, false, nil
 	}
-	home, err := enf.Paths.ChargedBucket(ctx, id)
+	bucket, err := enf.Paths.ChargedBucket(ctx, id)
 	if err != nil {
 		return q, false, err
 	}
-	q, there = s.Quota(home)
-	return q, there, nil
+	q, ok = s.Quota(bucket)
+	return q, ok, nil
 }
 
-// Charge takes a growth off its bucket's quota, or refuses it with KindQuota. Call done when the change was made, or not.
+// Charge admits a growth against its bucket's quota, or returns KindQuota. The caller must call
+// done when the change has ended, successfully or not.
 func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err error) {
 	if g.Exempt {
 		return func() {}, nil
 	}
-	q, there, err := enf.QuotaAt(ctx, g.In)
-	if err != nil || !there {
+	q, ok, err := enf.QuotaAt(ctx, g.In)
+	if err != nil || !ok {
 		return func() {}, err
 	}
 	b := enf.budget(q.Bucket)
-	began := time.Now()
-	for attempt, came := 0, began; ; attempt++ {
-		took, last, doubtful := b.take(g.Usage, came)
+	started := time.Now()
+	for attempt, arrived := 0, started; ; attempt++ {
+		admit, current, mightFit := b.take(g.Usage, arrived)
 		switch {
-		case took:
+		case admit:
 			return func() { b.done(g.Usage) }, nil
-		case !last:
-			err = enf.sumUp(ctx, q, b, came)
+		case !current:
+			err = enf.refresh(ctx, q, b, arrived)
 		case g.Freed != nil:
-			var less namespace.Usage
-			less, err = g.Freed(ctx)
-			g.Bytes, g.Inodes, g.Freed = max(0, g.Bytes-less.Bytes), max(0, g.Inodes-less.Inodes), nil // not less: the change may yet be refused
-		case doubtful && time.Since(began) < quotaWait:
+			var freed namespace.Usage
+			freed, err = g.Freed(ctx)
+			// Never go below zero: the change may still be refused.
+			g.Bytes, g.Inodes, g.Freed = max(0, g.Bytes-freed.Bytes), max(0, g.Inodes-freed.Inodes), nil
+		case mightFit && time.Since(started) < quotaWait:
 			err = background.Backoff(ctx, attempt)
-			came = time.Now() // another sum
+			arrived = time.Now() // force a new sum
 		default:
 			return nil, errQuota(q)
 		}
@@ -143,17 +149,18 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	}
 }
 
-// PreferExists is the error of who could not make a name, and KindExists where that is for want of a quota, and the name is there.
+// PreferExists replaces a KindQuota error with KindExists if the name already exists.
 func (enf *Enforcer) PreferExists(ctx context.Context, err error, dir object.InodeID, name string) error {
 	if object.IsKind(err, object.KindQuota) {
 		if file, sub, e := enf.Paths.Entries(ctx, dir, name); e == nil && (file != nil || sub != nil) {
-			return object.Errorf(object.KindExists, "the name is taken")
+			return object.Errorf(object.KindExists, "the name already exists")
 		}
 	}
 	return err
 }
 
-// Check refuses what could not be made for want of a quota before its body is read.
+// Check returns KindQuota if g does not fit now, so that a request can fail before its body is
+// read.
 func (enf *Enforcer) Check(ctx context.Context, g Growth) error {
 	done, err := enf.Charge(ctx, g)
 	if err == nil {
@@ -165,58 +172,59 @@ func (enf *Enforcer) Check(ctx context.Context, g Growth) error {
 func errQuota(q control.Quota) error {
 	switch {
 	case q.Bytes == 0:
-		return object.Errorf(object.KindQuota, "the bucket's quota of %d files and directories is used up: remove some, or have it raised (bucketdb bucket quota)", q.Inodes)
+		return object.Errorf(object.KindQuota, "the bucket's quota of %d files and directories is used up: delete some, or raise the quota (bucketdb bucket quota)", q.Inodes)
 	case q.Inodes == 0:
-		return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes has no room for this: remove something, or have it raised (bucketdb bucket quota)", q.Bytes)
+		return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes)
 	}
-	return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes and %d files has no room for this: remove something, or have it raised (bucketdb bucket quota)", q.Bytes, q.Inodes)
+	return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes, q.Inodes)
 }
 
-// take gives a growth away. Where it does not, last says that a sum was begun after who asks came, so that its
-// answer counts, and doubtful that it would, were it not for changes that may have been counted twice.
-func (b *budget) take(g namespace.Usage, came time.Time) (took, last, doubtful bool) {
+// take tries to admit a growth. On failure, current reports that the last sum started after the
+// request arrived, so its verdict stands; mightFit reports that only the uncertain usage is in the
+// way.
+func (b *budget) take(g namespace.Usage, arrived time.Time) (admit, current, mightFit bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	last = b.asked.After(came)
-	if took = last && fits(g, b.left) || time.Since(b.summed) < usageFresh && fits(g, b.share); took {
+	current = b.sumStarted.After(arrived)
+	if admit = current && fits(g, b.left) || time.Since(b.sumEnded) < usageTTL && fits(g, b.share); admit {
 		b.left, b.share = b.left.Minus(g), b.share.Minus(g)
-		b.under, b.total = b.under.Plus(g), b.total.Plus(g)
+		b.inFlight, b.admitted = b.inFlight.Plus(g), b.admitted.Plus(g)
 	}
-	return took, last, fits(g, b.left.Plus(b.doubt))
+	return admit, current, fits(g, b.left.Plus(b.uncertain))
 }
 
 func (b *budget) done(g namespace.Usage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.under = b.under.Minus(g)
+	b.inFlight = b.inFlight.Minus(g)
 }
 
-// sumUp sums up what a bucket has, unless somebody did so since a time.
-func (enf *Enforcer) sumUp(ctx context.Context, q control.Quota, b *budget, since time.Time) error {
+// refresh sums a bucket's usage, unless a sum has started after since.
+func (enf *Enforcer) refresh(ctx context.Context, q control.Quota, b *budget, since time.Time) error {
 	select {
-	case b.sum <- struct{}{}:
-		defer func() { <-b.sum }()
+	case b.sumLock <- struct{}{}:
+		defer func() { <-b.sumLock }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	b.mu.Lock()
-	known, begun, under, total := b.asked.After(since), time.Now(), b.under, b.total
-	far := b.left.Bytes > 2*scarce
+	upToDate, started, inFlight, admitted := b.sumStarted.After(since), time.Now(), b.inFlight, b.admitted
+	farFromLimit := b.left.Bytes > 2*lowSpace
 	b.mu.Unlock()
-	if known {
+	if upToDate {
 		return nil
 	}
-	var kept int64
+	var reservedBytes int64
 	var used namespace.Usage
-	count := func(news time.Time) {
-		kept = enf.reservedIn(ctx, q.Bucket, news) // first: what is written meanwhile counts once at least
+	count := func(reportsSince time.Time) {
+		reservedBytes = enf.reservedIn(ctx, q.Bucket, reportsSince) // before the usage, so concurrent writes count at least once
 		used, _ = enf.usageOf(ctx, q.Bucket, b.parts)
 	}
-	if far { // from the end, at the last sum: there no slow node is waited for
+	if farFromLimit { // do not wait for slow nodes
 		count(time.Time{})
 	}
-	if !far || boundedBy(q).Bytes-used.Bytes-kept <= 2*scarce {
-		count(begun)
+	if !farFromLimit || limitsOf(q).Bytes-used.Bytes-reservedBytes <= 2*lowSpace {
+		count(started)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -227,17 +235,17 @@ func (enf *Enforcer) sumUp(ctx context.Context, q control.Quota, b *budget, sinc
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// A change that was under way while the partitions were asked may be in the sum, or not.
-	b.asked, b.summed, b.doubt = begun, time.Now(), under.Plus(b.total.Minus(total)).Plus(namespace.Usage{Bytes: kept})
-	b.left = boundedBy(q).Minus(used).Minus(b.doubt)
+	// A change that was in flight while the partitions were queried may or may not be in the sum.
+	b.sumStarted, b.sumEnded, b.uncertain = started, time.Now(), inFlight.Plus(b.admitted.Minus(admitted)).Plus(namespace.Usage{Bytes: reservedBytes})
+	b.left = limitsOf(q).Minus(used).Minus(b.uncertain)
 	b.share = namespace.Usage{Bytes: max(0, b.left.Bytes) / (2 * nodes), Inodes: max(0, b.left.Inodes) / (2 * nodes)}
 	return nil
 }
 
-// boundedBy is a quota as a usage, with a bound that nothing reaches for none.
-func boundedBy(q control.Quota) namespace.Usage {
-	const none = 1 << 62
-	u := namespace.Usage{Bytes: none, Inodes: none}
+// limitsOf returns a quota as a usage, with an unreachable value for each absent limit.
+func limitsOf(q control.Quota) namespace.Usage {
+	const unlimited = 1 << 62
+	u := namespace.Usage{Bytes: unlimited, Inodes: unlimited}
 	if q.Bytes > 0 {
 		u.Bytes = q.Bytes
 	}
@@ -247,15 +255,16 @@ func boundedBy(q control.Quota) namespace.Usage {
 	return u
 }
 
-// usageOf sums up what the partitions have of a bucket. One that does not answer in time, as silent says, has what it said
-// last: a partition without a leader does not keep people from writing to the others.
-func (enf *Enforcer) usageOf(ctx context.Context, bucket object.InodeID, last map[object.PartitionID]namespace.Usage) (sum namespace.Usage, silent error) {
+// usageOf sums a bucket's usage over the partitions. One that does not respond in time counts with
+// its cached value and sets lastErr, so that a partition without a leader does not block writes to
+// the others.
+func (enf *Enforcer) usageOf(ctx context.Context, bucket object.InodeID, cached map[object.PartitionID]namespace.Usage) (sum namespace.Usage, lastErr error) {
 	var mu sync.Mutex
 	var g errgroup.Group
-	g.SetLimit(usageAsks)
+	g.SetLimit(usageConcurrency)
 	for id := range enf.Coord.PartitionIDs(coord.FirstData) {
 		g.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, usageWait)
+			ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 			defer cancel()
 			var u namespace.Usage
 			err := enf.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
@@ -266,26 +275,26 @@ func (enf *Enforcer) usageOf(ctx context.Context, bucket object.InodeID, last ma
 			defer mu.Unlock()
 			switch {
 			case err != nil:
-				u, silent = last[id], err
-			case last != nil:
-				last[id] = u
+				u, lastErr = cached[id], err
+			case cached != nil:
+				cached[id] = u
 			}
 			sum = sum.Plus(u)
 			return nil
 		})
 	}
-	_ = g.Wait() // each has noted its own
-	return sum, silent
+	_ = g.Wait() // errors are collected in lastErr
+	return sum, lastErr
 }
 
-// BucketUsage is what a bucket holds now; an error: a partition does not tell. Files and directories from before buckets were counted
-// are in it once its storage or its quota was set.
+// BucketUsage returns a bucket's current usage, or an error if a partition does not respond. Inodes
+// that predate usage accounting count once the bucket's scheme or quota has been set.
 func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (BucketUsage, error) {
 	u, err := enf.usageOf(ctx, b.Root, nil)
 	return u, object.WithOp(err, "usage", b.Name, "")
 }
 
-// FreedByReplacing is what goes when a file gets a name that another has.
+// FreedByReplacing returns a Growth.Freed for a change that replaces the file at dir and name.
 func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(context.Context) (namespace.Usage, error) {
 	return func(ctx context.Context) (u namespace.Usage, err error) {
 		file, _, err := enf.Paths.Entries(ctx, dir, name)
@@ -300,7 +309,7 @@ func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(cont
 	}
 }
 
-// FreedByOverwriting is what is there already of the bytes that a file is written at.
+// FreedByOverwriting returns a Growth.Freed that counts the allocated bytes a write overwrites.
 func (enf *Enforcer) FreedByOverwriting(ino object.InodeID, off, length int64, tail bool) func(context.Context) (namespace.Usage, error) {
 	return func(ctx context.Context) (u namespace.Usage, err error) {
 		if tail {
@@ -312,7 +321,7 @@ func (enf *Enforcer) FreedByOverwriting(ino object.InodeID, off, length int64, t
 		}
 		defer r.Close()
 		end := min(off+length, r.Inode().Size)
-		if r.Inode().Content.IsZero() || r.Inode().Blocks >= r.Inode().Size { // without holes
+		if r.Inode().Content.IsZero() || r.Inode().Blocks >= r.Inode().Size { // no holes
 			return namespace.Usage{Bytes: max(0, end-off)}, nil
 		}
 		err = content.EachExtent(ctx, r, off, end, func(e object.Extent) error {
@@ -323,7 +332,7 @@ func (enf *Enforcer) FreedByOverwriting(ino object.InodeID, off, length int64, t
 	}
 }
 
-// Allocated is what a body takes: a copy has the holes of what it is one of.
+// Allocated returns the bytes that a body occupies. A copy keeps the holes of its source.
 func Allocated(b *namespace.Body) int64 {
 	if b.Staged || !b.Existing {
 		return b.Size
@@ -335,15 +344,16 @@ func Allocated(b *namespace.Body) int64 {
 	return sum
 }
 
-// GrowthOfSplice is the growth of a file that a splice changes.
+// GrowthOfSplice returns the growth that a splice causes.
 func (enf *Enforcer) GrowthOfSplice(c *namespace.Splice) Growth {
 	g := Growth{In: c.Inode, Usage: namespace.Usage{Bytes: int64(len(c.Data))}, Freed: enf.FreedByOverwriting(c.Inode, c.Offset, c.Length, c.Append)}
-	if less := g.Freed; less != nil {
+	if freed := g.Freed; freed != nil {
 		g.Freed = func(ctx context.Context) (u namespace.Usage, err error) {
-			if i, err := enf.Coord.GetAttr(ctx, c.Inode); err != nil || enf.Cluster.Keeps(i) || i.Previous != 0 { // what is overwritten is kept
+			// Nothing is freed if the overwritten bytes survive as a noncurrent version.
+			if i, err := enf.Coord.GetAttr(ctx, c.Inode); err != nil || enf.Cluster.Keeps(i) || i.Previous != 0 {
 				return u, types.IgnoreStale(err)
 			}
-			return less(ctx)
+			return freed(ctx)
 		}
 	}
 	for i := range c.Extents {
@@ -352,32 +362,33 @@ func (enf *Enforcer) GrowthOfSplice(c *namespace.Splice) Growth {
 	return g
 }
 
-// left is what is left of a quota, by a sum that was begun after a time; the zero time: by one that is fresh enough. What may be counted
-// twice counts once: the judge of a change finds out. open is the bytes of it that are surely neither reserved nor under way, and may be below 0.
-func (enf *Enforcer) left(ctx context.Context, q control.Quota, since time.Time) (left namespace.Usage, open int64, err error) {
+// remaining returns what is left of a quota, by a sum that started after since, or by any fresh sum
+// if since is zero. left ignores the uncertain usage, which Charge resolves. available is the bytes
+// that are certainly neither reserved nor in flight, and may be negative.
+func (enf *Enforcer) remaining(ctx context.Context, q control.Quota, since time.Time) (left namespace.Usage, available int64, err error) {
 	b := enf.budget(q.Bucket)
 	b.mu.Lock()
-	if since.IsZero() && time.Since(b.summed) >= usageFresh {
+	if since.IsZero() && time.Since(b.sumEnded) >= usageTTL {
 		since = time.Now()
 	}
 	b.mu.Unlock()
 	if !since.IsZero() {
-		if err := enf.sumUp(ctx, q, b, since); err != nil {
+		if err := enf.refresh(ctx, q, b, since); err != nil {
 			return left, 0, err
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	u := b.left.Plus(b.doubt)
+	u := b.left.Plus(b.uncertain)
 	return namespace.Usage{Bytes: max(0, u.Bytes), Inodes: max(0, u.Inodes)}, b.left.Bytes, nil
 }
 
-// budget returns a bucket's budget. A change in progress goes on with one that was evicted.
+// budget returns a bucket's budget. A change in flight keeps using an evicted one.
 func (enf *Enforcer) budget(bucket object.InodeID) *budget {
 	if b, ok := enf.budgets.Get(bucket); ok {
 		return b
 	}
-	b := &budget{sum: make(chan struct{}, 1), parts: map[object.PartitionID]namespace.Usage{}}
+	b := &budget{sumLock: make(chan struct{}, 1), parts: map[object.PartitionID]namespace.Usage{}}
 	if other, ok, _ := enf.budgets.PeekOrAdd(bucket, b); ok {
 		return other
 	}

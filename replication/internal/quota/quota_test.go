@@ -8,28 +8,28 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestStorable(t *testing.T) {
+func TestUsableCapacityFollowsScheme(t *testing.T) {
 	t.Parallel()
 	three, coded := copies.Scheme{Data: 1, Parity: 2}, copies.Scheme{Data: 4, Parity: 2}
 	for _, c := range []struct {
-		room   []uint64
+		free   []uint64
 		scheme copies.Scheme
 		want   uint64
 	}{
 		{[]uint64{12}, three, 12},
 		{[]uint64{12, 6}, three, 6}, // both are needed
 		{[]uint64{12, 12, 12}, three, 12},
-		{[]uint64{0, 12, 12}, three, 12}, // a quorum has room
+		{[]uint64{0, 12, 12}, three, 12}, // a quorum has space
 		{[]uint64{0, 0, 12}, three, 0},
 		{[]uint64{0, 0, 0}, three, 0},
 		{[]uint64{12, 12, 12, 12, 12, 12}, three, 24},
-		{[]uint64{6, 6, 6, 6, 900}, three, 12}, // one copy of everything, and room left
+		{[]uint64{6, 6, 6, 6, 900}, three, 12}, // the large node stores one copy of everything
 		{[]uint64{1, 2, 900}, copies.Scheme{Data: 1}, 903},
 		{[]uint64{12, 12, 12, 12, 12, 12}, coded, 48},
 		{[]uint64{0, 0, 12, 12, 12, 12}, coded, 0},
 	} {
-		if got := storable(c.room, c.scheme); got != c.want {
-			t.Errorf("%v take %d as %v, want %d", c.room, got, c.scheme, c.want)
+		if got := usableCapacity(c.free, c.scheme); got != c.want {
+			t.Errorf("%v store %d as %v, want %d", c.free, got, c.scheme, c.want)
 		}
 	}
 }
@@ -37,14 +37,14 @@ func TestStorable(t *testing.T) {
 func TestReservationsAreBounded(t *testing.T) {
 	t.Parallel()
 	var rs reservations
-	for bucket := range object.InodeID(maxReservations/maxOfABucket + 1) {
+	for bucket := range object.InodeID(maxReservations/maxBucketReservations + 1) {
 		granted := 0
-		for range maxOfABucket + 1 {
-			if _, _, err := rs.ask(reservationKey{types.RandomID(), bucket}, 1, 0, true); err == nil {
+		for range maxBucketReservations + 1 {
+			if _, _, err := rs.request(reservationKey{types.RandomID(), bucket}, 1, 0, true); err == nil {
 				granted++
 			}
 		}
-		if want := min(maxOfABucket, maxReservations-int(bucket)*maxOfABucket); granted != want {
+		if want := min(maxBucketReservations, maxReservations-int(bucket)*maxBucketReservations); granted != want {
 			t.Fatalf("bucket %d has %d, want %d", bucket, granted, want)
 		}
 	}

@@ -13,61 +13,69 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount answers write(2) before it sends the bytes. Where room is scarce it reserves theirs first, at the node that it asks, which
-// keeps that in its memory and tells the others. See DESIGN.md.
+// A mount acknowledges write(2) before it sends the bytes, so it first reserves space when little
+// is left. The granting node keeps the reservation in memory and reports it to the other nodes. See
+// DESIGN.md, "Reservations".
 
 const (
-	// reservationLease is for how long a reservation lasts that is not asked for again.
+	// reservationLease is how long a reservation lasts without renewal.
 	reservationLease = 10 * time.Second
-	// maxReservations bounds those of a node, and maxOfABucket those that the writers of one bucket can take of them.
-	maxReservations, maxOfABucket = 4096, 256
-	// spareShare: nobody gets more than one part in so many of what is left beyond what he needs.
-	spareShare = 8
+	// maxReservations bounds a node's reservations, and maxBucketReservations those for one bucket.
+	maxReservations, maxBucketReservations = 4096, 256
+	// Beyond its need, a session gets at most 1/spareDivisor of the remaining space.
+	spareDivisor = 8
 )
 
-// ReserveOptions say how much room is wanted, in bytes and in all: with what is reserved already.
+// ReserveOptions gives the bytes to reserve in total, including those already reserved.
 type ReserveOptions struct {
 	Least, Most int64
-	QuotaOnly   bool // the disks are not looked at, and nothing is reserved on them: for who may not know how full they are
+	// QuotaOnly neither checks nor reserves disk space. It is for clients that may not learn how
+	// full the disks are.
+	QuotaOnly bool
 }
 
-// Reservation is the answer to Reserve.
+// Reservation is the result of Reserve.
 type Reservation struct {
-	Bytes int64 // that are reserved now; fewer than Least: refused
-	// Of a refusal: Quota says that the bucket's quota is in the way, not the disks; Contested that there would be room but for
-	// other reservations, of which some may be given back.
+	Bytes int64 // reserved now; less than Least means refused
+	// After a refusal, Quota reports that the bucket's quota is the limit, not the disks. Contested
+	// reports that only other reservations, which may be released, are in the way.
 	Quota, Contested bool
 }
 
-// Reserve sets how much room in the bucket of a directory is kept for the session of ctx's token, for 10 s. Its calls of Write at this node
-// use that up, and the quota of now refuses none until then. Other writes get none of it where there is a quota, other reservations none in any case. A
-// refusal leaves what was reserved before, up to Least. KindInvalid: no token, or bad sizes. KindBusy: this node has too many.
+// Reserve sets how much space in dir's bucket is reserved for mut's session, for 10 s. The
+// session's writes through this node consume it, and the current quota refuses none of them until
+// it is used up. Other reservations cannot take the space, nor can other writes if there is a
+// quota.
+//
+// A refusal keeps the previous reservation, up to Least. Reserve returns KindInvalid for a missing
+// token or invalid sizes, and KindBusy if this node has too many reservations.
 func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object.InodeID, o ReserveOptions) (Reservation, error) {
 	t := mut.LogToken()
 	if t == nil || o.Least < 0 || o.Most < o.Least || o.Most > object.MaxFileSize {
 		return Reservation{}, object.Errorf(object.KindInvalid, "a reservation needs a session's token, and 0 <= least <= most <= %d bytes", int64(object.MaxFileSize))
 	}
-	home, err := enf.Paths.ChargedBucket(ctx, dir)
+	owner, err := enf.Paths.ChargedBucket(ctx, dir)
 	if err != nil {
 		return Reservation{}, err
 	}
-	key := reservationKey{t.Session, cmp.Or(home, object.RootInode)}
+	key := reservationKey{t.Session, cmp.Or(owner, object.RootInode)}
 	want := o.Least
 	if o.Most > o.Least {
-		about, err := enf.unreserved(ctx, key.bucket, o.QuotaOnly, time.Time{})
+		estimate, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Time{})
 		if err != nil {
 			return Reservation{}, err
 		}
-		want += min(o.Most-o.Least, max(0, about.open+enf.reservations.of(key)-o.Least)/spareShare)
+		want += min(o.Most-o.Least, max(0, estimate.available+enf.reservations.granted(key)-o.Least)/spareDivisor)
 	}
-	// It is noted before anybody is asked: of two that want the last room, at least one hears of the other.
-	r, more, err := enf.reservations.ask(key, want, enf.Cluster.Quota(key.bucket).Bytes, !o.QuotaOnly)
+	// Record the request before polling the other nodes, so that of two requests for the last space
+	// at least one sees the other.
+	r, more, err := enf.reservations.request(key, want, enf.Cluster.Quota(key.bucket).Bytes, !o.QuotaOnly)
 	if err != nil || more == 0 {
 		return Reservation{Bytes: want}, err
 	}
 	had := want - more
-	now, err := enf.unreserved(ctx, key.bucket, o.QuotaOnly, time.Now())
-	if got := min(more, now.open+more); err == nil && had+got >= o.Least {
+	now, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Now())
+	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
 		enf.reservations.grant(r, more, max(0, got))
 		return Reservation{Bytes: had + max(0, got)}, nil
 	}
@@ -75,26 +83,26 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object
 	return Reservation{Bytes: had, Quota: now.quota, Contested: now.left >= o.Least}, err
 }
 
-// vacancy is the room of a bucket, in bytes.
-type vacancy struct {
-	left  int64 // if nothing were reserved
-	open  int64 // beside all that is reserved or asked for; may be below 0
-	quota bool  // the quota says so, not the disks
+// headroom is the free space of a bucket, in bytes.
+type headroom struct {
+	left      int64 // ignoring reservations
+	available int64 // after all reservations and requests; may be negative
+	quota     bool  // the quota is the limit, not the disks
 }
 
-// unreserved is the room of a bucket, as it was after a time; the zero time: lately.
-func (enf *Enforcer) unreserved(ctx context.Context, bucket object.InodeID, quotaOnly bool, since time.Time) (vacancy, error) {
-	v := vacancy{left: math.MaxInt64 / 4, open: math.MaxInt64 / 4}
-	q, there, err := enf.QuotaAt(ctx, bucket)
+// headroomOf returns a bucket's free space. since is as for remoteSpace.
+func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, quotaOnly bool, since time.Time) (headroom, error) {
+	v := headroom{left: math.MaxInt64 / 4, available: math.MaxInt64 / 4}
+	q, ok, err := enf.QuotaAt(ctx, bucket)
 	if err != nil {
 		return v, err
 	}
-	if there && q.Bytes > 0 {
-		left, open, err := enf.left(ctx, q, since)
+	if ok && q.Bytes > 0 {
+		left, available, err := enf.remaining(ctx, q, since)
 		if err != nil {
 			return v, err
 		}
-		v = vacancy{left: left.Bytes, open: open, quota: true}
+		v = headroom{left: left.Bytes, available: available, quota: true}
 	}
 	if quotaOnly {
 		return v, nil
@@ -103,29 +111,29 @@ func (enf *Enforcer) unreserved(ctx context.Context, bucket object.InodeID, quot
 	if err != nil {
 		return v, err
 	}
-	u, kept, err := enf.capacity(ctx, scheme, since)
+	u, reservedBytes, err := enf.capacity(ctx, scheme, since)
 	free := int64(min(u.FreeBytes, math.MaxInt64/4))
-	return vacancy{left: min(v.left, free), open: min(v.open, free-kept), quota: v.quota && v.open <= free-kept}, err
+	return headroom{left: min(v.left, free), available: min(v.available, free-reservedBytes), quota: v.quota && v.available <= free-reservedBytes}, err
 }
 
-// reservedIn is how many bytes are reserved in a bucket at all nodes, by news as of othersRoom.
+// reservedIn returns the bytes reserved in a bucket on all nodes. since is as for remoteSpace.
 func (enf *Enforcer) reservedIn(ctx context.Context, bucket object.InodeID, since time.Time) int64 {
-	return sumReserved(enf.reservations.list(), enf.othersRoom(ctx, since), func(r reserved) bool { return r.Bucket == bucket })
+	return sumReserved(enf.reservations.list(), enf.remoteSpace(ctx, since), func(r reservationInfo) bool { return r.Bucket == bucket })
 }
 
-// sumReserved sums up the reservations that count. A session that went to another node has left one behind: each counts once, as it
-// is at this node, or else as the largest.
-func sumReserved(own []reserved, others map[control.NodeID]roomNews, counts func(reserved) bool) (sum int64) {
+// sumReserved sums the reservations that include selects. A session that switched nodes leaves a
+// reservation behind, so each counts once: with this node's value, or else with the largest.
+func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport, include func(reservationInfo) bool) (sum int64) {
 	bytes := map[reservationKey]int64{}
-	for _, news := range others {
-		for _, r := range news.Reserved {
-			if key := (reservationKey{r.Session, r.Bucket}); counts(r) {
+	for _, report := range others {
+		for _, r := range report.Reserved {
+			if key := (reservationKey{r.Session, r.Bucket}); include(r) {
 				bytes[key] = max(bytes[key], r.Bytes)
 			}
 		}
 	}
 	for _, r := range own {
-		if counts(r) {
+		if include(r) {
 			bytes[reservationKey{r.Session, r.Bucket}] = r.Bytes
 		}
 	}
@@ -135,31 +143,33 @@ func sumReserved(own []reserved, others map[control.NodeID]roomNews, counts func
 	return sum
 }
 
-// ChargeReserved is spend for a write, of which the reservation of ctx's session takes what it can. Unless it uses that, it only looks whether it would fit.
-func (enf *Enforcer) ChargeReserved(ctx context.Context, mut coord.Mutation, g Growth, uses bool) (done func(), err error) {
-	covered, used := enf.covered(ctx, mut, g)
+// ChargeReserved is like Charge, but draws on the reservation of mut's session first. Unless
+// consume is set, done refunds the reservation, so the call only tests whether the growth fits.
+func (enf *Enforcer) ChargeReserved(ctx context.Context, mut coord.Mutation, g Growth, consume bool) (done func(), err error) {
+	covered, used := enf.useReservation(ctx, mut, g)
 	g.Bytes -= covered
-	judged, err := enf.Charge(ctx, g)
+	charged, err := enf.Charge(ctx, g)
 	if err != nil {
 		used(true)
 		return nil, err
 	}
-	return func() { judged(); used(!uses) }, nil
+	return func() { charged(); used(!consume) }, nil
 }
 
-// covered takes what it can of a growth off the reservation of ctx's session, and returns how many bytes. Call done when the change was
-// made or not; back: it was not even tried.
-func (enf *Enforcer) covered(ctx context.Context, mut coord.Mutation, g Growth) (bytes int64, done func(back bool)) {
+// useReservation covers as much of a growth as it can from the reservation of mut's session, and
+// returns the bytes covered. The caller must call done when the change has ended, with refund set
+// if it was never attempted.
+func (enf *Enforcer) useReservation(ctx context.Context, mut coord.Mutation, g Growth) (bytes int64, done func(refund bool)) {
 	t := mut.LogToken()
-	if t == nil || g.Bytes <= 0 || !enf.reservations.any() {
+	if t == nil || g.Bytes <= 0 || !enf.reservations.hasAny() {
 		return 0, func(bool) {}
 	}
-	home, _ := enf.Paths.ChargedBucket(ctx, g.In) // who judges it hears of the error
-	return enf.reservations.use(reservationKey{t.Session, cmp.Or(home, object.RootInode)}, g.Bytes, enf.Cluster.Quota(home).Bytes)
+	bucket, _ := enf.Paths.ChargedBucket(ctx, g.In) // Charge reports the error
+	return enf.reservations.use(reservationKey{t.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes, enf.Cluster.Quota(bucket).Bytes)
 }
 
-// reserved is a reservation as others hear of it.
-type reserved struct {
+// reservationInfo is a reservation as reported to other nodes.
+type reservationInfo struct {
 	Session object.ClientID `cbor:"1,keyasint"`
 	Bucket  object.InodeID  `cbor:"2,keyasint"`
 	Bytes   int64           `cbor:"3,keyasint"`
@@ -171,40 +181,40 @@ type reservationKey struct {
 	bucket  object.InodeID
 }
 
-// reservation is a session's room in a bucket, in bytes. To others all three count.
+// reservation is a session's space in a bucket. Other sessions see bytes+requested+used as taken.
 type reservation struct {
-	bytes   int64 // that its writes may use
-	asked   int64 // beyond that, and not decided yet
-	used    int64 // by changes under way
-	quota   int64 // under which it was granted: under another one it covers nothing
-	onDisks bool
-	until   time.Time
+	bytes     int64 // available to the session's writes
+	requested int64 // requested in addition, and not yet decided
+	used      int64 // taken by changes in flight
+	quota     int64 // the quota when it was granted; a different one voids it
+	onDisks   bool
+	until     time.Time
 }
 
-// reservations are those that were made at this node. Safe for concurrent use.
+// reservations is the table of this node's reservations. It is safe for concurrent use.
 type reservations struct {
-	mu  sync.Mutex // guards them all
+	mu  sync.Mutex // guards the map and its values
 	all map[reservationKey]*reservation
 }
 
-// sweep drops those that have lapsed, or have nothing. The lock is held.
+// sweep drops expired and empty reservations. The caller holds rs.mu.
 func (rs *reservations) sweep() {
 	now := time.Now()
 	maps.DeleteFunc(rs.all, func(_ reservationKey, r *reservation) bool {
 		if now.After(r.until) {
 			r.bytes = 0
 		}
-		return r.bytes+r.asked+r.used == 0
+		return r.bytes+r.requested+r.used == 0
 	})
 }
 
-func (rs *reservations) any() bool {
+func (rs *reservations) hasAny() bool {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	return len(rs.all) > 0
 }
 
-func (rs *reservations) of(key reservationKey) int64 {
+func (rs *reservations) granted(key reservationKey) int64 {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if r := rs.all[key]; r != nil {
@@ -213,30 +223,31 @@ func (rs *reservations) of(key reservationKey) int64 {
 	return 0
 }
 
-func (rs *reservations) list() (all []reserved) {
+func (rs *reservations) list() (all []reservationInfo) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.sweep()
 	for key, r := range rs.all {
-		all = append(all, reserved{key.session, key.bucket, r.bytes + r.asked + r.used, r.onDisks})
+		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested + r.used, r.onDisks})
 	}
 	return all
 }
 
-// ask renews a reservation, and lowers it to want. Where that is more than it has, grant has to follow.
-func (rs *reservations) ask(key reservationKey, want, quota int64, onDisks bool) (r *reservation, more int64, err error) {
+// request renews a reservation and lowers it to want. If want is higher, it returns the difference,
+// and the caller must call grant.
+func (rs *reservations) request(key reservationKey, want, quota int64, onDisks bool) (r *reservation, more int64, err error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.sweep()
 	if r = rs.all[key]; r == nil {
-		beside := 0
+		inBucket := 0
 		for k := range rs.all {
 			if k.bucket == key.bucket {
-				beside++
+				inBucket++
 			}
 		}
-		if len(rs.all) >= maxReservations || beside >= maxOfABucket {
-			return nil, 0, object.Errorf(object.KindBusy, "this node keeps %d reservations already, %d in this bucket: ask another one, or write without", len(rs.all), beside)
+		if len(rs.all) >= maxReservations || inBucket >= maxBucketReservations {
+			return nil, 0, object.Errorf(object.KindBusy, "this node already has %d reservations, %d in this bucket: try another node, or write without one", len(rs.all), inBucket)
 		}
 		if rs.all == nil {
 			rs.all = map[reservationKey]*reservation{}
@@ -249,19 +260,19 @@ func (rs *reservations) ask(key reservationKey, want, quota int64, onDisks bool)
 	}
 	r.bytes, r.onDisks, r.until = min(r.bytes, want), onDisks, time.Now().Add(reservationLease)
 	more = want - r.bytes
-	r.asked += more
+	r.requested += more
 	return r, more, nil
 }
 
-// grant decides how much a reservation gets of what was asked for.
-func (rs *reservations) grant(r *reservation, asked, got int64) {
+// grant resolves a request by adding got bytes to the reservation.
+func (rs *reservations) grant(r *reservation, requested, got int64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r.asked, r.bytes, r.until = r.asked-asked, r.bytes+got, time.Now().Add(reservationLease)
+	r.requested, r.bytes, r.until = r.requested-requested, r.bytes+got, time.Now().Add(reservationLease)
 }
 
-// use is Node.covered.
-func (rs *reservations) use(key reservationKey, bytes, quota int64) (int64, func(back bool)) {
+// use implements Enforcer.useReservation.
+func (rs *reservations) use(key reservationKey, bytes, quota int64) (int64, func(refund bool)) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	r := rs.all[key]
@@ -270,10 +281,10 @@ func (rs *reservations) use(key reservationKey, bytes, quota int64) (int64, func
 	}
 	bytes = min(bytes, r.bytes)
 	r.bytes, r.used = r.bytes-bytes, r.used+bytes
-	return bytes, func(back bool) {
+	return bytes, func(refund bool) {
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
-		if r.used -= bytes; back {
+		if r.used -= bytes; refund {
 			r.bytes += bytes
 		}
 	}

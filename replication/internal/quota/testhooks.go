@@ -23,11 +23,11 @@ func ForgetUsage(enf *Enforcer, bucket object.InodeID) {
 	b := enf.budget(bucket)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.summed = time.Time{}
+	b.sumEnded = time.Time{}
 }
 
 // RequestReservation leaves a new session's request undecided until refuse is called.
 func RequestReservation(enf *Enforcer, bucket object.InodeID, bytes, quota int64) (refuse func(), err error) {
-	r, _, err := enf.reservations.ask(reservationKey{types.RandomID(), bucket}, bytes, quota, false)
+	r, _, err := enf.reservations.request(reservationKey{types.RandomID(), bucket}, bytes, quota, false)
 	return func() { enf.reservations.grant(r, bytes, 0) }, err
 }

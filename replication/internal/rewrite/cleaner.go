@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// cleanerIdleFactor is how many times as long as a round's scans the cleaner then waits.
+	// cleanerIdleFactor is the pause after a round, as a multiple of the time its scans took.
 	cleanerIdleFactor = 50
 	// cleanerPage is how many records one view reads.
 	cleanerPage = 4096
-	// cleanerBatch bounds the chunks that one round rewrites in a partition, and so the memory.
+	// cleanerBatch bounds the chunks that one round rewrites in a partition, and with them memory.
 	cleanerBatch = 1 << 16
 )
 
@@ -25,15 +25,16 @@ const (
 type chunkSurvey struct {
 	applied   uint64
 	deadBytes int64
-	took      time.Duration // without the waits for other partitions
-	// unfinished: a chunk is waiting for something that this partition's log may never show, such as
-	// a deletion in another partition.
+	took      time.Duration // excluding waits for other partitions
+	// unfinished forces another scan: a chunk depends on an event that this partition's log may
+	// never show, such as a deletion in another partition.
 	unfinished bool
 }
 
-// victims are the chunks to move each content out of.
+// victims lists, for each content, the chunks to move it out of.
 type victims map[object.ContentID]map[object.ChunkID]bool
 
+// RunCleaner rewrites mostly dead chunks until the node closes.
 func (rw *Rewriter) RunCleaner() {
 	for pause := rw.ReclaimEvery; rw.Background.Sleep(pause); {
 		scanned, err := rw.CleanOnce(rw.Background.Context())
@@ -50,17 +51,17 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 		if r == nil {
 			continue
 		}
-		s, known := rw.lastSurveys[p.ID]
-		if !known || s.unfinished || s.applied != r.Machine.Applied() {
+		s, surveyed := rw.lastSurveys[p.ID]
+		if !surveyed || s.unfinished || s.applied != r.Machine.Applied() {
 			var files map[object.InodeID]map[object.ChunkID]bool
-			var failed error
-			s, files, failed = rw.surveyChunks(ctx, p.ID, r)
+			var cleanErr error
+			s, files, cleanErr = rw.surveyChunks(ctx, p.ID, r)
 			scanned += s.took
-			if failed == nil {
-				failed = rw.rewriteFiles(ctx, files)
+			if cleanErr == nil {
+				cleanErr = rw.rewriteFiles(ctx, files)
 			}
-			s.unfinished = s.unfinished || failed != nil
-			err = errors.Join(err, failed)
+			s.unfinished = s.unfinished || cleanErr != nil
+			err = errors.Join(err, cleanErr)
 		}
 		surveys[p.ID] = s
 		dead += s.deadBytes
@@ -73,7 +74,7 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 // surveyChunks scans a partition, and returns the chunks to move each file out of.
 func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *coord.Replica) (s chunkSurvey, files map[object.InodeID]map[object.ChunkID]bool, err error) {
 	s.applied = r.Machine.Applied()
-	chosen, count := victims{}, 0
+	selected, count := victims{}, 0
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {
 		var uses []namespace.ChunkUse
 		var refs []int64
@@ -87,7 +88,7 @@ func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *
 		})
 		s.took += time.Since(start)
 		if err == nil {
-			err = rw.addOwnersReferences(ctx, id, uses, refs)
+			err = rw.addRemoteReferences(ctx, id, uses, refs)
 		}
 		if err != nil {
 			return s, nil, err
@@ -99,29 +100,29 @@ func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *
 			s.deadBytes += dead * u.Extents / all
 			s.unfinished = s.unfinished || 2*u.Used < u.Length
 			if 2*dead > u.Length && count < cleanerBatch {
-				if chosen[u.Content] == nil {
-					chosen[u.Content] = map[object.ChunkID]bool{}
+				if selected[u.Content] == nil {
+					selected[u.Content] = map[object.ChunkID]bool{}
 				}
-				chosen[u.Content][u.Chunk] = true
+				selected[u.Content][u.Chunk] = true
 				count++
 			}
 		}
 	}
 	start := time.Now()
-	files, err = chosen.byFile(ctx, r)
+	files, err = selected.byFile(ctx, r)
 	s.took += time.Since(start)
 	return s, files, err
 }
 
-// addOwnersReferences adds to refs what the owners count of the chunks of other partitions.
-func (rw *Rewriter) addOwnersReferences(ctx context.Context, here object.PartitionID, uses []namespace.ChunkUse, refs []int64) error {
-	asked := map[object.PartitionID]bool{here: true}
+// addRemoteReferences adds to refs the owners' reference counts for chunks of other partitions.
+func (rw *Rewriter) addRemoteReferences(ctx context.Context, here object.PartitionID, uses []namespace.ChunkUse, refs []int64) error {
+	queried := map[object.PartitionID]bool{here: true}
 	for _, u := range uses {
 		owner := u.Chunk.Owner
-		if asked[owner] {
+		if queried[owner] {
 			continue
 		}
-		asked[owner] = true
+		queried[owner] = true
 		var counts []int64
 		err := rw.Coord.InView(ctx, owner, func(v *namespace.View) error {
 			counts = make([]int64, len(uses)) // the view may be tried again
@@ -151,14 +152,14 @@ func addReferences(v *namespace.View, uses []namespace.ChunkUse, refs []int64, w
 	return nil
 }
 
-// byFile finds the files that have the contents. A content without a file is garbage, a draft or
-// a part of an upload, and is left alone.
-func (chosen victims) byFile(ctx context.Context, r *coord.Replica) (map[object.InodeID]map[object.ChunkID]bool, error) {
+// byFile maps the selected contents to their files. It skips a content without a file, which is
+// garbage, a draft or an upload part.
+func (selected victims) byFile(ctx context.Context, r *coord.Replica) (map[object.InodeID]map[object.ChunkID]bool, error) {
 	files := map[object.InodeID]map[object.ChunkID]bool{}
-	for next, more := object.InodeID(0), true; more && len(files) < len(chosen); more = next != 0 {
+	for next, more := object.InodeID(0), true; more && len(files) < len(selected); more = next != 0 {
 		err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
 			next, err = v.EachFileContent(next, cleanerPage, func(file object.InodeID, content object.ContentID) {
-				if chunks := chosen[content]; chunks != nil {
+				if chunks := selected[content]; chunks != nil {
 					files[file] = chunks
 				}
 			})
@@ -171,10 +172,10 @@ func (chosen victims) byFile(ctx context.Context, r *coord.Replica) (map[object.
 	return files, nil
 }
 
-// rewriteFiles moves each file out of its chunks. One that fails does not hold up the others.
+// rewriteFiles moves each file out of its chunks. It continues after errors and returns the first.
 func (rw *Rewriter) rewriteFiles(ctx context.Context, files map[object.InodeID]map[object.ChunkID]bool) (first error) {
 	for file, chunks := range files {
-		if ctx.Err() != nil || rw.Cluster.GCPaused() { // a cluster on hold would keep the old chunks too
+		if ctx.Err() != nil || rw.Cluster.GCPaused() { // a GC pause would retain the old chunks too
 			break
 		}
 		if err := rw.rewriteFile(ctx, file, chunks); first == nil {
@@ -197,7 +198,7 @@ func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks
 		var err error
 		offset, err = rw.Content.RewriteFrom(ctx, file, offset, pick)
 		switch {
-		case object.IsKind(err, object.KindPrecondition): // a writer came first; go on behind that range
+		case object.IsKind(err, object.KindPrecondition): // a concurrent write won; continue past that range
 		case object.IsKind(err, object.KindStale), object.IsKind(err, object.KindConflict):
 			return nil // deleted, or part of a transaction
 		case err != nil:

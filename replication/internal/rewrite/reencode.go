@@ -19,7 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Rewriter is safe for concurrent use.
+// Rewriter re-encodes files and cleans chunks. It is safe for concurrent use.
 type Rewriter struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -33,42 +33,42 @@ type Rewriter struct {
 
 	// DeadBytes estimates the unused bytes of live chunks in the partitions that this node leads.
 	DeadBytes   atomic.Int64
-	lastSurveys map[object.PartitionID]chunkSurvey // of the cleaner
+	lastSurveys map[object.PartitionID]chunkSurvey // used only by the cleaner
 }
 
-// A setting that changed reaches what is there already in two steps, each with its
-// record in the partition and driven by that partition's leader, so that a crash or
-// another leader goes on where the last one was. The walker gives every name under
-// the bucket the new scheme, which files those with chunks as strays; the rewriter
-// reads strays and puts them into chunks of their scheme, as compaction does: a step
-// replaces extents that nobody changed since, and no write waits for it.
+// A new scheme reaches existing files in two stages. Each is recorded in a partition and driven by
+// its leader, so it resumes after a crash or a change of leader. A walk sets the scheme of every
+// inode in the bucket, which queues the files that have chunks. Re-encoding then rewrites the
+// queued files as compaction does: it replaces only unchanged extents and blocks no write. See
+// ../content/DESIGN.md, "Changing a bucket's scheme".
 
 const (
-	// rewriteEvery is how often leaders look for walks and strays.
-	rewriteEvery = 2 * time.Second
-	// walkPage is how many names of a walk are one step, walkPause the rest between two.
+	// pollInterval is how often leaders look for walks and queued files.
+	pollInterval = 2 * time.Second
+	// walkPage is the number of names per step of a walk, and walkPause the pause between steps.
 	walkPage  = 500
 	walkPause = 50 * time.Millisecond
-	// walkPasses bounds the passes: two buckets could quarrel about a file with names in both.
-	walkPasses = 16
-	// strayBatch is how many strays are listed at a time, strayCount how many of a partition
-	// are counted. While there are many that is done every strayPoll.
-	strayBatch = 64
+	// maxWalkPasses ends a walk even if two buckets keep changing a file with names in both.
+	maxWalkPasses = 16
+	// queueBatch is how many queued files are listed at a time.
+	queueBatch = 64
+	// MaxCounted bounds the queued files that are counted in one partition.
 	MaxCounted = 1000
-	strayMany  = 100
-	strayPoll  = 10 * time.Second
-	// strayWait is how long a file is left alone that could not be rewritten.
-	strayWait = time.Minute
+	// More than longQueue queued files are recounted only every recountInterval.
+	longQueue       = 100
+	recountInterval = 10 * time.Second
+	// retryDelay is the wait before retrying a file that could not be re-encoded.
+	retryDelay = time.Minute
 )
 
 // RunWalks drives the walks of the partitions that this node leads.
 func (rw *Rewriter) RunWalks() {
-	rw.Background.Every(rewriteEvery, func() {
+	rw.Background.Every(pollInterval, func() {
 		for _, p := range rw.Coord.Partitions {
 			if r := p.Led(); r != nil && p.WalksPending.Swap(false) {
-				left, err := rw.WalkAll(p, r)
-				rw.Background.LogFailure("rewriting", err)
-				if left || err != nil {
+				remaining, err := rw.WalkAll(p, r)
+				rw.Background.LogFailure("applying a bucket's scheme", err)
+				if remaining || err != nil {
 					p.WalksPending.Store(true)
 				}
 			}
@@ -76,8 +76,8 @@ func (rw *Rewriter) RunWalks() {
 	})
 }
 
-// WalkAll takes the walks of a partition on; left: there are some still.
-func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (left bool, err error) {
+// WalkAll advances a partition's walks, and reports whether there were any.
+func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (remaining bool, err error) {
 	v, err := r.Machine.Local()
 	if err != nil {
 		return true, err
@@ -86,20 +86,20 @@ func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (left bool, er
 	v.Close()
 	var errs []error
 	for i := range list {
-		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // the setting was changed once more
+		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // a newer setting replaced the walk
 			errs = append(errs, err)
 		}
 	}
 	return len(list) > 0, errors.Join(append(errs, err)...)
 }
 
-// walk takes a walk on, until it waits for the strays, or this node leads no more.
+// walk advances a walk until it has to wait for re-encoding or this node loses the leadership.
 func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
 	for !w.Progress.Walked {
 		if err := rw.walkStep(w); err != nil {
 			return err
 		}
-		if err := rw.stepRewrite(w, false); err != nil || p.Led() == nil {
+		if err := rw.saveProgress(w, false); err != nil || p.Led() == nil {
 			return err
 		}
 		if !w.Progress.Walked && !rw.Background.Sleep(walkPause) {
@@ -109,63 +109,62 @@ func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
 	if time.Now().UnixNano() < p.RecountAt.Load() {
 		return nil
 	}
-	left, err := rw.CountPending(rw.Background.Context())
-	if left > strayMany {
-		p.RecountAt.Store(time.Now().Add(strayPoll).UnixNano())
+	remaining, err := rw.CountPending(rw.Background.Context())
+	if remaining > longQueue {
+		p.RecountAt.Store(time.Now().Add(recountInterval).UnixNano())
 	}
-	if err != nil || left == w.Progress.Left && left > 0 {
+	if err != nil || remaining == w.Progress.Left && remaining > 0 {
 		return err
 	}
-	if w.Progress.Left = left; left == 0 {
-		rw.Log.Info("all that is under a directory is kept as it was set", "dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
+	if w.Progress.Left = remaining; remaining == 0 {
+		rw.Log.Info("finished applying a scheme to a directory tree", "dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
 	}
-	return rw.stepRewrite(w, left == 0)
+	return rw.saveProgress(w, remaining == 0)
 }
 
-func (rw *Rewriter) stepRewrite(w *namespace.Rewrite, done bool) error {
+func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
 	_, err := rw.Coord.Apply(rw.Background.Context(), w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{Dir: w.Dir, Begun: w.Begun, Progress: w.Progress, Done: done}})
 	return err
 }
 
-// walkStep looks at the next names of a walk, and gives those another scheme, or bucket, that
-// have not the right one. Directories get theirs before what is in them is listed: what
-// is made there later inherits it.
+// walkStep corrects the scheme and owning bucket of the next page of names. It updates a directory
+// before listing it, so that entries created later inherit the new values.
 func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
-	at := &w.Progress
-	set := func(id object.PartitionID, these reschemed) error {
-		at.Changed += uint64(len(these.list))
-		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: these.list, Were: these.were, Scheme: w.Scheme, Bucket: w.Bucket}})
+	progress := &w.Progress
+	set := func(id object.PartitionID, batch schemeBatch) error {
+		progress.Changed += uint64(len(batch.list))
+		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket}})
 		return err
 	}
-	as := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !i.CountsElsewhere(w.Bucket) }
-	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, at.After, walkPage, func(d *object.Inode) error {
-		if at.Seen++; as(d) {
+	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !i.CountsElsewhere(w.Bucket) }
+	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, progress.After, walkPage, func(d *object.Inode) error {
+		if progress.Seen++; upToDate(d) {
 			return nil
 		}
-		return set(d.ID.Partition(), reschemed{list: []object.InodeID{d.ID}, were: []object.InodeID{d.Bucket}})
+		return set(d.ID.Partition(), schemeBatch{list: []object.InodeID{d.ID}, oldBuckets: []object.InodeID{d.Bucket}})
 	})
 	if err != nil {
 		return err
 	}
-	other := map[object.PartitionID]*reschemed{}
+	batches := map[object.PartitionID]*schemeBatch{}
 	for _, o := range page.Objects {
 		if o.Inode.IsDir() {
-			continue // entered
+			continue // updated by the callback above
 		}
-		if at.Seen++; as(o.Inode) {
+		if progress.Seen++; upToDate(o.Inode) {
 			continue
 		}
 		id := o.Inode.ID.Partition()
-		if other[id] == nil {
-			other[id] = &reschemed{}
+		if batches[id] == nil {
+			batches[id] = &schemeBatch{}
 		}
-		if full := other[id].add(o.Inode); full != nil {
+		if full := batches[id].add(o.Inode); full != nil {
 			if err := set(id, *full); err != nil {
 				return err
 			}
 		}
 	}
-	for id, rest := range other {
+	for id, rest := range batches {
 		if len(rest.list) == 0 {
 			continue
 		}
@@ -175,40 +174,40 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
 	}
 	switch {
 	case page.Next != "":
-		at.After = page.Next
-	case at.Changed == 0 || at.Pass == walkPasses:
-		at.Walked, at.After = true, ""
+		progress.After = page.Next
+	case progress.Changed == 0 || progress.Pass == maxWalkPasses:
+		progress.Walked, progress.After = true, ""
 	default:
-		*at = namespace.Progress{Pass: at.Pass + 1}
+		*progress = namespace.Progress{Pass: progress.Pass + 1}
 	}
 	return nil
 }
 
-// reschemed gathers inodes of a partition for an entry that fits a transaction of the
-// store: it writes each of them again.
-type reschemed struct {
-	list, were []object.InodeID // were: the buckets that they count in
-	bytes      int
+// schemeBatch collects a partition's inodes for one SetScheme entry. The entry rewrites each inode
+// and must fit in one transaction of the metadata store.
+type schemeBatch struct {
+	list, oldBuckets []object.InodeID // oldBuckets[i] is the bucket that list[i] is charged to
+	bytes            int
 }
 
-// maxReschemed bounds the records that one SetScheme writes again, in bytes. One more
-// is the largest that there is: object.MaxXattrTotal of attributes and user metadata, and what it
-// inherited, two of object.MaxACL.
-const maxReschemed = 256 << 10
+// maxSchemeBatchBytes bounds the inodes that one SetScheme rewrites. It leaves space for one more
+// of the largest size: object.MaxXattrTotal of attributes and user metadata, plus two inherited
+// ACLs of object.MaxACL.
+const maxSchemeBatchBytes = 256 << 10
 
-// add takes an inode in; full: the list is an entry, and a new one has begun.
-func (g *reschemed) add(i *object.Inode) (full *reschemed) {
-	g.list, g.were = append(g.list, i.ID), append(g.were, i.Bucket)
+// add appends an inode. If that fills the batch, it returns the batch and starts a new one.
+func (g *schemeBatch) add(i *object.Inode) (full *schemeBatch) {
+	g.list, g.oldBuckets = append(g.list, i.ID), append(g.oldBuckets, i.Bucket)
 	g.bytes += 512 + len(i.Target) + len(i.ContentType) + len(i.ETagValue) + object.AttributeBytes(i.Xattrs, i.Meta)
-	if g.bytes < maxReschemed {
+	if g.bytes < maxSchemeBatchBytes {
 		return nil
 	}
 	all := *g
-	*g = reschemed{}
+	*g = schemeBatch{}
 	return &all
 }
 
-// CountPending is about how many strays the cluster has.
+// CountPending estimates how many files in the cluster await re-encoding.
 func (rw *Rewriter) CountPending(ctx context.Context) (sum uint64, err error) {
 	for id := range rw.Coord.PartitionIDs(object.Control) {
 		err := rw.Coord.InView(ctx, id, func(v *namespace.View) error {
@@ -223,20 +222,20 @@ func (rw *Rewriter) CountPending(ctx context.Context) (sum uint64, err error) {
 	return sum, nil
 }
 
-// RunReencoding works on the strays of the partitions that this node leads, a file at a time.
+// RunReencoding re-encodes, one at a time, the queued files of the partitions that this node leads.
 func (rw *Rewriter) RunReencoding() {
-	later := map[object.InodeID]time.Time{}
-	rw.Background.Every(rewriteEvery, func() {
-		for id, until := range later {
+	retryAt := map[object.InodeID]time.Time{}
+	rw.Background.Every(pollInterval, func() {
+		for id, until := range retryAt {
 			if time.Now().After(until) {
-				delete(later, id)
+				delete(retryAt, id)
 			}
 		}
 		for _, p := range rw.Coord.Partitions {
 			if r := p.Led(); r != nil && p.FilesToReencode.Swap(false) {
-				left, err := rw.ReencodePartition(p, r, later)
-				rw.Background.LogFailure("rewriting", err)
-				if left || err != nil {
+				remaining, err := rw.ReencodePartition(p, r, retryAt)
+				rw.Background.LogFailure("re-encoding files", err)
+				if remaining || err != nil {
 					p.FilesToReencode.Store(true)
 				}
 			}
@@ -244,38 +243,38 @@ func (rw *Rewriter) RunReencoding() {
 	})
 }
 
-// ReencodePartition goes over a partition's strays once; those that fail are left alone
-// until later says. left: there were some.
-func (rw *Rewriter) ReencodePartition(p *coord.Partition, r *coord.Replica, later map[object.InodeID]time.Time) (left bool, err error) {
-	for behind := object.InodeID(0); p.Led() == r && rw.Background.Context().Err() == nil; {
+// ReencodePartition makes one pass over a partition's queue, and reports whether it had any files.
+// It skips the files in retryAt and adds those that fail.
+func (rw *Rewriter) ReencodePartition(p *coord.Partition, r *coord.Replica, retryAt map[object.InodeID]time.Time) (remaining bool, err error) {
+	for after := object.InodeID(0); p.Led() == r && rw.Background.Context().Err() == nil; {
 		v, err := r.Machine.Local()
 		if err != nil {
 			return true, err
 		}
-		list, err := v.Strays(behind, strayBatch)
+		list, err := v.Strays(after, queueBatch)
 		v.Close()
 		if err != nil || len(list) == 0 {
-			return left, err
+			return remaining, err
 		}
-		left = true
+		remaining = true
 		for _, s := range list {
-			if behind = s.Inode; !later[s.Inode].IsZero() {
+			if after = s.Inode; !retryAt[s.Inode].IsZero() {
 				continue
 			}
 			err := rw.Reencode(rw.Background.Context(), s)
 			switch {
-			case object.IsKind(err, object.KindPrecondition): // changed meanwhile: the next round
+			case object.IsKind(err, object.KindPrecondition): // changed concurrently; retry in the next round
 			case err != nil:
-				later[s.Inode] = time.Now().Add(strayWait)
-				rw.Background.LogFailure("rewriting of file "+s.Inode.String(), err)
+				retryAt[s.Inode] = time.Now().Add(retryDelay)
+				rw.Background.LogFailure("re-encoding file "+s.Inode.String(), err)
 			}
 		}
 	}
 	return true, nil
 }
 
-// Reencode puts what a file has in chunks of other schemes than its own into
-// chunks of its own. KindPrecondition: it is changed, or compacted, just now.
+// Reencode rewrites a file's chunks of other schemes in the file's own scheme. It returns
+// KindPrecondition if the file is being written or compacted.
 func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 	if !rw.Content.TryLockFile(s.Inode) {
 		return object.Errorf(object.KindPrecondition, "the file is being compacted")
@@ -285,7 +284,7 @@ func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 		var err error
 		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) bool { return e.Scheme != file.Scheme })
 		if object.IsKind(err, object.KindStale) {
-			break // it is gone
+			break // the file was deleted
 		}
 		if err != nil {
 			return err
