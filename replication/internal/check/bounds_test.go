@@ -106,8 +106,8 @@ var corruptions = map[string]func(f *fakeStore, p *fakePartition, n int){
 	"an extra reference": func(_ *fakeStore, p *fakePartition, n int) {
 		p.chunks[object.ChunkID{Owner: p.id, Upload: uploadID(uint64(n))}]++
 	},
-	"lose a foreign record":                           func(_ *fakeStore, p *fakePartition, n int) { delete(p.foreign, pick(p.foreign, n)) },
-	"foreign record without a reference at the owner": func(_ *fakeStore, p *fakePartition, n int) { p.foreign[pick(p.foreign, n)] = fakeForeignRef{2, 0} },
+	"lose a foreign record":      func(_ *fakeStore, p *fakePartition, n int) { delete(p.foreign, pick(p.foreign, n)) },
+	"lose the owner's reference": func(_ *fakeStore, p *fakePartition, n int) { p.foreign[pick(p.foreign, n)] = fakeForeignRef{2, 0} },
 	"foreign reference without an extent": func(_ *fakeStore, p *fakePartition, n int) {
 		p.foreign[object.ChunkID{Owner: 1, Upload: uploadID(uint64(n))}] = fakeForeignRef{1, 1}
 	},

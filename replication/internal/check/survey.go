@@ -3,9 +3,7 @@ package check
 import (
 	"context"
 	"errors"
-	"hash/maphash"
 	"iter"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -50,80 +48,6 @@ func closeViews(views []targetView) {
 	for _, v := range views {
 		v.Close()
 	}
-}
-
-// hasher assigns positions to IDs and weights to counted keys. Each check has new seeds, so IDs
-// cannot be crafted to hide a problem.
-type hasher struct{ positions, weights maphash.Seed }
-
-func newHasher() hasher { return hasher{maphash.MakeSeed(), maphash.MakeSeed()} }
-
-// chunkAt identifies one partition's references to a chunk.
-type chunkAt struct {
-	part object.PartitionID
-	id   object.ChunkID
-}
-
-// nameKey identifies a count for an inode: its names of a given type, or its subdirectories.
-type nameKey struct {
-	id      object.InodeID
-	typ     object.FileType
-	subdirs bool
-}
-
-// inode returns an ID's position, which selects its sum and its detail walk.
-func (h hasher) inode(id object.InodeID) uint64 { return maphash.Comparable(h.positions, id) }
-
-func (h hasher) chunk(id object.ChunkID) uint64 { return maphash.Comparable(h.positions, id) }
-
-func (h hasher) name(f nameKey) uint64 { return maphash.Comparable(h.weights, f) }
-
-func (h hasher) references(f chunkAt) uint64 { return maphash.Comparable(h.weights, f) }
-
-// sums balances the counts of many IDs, grouped by position. A recorded count adds its key's weight
-// that many times, and each counted item subtracts it once, modulo 2^64. A sum is zero if all its
-// counts are right. If one is off by n, the sum is zero by chance once in 2^64 / (the largest power
-// of two that divides n), at worst once in 2^33.
-type sums struct {
-	values  []uint64
-	shift   int
-	suspect []uint64 // bitmap: inspect regardless of the sum
-	unnamed []uint64 // bitmap: suspect if the store has no garbage
-}
-
-func newSums(n int) *sums {
-	words := (n + 63) / 64
-	return &sums{values: make([]uint64, n), shift: 64 - bits.Len(uint(n-1)), suspect: make([]uint64, words), unnamed: make([]uint64, words)}
-}
-
-func (s *sums) add(pos, weight uint64, times int) { s.values[pos>>s.shift] += weight * uint64(times) }
-
-func setBit(set []uint64, bucket uint64) { set[bucket/64] |= 1 << (bucket % 64) }
-
-func hasBit(set []uint64, bucket uint64) bool {
-	return set[bucket/64]>>(bucket%64)&1 != 0
-}
-
-// markSuspects marks the sums that need a detail walk.
-func (s *sums) markSuspects(garbage, all bool) {
-	for b := range uint64(len(s.values)) {
-		if all || s.values[b] != 0 || !garbage && hasBit(s.unnamed, b) {
-			setBit(s.suspect, b)
-		}
-	}
-}
-
-// isSuspect reports whether the IDs at a position need a detail walk.
-func (s *sums) isSuspect(pos uint64) bool { return hasBit(s.suspect, pos>>s.shift) }
-
-// next returns the first suspect position at or after from.
-func (s *sums) next(from uint64) (pos uint64, found bool) {
-	for b := from >> s.shift; b < uint64(len(s.values)); b++ {
-		if hasBit(s.suspect, b) {
-			return max(from, b<<s.shift), true
-		}
-	}
-	return 0, false
 }
 
 // survey walks everything once. It counts records, reports the problems evident from one record or

@@ -1,10 +1,14 @@
 package chunks
 
 import (
+	"sync/atomic"
+
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -81,4 +85,43 @@ func (b *backlog) groupBytes(width int) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.groups[width]
+}
+
+// chunkCounts are the statistics since the node started.
+type chunkCounts struct {
+	backlog backlog
+
+	corrupt, dropped, compared, scrubbed, scrubbing atomic.Int64
+
+	reportedMissing atomic.Int64 // unidentified chunks reported missing since the last comparison
+}
+
+// Status returns the current chunk statistics. It reads only memory.
+func (mgr *Manager) Status() types.ChunkStatus {
+	c, s := &mgr.Moves.counts, mgr.Copies.Stats()
+	missing, self := c.backlog.sum(), placement.NodeID(mgr.Cluster.NodeID)
+	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost, Dropped: c.dropped.Load(),
+		BytesToGo: missing.bytes, Compared: c.compared.Load(), Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
+		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load())}
+	state := mgr.Cluster.State()
+	if state == nil {
+		return out
+	}
+	for _, l := range state.Layouts {
+		each := c.backlog.groupBytes(l.Width)
+		for i, g := range l.Groups {
+			if g.Next != nil {
+				out.MovingGroups++
+			}
+			for k, id := range g.Holders {
+				if i < len(l.Target) && l.Target[i][k] != id {
+					out.MovesLeft++
+					if l.Target[i][k] == self {
+						out.BytesToGo += each
+					}
+				}
+			}
+		}
+	}
+	return out
 }

@@ -3,12 +3,9 @@ package chunks
 import (
 	"context"
 	"encoding/binary"
-	"errors"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -211,43 +208,6 @@ func (mgr *Manager) compareFrom(ctx context.Context, owner object.PartitionID, a
 		}
 		after = page[len(page)-1].ID
 	}
-}
-
-// CompareOnce fetches the live chunks that this node lacks. remaining reports that some could not
-// be fetched.
-func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error) {
-	backlog, reported := &mgr.Moves.counts.backlog, mgr.Moves.counts.reportedMissing.Load()
-	if mgr.Cluster.Alone() || !mgr.hasAnySlot() {
-		backlog.reset()
-		mgr.Moves.counts.reportedMissing.Add(-reported)
-		mgr.Moves.counts.compared.Store(time.Now().Unix())
-		return false, nil
-	}
-	var errs []error
-	var incomplete []object.PartitionID
-	for id := range mgr.Coord.PartitionIDs(coord.FirstData) { // count everything first: fetching may take days
-		if ctx.Err() != nil {
-			return true, ctx.Err()
-		}
-		var found deficit
-		if err := mgr.eachMissing(ctx, id, func(c namespace.ChunkRef) { found.add(c, 1) }); err != nil {
-			errs = append(errs, err) // a partition without a leader must not delay the others
-			continue
-		}
-		backlog.change(id, func(l *deficit) { *l = deficit{found.chunks, found.bytes, min(l.lost, found.chunks)} })
-		if found.chunks > 0 {
-			incomplete = append(incomplete, id)
-		}
-	}
-	for _, id := range incomplete {
-		errs = append(errs, mgr.fetchMissing(ctx, id))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return true, err
-	}
-	mgr.Moves.counts.reportedMissing.Add(-reported)
-	mgr.Moves.counts.compared.Store(time.Now().Unix())
-	return backlog.sum().chunks > 0, nil
 }
 
 // HandleCalls registers the handler for range requests from other nodes.

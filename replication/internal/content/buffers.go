@@ -16,6 +16,9 @@ import (
 // one piece, however much it sent before.
 const pieceSize = chunk.FrameSize
 
+// readBufferSize is how many bytes are read and verified at a time.
+const readBufferSize = 1 << 20
+
 // bufferPool bounds the memory of bodies in flight; waiters are served in order. A caller reserves
 // budget first and then takes pieces one by one, so an unused reservation costs no memory. A caller
 // that waits while holding pieces must be able to proceed without more, or to give up those it has.

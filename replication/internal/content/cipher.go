@@ -43,6 +43,22 @@ func (store *Store) ClusterCipher() (*Cipher, error) {
 	return &Cipher{k, &object.SSE{}}, nil
 }
 
+// PartCipher returns the encryption context for a part of a multipart upload created with s.
+func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
+	k := sse.Key{Bytes: key}
+	switch {
+	case s == nil:
+		return nil, nil
+	case !s.Customer():
+		return store.ClusterCipher()
+	case key == nil:
+		return nil, ErrCustomer()
+	case !k.Opens(s):
+		return nil, errWrongKey()
+	}
+	return &Cipher{k, s}, nil
+}
+
 // ErrCustomer returns the KindPermission error for access to an SSE-C object without its key.
 func ErrCustomer() error {
 	return object.Errorf(object.KindPermission, "the object is encrypted with a customer-provided key (SSE-C): read or replace it through S3 with that key")
@@ -81,20 +97,4 @@ func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 		k.Stream(c, e.ChunkOffset+skip).Apply(b)
 	}
 	return err
-}
-
-// PartCipher returns the encryption context for a part of a multipart upload created with s.
-func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
-	k := sse.Key{Bytes: key}
-	switch {
-	case s == nil:
-		return nil, nil
-	case !s.Customer():
-		return store.ClusterCipher()
-	case key == nil:
-		return nil, ErrCustomer()
-	case !k.Opens(s):
-		return nil, errWrongKey()
-	}
-	return &Cipher{k, s}, nil
 }

@@ -14,6 +14,12 @@ import (
 // A bucket's compression setting is an attribute of its root directory. It reaches the disks
 // encoded in chunk IDs; see storage/DESIGN.md, "Chunk files".
 
+// AttrCompression is the attribute of a bucket's root that stores its compression setting.
+const AttrCompression = "trusted.bucketdb.compression"
+
+// DefaultCompression selects each node's own setting (Config.Compression).
+const DefaultCompression = "default"
+
 const (
 	// compressionTTL is how long a node caches a bucket's setting, and also how long a write waits
 	// to read it.
@@ -94,9 +100,3 @@ func (c *compressionCache) update(root object.InodeID, s cachedCompression) {
 func (store *Store) NoteCompression(root object.InodeID, name string) {
 	store.compressions.update(root, cachedCompression{name, time.Now()})
 }
-
-// AttrCompression is the attribute of a bucket's root that stores its compression setting.
-const AttrCompression = "trusted.bucketdb.compression"
-
-// DefaultCompression selects each node's own setting (Config.Compression).
-const DefaultCompression = "default"

@@ -8,24 +8,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func writeZeros(w io.Writer, n int64) error {
-	if n <= 0 {
-		return nil
-	}
-	zeros := make([]byte, min(n, 64<<10))
-	for n > 0 {
-		m, err := w.Write(zeros[:min(n, int64(len(zeros)))])
-		if err != nil {
-			return err
-		}
-		n -= int64(m)
-	}
-	return nil
-}
-
-// readBufferSize is how many bytes are read and verified at a time.
-const readBufferSize = 1 << 20
-
 // readPipe overlaps reading the next segment with writing the previous one.
 type readPipe struct {
 	ctx    context.Context
@@ -177,4 +159,19 @@ func (p *readPipe) close(err error) error {
 	}
 	p.cancel()
 	return err
+}
+
+func writeZeros(w io.Writer, n int64) error {
+	if n <= 0 {
+		return nil
+	}
+	zeros := make([]byte, min(n, 64<<10))
+	for n > 0 {
+		m, err := w.Write(zeros[:min(n, int64(len(zeros)))])
+		if err != nil {
+			return err
+		}
+		n -= int64(m)
+	}
+	return nil
 }

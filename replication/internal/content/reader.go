@@ -13,21 +13,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ChunkOf returns the chunk that an extent refers to.
-func ChunkOf(e *object.Extent) copies.Chunk {
-	return copies.Chunk{ID: e.Chunk, SHA256: e.SHA256, Length: e.ChunkLength, Scheme: copies.SchemeOf(e.Scheme)}
-}
-
-// Stream returns r's whole content as an io.Reader. stop ends the stream even if it is being read.
-func Stream(ctx context.Context, r *Reader) (body io.Reader, stop func()) {
-	pr, pw := io.Pipe()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		pw.CloseWithError(r.WriteRange(ctx, pw, 0, r.Inode().Size))
-	}()
-	return pr, func() { pr.Close(); <-done }
-}
+const (
+	pageExtents       = 256 // extents per request
+	prefetchedExtents = 16  // extents fetched with the inode: 64 MiB at the default chunk size
+)
 
 // Reader reads one pinned version of a file, unaffected by later writes. It is safe for concurrent
 // use and must be closed.
@@ -106,6 +95,11 @@ func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, t
 	return r, nil
 }
 
+// InlineReader returns a reader for a file whose whole content is data. It needs no pin.
+func (store *Store) InlineReader(inode *object.Inode, data []byte) *Reader {
+	return &Reader{store: store, part: store.Coord.Partitions[inode.ID.Partition()], inode: inode, Inline: data}
+}
+
 // inPinnedView runs fn on a linearizable view that still has the whole pinned version. It fails if
 // the pin was lost meanwhile.
 func (r *Reader) inPinnedView(ctx context.Context, fn func(v *namespace.View) error) error {
@@ -130,11 +124,6 @@ func (r *Reader) prefetchExtents(v *namespace.View, from, to int64) error {
 	r.prefetched.from, r.prefetched.to, r.prefetched.list = from, to, list
 	return err
 }
-
-const (
-	pageExtents       = 256 // extents per request
-	prefetchedExtents = 16  // extents fetched with the inode: 64 MiB at the default chunk size
-)
 
 // extentsIn returns the extents that overlap [off, end). If next is not negative, the list is
 // complete only up to next.
@@ -239,11 +228,6 @@ func (r *Reader) writeInline(w io.Writer, off, end int64) error {
 	return writeZeros(w, end-off)
 }
 
-// InlineReader returns a reader for a file whose whole content is data. It needs no pin.
-func (store *Store) InlineReader(inode *object.Inode, data []byte) *Reader {
-	return &Reader{store: store, part: store.Coord.Partitions[inode.ID.Partition()], inode: inode, Inline: data}
-}
-
 // ExtentPage returns a bounded number of the pinned version's extents in [off, end), and the offset
 // up to which they and the holes between them cover the file.
 func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.Extent, covered int64, err error) {
@@ -273,4 +257,20 @@ func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.E
 		}
 	}
 	return list, end, nil
+}
+
+// ChunkOf returns the chunk that an extent refers to.
+func ChunkOf(e *object.Extent) copies.Chunk {
+	return copies.Chunk{ID: e.Chunk, SHA256: e.SHA256, Length: e.ChunkLength, Scheme: copies.SchemeOf(e.Scheme)}
+}
+
+// Stream returns r's whole content as an io.Reader. stop ends the stream even if it is being read.
+func Stream(ctx context.Context, r *Reader) (body io.Reader, stop func()) {
+	pr, pw := io.Pipe()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		pw.CloseWithError(r.WriteRange(ctx, pw, 0, r.Inode().Size))
+	}()
+	return pr, func() { pr.Close(); <-done }
 }

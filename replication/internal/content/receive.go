@@ -11,19 +11,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// FinishUpload ends an upload, given the outcome of the entry that was to commit it.
-func (store *Store) FinishUpload(rc *Received, r *namespace.Result, err error) {
-	switch {
-	case err == nil && !r.Recalled:
-		store.endCommitted(rc)
-	case err == nil:
-		store.Discard(rc) // replayed: an earlier attempt's body was committed
-	default:
-		rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
-		store.Discard(rc)
-	}
-}
-
 // Received is a body that has been read and stored but not yet committed.
 type Received struct {
 	Body   namespace.Body
@@ -121,6 +108,19 @@ func bodyError(err error) error {
 		return err
 	}
 	return object.Errorf(object.KindIncomplete, "reading the body: %w", err)
+}
+
+// FinishUpload ends an upload, given the outcome of the entry that was to commit it.
+func (store *Store) FinishUpload(rc *Received, r *namespace.Result, err error) {
+	switch {
+	case err == nil && !r.Recalled:
+		store.endCommitted(rc)
+	case err == nil:
+		store.Discard(rc) // replayed: an earlier attempt's body was committed
+	default:
+		rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
+		store.Discard(rc)
+	}
 }
 
 // Discard abandons a received body. It deletes at once the chunks that no entry can refer to, and

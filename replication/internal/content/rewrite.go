@@ -9,30 +9,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// moveCiphertext copies an extent's ciphertext into a chunk of the file's scheme. It needs no key.
-func (store *Store) moveCiphertext(ctx context.Context, r *Reader, e object.Extent) error {
-	if err := store.RewritePacer.Wait(ctx, max(e.Length, minRewriteCharge)); err != nil {
-		return err
-	}
-	raw := e
-	raw.Cipher = nil
-	var b bytes.Buffer
-	p := newReadPipe(ctx, r, &b)
-	if err := p.close(p.sendExtent(raw)); err != nil {
-		return err
-	}
-	rc, err := store.Receive(ctx, r.part.ID, r.Inode().ID, &b, e.Length, e.Length, nil)
-	if err != nil {
-		return err
-	}
-	list := packedExtents([]namespace.Piece{{From: e.Offset, To: e.End()}}, e.Offset, &rc.Body)
-	for i := range list {
-		c := *e.Cipher
-		c.From += e.ChunkOffset + list[i].Offset
-		list[i].Cipher = &c
-	}
-	return store.replaceExtents(ctx, r, e.Offset, e.End(), rc, list)
-}
+// rewriteStepBytes bounds the bytes rewritten under one pin, because replaced extents cannot be
+// reclaimed until the pin is released.
+const rewriteStepBytes = 64 << 20
+
+// minRewriteCharge is the minimum that one log entry counts against the rewrite rate.
+const minRewriteCharge = 64 << 10
 
 var errStepDone = errors.New("rewrite step is complete")
 
@@ -96,9 +78,27 @@ func (store *Store) RewriteFrom(ctx context.Context, ino object.InodeID, off int
 	return -1, nil
 }
 
-// rewriteStepBytes bounds the bytes rewritten under one pin, because replaced extents cannot be
-// reclaimed until the pin is released.
-const rewriteStepBytes = 64 << 20
-
-// minRewriteCharge is the minimum that one log entry counts against the rewrite rate.
-const minRewriteCharge = 64 << 10
+// moveCiphertext copies an extent's ciphertext into a chunk of the file's scheme. It needs no key.
+func (store *Store) moveCiphertext(ctx context.Context, r *Reader, e object.Extent) error {
+	if err := store.RewritePacer.Wait(ctx, max(e.Length, minRewriteCharge)); err != nil {
+		return err
+	}
+	raw := e
+	raw.Cipher = nil
+	var b bytes.Buffer
+	p := newReadPipe(ctx, r, &b)
+	if err := p.close(p.sendExtent(raw)); err != nil {
+		return err
+	}
+	rc, err := store.Receive(ctx, r.part.ID, r.Inode().ID, &b, e.Length, e.Length, nil)
+	if err != nil {
+		return err
+	}
+	list := packedExtents([]namespace.Piece{{From: e.Offset, To: e.End()}}, e.Offset, &rc.Body)
+	for i := range list {
+		c := *e.Cipher
+		c.From += e.ChunkOffset + list[i].Offset
+		list[i].Cipher = &c
+	}
+	return store.replaceExtents(ctx, r, e.Offset, e.End(), rc, list)
+}

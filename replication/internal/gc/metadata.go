@@ -29,6 +29,14 @@ func (gc *Collector) CompactLogs() {
 	})
 }
 
+// RunMetadataGC frees the disk space of deleted metadata, until the node closes.
+func (gc *Collector) RunMetadataGC() {
+	r := gc.newMetadataReclaimer()
+	gc.Background.Every(gc.ReclaimEvery, func() {
+		gc.Background.LogFailure("reclaiming metadata space", r.round(gc.Background.Context(), gc.Disks.AtReserve.Load()))
+	})
+}
+
 // viewsTimeout is how long a round waits for the readers of old metadata.
 const viewsTimeout = 5 * time.Second
 
@@ -140,14 +148,6 @@ func (r *metadataReclaimer) requireFree(bytes int64) error {
 		return object.Errorf(object.KindNoSpace, "reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
 	}
 	return err
-}
-
-// RunMetadataGC frees the disk space of deleted metadata, until the node closes.
-func (gc *Collector) RunMetadataGC() {
-	r := gc.newMetadataReclaimer()
-	gc.Background.Every(gc.ReclaimEvery, func() {
-		gc.Background.LogFailure("reclaiming metadata space", r.round(gc.Background.Context(), gc.Disks.AtReserve.Load()))
-	})
 }
 
 // scrubInterval is how often the metadata tables are read in full. Requests verify what they read;

@@ -21,6 +21,21 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+const (
+	auditInterval = time.Hour
+	// auditIdleFactor is the pause before a requested audit, as a multiple of the last one's
+	// duration. It keeps a node in a restart loop from saturating the others' disks.
+	auditIdleFactor = 20
+	// auditBatch is how many files share one view of their owner and one request to each node that
+	// may still be uploading them.
+	auditBatch = 1024
+	// uploadsTimeout bounds that request.
+	uploadsTimeout = 5 * time.Second
+	// incarnationOffset is where the random part of an upload ID ends. The remaining bytes are
+	// those of the uploading process's incarnation.
+	incarnationOffset = 10
+)
+
 // Auditor audits this node's chunk files and tracks its uploads. It is safe for concurrent use.
 type Auditor struct {
 	Background *background.Runner
@@ -36,21 +51,6 @@ type Auditor struct {
 
 	active activeUploads
 }
-
-const (
-	auditInterval = time.Hour
-	// auditIdleFactor is the pause before a requested audit, as a multiple of the last one's
-	// duration. It keeps a node in a restart loop from saturating the others' disks.
-	auditIdleFactor = 20
-	// auditBatch is how many files share one view of their owner and one request to each node that
-	// may still be uploading them.
-	auditBatch = 1024
-	// uploadsTimeout bounds that request.
-	uploadsTimeout = 5 * time.Second
-	// incarnationOffset is where the random part of an upload ID ends. The remaining bytes are
-	// those of the uploading process's incarnation.
-	incarnationOffset = 10
-)
 
 // Run audits at startup, when another node's process has ended along with its uploads, and hourly,
 // because an entry with an indeterminate outcome may have left chunks.

@@ -1,0 +1,112 @@
+package chunks
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// RunDrop runs DropMoved at startup, after a group has moved away, and hourly.
+func (mgr *Manager) RunDrop() { mgr.repeat(mgr.Moves.drop, "deleting moved chunks", mgr.DropMoved) }
+
+// DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
+// nodes has verified its own copy. remaining reports that some files had to stay.
+func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
+	if mgr.Cluster.Alone() {
+		return false, nil
+	}
+	owners, err := mgr.Store.Partitions()
+	if err != nil {
+		return true, err
+	}
+	for _, owner := range owners {
+		var batch []object.ChunkID
+		flush := func() error {
+			skipped, err := mgr.dropBatch(ctx, owner, batch)
+			remaining, batch = remaining || skipped, batch[:0]
+			return err
+		}
+		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
+			if mgr.Places.inEveryWidth(id, placement.NodeID(mgr.Cluster.NodeID)) {
+				return nil
+			}
+			if batch = append(batch, id); len(batch) < ownerBatch {
+				return nil
+			}
+			return flush()
+		})
+		if err == nil {
+			err = flush()
+		}
+		if err != nil {
+			return true, err
+		}
+	}
+	return remaining, nil
+}
+
+// dropBatch does the work of DropMoved for chunks of one owner. It leaves chunks that the owner has
+// no record of to the orphan audit.
+func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (remaining bool, err error) {
+	if len(ids) == 0 {
+		return false, nil
+	}
+	refs, _, err := mgr.lookUpChunks(ctx, owner, ids)
+	if err != nil {
+		return true, err
+	}
+	for _, c := range refs {
+		site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+		if err != nil || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
+			continue
+		}
+		if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
+			return true, err
+		}
+		_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
+		if err != nil {
+			return true, err
+		}
+		if hasQuorum {
+			hasQuorum, err = mgr.dropOne(ctx, c, site.Since)
+		} else {
+			mgr.push(ctx, c)
+		}
+		if err != nil {
+			return true, err
+		}
+		remaining = remaining || !hasQuorum
+	}
+	return remaining, nil
+}
+
+// push sends a moved chunk that lacks a quorum to its replica nodes, because the local copy may be
+// the last good one. The next round checks the result.
+func (mgr *Manager) push(ctx context.Context, c namespace.ChunkRef) {
+	if err := mgr.Moves.Fetch.Wait(ctx, max(c.Length/int64(FromRef(c).Scheme.Data), 1)); err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	if err := mgr.Copies.Push(ctx, FromRef(c)); err != nil {
+		mgr.Log.Debug("pushing a moved chunk that lacks a quorum failed; keeping the local copy", "chunk", c.ID.String(), "err", err)
+	}
+}
+
+// dropOne deletes a chunk's file, unless its placement changed after the quorum was verified.
+func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uint64) (dropped bool, err error) {
+	mgr.Moves.placementMu.Lock()
+	defer mgr.Moves.placementMu.Unlock()
+	site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	if err != nil || site.Since != since || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
+		return false, err
+	}
+	if err := mgr.Copies.DeleteHere(ctx, []object.ChunkID{c.ID}); err != nil {
+		return false, err
+	}
+	mgr.Moves.counts.dropped.Add(1)
+	return true, nil
+}

@@ -1,0 +1,185 @@
+package chunks
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// fetchPending fetches and verifies the pending chunks. unreachable collects the errors of owners
+// that did not respond; only their chunks are delayed.
+func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*incomingGroup) (unreachable, fatal error) {
+	var mu sync.Mutex // guards resolved and bytes of the groups
+	byOwner := map[object.PartitionID][]object.ChunkID{}
+	groupOf := map[object.ChunkID]*incomingGroup{}
+	for _, t := range todo {
+		for id := range t.pending {
+			byOwner[id.Owner] = append(byOwner[id.Owner], id)
+			groupOf[id] = t
+		}
+	}
+	var errs []error
+	for owner, ids := range byOwner {
+		slices.SortFunc(ids, object.ChunkID.Compare)
+		for batch := range slices.Chunk(ids, ownerBatch) {
+			refs, resolved, err := mgr.lookUpChunks(ctx, owner, batch)
+			if err == nil {
+				resolved, err = mgr.refuseOrphans(ctx, owner, batch, refs, resolved)
+			}
+			if err != nil {
+				errs = append(errs, err)
+				break
+			}
+			g, gctx := errgroup.WithContext(ctx)
+			g.SetLimit(Fetchers)
+			for _, c := range refs {
+				if copies.SchemeOf(c.Scheme).Width() != width { // belongs to another width's placement
+					resolved = append(resolved, c.ID)
+					continue
+				}
+				g.Go(func() error {
+					ok, lost, err := mgr.fetch(gctx, c, mgr.Moves.Fetch)
+					if lost {
+						mgr.Moves.counts.backlog.change(owner, func(l *deficit) { l.lost++ })
+					}
+					if ok {
+						mu.Lock()
+						defer mu.Unlock()
+						groupOf[c.ID].resolved[c.ID] = true
+						groupOf[c.ID].bytes += storedBytes(c)
+					}
+					return err
+				})
+			}
+			err = g.Wait()
+			for _, id := range resolved {
+				groupOf[id].resolved[id] = true
+			}
+			if err != nil {
+				return errors.Join(errs...), err
+			}
+		}
+	}
+	return errors.Join(errs...), nil
+}
+
+// lookUpChunks returns the chunks that their owner records as live (refs) and as being released
+// (dead). The rest are uncommitted, already deleted, or orphans.
+func (mgr *Manager) lookUpChunks(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
+	if int(owner) >= len(mgr.Coord.Partitions) {
+		return nil, ids, nil // chunks of another store
+	}
+	err = mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {
+		for _, id := range ids {
+			c, live, err := v.Chunk(id)
+			if err != nil {
+				return err
+			}
+			if live {
+				refs = append(refs, c)
+				continue
+			}
+			_, releasing, err := v.Knows(id)
+			if err != nil {
+				return err
+			}
+			if releasing {
+				dead = append(dead, id)
+			}
+		}
+		return nil
+	})
+	return refs, dead, err
+}
+
+// refuseOrphans adds to dead the IDs that no entry will ever refer to: those in neither refs nor
+// dead whose uploads are not in progress. Like the orphan audit, which deletes their files, it
+// first makes the owner refuse the upload. The move waits for the remaining IDs.
+func (mgr *Manager) refuseOrphans(ctx context.Context, owner object.PartitionID, ids []object.ChunkID, refs []namespace.ChunkRef, dead []object.ChunkID) ([]object.ChunkID, error) {
+	if len(refs)+len(dead) == len(ids) {
+		return dead, nil
+	}
+	known := map[object.ChunkID]bool{}
+	for _, c := range refs {
+		known[c.ID] = true
+	}
+	for _, id := range dead {
+		known[id] = true
+	}
+	orphans := map[object.UploadID][]object.ChunkID{}
+	for _, id := range ids {
+		if !known[id] {
+			orphans[id.Upload] = append(orphans[id.Upload], id)
+		}
+	}
+	active, err := mgr.Orphans.InProgress(ctx, slices.Collect(maps.Keys(orphans)))
+	if err != nil {
+		return dead, err
+	}
+	for upload, list := range orphans {
+		if active[upload] {
+			continue
+		}
+		if mgr.Cluster.GCPaused() { // the files stay where they are
+			dead = append(dead, list...)
+			continue
+		}
+		if _, err := mgr.Coord.Apply(ctx, owner, &namespace.Command{Refuse: &namespace.RefuseUpload{Upload: upload}}); err != nil {
+			return dead, err
+		}
+		// Look again after the refusal. The next round fetches what was committed before it.
+		unknown, err := mgr.Orphans.Unrecorded(ctx, owner, list)
+		if err != nil {
+			return dead, err
+		}
+		dead = append(dead, unknown...)
+	}
+	return dead, nil
+}
+
+// fetch ensures that this node has an intact copy or shard of a live chunk. ok means that it does,
+// that the chunk was deleted, or that no good copy is left (lost). Otherwise the caller should
+// retry, but not at once if err is set.
+func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copies.Pacer) (ok, lost bool, err error) {
+	here, err := mgr.Store.Has(c.ID)
+	if err != nil { // may affect just one file or directory, so continue with the others
+		mgr.Background.LogFailure("looking for chunk "+c.ID.String(), err)
+		return false, false, nil
+	}
+	chunk := FromRef(c)
+	if size := storedBytes(c); here {
+		err = mgr.Moves.Read.Wait(ctx, size)
+	} else {
+		err = pace.Wait(ctx, size)
+	}
+	if err != nil {
+		return false, false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	switch err = mgr.Copies.Repair(ctx, chunk); {
+	case err == nil:
+		return true, false, nil
+	case object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindCorrupt):
+		live, werr := mgr.IsReferenced(ctx, c.ID)
+		if werr != nil {
+			return false, false, werr
+		}
+		if live { // every replica node was tried, so moving on loses nothing more
+			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup", "chunk", c.ID.String(), "err", err)
+		}
+		return true, live, nil
+	case ctx.Err() != nil:
+		return false, false, err
+	}
+	mgr.Log.Debug("fetching a chunk failed; will retry", "chunk", c.ID.String(), "err", err)
+	return false, false, nil
+}

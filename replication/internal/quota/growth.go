@@ -1,0 +1,90 @@
+package quota
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Growth is an upper bound on how much a change adds to a bucket.
+type Growth struct {
+	In object.InodeID // the file, or the directory in which the change happens
+	namespace.Usage
+	// Exempt marks a change that maintains noncurrent versions, so that a bucket at its quota still
+	// allows deletes.
+	Exempt bool
+	// Freed, if not nil, returns the usage of what the change replaces. It is called only if the
+	// growth does not fit otherwise.
+	Freed func(ctx context.Context) (namespace.Usage, error)
+}
+
+// FreedByReplacing returns a Growth.Freed for a change that replaces the file at dir and name.
+func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(context.Context) (namespace.Usage, error) {
+	return func(ctx context.Context) (u namespace.Usage, err error) {
+		file, _, err := enf.Paths.Entries(ctx, dir, name)
+		if err != nil || file == nil {
+			return u, types.IgnoreStale(err)
+		}
+		old, err := enf.Coord.GetAttr(ctx, file.Inode)
+		if err != nil || old.Nlink > 1 {
+			return u, types.IgnoreStale(err)
+		}
+		return namespace.Usage{Bytes: old.Blocks, Inodes: 1}, nil
+	}
+}
+
+// FreedByOverwriting returns a Growth.Freed that counts the allocated bytes a write overwrites.
+func (enf *Enforcer) FreedByOverwriting(ino object.InodeID, off, length int64, tail bool) func(context.Context) (namespace.Usage, error) {
+	return func(ctx context.Context) (u namespace.Usage, err error) {
+		if tail {
+			return u, nil
+		}
+		r, err := enf.Content.OpenInode(ctx, ino)
+		if err != nil {
+			return u, types.IgnoreStale(err)
+		}
+		defer r.Close()
+		end := min(off+length, r.Inode().Size)
+		if r.Inode().Content.IsZero() || r.Inode().Blocks >= r.Inode().Size { // no holes
+			return namespace.Usage{Bytes: max(0, end-off)}, nil
+		}
+		err = content.EachExtent(ctx, r, off, end, func(e object.Extent) error {
+			u.Bytes += max(0, min(e.Offset+e.Length, end)-max(e.Offset, off))
+			return nil
+		})
+		return u, err
+	}
+}
+
+// Allocated returns the bytes that a body occupies. A copy keeps the holes of its source.
+func Allocated(b *namespace.Body) int64 {
+	if b.Staged || !b.Existing {
+		return b.Size
+	}
+	sum := int64(len(b.Inline))
+	for i := range b.Extents {
+		sum += b.Extents[i].Length
+	}
+	return sum
+}
+
+// GrowthOfSplice returns the growth that a splice causes.
+func (enf *Enforcer) GrowthOfSplice(c *namespace.Splice) Growth {
+	g := Growth{In: c.Inode, Usage: namespace.Usage{Bytes: int64(len(c.Data))}, Freed: enf.FreedByOverwriting(c.Inode, c.Offset, c.Length, c.Append)}
+	if freed := g.Freed; freed != nil {
+		g.Freed = func(ctx context.Context) (u namespace.Usage, err error) {
+			// Nothing is freed if the overwritten bytes survive as a noncurrent version.
+			if i, err := enf.Coord.GetAttr(ctx, c.Inode); err != nil || enf.Cluster.Keeps(i) || i.Previous != 0 {
+				return u, types.IgnoreStale(err)
+			}
+			return freed(ctx)
+		}
+	}
+	for i := range c.Extents {
+		g.Bytes += c.Extents[i].Length
+	}
+	return g
+}

@@ -1,0 +1,156 @@
+package rewrite
+
+import (
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// RunWalks drives the walks of the partitions that this node leads.
+func (rw *Rewriter) RunWalks() {
+	rw.Background.Every(pollInterval, func() {
+		for _, p := range rw.Coord.Partitions {
+			if r := p.Led(); r != nil && p.WalksPending.Swap(false) {
+				remaining, err := rw.WalkAll(p, r)
+				rw.Background.LogFailure("applying a bucket's scheme", err)
+				if remaining || err != nil {
+					p.WalksPending.Store(true)
+				}
+			}
+		}
+	})
+}
+
+// WalkAll advances a partition's walks, and reports whether there were any.
+func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (remaining bool, err error) {
+	v, err := r.Machine.Local()
+	if err != nil {
+		return true, err
+	}
+	list, err := v.Rewrites()
+	v.Close()
+	var errs []error
+	for i := range list {
+		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // a newer setting replaced the walk
+			errs = append(errs, err)
+		}
+	}
+	return len(list) > 0, errors.Join(append(errs, err)...)
+}
+
+// walk advances a walk until it has to wait for re-encoding or this node loses the leadership.
+func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
+	for !w.Progress.Walked {
+		if err := rw.walkStep(w); err != nil {
+			return err
+		}
+		if err := rw.saveProgress(w, false); err != nil || p.Led() == nil {
+			return err
+		}
+		if !w.Progress.Walked && !rw.Background.Sleep(walkPause) {
+			return nil
+		}
+	}
+	if time.Now().UnixNano() < p.RecountAt.Load() {
+		return nil
+	}
+	remaining, err := rw.CountPending(rw.Background.Context())
+	if remaining > longQueue {
+		p.RecountAt.Store(time.Now().Add(recountInterval).UnixNano())
+	}
+	if err != nil || remaining == w.Progress.Left && remaining > 0 {
+		return err
+	}
+	if w.Progress.Left = remaining; remaining == 0 {
+		rw.Log.Info("finished applying a scheme to a directory tree", "dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
+	}
+	return rw.saveProgress(w, remaining == 0)
+}
+
+func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
+	_, err := rw.Coord.Apply(rw.Background.Context(), w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{Dir: w.Dir, Begun: w.Begun, Progress: w.Progress, Done: done}})
+	return err
+}
+
+// walkStep corrects the scheme and owning bucket of the next page of names. It updates a directory
+// before listing it, so that entries created later inherit the new values.
+func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
+	progress := &w.Progress
+	set := func(id object.PartitionID, batch schemeBatch) error {
+		progress.Changed += uint64(len(batch.list))
+		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket}})
+		return err
+	}
+	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !i.CountsElsewhere(w.Bucket) }
+	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, progress.After, walkPage, func(d *object.Inode) error {
+		if progress.Seen++; upToDate(d) {
+			return nil
+		}
+		return set(d.ID.Partition(), schemeBatch{list: []object.InodeID{d.ID}, oldBuckets: []object.InodeID{d.Bucket}})
+	})
+	if err != nil {
+		return err
+	}
+	batches := map[object.PartitionID]*schemeBatch{}
+	for _, o := range page.Objects {
+		if o.Inode.IsDir() {
+			continue // updated by the callback above
+		}
+		if progress.Seen++; upToDate(o.Inode) {
+			continue
+		}
+		id := o.Inode.ID.Partition()
+		if batches[id] == nil {
+			batches[id] = &schemeBatch{}
+		}
+		if full := batches[id].add(o.Inode); full != nil {
+			if err := set(id, *full); err != nil {
+				return err
+			}
+		}
+	}
+	for id, rest := range batches {
+		if len(rest.list) == 0 {
+			continue
+		}
+		if err := set(id, *rest); err != nil {
+			return err
+		}
+	}
+	switch {
+	case page.Next != "":
+		progress.After = page.Next
+	case progress.Changed == 0 || progress.Pass == maxWalkPasses:
+		progress.Walked, progress.After = true, ""
+	default:
+		*progress = namespace.Progress{Pass: progress.Pass + 1}
+	}
+	return nil
+}
+
+// schemeBatch collects a partition's inodes for one SetScheme entry. The entry rewrites each inode
+// and must fit in one transaction of the metadata store.
+type schemeBatch struct {
+	list, oldBuckets []object.InodeID // oldBuckets[i] is the bucket that list[i] is charged to
+	bytes            int
+}
+
+// maxSchemeBatchBytes bounds the inodes that one SetScheme rewrites. It leaves space for one more
+// of the largest size: object.MaxXattrTotal of attributes and user metadata, plus two inherited
+// ACLs of object.MaxACL.
+const maxSchemeBatchBytes = 256 << 10
+
+// add appends an inode. If that fills the batch, it returns the batch and starts a new one.
+func (g *schemeBatch) add(i *object.Inode) (full *schemeBatch) {
+	g.list, g.oldBuckets = append(g.list, i.ID), append(g.oldBuckets, i.Bucket)
+	g.bytes += 512 + len(i.Target) + len(i.ContentType) + len(i.ETagValue) + object.AttributeBytes(i.Xattrs, i.Meta)
+	if g.bytes < maxSchemeBatchBytes {
+		return nil
+	}
+	all := *g
+	*g = schemeBatch{}
+	return &all
+}
