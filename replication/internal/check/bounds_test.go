@@ -34,7 +34,8 @@ func consistentStore(parts, dirs, filesEach int) *fakeStore {
 	for d := range dirs {
 		p := f.parts[1+d%(parts-1)]
 		dir := object.Inode{ID: newID(p.id), Type: object.TypeDirectory, Nlink: 2}
-		f.parts[0].dentries = append(f.parts[0].dentries, fakeDentry{root.ID, object.Dentry{Name: "d", Inode: dir.ID, Type: dir.Type}})
+		f.parts[0].dentries = append(f.parts[0].dentries,
+			fakeDentry{root.ID, object.Dentry{Name: "d", Inode: dir.ID, Type: dir.Type}})
 		root.Nlink++
 		for n := range filesEach {
 			file := object.Inode{ID: newID(p.id), Type: object.TypeRegular, Nlink: uint32(1 + n%3)}
@@ -83,7 +84,8 @@ var corruptions = map[string]func(f *fakeStore, p *fakePartition, n int){
 		}
 	},
 	"leak an inode": func(_ *fakeStore, p *fakePartition, n int) {
-		p.inodes = append(p.inodes, object.Inode{ID: object.NewInodeID(p.id, uint64(1e6+n), 0), Type: object.TypeRegular, Nlink: uint32(n % 2)})
+		p.inodes = append(p.inodes,
+			object.Inode{ID: object.NewInodeID(p.id, uint64(1e6+n), 0), Type: object.TypeRegular, Nlink: uint32(n % 2)})
 	},
 	"link count": func(_ *fakeStore, p *fakePartition, n int) { change(p.inodes, n, func(i *object.Inode) { i.Nlink++ }) },
 	"type of an inode": func(_ *fakeStore, p *fakePartition, n int) {
@@ -92,8 +94,10 @@ var corruptions = map[string]func(f *fakeStore, p *fakePartition, n int){
 	"type of a name": func(_ *fakeStore, p *fakePartition, n int) {
 		change(p.dentries, n, func(e *fakeDentry) { e.Type = object.TypeFIFO })
 	},
-	"directory of a name":  func(_ *fakeStore, p *fakePartition, n int) { change(p.dentries, n, func(e *fakeDentry) { e.dir++ }) },
-	"where a name leads":   func(_ *fakeStore, p *fakePartition, n int) { change(p.dentries, n, func(e *fakeDentry) { e.Inode++ }) },
+	"directory of a name": func(_ *fakeStore, p *fakePartition, n int) { change(p.dentries, n, func(e *fakeDentry) { e.dir++ }) },
+	"where a name leads": func(_ *fakeStore, p *fakePartition, n int) {
+		change(p.dentries, n, func(e *fakeDentry) { e.Inode++ })
+	},
 	"where two names lead": func(_ *fakeStore, p *fakePartition, n int) { swap(p.dentries, n) },
 	"lose an extent":       func(_ *fakeStore, p *fakePartition, n int) { p.extents = without(p.extents, n) },
 	"an extent of no chunk": func(_ *fakeStore, p *fakePartition, n int) {
@@ -106,8 +110,10 @@ var corruptions = map[string]func(f *fakeStore, p *fakePartition, n int){
 	"an extra reference": func(_ *fakeStore, p *fakePartition, n int) {
 		p.chunks[object.ChunkID{Owner: p.id, Upload: uploadID(uint64(n))}]++
 	},
-	"lose a foreign record":      func(_ *fakeStore, p *fakePartition, n int) { delete(p.foreign, pick(p.foreign, n)) },
-	"lose the owner's reference": func(_ *fakeStore, p *fakePartition, n int) { p.foreign[pick(p.foreign, n)] = fakeForeignRef{2, 0} },
+	"lose a foreign record": func(_ *fakeStore, p *fakePartition, n int) { delete(p.foreign, pick(p.foreign, n)) },
+	"lose the owner's reference": func(_ *fakeStore, p *fakePartition, n int) {
+		p.foreign[pick(p.foreign, n)] = fakeForeignRef{2, 0}
+	},
 	"foreign reference without an extent": func(_ *fakeStore, p *fakePartition, n int) {
 		p.foreign[object.ChunkID{Owner: 1, Upload: uploadID(uint64(n))}] = fakeForeignRef{1, 1}
 	},
@@ -217,7 +223,8 @@ func TestResultDoesNotDependOnLimits(t *testing.T) {
 		}
 		want := f.problems()
 		rows := rapid.IntRange(1, 30).Draw(t, "rows")
-		for _, limits := range []Limits{ampleLimits, {Sums: 2, Rows: rows}, {Sums: 64, Rows: rows}, {Sums: 64, Rows: rows, All: true}} {
+		for _, limits := range []Limits{ampleLimits, {Sums: 2, Rows: rows}, {Sums: 64, Rows: rows},
+			{Sums: 64, Rows: rows, All: true}} {
 			r, c := runCheck(t, f, limits)
 			if !slices.Equal(r.Problems, want) {
 				t.Fatalf("within %+v, after %d detail walks:\nfound  %v\nwanted %v", limits, c.detailWalks, r.Problems, want)
@@ -260,7 +267,8 @@ func TestLargeStoreIsCheckedWithinLimits(t *testing.T) {
 	}
 	want := f.problems()
 	for k := range problemKinds {
-		if k != ProblemUnchecked && k != ProblemLocks && k != ProblemUsage && !slices.ContainsFunc(want, func(p Problem) bool { return p.Kind == k }) {
+		if k != ProblemUnchecked && k != ProblemLocks && k != ProblemUsage &&
+			!slices.ContainsFunc(want, func(p Problem) bool { return p.Kind == k }) {
 			t.Errorf("no problem of kind %s", k)
 		}
 	}
@@ -358,12 +366,15 @@ func TestEachBrokenInvariantIsFound(t *testing.T) {
 		"name to nowhere":    {func(s *store) { s.entry.Inode++; s.file.Nlink-- }, ProblemNames, "does not exist"},
 		"names of two types": {func(s *store) { s.other.Type = object.TypeSymlink }, ProblemNames, "of type 3"},
 		"inode of a type":    {func(s *store) { s.file.Type = object.TypeFIFO }, ProblemNames, "of type 4, its name in"},
-		"directory as file":  {func(s *store) { s.dir.Type = object.TypeRegular; s.dir.Nlink = 1 }, ProblemNames, "of type 1, its name in"},
-		"misfiled entry":     {func(s *store) { s.dirAt = 2 }, ProblemNames, "filed in partition 2"},
+		"directory as file": {func(s *store) { s.dir.Type = object.TypeRegular; s.dir.Nlink = 1 }, ProblemNames,
+			"of type 1, its name in"},
+		"misfiled entry": {func(s *store) { s.dirAt = 2 }, ProblemNames, "filed in partition 2"},
 	} {
-		s := store{object.Inode{ID: object.RootInode, Type: object.TypeDirectory, Nlink: 3}, object.Inode{ID: dir, Type: object.TypeDirectory, Nlink: 2},
+		s := store{object.Inode{ID: object.RootInode, Type: object.TypeDirectory, Nlink: 3},
+			object.Inode{ID: dir, Type: object.TypeDirectory, Nlink: 2},
 			object.Inode{ID: file, Type: object.TypeRegular, Nlink: 2}, part,
-			object.Dentry{Name: "a", Inode: file, Type: object.TypeRegular}, object.Dentry{Name: "b", Inode: file, Type: object.TypeRegular}, 1, chunk}
+			object.Dentry{Name: "a", Inode: file, Type: object.TypeRegular},
+			object.Dentry{Name: "b", Inode: file, Type: object.TypeRegular}, 1, chunk}
 		tc.corrupt(&s)
 		f := newFakeStore(3)
 		control, p := f.parts[object.Control], f.parts[part]
@@ -379,7 +390,8 @@ func TestEachBrokenInvariantIsFound(t *testing.T) {
 		for _, limits := range []Limits{ampleLimits, {Sums: 2, Rows: 1}} {
 			r, _ := runCheck(t, f, limits)
 			found := func(p Problem) bool { return p.Kind == tc.kind && strings.Contains(p.Text, tc.text) }
-			if tc.kind == problemKinds && len(r.Problems) > 0 || tc.kind != problemKinds && !slices.ContainsFunc(r.Problems, found) {
+			if tc.kind == problemKinds && len(r.Problems) > 0 ||
+				tc.kind != problemKinds && !slices.ContainsFunc(r.Problems, found) {
 				t.Errorf("%s, within %+v: found %v", name, limits, r.Problems)
 			}
 		}
@@ -396,10 +408,12 @@ func TestProblemLimitIsPerKind(t *testing.T) {
 	lost := object.ChunkID{Owner: 1, Upload: object.UploadID{9}}
 	f.parts[1].extents, f.parts[1].chunks[lost] = []object.ChunkID{lost}, 1
 	r, _ := runCheck(t, f, ampleLimits)
-	if len(r.Problems) != MaxProblems+1 || r.Problems[0].Kind != ProblemMissing || !strings.Contains(r.Problems[0].Text, lost.String()) {
+	if len(r.Problems) != MaxProblems+1 || r.Problems[0].Kind != ProblemMissing ||
+		!strings.Contains(r.Problems[0].Text, lost.String()) {
 		t.Errorf("%d problems, the first: %v", len(r.Problems), r.Problems[0])
 	}
-	if len(r.Unlisted) != 1 || r.Unlisted[ProblemStray] != 4*MaxProblems || !r.Truncated(ProblemStray) || r.Truncated(ProblemMissing) {
+	if len(r.Unlisted) != 1 || r.Unlisted[ProblemStray] != 4*MaxProblems || !r.Truncated(ProblemStray) ||
+		r.Truncated(ProblemMissing) {
 		t.Errorf("unlisted: %v", r.Unlisted)
 	}
 }

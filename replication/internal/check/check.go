@@ -105,7 +105,8 @@ func (c *checker) run(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	for node, s := range c.unreachable {
-		c.addProblem(ProblemUnchecked, "node %s did not answer: %d chunks that it should store were not checked (%v)", node, s.chunks, s.cause)
+		c.addProblem(ProblemUnchecked, "node %s did not answer: %d chunks that it should store were not checked (%v)",
+			node, s.chunks, s.cause)
 	}
 	for k, n := range c.counts {
 		if n > MaxProblems {

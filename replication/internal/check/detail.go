@@ -52,7 +52,8 @@ type detailWalk struct {
 }
 
 func (c *checker) newDetailWalk(from uint64) *detailWalk {
-	return &detailWalk{c: c, from: from, last: math.MaxUint64, inodes: map[object.InodeID]inodeRow{}, chunks: map[chunkAt]chunkRow{}}
+	return &detailWalk{c: c, from: from, last: math.MaxUint64, inodes: map[object.InodeID]inodeRow{},
+		chunks: map[chunkAt]chunkRow{}}
 }
 
 // inodeRow is what a walk found about one inode.
@@ -191,7 +192,9 @@ func (w *detailWalk) compareInodes() {
 	c := w.c
 	for id, i := range w.inodes {
 		if i.otherDir != 0 {
-			c.addProblem(ProblemNames, "inode %s is of type %d by its name in directory %s, of type %d by its name in directory %s", id, i.otherType, i.otherDir, i.nameType, i.dir)
+			c.addProblem(ProblemNames,
+				"inode %s is of type %d by its name in directory %s, of type %d by its name in directory %s",
+				id, i.otherType, i.otherDir, i.nameType, i.dir)
 		}
 		switch {
 		case !i.exists && i.names == 0: // only subdirectories were seen; a name for this inode would be reported
@@ -228,9 +231,11 @@ func (w *detailWalk) compareChunks() error {
 		switch want := r.extents + r.foreignRefs; {
 		case r.recorded == want:
 		case want == 0:
-			w.c.addProblem(ProblemReferences, "chunk %s: partition %d counts %d references, nothing names it", at.id, at.part, r.recorded)
+			w.c.addProblem(ProblemReferences, "chunk %s: partition %d counts %d references, nothing names it",
+				at.id, at.part, r.recorded)
 		default:
-			w.c.addProblem(ProblemReferences, "chunk %s: partition %d counts %d references, there are %d", at.id, at.part, r.recorded, want)
+			w.c.addProblem(ProblemReferences, "chunk %s: partition %d counts %d references, there are %d",
+				at.id, at.part, r.recorded, want)
 		}
 		// The survey has already looked for the files of recorded chunks.
 		if r.extents == 0 || w.chunks[chunkAt{at.id.Owner, at.id}].recorded > 0 || probed[at.id] {

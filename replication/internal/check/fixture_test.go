@@ -46,7 +46,8 @@ type fakeForeignRef struct{ refs, held int }
 func newFakeStore(parts int) *fakeStore {
 	f := &fakeStore{files: map[object.ChunkID]bool{}, busy: map[object.UploadID]bool{}}
 	for p := range parts {
-		f.parts = append(f.parts, &fakePartition{id: object.PartitionID(p), chunks: map[object.ChunkID]int{}, foreign: map[object.ChunkID]fakeForeignRef{}})
+		f.parts = append(f.parts, &fakePartition{id: object.PartitionID(p), chunks: map[object.ChunkID]int{},
+			foreign: map[object.ChunkID]fakeForeignRef{}})
 	}
 	return f
 }
@@ -193,7 +194,8 @@ func (f *fakeStore) nameProblems(add func(k ProblemKind, format string, args ...
 			}
 		}
 		if other.dir != 0 {
-			add(ProblemNames, "inode %s is of type %d by its name in directory %s, of type %d by its name in directory %s", id, other.Type, other.dir, last.Type, last.dir)
+			add(ProblemNames, "inode %s is of type %d by its name in directory %s, of type %d by its name in directory %s",
+				id, other.Type, other.dir, last.Type, last.dir)
 		}
 		if _, ok := inodes[id]; !ok {
 			add(ProblemNames, "a name in directory %s leads to inode %s, which does not exist", last.dir, id)

@@ -48,7 +48,8 @@ type sums struct {
 
 func newSums(n int) *sums {
 	words := (n + 63) / 64
-	return &sums{values: make([]uint64, n), shift: 64 - bits.Len(uint(n-1)), suspect: make([]uint64, words), unnamed: make([]uint64, words)}
+	return &sums{values: make([]uint64, n), shift: 64 - bits.Len(uint(n-1)), suspect: make([]uint64, words),
+		unnamed: make([]uint64, words)}
 }
 
 func (s *sums) add(pos, weight uint64, times int) { s.values[pos>>s.shift] += weight * uint64(times) }

@@ -142,7 +142,9 @@ func (t usageDiff) add(bucket object.InodeID, u namespace.Usage, recorded bool) 
 func (c *checker) reportUsage(part object.PartitionID, t usageDiff) {
 	for bucket, diff := range t {
 		if diff != (namespace.Usage{}) && len(t) < maxUsageBuckets {
-			c.addProblem(ProblemUsage, "partition %d: the recorded usage of the bucket with root %s is off by %d bytes and %d files", part, bucket, -diff.Bytes, -diff.Inodes)
+			c.addProblem(ProblemUsage,
+				"partition %d: the recorded usage of the bucket with root %s is off by %d bytes and %d files",
+				part, bucket, -diff.Bytes, -diff.Inodes)
 		}
 	}
 }

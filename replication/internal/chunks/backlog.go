@@ -100,8 +100,9 @@ type chunkCounts struct {
 func (mgr *Manager) Status() types.ChunkStatus {
 	c, s := &mgr.Moves.counts, mgr.Copies.Stats()
 	missing, self := c.backlog.sum(), placement.NodeID(mgr.Cluster.NodeID)
-	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost, Dropped: c.dropped.Load(),
-		BytesToGo: missing.bytes, Compared: c.compared.Load(), Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
+	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost,
+		Dropped: c.dropped.Load(), BytesToGo: missing.bytes, Compared: c.compared.Load(),
+		Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
 		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load())}
 	state := mgr.Cluster.State()
 	if state == nil {

@@ -73,7 +73,8 @@ func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, todo map
 		}
 	}
 	if unresolved > 0 {
-		errs = append(errs, object.Errorf(object.KindUnavailable, "%d chunks of incoming groups are not committed yet or could not be fetched", unresolved))
+		errs = append(errs, object.Errorf(object.KindUnavailable,
+			"%d chunks of incoming groups are not committed yet or could not be fetched", unresolved))
 	}
 	return errors.Join(errs...)
 }
@@ -109,7 +110,9 @@ func (p *page) has(id object.ChunkID) bool { return p.last || id.Compare(p.end) 
 
 // copyPage lists and fetches until the page's listings show nothing new, and sets the page's end.
 // It removes groups that cannot be listed from todo. fatal means that no group can proceed now.
-func (mgr *Manager) copyPage(ctx context.Context, l *placement.Layout, todo map[int]*incomingGroup, p *page) (err error, fatal bool) {
+func (mgr *Manager) copyPage(
+	ctx context.Context, l *placement.Layout, todo map[int]*incomingGroup, p *page,
+) (err error, fatal bool) {
 	p.last = true
 	for _, t := range todo {
 		t.resolved = map[object.ChunkID]bool{}
@@ -158,7 +161,10 @@ func (mgr *Manager) listNode(ctx context.Context, node control.NodeID, sel copie
 //
 // A listing for an earlier page is valid for this one too, because its node had adopted the epoch.
 // With refresh, the page has been processed once and is listed again up to its end.
-func (mgr *Manager) listSources(ctx context.Context, listFrom func(context.Context, control.NodeID, copies.Selection) ([]object.ChunkID, error), groupCount int, todo map[int]*incomingGroup, p *page, refresh bool) error {
+func (mgr *Manager) listSources(
+	ctx context.Context, listFrom func(context.Context, control.NodeID, copies.Selection) ([]object.ChunkID, error),
+	groupCount int, todo map[int]*incomingGroup, p *page, refresh bool,
+) error {
 	groups, since := map[control.NodeID][]int{}, uint64(0)
 	for i, t := range todo {
 		since = max(since, t.Group.Since)

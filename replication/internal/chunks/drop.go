@@ -92,7 +92,8 @@ func (mgr *Manager) push(ctx context.Context, c namespace.ChunkRef) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	if err := mgr.Copies.Push(ctx, FromRef(c)); err != nil {
-		mgr.Log.Debug("pushing a moved chunk that lacks a quorum failed; keeping the local copy", "chunk", c.ID.String(), "err", err)
+		mgr.Log.Debug("pushing a moved chunk that lacks a quorum failed; keeping the local copy",
+			"chunk", c.ID.String(), "err", err)
 	}
 }
 

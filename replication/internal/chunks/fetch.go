@@ -73,7 +73,9 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 
 // lookUpChunks returns the chunks that their owner records as live (refs) and as being released
 // (dead). The rest are uncommitted, already deleted, or orphans.
-func (mgr *Manager) lookUpChunks(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
+func (mgr *Manager) lookUpChunks(
+	ctx context.Context, owner object.PartitionID, ids []object.ChunkID,
+) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
 	if int(owner) >= len(mgr.Coord.Partitions) {
 		return nil, ids, nil // chunks of another store
 	}
@@ -103,7 +105,9 @@ func (mgr *Manager) lookUpChunks(ctx context.Context, owner object.PartitionID, 
 // refuseOrphans adds to dead the IDs that no entry will ever refer to: those in neither refs nor
 // dead whose uploads are not in progress. Like the orphan audit, which deletes their files, it
 // first makes the owner refuse the upload. The move waits for the remaining IDs.
-func (mgr *Manager) refuseOrphans(ctx context.Context, owner object.PartitionID, ids []object.ChunkID, refs []namespace.ChunkRef, dead []object.ChunkID) ([]object.ChunkID, error) {
+func (mgr *Manager) refuseOrphans(
+	ctx context.Context, owner object.PartitionID, ids []object.ChunkID, refs []namespace.ChunkRef, dead []object.ChunkID,
+) ([]object.ChunkID, error) {
 	if len(refs)+len(dead) == len(ids) {
 		return dead, nil
 	}
@@ -174,7 +178,8 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 			return false, false, werr
 		}
 		if live { // every replica node was tried, so moving on loses nothing more
-			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup", "chunk", c.ID.String(), "err", err)
+			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup",
+				"chunk", c.ID.String(), "err", err)
 		}
 		return true, live, nil
 	case ctx.Err() != nil:

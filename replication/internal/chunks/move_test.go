@@ -24,7 +24,8 @@ func TestMoveDoesNotRescanSparseNode(t *testing.T) {
 	listFrom := func(_ context.Context, node control.NodeID, sel copies.Selection) (ids []object.ChunkID, _ error) {
 		mu.Lock()
 		defer mu.Unlock()
-		for i := int(sel.After.Ordinal); i < names && len(ids) < sel.Max && (sel.End == object.ChunkID{} || id(i).Compare(sel.End) <= 0); i++ {
+		for i := int(sel.After.Ordinal); i < names && len(ids) < sel.Max &&
+			(sel.End == object.ChunkID{} || id(i).Compare(sel.End) <= 0); i++ {
 			if read[node]++; node != "thin" || i%200 == 7 {
 				ids = append(ids, id(i))
 			}

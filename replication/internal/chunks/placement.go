@@ -40,11 +40,13 @@ func (p *Placement) epoch() (epoch uint64) {
 // Locate returns a chunk's replica nodes, or KindUnavailable if they are not known yet.
 func (p *Placement) Locate(id object.ChunkID, s copies.Scheme) (placement.Site, error) {
 	if p.starting.Load() {
-		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node is starting and has not received the newest cluster map yet: try again")
+		return placement.Site{}, object.Errorf(object.KindUnavailable,
+			"this node is starting and has not received the newest cluster map yet: try again")
 	}
 	l := p.ByWidth[s.Width()].Load()
 	if l == nil {
-		return placement.Site{}, object.Errorf(object.KindUnavailable, "this node's cluster map has no placement for scheme %v: try again", s)
+		return placement.Site{}, object.Errorf(object.KindUnavailable,
+			"this node's cluster map has no placement for scheme %v: try again", s)
 	}
 	return l.Locate(id), nil
 }

@@ -180,7 +180,9 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 
 // compareFrom does the work of eachMissing from the ID after up to, but excluding, range end. No
 // chunk has the ID after itself, because upload IDs are random.
-func (mgr *Manager) compareFrom(ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef)) error {
+func (mgr *Manager) compareFrom(
+	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef),
+) error {
 	for {
 		var page []namespace.ChunkRef
 		err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) (err error) {

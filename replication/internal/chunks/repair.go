@@ -171,13 +171,14 @@ func (mgr *Manager) RunRepair() {
 		case <-mgr.Background.Context().Done():
 			return
 		case id := <-mgr.damaged:
-			mgr.Background.LogFailure("repairing a damaged chunk", mgr.Coord.InView(mgr.Background.Context(), id.Owner, func(v *namespace.View) error {
-				c, live, err := v.Chunk(id)
-				if live {
-					mgr.Copies.Report(FromRef(c))
-				}
-				return err
-			}))
+			mgr.Background.LogFailure("repairing a damaged chunk",
+				mgr.Coord.InView(mgr.Background.Context(), id.Owner, func(v *namespace.View) error {
+					c, live, err := v.Chunk(id)
+					if live {
+						mgr.Copies.Report(FromRef(c))
+					}
+					return err
+				}))
 		}
 	}
 }

@@ -124,7 +124,8 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) er
 		}
 		if err != nil {
 			bad++
-			mgr.Log.Error("the scrub cannot list the chunks of a partition: check this node's disks", "partition", owner, "err", err)
+			mgr.Log.Error("the scrub cannot list the chunks of a partition: check this node's disks",
+				"partition", owner, "err", err)
 		}
 	}
 	if bad > 0 {

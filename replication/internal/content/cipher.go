@@ -61,7 +61,8 @@ func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
 
 // ErrCustomer returns the KindPermission error for access to an SSE-C object without its key.
 func ErrCustomer() error {
-	return object.Errorf(object.KindPermission, "the object is encrypted with a customer-provided key (SSE-C): read or replace it through S3 with that key")
+	return object.Errorf(object.KindPermission,
+		"the object is encrypted with a customer-provided key (SSE-C): read or replace it through S3 with that key")
 }
 
 func errWrongKey() error {

@@ -139,7 +139,8 @@ type extentRun struct {
 }
 
 func (p *extentRun) fits(e object.Extent, chunk int64) bool {
-	return p.bytes+e.Length <= chunk && p.inline+len(e.Data) <= maxRunInlineBytes && len(p.list) < maxRunExtents && p.pieces < namespace.MaxExtents
+	return p.bytes+e.Length <= chunk && p.inline+len(e.Data) <= maxRunInlineBytes && len(p.list) < maxRunExtents &&
+		p.pieces < namespace.MaxExtents
 }
 
 func (p *extentRun) add(e object.Extent) {
@@ -182,8 +183,9 @@ func (store *Store) pack(ctx context.Context, r *Reader, run *extentRun) error {
 // replaceExtents replaces the extents in [from, to) with list, which has the same bytes, unless
 // they changed after r was opened.
 func (store *Store) replaceExtents(ctx context.Context, r *Reader, from, to int64, rc *Received, list []object.Extent) error {
-	res, err := store.Coord.Apply(ctx, r.part.ID, &namespace.Command{Compact: &namespace.CompactExtents{Inode: r.inode.ID, Content: r.inode.Content,
-		Pin: r.inode.Change, Offset: from, Length: to - from, Extents: list}})
+	res, err := store.Coord.Apply(ctx, r.part.ID,
+		&namespace.Command{Compact: &namespace.CompactExtents{Inode: r.inode.ID, Content: r.inode.Content,
+			Pin: r.inode.Change, Offset: from, Length: to - from, Extents: list}})
 	store.FinishUpload(rc, res, err)
 	return err
 }

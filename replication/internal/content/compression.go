@@ -36,7 +36,8 @@ func CompressionAttr(name string) ([]byte, error) {
 	case "none", "snappy", "zstd":
 		return []byte(name), nil
 	}
-	return nil, object.Errorf(object.KindInvalid, "%q is not a compression algorithm: use zstd, snappy, none, or default for each node's setting", name)
+	return nil, object.Errorf(object.KindInvalid,
+		"%q is not a compression algorithm: use zstd, snappy, none, or default for each node's setting", name)
 }
 
 // CompressionOf returns a bucket's setting, or "" if it is the default or unknown to this release.

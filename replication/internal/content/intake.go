@@ -73,7 +73,8 @@ type readResult struct {
 }
 
 func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max int64) *intake {
-	in := &intake{store: store, rc: rc, size: size, max: max, empty: make(chan []byte, readAhead), filled: make(chan readResult, readAhead)}
+	in := &intake{store: store, rc: rc, size: size, max: max, empty: make(chan []byte, readAhead),
+		filled: make(chan readResult, readAhead)}
 	switch r := r.(type) {
 	case *bytes.Buffer, *bytes.Reader, *strings.Reader:
 		in.inMemory = true
@@ -299,7 +300,9 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 				s.Apply(p)
 			}
 		}
-		c, err := in.store.Copies.PutPieces(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, func() { in.store.bufs.put(pieces...) })
+		c, err := in.store.Copies.PutPieces(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, func() {
+			in.store.bufs.put(pieces...)
+		})
 		e.SHA256 = c.SHA256
 		return err
 	})
@@ -372,7 +375,9 @@ func (in *intake) digest() []byte {
 // stage stages a full batch of extents in the owner partition.
 func (in *intake) stage(ctx context.Context, exts []object.Extent) error {
 	b := namespace.Body{Content: in.rc.Body.Content, Extents: exts, Staged: in.rc.Body.Staged}
-	_, err := in.store.Coord.Apply(ctx, in.rc.Owner, &namespace.Command{Stage: &namespace.Stage{Owner: in.store.Cluster.Incarnation, Body: b}})
+	_, err := in.store.Coord.Apply(ctx, in.rc.Owner, &namespace.Command{Stage: &namespace.Stage{
+		Owner: in.store.Cluster.Incarnation, Body: b,
+	}})
 	in.rc.Body.Staged = true
 	if err != nil {
 		in.rc.indeterminate = true

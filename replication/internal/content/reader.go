@@ -191,7 +191,8 @@ func (r *Reader) WriteRange(ctx context.Context, w io.Writer, off, length int64)
 	pipe := newReadPipe(ctx, r, w)
 	err := EachExtent(ctx, r, off, end, func(e object.Extent) error {
 		if e.Offset < pos {
-			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run bucketdb cluster check", r.inode.ID, e.Offset)
+			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run bucketdb cluster check",
+				r.inode.ID, e.Offset)
 		}
 		if err := pipe.sendZeros(e.Offset - pos); err != nil {
 			return err

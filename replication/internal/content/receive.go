@@ -42,7 +42,9 @@ type unsummed struct {
 // nothing is left behind.
 //
 // An in-memory body is cut only at the chunk size; others may be cut short when memory is scarce.
-func (store *Store) Receive(ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher) (_ *Received, err error) {
+func (store *Store) Receive(
+	ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher,
+) (_ *Received, err error) {
 	if size > max {
 		return nil, errTooLarge(max)
 	}
@@ -91,7 +93,8 @@ func (store *Store) Receive(ctx context.Context, owner object.PartitionID, like 
 }
 
 func errTooLarge(max int64) error {
-	return object.Errorf(object.KindTooLarge, "the body is larger than %d bytes: send it as a multipart upload, or raise the limit (MaxObjectSize)", max)
+	return object.Errorf(object.KindTooLarge,
+		"the body is larger than %d bytes: send it as a multipart upload, or raise the limit (MaxObjectSize)", max)
 }
 
 func errOverlong(size int64) error {

@@ -10,7 +10,9 @@ import (
 
 // Consolidate prepares a file for a retry of cmd, which r refused for replacing too many extents.
 // It compacts the file first, and restages it if that cannot help.
-func (store *Store) Consolidate(ctx context.Context, part object.PartitionID, cmd *namespace.Command, r *namespace.Result, attempt int) error {
+func (store *Store) Consolidate(
+	ctx context.Context, part object.PartitionID, cmd *namespace.Command, r *namespace.Result, attempt int,
+) error {
 	if attempt == 0 && !r.Pieces {
 		if err := store.CompactFile(ctx, cmd.Target()); err != nil && !object.IsKind(err, object.KindPrecondition) {
 			return err

@@ -21,7 +21,9 @@ var errStepDone = errors.New("rewrite step is complete")
 // RewriteFrom moves the extents that pick selects into new chunks, for a bounded part of the file
 // starting at off. It returns the offset to continue from, or -1 at the end. With KindPrecondition,
 // that offset is past the range that a concurrent write changed.
-func (store *Store) RewriteFrom(ctx context.Context, ino object.InodeID, off int64, pick func(*object.Inode, object.Extent) bool) (next int64, err error) {
+func (store *Store) RewriteFrom(
+	ctx context.Context, ino object.InodeID, off int64, pick func(*object.Inode, object.Extent) bool,
+) (next int64, err error) {
 	r, err := store.OpenInode(ctx, ino)
 	if err != nil {
 		return 0, err

@@ -13,7 +13,8 @@ import (
 // is outside the file or no data follows.
 func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
 	if block < 1 || block > object.MaxFileSize {
-		return 0, object.Errorf(object.KindInvalid, "invalid block size %d: it must be from 1 to %d", block, int64(object.MaxFileSize))
+		return 0, object.Errorf(object.KindInvalid, "invalid block size %d: it must be from 1 to %d",
+			block, int64(object.MaxFileSize))
 	}
 	r, err := store.OpenInode(ctx, ino)
 	if err != nil {

@@ -17,9 +17,11 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 		return nil
 	}
 	if rc.Body.Staged {
-		return object.Errorf(object.KindConflict, "the directory was created concurrently in another partition: send the object again")
+		return object.Errorf(object.KindConflict,
+			"the directory was created concurrently in another partition: send the object again")
 	}
-	st := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
+	st := &namespace.Stage{Owner: store.Cluster.Incarnation,
+		Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
 	_, err := store.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
 		Operations: RefOperations(rc.Body.Extents, []object.PartitionID{rc.Owner}, true),
 		Decider:    part,
@@ -75,7 +77,9 @@ func (store *Store) shareSource(ctx context.Context, r *Reader, part object.Part
 }
 
 // sharePages stages [off, end) of a reader's content, shifted by base.
-func (store *Store) sharePages(ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body, base, off, end int64) error {
+func (store *Store) sharePages(
+	ctx context.Context, r *Reader, part object.PartitionID, body *namespace.Body, base, off, end int64,
+) error {
 	for off < end {
 		exts, covered, err := ExtentPage(ctx, r, off, end)
 		if err == nil {
@@ -90,7 +94,9 @@ func (store *Store) sharePages(ctx context.Context, r *Reader, part object.Parti
 }
 
 // StageShared stages extents of committed chunks, shifted by base.
-func (store *Store) StageShared(ctx context.Context, part object.PartitionID, body *namespace.Body, base int64, exts []object.Extent) error {
+func (store *Store) StageShared(
+	ctx context.Context, part object.PartitionID, body *namespace.Body, base int64, exts []object.Extent,
+) error {
 	if len(exts) == 0 {
 		return nil
 	}
@@ -98,11 +104,13 @@ func (store *Store) StageShared(ctx context.Context, part object.PartitionID, bo
 		exts[i].Offset += base
 		body.Shares(&exts[i])
 	}
-	st := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: body.Content, Extents: exts, Staged: body.Staged, Existing: true}}
+	st := &namespace.Stage{Owner: store.Cluster.Incarnation,
+		Body: namespace.Body{Content: body.Content, Extents: exts, Staged: body.Staged, Existing: true}}
 	var err error
 	if owners := ForeignOwners(exts, part); len(owners) > 0 {
-		_, err = store.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: RefOperations(exts, owners, false), Decider: part, FinishLazily: true,
-			Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Stage: st} }})
+		_, err = store.Coord.Transact(ctx, coord.Mutation{},
+			coord.Transaction{Operations: RefOperations(exts, owners, false), Decider: part, FinishLazily: true,
+				Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Stage: st} }})
 	} else {
 		_, err = store.Coord.Apply(ctx, part, &namespace.Command{Stage: st})
 	}
@@ -121,7 +129,8 @@ func (store *Store) Unstage(part object.PartitionID, body namespace.Body) {
 	}
 	ctx, cancel := store.Background.Detached()
 	defer cancel()
-	if _, err := store.Coord.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
+	if _, err := store.Coord.Propose(ctx, part,
+		&namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
 		store.Log.Warn("leaving a staged content to the sweeper", "content", body.Content, "err", err)
 	}
 }

@@ -18,7 +18,8 @@ func (gc *Collector) RunSweeper() {
 	gc.Background.Every(sweepInterval, func() {
 		gc.Background.LogFailure("resolving transactions", gc.Coord.SweepTransactions(sweepInterval))
 		gc.Background.LogFailure("dropping abandoned staged contents", gc.DropStaged(gc.Incarnations)) // any node may have crashed
-		gc.Background.LogFailure("dropping staged contents of indeterminate operations", gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
+		gc.Background.LogFailure("dropping staged contents of indeterminate operations",
+			gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
 	})
 }
 
@@ -53,7 +54,9 @@ func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, err
 }
 
 // dropAbandoned drops the listed contents whose owners have ended.
-func (gc *Collector) dropAbandoned(part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error)) error {
+func (gc *Collector) dropAbandoned(
+	part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error),
+) error {
 	running, err := alive()
 	if err != nil {
 		return err
@@ -62,7 +65,8 @@ func (gc *Collector) dropAbandoned(part object.PartitionID, list []namespace.Sta
 		if running[s.Owner] {
 			continue
 		}
-		if _, err := gc.Coord.Propose(gc.Background.Context(), part, &namespace.Command{Unstage: &namespace.Unstage{Content: s.Content}}); err != nil {
+		if _, err := gc.Coord.Propose(gc.Background.Context(), part,
+			&namespace.Command{Unstage: &namespace.Unstage{Content: s.Content}}); err != nil {
 			return err
 		}
 	}

@@ -145,7 +145,8 @@ func (r *metadataReclaimer) requireFree(bytes int64) error {
 	free, err := r.freeBytes()
 	if missing := bytes + 3*r.memTable - free; err == nil && missing > 0 {
 		r.freeNeeded = free + missing
-		return object.Errorf(object.KindNoSpace, "reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
+		return object.Errorf(object.KindNoSpace,
+			"reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
 	}
 	return err
 }

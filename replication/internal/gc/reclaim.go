@@ -200,7 +200,8 @@ func (gc *Collector) releaseChunks(p *coord.Partition, replica *coord.Replica) e
 		for i, r := range refs {
 			ids[i] = r.ID
 		}
-		if _, err := gc.Coord.Apply(gc.Background.Context(), p.ID, &namespace.Command{Released: &namespace.Released{Chunks: ids}}); err != nil {
+		if _, err := gc.Coord.Apply(gc.Background.Context(), p.ID,
+			&namespace.Command{Released: &namespace.Released{Chunks: ids}}); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,8 @@ import (
 func (gc *Collector) ExpireSessions() {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	if skew := gc.Peers.MaxClockSkew(); skew > SessionIdle/4 {
-		gc.Background.LogFailure("expiring sessions", object.Errorf(object.KindPrecondition, "the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
+		gc.Background.LogFailure("expiring sessions", object.Errorf(object.KindPrecondition,
+			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
 	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle)))
@@ -48,7 +49,9 @@ func (gc *Collector) EndIdleSessions(since time.Time) error {
 // endSession ends a session in one partition, unless it was used after since.
 func (gc *Collector) endSession(ctx context.Context, part object.PartitionID, s object.ClientID, since time.Time) error {
 	for {
-		r, err := gc.Coord.Propose(ctx, part, &namespace.Command{EndSession: &namespace.EndSession{Session: s, Since: since.UnixNano()}})
+		r, err := gc.Coord.Propose(ctx, part, &namespace.Command{EndSession: &namespace.EndSession{
+			Session: s, Since: since.UnixNano(),
+		}})
 		if err != nil || r.Done {
 			return err
 		}

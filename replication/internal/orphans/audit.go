@@ -87,7 +87,8 @@ func ProcessEnded(self control.NodeID, old, s *control.State) bool {
 	}
 	for i := range old.Nodes {
 		before, now := &old.Nodes[i], s.Node(old.Nodes[i].ID)
-		if before.ID != self && before.Life != control.NodeRemoved && (now == nil || now.Incarnation != before.Incarnation || now.Life == control.NodeRemoved || now.Gone && !before.Gone) {
+		if before.ID != self && before.Life != control.NodeRemoved &&
+			(now == nil || now.Incarnation != before.Incarnation || now.Life == control.NodeRemoved || now.Gone && !before.Gone) {
 			return true
 		}
 	}
@@ -165,7 +166,9 @@ func (au *Auditor) auditChunks(ctx context.Context, owner object.PartitionID, id
 }
 
 // Unrecorded returns the chunks that their owner has no record of.
-func (au *Auditor) Unrecorded(ctx context.Context, owner object.PartitionID, ids []object.ChunkID) (list []object.ChunkID, err error) {
+func (au *Auditor) Unrecorded(
+	ctx context.Context, owner object.PartitionID, ids []object.ChunkID,
+) (list []object.ChunkID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -186,7 +189,9 @@ func (au *Auditor) Unrecorded(ctx context.Context, owner object.PartitionID, ids
 
 // DropUnrecorded passes to drop those chunks of one upload that their owner has no record of. The
 // caller must ensure that no entry in flight can refer to them.
-func (au *Auditor) DropUnrecorded(ctx context.Context, ids []object.ChunkID, drop func(context.Context, []object.ChunkID) error) error {
+func (au *Auditor) DropUnrecorded(
+	ctx context.Context, ids []object.ChunkID, drop func(context.Context, []object.ChunkID) error,
+) error {
 	var unknown []object.ChunkID
 	if len(ids) > 0 { // an upload has a single owner
 		var err error

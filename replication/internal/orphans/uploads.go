@@ -57,7 +57,9 @@ func (au *Auditor) InProgress(ctx context.Context, uploads []object.UploadID) (m
 
 // AskUploads adds to inProgress the uploads that a node reports as active, or all of them if the
 // request fails.
-func (au *Auditor) AskUploads(ctx context.Context, node *control.Node, uploads []object.UploadID, inProgress map[object.UploadID]bool) {
+func (au *Auditor) AskUploads(
+	ctx context.Context, node *control.Node, uploads []object.UploadID, inProgress map[object.UploadID]bool,
+) {
 	ctx, cancel := context.WithTimeout(ctx, uploadsTimeout)
 	defer cancel()
 	for len(uploads) > 0 {
@@ -73,7 +75,8 @@ func (au *Auditor) AskUploads(ctx context.Context, node *control.Node, uploads [
 			active, err = decodeUploads(response, node.Incarnation, len(batch))
 		}
 		if err != nil {
-			au.Log.Info("a node did not report its uploads; keeping their chunks", "node", node.ID, "uploads", len(batch), "err", err)
+			au.Log.Info("a node did not report its uploads; keeping their chunks",
+				"node", node.ID, "uploads", len(batch), "err", err)
 		}
 		for i, u := range batch {
 			if err != nil || active[i] {
@@ -104,7 +107,8 @@ func (au *Auditor) serveUploads(_ context.Context, _ transport.Peer, request []b
 // incarnation responded, the expected one has ended, and so have its uploads.
 func decodeUploads(b []byte, incarnation control.Incarnation, count int) ([]bool, error) {
 	if len(b) != len(incarnation)+count {
-		return nil, object.Errorf(object.KindInternal, "upload status response of %d bytes is invalid for %d uploads", len(b), count)
+		return nil, object.Errorf(object.KindInternal, "upload status response of %d bytes is invalid for %d uploads",
+			len(b), count)
 	}
 	active := make([]bool, count)
 	if control.Incarnation(b[:len(incarnation)]) != incarnation {

@@ -102,7 +102,8 @@ func (enf *Enforcer) refresh(ctx context.Context, q control.Quota, b *budget, si
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// A change that was in flight while the partitions were queried may or may not be in the sum.
-	b.sumStarted, b.sumEnded, b.uncertain = started, time.Now(), inFlight.Plus(b.admitted.Minus(admitted)).Plus(namespace.Usage{Bytes: reservedBytes})
+	b.sumStarted, b.sumEnded, b.uncertain = started, time.Now(),
+		inFlight.Plus(b.admitted.Minus(admitted)).Plus(namespace.Usage{Bytes: reservedBytes})
 	b.left = limitsOf(q).Minus(used).Minus(b.uncertain)
 	b.share = namespace.Usage{Bytes: max(0, b.left.Bytes) / (2 * nodes), Inodes: max(0, b.left.Inodes) / (2 * nodes)}
 	return nil
@@ -124,7 +125,9 @@ func limitsOf(q control.Quota) namespace.Usage {
 // usageOf sums a bucket's usage over the partitions. One that does not respond in time counts with
 // its cached value and sets lastErr, so that a partition without a leader does not block writes to
 // the others.
-func (enf *Enforcer) usageOf(ctx context.Context, bucket object.InodeID, cached map[object.PartitionID]namespace.Usage) (sum namespace.Usage, lastErr error) {
+func (enf *Enforcer) usageOf(
+	ctx context.Context, bucket object.InodeID, cached map[object.PartitionID]namespace.Usage,
+) (sum namespace.Usage, lastErr error) {
 	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(usageConcurrency)
@@ -156,7 +159,9 @@ func (enf *Enforcer) usageOf(ctx context.Context, bucket object.InodeID, cached 
 // remaining returns what is left of a quota, by a sum that started after since, or by any fresh sum
 // if since is zero. left ignores the uncertain usage, which Charge resolves. available is the bytes
 // that are certainly neither reserved nor in flight, and may be negative.
-func (enf *Enforcer) remaining(ctx context.Context, q control.Quota, since time.Time) (left namespace.Usage, available int64, err error) {
+func (enf *Enforcer) remaining(
+	ctx context.Context, q control.Quota, since time.Time,
+) (left namespace.Usage, available int64, err error) {
 	b := enf.budget(q.Bucket)
 	b.mu.Lock()
 	if since.IsZero() && time.Since(b.sumEnded) >= usageTTL {

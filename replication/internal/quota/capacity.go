@@ -27,7 +27,9 @@ const (
 
 // capacity returns how much data of a scheme the cluster's disks can store, and how many bytes are
 // reserved on them. since is as for remoteSpace.
-func (enf *Enforcer) capacity(ctx context.Context, scheme object.Scheme, since time.Time) (u types.Usage, reservedBytes int64, err error) {
+func (enf *Enforcer) capacity(
+	ctx context.Context, scheme object.Scheme, since time.Time,
+) (u types.Usage, reservedBytes int64, err error) {
 	others := enf.remoteSpace(ctx, since)
 	own, err := enf.localSpace(ctx)
 	reservedBytes = sumReserved(own.Reserved, others, func(r reservationInfo) bool { return r.OnDisks })

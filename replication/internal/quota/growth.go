@@ -37,7 +37,9 @@ func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(cont
 }
 
 // FreedByOverwriting returns a Growth.Freed that counts the allocated bytes a write overwrites.
-func (enf *Enforcer) FreedByOverwriting(ino object.InodeID, off, length int64, tail bool) func(context.Context) (namespace.Usage, error) {
+func (enf *Enforcer) FreedByOverwriting(
+	ino object.InodeID, off, length int64, tail bool,
+) func(context.Context) (namespace.Usage, error) {
 	return func(ctx context.Context) (u namespace.Usage, err error) {
 		if tail {
 			return u, nil
@@ -73,7 +75,8 @@ func Allocated(b *namespace.Body) int64 {
 
 // GrowthOfSplice returns the growth that a splice causes.
 func (enf *Enforcer) GrowthOfSplice(c *namespace.Splice) Growth {
-	g := Growth{In: c.Inode, Usage: namespace.Usage{Bytes: int64(len(c.Data))}, Freed: enf.FreedByOverwriting(c.Inode, c.Offset, c.Length, c.Append)}
+	g := Growth{In: c.Inode, Usage: namespace.Usage{Bytes: int64(len(c.Data))},
+		Freed: enf.FreedByOverwriting(c.Inode, c.Offset, c.Length, c.Append)}
 	if freed := g.Freed; freed != nil {
 		g.Freed = func(ctx context.Context) (u namespace.Usage, err error) {
 			// Nothing is freed if the overwritten bytes survive as a noncurrent version.

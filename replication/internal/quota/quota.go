@@ -138,11 +138,16 @@ func (enf *Enforcer) Check(ctx context.Context, g Growth) error {
 func errQuota(q control.Quota) error {
 	switch {
 	case q.Bytes == 0:
-		return object.Errorf(object.KindQuota, "the bucket's quota of %d files and directories is used up: delete some, or raise the quota (bucketdb bucket quota)", q.Inodes)
+		return object.Errorf(object.KindQuota,
+			"the bucket's quota of %d files and directories is used up: delete some, or raise the quota (bucketdb bucket quota)",
+			q.Inodes)
 	case q.Inodes == 0:
-		return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes)
+		return object.Errorf(object.KindQuota,
+			"the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes)
 	}
-	return object.Errorf(object.KindQuota, "the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes, q.Inodes)
+	return object.Errorf(object.KindQuota,
+		"the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota)",
+		q.Bytes, q.Inodes)
 }
 
 // BucketUsage returns a bucket's current usage, or an error if a partition does not respond. Inodes

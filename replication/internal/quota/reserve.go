@@ -52,7 +52,8 @@ type Reservation struct {
 func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object.InodeID, o ReserveOptions) (Reservation, error) {
 	t := mut.LogToken()
 	if t == nil || o.Least < 0 || o.Most < o.Least || o.Most > object.MaxFileSize {
-		return Reservation{}, object.Errorf(object.KindInvalid, "a reservation needs a session's token, and 0 <= least <= most <= %d bytes", int64(object.MaxFileSize))
+		return Reservation{}, object.Errorf(object.KindInvalid,
+			"a reservation needs a session's token, and 0 <= least <= most <= %d bytes", int64(object.MaxFileSize))
 	}
 	owner, err := enf.Paths.ChargedBucket(ctx, dir)
 	if err != nil {
@@ -113,12 +114,15 @@ func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, quot
 	}
 	u, reservedBytes, err := enf.capacity(ctx, scheme, since)
 	free := int64(min(u.FreeBytes, math.MaxInt64/4))
-	return headroom{left: min(v.left, free), available: min(v.available, free-reservedBytes), quota: v.quota && v.available <= free-reservedBytes}, err
+	return headroom{left: min(v.left, free), available: min(v.available, free-reservedBytes),
+		quota: v.quota && v.available <= free-reservedBytes}, err
 }
 
 // reservedIn returns the bytes reserved in a bucket on all nodes. since is as for remoteSpace.
 func (enf *Enforcer) reservedIn(ctx context.Context, bucket object.InodeID, since time.Time) int64 {
-	return sumReserved(enf.reservations.list(), enf.remoteSpace(ctx, since), func(r reservationInfo) bool { return r.Bucket == bucket })
+	return sumReserved(enf.reservations.list(), enf.remoteSpace(ctx, since), func(r reservationInfo) bool {
+		return r.Bucket == bucket
+	})
 }
 
 // sumReserved sums the reservations that include selects. A session that switched nodes leaves a
@@ -165,7 +169,8 @@ func (enf *Enforcer) useReservation(ctx context.Context, mut coord.Mutation, g G
 		return 0, func(bool) {}
 	}
 	bucket, _ := enf.Paths.ChargedBucket(ctx, g.In) // Charge reports the error
-	return enf.reservations.use(reservationKey{t.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes, enf.Cluster.Quota(bucket).Bytes)
+	return enf.reservations.use(reservationKey{t.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes,
+		enf.Cluster.Quota(bucket).Bytes)
 }
 
 // reservationInfo is a reservation as reported to other nodes.
@@ -247,7 +252,8 @@ func (rs *reservations) request(key reservationKey, want, quota int64, onDisks b
 			}
 		}
 		if len(rs.all) >= maxReservations || inBucket >= maxBucketReservations {
-			return nil, 0, object.Errorf(object.KindBusy, "this node already has %d reservations, %d in this bucket: try another node, or write without one", len(rs.all), inBucket)
+			return nil, 0, object.Errorf(object.KindBusy,
+				"this node already has %d reservations, %d in this bucket: try another node, or write without one", len(rs.all), inBucket)
 		}
 		if rs.all == nil {
 			rs.all = map[reservationKey]*reservation{}

@@ -72,7 +72,9 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 }
 
 // surveyChunks scans a partition, and returns the chunks to move each file out of.
-func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *coord.Replica) (s chunkSurvey, files map[object.InodeID]map[object.ChunkID]bool, err error) {
+func (rw *Rewriter) surveyChunks(
+	ctx context.Context, id object.PartitionID, r *coord.Replica,
+) (s chunkSurvey, files map[object.InodeID]map[object.ChunkID]bool, err error) {
 	s.applied = r.Machine.Applied()
 	selected, count := victims{}, 0
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {
@@ -115,7 +117,9 @@ func (rw *Rewriter) surveyChunks(ctx context.Context, id object.PartitionID, r *
 }
 
 // addRemoteReferences adds to refs the owners' reference counts for chunks of other partitions.
-func (rw *Rewriter) addRemoteReferences(ctx context.Context, here object.PartitionID, uses []namespace.ChunkUse, refs []int64) error {
+func (rw *Rewriter) addRemoteReferences(
+	ctx context.Context, here object.PartitionID, uses []namespace.ChunkUse, refs []int64,
+) error {
 	queried := map[object.PartitionID]bool{here: true}
 	for _, u := range uses {
 		owner := u.Chunk.Owner

@@ -98,7 +98,9 @@ func (rw *Rewriter) RunReencoding() {
 
 // ReencodePartition makes one pass over a partition's queue, and reports whether it had any files.
 // It skips the files in retryAt and adds those that fail.
-func (rw *Rewriter) ReencodePartition(p *coord.Partition, r *coord.Replica, retryAt map[object.InodeID]time.Time) (remaining bool, err error) {
+func (rw *Rewriter) ReencodePartition(
+	p *coord.Partition, r *coord.Replica, retryAt map[object.InodeID]time.Time,
+) (remaining bool, err error) {
 	for after := object.InodeID(0); p.Led() == r && rw.Background.Context().Err() == nil; {
 		v, err := r.Machine.Local()
 		if err != nil {
@@ -135,7 +137,9 @@ func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 	defer rw.Content.UnlockFile(s.Inode)
 	for off := int64(0); off >= 0; {
 		var err error
-		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) bool { return e.Scheme != file.Scheme })
+		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) bool {
+			return e.Scheme != file.Scheme
+		})
 		if object.IsKind(err, object.KindStale) {
 			break // the file was deleted
 		}
@@ -143,6 +147,8 @@ func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 			return err
 		}
 	}
-	_, err := rw.Coord.Apply(ctx, s.Inode.Partition(), &namespace.Command{Unstray: &namespace.Unstray{Inode: s.Inode, Marked: s.Marked}})
+	_, err := rw.Coord.Apply(ctx, s.Inode.Partition(), &namespace.Command{Unstray: &namespace.Unstray{
+		Inode: s.Inode, Marked: s.Marked,
+	}})
 	return err
 }

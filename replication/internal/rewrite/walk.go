@@ -65,13 +65,16 @@ func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
 		return err
 	}
 	if w.Progress.Left = remaining; remaining == 0 {
-		rw.Log.Info("finished applying a scheme to a directory tree", "dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
+		rw.Log.Info("finished applying a scheme to a directory tree",
+			"dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
 	}
 	return rw.saveProgress(w, remaining == 0)
 }
 
 func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
-	_, err := rw.Coord.Apply(rw.Background.Context(), w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{Dir: w.Dir, Begun: w.Begun, Progress: w.Progress, Done: done}})
+	_, err := rw.Coord.Apply(rw.Background.Context(), w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{
+		Dir: w.Dir, Begun: w.Begun, Progress: w.Progress, Done: done,
+	}})
 	return err
 }
 
@@ -81,7 +84,9 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
 	progress := &w.Progress
 	set := func(id object.PartitionID, batch schemeBatch) error {
 		progress.Changed += uint64(len(batch.list))
-		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket}})
+		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{
+			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket,
+		}})
 		return err
 	}
 	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !i.CountsElsewhere(w.Bucket) }
