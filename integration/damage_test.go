@@ -129,7 +129,7 @@ func TestClusterCheck(t *testing.T) {
 	n, large := filled(t)
 	files := chunksOf(t, n)
 	check(t, n.Start(t.Context()))
-	wantWords(t, cli(t, n, "cluster", "check"), "every invariant holds", "2 chunks", "node       n1")
+	wantWords(t, cli(t, n, "cluster", "check"), "every invariant holds", "2 chunks", "node         n1")
 	var r api.CheckResult
 	check(t, json.Unmarshal([]byte(cli(t, n, "cluster", "check", "-json")), &r))
 	if !r.OK || r.Chunks != 2 || r.Problems() != 0 {
@@ -147,7 +147,7 @@ func TestClusterCheck(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	wantWords(t, out, "2 problems", "missing-data (1)", "chunk "+filepath.Base(files[0])+" is missing on disk", "backup",
-		"stray-data (1)", "chunk "+filepath.Base(stray)+" is on disk but has no record", "bucketdb: the store of node n1 does not hold its invariants")
+		"stray-data (1)", "chunk "+filepath.Base(stray)+" is on disk but has no record", "bucketdb: the store of node n1 is inconsistent")
 	code, out = exitCode(t, n, "cluster", "check", "--json")
 	check(t, json.NewDecoder(strings.NewReader(out)).Decode(&r))
 	kinds := []string{}
