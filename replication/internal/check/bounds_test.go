@@ -17,12 +17,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ampleLimits exceeds what any test's store needs, and tinyLimits falls short. With tinyLimits
-// every ID is inspected, over several walks, and each view is opened only when it is read.
-var (
-	ampleLimits = Limits{Hold: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
-	tinyLimits  = Limits{Sums: 16, Rows: 40, All: true}
-)
+// ampleLimits exceeds what any test's store needs.
+var ampleLimits = Limits{Hold: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
 
 // consistentStore returns a store of dirs directories with files. Some files have several names,
 // and some chunks are shared between partitions.
