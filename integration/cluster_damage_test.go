@@ -164,7 +164,7 @@ func TestDamagedNode(t *testing.T) {
 	t.Logf("all partitions have three voters after %s", time.Since(start).Round(time.Millisecond))
 	ops, slowest := l.end()
 	t.Logf("%d changes, the slowest took %s", ops, slowest.Round(time.Millisecond))
-	wantWords(t, victim.Log(64<<20), "the log is damaged and was set aside", "wal.damaged-1", "a replica has lost its log")
+	wantWords(t, victim.Log(64<<20), "log is damaged and was quarantined", "wal.damaged-1", "a replica has lost its log")
 	kept, err := filepath.Glob(victim.Storage() + "/quarantine/*")
 	check(t, err)
 	t.Logf("%d files are in quarantine", len(kept))

@@ -132,7 +132,7 @@ func TestTransferLeadership(t *testing.T) {
 		"nobody":             {two[0], "n9", 0, object.KindNotFound, "n9"},
 		"no such partition":  {999, "n1", 0, object.KindNotFound, "no partition 999"},
 		"far too long":       {two[0], "n1", 25 * time.Hour, object.KindInvalid, "24h"},
-		"less than no time":  {two[0], "n1", -time.Second, object.KindInvalid, "give a time"},
+		"less than no time":  {two[0], "n1", -time.Second, object.KindInvalid, "give a duration"},
 		"the one that leads": {two[0], "n3", 0, object.KindInternal, ""},
 	} {
 		leader, err := to.TransferLeadership(ctx, try.p, try.to, try.keep)

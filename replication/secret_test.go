@@ -103,7 +103,7 @@ func TestSecretsThatAreGiven(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                       "is empty",
 		"bdb1-nonsense":                          "the cluster's secret",
-		"# nothing but a comment\n\n":            "no secret in it",
+		"# nothing but a comment\n\n":            "no secret found",
 		given + "\nhello\n":                      "the cluster's secret",
 		strings.Repeat("x", secrets.MaxFileSize): "",
 	} {

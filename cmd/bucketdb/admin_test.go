@@ -79,7 +79,7 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster weight n1 much", 2, []string{"whole number"}},
 		{"cluster weight n1", 2, []string{"--help"}},
 		{"cluster zone n1 cellar", 0, []string{`zone "cellar"`}},
-		{"cluster drain n1", 1, []string{"the last one that takes data", "-join"}},
+		{"cluster drain n1", 1, []string{"the last one that accepts data", "--join"}},
 		{"cluster drain --undo n1", 0, []string{"accepts data again"}},
 		{"cluster drain n9 -no-wait", 1, []string{"no node", "n9"}},
 		{"cluster remove n1", 1, []string{"drain it", "cluster nodes"}},

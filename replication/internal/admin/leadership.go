@@ -20,51 +20,50 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The leadership of a partition, moved by a person. The coordinator judges the wish by the
-// control state and asks who leads; that node tells the other one to keep what it gets, has
-// raft hand it on, and waits until the other one says that it leads. Each step may be repeated.
+// A leadership transfer has three steps, each of which may be repeated. The coordinator checks the
+// target against the control state and calls the leader. The leader tells the target to keep the
+// leadership, and has Raft transfer it. It then waits until the target reports that it leads.
 
 const (
-	// DefaultKeepLead is how long a leadership stays where a person moved it before it
-	// goes back to the preferred replica, and MaxKeepLead the longest that can be asked for.
+	// DefaultKeepLead is how long a transferred leadership stays before it returns to the preferred
+	// replica. MaxKeepLead is the longest that can be requested.
 	DefaultKeepLead = 10 * time.Minute
 	MaxKeepLead     = 24 * time.Hour
-	// handFor bounds one attempt, leadFor a question to the node that is to lead.
-	handFor = 5 * time.Second
-	leadFor = time.Second
-	// maxBehind is how many entries a replica may lack: while the leadership is handed on
-	// nothing is written, until it has all of them.
-	maxBehind = 1024
+	// transferTimeout bounds one attempt, and keepLeadTimeout one call to the target.
+	transferTimeout = 5 * time.Second
+	keepLeadTimeout = time.Second
+	// maxLag is how many entries the target may lack. Writes stall during a transfer until it has
+	// caught up.
+	maxLag = 1024
 )
 
-// Transfer asks who leads a partition to hand that on.
+// Transfer asks a partition's leader to transfer its leadership.
 type Transfer struct {
 	Partition object.PartitionID `cbor:"1,keyasint"`
-	To        string             `cbor:"2,keyasint,omitempty"` // a node; "": any other
+	To        string             `cbor:"2,keyasint,omitempty"` // a node ID, or "" for any other node
 	Keep      time.Duration      `cbor:"3,keyasint"`
 }
 
-// leadAsk asks a node to keep a partition's leadership once it has it, and leadAnswer
-// tells whether it has.
+// keepLeadRequest asks a node to keep a partition's leadership once it has it. keepLeadResponse
+// says whether it has.
 type (
-	leadAsk struct {
+	keepLeadRequest struct {
 		Partition object.PartitionID `cbor:"1,keyasint"`
-		Keep      time.Duration      `cbor:"2,keyasint"` // 0: no longer than anybody's
+		Keep      time.Duration      `cbor:"2,keyasint"` // 0 withdraws the request
 	}
-	leadAnswer struct {
+	keepLeadResponse struct {
 		Leads bool `cbor:"1,keyasint"`
 	}
 )
 
-// TransferLeadership has the replica at node to lead a partition, the control group (0)
-// included; "" is whichever other replica is furthest. It stays there for keep (0:
-// DefaultKeepLead) at least, unless that node restarts or loses it, and then goes back to the
-// preferred replica. Returned is who leads then. A repeat is harmless, but with "" it moves
-// the leadership again.
+// TransferLeadership moves a partition's leadership to the node to, and returns the new leader. If
+// to is "", it picks the most up-to-date other replica; only then does a repeated call move it
+// again. Partition 0 is the control group. The leadership stays for keep (0 means DefaultKeepLead),
+// unless that node restarts or loses it, and then returns to the preferred replica.
 //
-// KindNotFound: no such partition or node. KindInvalid: no replica is there that can
-// lead. KindBusy: the node is drained, gone, silent or far behind. KindUnavailable: it did
-// not come to pass in time, and whether it still does is seen in View.
+// Errors: KindNotFound (no such partition or node), KindInvalid (no replica there can lead),
+// KindBusy (the node is draining, gone, unresponsive or far behind), and KindUnavailable (it did
+// not complete in time; View shows whether it does later).
 func (svc *Service) TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error) {
 	if keep == 0 {
 		keep = DefaultKeepLead
@@ -77,32 +76,32 @@ func (svc *Service) TransferLeadership(ctx context.Context, partition object.Par
 
 func (svc *Service) transferLeadership(ctx context.Context, t Transfer) (leader string, err error) {
 	if t.Keep < 0 || t.Keep > MaxKeepLead {
-		return "", object.Errorf(object.KindInvalid, "a leadership cannot be kept for %s: give a time of up to %s", t.Keep, MaxKeepLead)
+		return "", object.Errorf(object.KindInvalid, "cannot keep a leadership for %s: give a duration of up to %s", t.Keep, MaxKeepLead)
 	}
 	s, err := svc.Coord.Control(ctx)
 	if err != nil {
 		return "", err
 	}
-	if err := mayLead(s, t.Partition, t.To); err != nil {
+	if err := checkTransferTarget(s, t.Partition, t.To); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, svc.Coord.Timeout())
 	defer cancel()
-	asked := "" // who led when it was first asked
+	firstLeader := "" // the leader at the first attempt
 	for round := 0; ; round++ {
-		if leader, err = svc.TryTransfer(ctx, t, &asked); !types.IsTransient(err) {
+		if leader, err = svc.TryTransfer(ctx, t, &firstLeader); !types.IsTransient(err) {
 			return leader, err
 		}
-		if why := background.Backoff(ctx, round); why != nil {
+		if waitErr := background.Backoff(ctx, round); waitErr != nil {
 			return "", err
 		}
 	}
 }
 
-// mayLead refuses a wish that the control state says cannot be.
-func mayLead(s *control.State, p object.PartitionID, to string) error {
+// checkTransferTarget rejects a target that the control state rules out.
+func checkTransferTarget(s *control.State, p object.PartitionID, to string) error {
 	if int(p) >= len(s.Partitions) {
-		return object.Errorf(object.KindNotFound, "there is no partition %d: they are 0 (the control group) to %d", p, len(s.Partitions)-1)
+		return object.Errorf(object.KindNotFound, "there is no partition %d: the range is 0 (the control group) to %d", p, len(s.Partitions)-1)
 	}
 	var at []string
 	for _, r := range s.Partitions[p].Replicas {
@@ -118,23 +117,23 @@ func mayLead(s *control.State, p object.PartitionID, to string) error {
 	case c == nil || c.Life == control.NodeRemoved:
 		return object.Errorf(object.KindNotFound, "the cluster has no node %q: see \"bucketdb cluster nodes\"", to)
 	case c.State() != control.NodeUp:
-		return object.Errorf(object.KindBusy, "node %s is %s and takes no leadership: choose another of %s", to, c.State(), orNone(at))
+		return object.Errorf(object.KindBusy, "node %s is %s and cannot lead: choose one of %s", to, c.State(), formatCandidates(at))
 	default:
-		return object.Errorf(object.KindInvalid, "node %s has no replica of partition %d that is in force: choose one of %s", to, p, orNone(at))
+		return object.Errorf(object.KindInvalid, "node %s has no replica of partition %d that is in force: choose one of %s", to, p, formatCandidates(at))
 	}
 }
 
-func orNone(nodes []string) string {
+func formatCandidates(nodes []string) string {
 	if len(nodes) == 0 {
-		return "those that come up again"
+		return "the nodes that come back up"
 	}
 	return strings.Join(nodes, ", ")
 }
 
-// TryTransfer asks who leads, as far as this node knows, once. asked is who led when that was first
-// done: where another leads by then and no name was given, the wish has come true, and is not
-// carried back.
-func (svc *Service) TryTransfer(ctx context.Context, t Transfer, asked *string) (leader string, err error) {
+// TryTransfer makes one attempt at the current leader. It records the leader of the first attempt
+// in firstLeader. If t names no target and the leader has changed since, the transfer is complete,
+// and is not reversed.
+func (svc *Service) TryTransfer(ctx context.Context, t Transfer, firstLeader *string) (leader string, err error) {
 	if err := svc.Coord.Access.FindLeader(ctx, t.Partition); err != nil {
 		return "", err
 	}
@@ -142,15 +141,15 @@ func (svc *Service) TryTransfer(ctx context.Context, t Transfer, asked *string) 
 	if !ok {
 		return "", object.Errorf(object.KindUnavailable, "partition %d has no leader now: try again", t.Partition)
 	}
-	if *asked == "" {
-		*asked = at
-	} else if t.To == "" && at != *asked {
+	if *firstLeader == "" {
+		*firstLeader = at
+	} else if t.To == "" && at != *firstLeader {
 		t.To = at
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*handFor)
+	ctx, cancel := context.WithTimeout(ctx, 2*transferTimeout)
 	defer cancel()
 	if at == svc.Cluster.NodeID {
-		return svc.hand(ctx, t)
+		return svc.transferAsLeader(ctx, t)
 	}
 	b, err := cbor.Marshal(t)
 	if err != nil {
@@ -162,18 +161,18 @@ func (svc *Service) TryTransfer(ctx context.Context, t Transfer, asked *string) 
 	return string(b), nil
 }
 
-// serveHand answers methodHand.
-func (svc *Service) serveHand(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+// serveTransfer serves MethodTransfer.
+func (svc *Service) serveTransfer(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var t Transfer
 	if err := cbor.Unmarshal(request, &t); err != nil || t.Keep < 0 || t.Keep > MaxKeepLead {
-		return nil, object.Errorf(object.KindInvalid, "a wish for another leader that makes no sense: %v", err)
+		return nil, object.Errorf(object.KindInvalid, "invalid leadership transfer request: %v", err)
 	}
-	leader, err := svc.hand(ctx, t)
+	leader, err := svc.transferAsLeader(ctx, t)
 	return []byte(leader), err
 }
 
-// hand hands the leadership of a partition on, which this node leads, and returns who leads then.
-func (svc *Service) hand(ctx context.Context, t Transfer) (leader string, err error) {
+// transferAsLeader transfers a leadership that this node holds, and returns the new leader.
+func (svc *Service) transferAsLeader(ctx context.Context, t Transfer) (leader string, err error) {
 	p, err := svc.Coord.Partition(t.Partition)
 	if err != nil {
 		return "", err
@@ -181,111 +180,114 @@ func (svc *Service) hand(ctx context.Context, t Transfer) (leader string, err er
 	r := p.Led()
 	switch {
 	case r == nil:
-		return "", object.Errorf(object.KindUnavailable, "node %s does not lead partition %d any more: try again", svc.Cluster.NodeID, t.Partition)
+		return "", object.Errorf(object.KindUnavailable, "node %s no longer leads partition %d: try again", svc.Cluster.NodeID, t.Partition)
 	case t.To == svc.Cluster.NodeID:
 		svc.KeepLead(t.Partition, t.Keep)
 		return t.To, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, handFor)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	to, err := svc.nextLeader(ctx, r, t.To)
+	to, err := svc.awaitSuccessor(ctx, r, t.To)
 	if err != nil {
 		return "", err
 	}
 	node := string(to.Node)
-	ask := func(keep time.Duration) (leads bool, err error) {
-		return svc.askLead(ctx, node, leadAsk{t.Partition, keep})
+	keepLead := func(keep time.Duration) (leads bool, err error) {
+		return svc.requestKeepLead(ctx, node, keepLeadRequest{t.Partition, keep})
 	}
-	if _, err := ask(t.Keep); err != nil {
-		return "", object.Errorf(object.KindBusy, "node %s does not answer, so partition %d stays at %s: see \"bucketdb cluster nodes\", or choose another: %w", node, t.Partition, svc.Cluster.NodeID, err)
+	if _, err := keepLead(t.Keep); err != nil {
+		return "", object.Errorf(object.KindBusy, "node %s does not respond, so partition %d stays at %s: see \"bucketdb cluster nodes\", or choose another node: %w", node, t.Partition, svc.Cluster.NodeID, err)
 	}
 	if err := r.Group.TransferLeadership(ctx, to.String()); err != nil {
-		_, _ = ask(0) // if it cannot be told, it keeps for a while what it may get another way
+		_, _ = keepLead(0) // best effort: the request expires anyway
 		return "", err
 	}
 	svc.KeepLead(t.Partition, 0)
 	for round := 0; ; round++ {
-		leads, err := ask(t.Keep)
+		leads, err := keepLead(t.Keep)
 		if leads {
 			return node, nil
 		}
-		if why := background.Backoff(ctx, round); why != nil {
-			return "", object.Errorf(object.KindUnavailable, "partition %d was handed to node %s, which has not said yet that it leads: see \"bucketdb cluster partitions\", then try again: %w", t.Partition, node, cmp.Or(err, why))
+		if waitErr := background.Backoff(ctx, round); waitErr != nil {
+			return "", object.Errorf(object.KindUnavailable, "partition %d was transferred to node %s, which has not confirmed that it leads: see \"bucketdb cluster partitions\", then try again: %w", t.Partition, node, cmp.Or(err, waitErr))
 		}
 	}
 }
 
-// nextLeader is the replica at a node, or of all others the one that lacks least, if it
-// can take over at once. A leader that is new waits for the others' first answers.
-func (svc *Service) nextLeader(ctx context.Context, r *coord.Replica, node string) (id control.ReplicaID, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*leadFor)
+// awaitSuccessor retries bestSuccessor briefly, because a new leader has yet to hear from its
+// followers.
+func (svc *Service) awaitSuccessor(ctx context.Context, r *coord.Replica, node string) (id control.ReplicaID, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*keepLeadTimeout)
 	defer cancel()
 	for round := 0; ; round++ {
-		if id, err = svc.bestToLead(r, node); err == nil || background.Backoff(ctx, round) != nil {
+		if id, err = svc.bestSuccessor(r, node); err == nil || background.Backoff(ctx, round) != nil {
 			return id, err
 		}
 	}
 }
 
-func (svc *Service) bestToLead(r *coord.Replica, node string) (best control.ReplicaID, err error) {
+// bestSuccessor returns the replica on node, or the most up-to-date other one if node is "",
+// provided that it can take over at once.
+func (svc *Service) bestSuccessor(r *coord.Replica, node string) (best control.ReplicaID, err error) {
 	found, least := false, uint64(0)
 	for _, m := range r.Group.Members() {
 		id, err := control.ParseReplicaID(m.ID)
 		if err != nil || !m.Voter || id == r.ID || node != "" && string(id.Node) != node || node == "" && svc.Peers.IsFull(string(id.Node)) {
 			continue
 		}
-		if lacks, ok := r.Group.Behind(m.ID); ok && (!found || lacks < least) {
-			best, least, found = id, lacks, true
+		if lag, ok := r.Group.Behind(m.ID); ok && (!found || lag < least) {
+			best, least, found = id, lag, true
 		}
 	}
 	switch {
 	case !found && node != "":
-		return best, object.Errorf(object.KindBusy, "node %s has not answered the leader of partition %d of late, or has no vote there: see \"bucketdb cluster nodes\", or choose another", node, r.Group.ID())
+		return best, object.Errorf(object.KindBusy, "node %s has not responded to the leader of partition %d recently, or is not a voter there: see \"bucketdb cluster nodes\", or choose another node", node, r.Group.ID())
 	case !found:
-		return best, object.Errorf(object.KindBusy, "no other replica of partition %d has answered its leader of late: see \"bucketdb cluster nodes\"", r.Group.ID())
-	case least > maxBehind:
-		return best, object.Errorf(object.KindBusy, "node %s lacks %d entries of partition %d, and nothing could be written until it had them: try again when it has caught up", best.Node, least, r.Group.ID())
+		return best, object.Errorf(object.KindBusy, "no other replica of partition %d has responded to its leader recently: see \"bucketdb cluster nodes\"", r.Group.ID())
+	case least > maxLag:
+		return best, object.Errorf(object.KindBusy, "node %s lacks %d entries of partition %d, and writes would stall until it had them: try again when it has caught up", best.Node, least, r.Group.ID())
 	}
 	return best, nil
 }
 
-// askLead asks a node to keep a leadership, and whether it has it.
-func (svc *Service) askLead(ctx context.Context, node string, ask leadAsk) (leads bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, leadFor)
+// requestKeepLead asks a node to keep a leadership, and reports whether it holds it.
+func (svc *Service) requestKeepLead(ctx context.Context, node string, req keepLeadRequest) (leads bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, keepLeadTimeout)
 	defer cancel()
-	b, err := cbor.Marshal(ask)
+	b, err := cbor.Marshal(req)
 	if err != nil {
 		return false, err
 	}
 	if b, err = svc.Cluster.Net.Call(ctx, node, cluster.MethodKeepLead, b); err != nil {
 		return false, err
 	}
-	var a leadAnswer
+	var a keepLeadResponse
 	err = cbor.Unmarshal(b, &a)
 	return a.Leads && err == nil, err
 }
 
-// serveLead answers methodLead.
-func (svc *Service) serveLead(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	var ask leadAsk
-	if err := cbor.Unmarshal(request, &ask); err != nil || ask.Keep < 0 || ask.Keep > MaxKeepLead {
-		return nil, object.Errorf(object.KindInvalid, "a question about a leadership that makes no sense: %v", err)
+// serveKeepLead serves MethodKeepLead.
+func (svc *Service) serveKeepLead(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+	var req keepLeadRequest
+	if err := cbor.Unmarshal(request, &req); err != nil || req.Keep < 0 || req.Keep > MaxKeepLead {
+		return nil, object.Errorf(object.KindInvalid, "invalid request to keep a leadership: %v", err)
 	}
-	p, err := svc.Coord.Partition(ask.Partition)
+	p, err := svc.Coord.Partition(req.Partition)
 	if err != nil {
 		return nil, err
 	}
-	svc.KeepLead(ask.Partition, ask.Keep)
-	return cbor.Marshal(leadAnswer{Leads: p.Led() != nil})
+	svc.KeepLead(req.Partition, req.Keep)
+	return cbor.Marshal(keepLeadResponse{Leads: p.Led() != nil})
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handlers for calls from other nodes.
 func (svc *Service) HandleCalls() {
-	svc.Cluster.Net.HandleCall(cluster.MethodTransfer, svc.serveHand)
-	svc.Cluster.Net.HandleCall(cluster.MethodKeepLead, svc.serveLead)
+	svc.Cluster.Net.HandleCall(cluster.MethodTransfer, svc.serveTransfer)
+	svc.Cluster.Net.HandleCall(cluster.MethodKeepLead, svc.serveKeepLead)
 }
 
-// RunLeadershipShedding hands on what this node leads while its disk is full.
+// RunLeadershipShedding transfers this node's leaderships whenever its metadata disk is full, until
+// the node closes.
 func (svc *Service) RunLeadershipShedding() {
 	svc.Background.Every(diskspace.Interval, func() {
 		if svc.Disks.AtReserve.Load() {
@@ -294,7 +296,7 @@ func (svc *Service) RunLeadershipShedding() {
 	})
 }
 
-// shedLeadership hands on what this node leads while its disk is full, where others have room.
+// shedLeadership transfers the partitions that could grow under another leader.
 func (svc *Service) shedLeadership() {
 	for _, p := range svc.Coord.Partitions {
 		if !svc.Disks.AtReserve.Load() || svc.Background.Context().Err() != nil {
@@ -303,8 +305,8 @@ func (svc *Service) shedLeadership() {
 		if p.Led() == nil || !object.IsKind(svc.Admission.CheckGrowth(p.ID), object.KindUnavailable) {
 			continue
 		}
-		if _, err := svc.hand(svc.Background.Context(), Transfer{Partition: p.ID, Keep: peers.FullTTL}); err != nil {
-			svc.Log.Debug("a node whose disk is full goes on leading", "partition", p.ID, "err", err)
+		if _, err := svc.transferAsLeader(svc.Background.Context(), Transfer{Partition: p.ID, Keep: peers.FullTTL}); err != nil {
+			svc.Log.Debug("cannot transfer leadership away from a full node", "partition", p.ID, "err", err)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package admin administers the cluster: its overview, settings, membership and leaderships.
+// Package admin administers the cluster: its overview, settings, membership and leaderships. Its
+// commands carry an idempotency token, so that a late duplicate cannot undo a newer command.
 package admin
 
 import (
@@ -18,7 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Service is safe for concurrent use.
+// Service serves administrative requests. It is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -32,35 +33,34 @@ type Service struct {
 	KeepLead func(object.PartitionID, time.Duration)
 }
 
-// Settings are the cluster's: how many replicas, when a node is given up, how much
-// moves at once.
+// Settings are the cluster-wide settings, such as the replication factor, when a node counts as
+// gone, and how much data moves at once.
 type Settings = control.Settings
 
-// MaxWeight, of a node, keeps sums of weights far from their bounds; MaxZone is in bytes.
-const (
-	MaxZone = control.MaxZone
-)
+// MaxZone is the longest zone name, in bytes.
+const MaxZone = control.MaxZone
 
-// Drain begins to move everything that a node has to others; the node goes on serving
-// meanwhile, and as a coordinator after it. undo takes that back. It returns when the
-// cluster has noted it, not when the node is empty: View shows that. What no other
-// node can take stays. KindNotFound: no such node. KindPermission: it was removed.
-// KindInvalid: it is the last node that takes data.
+// Drain starts moving a node's data to other nodes, or cancels that if undo is set. The node keeps
+// serving, and remains a coordinator afterwards. Drain returns once the request is recorded; View
+// shows the progress. Data that no other node can take stays, and the node's note says why.
+//
+// Errors: KindNotFound (no such node), KindPermission (it was removed) and KindInvalid (it is the
+// last node that accepts data; concurrent drains can race past this check, and then nothing moves).
 func (svc *Service) Drain(ctx context.Context, mut coord.Mutation, node string, undo bool) error {
 	if !undo {
 		s, err := svc.Coord.Control(ctx)
 		if err != nil {
 			return object.WithOp(err, "drain", "", "")
 		}
-		if !takers(s, control.NodeID(node)) && s.Node(control.NodeID(node)) != nil {
-			return object.WithOp(object.Errorf(object.KindInvalid, "node %s is the last one that takes data, and nothing could go anywhere: start another node with -join first, or give one its weight back", node), "drain", "", "")
+		if !hasOtherDataNode(s, control.NodeID(node)) && s.Node(control.NodeID(node)) != nil {
+			return object.WithOp(object.Errorf(object.KindInvalid, "node %s is the last one that accepts data, so its data has nowhere to go: start another node with --join first, or give one a weight above 0", node), "drain", "", "")
 		}
 	}
 	return svc.Coord.Administer(ctx, mut, "drain", &control.Command{Drain: &control.Drain{Node: control.NodeID(node), Undo: undo}})
 }
 
-// takers reports whether a node besides one takes data.
-func takers(s *control.State, without control.NodeID) bool {
+// hasOtherDataNode reports whether any node but the given one accepts data.
+func hasOtherDataNode(s *control.State, without control.NodeID) bool {
 	for i := range s.Nodes {
 		if c := &s.Nodes[i]; c.ID != without && c.State() == control.NodeUp && c.Weight > 0 {
 			return true
@@ -69,33 +69,35 @@ func takers(s *control.State, without control.NodeID) bool {
 	return false
 }
 
-// Remove ends a node's membership for ever: its store never comes back, its id may, with an empty
-// one. A node that answers must be drained first. One that does not answer is removed at once if
-// the others have all of its data. KindBusy: the cluster still needs it; the message says why.
+// Remove ends a node's membership permanently. Its store can never return, but its ID can, with an
+// empty store. A responding node must be drained first. An unresponsive one is removed at once if
+// the others have all its data. KindBusy means that the cluster still needs it; the message says
+// why.
 func (svc *Service) Remove(ctx context.Context, mut coord.Mutation, node string) error {
 	remove := &control.Command{Remove: &control.Remove{Node: control.NodeID(node)}}
 	err := svc.Coord.Administer(ctx, mut, "remove", remove)
 	if !object.IsKind(err, object.KindBusy) {
 		return err
 	}
-	mark, why := svc.silentMember(ctx, control.NodeID(node))
-	if why != nil || mark == nil {
-		return cmp.Or(object.WithOp(why, "remove", "", ""), err)
+	mark, probeErr := svc.markIfUnresponsive(ctx, control.NodeID(node))
+	if probeErr != nil || mark == nil {
+		return cmp.Or(object.WithOp(probeErr, "remove", "", ""), err)
 	}
-	mut = mut.SideStep() // the refusal is kept under the client's token
+	mut = mut.SideStep() // the client's token has stored the refusal
 	if err := svc.Coord.Administer(ctx, mut, "remove", &control.Command{MarkGone: mark}); err != nil {
 		return err
 	}
 	return svc.Coord.Administer(ctx, mut, "remove", remove)
 }
 
-// silentPoll is the pause between two questions to a node that may be dead.
-const silentPoll = 500 * time.Millisecond
+// probeInterval is the pause between probes of a node that may be dead.
+const probeInterval = 500 * time.Millisecond
 
-// silentMember returns the mark for a member that does not answer and is not yet marked as gone;
-// otherwise nil. It keeps asking for as long as the control leader would trust an earlier answer.
-// It refuses while another member is silent too: the control group would count on its copies.
-func (svc *Service) silentMember(ctx context.Context, id control.NodeID) (*control.Mark, error) {
+// markIfUnresponsive returns the command that marks a member gone, or nil if it responds or is
+// already marked. It probes for as long as the control leader would trust an earlier response. It
+// fails while another member is unresponsive too, because the control group would count on that
+// member's copies.
+func (svc *Service) markIfUnresponsive(ctx context.Context, id control.NodeID) (*control.Mark, error) {
 	s, err := svc.Coord.Control(ctx)
 	if err != nil {
 		return nil, err
@@ -112,36 +114,36 @@ func (svc *Service) silentMember(ctx context.Context, id control.NodeID) (*contr
 		if last {
 			break
 		}
-		if !svc.Background.Sleep(silentPoll) {
-			return nil, object.Errorf(object.KindUnavailable, "this node is shutting down: ask another")
+		if !svc.Background.Sleep(probeInterval) {
+			return nil, object.Errorf(object.KindUnavailable, "this node is shutting down: try another node")
 		}
 	}
-	answers := svc.Peers.QueryMembers(ctx, s)
+	responses := svc.Peers.QueryMembers(ctx, s)
 	for _, other := range s.Nodes {
-		if other.ID != id && !other.Gone && answers[string(other.ID)].Err != nil {
-			return nil, object.Errorf(object.KindBusy, "node %s does not answer either, so node %s may have the last copy of some data: "+
+		if other.ID != id && !other.Gone && responses[string(other.ID)].Err != nil {
+			return nil, object.Errorf(object.KindBusy, "node %s does not respond either, so node %s may have the last copy of some data: "+
 				"bring one of them back, or wait until both count as gone (the setting gone-after)", other.ID, id)
 		}
 	}
 	return &control.Mark{Node: id, Incarnation: member.Incarnation}, nil
 }
 
-// SetWeight changes a node's share of the data, in proportion to the other nodes'
-// weights; 100 is what a node begins with, 0 gives everything away.
+// SetWeight sets a node's share of the data, relative to the other nodes' weights. The default is
+// 100, and 0 moves everything away.
 func (svc *Service) SetWeight(ctx context.Context, mut coord.Mutation, node string, weight uint32) error {
 	if weight > MaxWeight {
-		return object.WithOp(object.Errorf(object.KindInvalid, "a weight of %d is too much: give 0 to %d", weight, MaxWeight), "weight", "", "")
+		return object.WithOp(object.Errorf(object.KindInvalid, "a weight of %d is too large: give 0 to %d", weight, MaxWeight), "weight", "", "")
 	}
 	return svc.Coord.Administer(ctx, mut, "weight", &control.Command{SetWeight: &control.SetWeight{Node: control.NodeID(node), Weight: weight}})
 }
 
-// SetZone names what fails together with a node; replicas of one partition keep to
-// different zones where they can. "" is no zone.
+// SetZone sets a node's failure domain; "" means none. A partition's replicas are placed in
+// different zones where possible.
 func (svc *Service) SetZone(ctx context.Context, mut coord.Mutation, node, zone string) error {
 	return svc.Coord.Administer(ctx, mut, "zone", &control.Command{SetZone: &control.SetZone{Node: control.NodeID(node), Zone: zone}})
 }
 
-// Settings are the cluster's, linearizable.
+// Settings reads the cluster's settings linearizably.
 func (svc *Service) Settings(ctx context.Context) (Settings, error) {
 	s, err := svc.Coord.Control(ctx)
 	if err != nil {
@@ -150,28 +152,28 @@ func (svc *Service) Settings(ctx context.Context) (Settings, error) {
 	return s.Settings, nil
 }
 
-// configureTries bounds the attempts of Configure among others that change settings.
-const configureTries = 8
+// maxConfigureRetries bounds the retries after concurrent changes to the settings.
+const maxConfigureRetries = 8
 
-// Configure changes the cluster's settings and returns them as they are then. change
-// gets the present ones, perhaps several times: two who change different settings
-// at once both succeed. KindInvalid: the result is not possible.
+// Configure applies change to the cluster's settings and returns the result. It calls change again
+// after a conflict, so concurrent changes to different settings all succeed. KindInvalid means that
+// the resulting settings are invalid.
 func (svc *Service) Configure(ctx context.Context, mut coord.Mutation, change func(*Settings)) (Settings, error) {
 	for try := 0; ; try++ {
 		old, err := svc.Settings(ctx)
 		if err != nil {
 			return Settings{}, err
 		}
-		if try == 1 { // what the first entry came to is kept under the client's token
+		if try == 1 { // the client's token has stored the first conflict
 			mut = mut.SideStep()
 		}
-		now := old
-		change(&now)
-		err = svc.Coord.Administer(ctx, mut, "settings", &control.Command{Configure: &now, Was: &old})
+		updated := old
+		change(&updated)
+		err = svc.Coord.Administer(ctx, mut, "settings", &control.Command{Configure: &updated, Was: &old})
 		if err == nil {
-			return now, nil
+			return updated, nil
 		}
-		if !object.IsKind(err, object.KindConflict) || try >= configureTries {
+		if !object.IsKind(err, object.KindConflict) || try >= maxConfigureRetries {
 			return Settings{}, err
 		}
 		if err := background.Backoff(ctx, try); err != nil {
@@ -180,5 +182,5 @@ func (svc *Service) Configure(ctx context.Context, mut coord.Mutation, change fu
 	}
 }
 
-// MaxWeight keeps sums of weights far from their bounds.
+// MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.
 const MaxWeight = 1_000_000

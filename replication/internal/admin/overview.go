@@ -13,112 +13,113 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// NodeStatus is one node: what the control group has on record of it, how much is on
-// it, and, in an Overview, what it tells of itself.
+// NodeStatus describes one node: its record in the control state, its share of the data and, in an
+// Overview, what it reports about itself.
 type NodeStatus struct {
 	ID          string
 	State       string // "joining", "up", "draining", "gone", "removed"
-	API         string // where clients reach it, host:port; "" nowhere
-	Peer        string // where other nodes reach it, host:port
+	API         string // host:port for clients, or ""
+	Peer        string // host:port for other nodes
 	Zone        string
 	Weight      uint32
 	Incarnation string // of its process
-	// It speaks these versions of the protocol between nodes.
+	// MinProtocol and MaxProtocol are the versions of the node protocol that it supports.
 	MinProtocol, MaxProtocol uint64
 
-	Replicas        int // of partitions; of the control group only one with a vote counts
-	PlannedReplicas int // that it shall have
-	Groups          int // chunk groups that name it
+	Replicas        int // partition replicas; in the control group only a voter counts
+	PlannedReplicas int // replicas in the plan
+	Groups          int // chunk groups that include it
 	PlannedGroups   int
-	Empty           bool   // it has nothing that others need: it can be removed
-	Note            string // what stands in the way of what was asked for, and what to do; "" nothing
+	Empty           bool   // it has nothing that others need, and can be removed
+	Note            string // what blocks a requested change and what to do, or ""
 
-	Reachable bool   // it answered just now; what follows is of then
-	Error     string // why it did not
+	Reachable bool   // it responded, and supplied the fields after Error
+	Error     string // why it did not respond
 	Ready     bool
-	Full      bool // it takes nothing that grows: its disk is down to the reserve
+	Full      bool // its metadata disk is at the reserve, so it refuses growth
 	Version   string
 	Started   time.Time
 	Usage     types.Usage
-	Leads     int // partitions
+	Leads     int // partitions that it leads
 	Chunks    types.ChunkStatus
 }
 
-// Overview is the whole cluster: what the control group has on record, and what the
-// nodes tell of themselves.
+// Overview describes the whole cluster, from the control state and the nodes' own reports.
 type Overview struct {
-	Cluster  string // its id
+	Cluster  string // the cluster's ID
 	Epoch    uint64 // of the map
-	Old      bool   // the control group did not answer: this is what the node that was asked last heard
+	Old      bool   // the control group did not respond, so this is from the local map
 	Settings Settings
-	Nodes    []NodeStatus // by id, removed ones among them
-	// Partitions are by number, the control group first.
+	Nodes    []NodeStatus // sorted by ID, including removed nodes
+	// Partitions is indexed by ID. The first is the control group.
 	Partitions []PlacedPartition
 	Groups     []GroupsOfWidth
 	Progress   Progress
 }
 
-// PlacedPartition is where a partition's replicas are, and shall be.
+// PlacedPartition describes a partition's current and planned replicas.
 type PlacedPartition struct {
 	ID       object.PartitionID
-	Leader   string // as the nodes that answered say; "" nobody does
+	Leader   string // according to the responding nodes, or ""
 	Term     uint64
 	Applied  uint64 // at the leader
 	Since    uint64 // epoch of the map at which its replicas last changed
 	Replicas []ReplicaStatus
-	Planned  []string // nodes that shall have a voter, the preferred leader first
-	Good     int      // replicas in force and whole, on nodes that answer
-	Wanted   int      // that there shall be
+	Planned  []string // nodes planned as voters, the preferred leader first
+	Good     int      // intact replicas in force on responding nodes
+	Wanted   int      // the target number of replicas
 	Settled  bool     // everything is as planned
 }
 
 // ReplicaStatus is one replica.
 type ReplicaStatus struct {
-	ID    string // in raft
-	Node  string
-	State string // "joining", "created", "learner", "promoting", "in force", "demoting", "leaving", "removed"
-	Lost  bool   // its log or vote is gone
+	ID   string // its Raft ID
+	Node string
+	// State is "joining", "created", "learner", "promoting", "in force", "demoting", "leaving" or
+	// "removed".
+	State string
+	Lost  bool // its log or vote is gone
 }
 
-// GroupsOfWidth counts the chunk groups that keep a chunk at so many holders.
+// GroupsOfWidth counts the chunk groups that store each chunk on Width nodes.
 type GroupsOfWidth struct {
 	Width   int
 	Groups  int
-	Stable  int // where they were planned, or about to leave there
-	Joint   int // written at old and new holders
-	Copying int // joint, and the new holders are being filled
-	Behind  int // not as planned, joint ones among them
-	Short   int // have a holder that does not answer, or lack one that is planned
+	Stable  int // not moving, though a move may be planned
+	Joint   int // written to both old and new nodes
+	Copying int // joint, and the new nodes are being filled
+	Behind  int // not as planned, including joint groups
+	Short   int // with an unresponsive node, or missing a planned one
 }
 
-// Progress is what is left to do until everything is where it shall be.
+// Progress counts the work that remains until all data is placed as planned.
 type Progress struct {
-	Planned         bool // the plan is for the nodes and settings as they are
+	Planned         bool // the plan reflects the current nodes and settings
 	Partitions      int
 	PartitionsLeft  int // not as planned
-	UnderReplicated int // partitions with fewer good replicas than there shall be
-	Leaderless      int // partitions that nobody leads, of those whose nodes answered
+	UnderReplicated int // partitions with fewer good replicas than wanted
+	Leaderless      int // partitions that no responding node leads
 	Groups          int // chunk groups, of all widths
 	GroupsLeft      int // not as planned
-	ShortGroups     int // chunk groups with fewer holders than there shall be
+	ShortGroups     int // chunk groups with fewer nodes than wanted
 
-	// Of the nodes that answered; zero in a Status.
-	BytesToGo   int64 // of chunks that nodes lack, and about those that are to move
-	ShortChunks int64 // live chunks that a node lacks which shall hold them
-	LostChunks  int64 // live chunks of which no holder has a good copy, once for each holder
-	ReportsToGo int64 // of missing or bad copies, not dealt with yet
+	// These are sums over the responding nodes, and zero in a Status.
+	BytesToGo   int64 // of missing chunks, plus an estimate of those yet to move
+	ShortChunks int64 // live chunks missing from a node that should store them
+	LostChunks  int64 // live chunks with no good copy, counted once per replica node
+	ReportsToGo int64 // unprocessed reports of missing or bad copies
 }
 
 // Done reports whether nothing is left to move.
 func (p Progress) Done() bool { return p.Planned && p.PartitionsLeft == 0 && p.GroupsLeft == 0 }
 
-// ControlTimeout is how long an overview waits for the control group before it shows what
-// this node has.
+// ControlTimeout is how long View waits for the control group.
 const ControlTimeout = 2 * time.Second
 
-// View is a picture of the cluster. It asks every node, and waits a second for those
-// that do not answer; where the control group does not, it shows the newest map
-// that this node has. KindUnavailable: it has none yet.
+// View returns an overview of the cluster. It queries every node, and waits peers.InfoTimeout for
+// unresponsive ones. If the control group does not respond, it falls back to the local map and sets
+// Old, so that a node in trouble still shows what it can. Without a map it fails with
+// KindUnavailable.
 func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	cctx, cancel := context.WithTimeout(ctx, ControlTimeout)
 	defer cancel()
@@ -130,11 +131,11 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 		}
 	}
 	all := svc.Peers.QueryMembers(ctx, s)
-	o := OverviewOf(s, func(id control.NodeID) bool { h, asked := all[string(id)]; return asked && h.Err == nil })
+	o := OverviewOf(s, func(id control.NodeID) bool { resp, queried := all[string(id)]; return queried && resp.Err == nil })
 	o.Old = old
-	o.addFacts(all)
-	// A handover between nodes that are all up takes moments, and is no reason for an alarm.
-	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allAnswered(all) && ctx.Err() == nil && svc.Background.Sleep(handoverPoll); try++ {
+	o.addNodeInfo(all)
+	// A transfer between healthy nodes is brief, and should not show as a leaderless partition.
+	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil && svc.Background.Sleep(handoverPoll); try++ {
 		all = svc.Peers.QueryMembers(ctx, s)
 	}
 	return o, nil
@@ -145,24 +146,25 @@ const (
 	handoverPoll  = 100 * time.Millisecond
 )
 
-func allAnswered(all map[string]peers.Response) bool {
-	for _, h := range all {
-		if h.Err != nil {
+func allResponded(all map[string]peers.Response) bool {
+	for _, resp := range all {
+		if resp.Err != nil {
 			return false
 		}
 	}
 	return true
 }
 
-// OverviewOf is what the control state tells alone; answers says which nodes do.
-func OverviewOf(s *control.State, answers func(control.NodeID) bool) *Overview {
+// OverviewOf builds an overview from the control state alone. responds reports which nodes are
+// reachable.
+func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview {
 	o := &Overview{Cluster: object.ClusterID(s.Cluster).String(), Epoch: s.Epoch, Settings: s.Settings}
 	o.Progress.Planned = s.Planned >= s.Inputs
 	for i := range s.Nodes {
 		o.Nodes = append(o.Nodes, nodeStatus(s, &s.Nodes[i]))
 	}
 	for i := range s.Partitions {
-		p := placedPartition(s, object.PartitionID(i), answers)
+		p := placedPartition(s, object.PartitionID(i), responds)
 		o.Progress.Partitions++
 		if !p.Settled {
 			o.Progress.PartitionsLeft++
@@ -173,7 +175,7 @@ func OverviewOf(s *control.State, answers func(control.NodeID) bool) *Overview {
 		o.Partitions = append(o.Partitions, p)
 	}
 	for _, l := range s.Layouts {
-		g := groupsOf(l, answers)
+		g := groupsOf(l, responds)
 		o.Groups = append(o.Groups, g)
 		o.Progress.Groups += g.Groups
 		o.Progress.GroupsLeft += g.Behind
@@ -182,7 +184,7 @@ func OverviewOf(s *control.State, answers func(control.NodeID) bool) *Overview {
 	return o
 }
 
-// nodeStatus is a node as the control state has it.
+// nodeStatus describes a node from the control state.
 func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	out := NodeStatus{ID: string(c.ID), State: c.State().String(), API: c.API, Peer: c.Peer, Zone: c.Zone, Weight: c.Weight,
 		Incarnation: object.IncarnationID(c.Incarnation).String(), MinProtocol: c.Versions.Min, MaxProtocol: c.Versions.Max}
@@ -190,7 +192,7 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 		p := &s.Partitions[i]
 		for _, r := range p.Replicas {
 			if r.ID.Node != c.ID || r.State == control.Removed || p.ID == object.Control && !votes(&r) {
-				continue // everybody has the control group; only a vote there keeps a node
+				continue // every node has a control replica; only voters are needed
 			}
 			out.Replicas++
 		}
@@ -198,7 +200,7 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 			out.PlannedReplicas++
 		}
 	}
-	shards := 0 // planned groups of widths that Reed-Solomon alone has used
+	shards := 0 // planned groups of widths that only Reed-Solomon schemes use
 	for _, l := range s.Layouts {
 		for i, g := range l.Groups {
 			if slices.Contains(g.Holders, c.ID) || slices.Contains(g.Next, c.ID) {
@@ -216,7 +218,7 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	out.Empty = out.Replicas == 0 && out.Groups == 0
 	if planned := s.Planned >= s.Inputs && out.PlannedReplicas+out.PlannedGroups > 0; leaves && planned && c.Life != control.NodeRemoved {
 		if out.PlannedReplicas == 0 && shards == out.PlannedGroups {
-			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon's shards that no other node can take: add a node; or, where no bucket is kept so any more, stop this one, then remove it", shards)
+			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon shards that no other node can take: add a node; or, if no bucket uses that scheme any more, stop this one, then remove it", shards)
 			return out
 		}
 		out.Note = fmt.Sprintf("keeps %d replicas and %d chunk groups that no other node can take: add a node, or keep fewer copies (the replication factor, and the buckets' storage)", out.PlannedReplicas, out.PlannedGroups)
@@ -234,11 +236,11 @@ func votes(r *control.Replica) bool {
 	return false
 }
 
-// placedPartition is one partition as the control state has it.
-func placedPartition(s *control.State, id object.PartitionID, answers func(control.NodeID) bool) PlacedPartition {
+// placedPartition describes a partition from the control state.
+func placedPartition(s *control.State, id object.PartitionID, responds func(control.NodeID) bool) PlacedPartition {
 	want := s.Target.Of(id)
 	p := PlacedPartition{ID: id, Since: s.Partitions[id].Since, Wanted: len(want), Settled: true}
-	if id != object.Control { // nodes that are joining or were removed have no part in the plan
+	if id != object.Control { // joining and removed nodes are not in the plan
 		p.Wanted = max(p.Wanted, min(s.Settings.RF, len(s.Nodes)))
 	}
 	for _, id := range want {
@@ -247,7 +249,7 @@ func placedPartition(s *control.State, id object.PartitionID, answers func(contr
 	in := 0
 	for _, r := range s.Replicas(id) {
 		p.Replicas = append(p.Replicas, ReplicaStatus{ID: r.ID.String(), Node: string(r.ID.Node), State: r.State.String(), Lost: r.Lost})
-		if r.State == control.InForce && !r.Lost && answers(r.ID.Node) {
+		if r.State == control.InForce && !r.Lost && responds(r.ID.Node) {
 			p.Good++
 		}
 		switch planned := slices.Contains(want, r.ID.Node); {
@@ -264,8 +266,8 @@ func placedPartition(s *control.State, id object.PartitionID, answers func(contr
 	return p
 }
 
-// groupsOf counts a layout's groups.
-func groupsOf(l *control.Layout, answers func(control.NodeID) bool) GroupsOfWidth {
+// groupsOf counts the groups of a chunk placement.
+func groupsOf(l *control.Layout, responds func(control.NodeID) bool) GroupsOfWidth {
 	out := GroupsOfWidth{Width: l.Width, Groups: len(l.Groups)}
 	for i, g := range l.Groups {
 		switch {
@@ -283,15 +285,15 @@ func groupsOf(l *control.Layout, answers func(control.NodeID) bool) GroupsOfWidt
 		if g.Next != nil || !slices.Equal(g.Holders, want) {
 			out.Behind++
 		}
-		if short(g.Holders, want, answers) {
+		if lacksReplicaNode(g.Holders, want, responds) {
 			out.Short++
 		}
 	}
 	return out
 }
 
-// short reports whether a slot that shall have a holder has none, or one that does not answer.
-func short(holders, want []placement.NodeID, answers func(control.NodeID) bool) bool {
+// lacksReplicaNode reports whether a planned slot is empty, or any slot's node is unresponsive.
+func lacksReplicaNode(holders, want []placement.NodeID, responds func(control.NodeID) bool) bool {
 	for k, id := range holders {
 		if id == placement.None {
 			if k < len(want) && want[k] != placement.None {
@@ -299,48 +301,49 @@ func short(holders, want []placement.NodeID, answers func(control.NodeID) bool) 
 			}
 			continue
 		}
-		if !answers(id) {
+		if !responds(id) {
 			return true
 		}
 	}
 	return false
 }
 
-// addFacts adds what the nodes told.
-func (o *Overview) addFacts(all map[string]peers.Response) {
-	room := false // somewhere
-	for _, h := range all {
-		room = room || h.Err == nil && !h.NearFull
+// addNodeInfo adds what the nodes reported.
+func (o *Overview) addNodeInfo(all map[string]peers.Response) {
+	hasSpace := false // on any node
+	for _, resp := range all {
+		hasSpace = hasSpace || resp.Err == nil && !resp.NearFull
 	}
 	for i := range o.Nodes {
 		at := &o.Nodes[i]
-		h, asked := all[at.ID]
+		resp, queried := all[at.ID]
 		switch {
-		case !asked:
+		case !queried:
 			continue
-		case h.Err != nil:
-			at.Error = h.Err.Error()
+		case resp.Err != nil:
+			at.Error = resp.Err.Error()
 			continue
 		}
-		at.Reachable, at.Ready, at.Full, at.Version, at.Started, at.Leads = true, h.Ready, h.Full, h.Version, h.Started, len(h.Leads)
-		at.Usage, at.Chunks = h.Usage, h.Chunks
-		if up := at.State == control.NodeUp.String(); h.NearFull && room && up && at.Note == "" { // a drain ends at a note
-			at.Note = "a disk of it is nearly full: it is given nothing new while others can take it, and what was to move there waits; free some space, or give it less weight"
+		at.Reachable, at.Ready, at.Full, at.Version, at.Started, at.Leads = true, resp.Ready, resp.Full, resp.Version, resp.Started, len(resp.Leads)
+		at.Usage, at.Chunks = resp.Usage, resp.Chunks
+		// A draining node gets no such note, because a note ends the wait for a drain.
+		if up := at.State == control.NodeUp.String(); resp.NearFull && hasSpace && up && at.Note == "" {
+			at.Note = "one of its disks is nearly full: it receives no new data while other nodes can take it, and moves to it are paused; free some space, or lower its weight"
 		}
-		o.Progress.BytesToGo += h.Chunks.BytesToGo
-		o.Progress.ShortChunks += h.Chunks.UnderReplicated
-		o.Progress.LostChunks += h.Chunks.Lost
-		o.Progress.ReportsToGo += int64(h.Chunks.Waiting)
-		if running := h.Incarnation.String(); running != at.Incarnation {
-			at.Incarnation = running // a newer process than the map we read knows of
+		o.Progress.BytesToGo += resp.Chunks.BytesToGo
+		o.Progress.ShortChunks += resp.Chunks.UnderReplicated
+		o.Progress.LostChunks += resp.Chunks.Lost
+		o.Progress.ReportsToGo += int64(resp.Chunks.Waiting)
+		if running := resp.Incarnation.String(); running != at.Incarnation {
+			at.Incarnation = running // the process is newer than the map
 		}
 	}
 }
 
-// addLeaders adds who says that it leads, and returns how many partitions still have no leader.
+// addLeaders adds the reported leaders, and returns how many partitions still have none.
 func (o *Overview) addLeaders(all map[string]peers.Response) int {
-	for node, h := range all {
-		for _, l := range h.Leads {
+	for node, resp := range all {
+		for _, l := range resp.Leads {
 			if int(l.Partition) < len(o.Partitions) {
 				if p := &o.Partitions[l.Partition]; p.Leader == "" || p.Term < l.Term {
 					p.Leader, p.Term, p.Applied = node, l.Term, l.Applied

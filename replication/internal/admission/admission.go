@@ -1,5 +1,18 @@
-// Package admission decides which entries a partition accepts while metadata disks are nearly
-// full. Entries that free space always pass.
+// Package admission decides which entries a partition accepts while metadata disks are nearly full.
+// Entries that do not grow the state always pass.
+//
+// Badger maps its memtable logs sparsely, so a full disk would kill the process. A node at its
+// metadata reserve announces that every second, and peers trust it for five. From then on:
+//
+//  1. Growth needs a majority of voters that have space and respond.
+//  2. The full node transfers its leaderships and receives none.
+//  3. Once half of the reserve is used, its replicas refuse the log from the first growing entry
+//     on, as long as the other voters are a majority. They still vote, and catch up later. Without
+//     such a majority they are needed for reads and deletes, and accept entries until 64 MiB
+//     remain.
+//
+// The state ends at an eighth above the reserve, so that leadership does not flap with each
+// compaction.
 package admission
 
 import (
@@ -14,7 +27,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Control is safe for concurrent use.
+// Control makes a node's admission decisions. It is safe for concurrent use.
 type Control struct {
 	Cluster *cluster.Member
 	Coord   *coord.Coordinator
@@ -25,10 +38,12 @@ type Control struct {
 	MetadataReserve int64
 }
 
-// CheckGrowth says why a partition that this node leads takes nothing that grows; nil: it does. It
-// needs a majority of voters that have room and answer: one that is full takes part no more
-// once half of its reserve is gone (takes), and what is committed must not wait for it.
-// KindUnavailable: another node is to lead, or has to answer first; KindNoSpace: that would not help.
+// CheckGrowth returns nil if a partition that this node leads may grow. That takes a majority of
+// voters that have space and respond, because a commit must not wait for a full replica, which may
+// refuse the entry (AcceptAppend).
+//
+// KindUnavailable means that another node must take over or respond first, and KindNoSpace that
+// neither would help.
 func (ctl *Control) CheckGrowth(id object.PartitionID) error {
 	if !ctl.Disks.AtReserve.Load() && !ctl.Peers.AnyPeerFull() || int(id) >= len(ctl.Coord.Partitions) {
 		return nil
@@ -37,7 +52,7 @@ func (ctl *Control) CheckGrowth(id object.PartitionID) error {
 	if r == nil {
 		return nil
 	}
-	full, voters, room, silent := "", 0, 0, 0
+	full, voters, withSpace, unresponsive := "", 0, 0, 0
 	for _, m := range r.Group.Members() {
 		replica, err := control.ParseReplicaID(m.ID)
 		if err != nil || !m.Voter {
@@ -46,27 +61,26 @@ func (ctl *Control) CheckGrowth(id object.PartitionID) error {
 		voters++
 		if node := string(replica.Node); ctl.Peers.IsFull(node) {
 			full = node
-		} else if _, answers := r.Group.Behind(m.ID); answers || replica == r.ID {
-			room++
+		} else if _, responds := r.Group.Behind(m.ID); responds || replica == r.ID {
+			withSpace++
 		} else {
-			silent++
+			unresponsive++
 		}
 	}
 	switch {
-	case full == "" || room > voters/2 && !ctl.Disks.AtReserve.Load():
+	case full == "" || withSpace > voters/2 && !ctl.Disks.AtReserve.Load():
 		return nil
-	case room > voters/2:
-		return object.Errorf(object.KindUnavailable, "the disk of node %s, which leads partition %d, is nearly full: another one takes over", ctl.Cluster.NodeID, id)
-	case room+silent > voters/2:
-		return object.Errorf(object.KindUnavailable, "the disk with the metadata of node %s is nearly full, and another node with partition %d does not answer: free some space, or see \"bucketdb cluster nodes\"", full, id)
+	case withSpace > voters/2:
+		return object.Errorf(object.KindUnavailable, "the disk of node %s, which leads partition %d, is nearly full: another node is taking over", ctl.Cluster.NodeID, id)
+	case withSpace+unresponsive > voters/2:
+		return object.Errorf(object.KindUnavailable, "the metadata disk of node %s is nearly full, and another replica of partition %d does not respond: free some space, or see \"bucketdb cluster nodes\"", full, id)
 	}
 	return ctl.errFull(full)
 }
 
-// AcceptAppend is transport.Options.Takes: a replica whose disk is down to half of its reserve stands aside from
-// the first entry on that grows, until there is room, as long as the others of its partition that answer and have room
-// are a majority. Else it is needed, also for what frees space, and takes all it can.
-// The control group is small, and without it a node knows nothing.
+// AcceptAppend decides whether a local replica appends an entry, by rule 3 of the package comment.
+// Control group entries always pass: the group is small, and a node cannot work without it. It
+// implements transport.Options.Takes.
 func (ctl *Control) AcceptAppend(id object.PartitionID, command []byte) error {
 	if !ctl.Disks.AtHalfReserve.Load() || id == object.Control {
 		return nil
@@ -82,7 +96,8 @@ func (ctl *Control) AcceptAppend(id object.PartitionID, command []byte) error {
 	return ctl.errFull(ctl.Cluster.NodeID)
 }
 
-// Dispensable reports whether a partition has a majority without this node.
+// Dispensable reports whether a partition's other voters that have space and respond are a
+// majority.
 func (ctl *Control) Dispensable(id object.PartitionID) bool {
 	if int(id) >= len(ctl.Coord.Partitions) {
 		return false
@@ -107,20 +122,19 @@ func (ctl *Control) Dispensable(id object.PartitionID) bool {
 
 func (ctl *Control) errFull(node string) error {
 	if node == ctl.Cluster.NodeID {
-		return object.Errorf(object.KindNoSpace, "the disk of %s is nearly full (less than %d MiB are free): free some space there", ctl.MetadataPath, ctl.MetadataReserve>>20)
+		return object.Errorf(object.KindNoSpace, "the disk of %s is nearly full (less than %d MiB free): free some space there", ctl.MetadataPath, ctl.MetadataReserve>>20)
 	}
-	return object.Errorf(object.KindNoSpace, "the disk with the metadata of node %s, which keeps these names as well, is nearly full: free some space there", node)
+	return object.Errorf(object.KindNoSpace, "the metadata disk of node %s, which has a replica of this partition, is nearly full: free some space there", node)
 }
 
-// AdmitProposal judges an entry at the leader, whoever proposes it: full disks take nothing that
-// grows.
+// AdmitProposal applies CheckGrowth at the leader to a proposed entry that grows the state.
 func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entry []byte) error {
-	why := ctl.CheckGrowth(id)
-	if why == nil {
+	refusal := ctl.CheckGrowth(id)
+	if refusal == nil {
 		return nil
 	}
 	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() {
 		return nil
 	}
-	return why
+	return refusal
 }

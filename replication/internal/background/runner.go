@@ -34,14 +34,15 @@ func (bg *Runner) Stop() {
 	bg.work.Wait()
 }
 
-// LogFailure reports a background failure; the next round tries again.
-func (bg *Runner) LogFailure(what string, err error) {
+// LogFailure logs a failed activity that the caller will retry. It ignores nil, and errors during
+// shutdown.
+func (bg *Runner) LogFailure(activity string, err error) {
 	if err != nil && bg.ctx.Err() == nil {
-		bg.log.Warn("background work failed and will be tried again", "work", what, "err", err)
+		bg.log.Warn("background work failed and will be retried", "work", activity, "err", err)
 	}
 }
 
-// Every runs fn now and then until the node closes.
+// Every calls fn at intervals of d until Stop is called.
 func (bg *Runner) Every(d time.Duration, fn func()) {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
@@ -55,25 +56,25 @@ func (bg *Runner) Every(d time.Duration, fn func()) {
 	}
 }
 
-// StepTimeout bounds each step of a transaction that goes on without its caller.
+// StepTimeout bounds work that continues without its caller, such as a transaction.
 const StepTimeout = 30 * time.Second
 
-// Backoff waits a moment that grows with the attempts, with jitter.
+// Backoff sleeps for a jittered time that doubles with each attempt, up to about 64 ms.
 func Backoff(ctx context.Context, attempt int) error {
 	d := time.Millisecond << min(attempt, 6)
 	return wait.Sleep(ctx, d/2+rand.N(d))
 }
 
-// Detached is a context that outlives its caller, for steps that must not be
-// left half way.
+// Detached returns a context for a step that must not be abandoned halfway. It ends only with
+// StepTimeout or Stop.
 func (bg *Runner) Detached() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(bg.ctx, StepTimeout)
 }
 
-// Sleep waits; false: the node closes.
+// Sleep waits for d. It returns false if Stop is called first.
 func (bg *Runner) Sleep(d time.Duration) bool { return wait.Sleep(bg.ctx, d) == nil }
 
-// Go runs fn in the background; Close waits for it.
+// Go runs fn in a goroutine that Stop waits for.
 func (bg *Runner) Go(fn func()) {
 	bg.work.Go(fn)
 }

@@ -11,26 +11,26 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The methods of the transport that a Node itself serves. The numbers cross the wire:
-// never used again for something else.
+// These are the transport methods that the node's subsystems serve. The numbers cross the wire:
+// never reuse one.
 const (
-	MethodUploads  uint16 = 0x60 // audit.go: ids of uploads → which are under way
-	MethodEvents   uint16 = 0x61 // events_feed.go: feedAsk → feedAnswer
-	MethodStatus   uint16 = 0x62 // peers.go: peerNews → peerNews
-	MethodInfo     uint16 = 0x63 // facts.go: (empty) → factSheet, in JSON, so that nodes of other releases read it too
-	MethodRanges   uint16 = 0x64 // ranges.go: who leads a partition → what the node that asks has to hold, by ranges
-	MethodTransfer uint16 = 0x65 // lead.go: who leads a partition ← transfer: hand it on → who leads it now
-	MethodKeepLead uint16 = 0x66 // lead.go: whom the leadership is handed to ← leadAsk → leadAnswer
-	MethodSpace    uint16 = 0x67 // capacity.go: (anything) → roomNews
+	MethodUploads  uint16 = 0x60 // orphans: which of these uploads are in progress
+	MethodEvents   uint16 = 0x61 // events: long poll for the events of partitions
+	MethodStatus   uint16 = 0x62 // peers: exchange disk, clock and key status
+	MethodInfo     uint16 = 0x63 // peers: node info, in JSON
+	MethodRanges   uint16 = 0x64 // chunks: ask a leader which chunks the caller must store
+	MethodTransfer uint16 = 0x65 // admin: ask a leader to transfer its leadership
+	MethodKeepLead uint16 = 0x66 // admin: ask the new leader to keep the leadership
+	MethodSpace    uint16 = 0x67 // quota: free space
 
-	MethodLease      uint16 = 0x70 // leases.go: leaseAsk → leaseAnswer
-	MethodLockWait   uint16 = 0x71 // locks.go: lockAsk → LockAnswer
-	MethodLockQueues uint16 = 0x72 // deadlock.go: (anything) → []lockEdge
-	MethodLockBatch  uint16 = 0x73 // lock_crowd.go: crowdAsk → []crowdAnswer
+	MethodLease      uint16 = 0x70 // locks: register or renew a client lease
+	MethodLockWait   uint16 = 0x71 // locks: long poll for one lock
+	MethodLockQueues uint16 = 0x72 // locks: collect wait edges
+	MethodLockBatch  uint16 = 0x73 // locks: long poll for many locks
 )
 
-// MethodNames are what the methods are called in traces. Two methods of one number would not compile: of two handlers
-// the later one would answer for both.
+// MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
+// otherwise the later handler would silently serve both methods.
 var MethodNames = map[uint16]string{
 	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts", MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead",
 	MethodSpace: "Room", MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
@@ -40,17 +40,17 @@ var MethodNames = map[uint16]string{
 	pins.MethodLease: "PinLease", pins.MethodPins: "Pins",
 }
 
-// Call asks another node, in CBOR.
-func Call[A any](ctx context.Context, m *Member, node string, method uint16, ask any) (answer A, err error) {
-	b, err := cbor.Marshal(ask)
+// Call sends a CBOR request to another node and decodes the response.
+func Call[Resp any](ctx context.Context, m *Member, node string, method uint16, req any) (resp Resp, err error) {
+	b, err := cbor.Marshal(req)
 	if err != nil {
-		return answer, err
+		return resp, err
 	}
 	if b, err = m.Net.Call(ctx, node, method, b); err != nil {
-		return answer, err
+		return resp, err
 	}
-	if err := cbor.Unmarshal(b, &answer); err != nil {
-		return answer, object.Errorf(object.KindInternal, "the answer of node %s to call %#x cannot be read: %w", node, method, err)
+	if err := cbor.Unmarshal(b, &resp); err != nil {
+		return resp, object.Errorf(object.KindInternal, "cannot decode the response of node %s to call %#x: %w", node, method, err)
 	}
-	return answer, nil
+	return resp, nil
 }

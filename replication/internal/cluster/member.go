@@ -37,13 +37,14 @@ type Member struct {
 	hasOthers atomic.Bool
 }
 
-// Adopt makes s the state that the node goes by.
+// Adopt makes s the node's current control state.
 func (m *Member) Adopt(s *control.State) { m.state.Store(s) }
 
 // SetAlone records whether the cluster has no other node.
 func (m *Member) SetAlone(alone bool) { m.hasOthers.Store(!alone) }
 
-// GCPaused reports whether no chunk's data may be dropped, by the cluster's settings.
+// GCPaused reports whether deleting chunks is forbidden, by the cluster's settings or because there
+// is no state yet.
 func (m *Member) GCPaused() bool {
 	s := m.State()
 	return s == nil || s.Settings.Hold
@@ -60,15 +61,15 @@ func (m *Member) AwaitEpoch(ctx context.Context, epoch uint64) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return object.Errorf(object.KindUnavailable, "this node has not heard of epoch %d of the map yet: try again: %w", epoch, ctx.Err())
+			return object.Errorf(object.KindUnavailable, "this node has not received epoch %d of the cluster map yet: try again: %w", epoch, ctx.Err())
 		}
 	}
 }
 
-// MapPoll is how often somebody who waits for a map looks for it.
+// MapPoll is the polling interval while waiting for a newer map.
 const MapPoll = 20 * time.Millisecond
 
-// NotifyChanged has the map looked at again. It never blocks.
+// NotifyChanged signals Changed. It never blocks.
 func (m *Member) NotifyChanged() { m.Changed.Notify() }
 
 // State returns the newest control state that this node has adopted, or nil before the first.
@@ -78,7 +79,7 @@ func (m *Member) State() *control.State { return m.state.Load() }
 // Alone reports whether the cluster has no other node, as far as this node knows.
 func (m *Member) Alone() bool { return !m.hasOthers.Load() }
 
-// Distance is 0 from this node to itself and to those of its zone, and 1 to others.
+// Distance returns 0 for this node and for nodes in its zone, and 1 for all others.
 func (m *Member) Distance(s *control.State, node string) int {
 	self, other := s.Node(control.NodeID(m.NodeID)), s.Node(control.NodeID(node))
 	if node == m.NodeID || self != nil && other != nil && self.Zone != "" && self.Zone == other.Zone {
@@ -87,12 +88,13 @@ func (m *Member) Distance(s *control.State, node string) int {
 	return 1
 }
 
-// NearFirst orders replicas by whom this node asks first; it keeps the order otherwise.
+// NearFirst sorts replicas by Distance, stably.
 func (m *Member) NearFirst(s *control.State, places []access.Place) {
 	slices.SortStableFunc(places, func(a, b access.Place) int { return m.Distance(s, a.Node) - m.Distance(s, b.Node) })
 }
 
-// IsMember is copies.Options.Known.
+// IsMember reports whether a node belongs to the cluster, or true if there is no state yet. It
+// implements copies.Options.Known.
 func (m *Member) IsMember(node string) bool {
 	s := m.State()
 	if s == nil {
@@ -102,13 +104,14 @@ func (m *Member) IsMember(node string) bool {
 	return c != nil && c.Life != control.NodeRemoved
 }
 
-// IsReplicaNode is copies.Options.Counts: who was given up as gone is replaced.
+// IsReplicaNode reports whether a node's copies count, which excludes nodes marked gone. It
+// implements copies.Options.Counts.
 func (m *Member) IsReplicaNode(node string) bool {
 	s := m.State()
 	return s == nil || m.IsMember(node) && !s.Node(control.NodeID(node)).Gone
 }
 
-// Now is the time of this node's clock, which may be wrong.
+// Now returns the time on this node's clock, which may be wrong.
 func (m *Member) Now() time.Time {
 	if m.Clock != nil {
 		return m.Clock()
@@ -119,38 +122,38 @@ func (m *Member) Now() time.Time {
 // Unified reports whether entries are applied by the rules of namespace.UnifiedProtocol.
 func (m *Member) Unified() bool { return m.HasFloor(namespace.UnifiedProtocol) }
 
-// LeaseProtocol is the version of the node protocol that brought leader leases.
+// LeaseProtocol is the version of the node protocol that introduced leader leases.
 const LeaseProtocol = 9
 
-// HasFloor reports whether every node speaks a version of the protocol, and always will.
+// HasFloor reports whether all current and future members support a protocol version.
 func (m *Member) HasFloor(version uint64) bool {
 	s := m.State()
 	return s != nil && s.Floor.Version >= version
 }
 
-// AwaitScheme waits until this node's map has a scheme. Its layout alone would not do:
-// that the scheme stands in it is what moves of chunks reckon with.
+// AwaitScheme waits until the adopted map lists a storage scheme. A chunk placement of the right
+// width is not enough, because chunk moves rely on its list of schemes.
 func (m *Member) AwaitScheme(ctx context.Context, s object.Scheme) error {
 	if s == object.DefaultScheme {
 		return nil
 	}
 	if err := m.AwaitState(ctx, func(state *control.State) bool { return HasScheme(state, s) }); err != nil {
-		return object.Errorf(object.KindUnavailable, "this node's map does not say yet where data kept as %s goes: try again: %w", s, err)
+		return object.Errorf(object.KindUnavailable, "this node's cluster map has no placement for scheme %s yet: try again: %w", s, err)
 	}
 	return nil
 }
 
-// AwaitState waits until the control state that this node goes by is as it should be.
-func (m *Member) AwaitState(ctx context.Context, good func(*control.State) bool) error {
-	there := func() bool { s := m.State(); return s != nil && good(s) }
-	if there() {
+// AwaitState waits up to stateWait until the adopted state satisfies cond.
+func (m *Member) AwaitState(ctx context.Context, cond func(*control.State) bool) error {
+	satisfied := func() bool { s := m.State(); return s != nil && cond(s) }
+	if satisfied() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stateWait)
 	defer cancel()
 	tick := time.NewTicker(MapPoll)
 	defer tick.Stop()
-	for !there() {
+	for !satisfied() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -160,7 +163,7 @@ func (m *Member) AwaitState(ctx context.Context, good func(*control.State) bool)
 	return nil
 }
 
-// HasScheme reports whether chunks of a scheme may be written by a map.
+// HasScheme reports whether s allows writing chunks with a scheme. s may be nil.
 func HasScheme(s *control.State, scheme object.Scheme) bool {
 	l := (*control.Layout)(nil)
 	if s != nil {
@@ -169,7 +172,7 @@ func HasScheme(s *control.State, scheme object.Scheme) bool {
 	return l != nil && slices.Contains(l.Schemes, DataShards(scheme))
 }
 
-// DataShards is the number of data shards as the control state counts them: 0 for copies.
+// DataShards returns a scheme's data shards as the control state counts them: 0 for full copies.
 func DataShards(s object.Scheme) int {
 	if s.Copies() {
 		return 0
@@ -178,11 +181,11 @@ func DataShards(s object.Scheme) int {
 	return data
 }
 
-// stateWait is how long a coordinator waits until its map has what the cluster's
-// has: a bucket's scheme, or its quota.
+// stateWait bounds the wait for the adopted state to catch up with a change, such as a bucket's
+// scheme or quota.
 const stateWait = 10 * time.Second
 
-// ClusterID names the cluster that this node belongs to, for as long as it runs.
+// ClusterID returns the ID of this node's cluster, or "" if there is no state yet.
 func (m *Member) ClusterID() string {
 	if s := m.State(); s != nil {
 		return steward.ClusterName(s.Header.Cluster)

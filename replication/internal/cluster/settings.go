@@ -10,13 +10,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Encrypts reports whether what is written in a bucket is encrypted, as this node knows it.
+// These methods read bucket settings from the adopted state, so they may be stale. A bucket is
+// identified by its root directory.
+
+// Encrypts reports whether new data in a bucket is encrypted.
 func (m *Member) Encrypts(root object.InodeID) bool {
 	s := m.State()
 	return s != nil && s.Encrypts(root)
 }
 
-// Quota is the quota that this node knows a bucket has.
+// Quota returns a bucket's quota.
 func (m *Member) Quota(root object.InodeID) types.Quota {
 	if s := m.State(); s != nil {
 		q, _ := s.Quota(root)
@@ -25,7 +28,7 @@ func (m *Member) Quota(root object.InodeID) types.Quota {
 	return types.Quota{}
 }
 
-// Versioning is what this node knows of a bucket's, or nil.
+// Versioning returns a bucket's versioning settings, or nil.
 func (m *Member) Versioning(root object.InodeID) *control.Versioning {
 	if s := m.State(); s != nil {
 		return s.Versioning(root)
@@ -33,13 +36,13 @@ func (m *Member) Versioning(root object.InodeID) *control.Versioning {
 	return nil
 }
 
-// VersioningOf says whether a bucket keeps versions; ever: it did at some time.
+// VersioningOf reports whether versioning is enabled in a bucket, and whether it ever was.
 func (m *Member) VersioningOf(root object.InodeID) (enabled, ever bool) {
 	v := m.Versioning(root)
 	return v != nil && v.Enabled(), v != nil
 }
 
-// Keeps reports whether a file is in a bucket that keeps versions now.
+// Keeps reports whether i is a regular file in a bucket with versioning enabled.
 func (m *Member) Keeps(i *object.Inode) bool {
 	s := m.State()
 	if s == nil || len(s.Versioned) == 0 || i.Type != object.TypeRegular {
@@ -49,28 +52,29 @@ func (m *Member) Keeps(i *object.Inode) bool {
 	return v != nil && v.Enabled()
 }
 
-// SettingsDigest tells nodes whether they go by the same settings.
+// SettingsDigest hashes the versioning, encryption and webhook settings, for comparison between
+// nodes.
 func (m *Member) SettingsDigest() string {
 	s := m.State()
 	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) == 0 {
 		return ""
 	}
 	settings := any(s.Versioned)
-	if len(s.Encrypted) > 0 { // else it is what nodes of before say
+	if len(s.Encrypted) > 0 { // unused features must not change the digest of older releases
 		settings = []any{s.Versioned, s.Encrypted}
 	}
 	if len(s.Webhooks) > 0 {
 		settings = []any{s.Versioned, s.Encrypted, s.Webhooks}
 	}
 	raw, err := json.Marshal(settings)
-	if err != nil { // numbers and booleans
+	if err != nil { // these types always marshal
 		panic(err)
 	}
 	sum := sha256.Sum256(raw)
 	return hex.EncodeToString(sum[:8])
 }
 
-// LocksOf says whether objects of a bucket can be locked, and for how long new ones are.
+// LocksOf returns whether a bucket has object lock enabled, and its default retention.
 func (m *Member) LocksOf(root object.InodeID) (locks bool, r types.Retention) {
 	if v := m.Versioning(root); v != nil {
 		return v.Locks, v.Retain
@@ -84,7 +88,7 @@ func (m *Member) HasWebhooks() bool {
 	return s != nil && len(s.Webhooks) > 0
 }
 
-// Webhook is what this node knows of a bucket's, named by its root directory; nil: it has none. It is not to be changed.
+// Webhook returns a bucket's webhook, or nil. Callers must not modify it.
 func (m *Member) Webhook(root object.InodeID) *types.Webhook {
 	if !m.HasWebhooks() {
 		return nil
@@ -92,8 +96,8 @@ func (m *Member) Webhook(root object.InodeID) *types.Webhook {
 	return m.State().Webhook(root)
 }
 
-// Watches reports whether somebody is to be told of changes of a file's content: who is about to make some through its number
-// says by Snap first which name led there.
+// Watches reports whether changes to a file's content trigger a webhook. If so, a client that
+// writes by inode ID must first report the file's name with Snap.
 func (m *Member) Watches(i *object.Inode) bool {
 	return m.HasWebhooks() && i.Type == object.TypeRegular && m.Webhook(i.Home()) != nil
 }

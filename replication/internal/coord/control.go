@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ProposeControl is steward.Config.Propose.
+// ProposeControl proposes a command to the control group. It implements steward.Config.Propose.
 func (co *Coordinator) ProposeControl(ctx context.Context, c *control.Command) (*control.Result, error) {
 	data, err := c.Encode()
 	if err != nil {
@@ -17,22 +17,23 @@ func (co *Coordinator) ProposeControl(ctx context.Context, c *control.Command) (
 	r, err := co.Propose(ctx, object.Control, &namespace.Command{Control: data})
 	switch {
 	case err != nil:
-		return nil, co.whyNot0(err)
-	case r.Control == nil: // refused before it came to the control state
+		return nil, co.explainControlError(err)
+	case r.Control == nil: // refused before it reached the control state
 		return nil, r.Err()
 	}
 	return r.Control, nil
 }
 
-// whyNot0 is the error of an entry for the control group, or why its replica here has failed.
-func (co *Coordinator) whyNot0(err error) error {
-	if here := co.Partitions[object.Control].Local(); here != nil && here.Group.Failure() != nil {
-		return co.ControlFailed(here.Group.Failure())
+// explainControlError returns the failure of the local control replica if there is one, else err.
+func (co *Coordinator) explainControlError(err error) error {
+	if local := co.Partitions[object.Control].Local(); local != nil && local.Group.Failure() != nil {
+		return co.ControlFailed(local.Group.Failure())
 	}
 	return err
 }
 
-// ControlState is steward.Config.State.
+// ControlState reads the control state, linearizably or from the local replica. It implements
+// steward.Config.State.
 func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*control.State, error) {
 	if linearizable {
 		return co.Control(ctx)
@@ -49,7 +50,7 @@ func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*co
 	return v.Control()
 }
 
-// Control is the control state, linearizable. Do not modify it.
+// Control reads the control state linearizably. Callers must not modify it.
 func (co *Coordinator) Control(ctx context.Context) (state *control.State, err error) {
 	err = co.InView(ctx, object.Control, func(v *namespace.View) error {
 		state, err = v.Control()
@@ -58,9 +59,9 @@ func (co *Coordinator) Control(ctx context.Context) (state *control.State, err e
 	return state, err
 }
 
-// Administer has the control group carry out a command of a person, through whoever leads
-// it, once: under the client's token, or one of this call's own. An entry of unknown outcome
-// is proposed again, and a late copy of it must not bring back what was taken back since.
+// Administer commits an administrative command in the control group, under the client's token or
+// else a new one. An indeterminate entry is proposed again, and the token keeps a late duplicate
+// from undoing a newer command. op names the operation in errors.
 func (co *Coordinator) Administer(ctx context.Context, mut Mutation, op string, c *control.Command) error {
 	data, err := c.Encode()
 	if err != nil {
@@ -73,7 +74,7 @@ func (co *Coordinator) Administer(ctx context.Context, mut Mutation, op string, 
 		return co.Commit(ctx, mut, object.Control, &namespace.Command{Control: data})
 	})
 	if err != nil {
-		return object.WithOp(co.whyNot0(err), op, "", "")
+		return object.WithOp(co.explainControlError(err), op, "", "")
 	}
 	co.Cluster.NotifyChanged()
 	return nil

@@ -1,10 +1,19 @@
-// Package coord is how a node talks to partitions, wherever their leaders are. It proposes
-// entries, opens linearizable views, makes mutations idempotent, and runs two-phase commits. It
-// knows nothing of paths or bytes.
+// Package coord is how a node talks to partitions, wherever their leaders are. It proposes entries,
+// opens linearizable views, makes mutations idempotent, and runs two-phase commits. It knows
+// nothing of paths or bytes.
 //
-// Every change goes through Propose. Apply adds waiting for transactions that are in the way,
-// Commit marks the entry that decides a client's mutation, and Transact commits across partitions.
-// Idempotent wraps the whole of a mutation.
+// Reads use [Coordinator.InView]. The write path has these layers, from the bottom up:
+//
+//   - [Coordinator.Propose] sends one entry to a partition's log.
+//   - [Coordinator.Apply] also waits for or resolves conflicting transactions.
+//   - [Coordinator.Commit] applies the one entry that decides a client's [Mutation], and
+//     [Coordinator.Transact] does the same across partitions.
+//   - [Coordinator.Idempotent] wraps a whole mutation, including its path lookups, so that it takes
+//     effect at most once per token.
+//
+// An outcome is indeterminate if the entry may have been applied, or may still be. It is reported
+// as KindTimeout. replication/DESIGN.md describes the protocols, under "Idempotency" and "Two-phase
+// commit".
 package coord
 
 import (
@@ -35,25 +44,27 @@ type Deps struct {
 	ControlFailed func(error) error
 }
 
-// Coordinator is safe for concurrent use.
+// Coordinator runs a node's reads and mutations. It is safe for concurrent use.
 type Coordinator struct {
 	Deps
 	// Access routes entries and reads to leaders, and Restager prepares fragmented files. Both depend
 	// on the coordinator, so the node sets them after New, before it runs or serves anything.
 	Access   *access.Partitions
 	Restager Restager
-	// Partitions is indexed by id. The first is the control group.
+	// Partitions is indexed by ID. The first is the control group.
 	Partitions []*Partition
 	Hooks      Hooks
 
-	live      liveTxs
-	seen      seenTxs
-	leftovers leftovers
-	ownTokens ownTokens
-	floor     floorRaiser
+	active   activeTxs
+	txAges   openTxAges
+	unstages deferredUnstages
+	tokens   tokenPool
+	floor    floorRaiser
 }
 
-// Restager handles a change that would replace more extents than one entry may.
+// Restager handles a change that would replace more extents than one entry may. If they are
+// contiguous, it compacts the file first. If holes separate them, it stages the surviving extents
+// as a new content, in bounded entries, and the change swaps the contents.
 type Restager interface {
 	// Consolidate prepares the file of a command that was refused with r for another attempt.
 	Consolidate(ctx context.Context, id object.PartitionID, cmd *namespace.Command, r *namespace.Result, attempt int) error
@@ -69,7 +80,7 @@ type Hooks struct {
 	Propose atomic.Pointer[func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error)]
 	// BetweenReads runs between two reads that a concurrent change may separate.
 	BetweenReads atomic.Pointer[func()]
-	// Timeout is the result of Coordinator.Timeout.
+	// Timeout is the value of Coordinator.Timeout, in nanoseconds.
 	Timeout atomic.Int64
 }
 
@@ -77,7 +88,7 @@ type Hooks struct {
 func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
-	co.live.done = map[namespace.TxID]chan struct{}{}
+	co.active.done = map[namespace.TxID]chan struct{}{}
 	for id := range co.PartitionIDs(object.Control) {
 		co.Partitions = append(co.Partitions, &Partition{
 			ID: id, Pins: d.Pins.Partition(id), GarbageAdded: wait.NewSignal(), NoticeAdded: wait.NewSignal(),

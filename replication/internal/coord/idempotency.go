@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// InodeOf returns the inode of a mutation's result, or its error.
 func InodeOf(r *namespace.Result, err error) (*object.Inode, error) {
 	if err != nil {
 		return nil, err
@@ -19,10 +20,8 @@ func InodeOf(r *namespace.Result, err error) (*object.Inode, error) {
 	return r.Inode, nil
 }
 
-// replication/DESIGN.md, "Idempotency", has the protocol.
-
-// StoredResult is the kept result of a token that may have been sent before. A
-// retry may resolve to other partitions than the first attempt did, so all are asked.
+// StoredResult returns the result that an earlier attempt stored for mut's token, or nil. It reads
+// every partition, because a retry may resolve its path to a different one.
 func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespace.Result, error) {
 	if !mut.isRetry() {
 		return nil, nil
@@ -40,14 +39,14 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 	return nil, nil
 }
 
-// Happened reports whether the mutation of ctx's token succeeded in an earlier attempt.
+// Happened reports whether an earlier attempt of mut succeeded.
 func (co *Coordinator) Happened(ctx context.Context, mut Mutation) (bool, error) {
 	r, err := co.StoredResult(ctx, mut)
 	return r != nil && !r.Failed, err
 }
 
-// OrStoredResult is what a step before the mutation failed with, unless an earlier
-// attempt of the mutation happened: then its result.
+// OrStoredResult returns the stored result of an earlier attempt of mut if there is one. Otherwise
+// it returns err, the failure of a step before the commit.
 func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err error) (*namespace.Result, error) {
 	if r, rerr := co.StoredResult(ctx, mut); rerr == nil && r != nil {
 		return r, r.Err()
@@ -55,13 +54,13 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 	return nil, err
 }
 
-// fence makes every partition refuse the entries of earlier attempts that are
-// still on their way, or finds the result of one that got through. KindSessionEnded
-// says that the session is being ended and that nothing is on its way any more: no
-// earlier attempt happened, and none will.
+// fence makes every partition refuse the in-flight entries of earlier attempts, and returns mut
+// with the new fence. If such an entry was already applied, it returns its stored result.
+// KindSessionEnded means that the session is ending, and that no earlier attempt took effect or
+// ever will.
 func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *namespace.Result, error) {
 	mut.fence = types.RandomID()
-	kept := make([]*namespace.Result, 1+co.DataPartitions)
+	stored := make([]*namespace.Result, 1+co.DataPartitions)
 	ended := make([]error, 1+co.DataPartitions)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(64)
@@ -72,19 +71,19 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 			case err != nil:
 				return err
 			case r.Recalled:
-				kept[id] = r
+				stored[id] = r
 				return nil
 			case r.Fenced:
-				return Again(r.Err()) // with another number
+				return Again(r.Err()) // with a new fence ID
 			case r.Failed && r.Kind == object.KindSessionEnded:
-				ended[id] = r.Err() // of this partition alone: the others have yet to say so, or to take the fence
+				ended[id] = r.Err() // conclusive only once all partitions have responded
 				return nil
 			}
 			return r.Err()
 		})
 	}
 	err := g.Wait()
-	for _, r := range kept {
+	for _, r := range stored {
 		if r != nil {
 			return mut, r, nil
 		}
@@ -97,92 +96,92 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 	return mut, nil, err
 }
 
-// doubts are the partitions in which an entry of a mutation may still be applied
-// although the mutation went on: an attempt of unknown outcome, and after it an answer
-// that is not kept for the token (a transaction was in the way, the path has to be resolved
-// anew). A kept result, of any entry of the token in that partition, ends the doubt.
-type doubts struct {
-	mu sync.Mutex
-	in map[object.PartitionID]bool
+// pendingEntries records the partitions in which an entry of a mutation may still be applied. That
+// is so when an indeterminate attempt is followed by a result that is not stored for the token,
+// such as a conflict or a stale path. Any stored result for the token clears the partition.
+type pendingEntries struct {
+	mu         sync.Mutex
+	partitions map[object.PartitionID]bool
 }
 
-// note notes what the result of an entry with a token says of those before it.
-func (d *doubts) note(id object.PartitionID, cmd *namespace.Command, r *namespace.Result) {
-	if d == nil || cmd.Token == nil {
+// observe updates the record with the result of an entry. The receiver may be nil.
+func (pending *pendingEntries) observe(id object.PartitionID, cmd *namespace.Command, r *namespace.Result) {
+	if pending == nil || cmd.Token == nil {
 		return
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
 	switch {
 	case r.Kept():
-		delete(d.in, id)
+		delete(pending.partitions, id)
 	case r.Doubtful:
-		if d.in == nil {
-			d.in = map[object.PartitionID]bool{}
+		if pending.partitions == nil {
+			pending.partitions = map[object.PartitionID]bool{}
 		}
-		d.in[id] = true
+		pending.partitions[id] = true
 	}
 }
 
-// unless is err, or, while there are doubts, an error that says that the outcome is unknown.
-func (d *doubts) unless(err error) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if err == nil || len(d.in) == 0 || types.IsIndeterminate(err) {
+// qualify returns err, or KindTimeout if a pending entry could still contradict err.
+func (pending *pendingEntries) qualify(err error) error {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
+	if err == nil || len(pending.partitions) == 0 || types.IsIndeterminate(err) {
 		return err
 	}
-	return object.Errorf(object.KindTimeout, "whether the change was made is unknown; look, or retry it with the same token: %w", err)
+	return object.Errorf(object.KindTimeout, "the outcome of the change is unknown; check it, or retry with the same token: %w", err)
 }
 
-// ownTokens are for the mutations that came without a token, from S3 or curl: the node can then
-// propose their entries again when an answer is lost. Each is one mutation's at a time, and the
-// next one acknowledges it, so that few results are kept.
-type ownTokens struct {
-	mu   sync.Mutex // guards free
-	free []ownToken // used last stands last
+// tokenPool lends tokens to mutations that arrive without one, such as those from S3, so that the
+// node can propose an entry again after a lost response. A session serves one mutation at a time,
+// and each acknowledges the previous one, so few results stay stored.
+type tokenPool struct {
+	mu   sync.Mutex    // guards free
+	free []pooledToken // most recently used last
 }
 
-type ownToken struct {
+type pooledToken struct {
 	types.Token
 	used time.Time
 }
 
-// ownFor is how long a session that rests may be used again. Each partition ends those that it
-// has not seen for sessionIdle.
-const ownFor = time.Hour
+// maxTokenIdle is how long an idle session stays reusable. It is far below the 24 hours after which
+// partitions expire one.
+const maxTokenIdle = time.Hour
 
-func (o *ownTokens) take() types.Token {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	last := len(o.free) - 1
-	if last < 0 || time.Since(o.free[last].used) > ownFor {
-		o.free = nil
+func (pool *tokenPool) take() types.Token {
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	last := len(pool.free) - 1
+	if last < 0 || time.Since(pool.free[last].used) > maxTokenIdle {
+		pool.free = nil
 		return NewSessionToken()
 	}
-	t := o.free[last].Token
-	o.free = o.free[:last]
+	t := pool.free[last].Token
+	pool.free = pool.free[:last]
 	t.Seq, t.Ack = t.Seq+1, t.Seq
 	return t
 }
 
-// done gives a token back. One whose outcome is unknown is never used again: its entry may come yet.
-func (o *ownTokens) done(t types.Token, err error) {
+// release returns a token to the pool, unless its outcome is indeterminate and its entry may still
+// be applied.
+func (pool *tokenPool) release(t types.Token, err error) {
 	if err != nil && types.IsIndeterminate(err) {
 		return
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.free = append(o.free, ownToken{t, time.Now()})
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	pool.free = append(pool.free, pooledToken{t, time.Now()})
 }
 
-// Idempotent runs a mutation, or answers with what an earlier attempt of the same
-// token came to. An error of a retry is answered only after another look: the
-// first attempt may have been on its way.
+// Idempotent runs op, or returns the result of an earlier attempt with the same token. It repeats
+// op after ErrAgain. If a client's retry fails, it looks for a stored result once more, because the
+// first attempt may have been in flight.
 func (co *Coordinator) Idempotent(ctx context.Context, mut Mutation, op func(Mutation) (*namespace.Result, error)) (_ *namespace.Result, failed error) {
-	// To keep results costs a small PUT a quarter of its speed, and a node alone loses no answers.
+	// Storing results slows a small PUT by a quarter, and a single node loses no responses.
 	if mut.Token.Session.IsZero() && !co.Cluster.Alone() {
-		own := co.ownTokens.take()
-		defer func() { co.ownTokens.done(own, failed) }()
+		own := co.tokens.take()
+		defer func() { co.tokens.release(own, failed) }()
 		mut.Token = own
 	}
 	if r, err := co.StoredResult(ctx, mut); err != nil || r != nil {
@@ -191,27 +190,27 @@ func (co *Coordinator) Idempotent(ctx context.Context, mut Mutation, op func(Mut
 		}
 		return r, r.Err()
 	}
-	second := mut.isRetry()
-	mut.doubts = &doubts{}
+	retry := mut.isRetry()
+	mut.pending = &pendingEntries{}
 	var r *namespace.Result
 	err := co.Retry(ctx, func() (err error) {
 		mut := mut
-		if second {
-			var kept *namespace.Result
-			if mut, kept, err = co.fence(ctx, mut); err != nil || kept != nil {
-				r = kept
+		if retry {
+			var stored *namespace.Result
+			if mut, stored, err = co.fence(ctx, mut); err != nil || stored != nil {
+				r = stored
 				return err
 			}
 		}
 		r, err = op(mut)
-		if second && err != nil && r != nil && r.Fenced {
-			return Again(err) // another retry came between
+		if retry && err != nil && r != nil && r.Fenced {
+			return Again(err) // a concurrent retry set a higher fence
 		}
 		return err
 	})
-	err = mut.doubts.unless(err)
+	err = mut.pending.qualify(err)
 	switch {
-	case err != nil && second:
+	case err != nil && retry:
 		return co.OrStoredResult(ctx, mut, err)
 	case err == nil && r != nil && r.Recalled:
 		return r, r.Err()

@@ -9,30 +9,30 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestOwnTokensAreReusedOnlyAfterAKnownOutcome(t *testing.T) {
+func TestPooledTokensAreReusedOnlyAfterAKnownOutcome(t *testing.T) {
 	t.Parallel()
-	var own ownTokens
+	var own tokenPool
 	a, b := own.take(), own.take()
-	own.done(a, nil)
+	own.release(a, nil)
 	if again := own.take(); a.Session == b.Session || again.Session != a.Session || again.Seq != 2 || again.Ack != 1 {
 		t.Errorf("%+v, then %+v", a, again)
 	}
-	own.done(b, object.Errorf(object.KindTimeout, "who knows"))
+	own.release(b, object.Errorf(object.KindTimeout, "indeterminate"))
 	if len(own.free) != 0 {
-		t.Error("a token is used again whose entry may come yet")
+		t.Error("a token with an indeterminate outcome was reused")
 	}
 }
 
 func TestStoredResultEndsIndeterminacy(t *testing.T) {
 	t.Parallel()
-	// Where a kept answer followed, the late entry does nothing: the doubt is over.
-	d := &doubts{}
+	// Once a result is stored, the late entry has no effect.
+	d := &pendingEntries{}
 	cmd := &namespace.Command{Token: &namespace.Token{Session: types.RandomID(), Seq: 1}}
 	certain := object.Errorf(object.KindConflict, "no")
-	d.note(3, cmd, &namespace.Result{Again: true, Doubtful: true})
-	assert.Kind(t, d.unless(certain), object.KindTimeout)
-	d.note(4, cmd, &namespace.Result{})
-	assert.Kind(t, d.unless(certain), object.KindTimeout)
-	d.note(3, cmd, &namespace.Result{Failed: true, Kind: object.KindConflict})
-	assert.Kind(t, d.unless(certain), object.KindConflict)
+	d.observe(3, cmd, &namespace.Result{Again: true, Doubtful: true})
+	assert.Kind(t, d.qualify(certain), object.KindTimeout)
+	d.observe(4, cmd, &namespace.Result{})
+	assert.Kind(t, d.qualify(certain), object.KindTimeout)
+	d.observe(3, cmd, &namespace.Result{Failed: true, Kind: object.KindConflict})
+	assert.Kind(t, d.qualify(certain), object.KindConflict)
 }

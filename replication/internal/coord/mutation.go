@@ -8,8 +8,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Mutation is everything that steers one change besides its arguments. The zero value is a change
-// that the node makes on its own: it has no token and notifies nobody.
+// Mutation holds everything that controls one change besides its arguments. The zero value is a
+// change that the node makes on its own, with no token and no webhook events.
 type Mutation struct {
 	// Token makes the change idempotent. Only the entry that commits the change carries it.
 	Token types.Token
@@ -25,8 +25,8 @@ type Mutation struct {
 	// and no quota refuses it.
 	InVersions bool
 
-	fence  object.FenceID // of this attempt, once every partition refuses the earlier ones
-	doubts *doubts
+	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
+	pending *pendingEntries
 }
 
 // ObjectKey names an object.

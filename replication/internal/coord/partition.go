@@ -17,7 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// InLocalView reads the replica's own state, which may be stale.
+// InLocalView calls read with the replica's own state, which may be stale.
 func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -30,12 +30,13 @@ func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) err
 	return read(v)
 }
 
-// WithPinLease tries what needs a lease of a partition until it succeeds: who leads may have
-// changed unnoticed, and nobody may lead for a moment.
+// WithPinLease calls try, which needs a pin lease from p's leader, until it stops failing with
+// KindUnavailable or Timeout has passed. The leader may have changed, or an election may be
+// running.
 func (co *Coordinator) WithPinLease(ctx context.Context, p *Partition, try func() error) error {
 	err := try()
 	for until := time.Now().Add(co.Timeout()); object.IsKind(err, object.KindUnavailable) && !co.Cluster.Standalone && ctx.Err() == nil && time.Now().Before(until); {
-		if why := co.Access.FindLeader(ctx, p.ID); why != nil {
+		if cause := co.Access.FindLeader(ctx, p.ID); cause != nil {
 			if err := background.Backoff(ctx, 6); err != nil {
 				return err
 			}
@@ -45,7 +46,8 @@ func (co *Coordinator) WithPinLease(ctx context.Context, p *Partition, try func(
 	return err
 }
 
-// ConfirmLeadership is pins.Options.Leads.
+// ConfirmLeadership returns the term in which this node leads a partition, after confirming that it
+// still does. It implements pins.Options.Leads.
 func (co *Coordinator) ConfirmLeadership(ctx context.Context, id object.PartitionID) (term uint64, err error) {
 	p, err := co.Partition(id)
 	if err != nil {
@@ -60,23 +62,25 @@ func (co *Coordinator) ConfirmLeadership(ctx context.Context, id object.Partitio
 		return 0, err
 	}
 	if term == 0 || r.Group.Stats().ReadyTerm != term || !r.Group.IsLeader() {
-		return 0, object.Errorf(object.KindUnavailable, "the leadership of partition %d changes: try again", id)
+		return 0, object.Errorf(object.KindUnavailable, "the leader of partition %d is changing: try again", id)
 	}
 	return term, nil
 }
 
-// Leads reports whether this node leads the partition of an inode, as far as it knows. For work that one node shall do, and that two may.
+// Leads reports whether this node believes that it leads an inode's partition. Use it only for work
+// that is harmless if two nodes do it.
 func (co *Coordinator) Leads(ino object.InodeID) bool {
 	p := int(ino.Partition())
 	return p < len(co.Partitions) && co.Partitions[p].Led() != nil
 }
 
+// ErrNoLeader returns the KindUnavailable error for a partition whose leader is unknown.
 func ErrNoLeader(part object.PartitionID) error {
-	return object.Errorf(object.KindUnavailable, "it is not known who leads partition %d: try again", part)
+	return object.Errorf(object.KindUnavailable, "the leader of partition %d is unknown: try again", part)
 }
 
-// Partition returns the group that p names, or an error for an id that no
-// Partition of this store has (an inode number that was made up).
+// Partition returns the partition with ID p. It fails with KindStale if there is none, as for an
+// invented inode ID.
 func (co *Coordinator) Partition(p object.PartitionID) (*Partition, error) {
 	if int(p) >= len(co.Partitions) {
 		return nil, object.Errorf(object.KindStale, "there is no partition %d", p)
@@ -84,10 +88,10 @@ func (co *Coordinator) Partition(p object.PartitionID) (*Partition, error) {
 	return co.Partitions[p], nil
 }
 
-// FirstData is the first partition behind the control group's.
+// FirstData is the ID of the first data partition.
 const FirstData = object.Control + 1
 
-// PartitionIDs are the numbers of all partitions from one on.
+// PartitionIDs yields the partition IDs in order, starting at from.
 func (co *Coordinator) PartitionIDs(from object.PartitionID) iter.Seq[object.PartitionID] {
 	return func(yield func(object.PartitionID) bool) {
 		for id := from; int(id) <= co.DataPartitions && yield(id); id++ {
@@ -101,17 +105,17 @@ func (co *Coordinator) RandomPartition() object.PartitionID {
 	return object.PartitionID(1 + (int(u[0])<<8|int(u[1]))%co.DataPartitions)
 }
 
-// Partition is what this node knows of one of the cluster's partitions: as a
-// coordinator always, as its replica while it has one.
+// Partition is this node's handle on a partition, whether or not it has a replica of it.
 type Partition struct {
 	ID           object.PartitionID
 	Pins         *pins.Partition
-	GarbageAdded wait.Signal // there may be garbage
-	NoticeAdded  wait.Signal // a webhook may have to be told
+	GarbageAdded wait.Signal // there may be garbage to reclaim
+	NoticeAdded  wait.Signal // there may be webhook events to deliver
 	replica      atomic.Pointer[Replica]
-	// FilesToReencode: there may be strays, rewriting: there may be walks.
+	// FilesToReencode and WalksPending tell package rewrite that it may have work here.
 	FilesToReencode, WalksPending atomic.Bool
-	RecountAt                     atomic.Int64 // when strays are counted again, ns since 1970
+	// RecountAt is when the files awaiting re-encoding are next counted, in Unix nanoseconds.
+	RecountAt atomic.Int64
 }
 
 // Replica is this node's replica of a partition, while it is open.
@@ -121,14 +125,13 @@ type Replica struct {
 	Machine *access.Machine
 }
 
-// WakeRewriter says that there may be something to rewrite.
+// WakeRewriter tells package rewrite to look for work in the partition.
 func (p *Partition) WakeRewriter() {
 	p.FilesToReencode.Store(true)
 	p.WalksPending.Store(true)
 }
 
-// Led is the replica here while it leads, as far as it knows: what a leader does on
-// its own is done there. Else nil.
+// Led returns the local replica if it believes that it is the leader, or else nil.
 func (p *Partition) Led() *Replica {
 	if r := p.Local(); r != nil && r.Group.IsLeader() {
 		return r

@@ -10,27 +10,27 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ErrAgain asks the caller to resolve its path anew and try again.
+// ErrAgain tells the caller to resolve its path again and retry. See Coordinator.Retry.
 var ErrAgain = errors.New("resolve again")
 
-// again is an errAgain that says why.
-type againError struct{ why error }
+// againError is an ErrAgain with a cause.
+type againError struct{ cause error }
 
-// Again wraps the reason why an operation has to resolve its path again and retry.
-func Again(why error) error { return againError{why} }
+// Again returns an ErrAgain that wraps cause.
+func Again(cause error) error { return againError{cause} }
 
-func (a againError) Error() string { return a.why.Error() }
+func (a againError) Error() string { return a.cause.Error() }
 
-func (a againError) Unwrap() error { return a.why }
+func (a againError) Unwrap() error { return a.cause }
 
 func (a againError) Is(target error) bool { return target == ErrAgain }
 
-// proposeTimeout bounds the wait for one entry, or for a partition to be
-// readable, whoever asks: a disk that hangs fails its callers, it does not hold
-// them. KindTimeout then: whether the entry is applied is not known.
+// proposeTimeout is the default of Coordinator.Timeout. With it, a hung disk fails its callers
+// instead of blocking them.
 const proposeTimeout = 20 * time.Second
 
-// Propose applies one command; the result's own error is not looked at.
+// Propose appends a command to a partition's log and returns the result of applying it. A refusal
+// is in the result, not in the error. KindTimeout means that the outcome is indeterminate.
 func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
 	if _, err := co.Partition(id); err != nil {
 		return nil, err
@@ -65,49 +65,50 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	return r, err
 }
 
-// Apply applies a command, waits out or settles what is in its way, and drives
-// what it began. errAgain means: resolve anew. A result comes with most errors.
+// Apply proposes a command, waits for or resolves conflicting transactions, and completes those
+// that the command starts. A refusal is returned as an error, usually with the result. After
+// ErrAgain the caller must resolve its path again.
 func (co *Coordinator) Apply(ctx context.Context, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
 	return co.apply(ctx, id, cmd, nil, nil)
 }
 
-// Commit is do for the entry that commits a mutation, which carries its token and its notices.
+// Commit applies the entry that decides mut, adding its token and webhook events. See Apply.
 func (co *Coordinator) Commit(ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
-	return co.apply(ctx, id, mut.stamp(cmd), nil, mut.doubts)
+	return co.apply(ctx, id, mut.stamp(cmd), nil, mut.pending)
 }
 
-// apply is do on behalf of a transaction (mine), which gives way to an older one.
-func (co *Coordinator) apply(ctx context.Context, id object.PartitionID, cmd *namespace.Command, mine *namespace.TxID, d *doubts) (r *namespace.Result, err error) {
+// apply implements Apply. If the command is part of the transaction ownTx, it yields to older ones.
+func (co *Coordinator) apply(ctx context.Context, id object.PartitionID, cmd *namespace.Command, ownTx *namespace.TxID, pending *pendingEntries) (r *namespace.Result, err error) {
 	defer func() { co.Restager.FinishRestaged(id, cmd, r, err) }()
-	for attempt, scattered := 0, 0; ; attempt++ {
+	for attempt, consolidations := 0, 0; ; attempt++ {
 		r, err = co.Propose(ctx, id, cmd)
 		if err == nil {
-			d.note(id, cmd, r)
+			pending.observe(id, cmd, r)
 		}
 		switch {
 		case err != nil:
 			return nil, err
 		case r.Meet != nil:
-			if err := co.AwaitTx(ctx, *r.Meet, id, attempt, mine); err != nil {
+			if err := co.AwaitTx(ctx, *r.Meet, id, attempt, ownTx); err != nil {
 				return r, err
 			}
-		case r.Scattered && scattered < maxScattered:
-			if err := co.Restager.Consolidate(ctx, id, cmd, r, scattered); err != nil {
+		case r.Scattered && consolidations < maxConsolidations:
+			if err := co.Restager.Consolidate(ctx, id, cmd, r, consolidations); err != nil {
 				return r, err
 			}
-			scattered++
+			consolidations++
 		case r.Again && r.Kind == object.KindStale && cmd.Epoch == 0:
-			return r, r.Err() // the directory was named by number: there is nothing to resolve
+			return r, r.Err() // the directory was given by ID: there is no path to resolve
 		case r.Again:
 			return r, Again(r.Err())
 		default:
-			co.drive(r.Drive)
+			co.resolveStarted(r.Drive)
 			return r, r.Err()
 		}
 	}
 }
 
-// Retry runs op until it ends with something else than errAgain.
+// Retry calls op until it returns anything but ErrAgain. It gives up with KindConflict.
 func (co *Coordinator) Retry(ctx context.Context, op func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := op()
@@ -115,7 +116,7 @@ func (co *Coordinator) Retry(ctx context.Context, op func() error) error {
 			return err
 		}
 		if attempt >= 100 {
-			return object.Errorf(object.KindConflict, "too many concurrent changes of the same names: try again (%w)", errors.Unwrap(err))
+			return object.Errorf(object.KindConflict, "too many concurrent changes to the same names: try again (%w)", errors.Unwrap(err))
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {
 			return err
@@ -126,10 +127,5 @@ func (co *Coordinator) Retry(ctx context.Context, op func() error) error {
 // Timeout bounds the wait for one entry, or for a partition to become readable.
 func (co *Coordinator) Timeout() time.Duration { return time.Duration(co.Hooks.Timeout.Load()) }
 
-// A change that would replace more extents than one entry may: where they lie
-// one behind another, the file is compacted first. Where holes are between them
-// that does not help; then what the change leaves of the content is staged as a new one in
-// bounded entries, sharing chunks, and the change itself exchanges the contents.
-
-// maxScattered bounds how often a file that is changed all the time is tried.
-const maxScattered = 8
+// maxConsolidations bounds the attempts to consolidate a file that keeps changing.
+const maxConsolidations = 8

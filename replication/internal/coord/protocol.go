@@ -11,23 +11,25 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RequireProtocol makes sure that all members speak a version of the protocol, and all who come later; else KindVersion.
+// RequireProtocol raises the protocol floor to version, which binds current and future members. It
+// fails with KindVersion if a member does not support that version.
 func (co *Coordinator) RequireProtocol(ctx context.Context, version uint64) error {
 	switch s := co.Cluster.State(); {
 	case s != nil && s.Floor.Version >= version:
 		return nil
 	case s != nil && !s.AllSpeak(version):
-		return object.Errorf(object.KindVersion, "a node does not speak version %d of the protocol: upgrade all of them first", version)
+		return object.Errorf(object.KindVersion, "a node does not support protocol version %d: upgrade all nodes first", version)
 	}
 	if err := co.Administer(ctx, Mutation{}, "require version", &control.Command{RaiseFloor: &control.Floor{Version: version}}); err != nil {
 		return err
 	}
-	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Floor.Version >= version }) // the store's format rises with it
+	// Adopting the state also raises the directory format.
+	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Floor.Version >= version })
 }
 
 const (
-	// raiseTimeout bounds how long a write waits for the protocol floor to rise, and raiseBackoff is
-	// for how long writes then go on by the earlier rules.
+	// raiseTimeout bounds how long a write waits for the protocol floor to rise. After a failure,
+	// writes use the older protocol for raiseBackoff.
 	raiseTimeout = 10 * time.Second
 	raiseBackoff = time.Minute
 )
@@ -59,7 +61,7 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 	return co.Cluster.Unified()
 }
 
-// nextFloor returns the highest version above the floor that all members speak, or 0.
+// nextFloor returns the highest version above the floor that all members support, or 0.
 func nextFloor(s *control.State) uint64 {
 	for _, version := range [...]uint64{cluster.LeaseProtocol, namespace.UnifiedProtocol} {
 		if s != nil && s.Floor.Version < version && s.AllSpeak(version) {

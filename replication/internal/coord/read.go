@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// IsGone reports whether an inode is gone for good, or has no name any more.
+// IsGone reports whether an inode was deleted or has no links left.
 func (co *Coordinator) IsGone(ctx context.Context, ino object.InodeID) (bool, error) {
 	rec, err := co.GetAttr(ctx, ino)
 	if object.IsKind(err, object.KindStale) {
@@ -18,7 +18,7 @@ func (co *Coordinator) IsGone(ctx context.Context, ino object.InodeID) (bool, er
 	return err == nil && rec.Nlink == 0, err
 }
 
-// GetAttr is the record of an inode; KindStale when it is gone.
+// GetAttr reads an inode's record. It fails with KindStale if the inode was deleted.
 func (co *Coordinator) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error) {
 	err = co.InView(ctx, ino.Partition(), func(v *namespace.View) (err error) {
 		i, err = v.Inode(ino)
@@ -27,25 +27,24 @@ func (co *Coordinator) GetAttr(ctx context.Context, ino object.InodeID) (i *obje
 	return i, err
 }
 
-// BetweenReads is where a test does something between two looks at an object.
+// BetweenReads runs the test hook of that name, if it is set.
 func (co *Coordinator) BetweenReads() {
 	if f := co.Hooks.BetweenReads.Load(); f != nil {
 		(*f)()
 	}
 }
 
-// CurrentMachine is a partition's machine on this node once it has everything that was
-// acknowledged before the call. It is nil, without an error, where the partition is to be
-// read elsewhere: look into a view.
+// CurrentMachine returns a partition's local state machine, once it has applied everything
+// acknowledged before the call. It returns nil and no error if the partition must be read from
+// another node; use View then.
 func (co *Coordinator) CurrentMachine(ctx context.Context, id object.PartitionID) (*namespace.Machine, error) {
-	limit := &deadline{Context: ctx, after: co.Timeout()}
-	defer limit.end()
+	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
+	defer limit.stop()
 	return co.Access.Here(limit, id)
 }
 
-// deadline is context.WithTimeout for a wait that hardly ever happens: there is
-// no timer before somebody asks for it.
-type deadline struct {
+// lazyTimeout is context.WithTimeout for calls that rarely wait: its timer starts on first use.
+type lazyTimeout struct {
 	context.Context
 	after  time.Duration
 	once   sync.Once
@@ -53,35 +52,34 @@ type deadline struct {
 	cancel context.CancelFunc
 }
 
-func (d *deadline) arm() context.Context {
+func (d *lazyTimeout) arm() context.Context {
 	d.once.Do(func() { d.armed, d.cancel = context.WithTimeout(d.Context, d.after) })
 	return d.armed
 }
 
-func (d *deadline) Deadline() (time.Time, bool) { return d.arm().Deadline() }
+func (d *lazyTimeout) Deadline() (time.Time, bool) { return d.arm().Deadline() }
 
-func (d *deadline) Done() <-chan struct{} { return d.arm().Done() }
+func (d *lazyTimeout) Done() <-chan struct{} { return d.arm().Done() }
 
-func (d *deadline) Err() error { return d.arm().Err() }
+func (d *lazyTimeout) Err() error { return d.arm().Err() }
 
-// end frees what arm made.
-func (d *deadline) end() {
+// stop releases the timer, if one was started.
+func (d *lazyTimeout) stop() {
 	d.once.Do(func() { d.armed = d.Context })
 	if d.cancel != nil {
 		d.cancel()
 	}
 }
 
-// View opens a linearizable view of a partition, wherever it is. Close it before
-// ctx ends, if that has an end.
+// View opens a linearizable view of a partition, local or remote. Close it before ctx ends.
 func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
-	limit := &deadline{Context: ctx, after: co.Timeout()}
+	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
 	v, err := co.Access.View(limit, id)
 	if err != nil {
-		limit.end()
+		limit.stop()
 		return nil, err
 	}
-	v.OnClose(limit.end) // a view of another node reads until then
+	v.OnClose(limit.stop) // a remote view uses the context until it is closed
 	return v, nil
 }
 

@@ -7,39 +7,39 @@ import (
 	"time"
 )
 
-func TestDeadline(t *testing.T) {
+func TestLazyTimeoutStartsOnFirstUse(t *testing.T) {
 	t.Parallel()
-	d := &deadline{Context: t.Context(), after: time.Millisecond}
+	d := &lazyTimeout{Context: t.Context(), after: time.Millisecond}
 	select {
 	case <-d.Done():
 	case <-time.After(10 * time.Second):
-		t.Fatal("it never ends")
+		t.Fatal("the context never expired")
 	}
 	if _, ok := d.Deadline(); !ok || !errors.Is(d.Err(), context.DeadlineExceeded) {
 		t.Fatal(d.Err())
 	}
-	d.end()
+	d.stop()
 
-	d = &deadline{Context: t.Context(), after: time.Hour}
+	d = &lazyTimeout{Context: t.Context(), after: time.Hour}
 	if d.Err() != nil {
 		t.Fatal(d.Err())
 	}
-	d.end()
+	d.stop()
 	if !errors.Is(d.Err(), context.Canceled) {
-		t.Fatal("its timer is left behind:", d.Err())
+		t.Fatal("the timer leaked:", d.Err())
 	}
 
-	d = &deadline{Context: t.Context(), after: time.Hour}
-	d.end()
+	d = &lazyTimeout{Context: t.Context(), after: time.Hour}
+	d.stop()
 	if d.armed != t.Context() || d.cancel != nil || d.Err() != nil {
-		t.Fatal("a timer that nobody asked for")
+		t.Fatal("an unused context started a timer")
 	}
 
-	gone, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	d = &deadline{Context: gone, after: time.Hour}
-	defer d.end()
+	d = &lazyTimeout{Context: canceled, after: time.Hour}
+	defer d.stop()
 	if !errors.Is(d.Err(), context.Canceled) {
-		t.Fatal("a caller that has left:", d.Err())
+		t.Fatal("the parent's cancellation was lost:", d.Err())
 	}
 }

@@ -9,40 +9,39 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// What a crash, a lost answer or a client that went away left behind: it is
-// ended in batches of tidyBatch, until none is left.
+// This file cleans up after crashes, lost responses and clients that went away.
 
-// ScanBatch bounds what is looked at in one view of a partition.
+// ScanBatch bounds the records that a background scan reads in one view.
 const ScanBatch = 256
 
-// seenTxs is since when this node has seen transactions open, by its own clock: when they
-// began is told by the clocks of those who began them.
-type seenTxs struct {
+// openTxAges records when this node first saw each open transaction. The transactions' own start
+// times come from other nodes' clocks, and so cannot be used.
+type openTxAges struct {
 	mu    sync.Mutex
 	since map[namespace.TxID]time.Time
 }
 
-// SweepTransactions settles transactions that this node does not drive and has seen open for some
-// time. There is one sweep at a time.
-func (co *Coordinator) SweepTransactions(open time.Duration) error {
-	co.seen.mu.Lock()
-	defer co.seen.mu.Unlock()
+// SweepTransactions resolves the transactions in partitions that this node leads, if it has seen
+// them open for minAge and is not running them itself. Calls are serialized.
+func (co *Coordinator) SweepTransactions(minAge time.Duration) error {
+	co.txAges.mu.Lock()
+	defer co.txAges.mu.Unlock()
 	var errs []error
-	still := map[namespace.TxID]time.Time{}
+	stillOpen := map[namespace.TxID]time.Time{}
 	for _, p := range co.Partitions {
 		if r := p.Led(); r != nil {
-			errs = append(errs, co.sweepPartition(p.ID, r, open, still))
+			errs = append(errs, co.sweepPartition(p.ID, r, minAge, stillOpen))
 		}
 		if co.Background.Context().Err() != nil {
 			break
 		}
 	}
-	co.seen.since = still
+	co.txAges.since = stillOpen
 	return errors.Join(errs...)
 }
 
-// sweepPartition sweeps one partition, and notes what stays open in still.
-func (co *Coordinator) sweepPartition(id object.PartitionID, r *Replica, open time.Duration, still map[namespace.TxID]time.Time) error {
+// sweepPartition sweeps one partition, and adds the open transactions that it finds to stillOpen.
+func (co *Coordinator) sweepPartition(id object.PartitionID, r *Replica, minAge time.Duration, stillOpen map[namespace.TxID]time.Time) error {
 	var errs []error
 	for after := (namespace.TxID{}); co.Background.Context().Err() == nil; {
 		v, err := r.Machine.Local()
@@ -55,18 +54,18 @@ func (co *Coordinator) sweepPartition(id object.PartitionID, r *Replica, open ti
 			return errors.Join(append(errs, err)...)
 		}
 		for _, ref := range list {
-			if co.live.get(ref.ID) != nil {
+			if co.active.get(ref.ID) != nil {
 				continue
 			}
-			since, known := co.seen.since[ref.ID]
+			since, known := co.txAges.since[ref.ID]
 			if !known {
 				since = time.Now()
 			}
-			still[ref.ID] = since
-			if time.Since(since) < open {
+			stillOpen[ref.ID] = since
+			if time.Since(since) < minAge {
 				continue
 			}
-			if err := co.sweepOne(ref, id); err != nil && len(errs) < 10 { // a few tell enough
+			if err := co.resolveIfOpen(ref, id); err != nil && len(errs) < 10 { // ten errors are enough
 				errs = append(errs, err)
 			}
 		}
@@ -75,7 +74,7 @@ func (co *Coordinator) sweepPartition(id object.PartitionID, r *Replica, open ti
 	return errors.Join(errs...)
 }
 
-func (co *Coordinator) sweepOne(ref namespace.TxRef, at object.PartitionID) error {
+func (co *Coordinator) resolveIfOpen(ref namespace.TxRef, at object.PartitionID) error {
 	ctx, cancel := co.Background.Detached()
 	defer cancel()
 	var rec *namespace.Transaction
@@ -89,35 +88,35 @@ func (co *Coordinator) sweepOne(ref namespace.TxRef, at object.PartitionID) erro
 	return co.ResolveTx(ctx, ref, at)
 }
 
-// leftovers are staged contents that an entry in doubt may use or make. The
-// sweeper gives them up once that entry is in the log or never will be; where it
-// was applied there is nothing to give up.
-type leftovers struct {
+// deferredUnstages lists staged contents that an indeterminate entry may use or create. The sweeper
+// unstages them once that entry is in the log or never will be. If it was applied, unstaging does
+// nothing.
+type deferredUnstages struct {
 	mu   sync.Mutex
-	list map[object.ContentID]leftover
+	list map[object.ContentID]deferredUnstage
 }
 
-type leftover struct {
+type deferredUnstage struct {
 	part  object.PartitionID
 	since time.Time
 }
 
-// maxLeftovers bounds the memory; what is beyond waits for the next start.
-const maxLeftovers = 1 << 16
+// maxDeferredUnstages bounds memory. Contents beyond it are reclaimed after the next restart.
+const maxDeferredUnstages = 1 << 16
 
-func (l *leftovers) add(part object.PartitionID, c object.ContentID) {
+func (l *deferredUnstages) add(part object.PartitionID, c object.ContentID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.list == nil {
-		l.list = map[object.ContentID]leftover{}
+		l.list = map[object.ContentID]deferredUnstage{}
 	}
-	if len(l.list) < maxLeftovers {
-		l.list[c] = leftover{part, time.Now()}
+	if len(l.list) < maxDeferredUnstages {
+		l.list[c] = deferredUnstage{part, time.Now()}
 	}
 }
 
-// take removes those that are there since before a time.
-func (l *leftovers) take(before time.Time) map[object.ContentID]object.PartitionID {
+// take removes and returns the contents that were added no later than before.
+func (l *deferredUnstages) take(before time.Time) map[object.ContentID]object.PartitionID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := map[object.ContentID]object.PartitionID{}
@@ -130,24 +129,27 @@ func (l *leftovers) take(before time.Time) map[object.ContentID]object.Partition
 	return out
 }
 
+// DropDeferredStaging unstages the contents that were passed to DeferUnstage no later than before.
+// Those that fail stay on the list.
 func (co *Coordinator) DropDeferredStaging(before time.Time) error {
 	var errs []error
-	silent := map[object.PartitionID]bool{} // a full wait for one of theirs is enough
-	for c, part := range co.leftovers.take(before) {
-		if silent[part] || co.Background.Context().Err() != nil {
+	unresponsive := map[object.PartitionID]bool{} // wait for each partition's timeout only once
+	for c, part := range co.unstages.take(before) {
+		if unresponsive[part] || co.Background.Context().Err() != nil {
 			co.DeferUnstage(part, c)
 			continue
 		}
 		ctx, cancel := co.Background.Detached()
-		_, err := co.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: c}}) // back on the list if it fails
+		// Propose puts the content back on the list if it fails.
+		_, err := co.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: c}})
 		cancel()
-		silent[part] = object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindUnavailable)
+		unresponsive[part] = object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindUnavailable)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// DeferUnstage has the sweeper drop a staged content that an entry of unknown outcome may use.
+// DeferUnstage leaves a staged content to the sweeper, because an indeterminate entry may use it.
 func (co *Coordinator) DeferUnstage(part object.PartitionID, c object.ContentID) {
-	co.leftovers.add(part, c)
+	co.unstages.add(part, c)
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// Dir is the directories of one node.
+// Dir describes the directories of one node.
 type Dir struct {
 	FS           vfs.FS
 	Log          *slog.Logger
@@ -36,7 +36,7 @@ type Dir struct {
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.
 	MemTable, WALSegment int64
 
-	// Identity is what the metadata path says of itself. Claim sets it.
+	// Identity is the identity stored in the metadata path. Claim sets it.
 	Identity Identity
 	locks    []io.Closer // of the storage paths
 }
@@ -48,49 +48,52 @@ func (d *Dir) OpenMetadata() (*meta.DB, error) {
 
 // Close releases the locks that Claim took.
 func (d *Dir) Close() (err error) {
-	for _, l := range d.locks {
-		err = errors.Join(err, l.Close())
+	for _, ident := range d.locks {
+		err = errors.Join(err, ident.Close())
 	}
 	return err
 }
 
+// ErrBadIdentity returns the error for an identity file with a malformed ID.
 func (d *Dir) ErrBadIdentity() error {
-	return object.Errorf(object.KindCorrupt, "%s in %s names a store or cluster that is no id: restore it from a backup", identityFile, d.MetadataPath)
+	return object.Errorf(object.KindCorrupt, "%s in %s has an invalid store or cluster ID: restore it from a backup", identityFile, d.MetadataPath)
 }
 
-// A store is described by a file under MetadataPath, and each storage path
-// carries the store's id: directories that do not belong together are refused
-// before anything else is read from them, and before anything is written.
+// These are the directory formats. A store's format rises when it first uses a feature that an
+// older release would mishandle, as noted for each.
 
 const (
-	FormatNewest     = 6 // the newest that this program knows
+	FormatNewest     = 6 // the newest that this release supports
 	formatFirst      = 1
-	formatVersioning = 2 // of a store that keeps versions: a program of before would not
-	formatEncryption = 3 // of a store with encrypted content: a program of before would take it for plain
-	formatWebhooks   = 4 // of a store that notes what webhooks are to be told: a program of before would change objects without a word
-	formatDrafts     = 5 // of a store with drafts: a program of before would lose what they brought when it replays the log
-	formatUnified    = 6 // of a store that uses protocol 8: an older program would replay its log to another state
-	identityFile     = "STORE.json"
-	lockName         = meta.LockName // the storage paths' too
-	opWrite          = vfs.Op("layout.write")
-	OpRead           = vfs.Op("layout.read")
-	opStorageLock    = vfs.Op("storage.lock")
+	formatVersioning = 2 // would not keep versions
+	formatEncryption = 3 // would read encrypted content as plaintext
+	formatWebhooks   = 4 // would change objects without webhook events
+	formatDrafts     = 5 // would lose drafts when it replays the log
+	formatUnified    = 6 // would replay a log of protocol 8 to a different state
 )
 
-// Identity is what is chosen when a store is made, and never changes.
+const (
+	identityFile  = "STORE.json"
+	lockName      = meta.LockName // also used in the storage paths
+	opWrite       = vfs.Op("layout.write")
+	OpRead        = vfs.Op("layout.read")
+	opStorageLock = vfs.Op("storage.lock")
+)
+
+// Identity describes a store. It is kept in the metadata path, and each storage path repeats the
+// store's ID, so that directories that do not belong together are refused before they are used.
 type Identity struct {
 	Version    int    `json:"version"`
 	Store      string `json:"store"`
 	Partitions int    `json:"partitions,omitempty"`
 	Node       string `json:"node,omitempty"`
-	Cluster    string `json:"cluster,omitempty"` // its id; stands here before the control group hears of it
+	Cluster    string `json:"cluster,omitempty"` // written before the cluster is founded
 }
 
-// Claim takes the storage paths, looks at the store once more, now that
-// nobody else can change it, and writes what describes a new one. The metadata's
-// lock is held.
+// Claim locks the storage paths, validates the directories again now that no other process can
+// change them, and writes the identity of a new store. The caller holds the metadata lock.
 func (d *Dir) Claim() error {
-	// First: a storage path that names a store outlives a power cut only if that store does.
+	// This comes first, so that a storage path never names a store that a power cut has erased.
 	if err := makeDir(d.FS, d.MetadataPath); err != nil {
 		return err
 	}
@@ -117,10 +120,10 @@ func (d *Dir) Claim() error {
 	}
 	switch founds := s.identity == nil && len(d.Join) == 0; {
 	case founds && s.store.Cluster == "":
-		s.store.Cluster = types.RandomID().String() // the one that it will found
+		s.store.Cluster = types.RandomID().String() // the cluster that it will found
 		fresh = true
 	case !founds && s.identity == nil && s.store.Cluster != "":
-		s.store.Cluster = "" // it was about to, and joins another after all
+		s.store.Cluster = "" // it joins a cluster instead of founding one
 		fresh = true
 	}
 	if fresh {
@@ -130,8 +133,8 @@ func (d *Dir) Claim() error {
 	}
 	d.Identity = *s.store
 	for _, dir := range s.unclaimed {
-		// The metadata's own by another name (a link), or one named twice.
-		if l, err := ReadIdentity(d.FS, dir); err != nil || l != nil {
+		// The path may be a link to the metadata path, or listed twice.
+		if ident, err := ReadIdentity(d.FS, dir); err != nil || ident != nil {
 			if err != nil {
 				return err
 			}
@@ -144,15 +147,15 @@ func (d *Dir) Claim() error {
 	return nil
 }
 
-// makeDir makes a directory and its parents, durably: whatever is synced in a
-// directory whose own name a power cut takes away is lost with it.
+// makeDir creates a directory and its parents durably. Otherwise a power cut could remove the
+// directory along with the files synced in it.
 func makeDir(f vfs.FS, dir string) error {
 	if err := f.MkdirAll(opWrite, dir, 0o755); err != nil {
 		return err
 	}
 	for at := filepath.Dir(dir); ; at = filepath.Dir(at) {
 		err := f.SyncDir(opWrite, at)
-		if err != nil && !errors.Is(err, fs.ErrPermission) { // one that may not be read was not made here
+		if err != nil && !errors.Is(err, fs.ErrPermission) { // we did not create an unreadable parent
 			return err
 		}
 		if at == filepath.Dir(at) {
@@ -161,21 +164,20 @@ func makeDir(f vfs.FS, dir string) error {
 	}
 }
 
-// survey is what the directories of a node say about themselves.
+// survey is what Validate found in the directories.
 type survey struct {
-	store     *Identity         // nil: there is no store yet
-	identity  *steward.Identity // nil: it is of no cluster yet
+	store     *Identity         // nil if there is no store yet
+	identity  *steward.Identity // nil if the node has no cluster yet
 	unclaimed []string          // storage paths that belong to no store
 }
 
-// Validate refuses directories that this program or this configuration must not
-// write to: those of a newer program, of another store, of another node. It
-// changes nothing, and needs no lock: what is written first is read last.
+// Validate refuses directories that belong to a newer release, another store or another node. It
+// changes nothing, and needs no lock because it reads files in the reverse order of their creation.
 func (d *Dir) Validate() (s survey, err error) {
 	if err := d.CheckFormats(); err != nil {
 		return s, err
 	}
-	if err := d.recovering(); err != nil {
+	if err := d.checkNotRecovering(); err != nil {
 		return s, err
 	}
 	owners := map[string]*Identity{}
@@ -204,12 +206,12 @@ func (d *Dir) Validate() (s survey, err error) {
 		return s, err
 	}
 	if logErr == nil && len(entries) > 0 && s.store.Cluster != "" && s.identity == nil && len(d.Join) > 0 {
-		return s, object.Errorf(object.KindExists, "the store in %s was made for a cluster of its own: start it without joining another, or join with empty directories", d.MetadataPath)
+		return s, object.Errorf(object.KindExists, "the store in %s was created for its own cluster: start it without --join, or join with empty directories", d.MetadataPath)
 	}
 	return s, d.checkOwners(s.store, owners)
 }
 
-// CheckUnused is a KindBusy while another process has the directories open. It makes no file.
+// CheckUnused fails with KindBusy if another process has the directories open. It creates no file.
 func (d *Dir) CheckUnused() error {
 	for _, dir := range append([]string{d.metaPath()}, d.StoragePaths...) {
 		name := filepath.Join(dir, lockName)
@@ -233,22 +235,22 @@ func (d *Dir) checkStore(store *Identity) error {
 	case store == nil:
 		return nil
 	case store.Partitions != d.Partitions:
-		return object.Errorf(object.KindInvalid, "the store in %s has %d partitions, not %d: they are fixed when it is made; start with -partitions %d",
+		return object.Errorf(object.KindInvalid, "the store in %s has %d partitions, not %d: the number is fixed at creation; start with --partitions %d",
 			d.MetadataPath, store.Partitions, d.Partitions, store.Partitions)
 	case store.Node != "" && store.Node != d.NodeID:
-		return object.Errorf(object.KindInvalid, "the store in %s is that of node %s, not %s: its votes are given under that name; start with -id %s",
+		return object.Errorf(object.KindInvalid, "the store in %s belongs to node %s, not %s: its Raft votes use that name; start with --id %s",
 			d.MetadataPath, store.Node, d.NodeID, store.Node)
 	}
 	return nil
 }
 
-// checkCluster compares what the store was made for with what it belongs to.
+// checkCluster verifies that the store's and the reconciler's identities name the same cluster.
 func (d *Dir) checkCluster(store *Identity, id *steward.Identity) error {
 	if store == nil || store.Cluster == "" || id == nil {
 		return nil
 	}
 	if c, err := object.ParseUploadID(store.Cluster); err != nil || c != object.ClusterID(id.Cluster) {
-		return object.Errorf(object.KindCorrupt, "in %s, %s names cluster %s, the rest %x: restore the metadata path as a whole from a backup", d.MetadataPath, identityFile, store.Cluster, id.Cluster)
+		return object.Errorf(object.KindCorrupt, "in %s, %s names cluster %s, but the other files name %x: restore the whole metadata path from a backup", d.MetadataPath, identityFile, store.Cluster, id.Cluster)
 	}
 	return nil
 }
@@ -256,19 +258,19 @@ func (d *Dir) checkCluster(store *Identity, id *steward.Identity) error {
 // checkOwners refuses storage paths of another store.
 func (d *Dir) checkOwners(store *Identity, owners map[string]*Identity) error {
 	for _, dir := range d.StoragePaths {
-		switch l := owners[dir]; {
-		case l == nil:
+		switch ident := owners[dir]; {
+		case ident == nil:
 		case store == nil:
-			return object.Errorf(object.KindInvalid, "the storage path %s belongs to the store %s, whose metadata is elsewhere: give that MetadataPath, or an empty storage path", dir, l.Store)
-		case l.Store != store.Store:
-			return object.Errorf(object.KindInvalid, "the storage path %s belongs to another store (%s, not %s): give the paths that belong together", dir, l.Store, store.Store)
+			return object.Errorf(object.KindInvalid, "the storage path %s belongs to store %s, whose metadata is elsewhere: give that store's metadata path, or an empty storage path", dir, ident.Store)
+		case ident.Store != store.Store:
+			return object.Errorf(object.KindInvalid, "the storage path %s belongs to another store (%s, not %s): give the paths that belong together", dir, ident.Store, store.Store)
 		}
 	}
 	return nil
 }
 
-// CheckFormats refuses a log, replica records or metadata whose format this program does not
-// know. What cannot be read at all is left to those who open it.
+// CheckFormats refuses a WAL, replica records or metadata in an unsupported format. Damage is left
+// to the code that opens them.
 func (d *Dir) CheckFormats() error {
 	format, err := ReadPrefix(d.FS, OpRead, filepath.Join(d.metaPath(), meta.FormatName), maxMetaFormat)
 	if err != nil {
@@ -303,12 +305,13 @@ func (d *Dir) CheckFormats() error {
 
 func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger") }
 
+// WALPath returns the directory of the write-ahead log.
 func (d *Dir) WALPath() string { return filepath.Join(d.MetadataPath, "wal") }
 
-// maxMetaFormat is more than storage/meta's FormatName holds: a number and a line feed.
+// maxMetaFormat bounds the size of the file meta.FormatName, which holds one number.
 const maxMetaFormat = 64
 
-// ReadPrefix reads the first max bytes of a file; nil where there is none.
+// ReadPrefix reads up to max bytes of a file. It returns nil if the file does not exist.
 func ReadPrefix(f vfs.FS, op vfs.Op, path string, max int64) ([]byte, error) {
 	file, err := f.OpenFile(op, path, os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -321,43 +324,45 @@ func ReadPrefix(f vfs.FS, op vfs.Op, path string, max int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, max))
 }
 
+// ReadIdentity reads the identity in dir, or returns nil if there is none.
 func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {
 	b, err := ReadPrefix(f, OpRead, filepath.Join(dir, identityFile), 64<<10)
 	if err != nil || b == nil {
 		return nil, err
 	}
-	var l Identity
-	if err := json.Unmarshal(b, &l); err != nil || l.Store == "" {
+	var ident Identity
+	if err := json.Unmarshal(b, &ident); err != nil || ident.Store == "" {
 		return nil, object.Errorf(object.KindCorrupt, "%s in %s cannot be read: restore it from a backup", identityFile, dir)
 	}
-	if l.Version > FormatNewest {
-		return nil, object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program", dir, l.Version, FormatNewest)
+	if ident.Version > FormatNewest {
+		return nil, object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program", dir, ident.Version, FormatNewest)
 	}
-	return &l, nil
+	return &ident, nil
 }
 
-// raiseFormat has programs refuse the store that do not know a version.
+// raiseFormat raises the directory format to at least the given version.
 func (d *Dir) raiseFormat(to int) error {
-	l, err := ReadIdentity(d.FS, d.MetadataPath)
-	if err != nil || l == nil || l.Version >= to {
+	ident, err := ReadIdentity(d.FS, d.MetadataPath)
+	if err != nil || ident == nil || ident.Version >= to {
 		return err
 	}
-	l.Version = to
-	return WriteIdentity(d.FS, d.MetadataPath, l)
+	ident.Version = to
+	return WriteIdentity(d.FS, d.MetadataPath, ident)
 }
 
-// WriteIdentity writes the description durably: temp file, fsync, rename, directory fsync.
-func WriteIdentity(f vfs.FS, dir string, l *Identity) error {
-	b, err := json.MarshalIndent(l, "", "  ")
+// WriteIdentity writes the identity in dir, atomically and durably.
+func WriteIdentity(f vfs.FS, dir string, ident *Identity) error {
+	b, err := json.MarshalIndent(ident, "", "  ")
 	if err != nil {
 		return err
 	}
 	return vfs.WriteBytes(f, opWrite, filepath.Join(dir, identityFile), 0o644, append(b, '\n'))
 }
 
-// replicasName is the directory of what replicas keep beside their logs.
+// replicasName is the directory of the files that replicas keep besides their logs.
 const replicasName = "replicas"
 
+// ReplicaPath returns the path of the replicas' directory.
 func (d *Dir) ReplicaPath() string { return filepath.Join(d.MetadataPath, replicasName) }
 
 // AdoptFormat raises the directory format as far as a control state needs it, so that builds which

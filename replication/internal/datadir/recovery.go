@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// RecoveryName is the file with the plan that is being carried out on a store; while
-	// it is there, the node does not start.
+	// RecoveryName is the file that holds the plan of a recovery in progress. While it exists, the
+	// node does not start.
 	RecoveryName = "RECOVERY.json"
 	opRecovery   = vfs.Op("recovery.write")
 )
 
-// stopped is a node's metadata, opened by nobody else, without its groups.
-type stopped struct {
+// stoppedNode is a node's metadata, opened exclusively and without starting its Raft groups.
+type stoppedNode struct {
 	dir     *Dir
 	log     *slog.Logger
 	store   *Identity
@@ -39,9 +39,10 @@ type stopped struct {
 	wal     *wal.Log
 }
 
-// openStopped opens the metadata of a node of a cluster. KindBusy while the node runs.
-func openStopped(d *Dir) (_ *stopped, err error) {
-	s := &stopped{dir: d, log: d.Log}
+// openStopped opens the metadata of a cluster member. It fails with KindBusy if the node is
+// running.
+func openStopped(d *Dir) (_ *stoppedNode, err error) {
+	s := &stoppedNode{dir: d, log: d.Log}
 	if err := d.CheckFormats(); err != nil {
 		return nil, err
 	}
@@ -69,8 +70,8 @@ func openStopped(d *Dir) (_ *stopped, err error) {
 	return s, err
 }
 
-// close closes the metadata first, as a node that stops does: all of it is in tables then.
-func (s *stopped) close() error {
+// close closes the metadata before the WAL, as a node's shutdown does, which flushes it to tables.
+func (s *stoppedNode) close() error {
 	var errs []error
 	if s.meta != nil {
 		errs = append(errs, s.meta.Close())
@@ -81,26 +82,26 @@ func (s *stopped) close() error {
 	return errors.Join(errs...)
 }
 
-// group is the configuration of a stopped replica. store is where its state is.
-func (s *stopped) group(p object.PartitionID, replica string, store *meta.Partition, keys, bytes int) group.Config {
+// group returns the configuration of a stopped replica whose state is in store.
+func (s *stoppedNode) group(p object.PartitionID, replica string, store *meta.Partition, keys, bytes int) group.Config {
 	return group.Config{
 		ID: p, Node: replica, Log: s.wal.Group(p), FS: s.dir.FS, Dir: filepath.Join(s.dir.MetadataPath, replicasName), Logger: s.log,
 		Machine: access.NewMachine(namespace.Options{Partition: p, Store: store, MaxKeys: keys, MaxBytes: bytes, Logger: s.log}),
 	}
 }
 
-func (s *stopped) replica(p object.PartitionID, replica string) group.Config {
+func (s *stoppedNode) replica(p object.PartitionID, replica string) group.Config {
 	keys, bytes := s.meta.MaxTxn()
 	return s.group(p, replica, s.meta.Partition(p), keys, bytes)
 }
 
-func (s *stopped) name(p object.PartitionID) string {
+func (s *stoppedNode) name(p object.PartitionID) string {
 	return control.ReplicaID{Node: s.id.Node, Generation: s.records[p].Generation}.String()
 }
 
-// Inspect tells what a stopped node has of its cluster, for a recovery; of cfg only
-// MetadataPath, FS and Logger matter. It changes nothing that the node's next start would not. KindBusy:
-// the node runs. KindInvalid: the directory is that of no node of a cluster.
+// Inspect reports what a stopped node has of its cluster, for a recovery. It changes nothing that
+// the node's next start would not. It fails with KindBusy if the node is running, and with
+// KindInvalid if the directory is not a cluster member's.
 func Inspect(ctx context.Context, d *Dir) (r *recovery.Report, err error) {
 	s, err := openStopped(d)
 	if err != nil {
@@ -110,7 +111,7 @@ func Inspect(ctx context.Context, d *Dir) (r *recovery.Report, err error) {
 	return s.inspect(ctx)
 }
 
-func (s *stopped) inspect(ctx context.Context) (*recovery.Report, error) {
+func (s *stoppedNode) inspect(ctx context.Context) (*recovery.Report, error) {
 	r := &recovery.Report{Cluster: hex.EncodeToString(s.id.Cluster[:]), Node: s.id.Node, Store: hex.EncodeToString(s.id.Store[:]), Taken: time.Now().UTC()}
 	for p := range object.PartitionID(s.store.Partitions + 1) {
 		rec, known := s.records[p]
@@ -120,13 +121,13 @@ func (s *stopped) inspect(ctx context.Context) (*recovery.Report, error) {
 		x := recovery.Replica{Partition: p, ID: s.name(p)}
 		var err error
 		if !rec.Live {
-			x.Unusable = "its record says: " + rec.Life
+			x.Unusable = "its recorded state is " + rec.Life
 		} else if x.Remains, err = group.Examine(s.replica(p, x.ID)); err != nil {
 			x.Unusable = err.Error()
 		}
 		r.Replicas = append(r.Replicas, x)
 		if p == object.Control && x.Unusable == "" {
-			err := s.withTail(ctx, x.ID, func(v *namespace.View, _ *meta.Partition) error {
+			err := s.previewControl(ctx, x.ID, func(v *namespace.View, _ *meta.Partition) error {
 				st, err := v.Control()
 				if err == nil {
 					r.State = recovery.StateOf(st)
@@ -141,9 +142,9 @@ func (s *stopped) inspect(ctx context.Context) (*recovery.Report, error) {
 	return r, nil
 }
 
-// withTail shows the control group's state as it will be with the whole log applied, in
-// memory: here it is applied only once it is known that this log goes on.
-func (s *stopped) withTail(ctx context.Context, replica string, look func(*namespace.View, *meta.Partition) error) (err error) {
+// previewControl calls read with the control state after the whole log is applied. It works on a
+// copy in memory, because the plan may choose another replica's log.
+func (s *stoppedNode) previewControl(ctx context.Context, replica string, read func(*namespace.View, *meta.Partition) error) (err error) {
 	db, err := meta.Open(meta.Options{InMemory: true, Logger: s.log})
 	if err != nil {
 		return err
@@ -169,13 +170,14 @@ func (s *stopped) withTail(ctx context.Context, replica string, look func(*names
 		return err
 	}
 	defer v.Close()
-	return look(v, db.Partition(object.Control))
+	return read(v, db.Partition(object.Control))
 }
 
-// Recover carries a plan out on a stopped node that is one of those left; of cfg only
-// MetadataPath, FS and Logger matter. After an error or a crash it is called again, with the same plan, until it
-// returns nil; meanwhile the node does not start. Errors: KindConflict: the node has run since the report that
-// the plan was made of, or is in another recovery; KindInvalid: the plan is another node's or cluster's.
+// Recover carries out a plan on a stopped, surviving node. After an error or a crash, call it again
+// with the same plan until it succeeds; the node does not start meanwhile.
+//
+// KindConflict means that the node has run since its report, or is in another recovery. KindInvalid
+// means that the plan is for other nodes or another cluster.
 func Recover(ctx context.Context, d *Dir, plan *recovery.Plan) (err error) {
 	s, err := openStopped(d)
 	if err != nil {
@@ -195,7 +197,7 @@ func Recover(ctx context.Context, d *Dir, plan *recovery.Plan) (err error) {
 		return err
 	}
 	if begun == nil && s.id.Cluster == to {
-		return nil // done
+		return nil // already recovered
 	}
 	if err := s.begin(ctx, plan, begun); err != nil {
 		return err
@@ -203,7 +205,7 @@ func Recover(ctx context.Context, d *Dir, plan *recovery.Plan) (err error) {
 	if err := s.replay(ctx, plan); err != nil {
 		return err
 	}
-	// What was applied is durable once the metadata has been closed.
+	// Closing the metadata makes the applied entries durable.
 	err, s = s.close(), nil
 	if err != nil {
 		return err
@@ -214,10 +216,10 @@ func Recover(ctx context.Context, d *Dir, plan *recovery.Plan) (err error) {
 	if err := s.renew(ctx, plan); err != nil {
 		return err
 	}
-	return s.settle(plan, to)
+	return s.finish(plan, to)
 }
 
-// Recovering is the plan that was begun on a stopped node and has not come to its end; nil: none was.
+// Recovering returns the plan of an unfinished recovery on a stopped node, or nil.
 func Recovering(d *Dir) (*recovery.Plan, error) {
 	b, err := ReadPrefix(d.FS, OpRead, filepath.Join(d.MetadataPath, RecoveryName), maxPlan)
 	if err != nil || b == nil {
@@ -226,17 +228,17 @@ func Recovering(d *Dir) (*recovery.Plan, error) {
 	return recovery.DecodePlan(b)
 }
 
-// maxPlan bounds the plan that a store keeps, in bytes.
+// maxPlan bounds the size of a stored plan, in bytes.
 const maxPlan = 64 << 20
 
-func (s *stopped) recoveryPath() string { return filepath.Join(s.dir.MetadataPath, RecoveryName) }
+func (s *stoppedNode) recoveryPath() string { return filepath.Join(s.dir.MetadataPath, RecoveryName) }
 
-// begin makes sure that the plan was made for the store as it is, and keeps it there:
-// from then on there is no way back.
-func (s *stopped) begin(ctx context.Context, plan *recovery.Plan, begun []byte) error {
+// begin verifies that the plan matches the store's current state, and saves it. That is the point
+// of no return.
+func (s *stoppedNode) begin(ctx context.Context, plan *recovery.Plan, begun []byte) error {
 	mine := plan.Of(s.id.Node)
 	if mine == nil {
-		return object.Errorf(object.KindInvalid, "the plan does not know node %s: it was made without its report", s.id.Node)
+		return object.Errorf(object.KindInvalid, "the plan does not include node %s: it was made without its report", s.id.Node)
 	}
 	b, err := plan.Encode()
 	if err != nil {
@@ -253,21 +255,22 @@ func (s *stopped) begin(ctx context.Context, plan *recovery.Plan, begun []byte) 
 		return err
 	}
 	if now.Cluster != plan.From || now.Digest() != mine.Report {
-		return object.Errorf(object.KindConflict, "node %s is not as its report says that the plan was made of: it has run since, or is of another cluster; take the reports again, with all nodes stopped", s.id.Node)
+		return object.Errorf(object.KindConflict, "node %s does not match the report that the plan was made from: it has run since, or belongs to another cluster; take the reports again, with all nodes stopped", s.id.Node)
 	}
-	if err := s.rehearse(ctx, plan); err != nil {
+	if err := s.dryRun(ctx, plan); err != nil {
 		return err
 	}
 	return vfs.WriteBytes(s.dir.FS, opRecovery, s.recoveryPath(), 0o600, b)
 }
 
-// rehearse makes sure that the control state takes the plan, where its log goes on.
-func (s *stopped) rehearse(ctx context.Context, plan *recovery.Plan) error {
+// dryRun verifies that the control state accepts the plan, if the plan continues this node's
+// control log.
+func (s *stoppedNode) dryRun(ctx context.Context, plan *recovery.Plan) error {
 	c, err := plan.Command()
 	if err != nil || plan.Partitions[object.Control].Node != s.id.Node {
 		return err
 	}
-	return s.withTail(ctx, s.name(object.Control), func(_ *namespace.View, p *meta.Partition) error {
+	return s.previewControl(ctx, s.name(object.Control), func(_ *namespace.View, p *meta.Partition) error {
 		txn := p.Begin()
 		defer txn.Discard()
 		r, err := control.Apply(txn, c)
@@ -278,15 +281,15 @@ func (s *stopped) rehearse(ctx context.Context, plan *recovery.Plan) error {
 	})
 }
 
-// replay applies the logs that go on here to their states.
-func (s *stopped) replay(ctx context.Context, plan *recovery.Plan) error {
+// replay applies the local logs that the plan continues.
+func (s *stoppedNode) replay(ctx context.Context, plan *recovery.Plan) error {
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		if p.Node != s.id.Node || p.Founded {
 			continue
 		}
 		if at, _, _ := s.wal.Group(p.Partition).Snapshot(); at >= p.Index {
-			continue // it goes on already
+			continue // already renewed
 		}
 		if err := group.Replay(ctx, s.replica(p.Partition, p.Replica)); err != nil {
 			return err
@@ -295,8 +298,9 @@ func (s *stopped) replay(ctx context.Context, plan *recovery.Plan) error {
 	return nil
 }
 
-// renew begins the groups anew whose log is here, and records the replicas that are new.
-func (s *stopped) renew(ctx context.Context, plan *recovery.Plan) error {
+// renew restarts the groups that the plan continues or founds on this node, and records the new
+// replicas.
+func (s *stoppedNode) renew(ctx context.Context, plan *recovery.Plan) error {
 	made := map[object.PartitionID]uint64{}
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
@@ -336,21 +340,21 @@ func (s *stopped) renew(ctx context.Context, plan *recovery.Plan) error {
 	return steward.KeepLive(s.dir.FS, s.dir.MetadataPath, made)
 }
 
-// yield has this node's replica of a partition wait for the one whose log goes on.
-func (s *stopped) yield(p *recovery.Partition) error {
+// yield makes the local replica of a partition wait for the replica whose log continues.
+func (s *stoppedNode) yield(p *recovery.Partition) error {
 	if !s.records[p.Partition].Live {
 		return nil
 	}
 	err := group.Yield(s.replica(p.Partition, s.name(p.Partition)), group.Member{ID: p.Replica, Address: string(p.Node)})
 	if object.IsKind(err, object.KindCorrupt) {
-		return nil // the report said so: it never votes again
+		return nil // reported as unusable: it never votes again
 	}
 	return err
 }
 
-// settle makes the store one of the cluster that the plan makes, and lets the node start.
-func (s *stopped) settle(plan *recovery.Plan, to control.ClusterID) error {
-	if s.store.Cluster != "" { // it names the cluster that this node once founded
+// finish moves the store to the plan's new cluster, and lets the node start again.
+func (s *stoppedNode) finish(plan *recovery.Plan, to control.ClusterID) error {
+	if s.store.Cluster != "" { // the cluster that this node once founded
 		s.store.Cluster = ""
 		if err := WriteIdentity(s.dir.FS, s.dir.MetadataPath, s.store); err != nil {
 			return err
@@ -373,12 +377,12 @@ func (s *stopped) settle(plan *recovery.Plan, to control.ClusterID) error {
 	return s.dir.FS.SyncDir(opRecovery, s.dir.MetadataPath)
 }
 
-// recovering refuses to start a node in the middle of a recovery.
-func (d *Dir) recovering() error {
+// checkNotRecovering fails with KindBusy during an unfinished recovery.
+func (d *Dir) checkNotRecovering() error {
 	_, err := d.FS.Stat(OpRead, filepath.Join(d.MetadataPath, RecoveryName))
 	switch {
 	case err == nil:
-		return object.Errorf(object.KindBusy, "a recovery of %s has begun and not ended: finish it with `bucketdb cluster recover --metadata %s --force`", d.MetadataPath, d.MetadataPath)
+		return object.Errorf(object.KindBusy, "a recovery of %s is unfinished: finish it with `bucketdb cluster recover --metadata %s --force`", d.MetadataPath, d.MetadataPath)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	}

@@ -16,41 +16,41 @@ import (
 // opQuarantine labels the renaming of a damaged log.
 const opQuarantine = vfs.Op("log.aside")
 
-// QuarantinePrefix is in front of the number of a log that was set aside.
+// QuarantinePrefix, followed by a number, names the directory of a quarantined WAL.
 const QuarantinePrefix = "wal.damaged-"
 
-// OpenWAL opens the node's log. One that is damaged may lack votes, so none of the replicas
-// whose log it was may go on: where the store is of a cluster with other nodes, it is set
-// aside whole, and an empty one begun. Each replica then finds that it has lost its log, asks
-// whether others have what it had (unopened), and only then counts as lost; the cluster makes
-// a new one. Setting aside is one rename: a crash before it or after it finds the same.
-// A node that is alone is refused with KindCorrupt, and nothing is changed.
+// OpenWAL opens the node's write-ahead log. A damaged WAL may have lost votes, so none of its
+// replicas may continue. A single node then fails with KindCorrupt, and nothing is changed.
+//
+// If the cluster has other nodes, the whole WAL is quarantined by one atomic rename, and an empty
+// one is started. Each replica then finds its log missing, and is marked lost and replaced once
+// package replicas has checked that other nodes have its data.
 func (d *Dir) OpenWAL() (log *wal.Log, quarantined bool, err error) {
 	log, err = d.openWAL()
 	if err == nil {
-		d.recallAside()
+		d.warnOfQuarantined()
 	}
 	if !object.IsKind(err, object.KindCorrupt) {
 		return log, false, err
 	}
-	id, why := steward.LoadIdentity(d.FS, d.MetadataPath)
-	if why != nil {
-		return nil, false, errors.Join(err, why)
+	id, opErr := steward.LoadIdentity(d.FS, d.MetadataPath)
+	if opErr != nil {
+		return nil, false, errors.Join(err, opErr)
 	}
 	if !hasOthers(id) {
-		return nil, false, object.Errorf(object.KindCorrupt, "%w. No other node has what is lost: restore %s as a whole from a backup", err, d.MetadataPath)
+		return nil, false, object.Errorf(object.KindCorrupt, "%w. No other node has the lost data: restore all of %s from a backup", err, d.MetadataPath)
 	}
-	to, why := d.freeAside()
-	if why == nil {
-		why = d.FS.Rename(opQuarantine, d.WALPath(), to)
+	to, opErr := d.nextQuarantinePath()
+	if opErr == nil {
+		opErr = d.FS.Rename(opQuarantine, d.WALPath(), to)
 	}
-	if why == nil {
-		why = d.FS.SyncDir(opQuarantine, d.MetadataPath)
+	if opErr == nil {
+		opErr = d.FS.SyncDir(opQuarantine, d.MetadataPath)
 	}
-	if why != nil {
-		return nil, false, object.Errorf(object.KindOf(why), "%w; it cannot be set aside: %w", err, why)
+	if opErr != nil {
+		return nil, false, object.Errorf(object.KindOf(opErr), "%w; it cannot be quarantined: %w", err, opErr)
 	}
-	d.Log.Error("the log is damaged and was set aside; this node's replicas are given up, and the cluster makes new ones from those of the other nodes. "+
+	d.Log.Error("the write-ahead log is damaged and was quarantined; the cluster will rebuild this node's replicas from the other nodes. "+
 		"Check the disk; remove the directory when all partitions have their replicas again (bucketdb cluster status)", "directory", to, "error", err)
 	log, err = d.openWAL()
 	return log, true, err
@@ -60,7 +60,7 @@ func (d *Dir) openWAL() (*wal.Log, error) {
 	return wal.Open(wal.Options{FS: d.FS, Dir: d.WALPath(), SegmentBytes: d.WALSegment, Logger: d.Log})
 }
 
-// hasOthers reports whether a store is of a cluster with other nodes.
+// hasOthers reports whether the store's cluster has other nodes.
 func hasOthers(id *steward.Identity) bool {
 	if id == nil || id.Founding {
 		return false
@@ -73,8 +73,8 @@ func hasOthers(id *steward.Identity) bool {
 	return false
 }
 
-// freeAside is a name for a damaged log that none has yet.
-func (d *Dir) freeAside() (string, error) {
+// nextQuarantinePath returns an unused path for a damaged WAL.
+func (d *Dir) nextQuarantinePath() (string, error) {
 	for i := 1; ; i++ {
 		name := filepath.Join(d.MetadataPath, fmt.Sprintf("%s%d", QuarantinePrefix, i))
 		if _, err := d.FS.Stat(opQuarantine, name); errors.Is(err, fs.ErrNotExist) {
@@ -85,16 +85,16 @@ func (d *Dir) freeAside() (string, error) {
 	}
 }
 
-// recallAside reminds of logs that were set aside: they take room, and say why replicas
-// that nobody can make anew are missing.
-func (d *Dir) recallAside() {
+// warnOfQuarantined logs each quarantined WAL, because it takes up space and may explain missing
+// replicas.
+func (d *Dir) warnOfQuarantined() {
 	list, err := d.FS.ReadDir(opQuarantine, d.MetadataPath)
 	if err != nil {
 		d.Log.Warn("cannot look for quarantined write-ahead logs", "err", err)
 	}
 	for _, e := range list {
 		if strings.HasPrefix(e.Name(), QuarantinePrefix) {
-			d.Log.Warn("a damaged log was set aside here at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status)",
+			d.Log.Warn("a damaged write-ahead log was quarantined at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status)",
 				"directory", filepath.Join(d.MetadataPath, e.Name()))
 		}
 	}

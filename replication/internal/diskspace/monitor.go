@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// Monitor is safe for concurrent use.
+// Monitor watches the disks of one node. It is safe for concurrent use.
 type Monitor struct {
 	Background *background.Runner
 	Log        *slog.Logger
@@ -25,24 +25,25 @@ type Monitor struct {
 
 	// The monitor alone sets these flags. The first three are stages of the metadata disk.
 	AtReserve     atomic.Bool // less than MetadataReserve is free
-	AtHalfReserve atomic.Bool // less than half of it is: local replicas refuse growth if they can
-	Exhausted     atomic.Bool // less than LeastRoom is: they refuse it in any case
-	NearlyFull    atomic.Bool // some disk is so full that plans avoid the node
+	AtHalfReserve atomic.Bool // less than half of it: replicas refuse growth if they can
+	Exhausted     atomic.Bool // less than MinFree: replicas refuse growth in any case
+	NearlyFull    atomic.Bool // some disk is so full that placement avoids the node
 
-	asking singleflight.Group
+	inFlight singleflight.Group
 }
 
-// WatchReserve has a goroutine of its own: nothing slow may come before it.
+// WatchReserve calls CheckReserve periodically. Give it its own goroutine, so that nothing slow
+// delays it.
 func (mon *Monitor) WatchReserve() { mon.Background.Every(Interval, mon.CheckReserve) }
 
-// CheckReserve notes whether the metadata's disk is down to its reserve.
+// CheckReserve measures the metadata disk and updates its three flags.
 func (mon *Monitor) CheckReserve() {
 	u, err := mon.FS.Usage(OpRead, mon.MetadataPath)
 	if err != nil {
-		mon.Background.LogFailure("free space", err)
+		mon.Background.LogFailure("measuring free space", err)
 		return
 	}
-	// A little more has to be free again than was when it began: leaderships move with it.
+	// The hysteresis keeps leaderships from flapping.
 	below := func(limit uint64, was bool) bool { return u.FreeBytes < limit || was && u.FreeBytes < limit+limit/8 }
 	reserve := uint64(max(mon.MetadataReserve, 0))
 	full := below(reserve, mon.AtReserve.Load())
@@ -50,25 +51,26 @@ func (mon *Monitor) CheckReserve() {
 	mon.Exhausted.Store(full && u.FreeBytes < MinFree)
 	switch was := mon.AtReserve.Swap(full); {
 	case full && !was:
-		mon.Log.Warn("the metadata's disk is nearly full, and nothing new is taken while less than the reserve is free: free some space there", "free", u.FreeBytes, "reserve", reserve, "path", mon.MetadataPath)
+		mon.Log.Warn("the metadata disk is nearly full; new data is refused while less than the reserve is free: free some space there", "free", u.FreeBytes, "reserve", reserve, "path", mon.MetadataPath)
 	case was && !full:
-		mon.Log.Warn("the metadata's disk has room again", "free", u.FreeBytes, "path", mon.MetadataPath)
+		mon.Log.Warn("the metadata disk has free space again", "free", u.FreeBytes, "path", mon.MetadataPath)
 	}
 }
 
-// nearlyFree: one part in so many of a disk has to be free for plans to give a node something new.
-const nearlyFree = 20
+// A disk is nearly full if less than 1/nearlyFullDivisor of it is free.
+const nearlyFullDivisor = 20
 
-// WatchNearlyFull has a goroutine of its own: a disk for chunks that hangs shall not hold up checkSpace.
+// WatchNearlyFull calls CheckNearlyFull periodically. Give it its own goroutine, so that a hung
+// chunk disk cannot delay CheckReserve.
 func (mon *Monitor) WatchNearlyFull() { mon.Background.Every(Interval, mon.CheckNearlyFull) }
 
-// CheckNearlyFull notes whether less than a twentieth is free of the metadata's disk, or of those for chunks
-// together; then it counts as nearly full for as long as less than a sixteenth is. Who cannot be asked is left out.
+// CheckNearlyFull sets NearlyFull when less than 1/20 of the metadata disk, or of the chunk disks
+// together, is free, and clears it at 1/16. It ignores disks that cannot be measured.
 func (mon *Monitor) CheckNearlyFull() {
 	was := mon.NearlyFull.Load()
-	part := uint64(nearlyFree)
+	divisor := uint64(nearlyFullDivisor)
 	if was {
-		part = nearlyFree * 4 / 5
+		divisor = nearlyFullDivisor * 4 / 5
 	}
 	meta, _ := mon.FS.Usage(OpRead, mon.MetadataPath)
 	disks, _ := mon.Store.Usage()
@@ -76,16 +78,17 @@ func (mon *Monitor) CheckNearlyFull() {
 	for _, d := range disks {
 		chunks.FreeBytes, chunks.TotalBytes = chunks.FreeBytes+d.FreeBytes, chunks.TotalBytes+d.TotalBytes
 	}
-	near := mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/part || chunks.FreeBytes < chunks.TotalBytes/part
+	near := mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/divisor || chunks.FreeBytes < chunks.TotalBytes/divisor
 	if mon.NearlyFull.Store(near); near != was {
-		mon.Log.Warn("a disk of this node became nearly full, or has room again; plans go by it", "nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)
+		mon.Log.Warn("a disk of this node became nearly full or has free space again; placement takes that into account", "nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)
 	}
 }
 
 // Interval is how often the disks are measured.
 const Interval = time.Second
 
+// OpRead labels the measuring of a disk.
 const OpRead = vfs.Op("space.read")
 
-// MinFree is what Badger and the log need to go on at all, in bytes.
+// MinFree is the free space that Badger and the WAL need to run at all, in bytes.
 const MinFree = 64 << 20

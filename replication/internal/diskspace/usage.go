@@ -9,43 +9,44 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// usageFor bounds the question to the disks: one that hangs in the kernel never answers.
-const usageFor = 2 * time.Second
+// usageTimeout bounds a measurement, because a disk that hangs in the kernel never responds.
+const usageTimeout = 2 * time.Second
 
-// Usage is the capacity of the disks. KindTimeout: one does not answer. However many ask
-// meanwhile, one question is under way.
+// Usage returns the capacity of the chunk disks. Concurrent calls share one measurement. It fails
+// with KindTimeout if a disk does not respond.
 func (mon *Monitor) Usage(ctx context.Context) (types.Usage, error) {
 	u, err := mon.measureOnce(ctx)
 	return u.Usage, err
 }
 
-// Writable is Usage without the free bytes that writes do not get.
+// Writable returns Usage without the free bytes that are reserved.
 func (mon *Monitor) Writable(ctx context.Context) (types.Usage, error) {
 	u, err := mon.measureOnce(ctx)
-	u.FreeBytes -= u.held
+	u.FreeBytes -= u.reserved
 	return u.Usage, err
 }
 
 type measurement struct {
 	types.Usage
-	held uint64 // of FreeBytes, which writes do not get
+	reserved uint64 // the part of FreeBytes that writes cannot use
 }
 
 func (mon *Monitor) measureOnce(ctx context.Context) (measurement, error) {
-	ctx, cancel := context.WithTimeout(ctx, usageFor)
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	select {
-	case r := <-mon.asking.DoChan("usage", func() (any, error) { return mon.usage() }):
+	case r := <-mon.inFlight.DoChan("usage", func() (any, error) { return mon.usage() }):
 		if r.Err != nil {
 			return measurement{}, r.Err
 		}
 		return r.Val.(measurement), nil
 	case <-ctx.Done():
-		return measurement{}, object.Errorf(object.KindTimeout, "a disk of the storage paths does not say how full it is: look whether it hangs: %w", ctx.Err())
+		return measurement{}, object.Errorf(object.KindTimeout, "a disk of the storage paths does not report its free space: check whether it hangs: %w", ctx.Err())
 	}
 }
 
-// chunkOverhead is not told as free: chunks have headers and take whole blocks, and who is told that bytes fit counts on it.
+// chunkOverhead is withheld from the writable space. Chunks have headers and fill whole blocks, and
+// clients rely on the reported bytes fitting.
 const chunkOverhead = 4 << 20
 
 func (mon *Monitor) usage() (measurement, error) {
@@ -66,11 +67,11 @@ func (mon *Monitor) usage() (measurement, error) {
 		seen[d.Device] = true
 		u.TotalBytes += d.TotalBytes
 		u.FreeBytes += d.FreeBytes
-		held := uint64(chunk.DefaultReserve + chunkOverhead)
+		reserved := uint64(chunk.DefaultReserve + chunkOverhead)
 		if d.Device == meta.Device {
-			held += uint64(max(0, mon.MetadataReserve))
+			reserved += uint64(max(0, mon.MetadataReserve))
 		}
-		u.held += min(held, d.FreeBytes)
+		u.reserved += min(reserved, d.FreeBytes)
 		u.TotalInodes += d.TotalInodes
 		u.FreeInodes += d.FreeInodes
 	}

@@ -1,6 +1,10 @@
 // Package events is the change stream: applied entries of all partitions, in a ring that
-// subscribers read. Events of partitions without a local replica are fetched from another node
-// while anybody subscribes.
+// subscribers read. The sequence number is the Raft index, and missed events are reported as a gap.
+//
+// While anybody subscribes, a feed long-polls another node, preferably the leader, for each
+// partition without a local replica. Any replica can continue a feed, because its position is a
+// Raft index. While events may be late, [Service.Behind] says so, and mounts then cache for at most
+// a second.
 package events
 
 import (
@@ -19,7 +23,7 @@ type Deps struct {
 	Coord      *coord.Coordinator
 }
 
-// Service is safe for concurrent use.
+// Service is a node's change stream. It is safe for concurrent use.
 type Service struct {
 	Deps
 	*hub
@@ -29,19 +33,19 @@ type Service struct {
 func New(d Deps) *Service { return &Service{Deps: d, hub: newHub()} }
 
 // ReplicasChanged makes the service choose the sources of remote events again.
-func (svc *Service) ReplicasChanged() { svc.news.Notify() }
+func (svc *Service) ReplicasChanged() { svc.reassign.Notify() }
 
 // Event is one change as a partition's leader publishes it.
 type Event struct {
 	Partition object.PartitionID
 	Index     uint64 // Raft index: the sequence number within the partition
 	Kind      Kind
-	Dir       object.InodeID // of the entry, for EventEntry
-	Name      string         // of the entry, for EventEntry
-	Inode     object.InodeID // the inode that changed or that the entry names now (0: the entry is gone)
-	Removed   object.InodeID // of an entry that is gone or replaced: what it led to, if that has no other name (0: it has, or that is not known)
-	Unlinked  object.InodeID // in the place of Removed, where that is not known: it lives in another partition, which hears of it in a moment
-	Version   uint64         // of the inode's content, where it changed
+	Dir       object.InodeID // the dentry's directory, for EventEntry
+	Name      string         // the dentry's name, for EventEntry
+	Inode     object.InodeID // the changed inode, or the dentry's new target; 0 if it was removed
+	Removed   object.InodeID // the dentry's old target, if known to have no other link
+	Unlinked  object.InodeID // replaces Removed if the old target is in another partition
+	Version   uint64         // of the inode's content, if that changed
 	Time      time.Time
 }
 
@@ -52,5 +56,5 @@ type Kind string
 const (
 	KindEntry Kind = "entry" // a dentry was put, replaced or dropped
 	KindInode Kind = "inode" // attributes or content changed
-	KindGap   Kind = "gap"   // events of the partition before Index are lost: drop what was cached of it
+	KindGap   Kind = "gap"   // the partition's events up to Index are lost: drop what is cached of it
 )

@@ -17,25 +17,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Events of partitions that have no replica here come from a node that has one, while
-// somebody here subscribes: a question waits there until there is something to tell. The
-// position is the Raft index of what came last, so another node can go on; what it has not
-// kept it tells as a gap.
-
 const (
-	// feedWait is how long a question waits for news, feedFor how long it may take.
-	feedWait = 5 * time.Second
-	feedFor  = feedWait + 3*time.Second
-	// feedLook is how often it is looked whether partitions have to come from elsewhere.
-	feedLook = time.Second
-	// feedShun is how long a node that did not tell of a partition is not asked for it.
-	feedShun = 2 * time.Second
+	// feedWait is how long a poll waits for events, and feedTimeout bounds the whole call.
+	feedWait    = 5 * time.Second
+	feedTimeout = feedWait + 3*time.Second
+	// assignInterval is how often partitions are reassigned to feeds.
+	assignInterval = time.Second
+	// avoidFor is how long a node that failed to serve a partition is not polled for it.
+	avoidFor = 2 * time.Second
 )
 
 // FeedRequest asks for the events of partitions.
 type FeedRequest struct {
-	Process object.IncarnationID `cbor:"1,keyasint"` // that Pos is of
-	Pos     uint64               `cbor:"2,keyasint"` // in its ring: before it is nothing new
+	Process object.IncarnationID `cbor:"1,keyasint"` // the process that Pos refers to
+	Pos     uint64               `cbor:"2,keyasint"` // where to resume in its ring
 	Parts   []FeedPart           `cbor:"3,keyasint"`
 }
 
@@ -43,14 +38,14 @@ type FeedRequest struct {
 type FeedPart struct {
 	ID    uint16 `cbor:"1,keyasint"`
 	Index uint64 `cbor:"2,keyasint"`
-	Now   bool   `cbor:"3,keyasint,omitempty"` // from now on, in place of behind Index
+	Now   bool   `cbor:"3,keyasint,omitempty"` // start at the present, not after Index
 }
 
-type feedAnswer struct {
+type feedResponse struct {
 	Process object.IncarnationID `cbor:"1,keyasint"`
 	Pos     uint64               `cbor:"2,keyasint"`
-	Absent  []uint16             `cbor:"3,keyasint,omitempty"` // no replica here
-	Gaps    []FeedPart           `cbor:"4,keyasint,omitempty"` // events up to Index are lost, or not wanted
+	Absent  []uint16             `cbor:"3,keyasint,omitempty"` // partitions without a replica
+	Gaps    []FeedPart           `cbor:"4,keyasint,omitempty"` // events up to Index are lost or skipped
 	Events  []feedEvent          `cbor:"5,keyasint,omitempty"`
 }
 
@@ -59,57 +54,57 @@ type feedEvent struct {
 	Index    uint64         `cbor:"2,keyasint"`
 	Kind     Kind           `cbor:"3,keyasint"`
 	Dir      object.InodeID `cbor:"4,keyasint,omitempty"`
-	Name     []byte         `cbor:"5,keyasint,omitempty"` // any bytes
+	Name     []byte         `cbor:"5,keyasint,omitempty"` // need not be UTF-8
 	Inode    object.InodeID `cbor:"6,keyasint,omitempty"`
 	Version  uint64         `cbor:"7,keyasint,omitempty"`
-	Time     int64          `cbor:"8,keyasint"` // ns since 1970
+	Time     int64          `cbor:"8,keyasint"` // Unix nanoseconds
 	Removed  object.InodeID `cbor:"9,keyasint,omitempty"`
 	Unlinked object.InodeID `cbor:"10,keyasint,omitempty"`
 }
 
-func decodeFeedAsk(b []byte) (a FeedRequest, err error) {
+func decodeFeedRequest(b []byte) (a FeedRequest, err error) {
 	if err = cbor.Unmarshal(b, &a); err != nil || len(a.Parts) > object.MaxPartitions {
-		return a, object.Errorf(object.KindInvalid, "a question about events of %d partitions cannot be read: %w", len(a.Parts), err)
+		return a, object.Errorf(object.KindInvalid, "cannot decode a request for the events of %d partitions: %w", len(a.Parts), err)
 	}
 	return a, nil
 }
 
-// decodeFeedAnswer reads an answer; partitions that were not asked about are no answer.
-func decodeFeedAnswer(b []byte, asked *FeedRequest) (a feedAnswer, err error) {
+// decodeFeedResponse decodes a response, and rejects events and gaps that were not requested.
+func decodeFeedResponse(b []byte, req *FeedRequest) (a feedResponse, err error) {
 	if err = cbor.Unmarshal(b, &a); err != nil {
-		return a, object.Errorf(object.KindInternal, "an answer about events cannot be read: %w", err)
+		return a, object.Errorf(object.KindInternal, "cannot decode an event feed response: %w", err)
 	}
-	has := map[uint16]bool{}
-	for _, p := range asked.Parts {
-		has[p.ID] = true
+	requested := map[uint16]bool{}
+	for _, p := range req.Parts {
+		requested[p.ID] = true
 	}
-	good := true
+	valid := true
 	for _, g := range a.Gaps {
-		good = good && has[g.ID]
+		valid = valid && requested[g.ID]
 	}
 	for _, e := range a.Events {
-		good = good && has[e.Part] && (e.Kind == KindEntry || e.Kind == KindInode)
+		valid = valid && requested[e.Part] && (e.Kind == KindEntry || e.Kind == KindInode)
 	}
-	if !good {
-		return a, object.Errorf(object.KindInternal, "an answer about events that were not asked for")
+	if !valid {
+		return a, object.Errorf(object.KindInternal, "an event feed response has events that were not requested")
 	}
 	return a, nil
 }
 
-// serveFeed answers with news of replicas here, or with nothing after a while.
+// serveFeed serves MethodEvents. It responds once there is something to report, or after feedWait.
 func (svc *Service) serveFeed(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	ask, err := decodeFeedAsk(request)
+	req, err := decodeFeedRequest(request)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, feedWait)
 	defer cancel()
 	for {
-		answer, wake := svc.FeedNow(&ask)
-		if len(answer.Absent)+len(answer.Gaps)+len(answer.Events) > 0 || ctx.Err() != nil {
-			return cbor.Marshal(answer)
+		resp, wake := svc.FeedNow(&req)
+		if len(resp.Absent)+len(resp.Gaps)+len(resp.Events) > 0 || ctx.Err() != nil {
+			return cbor.Marshal(resp)
 		}
-		ask.Process, ask.Pos = answer.Process, answer.Pos
+		req.Process, req.Pos = resp.Process, resp.Pos
 		select {
 		case <-wake:
 		case <-ctx.Done():
@@ -119,17 +114,18 @@ func (svc *Service) serveFeed(ctx context.Context, _ transport.Peer, request []b
 	}
 }
 
-// FeedNow is what there is to tell, and what is closed when there is more.
-func (svc *Service) FeedNow(ask *FeedRequest) (*feedAnswer, <-chan struct{}) {
+// FeedNow returns the response to req without waiting, and a channel that is closed when there are
+// more events.
+func (svc *Service) FeedNow(req *FeedRequest) (*feedResponse, <-chan struct{}) {
 	h := svc.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	a := &feedAnswer{Process: svc.Cluster.Incarnation, Pos: h.next - uint64(len(h.ring))}
-	if ask.Process == svc.Cluster.Incarnation && ask.Pos <= h.next {
-		a.Pos = max(a.Pos, ask.Pos)
+	a := &feedResponse{Process: svc.Cluster.Incarnation, Pos: h.next - uint64(len(h.ring))}
+	if req.Process == svc.Cluster.Incarnation && req.Pos <= h.next {
+		a.Pos = max(a.Pos, req.Pos)
 	}
 	since := map[object.PartitionID]uint64{}
-	for _, p := range ask.Parts {
+	for _, p := range req.Parts {
 		id, at := object.PartitionID(p.ID), p.Index
 		var r *coord.Replica
 		if int(id) < len(svc.Coord.Partitions) {
@@ -139,7 +135,7 @@ func (svc *Service) FeedNow(ask *FeedRequest) (*feedAnswer, <-chan struct{}) {
 			a.Absent = append(a.Absent, p.ID)
 			continue
 		}
-		if p.Now { // what is applied and not published yet is behind it as well
+		if p.Now { // also skip what is applied but not yet published
 			at = max(h.lost[id], r.Machine.Applied())
 			a.Gaps = append(a.Gaps, FeedPart{ID: p.ID, Index: at})
 		} else if at < h.lost[id] {
@@ -151,9 +147,9 @@ func (svc *Service) FeedNow(ask *FeedRequest) (*feedAnswer, <-chan struct{}) {
 	for ; a.Pos < h.next; a.Pos++ {
 		e := h.ring[a.Pos%ringSize]
 		if k := len(a.Events); k >= maxEvents && (a.Events[k-1].Part != uint16(e.Partition) || a.Events[k-1].Index != e.Index) {
-			break // the events of one entry go together
+			break // never split the events of one entry
 		}
-		if at, ok := since[e.Partition]; ok && e.Index > at && e.Kind != KindGap { // those are in lost
+		if at, ok := since[e.Partition]; ok && e.Index > at && e.Kind != KindGap { // gaps come from h.lost
 			a.Events = append(a.Events, feedEvent{Part: uint16(e.Partition), Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: []byte(e.Name), Inode: e.Inode,
 				Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: e.Time.UnixNano()})
 		}
@@ -161,11 +157,12 @@ func (svc *Service) FeedNow(ask *FeedRequest) (*feedAnswer, <-chan struct{}) {
 	return a, h.wake
 }
 
-// fed takes in an answer to a question of a term of subscriptions.
-func (h *hub) fed(term uint64, a *feedAnswer) {
+// ingest adds the events of a response, unless it was requested for an earlier generation of
+// subscribers.
+func (h *hub) ingest(generation uint64, a *feedResponse) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if term != h.term || h.subs == 0 {
+	if generation != h.generation || h.subs == 0 {
 		return
 	}
 	for _, g := range a.Gaps {
@@ -173,8 +170,8 @@ func (h *hub) fed(term uint64, a *feedAnswer) {
 			h.gapLocked(object.PartitionID(g.ID), g.Index)
 		}
 	}
-	// All events of an entry are in one answer: what is as old as what was here before has
-	// come from another node.
+	// An entry's events arrive in one response, so any at or below the previous position are
+	// duplicates from another node.
 	before, added := maps.Clone(h.last), false
 	for _, e := range a.Events {
 		if p := object.PartitionID(e.Part); e.Index > before[p] {
@@ -188,14 +185,14 @@ func (h *hub) fed(term uint64, a *feedAnswer) {
 	}
 }
 
-// feeder decides which node tells of which partition.
+// feeder assigns each remote partition to the feed of one node.
 type feeder struct {
 	svc *Service
 
-	mu    sync.Mutex // guards what follows
-	at    map[object.PartitionID]string
-	shun  map[feedSource]time.Time
-	feeds map[string]*feed
+	mu      sync.Mutex // guards what follows
+	source  map[object.PartitionID]string
+	avoided map[feedSource]time.Time
+	feeds   map[string]*feed
 }
 
 type feedSource struct {
@@ -203,41 +200,41 @@ type feedSource struct {
 	part object.PartitionID
 }
 
-// feed is one node that tells of partitions; it ends when those are none.
+// feed polls one node for the events of some partitions. It ends when it has none left.
 type feed struct {
-	parts []object.PartitionID
-	term  uint64
-	kick  context.CancelFunc // ends the question under way: there is another
+	parts      []object.PartitionID
+	generation uint64
+	interrupt  context.CancelFunc // cancels the current poll after a reassignment
 }
 
-// RunFeeds keeps feeds running while somebody subscribes.
+// RunFeeds keeps feeds running while there are subscribers, until the node closes.
 func (svc *Service) RunFeeds() {
-	f := &feeder{svc: svc, at: map[object.PartitionID]string{}, shun: map[feedSource]time.Time{}, feeds: map[string]*feed{}}
-	tick := time.NewTicker(feedLook)
+	f := &feeder{svc: svc, source: map[object.PartitionID]string{}, avoided: map[feedSource]time.Time{}, feeds: map[string]*feed{}}
+	tick := time.NewTicker(assignInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-svc.Background.Context().Done():
 			return
 		case <-tick.C:
-		case <-svc.hub.news:
+		case <-svc.hub.reassign:
 		}
 		f.assign()
 	}
 }
 
-// assign gives each feed its partitions, by the map as it is now.
+// assign gives each feed its partitions, according to the current map.
 func (f *feeder) assign() {
 	svc := f.svc
 	svc.hub.mu.Lock()
-	wanted, term := svc.hub.subs > 0, svc.hub.term
+	wanted, generation := svc.hub.subs > 0, svc.hub.generation
 	svc.hub.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
-	for s, until := range f.shun {
+	for s, until := range f.avoided {
 		if now.After(until) {
-			delete(f.shun, s)
+			delete(f.avoided, s)
 		}
 	}
 	parts := map[string][]object.PartitionID{}
@@ -245,62 +242,61 @@ func (f *feeder) assign() {
 		if s := svc.Cluster.State(); wanted && s != nil && p.Local() == nil {
 			if node := f.choose(s, p.ID); node != "" {
 				parts[node] = append(parts[node], p.ID)
-				f.at[p.ID] = node
+				f.source[p.ID] = node
 			}
 		}
 	}
 	for node, fd := range f.feeds {
-		if fd.term != term || !slices.Equal(fd.parts, parts[node]) {
-			fd.parts, fd.term = parts[node], term
-			fd.kick()
+		if fd.generation != generation || !slices.Equal(fd.parts, parts[node]) {
+			fd.parts, fd.generation = parts[node], generation
+			fd.interrupt()
 		}
 		delete(parts, node)
 	}
 	for node, list := range parts {
-		fd := &feed{parts: list, term: term, kick: func() {}}
+		fd := &feed{parts: list, generation: generation, interrupt: func() {}}
 		f.feeds[node] = fd
 		svc.Background.Go(func() { f.run(node, fd) })
 	}
 }
 
-// choose picks the node that tells of a partition; "" where nobody can. mu is held.
+// choose returns the node to poll for a partition, or "" if there is none. The caller holds mu.
 func (f *feeder) choose(s *control.State, p object.PartitionID) string {
-	var can []string
+	var candidates []string
 	for _, r := range s.Replicas(p) {
 		node := string(r.ID.Node)
-		_, shunned := f.shun[feedSource{node, p}]
-		if node != f.svc.Cluster.NodeID && !r.Lost && r.State != control.Joining && r.State != control.Removed && !shunned {
-			can = append(can, node)
+		_, isAvoided := f.avoided[feedSource{node, p}]
+		if node != f.svc.Cluster.NodeID && !r.Lost && r.State != control.Joining && r.State != control.Removed && !isAvoided {
+			candidates = append(candidates, node)
 		}
 	}
 	leader, _ := f.svc.Coord.Access.Leader(p)
-	return teller(can, leader, f.at[p])
+	return pickSource(candidates, leader, f.source[p])
 }
 
-// teller is who leads; where that is not known or cannot tell, who told until now; else the
-// first that can. Not who told until now before all: a replica that is cut off from its leader
-// answers, and has no news.
-func teller(can []string, leader, until string) string {
-	for _, node := range []string{leader, until} {
-		if slices.Contains(can, node) {
+// pickSource prefers the leader, then the current source, then the first candidate. The leader goes
+// first because a replica that is cut off from it still responds, but has no events.
+func pickSource(candidates []string, leader, current string) string {
+	for _, node := range []string{leader, current} {
+		if slices.Contains(candidates, node) {
 			return node
 		}
 	}
-	if len(can) == 0 {
+	if len(candidates) == 0 {
 		return ""
 	}
-	return can[0]
+	return candidates[0]
 }
 
-// run asks one node for events until it has to tell of nothing more.
+// run polls one node until the feed has no partitions left.
 func (f *feeder) run(node string, fd *feed) {
 	var process object.IncarnationID
-	var pos, of uint64
+	var pos, posGeneration uint64
 	for attempt := 0; ; {
 		f.mu.Lock()
-		parts, term := fd.parts, fd.term
-		ctx, cancel := context.WithTimeout(f.svc.Background.Context(), feedFor)
-		fd.kick = cancel
+		parts, generation := fd.parts, fd.generation
+		ctx, cancel := context.WithTimeout(f.svc.Background.Context(), feedTimeout)
+		fd.interrupt = cancel
 		if len(parts) == 0 || f.svc.Background.Context().Err() != nil {
 			delete(f.feeds, node)
 			f.mu.Unlock()
@@ -308,33 +304,33 @@ func (f *feeder) run(node string, fd *feed) {
 			return
 		}
 		f.mu.Unlock()
-		if of != term { // its positions may lie before what was read
-			of, pos = term, 0
+		if posGeneration != generation { // new subscribers may start before pos
+			posGeneration, pos = generation, 0
 		}
-		ask := f.svc.hub.ask(parts)
-		ask.Process, ask.Pos = process, pos
-		answer, err := f.svc.askFeed(ctx, node, ask)
-		kicked := ctx.Err() == context.Canceled
+		req := f.svc.hub.request(parts)
+		req.Process, req.Pos = process, pos
+		resp, err := f.svc.pollFeed(ctx, node, req)
+		interrupted := ctx.Err() == context.Canceled
 		cancel()
 		switch {
 		case err == nil:
 			attempt = 0
-			process, pos = answer.Process, answer.Pos
-			f.svc.hub.fed(term, &answer)
-			f.avoid(node, answer.Absent)
-		case !kicked:
+			process, pos = resp.Process, resp.Pos
+			f.svc.hub.ingest(generation, &resp)
+			f.avoid(node, resp.Absent)
+		case !interrupted:
 			attempt++
-			f.avoid(node, idsOf(ask))
+			f.avoid(node, idsOf(req))
 			_ = background.Backoff(f.svc.Background.Context(), attempt)
 			pos = 0
 		default:
-			pos = 0 // other partitions may have news before it
+			pos = 0 // newly assigned partitions may have events before pos
 		}
 	}
 }
 
-// ask is the question about partitions: each behind what is here, or from now on.
-func (h *hub) ask(parts []object.PartitionID) *FeedRequest {
+// request builds the poll for some partitions, each from its last event or else from the present.
+func (h *hub) request(parts []object.PartitionID) *FeedRequest {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	a := &FeedRequest{}
@@ -352,34 +348,34 @@ func idsOf(a *FeedRequest) (ids []uint16) {
 	return ids
 }
 
-func (svc *Service) askFeed(ctx context.Context, node string, ask *FeedRequest) (a feedAnswer, err error) {
-	b, err := cbor.Marshal(ask)
+func (svc *Service) pollFeed(ctx context.Context, node string, req *FeedRequest) (a feedResponse, err error) {
+	b, err := cbor.Marshal(req)
 	if err != nil {
 		return a, err
 	}
 	if b, err = svc.Cluster.Net.Call(ctx, node, cluster.MethodEvents, b); err != nil {
 		return a, err
 	}
-	return decodeFeedAnswer(b, ask)
+	return decodeFeedResponse(b, req)
 }
 
-// avoid has other nodes asked about partitions for a while.
+// avoid polls other nodes for these partitions for a while.
 func (f *feeder) avoid(node string, parts []uint16) {
 	if len(parts) == 0 {
 		return
 	}
 	f.svc.hub.mu.Lock()
-	f.svc.hub.unfed = time.Now()
+	f.svc.hub.lastFeedFailure = time.Now()
 	f.svc.hub.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range parts {
-		f.shun[feedSource{node, object.PartitionID(p)}] = time.Now().Add(feedShun)
+		f.avoided[feedSource{node, object.PartitionID(p)}] = time.Now().Add(avoidFor)
 	}
-	f.svc.hub.news.Notify()
+	f.svc.hub.reassign.Notify()
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handler for calls from other nodes.
 func (svc *Service) HandleCalls() {
 	svc.Cluster.Net.HandleCall(cluster.MethodEvents, svc.serveFeed)
 }

@@ -9,42 +9,41 @@ import (
 )
 
 func FuzzFeed(f *testing.F) {
-	ask := FeedRequest{Parts: []FeedPart{{ID: 3, Index: 7}}}
-	good, err := cbor.Marshal(&feedAnswer{Gaps: []FeedPart{{ID: 3}}, Events: []feedEvent{{Part: 3, Kind: KindInode, Name: []byte{0xff}}}})
+	req := FeedRequest{Parts: []FeedPart{{ID: 3, Index: 7}}}
+	good, err := cbor.Marshal(&feedResponse{Gaps: []FeedPart{{ID: 3}}, Events: []feedEvent{{Part: 3, Kind: KindInode, Name: []byte{0xff}}}})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(good)
-	other, _ := cbor.Marshal(&ask)
+	other, _ := cbor.Marshal(&req)
 	f.Add(other)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if a, err := decodeFeedAnswer(b, &ask); err == nil {
+		if a, err := decodeFeedResponse(b, &req); err == nil {
 			h := newHub()
 			h.subs = 1
-			h.fed(0, &a)
+			h.ingest(0, &a)
 			for _, e := range h.ring {
 				if e.Partition != 3 {
 					t.Errorf("%+v", e)
 				}
 			}
 		}
-		if a, err := decodeFeedAsk(b); err == nil && len(a.Parts) > object.MaxPartitions {
+		if a, err := decodeFeedRequest(b); err == nil && len(a.Parts) > object.MaxPartitions {
 			t.Error(len(a.Parts))
 		}
 	})
 }
 
-// Who told until now may be cut off from its leader, and then has no news: who leads is asked as
-// soon as that is known.
+// The current source may be cut off from its leader, so the leader is preferred once it is known.
 func TestEventsComeFromTheLeader(t *testing.T) {
 	t.Parallel()
-	can := []string{"a", "b", "c"}
+	candidates := []string{"a", "b", "c"}
 	for _, c := range []struct {
-		can                 []string
-		leader, until, want string
-	}{{can, "c", "b", "c"}, {can, "", "b", "b"}, {can, "shunned", "b", "b"}, {can, "", "", "a"}, {can, "", "shunned", "a"}, {nil, "c", "b", ""}} {
-		if got := teller(c.can, c.leader, c.until); got != c.want {
-			t.Errorf("of %v, where %q leads and %q told: %q, want %q", c.can, c.leader, c.until, got, c.want)
+		candidates            []string
+		leader, current, want string
+	}{{candidates, "c", "b", "c"}, {candidates, "", "b", "b"}, {candidates, "avoided", "b", "b"}, {candidates, "", "", "a"}, {candidates, "", "avoided", "a"}, {nil, "c", "b", ""}} {
+		if got := pickSource(c.candidates, c.leader, c.current); got != c.want {
+			t.Errorf("candidates %v, leader %q, current %q: got %q, want %q", c.candidates, c.leader, c.current, got, c.want)
 		}
 	}
 }
@@ -52,19 +51,19 @@ func TestEventsComeFromTheLeader(t *testing.T) {
 func TestFetchedEventsAreAddedOnce(t *testing.T) {
 	t.Parallel()
 	const part, seen = 3, 10
-	answer := func(index uint64) *feedAnswer {
-		return &feedAnswer{Events: []feedEvent{{Part: part, Index: index, Kind: KindEntry}, {Part: part, Index: index, Kind: KindInode}}}
+	resp := func(index uint64) *feedResponse {
+		return &feedResponse{Events: []feedEvent{{Part: part, Index: index, Kind: KindEntry}, {Part: part, Index: index, Kind: KindInode}}}
 	}
 	to := newHub()
-	to.subs, to.term = 1, 1
+	to.subs, to.generation = 1, 1
 	to.last[part] = seen
-	to.fed(1, answer(seen+1))
-	to.fed(1, answer(seen+1)) // from another node
-	to.fed(2, answer(seen+2)) // for subscribers of another term
+	to.ingest(1, resp(seen+1))
+	to.ingest(1, resp(seen+1)) // from another node
+	to.ingest(2, resp(seen+2)) // for another generation of subscribers
 	if len(to.ring) != 2 {
 		t.Errorf("2 events became %d", len(to.ring))
 	}
-	to.fed(1, &feedAnswer{Gaps: []FeedPart{{ID: part, Index: seen + 1000}}})
+	to.ingest(1, &feedResponse{Gaps: []FeedPart{{ID: part, Index: seen + 1000}}})
 	if e := to.ring[len(to.ring)-1]; e.Kind != KindGap || e.Index != seen+1000 {
 		t.Errorf("%+v", e)
 	}

@@ -15,41 +15,40 @@ import (
 // ringSize is how many events a node keeps for subscribers that lag.
 const ringSize = 1 << 14
 
-// hub keeps the last events of all partitions in one ring, in the order they came: those
-// of replicas here as they are applied, those of other partitions, while somebody
-// subscribes, from a node that has one (events_feed.go).
+// hub keeps the latest events of all partitions in one ring, in arrival order. They come from local
+// replicas as entries are applied, and from feeds.
 type hub struct {
 	mu     sync.Mutex
-	ring   []Event // of the positions [next-len(ring), next), at position % ringSize
+	ring   []Event // holds positions [next-len(ring), next), each at position % ringSize
 	next   uint64
-	lost   map[object.PartitionID]uint64 // the highest index whose events are no longer here
-	last   map[object.PartitionID]uint64 // how far each partition's stream is here
-	wake   chan struct{}                 // closed and replaced when there is news
+	lost   map[object.PartitionID]uint64 // the highest index whose events are unavailable
+	last   map[object.PartitionID]uint64 // the highest index received
+	wake   chan struct{}                 // closed and replaced when events are added
 	closed bool
 
-	subs int         // subscriptions that are open
-	term uint64      // counts the times that the first one came
-	news wait.Signal // a token: subs has changed
+	subs       int         // open subscriptions
+	generation uint64      // incremented when subs rises from 0
+	reassign   wait.Signal // wakes the feeder
 
-	unfed time.Time // when a node last failed to tell of a partition
+	lastFeedFailure time.Time // when a node last failed to serve a partition
 }
 
 func newHub() *hub {
-	return &hub{lost: map[object.PartitionID]uint64{}, last: map[object.PartitionID]uint64{}, wake: make(chan struct{}), news: wait.NewSignal()}
+	return &hub{lost: map[object.PartitionID]uint64{}, last: map[object.PartitionID]uint64{}, wake: make(chan struct{}), reassign: wait.NewSignal()}
 }
 
-// Start tells where the stream of a partition begins that has a replica here from now on.
+// Start records the index at which a newly opened local replica begins to publish.
 func (h *hub) Start(p object.PartitionID, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if last, ok := h.last[p]; h.subs > 0 && (!ok || last < applied) { // it came from elsewhere until now
+	if last, ok := h.last[p]; h.subs > 0 && (!ok || last < applied) { // a feed had not got that far
 		h.gapLocked(p, applied)
 	}
 	h.lost[p] = max(h.lost[p], applied)
 	h.last[p] = max(h.last[p], applied)
 }
 
-// Gap tells subscribers that events of a partition up to an index were never here.
+// Gap tells subscribers that a partition's events up to an index are unavailable.
 func (h *hub) Gap(p object.PartitionID, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -64,8 +63,8 @@ func (h *hub) gapLocked(p object.PartitionID, applied uint64) {
 	h.wake = make(chan struct{})
 }
 
-// Publish adds the events of applied entries, but for those that came from another node
-// already. It never blocks.
+// Publish adds the events of applied entries, except those that a feed has already delivered. It
+// never blocks.
 func (h *hub) Publish(p object.PartitionID, events []namespace.Event) {
 	if len(events) == 0 {
 		return
@@ -90,7 +89,8 @@ func (h *hub) add(e Event) {
 		h.ring = append(h.ring, e)
 	} else {
 		slot := &h.ring[h.next%ringSize]
-		h.lost[slot.Partition] = max(h.lost[slot.Partition], slot.Index) // a stream may have begun anew behind it
+		// The stream may have restarted at a later index, so lost must not fall.
+		h.lost[slot.Partition] = max(h.lost[slot.Partition], slot.Index)
 		*slot = e
 	}
 	h.next++
@@ -104,6 +104,7 @@ func asEvent(p object.PartitionID, e namespace.Event) Event {
 	return Event{Partition: p, Index: e.Index, Kind: kind, Dir: e.Dir, Name: e.Name, Inode: e.Inode, Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: e.Time}
 }
 
+// Close makes Next fail once a subscriber has read all events.
 func (h *hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,25 +115,25 @@ func (h *hub) Close() {
 	}
 }
 
-// Subscription is an ordered stream of events. It is for one goroutine.
+// Subscription is an ordered stream of events. It is not safe for concurrent use.
 type Subscription struct {
-	h     *hub
-	pos   uint64
-	since map[object.PartitionID]uint64
-	gaps  []Event
-	over  bool
+	h      *hub
+	pos    uint64
+	since  map[object.PartitionID]uint64
+	gaps   []Event
+	closed bool
 }
 
-// Subscribe starts a stream of changes behind the given positions (partition →
-// index); of a partition that is not named, from now on. Where events behind a
-// position are lost already, an EventGap comes first. Of a partition without a replica
-// here that is not named, the stream begins with an EventGap, too: until it comes from
-// another node, changes may pass. Close it.
+// Subscribe starts a stream after the given index of each partition, or from the present for
+// partitions not in since. The caller must close it.
+//
+// If events after a position are already lost, a gap comes first. A remote partition that is not in
+// since also begins with a gap, because changes may pass before its feed starts.
 func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription {
-	here := map[object.PartitionID]uint64{} // and how far they are
+	local := map[object.PartitionID]uint64{} // the applied index of each local replica
 	for _, p := range svc.Coord.Partitions {
 		if r := p.Local(); r != nil {
-			here[p.ID] = r.Machine.Applied()
+			local[p.ID] = r.Machine.Applied()
 		}
 	}
 	h := svc.hub
@@ -140,13 +141,13 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 	defer h.mu.Unlock()
 	h.subs++
 	if h.subs == 1 {
-		h.term++
+		h.generation++
 		for _, p := range svc.Coord.Partitions {
-			if _, ok := here[p.ID]; !ok {
+			if _, ok := local[p.ID]; !ok {
 				h.resume(p.ID, since)
 			}
 		}
-		h.news.Notify()
+		h.reassign.Notify()
 	}
 	s := &Subscription{h: h, pos: h.next, since: map[object.PartitionID]uint64{}}
 	for p, at := range since {
@@ -161,7 +162,7 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 			if _, ok := since[p.ID]; ok {
 				continue
 			}
-			if at, ok := here[p.ID]; ok {
+			if at, ok := local[p.ID]; ok {
 				s.since[p.ID] = at
 			} else {
 				s.since[p.ID] = max(h.lost[p.ID], h.last[p.ID])
@@ -171,13 +172,14 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 	return s
 }
 
-// Behind reports whether changes may be made of which subscribers hear late: a replica here has lost its leader, as all do within
-// two seconds on a node that is cut off, or no other node tells of a partition that is not here.
+// Behind reports whether subscribers may learn of changes late. That is so while a local replica
+// has no leader, which happens within two seconds on a node that is cut off, and shortly after a
+// feed has failed.
 func (svc *Service) Behind() bool {
 	svc.hub.mu.Lock()
-	unfed := time.Since(svc.hub.unfed) < feedShun+feedLook
+	lastFeedFailure := time.Since(svc.hub.lastFeedFailure) < avoidFor+assignInterval
 	svc.hub.mu.Unlock()
-	return unfed || slices.ContainsFunc(svc.Coord.Partitions, func(p *coord.Partition) bool {
+	return lastFeedFailure || slices.ContainsFunc(svc.Coord.Partitions, func(p *coord.Partition) bool {
 		r := p.Local()
 		if r == nil {
 			return false
@@ -187,9 +189,8 @@ func (svc *Service) Behind() bool {
 	})
 }
 
-// resume says where the stream of a partition that is not here goes on, for the first
-// subscription in a while: behind what is here, behind the position that is asked for, or
-// from now on. mu is held.
+// resume sets where a remote partition's feed starts when the first subscriber arrives: after the
+// events in the ring, after the requested position, or at the present. The caller holds mu.
 func (h *hub) resume(p object.PartitionID, since map[object.PartitionID]uint64) {
 	at, named := since[p]
 	last, known := h.last[p]
@@ -202,8 +203,8 @@ func (h *hub) resume(p object.PartitionID, since map[object.PartitionID]uint64) 
 	}
 }
 
-// Next waits for the next events (at least one), until ctx ends. A subscriber
-// that lags behind what is kept gets an EventGap for every partition.
+// Next waits for at least one event, or until ctx ends. A subscriber that falls behind the ring
+// gets a gap for every partition.
 func (s *Subscription) Next(ctx context.Context) ([]Event, error) {
 	for {
 		list, wake, closed := s.take()
@@ -221,7 +222,7 @@ func (s *Subscription) Next(ctx context.Context) ([]Event, error) {
 	}
 }
 
-// maxEvents bounds one answer of Next.
+// maxEvents bounds one batch of events, except that an entry's events are never split.
 const maxEvents = 1024
 
 func (s *Subscription) take() (list []Event, wake <-chan struct{}, closed bool) {
@@ -237,7 +238,7 @@ func (s *Subscription) take() (list []Event, wake <-chan struct{}, closed bool) 
 	}
 	for ; s.pos < h.next; s.pos++ {
 		e := h.ring[s.pos%ringSize]
-		// The events of one entry go together: a position names whole entries.
+		// Keep an entry's events together, because a position names a whole entry.
 		if n := len(list); n >= maxEvents && (list[n-1].Partition != e.Partition || list[n-1].Index != e.Index) {
 			break
 		}
@@ -248,13 +249,13 @@ func (s *Subscription) take() (list []Event, wake <-chan struct{}, closed bool) 
 	return list, h.wake, h.closed
 }
 
-// Close ends the stream. It may be repeated.
+// Close ends the stream. It is idempotent.
 func (s *Subscription) Close() {
 	s.h.mu.Lock()
 	defer s.h.mu.Unlock()
-	if !s.over {
-		s.over = true
+	if !s.closed {
+		s.closed = true
 		s.h.subs--
-		s.h.news.Notify()
+		s.h.reassign.Notify()
 	}
 }

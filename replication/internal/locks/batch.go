@@ -13,154 +13,153 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Who waits for a lock at another node takes one of the calls that a connection has room
-// for. When those for locks are taken, all others who wait there ask together: one call
-// after another, each for all of them.
+// A wait at another node occupies one of the connection's limited call slots. Waiters beyond
+// maxRemoteWaits therefore share one repeated call per node.
 
 const (
-	// crowdWait is how long one such call waits for the first decision; who comes meanwhile
-	// is in the next one.
-	crowdWait = time.Second
-	// maxCrowd bounds who asks in one call.
-	maxCrowd = 4096
+	// batchWait is how long a batched call waits for its first decision. New waiters join the next
+	// call.
+	batchWait = time.Second
+	// maxBatch bounds the waiters in one call.
+	maxBatch = 4096
 )
 
-// lockCrowds are those who ask together, by the node that they ask.
-type lockCrowds struct {
+// batcher polls other nodes for many waiters at once.
+type batcher struct {
 	mgr *Manager
 
-	mu      sync.Mutex // guards what follows
-	at      map[string][]*crowded
-	running map[string]bool // a goroutine asks for them
+	mu      sync.Mutex // guards the maps, whose keys are node IDs
+	pending map[string][]*batchedWait
+	running map[string]bool // a goroutine is polling the node
 }
 
-// crowded is one who waits in a crowd.
-type crowded struct {
-	ask    *lockAsk
-	over   chan struct{} // closed when what follows is set
+// batchedWait is one waiter in a batch.
+type batchedWait struct {
+	req    *lockRequest
+	done   chan struct{} // closed once answer and err are set
 	answer Answer
 	err    error
 }
 
-// crowdAsk is the question of a crowd; crowdAnswer what came of one ask of it.
-type crowdAsk struct {
-	Asks []lockAsk `cbor:"1,keyasint"`
-	Wait int64     `cbor:"2,keyasint"` // ms
+// batchRequest is the request of MethodLockBatch. The response has one batchResult per request.
+type batchRequest struct {
+	Requests []lockRequest `cbor:"1,keyasint"`
+	Wait     int64         `cbor:"2,keyasint"` // ms
 }
 
-type crowdAnswer struct {
+type batchResult struct {
 	Answer  Answer      `cbor:"1,keyasint"`
 	Failed  bool        `cbor:"2,keyasint,omitempty"`
 	Kind    object.Kind `cbor:"3,keyasint,omitempty"`
 	Message string      `cbor:"4,keyasint,omitempty"`
 }
 
-func newLockCrowds(mgr *Manager) *lockCrowds {
-	return &lockCrowds{mgr: mgr, at: map[string][]*crowded{}, running: map[string]bool{}}
+func newBatcher(mgr *Manager) *batcher {
+	return &batcher{mgr: mgr, pending: map[string][]*batchedWait{}, running: map[string]bool{}}
 }
 
-// poll is lockQueues.poll at another node.
-func (l *lockCrowds) poll(ctx context.Context, node string, ask *lockAsk, wait time.Duration) (Answer, error) {
-	one := &crowded{ask: ask, over: make(chan struct{})}
-	l.mu.Lock()
-	l.at[node] = append(l.at[node], one)
-	if !l.running[node] {
-		l.running[node] = true
-		l.mgr.Background.Go(func() { l.run(node) })
+// poll waits at another node like queueTable.poll.
+func (b *batcher) poll(ctx context.Context, node string, req *lockRequest, wait time.Duration) (Answer, error) {
+	w := &batchedWait{req: req, done: make(chan struct{})}
+	b.mu.Lock()
+	b.pending[node] = append(b.pending[node], w)
+	if !b.running[node] {
+		b.running[node] = true
+		b.mgr.Background.Go(func() { b.run(node) })
 	}
-	l.mu.Unlock()
+	b.mu.Unlock()
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
-	case <-one.over:
-		return one.answer, one.err
+	case <-w.done:
+		return w.answer, w.err
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.at[node] = slices.DeleteFunc(l.at[node], func(c *crowded) bool { return c == one })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pending[node] = slices.DeleteFunc(b.pending[node], func(c *batchedWait) bool { return c == w })
 	select {
-	case <-one.over: // it was decided at this moment
-		return one.answer, one.err
+	case <-w.done: // decided at the last moment
+		return w.answer, w.err
 	default:
 		return Answer{}, ctx.Err()
 	}
 }
 
-// run asks a node until nobody waits there any more.
-func (l *lockCrowds) run(node string) {
+// run polls a node until it has no waiters left.
+func (b *batcher) run(node string) {
 	for {
-		l.mu.Lock()
-		crowd := slices.Clone(l.at[node][:min(len(l.at[node]), maxCrowd)])
-		if len(crowd) == 0 {
-			delete(l.at, node)
-			delete(l.running, node)
+		b.mu.Lock()
+		batch := slices.Clone(b.pending[node][:min(len(b.pending[node]), maxBatch)])
+		if len(batch) == 0 {
+			delete(b.pending, node)
+			delete(b.running, node)
 		}
-		l.mu.Unlock()
-		if len(crowd) == 0 {
+		b.mu.Unlock()
+		if len(batch) == 0 {
 			return
 		}
-		answers, err := l.ask(node, crowd)
-		l.mu.Lock()
-		for i, one := range crowd {
-			a := crowdAnswer{}
+		answers, err := b.call(node, batch)
+		b.mu.Lock()
+		for i, w := range batch {
+			a := batchResult{}
 			if err == nil {
 				a = answers[i]
 			}
 			switch {
 			case err != nil:
-				one.err = err
+				w.err = err
 			case a.Failed:
-				one.err = object.Errorf(a.Kind, "%s", a.Message)
+				w.err = object.Errorf(a.Kind, "%s", a.Message)
 			case !a.Answer.Granted:
 				continue
 			}
-			one.answer = a.Answer
-			close(one.over)
-			l.at[node] = slices.DeleteFunc(l.at[node], func(c *crowded) bool { return c == one })
+			w.answer = a.Answer
+			close(w.done)
+			b.pending[node] = slices.DeleteFunc(b.pending[node], func(c *batchedWait) bool { return c == w })
 		}
-		l.mu.Unlock()
+		b.mu.Unlock()
 	}
 }
 
-func (l *lockCrowds) ask(node string, crowd []*crowded) ([]crowdAnswer, error) {
-	q := crowdAsk{Wait: crowdWait.Milliseconds()}
-	for _, one := range crowd {
-		q.Asks = append(q.Asks, *one.ask)
+func (b *batcher) call(node string, batch []*batchedWait) ([]batchResult, error) {
+	q := batchRequest{Wait: batchWait.Milliseconds()}
+	for _, w := range batch {
+		q.Requests = append(q.Requests, *w.req)
 	}
-	ctx, cancel := context.WithTimeout(l.mgr.Background.Context(), crowdWait+lockRoom)
+	ctx, cancel := context.WithTimeout(b.mgr.Background.Context(), batchWait+callMargin)
 	defer cancel()
-	answers, err := cluster.Call[[]crowdAnswer](ctx, l.mgr.Cluster, node, cluster.MethodLockBatch, &q)
-	if err == nil && len(answers) != len(crowd) {
-		err = object.Errorf(object.KindInternal, "node %s gives %d answers to %d who wait for locks", node, len(answers), len(crowd))
+	answers, err := cluster.Call[[]batchResult](ctx, b.mgr.Cluster, node, cluster.MethodLockBatch, &q)
+	if err == nil && len(answers) != len(batch) {
+		err = object.Errorf(object.KindInternal, "node %s returned %d results for %d lock requests", node, len(answers), len(batch))
 	}
 	return answers, err
 }
 
-// serveLockCrowd is who leads, asked by a crowd. It answers as soon as one is decided.
-func (mgr *Manager) serveLockCrowd(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	var q crowdAsk
-	if err := cbor.Unmarshal(request, &q); err != nil || len(q.Asks) > maxCrowd {
-		return nil, object.Errorf(object.KindInvalid, "a question for %d locks cannot be read: %w", len(q.Asks), err)
+// serveBatch serves MethodLockBatch. It responds as soon as one request is decided.
+func (mgr *Manager) serveBatch(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+	var q batchRequest
+	if err := cbor.Unmarshal(request, &q); err != nil || len(q.Requests) > maxBatch {
+		return nil, object.Errorf(object.KindInvalid, "cannot decode a batch of %d lock requests: %w", len(q.Requests), err)
 	}
-	first, done := context.WithCancel(ctx)
-	defer done()
-	answers := make([]crowdAnswer, len(q.Asks))
+	first, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make([]batchResult, len(q.Requests))
 	var all sync.WaitGroup
-	for i := range q.Asks {
+	for i := range q.Requests {
 		all.Go(func() {
-			a, err := mgr.waiters.poll(first, &q.Asks[i], time.Duration(q.Wait)*time.Millisecond)
+			a, err := mgr.queues.poll(first, &q.Requests[i], time.Duration(q.Wait)*time.Millisecond)
 			switch {
-			case err != nil && first.Err() != nil: // another one was decided, and this one asks again
+			case err != nil && first.Err() != nil: // another request was decided; this one polls again
 				return
 			case err != nil:
-				answers[i] = crowdAnswer{Failed: true, Kind: object.KindOf(err), Message: err.Error()}
+				answers[i] = batchResult{Failed: true, Kind: object.KindOf(err), Message: err.Error()}
 			default:
 				answers[i].Answer = a
 			}
 			if err != nil || a.Granted {
-				done()
+				cancel()
 			}
 		})
 	}

@@ -17,80 +17,80 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Deadlocks among those who wait for locks of the POSIX class; fs/DESIGN.md argues it.
+// Only POSIX locks are checked for deadlocks. See DESIGN.md, "Deadlock detection".
 
 const (
-	// deadlockAfter is how long one waits before it is looked whether that is for ever; the
-	// time doubles with each look, up to deadlockMost.
-	deadlockAfter = time.Second
-	deadlockMost  = 10 * time.Second
-	deadlockTick  = 250 * time.Millisecond
-	// deadlockCall bounds one question for a node's queues.
-	deadlockCall = 2 * time.Second
-	// maxHolders bounds the holders in one answer.
+	// deadlockAfter is how long a request waits before its first check. The interval doubles with
+	// each check, up to maxDeadlockInterval.
+	deadlockAfter       = time.Second
+	maxDeadlockInterval = 10 * time.Second
+	deadlockTick        = 250 * time.Millisecond
+	// collectTimeout bounds one collection of wait edges.
+	collectTimeout = 2 * time.Second
+	// maxHolders bounds the lock holders in one response.
 	maxHolders = 16 << 10
 )
 
-// lockOwner is who has locks, and who waits for them.
+// lockOwner identifies a holder of locks, or a waiter.
 type lockOwner struct {
 	Session object.ClientID `cbor:"1,keyasint"`
 	Owner   uint64          `cbor:"2,keyasint"`
 }
 
-// lockEdge is one who waits, and for whom.
-type lockEdge struct {
-	Seq   uint64      `cbor:"1,keyasint"` // with Who.Session: its token
-	Since int64       `cbor:"2,keyasint"` // its leader's clock, ns since 1970
-	Who   lockOwner   `cbor:"3,keyasint"`
-	For   []lockOwner `cbor:"4,keyasint"`
+// waitEdge links a waiting request to the owners that block it.
+type waitEdge struct {
+	Seq     uint64      `cbor:"1,keyasint"` // with Waiter.Session, the request's token
+	Since   int64       `cbor:"2,keyasint"` // Unix nanoseconds, on its leader's clock
+	Waiter  lockOwner   `cbor:"3,keyasint"`
+	Holders []lockOwner `cbor:"4,keyasint"`
 }
 
-func (e *lockEdge) is(o *lockEdge) bool {
-	return e.Seq == o.Seq && e.Since == o.Since && e.Who == o.Who
+func (e *waitEdge) sameWait(o *waitEdge) bool {
+	return e.Seq == o.Seq && e.Since == o.Since && e.Waiter == o.Waiter
 }
 
-// younger orders those who wait; any total order does, so long as all agree.
-func younger(a, b *lockEdge) int {
-	return cmp.Or(cmp.Compare(a.Since, b.Since), bytes.Compare(a.Who.Session[:], b.Who.Session[:]), cmp.Compare(a.Seq, b.Seq))
+// compareAge orders waiters from oldest to youngest. Any total order works, as long as all nodes
+// agree on it.
+func compareAge(a, b *waitEdge) int {
+	return cmp.Or(cmp.Compare(a.Since, b.Since), bytes.Compare(a.Waiter.Session[:], b.Waiter.Session[:]), cmp.Compare(a.Seq, b.Seq))
 }
 
-// standing are the edges that are in both looks.
-func standing(first, second []lockEdge) (out []lockEdge) {
+// commonEdges returns the edges, and their holders, that appear in both collections.
+func commonEdges(first, second []waitEdge) (out []waitEdge) {
 	for _, e := range second {
-		i := slices.IndexFunc(first, func(o lockEdge) bool { return o.is(&e) })
+		i := slices.IndexFunc(first, func(o waitEdge) bool { return o.sameWait(&e) })
 		if i < 0 {
 			continue
 		}
-		was := first[i].For
-		e.For = slices.DeleteFunc(slices.Clone(e.For), func(w lockOwner) bool { return !slices.Contains(was, w) })
+		was := first[i].Holders
+		e.Holders = slices.DeleteFunc(slices.Clone(e.Holders), func(holder lockOwner) bool { return !slices.Contains(was, holder) })
 		out = append(out, e)
 	}
 	return out
 }
 
-// cycle is a shortest way from one who waits back to itself, as the edges along it; nil
-// when there is none.
-func cycle(edges []lockEdge, from *lockEdge) []*lockEdge {
-	waits := map[lockOwner][]*lockEdge{} // an owner of several threads may wait more than once
+// findCycle returns the edges of a shortest cycle through from, in reverse order, or nil.
+func findCycle(edges []waitEdge, from *waitEdge) []*waitEdge {
+	waits := map[lockOwner][]*waitEdge{} // an owner with several threads may wait more than once
 	for i := range edges {
-		waits[edges[i].Who] = append(waits[edges[i].Who], &edges[i])
+		waits[edges[i].Waiter] = append(waits[edges[i].Waiter], &edges[i])
 	}
-	by := map[lockOwner]*lockEdge{} // how an owner was reached
-	came := map[*lockEdge]*lockEdge{}
-	for todo := []*lockEdge{from}; len(todo) > 0; todo = todo[1:] {
+	reachedBy := map[lockOwner]*waitEdge{} // the edge by which each owner was reached
+	prev := map[*waitEdge]*waitEdge{}
+	for todo := []*waitEdge{from}; len(todo) > 0; todo = todo[1:] {
 		e := todo[0]
-		for _, holder := range e.For {
-			if holder == from.Who {
-				var way []*lockEdge
-				for ; e != nil; e = came[e] {
-					way = append(way, e)
+		for _, holder := range e.Holders {
+			if holder == from.Waiter {
+				var path []*waitEdge
+				for ; e != nil; e = prev[e] {
+					path = append(path, e)
 				}
-				return way
+				return path
 			}
-			if by[holder] == nil {
-				by[holder] = e
+			if reachedBy[holder] == nil {
+				reachedBy[holder] = e
 				for _, next := range waits[holder] {
-					came[next] = e
+					prev[next] = e
 					todo = append(todo, next)
 				}
 			}
@@ -99,17 +99,17 @@ func cycle(edges []lockEdge, from *lockEdge) []*lockEdge {
 	return nil
 }
 
-// edgesOf are the edges of places here.
-func (mgr *Manager) edgesOf(waiting map[object.InodeID][]*lockPlace) (edges []lockEdge) {
+// edgesOf returns the edges of local waiters.
+func (mgr *Manager) edgesOf(waiting map[object.InodeID][]*waiter) (edges []waitEdge) {
 	left := maxHolders
-	for ino, places := range waiting {
-		list, err := mgr.waiters.inForce(ino)
+	for ino, waiters := range waiting {
+		list, err := mgr.queues.heldLocks(ino)
 		if err != nil {
-			continue // it leads no more: they are on their way elsewhere
+			continue // no longer the leader: the waiters are moving to the new one
 		}
-		for _, p := range places {
-			if e := edgeOf(p, list); left > len(e.For) {
-				left -= len(e.For) + 1
+		for _, w := range waiters {
+			if e := edgeOf(w, list); left > len(e.Holders) {
+				left -= len(e.Holders) + 1
 				edges = append(edges, e)
 			}
 		}
@@ -117,40 +117,40 @@ func (mgr *Manager) edgesOf(waiting map[object.InodeID][]*lockPlace) (edges []lo
 	return edges
 }
 
-func edgeOf(p *lockPlace, list []object.Lock) lockEdge {
-	ask := p.ask
-	e := lockEdge{Seq: ask.Token.Seq, Since: p.since.UnixNano(), Who: lockOwner{ask.Lock.Session, ask.Lock.Owner}}
+func edgeOf(w *waiter, list []object.Lock) waitEdge {
+	req := w.req
+	e := waitEdge{Seq: req.Token.Seq, Since: w.since.UnixNano(), Waiter: lockOwner{req.Lock.Session, req.Lock.Owner}}
 	for i := range list {
 		holder := lockOwner{list[i].Session, list[i].Owner}
-		if list[i].Conflicts(&ask.Lock) && !slices.Contains(e.For, holder) {
-			e.For = append(e.For, holder)
+		if list[i].Conflicts(&req.Lock) && !slices.Contains(e.Holders, holder) {
+			e.Holders = append(e.Holders, holder)
 		}
 	}
 	return e
 }
 
-// serveLockQueues tells another node who waits here.
+// serveLockQueues serves MethodLockQueues with this node's wait edges.
 func (mgr *Manager) serveLockQueues(context.Context, transport.Peer, []byte) ([]byte, error) {
-	return cbor.Marshal(mgr.edgesOf(mgr.waiters.waiting()))
+	return cbor.Marshal(mgr.edgesOf(mgr.queues.waiting()))
 }
 
-// lookAtQueues are the edges of all nodes that answer.
-func (mgr *Manager) lookAtQueues() []lockEdge {
-	edges := mgr.edgesOf(mgr.waiters.waiting())
+// collectEdges returns the wait edges of all nodes that respond.
+func (mgr *Manager) collectEdges() []waitEdge {
+	edges := mgr.edgesOf(mgr.queues.waiting())
 	s := mgr.Cluster.State()
 	if s == nil || mgr.Cluster.Standalone {
 		return edges
 	}
-	ctx, cancel := context.WithTimeout(mgr.Background.Context(), deadlockCall)
+	ctx, cancel := context.WithTimeout(mgr.Background.Context(), collectTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards edges
 	var all sync.WaitGroup
 	for i := range s.Nodes {
 		if id := string(s.Nodes[i].ID); id != mgr.Cluster.NodeID && s.Nodes[i].Life != control.NodeRemoved {
 			all.Go(func() {
-				more, err := cluster.Call[[]lockEdge](ctx, mgr.Cluster, id, cluster.MethodLockQueues, nil)
+				more, err := cluster.Call[[]waitEdge](ctx, mgr.Cluster, id, cluster.MethodLockQueues, nil)
 				if err != nil {
-					return // the next look may find it
+					return // a later check may find the cycle
 				}
 				mu.Lock()
 				defer mu.Unlock()
@@ -162,70 +162,70 @@ func (mgr *Manager) lookAtQueues() []lockEdge {
 	return edges
 }
 
-// DetectDeadlocks looks now and then whether somebody who waits here waits for ever. While
-// nobody waits it sleeps.
+// DetectDeadlocks periodically checks this node's waiters until the node closes. It sleeps while
+// there are none.
 func (mgr *Manager) DetectDeadlocks() {
 	for {
 		select {
 		case <-mgr.Background.Context().Done():
 			return
-		case <-mgr.waiters.came:
+		case <-mgr.queues.joined:
 		}
-		for mgr.waiters.some() {
+		for mgr.queues.nonEmpty() {
 			if wait.Sleep(mgr.Background.Context(), deadlockTick) != nil {
 				return
 			}
-			if due := mgr.dueForLook(time.Now()); len(due) > 0 {
-				mgr.lookForDeadlock(due)
+			if due := mgr.dueForCheck(time.Now()); len(due) > 0 {
+				mgr.breakDeadlocks(due)
 			}
 		}
 	}
 }
 
-// dueForLook are the places that have waited long enough.
-func (mgr *Manager) dueForLook(now time.Time) (due []*lockPlace) {
-	for _, places := range mgr.waiters.waiting() {
-		for _, p := range places {
-			mgr.waiters.mu.Lock()
-			if !now.Before(p.look) {
-				p.looks++
-				p.look = now.Add(min(deadlockAfter<<min(p.looks, 10), deadlockMost))
-				due = append(due, p)
+// dueForCheck returns the waiters that are due for a check, and schedules their next one.
+func (mgr *Manager) dueForCheck(now time.Time) (due []*waiter) {
+	for _, waiters := range mgr.queues.waiting() {
+		for _, w := range waiters {
+			mgr.queues.mu.Lock()
+			if !now.Before(w.nextCheck) {
+				w.checks++
+				w.nextCheck = now.Add(min(deadlockAfter<<min(w.checks, 10), maxDeadlockInterval))
+				due = append(due, w)
 			}
-			mgr.waiters.mu.Unlock()
+			mgr.queues.mu.Unlock()
 		}
 	}
 	return due
 }
 
-// lookForDeadlock cancels those of some places here that are the youngest in a cycle.
-func (mgr *Manager) lookForDeadlock(due []*lockPlace) {
-	first := mgr.lookAtQueues()
-	if !slices.ContainsFunc(due, func(p *lockPlace) bool { return mgr.isVictim(p, first) }) {
+// breakDeadlocks cancels each due waiter that is the youngest of a cycle found in two collections.
+func (mgr *Manager) breakDeadlocks(due []*waiter) {
+	first := mgr.collectEdges()
+	if !slices.ContainsFunc(due, func(w *waiter) bool { return mgr.isVictim(w, first) }) {
 		return
 	}
-	stood := standing(first, mgr.lookAtQueues())
-	for _, p := range due {
-		if mgr.isVictim(p, stood) {
-			mgr.Log.Info("a lock is refused: who waits for it would wait for ever", "inode", p.ask.Inode, "owner", p.ask.Lock.Owner)
-			mgr.waiters.cancel(mgr.Background.Context(), p, object.KindDeadlock)
+	confirmed := commonEdges(first, mgr.collectEdges())
+	for _, w := range due {
+		if mgr.isVictim(w, confirmed) {
+			mgr.Log.Info("refusing a lock to break a deadlock", "inode", w.req.Inode, "owner", w.req.Lock.Owner)
+			mgr.queues.cancel(mgr.Background.Context(), w, object.KindDeadlock)
 			mgr.counts.deadlocks.Add(1)
-			// What it waited for may have been part of other cycles, too.
-			stood = slices.DeleteFunc(stood, func(e lockEdge) bool {
-				return e.Who.Session == p.ask.Lock.Session && e.Seq == p.ask.Token.Seq
+			// Its edge may have been part of other cycles too.
+			confirmed = slices.DeleteFunc(confirmed, func(e waitEdge) bool {
+				return e.Waiter.Session == w.req.Lock.Session && e.Seq == w.req.Token.Seq
 			})
 		}
 	}
 }
 
-// isVictim reports whether one who waits here is the youngest of a cycle.
-func (mgr *Manager) isVictim(p *lockPlace, edges []lockEdge) bool {
-	i := slices.IndexFunc(edges, func(e lockEdge) bool {
-		return e.Who.Session == p.ask.Lock.Session && e.Seq == p.ask.Token.Seq
+// isVictim reports whether a local waiter is the youngest of a cycle.
+func (mgr *Manager) isVictim(w *waiter, edges []waitEdge) bool {
+	i := slices.IndexFunc(edges, func(e waitEdge) bool {
+		return e.Waiter.Session == w.req.Lock.Session && e.Seq == w.req.Token.Seq
 	})
 	if i < 0 {
 		return false
 	}
-	way := cycle(edges, &edges[i])
-	return way != nil && slices.MaxFunc(way, younger) == &edges[i]
+	path := findCycle(edges, &edges[i])
+	return path != nil && slices.MaxFunc(path, compareAge) == &edges[i]
 }

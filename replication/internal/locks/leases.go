@@ -17,87 +17,86 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// leases of sessions that lock; fs/DESIGN.md has the protocol, with a crash after each step.
+// DESIGN.md, "Client leases", describes the protocol and a crash after each step.
 
 const (
-	// leaseCall bounds one question to the leader of the control group.
-	leaseCall = 5 * time.Second
-	// maxKnown bounds the sessions that a node remembers to have a lease, and knownFor is
-	// how long it does without looking again: less than the mark of an ended session stays
-	// in each partition (sessionIdle), which refuses it when it is remembered wrongly.
-	maxKnown = 1 << 14
-	knownFor = time.Hour
+	// leaseCallTimeout bounds one call to the control leader.
+	leaseCallTimeout = 5 * time.Second
+	// maxRegistered and registeredTTL bound the cache of registered sessions. The TTL must stay
+	// below the 24 hours for which partitions keep an ended session's fence, because the fence is
+	// what makes a stale cache entry harmless.
+	maxRegistered = 1 << 14
+	registeredTTL = time.Hour
 	// leaseBatch is how many sessions one entry ends.
 	leaseBatch = 256
-	// leaseFences is how many partitions are fenced at a time.
-	leaseFences = 16
-	// lastRetry is how long at most nothing is tried after a round of ending failed.
-	lastRetry = 30 * time.Second
+	// fenceConcurrency is how many partitions are fenced at a time.
+	fenceConcurrency = 16
+	// maxExpiryBackoff bounds the pause after a failed round of ending sessions.
+	maxExpiryBackoff = 30 * time.Second
 )
 
-// leases is what a node remembers of sessions: as any node those it has seen registered,
-// as leader of the control group when it last heard of each.
+// leases is the control leader's record of when each session was last renewed.
 type leases struct {
 	mu sync.Mutex // guards what follows
 
-	term  uint64 // of what follows
-	heard map[object.ClientID]time.Time
-	ended map[object.ClientID]bool // it was decided here: they are not renewed any more
+	term     uint64 // the Raft term of lastSeen and ended
+	lastSeen map[object.ClientID]time.Time
+	ended    map[object.ClientID]bool // expired in this term; renewals are refused
 
-	failed int       // rounds of ending, in a row
-	retry  time.Time // when the next one is
+	failed int       // consecutive failed rounds of ending sessions
+	retry  time.Time // when the next round may start
 }
 
-// in begins anew when this node leads in a later term. False: it leads in a later one than
-// term by now, or (0) in none yet; nothing is touched then, for what was decided stays. mu is held.
-func (l *leases) in(term uint64) bool {
+// enterTerm resets the record if term is newer. If term is older or 0, it changes nothing and
+// returns false, so that expiries stand. The caller holds mu.
+func (l *leases) enterTerm(term uint64) bool {
 	if term == 0 || term < l.term {
 		return false
 	}
 	if l.term != term {
-		l.term, l.heard, l.ended = term, map[object.ClientID]time.Time{}, map[object.ClientID]bool{}
+		l.term, l.lastSeen, l.ended = term, map[object.ClientID]time.Time{}, map[object.ClientID]bool{}
 	}
 	return true
 }
 
-// hear notes a sign of a session. KindSessionEnded: it is being ended; KindUnavailable: the
-// term is not the one in which this node leads.
-func (l *leases) hear(term uint64, s object.ClientID) error {
+// renew records a renewal. It fails with KindSessionEnded if the session has expired, and with
+// KindUnavailable if term is not current.
+func (l *leases) renew(term uint64, s object.ClientID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case !l.in(term):
+	case !l.enterTerm(term):
 		return coord.ErrNoLeader(object.Control)
 	case l.ended[s]:
 		return errSessionEnded(s)
 	}
-	l.heard[s] = time.Now()
+	l.lastSeen[s] = time.Now()
 	return nil
 }
 
-// expire marks those of the active sessions that were not heard of for a lease, and
-// forgets others that are not there. One that is seen for the first time was heard of now.
+// expire marks and returns the active sessions that were not renewed within lease, and forgets old
+// inactive ones. A session seen for the first time counts as renewed now.
 func (l *leases) expire(term uint64, active []object.ClientID, lease time.Duration) (list []object.ClientID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.in(term) {
+	if !l.enterTerm(term) {
 		return nil
 	}
-	now, there := time.Now(), map[object.ClientID]bool{}
+	now, isActive := time.Now(), map[object.ClientID]bool{}
 	for _, s := range active {
-		there[s] = true
-		at, ok := l.heard[s]
+		isActive[s] = true
+		at, ok := l.lastSeen[s]
 		switch {
 		case !ok:
-			l.heard[s] = now
+			l.lastSeen[s] = now
 		case now.Sub(at) > lease:
 			l.ended[s] = true
 			list = append(list, s)
 		}
 	}
-	for s, at := range l.heard {
-		if !there[s] && now.Sub(at) > lease {
-			delete(l.heard, s)
+	for s, at := range l.lastSeen {
+		if !isActive[s] && now.Sub(at) > lease {
+			delete(l.lastSeen, s)
 			delete(l.ended, s)
 		}
 	}
@@ -109,26 +108,26 @@ func (mgr *Manager) isRegistered(s object.ClientID) bool {
 	if !ok {
 		return false
 	}
-	// By the wall clock, too: a machine's other one stands still while it is suspended.
+	// Check the wall clock too, because the monotonic clock stops while a machine is suspended.
 	now := time.Now()
-	return now.Sub(at) < knownFor && now.Round(0).Sub(at).Abs() < knownFor
+	return now.Sub(at) < registeredTTL && now.Round(0).Sub(at).Abs() < registeredTTL
 }
 
-// knownLease fails unless a session was registered within knownFor: it still is, or its
-// locks are refused where they are taken.
-func (mgr *Manager) knownLease(ctx context.Context, s object.ClientID) error {
+// requireLease fails unless the session was seen registered within registeredTTL. If it has ended
+// since, the partitions' fences refuse its locks.
+func (mgr *Manager) requireLease(ctx context.Context, s object.ClientID) error {
 	if mgr.isRegistered(s) {
 		return nil
 	}
-	err := mgr.Coord.InView(ctx, object.Control, func(v *namespace.View) error { return leaseIn(v, s) })
+	err := mgr.Coord.InView(ctx, object.Control, func(v *namespace.View) error { return checkLease(v, s) })
 	if err == nil {
 		mgr.registered.Add(s, time.Now())
 	}
 	return err
 }
 
-// leaseIn is nil where a session's lease is active.
-func leaseIn(v *namespace.View, s object.ClientID) error {
+// checkLease returns nil if a session's lease is active.
+func checkLease(v *namespace.View, s object.ClientID) error {
 	state, err := v.Lease(s)
 	if err != nil || state == namespace.LeaseActive {
 		return err
@@ -144,36 +143,36 @@ func leaseIn(v *namespace.View, s object.ClientID) error {
 }
 
 func errSessionEnded(s object.ClientID) error {
-	return object.Errorf(object.KindSessionEnded, "session %s was ended, since it was not renewed in time or was closed: its locks are lost; begin a new one", s)
+	return object.Errorf(object.KindSessionEnded, "session %s was ended because it was closed or not renewed in time: its locks are lost; start a new session", s)
 }
 
-// leaseAsk registers or renews a session.
-type leaseAsk struct {
+// leaseRequest registers or renews a session.
+type leaseRequest struct {
 	Session object.ClientID `cbor:"1,keyasint"`
 	Begin   bool            `cbor:"2,keyasint,omitempty"`
 }
 
-type leaseAnswer struct {
+type leaseResponse struct {
 	Lease int64 `cbor:"1,keyasint"` // ns
 }
 
-// OpenLease registers a session, so that it may lock, and returns for how long: RenewLease
-// within that time, counted from before the call, or the session is ended: no change under
-// its tokens is made from then on (KindSessionEnded), and its locks go. It may be repeated.
+// OpenLease registers a session so that it may take locks, and returns the lease period, which
+// counts from before the call. Unless it is renewed in time, the session ends: its mutations fail
+// with KindSessionEnded and its locks are dropped. OpenLease is idempotent.
 func (mgr *Manager) OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
 	if s.IsZero() {
-		return 0, object.Errorf(object.KindInvalid, "a session's id is empty")
+		return 0, object.Errorf(object.KindInvalid, "the session ID is empty")
 	}
-	return mgr.askLease(ctx, leaseAsk{Session: s, Begin: true})
+	return mgr.requestLease(ctx, leaseRequest{Session: s, Begin: true})
 }
 
-// RenewLease begins a session's lease anew, at the moment of the call. KindSessionEnded: it
-// is too late. KindPrecondition: it was never registered.
+// RenewLease restarts a session's lease from the time of the call. It fails with KindSessionEnded
+// if it is too late, and with KindPrecondition if the session was never registered.
 func (mgr *Manager) RenewLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
-	return mgr.askLease(ctx, leaseAsk{Session: s})
+	return mgr.requestLease(ctx, leaseRequest{Session: s})
 }
 
-// CloseLease ends a session for good, whatever it has locked; its locks go soon after.
+// CloseLease ends a session permanently. Its locks are dropped soon after.
 func (mgr *Manager) CloseLease(ctx context.Context, s object.ClientID) error {
 	r, err := mgr.Coord.Propose(ctx, object.Control, &namespace.Command{SetLease: &namespace.SetLease{Sessions: []object.ClientID{s}, State: namespace.LeaseEnding}})
 	if err != nil {
@@ -182,15 +181,15 @@ func (mgr *Manager) CloseLease(ctx context.Context, s object.ClientID) error {
 	return r.Err()
 }
 
-// askLease asks who leads the control group until an answer comes, or ctx or the node's
-// patience ends.
-func (mgr *Manager) askLease(ctx context.Context, ask leaseAsk) (time.Duration, error) {
+// requestLease calls the control leader, and retries transient errors until the coordinator's
+// timeout.
+func (mgr *Manager) requestLease(ctx context.Context, req leaseRequest) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, mgr.Coord.Timeout())
 	defer cancel()
 	for round := 0; ; round++ {
-		a, err := mgr.askLeaseOnce(ctx, ask)
+		a, err := mgr.requestLeaseOnce(ctx, req)
 		if err == nil {
-			mgr.registered.Add(ask.Session, time.Now())
+			mgr.registered.Add(req.Session, time.Now())
 			return time.Duration(a.Lease), nil
 		}
 		if !types.IsTransient(err) {
@@ -202,7 +201,7 @@ func (mgr *Manager) askLease(ctx context.Context, ask leaseAsk) (time.Duration, 
 	}
 }
 
-func (mgr *Manager) askLeaseOnce(ctx context.Context, ask leaseAsk) (a leaseAnswer, err error) {
+func (mgr *Manager) requestLeaseOnce(ctx context.Context, req leaseRequest) (a leaseResponse, err error) {
 	leader, ok := mgr.Coord.Access.Leader(object.Control)
 	if !ok {
 		if err := mgr.Coord.Access.FindLeader(ctx, object.Control); err != nil {
@@ -213,44 +212,43 @@ func (mgr *Manager) askLeaseOnce(ctx context.Context, ask leaseAsk) (a leaseAnsw
 		}
 	}
 	if leader == mgr.Cluster.NodeID {
-		return mgr.leaseHere(ctx, ask)
+		return mgr.renewAsLeader(ctx, req)
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaseCall)
+	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
 	defer cancel()
-	a, err = cluster.Call[leaseAnswer](ctx, mgr.Cluster, leader, cluster.MethodLease, &ask)
+	a, err = cluster.Call[leaseResponse](ctx, mgr.Cluster, leader, cluster.MethodLease, &req)
 	if err != nil && types.IsTransient(err) {
-		_ = mgr.Coord.Access.FindLeader(ctx, object.Control) // the next attempt asks whoever that is
+		_ = mgr.Coord.Access.FindLeader(ctx, object.Control) // for the next attempt
 	}
 	return a, err
 }
 
-// serveLease is askLease at the leader.
+// serveLease serves MethodLease at the control leader.
 func (mgr *Manager) serveLease(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	var ask leaseAsk
-	if err := cbor.Unmarshal(request, &ask); err != nil || ask.Session.IsZero() {
-		return nil, object.Errorf(object.KindInvalid, "a question for a lease cannot be read: %w", err)
+	var req leaseRequest
+	if err := cbor.Unmarshal(request, &req); err != nil || req.Session.IsZero() {
+		return nil, object.Errorf(object.KindInvalid, "cannot decode a lease request: %w", err)
 	}
-	a, err := mgr.leaseHere(ctx, ask)
+	a, err := mgr.renewAsLeader(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	return cbor.Marshal(a)
 }
 
-// leaseHere notes a sign of a session, and then makes sure that this node still leads and
-// that the lease is active: so a good answer is one that every later leader knows of, or
-// begins after.
-func (mgr *Manager) leaseHere(ctx context.Context, ask leaseAsk) (a leaseAnswer, err error) {
+// renewAsLeader records a renewal, and only then confirms that this node still leads and that the
+// lease is active. Any later leader therefore takes over after a successful renewal was sent.
+func (mgr *Manager) renewAsLeader(ctx context.Context, req leaseRequest) (a leaseResponse, err error) {
 	r := mgr.Coord.Partitions[object.Control].Led()
 	if r == nil {
 		return a, coord.ErrNoLeader(object.Control)
 	}
 	term := r.Group.Stats().ReadyTerm
-	if err := mgr.leases.hear(term, ask.Session); err != nil {
+	if err := mgr.leases.renew(term, req.Session); err != nil {
 		return a, err
 	}
-	if ask.Begin {
-		r, err := mgr.Coord.Propose(ctx, object.Control, &namespace.Command{SetLease: &namespace.SetLease{Sessions: []object.ClientID{ask.Session}, State: namespace.LeaseActive}})
+	if req.Begin {
+		r, err := mgr.Coord.Propose(ctx, object.Control, &namespace.Command{SetLease: &namespace.SetLease{Sessions: []object.ClientID{req.Session}, State: namespace.LeaseActive}})
 		if err != nil {
 			return a, err
 		}
@@ -269,10 +267,11 @@ func (mgr *Manager) leaseHere(ctx context.Context, ask leaseAsk) (a leaseAnswer,
 		return a, err
 	}
 	defer v.Close()
-	return leaseAnswer{Lease: int64(mgr.LeasePeriod)}, leaseIn(v, ask.Session)
+	return leaseResponse{Lease: int64(mgr.LeasePeriod)}, checkLease(v, req.Session)
 }
 
-// ExpireLeases ends sessions, where this node leads the control group.
+// ExpireLeases ends expired and closed sessions whenever this node leads the control group. It
+// returns when the node closes.
 func (mgr *Manager) ExpireLeases() {
 	mgr.Background.Every(min(max(mgr.LeasePeriod/30, 50*time.Millisecond), time.Second), func() {
 		r := mgr.Coord.Partitions[object.Control].Led()
@@ -280,18 +279,18 @@ func (mgr *Manager) ExpireLeases() {
 			return
 		}
 		if err := mgr.endLeases(r); err != nil {
-			mgr.leases.putOff()
+			mgr.leases.backOff()
 			mgr.Background.LogFailure("ending sessions", err)
 		}
 	})
 }
 
-// putOff waits longer after each round that failed.
-func (l *leases) putOff() {
+// backOff delays the next round, for longer after each failure.
+func (l *leases) backOff() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.failed++
-	l.retry = time.Now().Add(min(100*time.Millisecond<<min(l.failed, 10), lastRetry))
+	l.retry = time.Now().Add(min(100*time.Millisecond<<min(l.failed, 10), maxExpiryBackoff))
 }
 
 func (l *leases) due() bool {
@@ -306,57 +305,57 @@ func (l *leases) succeeded() {
 	l.failed, l.retry = 0, time.Time{}
 }
 
-// endLeases ends what was not renewed, and brings every session that is being ended a
-// round further.
+// endLeases runs one round: it expires overdue sessions, and advances those that are ending.
 func (mgr *Manager) endLeases(r *coord.Replica) error {
 	if !mgr.leases.due() {
 		return nil
 	}
 	term := r.Group.Stats().ReadyTerm
-	by, err := leasesOf(r)
+	byState, err := leasesOf(r)
 	if err != nil || term == 0 {
 		return err
 	}
-	if expired := mgr.leases.expire(term, by[namespace.LeaseActive], mgr.LeasePeriod); len(expired) > 0 {
-		expired = expired[:min(len(expired), leaseBatch)] // the others with the next round
-		mgr.Log.Warn("sessions that lock were not renewed in time and are ended", "sessions", len(expired), "first", expired[0])
+	if expired := mgr.leases.expire(term, byState[namespace.LeaseActive], mgr.LeasePeriod); len(expired) > 0 {
+		expired = expired[:min(len(expired), leaseBatch)] // the rest follow in the next round
+		mgr.Log.Warn("ending sessions whose client lease was not renewed in time", "sessions", len(expired), "first", expired[0])
 		if err := mgr.setLease(expired, namespace.LeaseEnding, term); err != nil {
 			return err
 		}
 		mgr.counts.expired.Add(int64(len(expired)))
-		if by, err = leasesOf(r); err != nil {
+		if byState, err = leasesOf(r); err != nil {
 			return err
 		}
 	}
-	if err := mgr.fenceSessions(by[namespace.LeaseEnding]); err != nil {
+	if err := mgr.fenceSessions(byState[namespace.LeaseEnding]); err != nil {
 		return err
 	}
-	if by, err = leasesOf(r); err != nil {
+	if byState, err = leasesOf(r); err != nil {
 		return err
 	}
-	if err := mgr.dropLocks(by[namespace.LeaseFenced]); err != nil {
+	if err := mgr.dropLocks(byState[namespace.LeaseFenced]); err != nil {
 		return err
 	}
 	mgr.leases.succeeded()
 	return nil
 }
 
-// leasesOf are the sessions with a lease, by its state, as this replica knows them.
-func leasesOf(r *coord.Replica) (by [namespace.LeaseFenced + 1][]object.ClientID, err error) {
+// leasesOf returns the registered sessions by lease state, from a local replica.
+func leasesOf(r *coord.Replica) (byState [namespace.LeaseFenced + 1][]object.ClientID, err error) {
 	v, err := r.Machine.Local()
 	if err != nil {
-		return by, err
+		return byState, err
 	}
 	defer v.Close()
 	err = v.Leases(func(l namespace.Lease) {
-		if int(l.State) < len(by) {
-			by[l.State] = append(by[l.State], l.Session)
+		if int(l.State) < len(byState) {
+			byState[l.State] = append(byState[l.State], l.Session)
 		}
 	})
-	return by, err
+	return byState, err
 }
 
-// setLease brings sessions to a state; in one raft term, where that is not 0.
+// setLease moves sessions to a state; state 0 deletes them. Unless term is 0, the entry takes
+// effect only in that Raft term.
 func (mgr *Manager) setLease(list []object.ClientID, to namespace.LeaseState, term uint64) error {
 	r, err := mgr.Coord.Propose(mgr.Background.Context(), object.Control, &namespace.Command{SetLease: &namespace.SetLease{Sessions: list, State: to, Term: term}})
 	if err != nil {
@@ -365,14 +364,14 @@ func (mgr *Manager) setLease(list []object.ClientID, to namespace.LeaseState, te
 	return r.Err()
 }
 
-// fenceSessions has every partition refuse what sessions ask for, and then says so.
+// fenceSessions makes every partition refuse the sessions' mutations, then marks them fenced.
 func (mgr *Manager) fenceSessions(list []object.ClientID) error {
 	if len(list) == 0 {
 		return nil
 	}
 	list = list[:min(len(list), leaseBatch)]
 	g, ctx := errgroup.WithContext(mgr.Background.Context())
-	g.SetLimit(leaseFences)
+	g.SetLimit(fenceConcurrency)
 	for id := range mgr.Coord.PartitionIDs(object.Control) {
 		g.Go(func() error {
 			r, err := mgr.Coord.Propose(ctx, id, &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: list}})
@@ -388,14 +387,14 @@ func (mgr *Manager) fenceSessions(list []object.ClientID) error {
 	return mgr.setLease(list, namespace.LeaseFenced, 0)
 }
 
-// dropLocks gives the locks of fenced sessions to others, and forgets the sessions.
+// dropLocks releases the locks of fenced sessions, then deletes the sessions.
 func (mgr *Manager) dropLocks(list []object.ClientID) error {
 	if len(list) == 0 {
 		return nil
 	}
 	list = list[:min(len(list), leaseBatch)]
 	for id := range mgr.Coord.PartitionIDs(object.Control) {
-		var some []object.ClientID
+		var nonEmpty []object.ClientID
 		err := mgr.Coord.InView(mgr.Background.Context(), id, func(v *namespace.View) error {
 			for _, s := range list {
 				has, err := v.HasLocks(s)
@@ -403,14 +402,14 @@ func (mgr *Manager) dropLocks(list []object.ClientID) error {
 					return err
 				}
 				if has {
-					some = append(some, s)
+					nonEmpty = append(nonEmpty, s)
 				}
 			}
 			return nil
 		})
-		for done := len(some) == 0; err == nil && !done; {
+		for done := len(nonEmpty) == 0; err == nil && !done; {
 			var r *namespace.Result
-			if r, err = mgr.Coord.Propose(mgr.Background.Context(), id, &namespace.Command{DropLocks: &namespace.DropLocks{Sessions: some}}); err == nil {
+			if r, err = mgr.Coord.Propose(mgr.Background.Context(), id, &namespace.Command{DropLocks: &namespace.DropLocks{Sessions: nonEmpty}}); err == nil {
 				done = r.Done
 				err = r.Err()
 			}

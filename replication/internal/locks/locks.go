@@ -2,7 +2,7 @@
 //
 // A lock is granted where its entry is applied, in the partition of the inode. This package
 // proposes that entry, queues waiters at the partition's leader, detects deadlocks, and ends the
-// sessions whose lease has run out.
+// sessions whose lease has expired. DESIGN.md describes the protocol.
 package locks
 
 import (
@@ -33,66 +33,61 @@ type Deps struct {
 	LeasePeriod time.Duration
 }
 
-// Manager is safe for concurrent use.
+// Manager serves a node's lock and lease requests. It is safe for concurrent use.
 type Manager struct {
 	Deps
-	// registered is when this node last saw that a session has a lease.
+	// registered caches when this node last saw each session's lease active.
 	registered *lru.Cache[object.ClientID, time.Time]
 	leases     leases
-	waiters    *lockQueues
+	queues     *queueTable
 	counts     lockCounts
-	// RemoteWaits is a semaphore for waits at other nodes. waiters beyond it share one call, in crowds.
+	// RemoteWaits is a semaphore for waits at other nodes. Waiters beyond it are batched.
 	RemoteWaits chan struct{}
-	crowds      *lockCrowds
+	batches     *batcher
 }
 
 // New returns a manager with no waiters.
 func New(d Deps) *Manager {
-	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxLockPolls)}
-	mgr.registered = types.NewCache[object.ClientID, time.Time](maxKnown)
-	mgr.waiters, mgr.crowds = newLockQueues(mgr), newLockCrowds(mgr)
+	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits)}
+	mgr.registered = types.NewCache[object.ClientID, time.Time](maxRegistered)
+	mgr.queues, mgr.batches = newQueueTable(mgr), newBatcher(mgr)
 	return mgr
 }
 
-// Status is what a node knows of locks on files.
+// Status reports a node's file locks. The counters run from the node's start.
 type Status struct {
-	Sessions  int   // that may lock, as this node has it
-	Waiting   int   // for locks in the partitions that this node leads
-	Granted   int64 // by way of this node, since its start, as is what follows
-	Deadlocks int64 // waits that it ended because they would have been for ever
+	Sessions  int   // sessions with an active lease, according to the local replica
+	Waiting   int   // waiters in the partitions that this node leads
+	Granted   int64 // locks granted through this node
+	Deadlocks int64 // waits that it canceled to break a deadlock
 	Expired   int64 // sessions that it ended because they were not renewed
 }
 
-// Locks of inodes, as a coordinator takes them; fs/DESIGN.md has the protocol,
-// lock_queue.go who waits, leases.go the sessions.
-
 const (
-	// MaxWait is the longest wait of one Lock; who waits longer asks again.
+	// MaxWait is the longest that one Lock call waits. To wait longer, call it again.
 	MaxWait = 10 * time.Second
-	// lockRoom is how much longer than the wait a question to another node may take.
-	lockRoom = 3 * time.Second
-	// lockLook is how often it is looked whether another node leads by now.
-	lockLook = 250 * time.Millisecond
-	// maxLockPolls bounds the questions to other nodes that wait, of which a connection
-	// has room for a limited number. Who is beyond asks in a crowd.
-	maxLockPolls = 128
+	// callMargin is how much longer than its wait a call to another node may take.
+	callMargin = 3 * time.Second
+	// leaderPoll is how often a remote wait checks whether the leader has changed.
+	leaderPoll = 250 * time.Millisecond
+	// maxRemoteWaits bounds the waits that have their own call to another node.
+	maxRemoteWaits = 128
 )
 
-// Answer is what became of a Lock. Conflict, where it was not granted, is one of the
-// locks in the way, or was a moment ago.
+// Answer is the outcome of a lock request. If it was not granted, Conflict is a lock that blocks
+// it, or did a moment ago.
 type Answer struct {
 	Granted  bool         `cbor:"1,keyasint,omitempty"`
 	Conflict *object.Lock `cbor:"2,keyasint,omitempty"`
 }
 
-// Lock takes a lock on an inode for the session of ctx's token, in place of what its owner
-// has in its range (l.Session is not looked at). With a wait (up to MaxLockWait) it waits
-// that long for others to give up what is in the way; not granted means then: ask again,
-// under the same token, or CancelLock. Without, one token has one answer.
+// Lock takes a lock for the session of mut's token, replacing what its owner holds in that range.
+// l.Session is ignored. If wait is 0, the token's outcome is final. Otherwise Lock waits that long,
+// up to MaxWait; if the lock is not granted, call Lock with the same token, or CancelLock.
 //
-// Errors: KindPrecondition (the session has no lease: OpenLease), KindSessionEnded (it had
-// one, and all its locks are lost), KindDeadlock, KindCanceled (by CancelLock),
-// KindNoLocks, KindStale, KindInvalid; KindTimeout and KindUnavailable: ask again.
+// Errors: KindPrecondition (no lease; see OpenLease), KindSessionEnded (all the session's locks are
+// lost), KindDeadlock, KindCanceled (by CancelLock), KindNoLocks, KindStale and KindInvalid. Retry
+// after KindTimeout or KindUnavailable.
 func (mgr *Manager) Lock(ctx context.Context, mut coord.Mutation, ino object.InodeID, l object.Lock, wait time.Duration) (Answer, error) {
 	t, err := lockToken(mut)
 	if err != nil {
@@ -102,44 +97,45 @@ func (mgr *Manager) Lock(ctx context.Context, mut coord.Mutation, ino object.Ino
 	if err := l.Check(); err != nil {
 		return Answer{}, err
 	}
-	if err := mgr.knownLease(ctx, t.Session); err != nil {
+	if err := mgr.requireLease(ctx, t.Session); err != nil {
 		return Answer{}, err
 	}
-	a, err := mgr.takeLock(ctx, &lockAsk{Inode: ino, Lock: l, Token: *t}, min(wait, MaxWait))
+	a, err := mgr.takeLock(ctx, &lockRequest{Inode: ino, Lock: l, Token: *t}, min(wait, MaxWait))
 	if a.Granted {
 		mgr.counts.granted.Add(1)
 	}
 	return a, err
 }
 
-func (mgr *Manager) takeLock(ctx context.Context, ask *lockAsk, wait time.Duration) (Answer, error) {
+func (mgr *Manager) takeLock(ctx context.Context, req *lockRequest, wait time.Duration) (Answer, error) {
 	if wait > 0 {
-		return mgr.awaitLock(ctx, ask, wait)
+		return mgr.awaitLock(ctx, req, wait)
 	}
-	r, err := mgr.Coord.Propose(ctx, ask.Inode.Partition(), &namespace.Command{Token: &ask.Token, Lock: &namespace.Lock{Inode: ask.Inode, Lock: ask.Lock}})
+	r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(), &namespace.Command{Token: &req.Token, Lock: &namespace.Lock{Inode: req.Inode, Lock: req.Lock}})
 	if err != nil {
 		return Answer{}, err
 	}
 	return answerOf(r), r.Err()
 }
 
-// lockToken is the token of ctx, without which nothing is locked.
+// lockToken returns mut's token, which every lock operation requires.
 func lockToken(mut coord.Mutation) (*namespace.Token, error) {
 	t := mut.LogToken()
 	if t == nil {
-		return nil, object.Errorf(object.KindInvalid, "a lock is a session's: send its id and a sequence number (a token)")
+		return nil, object.Errorf(object.KindInvalid, "a lock belongs to a session: send a token (session ID and sequence number)")
 	}
 	return t, nil
 }
 
-// lockCounts are those of LockStatus.
+// lockCounts holds the counters of Status.
 type lockCounts struct{ granted, deadlocks, expired atomic.Int64 }
 
+// Status returns the node's lock statistics.
 func (mgr *Manager) Status() Status {
 	c := &mgr.counts
-	s := Status{Waiting: mgr.waiters.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
+	s := Status{Waiting: mgr.queues.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
 	if r := mgr.Coord.Partitions[object.Control].Local(); r != nil {
-		if by, err := leasesOf(r); err == nil { // else its state is being replaced
+		if by, err := leasesOf(r); err == nil { // fails during a snapshot restore
 			s.Sessions = len(by[namespace.LeaseActive])
 		}
 	}
@@ -150,24 +146,24 @@ func answerOf(r *namespace.Result) Answer {
 	return Answer{Granted: !r.Failed && r.Conflict == nil, Conflict: r.Conflict}
 }
 
-// lockAsk is a question of one who waits to the leader of the inode's partition.
-type lockAsk struct {
+// lockRequest is a waiter's request to the leader of the inode's partition.
+type lockRequest struct {
 	Inode object.InodeID  `cbor:"1,keyasint"`
 	Lock  object.Lock     `cbor:"2,keyasint"`
 	Token namespace.Token `cbor:"3,keyasint"`
 	Wait  int64           `cbor:"4,keyasint"` // ms
 }
 
-func (a *lockAsk) command() *namespace.Command {
+func (a *lockRequest) command() *namespace.Command {
 	t := a.Token
 	return &namespace.Command{Token: &t, Lock: &namespace.Lock{Inode: a.Inode, Lock: a.Lock, Wait: true}}
 }
 
-// awaitLock tries, and queues with whoever leads until it is decided or wait is over.
-func (mgr *Manager) awaitLock(ctx context.Context, ask *lockAsk, wait time.Duration) (Answer, error) {
+// awaitLock proposes the lock, then queues at the leader until it is decided or wait has passed.
+func (mgr *Manager) awaitLock(ctx context.Context, req *lockRequest, wait time.Duration) (Answer, error) {
 	end := time.Now().Add(wait)
 	for {
-		r, err := mgr.Coord.Propose(ctx, ask.Inode.Partition(), ask.command())
+		r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(), req.command())
 		if err != nil {
 			return Answer{}, err
 		}
@@ -178,7 +174,7 @@ func (mgr *Manager) awaitLock(ctx context.Context, ask *lockAsk, wait time.Durat
 		if left <= 0 {
 			return answerOf(r), nil
 		}
-		a, err := mgr.queueAt(ctx, ask, left)
+		a, err := mgr.waitAtLeader(ctx, req, left)
 		switch {
 		case ctx.Err() != nil:
 			return Answer{}, ctx.Err()
@@ -186,44 +182,44 @@ func (mgr *Manager) awaitLock(ctx context.Context, ask *lockAsk, wait time.Durat
 			return Answer{}, err
 		case err == nil && (a.Granted || time.Now().After(end)):
 			if !a.Granted && a.Conflict == nil {
-				a.Conflict = r.Conflict // nobody has looked since
+				a.Conflict = r.Conflict // the queue has seen no newer conflict
 			}
 			return a, nil
 		}
-		// Who leads has changed, or cannot be reached, and the poll was given up: the next
-		// attempt finds who does, or, after a CancelLock, that this is its result.
+		// The leader changed or is unreachable, or the request was canceled. The next proposal
+		// finds the new leader, or the stored result of CancelLock.
 		if err := background.Backoff(ctx, 6); err != nil {
 			return Answer{}, err
 		}
 	}
 }
 
-// queueAt waits at the node that leads, as far as is known here.
-func (mgr *Manager) queueAt(ctx context.Context, ask *lockAsk, left time.Duration) (Answer, error) {
-	part := ask.Inode.Partition()
+// waitAtLeader polls the queue at the partition's leader, and gives up if the leader changes.
+func (mgr *Manager) waitAtLeader(ctx context.Context, req *lockRequest, left time.Duration) (Answer, error) {
+	part := req.Inode.Partition()
 	leader, ok := mgr.Coord.Access.Leader(part)
 	switch {
 	case !ok:
 		return Answer{}, coord.ErrNoLeader(part)
 	case leader == mgr.Cluster.NodeID:
-		return mgr.waiters.poll(ctx, ask, left)
+		return mgr.queues.poll(ctx, req, left)
 	}
-	ctx, cancel := context.WithTimeout(ctx, left+lockRoom)
+	ctx, cancel := context.WithTimeout(ctx, left+callMargin)
 	defer cancel()
 	select {
 	case mgr.RemoteWaits <- struct{}{}:
 		defer func() { <-mgr.RemoteWaits }()
 	default:
-		return mgr.crowds.poll(ctx, leader, ask, left)
+		return mgr.batches.poll(ctx, leader, req, left)
 	}
-	over := make(chan struct{})
-	defer close(over)
+	done := make(chan struct{})
+	defer close(done)
 	mgr.Background.Go(func() {
-		tick := time.NewTicker(lockLook)
+		tick := time.NewTicker(leaderPoll)
 		defer tick.Stop()
 		for {
 			select {
-			case <-over:
+			case <-done:
 				return
 			case <-tick.C:
 				if now, ok := mgr.Coord.Access.Leader(part); !ok || now != leader {
@@ -233,26 +229,26 @@ func (mgr *Manager) queueAt(ctx context.Context, ask *lockAsk, left time.Duratio
 			}
 		}
 	})
-	send := *ask
+	send := *req
 	send.Wait = left.Milliseconds()
 	return cluster.Call[Answer](ctx, mgr.Cluster, leader, cluster.MethodLockWait, &send)
 }
 
-// ServeLockWait is who leads, asked by another node.
+// ServeLockWait serves MethodLockWait at the partition's leader.
 func (mgr *Manager) ServeLockWait(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	var ask lockAsk
-	if err := cbor.Unmarshal(request, &ask); err != nil {
-		return nil, object.Errorf(object.KindInvalid, "a question for a lock cannot be read: %w", err)
+	var req lockRequest
+	if err := cbor.Unmarshal(request, &req); err != nil {
+		return nil, object.Errorf(object.KindInvalid, "cannot decode a lock request: %w", err)
 	}
-	a, err := mgr.waiters.poll(ctx, &ask, time.Duration(ask.Wait)*time.Millisecond)
+	a, err := mgr.queues.poll(ctx, &req, time.Duration(req.Wait)*time.Millisecond)
 	if err != nil {
 		return nil, err
 	}
 	return cbor.Marshal(a)
 }
 
-// CancelLock ends the Lock of ctx's token, which waits no longer: granted, if it had been
-// before; else it never will be. KindSessionEnded: the lock is lost, or never was.
+// CancelLock ends the lock request with mut's token, and reports whether it had been granted. If
+// not, it never will be. KindSessionEnded means that the lock is lost or was never granted.
 func (mgr *Manager) CancelLock(ctx context.Context, mut coord.Mutation, ino object.InodeID) (granted bool, err error) {
 	t, err := lockToken(mut)
 	if err != nil {
@@ -268,9 +264,9 @@ func (mgr *Manager) CancelLock(ctx context.Context, mut coord.Mutation, ino obje
 	return answerOf(r).Granted, nil
 }
 
-// Unlock gives up what the owner has in the range of l, for the session of ctx's token.
-// Errors: KindNoLocks where that splits a lock of an inode with MaxLocks,
-// KindSessionEnded, KindInvalid.
+// Unlock releases what l's owner holds in l's range, for the session of mut's token. Errors:
+// KindNoLocks (it would split a lock on an inode that has MaxLocks), KindSessionEnded and
+// KindInvalid.
 func (mgr *Manager) Unlock(ctx context.Context, mut coord.Mutation, ino object.InodeID, l object.Lock) error {
 	t, err := lockToken(mut)
 	if err != nil {
@@ -284,7 +280,8 @@ func (mgr *Manager) Unlock(ctx context.Context, mut coord.Mutation, ino object.I
 	return r.Err()
 }
 
-// TestLock is a lock that is in the way of l, nil when there is none. KindStale: the inode is gone.
+// TestLock returns a lock that conflicts with l, or nil. KindStale means that the inode was
+// deleted.
 func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.Lock) (conflict *object.Lock, err error) {
 	if err := l.Check(); err != nil {
 		return nil, err
@@ -299,16 +296,16 @@ func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.L
 	return conflict, err
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handlers for calls from other nodes.
 func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(cluster.MethodLease, mgr.serveLease)
 	mgr.Cluster.Net.HandleCall(cluster.MethodLockWait, mgr.ServeLockWait)
 	mgr.Cluster.Net.HandleCall(cluster.MethodLockQueues, mgr.serveLockQueues)
-	mgr.Cluster.Net.HandleCall(cluster.MethodLockBatch, mgr.serveLockCrowd)
+	mgr.Cluster.Net.HandleCall(cluster.MethodLockBatch, mgr.serveBatch)
 }
 
 // OnUnlock wakes the waiters of inodes on which locks were released. It never blocks.
-func (mgr *Manager) OnUnlock(inos []object.InodeID) { mgr.waiters.freed(inos) }
+func (mgr *Manager) OnUnlock(inos []object.InodeID) { mgr.queues.wakeInodes(inos) }
 
 // OnLeaderChange wakes the waiters in a partition that this node may no longer lead.
-func (mgr *Manager) OnLeaderChange(id object.PartitionID) { mgr.waiters.ledChanged(id) }
+func (mgr *Manager) OnLeaderChange(id object.PartitionID) { mgr.queues.wakePartition(id) }

@@ -11,20 +11,19 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TestCycles: a way back is found where there is one, and only there; of a cycle that is
-// seen twice only what stood in both looks counts.
-func TestCycles(t *testing.T) {
+// findCycle finds exactly the cycles that exist, and only edges seen in both collections count.
+func TestEveryCycleIsFoundAndHasAVictim(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const owners = 6
-		var edges []lockEdge
+		var edges []waitEdge
 		reach := [owners][owners]bool{}
 		for i := range rapid.IntRange(1, 8).Draw(t, "edges") {
-			e := lockEdge{Seq: uint64(i), Since: rapid.Int64Range(0, 3).Draw(t, "since"), Who: lockOwner{Owner: rapid.Uint64Range(0, owners-1).Draw(t, "who")}}
+			e := waitEdge{Seq: uint64(i), Since: rapid.Int64Range(0, 3).Draw(t, "since"), Waiter: lockOwner{Owner: rapid.Uint64Range(0, owners-1).Draw(t, "who")}}
 			for _, to := range rapid.SliceOfNDistinct(rapid.Uint64Range(0, owners-1), 0, 3, rapid.ID[uint64]).Draw(t, "for") {
-				if to != e.Who.Owner {
-					e.For = append(e.For, lockOwner{Owner: to})
-					reach[e.Who.Owner][to] = true
+				if to != e.Waiter.Owner {
+					e.Holders = append(e.Holders, lockOwner{Owner: to})
+					reach[e.Waiter.Owner][to] = true
 				}
 			}
 			edges = append(edges, e)
@@ -36,89 +35,88 @@ func TestCycles(t *testing.T) {
 				}
 			}
 		}
-		victims, some := 0, false
+		victims, nonEmpty := 0, false
 		for i := range edges {
 			from := &edges[i]
-			want := slices.ContainsFunc(from.For, func(w lockOwner) bool { return reach[w.Owner][from.Who.Owner] })
-			way := cycle(edges, from)
-			if (way != nil) != want {
-				t.Fatalf("from %+v: way %v, want one: %v, in %+v", from, way, want, edges)
+			want := slices.ContainsFunc(from.Holders, func(w lockOwner) bool { return reach[w.Owner][from.Waiter.Owner] })
+			path := findCycle(edges, from)
+			if (path != nil) != want {
+				t.Fatalf("from %+v: cycle %v, want one: %v, in %+v", from, path, want, edges)
 			}
-			some = some || want
-			for j, e := range way { // from the end to the beginning
-				next := from.Who
+			nonEmpty = nonEmpty || want
+			for j, e := range path { // in reverse order
+				next := from.Waiter
 				if j > 0 {
-					next = way[j-1].Who
+					next = path[j-1].Waiter
 				}
-				if !slices.Contains(e.For, next) {
+				if !slices.Contains(e.Holders, next) {
 					t.Fatalf("%+v does not wait for %+v", e, next)
 				}
 			}
-			if way != nil && way[len(way)-1] != from {
-				t.Fatalf("the way begins with %+v", way[len(way)-1])
+			if path != nil && path[len(path)-1] != from {
+				t.Fatalf("the cycle begins with %+v", path[len(path)-1])
 			}
-			if way != nil && slices.MaxFunc(way, younger) == from {
+			if path != nil && slices.MaxFunc(path, compareAge) == from {
 				victims++
 			}
 		}
-		if some && victims == 0 {
-			t.Fatalf("nobody gives way in %+v", edges)
+		if nonEmpty && victims == 0 {
+			t.Fatalf("no victim in %+v", edges)
 		}
-		if got := standing(edges, edges); len(got) != len(edges) {
-			t.Fatal("what is the same in both looks stood")
+		if got := commonEdges(edges, edges); len(got) != len(edges) {
+			t.Fatal("identical edges were dropped")
 		}
 		moved := slices.Clone(edges)
 		for i := range moved {
 			moved[i].Since++
 		}
-		if got := standing(edges, moved); len(got) != 0 {
-			t.Fatal("who began to wait anew did not wait all the time")
+		if got := commonEdges(edges, moved); len(got) != 0 {
+			t.Fatal("a restarted wait counted as continuous")
 		}
 	})
 }
 
-// TestLeaseTable: what was heard counts in the term in which it was heard; what is being
-// ended is not heard any more.
-func TestLeaseTable(t *testing.T) {
+// A renewal counts only in its term, and an expired session cannot be renewed.
+func TestLeasesExpireWithinOneTerm(t *testing.T) {
 	t.Parallel()
 	var l leases
 	a, b := object.UploadID{1}, object.UploadID{2}
 	const lease = time.Hour
-	old := func(s object.UploadID) { l.heard[s] = time.Now().Add(-2 * lease) }
-	if err := l.hear(1, a); err != nil {
+	old := func(s object.UploadID) { l.lastSeen[s] = time.Now().Add(-2 * lease) }
+	if err := l.renew(1, a); err != nil {
 		t.Fatal(err)
 	}
 	old(a)
 	if got := l.expire(1, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{a}) {
 		t.Fatalf("ended: %v", got)
 	}
-	assert.Kind(t, l.hear(1, a), object.KindSessionEnded)
-	if err := l.hear(1, b); err != nil {
+	assert.Kind(t, l.renew(1, a), object.KindSessionEnded)
+	if err := l.renew(1, b); err != nil {
 		t.Fatal(err)
 	}
 	old(b)
 	if got := l.expire(2, []object.UploadID{a, b}, lease); len(got) != 0 {
-		t.Fatalf("a new leader, who has heard nothing yet, ends %v", got)
+		t.Fatalf("a new leader expired %v", got)
 	}
-	if err := l.hear(2, a); err != nil {
-		t.Fatal("a new leader has decided nothing", err)
+	if err := l.renew(2, a); err != nil {
+		t.Fatal("a new term inherited an expiry:", err)
 	}
 	old(b)
 	if got := l.expire(2, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{b}) {
 		t.Fatalf("ended: %v", got)
 	}
-	// Who looked at the term before it became another one, or none, undoes nothing.
+	// A caller with an outdated term, or none, changes nothing.
 	for _, term := range []uint64{0, 1} {
-		assert.Kind(t, l.hear(term, a), object.KindUnavailable)
+		assert.Kind(t, l.renew(term, a), object.KindUnavailable)
 		if got := l.expire(term, []object.UploadID{a, b}, lease); len(got) != 0 {
 			t.Fatalf("ended in term %d: %v", term, got)
 		}
 	}
-	assert.Kind(t, l.hear(2, b), object.KindSessionEnded)
+	assert.Kind(t, l.renew(2, b), object.KindSessionEnded)
 	old(a)
 	old(b)
 	l.expire(2, nil, lease)
-	if len(l.heard)+len(l.ended) != 0 {
-		t.Fatalf("remembered for ever: %v, %v", l.heard, l.ended)
+	if len(l.lastSeen)+len(l.ended) != 0 {
+		t.Fatalf("sessions were never forgotten: %v, %v", l.lastSeen, l.ended)
 	}
 }

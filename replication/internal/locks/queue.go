@@ -11,108 +11,108 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// lockKeep is how long a place in a queue is kept after its poll ended.
-const lockKeep = 2 * time.Second
+// pollGrace is how long a waiter keeps its position after its poll has ended.
+const pollGrace = 2 * time.Second
 
-// lockQueues are those who wait for locks on inodes of partitions that this node leads.
-// What is in memory here decides nothing: a Lock does, where it is applied.
-type lockQueues struct {
-	mgr  *Manager
-	came wait.Signal // a token: somebody waits
+// queueTable holds the waiters for inodes in partitions that this node leads. It decides nothing: a
+// lock is granted only when its entry is applied.
+type queueTable struct {
+	mgr    *Manager
+	joined wait.Signal // a waiter has joined
 
-	mu sync.Mutex // guards what follows, and every queue and place
-	at map[object.InodeID]*lockQueue
+	mu      sync.Mutex // guards byInode, and every queue and waiter
+	byInode map[object.InodeID]*queue
 }
 
-// lockQueue is who waits for locks on one inode, in the order in which they came.
-type lockQueue struct {
-	places []*lockPlace
-	// running: a pass over the places is under way; again: and what it saw is old.
+// queue holds the waiters for one inode, in arrival order.
+type queue struct {
+	waiters []*waiter
+	// running means that a pass is in progress, and again that another must follow it.
 	running, again bool
 }
 
-// lockPlace is one who waits.
-type lockPlace struct {
-	ask   *lockAsk // these two never change
+// waiter is a lock request in a queue.
+type waiter struct {
+	req   *lockRequest // req and since never change
 	since time.Time
 
-	polls int       // that are here
-	left  time.Time // when the last one went
+	polls     int       // polls in progress
+	idleSince time.Time // when the last poll ended
 
-	conflict *object.Lock // that was in the way last
-	over     chan struct{}
-	decided  bool // over is closed; the place is no more
+	conflict *object.Lock // the most recent blocking lock
+	done     chan struct{}
+	decided  bool // done is closed, and answer and err are set
 	answer   Answer
 	err      error
 
-	// look is when a deadlock is looked for, if it still waits; looks is how often it was.
-	look  time.Time
-	looks int
+	// nextCheck is the time of the next deadlock check, and checks counts the earlier ones.
+	nextCheck time.Time
+	checks    int
 }
 
-func newLockQueues(mgr *Manager) *lockQueues {
-	return &lockQueues{mgr: mgr, came: wait.NewSignal(), at: map[object.InodeID]*lockQueue{}}
+func newQueueTable(mgr *Manager) *queueTable {
+	return &queueTable{mgr: mgr, joined: wait.NewSignal(), byInode: map[object.InodeID]*queue{}}
 }
 
-// poll waits until a lock is granted or refused, or for wait: it is not granted then, and
-// the place is kept a moment. KindUnavailable: this node does not lead (any more).
-func (l *lockQueues) poll(ctx context.Context, ask *lockAsk, wait time.Duration) (Answer, error) {
+// poll waits until a lock is granted or refused, or wait has passed; in that case the request keeps
+// its position for pollGrace. KindUnavailable means that this node is not the leader.
+func (qt *queueTable) poll(ctx context.Context, req *lockRequest, wait time.Duration) (Answer, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	p := l.join(ask)
+	w := qt.join(req)
 	select {
-	case <-p.over:
+	case <-w.done:
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-l.mgr.Background.Context().Done():
+	case <-qt.mgr.Background.Context().Done():
 		return Answer{}, object.Errorf(object.KindUnavailable, "the node is stopping")
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if p.decided {
-		return p.answer, p.err
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	if w.decided {
+		return w.answer, w.err
 	}
-	if p.polls--; p.polls == 0 {
-		p.left = time.Now()
-		time.AfterFunc(lockKeep, func() { l.freed([]object.InodeID{ask.Inode}) })
+	if w.polls--; w.polls == 0 {
+		w.idleSince = time.Now()
+		time.AfterFunc(pollGrace, func() { qt.wakeInodes([]object.InodeID{req.Inode}) })
 	}
 	if err := ctx.Err(); err != nil {
 		return Answer{}, err
 	}
-	return Answer{Conflict: p.conflict}, nil
+	return Answer{Conflict: w.conflict}, nil
 }
 
-// join takes or finds the place of a token.
-func (l *lockQueues) join(ask *lockAsk) *lockPlace {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	q := l.at[ask.Inode]
+// join returns the waiter for a request's token, appending one if there is none.
+func (qt *queueTable) join(req *lockRequest) *waiter {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	q := qt.byInode[req.Inode]
 	if q == nil {
-		q = &lockQueue{}
-		l.at[ask.Inode] = q
+		q = &queue{}
+		qt.byInode[req.Inode] = q
 	}
-	i := slices.IndexFunc(q.places, func(p *lockPlace) bool {
-		return p.ask.Token.Session == ask.Token.Session && p.ask.Token.Seq == ask.Token.Seq
+	i := slices.IndexFunc(q.waiters, func(w *waiter) bool {
+		return w.req.Token.Session == req.Token.Session && w.req.Token.Seq == req.Token.Seq
 	})
 	if i < 0 {
-		i = len(q.places)
+		i = len(q.waiters)
 		now := time.Now()
-		q.places = append(q.places, &lockPlace{ask: ask, since: now, look: now.Add(deadlockAfter), over: make(chan struct{})})
+		q.waiters = append(q.waiters, &waiter{req: req, since: now, nextCheck: now.Add(deadlockAfter), done: make(chan struct{})})
 	}
-	p := q.places[i]
-	p.polls++
-	l.kick(ask.Inode, q)
-	l.came.Notify()
-	return p
+	w := q.waiters[i]
+	w.polls++
+	qt.schedule(req.Inode, q)
+	qt.joined.Notify()
+	return w
 }
 
-// length is how many wait here.
-func (l *lockQueues) length() (n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, q := range l.at {
-		for _, p := range q.places {
-			if p.polls > 0 && !p.decided {
+// length returns the number of waiters that are being polled.
+func (qt *queueTable) length() (n int) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	for _, q := range qt.byInode {
+		for _, w := range q.waiters {
+			if w.polls > 0 && !w.decided {
 				n++
 			}
 		}
@@ -120,130 +120,130 @@ func (l *lockQueues) length() (n int) {
 	return n
 }
 
-// some reports whether anybody waits here.
-func (l *lockQueues) some() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.at) > 0
+// nonEmpty reports whether any inode has a queue.
+func (qt *queueTable) nonEmpty() bool {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	return len(qt.byInode) > 0
 }
 
-// freed has those who wait for locks on some inodes looked at: something was given up
-// there. It never blocks.
-func (l *lockQueues) freed(inos []object.InodeID) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// wakeInodes schedules a pass over the inodes' queues. It never blocks.
+func (qt *queueTable) wakeInodes(inos []object.InodeID) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
 	for _, ino := range inos {
-		if q := l.at[ino]; q != nil {
-			l.kick(ino, q)
+		if q := qt.byInode[ino]; q != nil {
+			qt.schedule(ino, q)
 		}
 	}
 }
 
-// ledChanged has those looked at who wait in a partition that this node may lead no more.
-func (l *lockQueues) ledChanged(part object.PartitionID) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for ino, q := range l.at {
+// wakePartition schedules a pass over all queues of a partition.
+func (qt *queueTable) wakePartition(part object.PartitionID) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	for ino, q := range qt.byInode {
 		if ino.Partition() == part {
-			l.kick(ino, q)
+			qt.schedule(ino, q)
 		}
 	}
 }
 
-// kick begins a pass over a queue, or has the one under way followed by another. mu is held.
-func (l *lockQueues) kick(ino object.InodeID, q *lockQueue) {
+// schedule starts a pass over a queue, or requests another after the current one. The caller holds
+// mu.
+func (qt *queueTable) schedule(ino object.InodeID, q *queue) {
 	if q.running {
 		q.again = true
 		return
 	}
-	if l.mgr.Background.Context().Err() != nil {
+	if qt.mgr.Background.Context().Err() != nil {
 		return
 	}
 	q.running = true
-	l.mgr.Background.Go(func() { l.run(ino, q) })
+	qt.mgr.Background.Go(func() { qt.run(ino, q) })
 }
 
-// run makes passes over a queue until there is nothing new.
-func (l *lockQueues) run(ino object.InodeID, q *lockQueue) {
+// run makes passes over a queue until nothing changes.
+func (qt *queueTable) run(ino object.InodeID, q *queue) {
 	for {
-		l.mu.Lock()
+		qt.mu.Lock()
 		q.again = false
-		q.places = slices.DeleteFunc(q.places, func(p *lockPlace) bool {
-			return p.decided || p.polls == 0 && time.Since(p.left) >= lockKeep
+		q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
+			return w.decided || w.polls == 0 && time.Since(w.idleSince) >= pollGrace
 		})
-		places := slices.Clone(q.places)
-		if len(places) == 0 {
-			delete(l.at, ino)
+		waiters := slices.Clone(q.waiters)
+		if len(waiters) == 0 {
+			delete(qt.byInode, ino)
 		}
-		l.mu.Unlock()
-		if len(places) == 0 {
+		qt.mu.Unlock()
+		if len(waiters) == 0 {
 			return
 		}
-		if err := l.pass(ino, places); err != nil {
-			for _, p := range places {
-				l.decide(p, Answer{}, err)
+		if err := qt.pass(ino, waiters); err != nil {
+			for _, w := range waiters {
+				qt.decide(w, Answer{}, err)
 			}
 		}
-		l.mu.Lock()
-		if !q.again && !slices.ContainsFunc(places, func(p *lockPlace) bool { return p.decided }) {
+		qt.mu.Lock()
+		if !q.again && !slices.ContainsFunc(waiters, func(w *waiter) bool { return w.decided }) {
 			q.running = false
-			l.mu.Unlock()
+			qt.mu.Unlock()
 			return
 		}
-		l.mu.Unlock()
+		qt.mu.Unlock()
 	}
 }
 
-// pass takes the locks, in order, of those who wait and fit what is in force. An error is
-// the answer to all who are left.
-func (l *lockQueues) pass(ino object.InodeID, places []*lockPlace) error {
-	list, err := l.inForce(ino)
+// pass proposes, in order, the requests that conflict with no held lock. An error applies to all
+// remaining waiters.
+func (qt *queueTable) pass(ino object.InodeID, waiters []*waiter) error {
+	list, err := qt.heldLocks(ino)
 	if err != nil {
 		return err
 	}
-	var reserved []object.Lock // of places that are kept while their polls are on their way
-	for _, p := range places {
-		ask := p.ask
-		l.mu.Lock()
-		here := p.polls > 0
-		l.mu.Unlock()
-		if i := slices.IndexFunc(list, func(o object.Lock) bool { return o.Conflicts(&ask.Lock) }); i >= 0 {
-			l.blocked(p, &list[i])
+	var reserved []object.Lock // for waiters that are between polls
+	for _, w := range waiters {
+		req := w.req
+		qt.mu.Lock()
+		polled := w.polls > 0
+		qt.mu.Unlock()
+		if i := slices.IndexFunc(list, func(o object.Lock) bool { return o.Conflicts(&req.Lock) }); i >= 0 {
+			qt.blocked(w, &list[i])
 			continue
 		}
-		if slices.ContainsFunc(reserved, func(o object.Lock) bool { return o.Conflicts(&ask.Lock) }) {
+		if slices.ContainsFunc(reserved, func(o object.Lock) bool { return o.Conflicts(&req.Lock) }) {
 			continue
 		}
-		if !here {
-			reserved = append(reserved, ask.Lock)
+		if !polled {
+			reserved = append(reserved, req.Lock)
 			continue
 		}
-		r, err := l.mgr.Coord.Propose(l.mgr.Background.Context(), ino.Partition(), ask.command())
+		r, err := qt.mgr.Coord.Propose(qt.mgr.Background.Context(), ino.Partition(), req.command())
 		switch {
 		case err != nil:
-			l.decide(p, Answer{}, err)
+			qt.decide(w, Answer{}, err)
 		case r.Waits:
-			l.blocked(p, r.Conflict)
+			qt.blocked(w, r.Conflict)
 		default:
-			l.decide(p, answerOf(r), r.Err())
+			qt.decide(w, answerOf(r), r.Err())
 		}
-		if list, err = l.inForce(ino); err != nil {
+		if list, err = qt.heldLocks(ino); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// inForce are an inode's locks, as the leader of its partition knows them: what it does
-// not know yet, it will hear of (freed).
-func (l *lockQueues) inForce(ino object.InodeID) ([]object.Lock, error) {
-	p, err := l.mgr.Coord.Partition(ino.Partition())
+// heldLocks returns an inode's locks from the leader's local state. That may lag, but each later
+// unlock triggers another pass.
+func (qt *queueTable) heldLocks(ino object.InodeID) ([]object.Lock, error) {
+	part, err := qt.mgr.Coord.Partition(ino.Partition())
 	if err != nil {
 		return nil, err
 	}
-	r := p.Led()
+	r := part.Led()
 	if r == nil {
-		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d: ask again", l.mgr.Cluster.NodeID, p.ID)
+		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d: try again", qt.mgr.Cluster.NodeID, part.ID)
 	}
 	v, err := r.Machine.Local()
 	if err != nil {
@@ -253,45 +253,45 @@ func (l *lockQueues) inForce(ino object.InodeID) ([]object.Lock, error) {
 	return v.Locks(ino)
 }
 
-func (l *lockQueues) blocked(p *lockPlace, by *object.Lock) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (qt *queueTable) blocked(w *waiter, by *object.Lock) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
 	conflict := *by
-	p.conflict = &conflict
+	w.conflict = &conflict
 }
 
-// decide ends a wait. The first call counts.
-func (l *lockQueues) decide(p *lockPlace, a Answer, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !p.decided {
-		p.decided, p.answer, p.err = true, a, err
-		close(p.over)
+// decide ends a wait. The first call wins.
+func (qt *queueTable) decide(w *waiter, a Answer, err error) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	if !w.decided {
+		w.decided, w.answer, w.err = true, a, err
+		close(w.done)
 	}
 }
 
-// waiting are the places whose polls are here, by inode, of the POSIX class.
-func (l *lockQueues) waiting() map[object.InodeID][]*lockPlace {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	out := map[object.InodeID][]*lockPlace{}
-	for ino, q := range l.at {
-		for _, p := range q.places {
-			if !p.decided && p.polls > 0 && p.ask.Lock.Class == object.LockPOSIX {
-				out[ino] = append(out[ino], p)
+// waiting returns the POSIX waiters that are being polled, by inode.
+func (qt *queueTable) waiting() map[object.InodeID][]*waiter {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	out := map[object.InodeID][]*waiter{}
+	for ino, q := range qt.byInode {
+		for _, w := range q.waiters {
+			if !w.decided && w.polls > 0 && w.req.Lock.Class == object.LockPOSIX {
+				out[ino] = append(out[ino], w)
 			}
 		}
 	}
 	return out
 }
 
-// cancel ends a wait for a reason, unless it was granted before.
-func (l *lockQueues) cancel(ctx context.Context, p *lockPlace, kind object.Kind) {
-	t := p.ask.Token
-	r, err := l.mgr.Coord.Propose(ctx, p.ask.Inode.Partition(), &namespace.Command{Token: &t, CancelLock: &namespace.CancelLock{Kind: kind}})
+// cancel fails a wait with the given kind, unless the lock was already granted.
+func (qt *queueTable) cancel(ctx context.Context, w *waiter, kind object.Kind) {
+	t := w.req.Token
+	r, err := qt.mgr.Coord.Propose(ctx, w.req.Inode.Partition(), &namespace.Command{Token: &t, CancelLock: &namespace.CancelLock{Kind: kind}})
 	if err != nil {
-		l.decide(p, Answer{}, err)
+		qt.decide(w, Answer{}, err)
 		return
 	}
-	l.decide(p, answerOf(r), r.Err())
+	qt.decide(w, answerOf(r), r.Err())
 }

@@ -16,31 +16,32 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CheckEncryptionKey refuses to begin while a node that answers lacks the current key: what is written would be three copies that one machine can read.
+// CheckEncryptionKey fails with KindConflict if a responding node lacks the current key, and so
+// could not read what this node encrypts.
 func (tr *Tracker) CheckEncryptionKey(ctx context.Context) error {
 	s := tr.Cluster.State()
 	if s == nil {
 		return nil
 	}
 	prints := tr.Keys.Prints()
-	for id, h := range tr.QueryMembers(ctx, s) {
-		if h.Err == nil && len(prints) > 0 && !slices.Contains(h.Keys, prints[0]) {
-			return errOtherKeys(id, prints[0])
+	for id, resp := range tr.QueryMembers(ctx, s) {
+		if resp.Err == nil && len(prints) > 0 && !slices.Contains(resp.Keys, prints[0]) {
+			return errMissingKey(id, prints[0])
 		}
 	}
 	return nil
 }
 
-func errOtherKeys(node, print string) error {
+func errMissingKey(node, print string) error {
 	id, _, _ := strings.Cut(print, ":")
-	return object.Errorf(object.KindConflict, "node %s does not have the encryption key %s that this one has: give the same file to all nodes (--encryption-key-file)", node, id)
+	return object.Errorf(object.KindConflict, "node %s does not have this node's encryption key %s: give the same file to all nodes (--encryption-key-file)", node, id)
 }
 
-// InfoTimeout bounds the question to a node; who takes longer is shown as unreachable.
+// InfoTimeout bounds a request for node info. A slower node is shown as unreachable.
 const InfoTimeout = time.Second
 
-// Info is what a node tells others of itself (methodFacts), in JSON, so that nodes of
-// different versions understand what both know.
+// Info is what a node reports about itself. It is sent as JSON, so that different releases
+// understand the fields that they share.
 type Info struct {
 	Incarnation object.IncarnationID `json:"incarnation"`
 	Version     string               `json:"version"`
@@ -51,8 +52,8 @@ type Info struct {
 	Usage       types.Usage          `json:"usage"`
 	Leads       []LedPartition       `json:"leads"`
 	Chunks      types.ChunkStatus    `json:"chunks"`
-	Keys        []string             `json:"keys,omitempty"`      // of encryption: sse.File.Prints
-	Versioned   string               `json:"versioned,omitempty"` // of which buckets it keeps versions, and which it encrypts: a digest
+	Keys        []string             `json:"keys,omitempty"`      // sse.File.Prints
+	Versioned   string               `json:"versioned,omitempty"` // cluster.Member.SettingsDigest
 }
 
 // LedPartition is a partition that a node leads.
@@ -62,13 +63,13 @@ type LedPartition struct {
 	Applied   uint64             `json:"a"`
 }
 
-// serveInfo answers methodFacts.
+// serveInfo serves MethodInfo.
 func (tr *Tracker) serveInfo(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
 	return json.Marshal(tr.Describe(ctx))
 }
 
-// InfoOf asks a node, which may be this one.
-func (tr *Tracker) InfoOf(ctx context.Context, node string) (f Info, err error) {
+// InfoOf returns the info of a node, which may be this one.
+func (tr *Tracker) InfoOf(ctx context.Context, node string) (info Info, err error) {
 	if node == tr.Cluster.NodeID {
 		return tr.Describe(ctx), nil
 	}
@@ -76,60 +77,61 @@ func (tr *Tracker) InfoOf(ctx context.Context, node string) (f Info, err error) 
 	defer cancel()
 	b, err := tr.Cluster.Net.Call(ctx, node, cluster.MethodInfo, nil)
 	if err != nil {
-		return f, err
+		return info, err
 	}
-	if err := json.Unmarshal(b, &f); err != nil {
-		return f, object.Errorf(object.KindVersion, "node %s tells of itself what this one does not understand: run the same version everywhere: %w", node, err)
+	if err := json.Unmarshal(b, &info); err != nil {
+		return info, object.Errorf(object.KindVersion, "cannot decode the info of node %s: run the same version on all nodes: %w", node, err)
 	}
-	return f, nil
+	return info, nil
 }
 
-// Response is what came of asking a node.
+// Response is a node's info, or the error of requesting it.
 type Response struct {
 	Info
 	Err error
 }
 
-// QueryMembers is askAll of all nodes of the cluster.
+// QueryMembers requests the info of every member of s, and returns the responses by node ID.
 func (tr *Tracker) QueryMembers(ctx context.Context, s *control.State) map[string]Response {
-	var ask []string
+	var ids []string
 	for i := range s.Nodes {
 		if s.Nodes[i].Life != control.NodeRemoved {
-			ask = append(ask, string(s.Nodes[i].ID))
+			ids = append(ids, string(s.Nodes[i].ID))
 		}
 	}
-	return tr.query(ctx, ask)
+	return tr.query(ctx, ids)
 }
 
-// query asks nodes for their facts, at most maxAsks at once.
+// query requests the info of some nodes concurrently.
 func (tr *Tracker) query(ctx context.Context, nodes []string) map[string]Response {
 	var mu sync.Mutex
 	out := make(map[string]Response, len(nodes))
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxAsks)
+	slots := make(chan struct{}, maxConcurrentQueries)
 	for _, id := range nodes {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			f, err := tr.InfoOf(ctx, id)
+			info, err := tr.InfoOf(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
-			out[id] = Response{f, err}
+			out[id] = Response{info, err}
 		})
 	}
 	wg.Wait()
 	return out
 }
 
-const maxAsks = 64
+const maxConcurrentQueries = 64
 
-// othersWait bounds the wait for nodes that answer, and have not heard of a setting.
-const othersWait = 20 * time.Second
+// settingsWait bounds AwaitSettings.
+const settingsWait = 20 * time.Second
 
-// AwaitSettings waits until all nodes that answer keep versions, and locks, of the same buckets as this one, and encrypt in the
-// same: one that did not know yet would replace objects for good, or write them as they are. One that does not answer takes the map before it takes requests again.
+// AwaitSettings waits until every responding node has this node's bucket settings (see
+// SettingsDigest). A node that lags would overwrite objects without keeping versions, or store them
+// unencrypted. An unresponsive node adopts the map before it serves requests again.
 func (tr *Tracker) AwaitSettings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, othersWait)
+	ctx, cancel := context.WithTimeout(ctx, settingsWait)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		var others []string
@@ -139,8 +141,8 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 			}
 		}
 		behind := ""
-		for id, h := range tr.query(ctx, others) {
-			if h.Err == nil && h.Versioned != tr.Cluster.SettingsDigest() {
+		for id, resp := range tr.query(ctx, others) {
+			if resp.Err == nil && resp.Versioned != tr.Cluster.SettingsDigest() {
 				behind = id
 			}
 		}
@@ -148,7 +150,7 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 			return nil
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {
-			return object.Errorf(object.KindUnavailable, "it is set, but node %s has not heard of it yet: set it once more before you rely on it", behind)
+			return object.Errorf(object.KindUnavailable, "the setting is stored, but node %s has not received it yet: set it again before you rely on it", behind)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Tracker is safe for concurrent use.
+// Tracker exchanges status with the other nodes. It is safe for concurrent use.
 type Tracker struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -32,71 +32,68 @@ type Tracker struct {
 	// Describe returns this node's own info.
 	Describe func(context.Context) Info
 
-	known peers
+	table peerTable
 }
 
-// What nodes tell each other of themselves: that the disk of their metadata is down to its
-// reserve, so that what grows goes on without them or, where too few are left, is refused; and what time it
-// is. Nothing that is decided between nodes compares clocks, but times of files do.
-
 const (
-	// peersEvery is how often nodes tell each other what time it is. Full disks are told
-	// every spaceEvery, and believed for fullFor without another word.
-	peersEvery = time.Minute
-	FullTTL    = 5 * diskspace.Interval
-	// peerWait bounds one such exchange.
-	peerWait = 2 * time.Second
-	// MaxSkew is how far the clock of another node may be off before somebody is told.
+	// exchangeInterval is how often nodes normally exchange status. A full node does so every
+	// diskspace.Interval, and peers trust its report for FullTTL.
+	exchangeInterval = time.Minute
+	FullTTL          = 5 * diskspace.Interval
+	// exchangeTimeout bounds one exchange.
+	exchangeTimeout = 2 * time.Second
+	// MaxSkew is the clock difference above which a warning is logged. No decision between nodes
+	// compares clocks, but file times depend on them.
 	MaxSkew = 5 * time.Second
 )
 
-// peerNews is what a node says of itself.
-type peerNews struct {
-	Full bool  `cbor:"1,keyasint"` // its metadata's disk is at its reserve
-	Now  int64 `cbor:"2,keyasint"` // ns since 1970
-	// Keys are those of encryption (sse.File.Prints).
+// status is the request and the response of MethodStatus.
+type status struct {
+	Full bool  `cbor:"1,keyasint"` // the metadata disk is at its reserve
+	Now  int64 `cbor:"2,keyasint"` // Unix nanoseconds
+	// Keys are the fingerprints of the encryption keys (sse.File.Prints).
 	Keys []string `cbor:"3,keyasint,omitempty"`
 }
 
-// peers is what other nodes said of themselves. Safe for concurrent use.
-type peers struct {
-	some atomic.Bool // full may not be empty
+// peerTable holds what other nodes have reported. It is safe for concurrent use.
+type peerTable struct {
+	anyFull atomic.Bool // whether full has entries
 
-	mu     sync.Mutex           // guards what follows
-	heard  map[string]time.Time // when they last answered, while this node's disk is full
-	full   map[string]time.Time
-	skew   map[string]time.Duration // how far their clocks are ahead of this node's
-	warned map[string]bool
+	mu       sync.Mutex           // guards what follows
+	lastSeen map[string]time.Time // the last response; frequent only while this node is full
+	full     map[string]time.Time
+	skew     map[string]time.Duration // how far each clock is ahead of this node's
+	warned   map[string]bool
 }
 
-func (tr *Tracker) news() peerNews {
-	return peerNews{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints()}
+func (tr *Tracker) ownStatus() status {
+	return status{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints()}
 }
 
-// serveStatus hears what a node says of itself, and answers with the same.
+// serveStatus serves MethodStatus: it records the caller's status and returns this node's.
 func (tr *Tracker) serveStatus(_ context.Context, from transport.Peer, request []byte) ([]byte, error) {
-	said, err := decodeNews(request)
+	reported, err := decodeStatus(request)
 	if err != nil {
 		return nil, err
 	}
-	tr.known.isFull(from.Node, said.Full)
-	return cbor.Marshal(tr.news())
+	tr.table.setFull(from.Node, reported.Full)
+	return cbor.Marshal(tr.ownStatus())
 }
 
-func decodeNews(b []byte) (p peerNews, err error) {
+func decodeStatus(b []byte) (p status, err error) {
 	if err = cbor.Unmarshal(b, &p); err != nil {
-		return p, object.Errorf(object.KindInvalid, "what a node says of itself cannot be read: %w", err)
+		return p, object.Errorf(object.KindInvalid, "cannot decode a node's status: %w", err)
 	}
 	return p, nil
 }
 
-// Exchange exchanges news with every other node. Who does not answer hears it next time.
+// Exchange exchanges status with every other node. It skips those that do not respond.
 func (tr *Tracker) Exchange() {
 	s := tr.Cluster.State()
 	if s == nil || tr.Cluster.Standalone {
 		return
 	}
-	tr.known.forget(s)
+	tr.table.forget(s)
 	var all sync.WaitGroup
 	slots := make(chan struct{}, 32)
 	for i := range s.Nodes {
@@ -104,64 +101,64 @@ func (tr *Tracker) Exchange() {
 			slots <- struct{}{}
 			all.Go(func() {
 				defer func() { <-slots }()
-				tr.tellPeer(id)
+				tr.exchangeWith(id)
 			})
 		}
 	}
 	all.Wait()
 }
 
-func (tr *Tracker) tellPeer(id string) {
-	ctx, cancel := context.WithTimeout(tr.Background.Context(), peerWait)
+func (tr *Tracker) exchangeWith(id string) {
+	ctx, cancel := context.WithTimeout(tr.Background.Context(), exchangeTimeout)
 	defer cancel()
-	b, err := cbor.Marshal(tr.news())
+	b, err := cbor.Marshal(tr.ownStatus())
 	if err != nil {
 		return
 	}
 	began, at := time.Now(), tr.Cluster.Now()
 	if b, err = tr.Cluster.Net.Call(ctx, id, cluster.MethodStatus, b); err != nil {
-		return // whoever needs the node says so
+		return // operations that need the node report the failure
 	}
-	said, err := decodeNews(b)
+	reported, err := decodeStatus(b)
 	if err != nil {
-		tr.Background.LogFailure("news of node "+id, err)
+		tr.Background.LogFailure("reading the status of node "+id, err)
 		return
 	}
 	took := time.Since(began)
-	tr.known.answered(id)
-	tr.known.isFull(id, said.Full)
-	if mine := tr.Keys.Prints(); len(mine) > 0 && tr.Cluster.Encrypts(0) && !slices.Contains(said.Keys, mine[0]) {
-		tr.Log.Error("what this node encrypts, another one could not read", "err", errOtherKeys(id, mine[0]))
+	tr.table.markSeen(id)
+	tr.table.setFull(id, reported.Full)
+	if mine := tr.Keys.Prints(); len(mine) > 0 && tr.Cluster.Encrypts(0) && !slices.Contains(reported.Keys, mine[0]) {
+		tr.Log.Error("another node cannot read what this node encrypts", "err", errMissingKey(id, mine[0]))
 	}
-	// Its clock was read at some moment within the call.
-	ahead := time.Unix(0, said.Now).Sub(at.Add(took / 2))
-	switch off, news := tr.known.clock(id, ahead, took/2); {
-	case off && news:
-		tr.Log.Warn("the clock of another node, or of this one, is wrong: times of files and sessions will be; set them by NTP", "node", id, "ahead", ahead.Round(time.Millisecond))
-	case news:
+	// The peer read its clock at some point during the call.
+	ahead := time.Unix(0, reported.Now).Sub(at.Add(took / 2))
+	switch skewed, changed := tr.table.recordSkew(id, ahead, took/2); {
+	case skewed && changed:
+		tr.Log.Warn("the clock of another node, or of this one, is wrong, which affects file times and sessions: synchronize them with NTP", "node", id, "ahead", ahead.Round(time.Millisecond))
+	case changed:
 		tr.Log.Info("the clock of another node agrees with this one's again", "node", id)
 	}
 }
 
-// answered notes that a node did.
-func (p *peers) answered(node string) {
+// markSeen records that a node responded.
+func (p *peerTable) markSeen(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.heard == nil {
-		p.heard = map[string]time.Time{}
+	if p.lastSeen == nil {
+		p.lastSeen = map[string]time.Time{}
 	}
-	p.heard[node] = time.Now()
+	p.lastSeen[node] = time.Now()
 }
 
-// answers reports whether a node did of late. Who is full asks every spaceEvery.
-func (p *peers) answers(node string) bool {
+// seenRecently reports whether a node responded within FullTTL.
+func (p *peerTable) seenRecently(node string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Since(p.heard[node]) < FullTTL
+	return time.Since(p.lastSeen[node]) < FullTTL
 }
 
-// isFull notes whether a node's disk is at its reserve.
-func (p *peers) isFull(node string, full bool) {
+// setFull records whether a node's metadata disk is at its reserve.
+func (p *peerTable) setFull(node string, full bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !full {
@@ -172,34 +169,34 @@ func (p *peers) isFull(node string, full bool) {
 		}
 		p.full[node] = time.Now().Add(FullTTL)
 	}
-	p.some.Store(len(p.full) > 0)
+	p.anyFull.Store(len(p.full) > 0)
 }
 
-// fullAt reports whether a node said lately that its disk is at its reserve.
-func (p *peers) fullAt(node string) bool {
+// isFull reports whether a node said within FullTTL that it is full.
+func (p *peerTable) isFull(node string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	until, said := p.full[node]
-	return said && time.Now().Before(until)
+	until, reported := p.full[node]
+	return reported && time.Now().Before(until)
 }
 
-// clock notes how far a node's clock is ahead, known to within give. news: whether that
-// is too far has changed since it was told.
-func (p *peers) clock(node string, ahead, give time.Duration) (off, news bool) {
+// recordSkew records how far a node's clock is ahead, to within tolerance. It reports whether that
+// exceeds MaxSkew, and whether that verdict has changed.
+func (p *peerTable) recordSkew(node string, ahead, tolerance time.Duration) (skewed, changed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.skew == nil {
 		p.skew, p.warned = map[string]time.Duration{}, map[string]bool{}
 	}
 	p.skew[node] = ahead
-	off = ahead.Abs() > MaxSkew+give
-	news = off != p.warned[node]
-	p.warned[node] = off
-	return off, news
+	skewed = ahead.Abs() > MaxSkew+tolerance
+	changed = skewed != p.warned[node]
+	p.warned[node] = skewed
+	return skewed, changed
 }
 
-// worst is the greatest difference between this node's clock and another's.
-func (p *peers) worst() (d time.Duration) {
+// maxSkew returns the largest difference between this node's clock and another's.
+func (p *peerTable) maxSkew() (d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, ahead := range p.skew {
@@ -209,7 +206,7 @@ func (p *peers) worst() (d time.Duration) {
 }
 
 // forget drops nodes that were removed.
-func (p *peers) forget(s *control.State) {
+func (p *peerTable) forget(s *control.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for node := range p.skew {
@@ -217,42 +214,42 @@ func (p *peers) forget(s *control.State) {
 			delete(p.skew, node)
 			delete(p.warned, node)
 			delete(p.full, node)
-			delete(p.heard, node)
+			delete(p.lastSeen, node)
 		}
 	}
 }
 
-// Run tells the others when this disk fills, again and again while it is full,
-// and now and then what time it is.
+// Run exchanges status until the node closes: continually while the metadata disk is full, once
+// when it recovers, and otherwise every exchangeInterval.
 func (tr *Tracker) Run() {
-	told, at := false, time.Time{}
+	wasFull, at := false, time.Time{}
 	tr.Background.Every(diskspace.Interval, func() {
-		if full := tr.Disks.AtReserve.Load(); full || full != told || time.Since(at) >= peersEvery {
-			told, at = full, time.Now()
+		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || time.Since(at) >= exchangeInterval {
+			wasFull, at = full, time.Now()
 			tr.Exchange()
 		}
 	})
 }
 
-// IsFull reports whether the disk with a node's metadata is at its reserve, as it said lately.
+// IsFull reports whether a node's metadata disk is at its reserve, according to its recent status.
 func (tr *Tracker) IsFull(node string) bool {
 	if node == tr.Cluster.NodeID {
 		return tr.Disks.AtReserve.Load()
 	}
-	return tr.known.some.Load() && tr.known.fullAt(node)
+	return tr.table.anyFull.Load() && tr.table.isFull(node)
 }
 
-// HandleCalls makes this node answer the calls of other nodes.
+// HandleCalls registers the handlers for calls from other nodes.
 func (tr *Tracker) HandleCalls() {
 	tr.Cluster.Net.HandleCall(cluster.MethodStatus, tr.serveStatus)
 	tr.Cluster.Net.HandleCall(cluster.MethodInfo, tr.serveInfo)
 }
 
 // AnyPeerFull reports whether some other node may have its metadata disk at the reserve.
-func (tr *Tracker) AnyPeerFull() bool { return tr.known.some.Load() }
+func (tr *Tracker) AnyPeerFull() bool { return tr.table.anyFull.Load() }
 
 // Responds reports whether a node responded recently. It is meaningful while this node is full.
-func (tr *Tracker) Responds(node string) bool { return tr.known.answers(node) }
+func (tr *Tracker) Responds(node string) bool { return tr.table.seenRecently(node) }
 
 // MaxClockSkew returns the largest difference between this node's clock and another node's.
-func (tr *Tracker) MaxClockSkew() time.Duration { return tr.known.worst() }
+func (tr *Tracker) MaxClockSkew() time.Duration { return tr.table.maxSkew() }

@@ -8,28 +8,28 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TestFullNewsEnds: a node that says nothing any more holds nobody up.
-func TestFullNewsEnds(t *testing.T) {
+// A node that stops reporting does not stay full forever.
+func TestFullReportExpires(t *testing.T) {
 	t.Parallel()
-	var p peers
-	p.isFull("n2", true)
-	if !p.fullAt("n2") || p.fullAt("n3") || !p.some.Load() {
-		t.Error("what a node says is not noted")
+	var p peerTable
+	p.setFull("n2", true)
+	if !p.isFull("n2") || p.isFull("n3") || !p.anyFull.Load() {
+		t.Error("the report was not recorded")
 	}
 	p.full["n2"] = time.Now().Add(-time.Millisecond)
-	if p.fullAt("n2") {
-		t.Error("old news counts")
+	if p.isFull("n2") {
+		t.Error("an expired report still counts")
 	}
-	p.isFull("n2", false)
-	if p.some.Load() {
-		t.Error("news are kept")
+	p.setFull("n2", false)
+	if p.anyFull.Load() {
+		t.Error("a withdrawn report was kept")
 	}
 }
 
-func FuzzPeerNews(f *testing.F) {
+func FuzzDecodeStatus(f *testing.F) {
 	f.Add([]byte{0xa0})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, err := decodeNews(b); err != nil {
+		if _, err := decodeStatus(b); err != nil {
 			assert.Kind(t, err, object.KindInvalid)
 		}
 	})
@@ -37,13 +37,13 @@ func FuzzPeerNews(f *testing.F) {
 
 func TestClockSkewIsReportedWhenItChanges(t *testing.T) {
 	t.Parallel()
-	var p peers
+	var p peerTable
 	for _, c := range []struct {
-		ahead, give time.Duration
-		off, news   bool
+		ahead, tolerance time.Duration
+		skewed, changed  bool
 	}{{time.Second, 0, false, false}, {-6 * time.Second, 2 * time.Second, false, false}, {-8 * time.Second, 2 * time.Second, true, true}, {-time.Hour, 0, true, false}, {0, 0, false, true}} {
-		if off, news := p.clock("n", c.ahead, c.give); off != c.off || news != c.news {
-			t.Errorf("%+v: %v %v", c, off, news)
+		if skewed, changed := p.recordSkew("n", c.ahead, c.tolerance); skewed != c.skewed || changed != c.changed {
+			t.Errorf("%+v: %v %v", c, skewed, changed)
 		}
 	}
 }

@@ -9,54 +9,55 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A replica that cannot be opened: a loss that others make good, something to wait for,
-// or the end of the start.
+// A replica that cannot be opened is either a loss that other replicas repair, a reason to retry,
+// or fatal to the node's start.
 
-// AbortStart notes, while the node opens, that it never will.
+// AbortStart cancels the node's start, if it is still running, with err as the cause.
 func (h *Host) AbortStart(err error) error {
-	h.noteFailure(err)
-	h.stopOpening()
-	// Whatever it is, nobody could make it good: the replica is not given up.
+	h.recordStartError(err)
+	h.cancelStart()
+	// Not KindCorrupt: no other node could replace the replica, so it must not be marked lost.
 	return object.Errorf(object.KindUnavailable, "%w", err)
 }
 
-// noteFailure notes why the node does not open, unless it still does.
-func (h *Host) noteFailure(err error) {
-	h.whyMu.Lock()
-	defer h.whyMu.Unlock()
-	if h.why == nil {
-		h.why = err
+// recordStartError records why the start may fail. The first error wins.
+func (h *Host) recordStartError(err error) {
+	h.startErrMu.Lock()
+	defer h.startErrMu.Unlock()
+	if h.startErr == nil {
+		h.startErr = err
 	}
 }
 
-// soleWait bounds the question whether others have what a replica here has lost.
-const soleWait = 5 * time.Second
+// lastReplicaTimeout bounds the check whether other nodes can replace a lost replica.
+const lastReplicaTimeout = 5 * time.Second
 
-// unopened is what to make of a replica that cannot be opened. KindCorrupt has it
-// recorded as lost, which is right only while others have what it had: that is asked of the
-// control group, for each partition, since what is here of the map may be old.
-func (h *Host) unopened(ctx context.Context, p object.PartitionID, id control.ReplicaID, err error) error {
+// classifyOpenError returns the error to report for a replica that cannot be opened. KindCorrupt
+// makes the reconciler mark it lost, which is safe only if other replicas have its data. The
+// control group is asked each time, because the local map may be stale.
+func (h *Host) classifyOpenError(ctx context.Context, p object.PartitionID, id control.ReplicaID, err error) error {
 	if h.Cluster.Alone() {
 		return h.AbortStart(err)
 	}
 	if !object.IsKind(err, object.KindCorrupt) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, soleWait)
+	ctx, cancel := context.WithTimeout(ctx, lastReplicaTimeout)
 	defer cancel()
-	s, why := h.Coord.Control(ctx)
+	s, readErr := h.Coord.Control(ctx)
 	switch {
-	case why != nil:
-		err = object.Errorf(object.KindUnavailable, "%w (whether another node has what it had cannot be asked now: %w)", err, why)
-		h.noteFailure(err)
+	case readErr != nil:
+		err = object.Errorf(object.KindUnavailable, "%w (cannot check now whether another node has its data: %w)", err, readErr)
+		h.recordStartError(err)
 		return err
 	case s.Irreplaceable(p, id):
-		return h.AbortStart(object.Errorf(object.KindCorrupt, "partition %d has no other replica in force: restore this node from a backup, or remove it from the cluster to give the partition up: %w", p, err))
+		return h.AbortStart(object.Errorf(object.KindCorrupt, "partition %d has no other active replica: restore this node from a backup, or remove it from the cluster to give up the partition: %w", p, err))
 	}
 	return err
 }
 
-// ControlFailed is the error of a control group whose replica here has failed.
+// ControlFailed returns the error to report when the local control replica has failed. On a single
+// node it also aborts the start.
 func (h *Host) ControlFailed(err error) error {
 	if h.Cluster.Alone() {
 		return h.AbortStart(err)
@@ -64,16 +65,16 @@ func (h *Host) ControlFailed(err error) error {
 	return err
 }
 
-// Start runs the node's start, which AbortStart cancels. If start fails, it returns the first cause
-// that was noted meanwhile, or else start's own error.
+// Start runs the node's start, which AbortStart cancels. If start fails, Start returns the first
+// error recorded meanwhile, or else start's own.
 func (h *Host) Start(ctx context.Context, start func(context.Context) error) error {
-	ctx, h.stopOpening = context.WithCancel(ctx)
-	defer h.stopOpening()
+	ctx, h.cancelStart = context.WithCancel(ctx)
+	defer h.cancelStart()
 	err := start(ctx)
 	if err == nil {
 		return nil
 	}
-	h.whyMu.Lock()
-	defer h.whyMu.Unlock()
-	return cmp.Or(h.why, err)
+	h.startErrMu.Lock()
+	defer h.startErrMu.Unlock()
+	return cmp.Or(h.startErr, err)
 }

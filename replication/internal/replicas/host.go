@@ -47,43 +47,42 @@ type Deps struct {
 // Host implements steward.Host.
 type Host struct {
 	Deps
-	// tokens has a semaphore for each partition, taken while its stores are opened or dropped. An
-	// attempt that was given up keeps it until the disk responds.
-	tokens  []chan struct{}
-	opening sync.WaitGroup // counts attempts, including those that were given up
+	// semaphores has one semaphore per partition, held while its stores are opened or dropped. An
+	// abandoned attempt keeps it until the disk responds.
+	semaphores []chan struct{}
+	opening    sync.WaitGroup // counts attempts, including abandoned ones
 
-	whyMu       sync.Mutex // guards why
-	why         error      // the first reason why the node cannot start
-	stopOpening context.CancelFunc
+	startErrMu  sync.Mutex // guards startErr
+	startErr    error      // the first reason why the node cannot start
+	cancelStart context.CancelFunc
 }
 
 // New returns a host with no open replica.
 func New(d Deps) *Host {
 	h := &Host{Deps: d}
 	for range d.Coord.Partitions {
-		h.tokens = append(h.tokens, make(chan struct{}, 1))
+		h.semaphores = append(h.semaphores, make(chan struct{}, 1))
 	}
 	return h
 }
 
-// beginOpening takes the partition's opening token. The opening that was given up
-// before goes on beside whatever comes next, on the same files: it has to end first.
+// beginOpening acquires the partition's semaphore. An abandoned attempt may still be using the same
+// files, and must end first.
 func (h *Host) beginOpening(ctx context.Context, p *coord.Partition) error {
 	select {
-	case h.tokens[p.ID] <- struct{}{}:
+	case h.semaphores[p.ID] <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return object.Errorf(object.KindTimeout, "partition %d: an earlier attempt to open it has not ended; check the disk: %w", p.ID, ctx.Err())
+		return object.Errorf(object.KindTimeout, "partition %d: an earlier attempt to open it is still running; check the disk: %w", p.ID, ctx.Err())
 	case <-h.WAL.Failed():
-		return object.Errorf(object.KindUnavailable, "partition %d did not start, the log failed: check the disk, then restart: %w", p.ID, h.WAL.Err())
+		return object.Errorf(object.KindUnavailable, "partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", p.ID, h.WAL.Err())
 	}
 }
 
-// openGroup opens a group, and gives up when the log fails meanwhile: raft
-// knows no way back from a term that it cannot store (its caller waits for
-// good) and panics where it cannot read its log. Where no group comes of it, failed is called
-// once when nothing goes on any more, which may be after openGroup returned.
-func (h *Host) openGroup(ctx context.Context, cfg group.Config, failed func() error) (*group.Group, error) {
+// openGroup opens a Raft group, and abandons the attempt if ctx ends or the WAL fails: Raft blocks
+// forever if it cannot store a term, and panics if it cannot read its log. On failure, cleanup is
+// called once after the attempt has ended, which may be after openGroup returns.
+func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() error) (*group.Group, error) {
 	type opened struct {
 		g   *group.Group
 		err error
@@ -105,40 +104,39 @@ func (h *Host) openGroup(ctx context.Context, cfg group.Config, failed func() er
 	select {
 	case o := <-done:
 		if o.err != nil {
-			return nil, errors.Join(o.err, failed())
+			return nil, errors.Join(o.err, cleanup())
 		}
 		return o.g, nil
 	case <-ctx.Done():
 		err = object.Errorf(object.KindTimeout, "partition %d did not start: %w", cfg.ID, ctx.Err())
 	case <-h.WAL.Failed():
-		err = object.Errorf(object.KindUnavailable, "partition %d did not start, the log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
+		err = object.Errorf(object.KindUnavailable, "partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
 	}
 	h.opening.Add(1)
 	go func() {
 		defer h.opening.Done()
-		if o := <-done; o.g != nil { // too late
+		if o := <-done; o.g != nil { // opened after it was abandoned
 			_ = o.g.Close()
 		}
-		_ = failed()
+		_ = cleanup()
 	}()
 	return nil, err
 }
 
-// openingWait is how long a node that closes waits for groups whose opening it has
-// given up: on a disk that hangs they never end.
-const openingWait = 5 * time.Second
+// abandonedOpenWait bounds AwaitOpenings, because an attempt on a hung disk never ends.
+const abandonedOpenWait = 5 * time.Second
 
-// AwaitOpenings waits until nothing opens a group any more: it would go on on stores
-// that are closed.
+// AwaitOpenings waits for attempts to open a group, which would otherwise go on to use closed
+// stores.
 func (h *Host) AwaitOpenings() {
-	over := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		h.opening.Wait()
-		close(over)
+		close(done)
 	}()
 	select {
-	case <-over:
-	case <-time.After(openingWait):
+	case <-done:
+	case <-time.After(abandonedOpenWait):
 	}
 }
 
@@ -146,12 +144,12 @@ func (h *Host) AwaitOpenings() {
 func (h *Host) Open(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
 	g, err := h.TryOpen(ctx, id, name, how)
 	if err != nil {
-		return nil, h.unopened(ctx, id, name, err)
+		return nil, h.classifyOpenError(ctx, id, name, err)
 	}
 	return g, nil
 }
 
-// TryOpen is Open without the judgment of a failure.
+// TryOpen opens a replica like Open, but returns a failure unclassified.
 func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
 	p, err := h.Coord.Partition(id)
 	if err != nil {
@@ -166,7 +164,7 @@ func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.
 	r := &coord.Replica{ID: name, Machine: h.NewMachine(p)}
 	link, err := h.Cluster.Net.Group(id)
 	if err != nil {
-		<-h.tokens[p.ID]
+		<-h.semaphores[p.ID]
 		return nil, err
 	}
 	r.Group, err = h.openGroup(ctx, group.Config{
@@ -176,11 +174,11 @@ func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.
 		Leases:    h.Leases,
 		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
 		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
-	}, func() error { defer func() { <-h.tokens[p.ID] }(); return link.Close() })
+	}, func() error { defer func() { <-h.semaphores[p.ID] }(); return link.Close() })
 	if err != nil {
 		return nil, err
 	}
-	defer func() { <-h.tokens[p.ID] }()
+	defer func() { <-h.semaphores[p.ID] }()
 	if err := h.Coord.Access.Attach(id, access.Replica{ID: name.String(), Group: r.Group, Machine: r.Machine}); err != nil {
 		return nil, errors.Join(err, r.Group.Close())
 	}
@@ -215,9 +213,9 @@ func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.Replic
 	if err != nil {
 		return err
 	}
-	if err := h.beginOpening(ctx, p); err != nil { // not while an opening that was given up reads it
+	if err := h.beginOpening(ctx, p); err != nil { // an abandoned attempt may still be reading
 		return err
 	}
-	defer func() { <-h.tokens[p.ID] }()
+	defer func() { <-h.semaphores[p.ID] }()
 	return group.Destroy(ctx, h.FS, h.Dir.ReplicaPath(), h.WAL.Group(id), id, h.Meta.Partition(id).DropAll)
 }

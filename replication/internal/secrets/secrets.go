@@ -1,5 +1,17 @@
 // Package secrets finds, stores and rotates the secrets with which the nodes of a cluster
 // authenticate each other.
+//
+// The source that changed last wins. In order of precedence:
+//
+//  1. A configured file.
+//  2. A configured text, if it differs from the previous start's (cluster.secret.given has its
+//     fingerprints), so that a unit file cannot undo a rotation.
+//  3. cluster.secret in the metadata path.
+//  4. CLUSTER.json.
+//
+// The result is written to cluster.secret, then the fingerprints, and the reconciler copies it to
+// CLUSTER.json; the next start repairs a crash in between. An unreadable secret is an error and is
+// never replaced, because other nodes may hold it.
 package secrets
 
 import (
@@ -38,8 +50,8 @@ type Keyring struct {
 	// Use puts rotated secrets into service.
 	Use func([]transport.Secret) error
 
-	// Current are the secrets at the start, the newest first. There are none if the whole cluster is
-	// on loopback.
+	// Current holds the secrets at the start, the current one first. It is empty if the cluster has
+	// none.
 	Current []transport.Secret
 	// JoinToken is the secret if this start created it.
 	JoinToken string
@@ -48,48 +60,48 @@ type Keyring struct {
 
 const (
 	FileName     = "cluster.secret"
-	givenName    = "cluster.secret.given" // fingerprints of the text that a start was given last
-	MaxFileSize  = 4 << 10                // bytes; a secret has some 70, and there are two or three while they are changed
-	secretPoll   = 5 * time.Second
+	givenName    = "cluster.secret.given" // fingerprints of the last configured text
+	MaxFileSize  = 4 << 10                // bytes; a rotation needs three secrets of about 70
+	pollInterval = 5 * time.Second
 	opSecret     = vfs.Op("secret.write")
 	opSecretRead = vfs.Op("secret.read")
 	opGiven      = vfs.Op("secret.given")
 )
 
-// find finds the secrets that this node trusts, the current one first: those it
-// is given, else those it was given before (cluster.secret under the metadata path). A text that
-// the last start was given already is no news: what was changed since counts.
-// A node that founds a cluster makes one if it can be reached from other machines or asks its clients for
-// credentials. None is left to other nodes on loopback, which talk in the clear then, and to a node alone.
-// It writes nothing; fresh: they have to be kept.
+// find sets Current by the package's order of precedence, and reports whether it must be saved. It
+// writes nothing.
+//
+// A founding node generates a secret if other machines can reach it or its clients need
+// credentials. Standalone nodes and other clusters on loopback have none, and the latter
+// communicate in plaintext.
 func (kr *Keyring) find() (fresh bool, err error) {
 	id, err := steward.LoadIdentity(kr.FS, kr.MetadataPath)
 	if err != nil {
 		return false, err
 	}
 	if kr.Peer == "" && kr.hasOthers(id) {
-		return false, object.Errorf(object.KindInvalid, "this store belongs to a cluster of several nodes: give the address of its port for them (-http)")
+		return false, object.Errorf(object.KindInvalid, "this store belongs to a cluster of several nodes: give the address at which they reach this one (--http)")
 	}
-	kept, err := kr.Stored(id)
+	stored, err := kr.Stored(id)
 	if err != nil {
 		return false, err
 	}
 	given, err := kr.givenSecrets()
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && id == nil && len(kept) == 0 && len(kr.Join) == 0:
-		kr.makeSecret() // the file is made with the cluster
+	case errors.Is(err, fs.ErrNotExist) && id == nil && len(stored) == 0 && len(kr.Join) == 0:
+		kr.generate() // Save creates the missing file
 		return true, nil
 	case err != nil:
 		return false, err
 	}
-	if len(kept) > 0 && kr.SecretFile == "" && len(given) > 0 {
+	if len(stored) > 0 && kr.SecretFile == "" && len(given) > 0 {
 		before, err := datadir.ReadPrefix(kr.FS, opSecretRead, filepath.Join(kr.MetadataPath, givenName), MaxFileSize)
 		if err != nil {
 			return false, err
 		}
-		if string(before) == prints(given) {
-			if given[0] != kept[0] {
-				kr.Log.Info("the secret that this node was started with is an old one: it goes on with those in "+FileName, "given", given[0].Fingerprint(), "current", kept[0].Fingerprint())
+		if string(before) == fingerprints(given) {
+			if given[0] != stored[0] {
+				kr.Log.Info("the configured secret is outdated: using the secrets in "+FileName, "given", given[0].Fingerprint(), "current", stored[0].Fingerprint())
 			}
 			given = nil
 		}
@@ -97,12 +109,12 @@ func (kr *Keyring) find() (fresh bool, err error) {
 	switch {
 	case len(given) > 0:
 		kr.Current = given
-		return !slices.Equal(given, kept) || kr.Secret != "", nil
-	case len(kept) > 0:
-		kr.Current = kept
+		return !slices.Equal(given, stored) || kr.Secret != "", nil
+	case len(stored) > 0:
+		kr.Current = stored
 		_, err := kr.FS.Stat(opSecretRead, filepath.Join(kr.MetadataPath, FileName))
 		if errors.Is(err, fs.ErrNotExist) {
-			return true, nil // they were found with the cluster's name
+			return true, nil // they came from CLUSTER.json
 		}
 		return false, err
 	case kr.Peer == "":
@@ -115,30 +127,30 @@ func (kr *Keyring) find() (fresh bool, err error) {
 		return false, nil
 	case OnLoopback(kr.Peer) && (!kr.Closed || kr.hasOthers(id)):
 		if kr.Closed {
-			kr.Log.Warn("this cluster has no secret, so programs on this machine need no credentials at the port for other nodes: stop all its nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
+			kr.Log.Warn("this cluster has no secret, so programs on this machine can use the peer port without credentials: stop all nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
 		}
 		return false, nil
 	case kr.hasOthers(id):
 		return false, object.Errorf(object.KindInvalid, "this cluster has no secret, and %s can be reached from other machines: stop all its nodes, and start each with the same --cluster-secret-file", kr.Peer)
 	}
-	kr.makeSecret()
+	kr.generate()
 	return true, nil
 }
 
-// prints are the fingerprints of secrets, one a line.
-func prints(secrets []transport.Secret) (text string) {
+// fingerprints returns the fingerprints of secrets, one per line.
+func fingerprints(secrets []transport.Secret) (text string) {
 	for _, s := range secrets {
 		text += s.Fingerprint() + "\n"
 	}
 	return text
 }
 
-func (kr *Keyring) makeSecret() {
-	made := transport.NewSecret()
-	kr.Current, kr.JoinToken = []transport.Secret{made}, made.Reveal()
+func (kr *Keyring) generate() {
+	secret := transport.NewSecret()
+	kr.Current, kr.JoinToken = []transport.Secret{secret}, secret.Reveal()
 }
 
-// hasOthers reports whether the cluster had other nodes when this one looked last.
+// hasOthers reports whether the stored identity lists other nodes.
 func (kr *Keyring) hasOthers(id *steward.Identity) bool {
 	if id == nil {
 		return false
@@ -151,8 +163,7 @@ func (kr *Keyring) hasOthers(id *steward.Identity) bool {
 	return false
 }
 
-// Stored are those of the last start. The file comes first; without it, what was
-// kept with the cluster's name.
+// Stored returns the secrets of the previous start, from cluster.secret or else from id.
 func (kr *Keyring) Stored(id *steward.Identity) ([]transport.Secret, error) {
 	path := filepath.Join(kr.MetadataPath, FileName)
 	text, err := datadir.ReadPrefix(kr.FS, opSecretRead, path, MaxFileSize)
@@ -164,12 +175,12 @@ func (kr *Keyring) Stored(id *steward.Identity) ([]transport.Secret, error) {
 	}
 	secrets, err := parse(string(text))
 	if err != nil {
-		return nil, object.Errorf(object.KindCorrupt, "%s: %w: restore the file from a backup or from another node; a node alone may remove it", path, err)
+		return nil, object.Errorf(object.KindCorrupt, "%s: %w: restore the file from a backup or from another node; on a single node you may remove it", path, err)
 	}
 	return secrets, nil
 }
 
-// givenSecrets are those of the configuration.
+// givenSecrets returns the configured secrets.
 func (kr *Keyring) givenSecrets() ([]transport.Secret, error) {
 	text := kr.Secret
 	if path := kr.SecretFile; path != "" {
@@ -197,8 +208,7 @@ func (kr *Keyring) givenSecrets() ([]transport.Secret, error) {
 	return secrets, nil
 }
 
-// parse reads one secret a line, the current one first; empty lines and those
-// that begin with # are for people.
+// parse reads one secret per line, the current one first. It skips blank lines and # comments.
 func parse(text string) (secrets []transport.Secret, err error) {
 	for line := range strings.Lines(string(textfile.Decode([]byte(text)))) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
@@ -213,13 +223,13 @@ func parse(text string) (secrets []transport.Secret, err error) {
 		}
 	}
 	if len(secrets) == 0 {
-		return nil, object.Errorf(object.KindInvalid, "there is no secret in it")
+		return nil, object.Errorf(object.KindInvalid, "no secret found")
 	}
 	return secrets, nil
 }
 
-// save writes them down before anybody is told; those that this start made
-// also to the file that was to have them.
+// save writes secrets durably, which must happen before they are used. If this start created them,
+// it also writes the configured file.
 func (kr *Keyring) save(secrets []transport.Secret, created bool) error {
 	var b strings.Builder
 	for _, s := range secrets {
@@ -236,13 +246,12 @@ func (kr *Keyring) save(secrets []transport.Secret, created bool) error {
 	if kr.Secret == "" {
 		return nil
 	}
-	// After the secrets: a crash in between has the same text taken once more.
-	return vfs.WriteBytes(kr.FS, opGiven, filepath.Join(kr.MetadataPath, givenName), 0o600, []byte(prints(secrets)))
+	// This comes last, so that after a crash the same text counts as new again.
+	return vfs.WriteBytes(kr.FS, opGiven, filepath.Join(kr.MetadataPath, givenName), 0o600, []byte(fingerprints(secrets)))
 }
 
-// forgetGiven drops what an earlier start was given as text, where this one was given
-// none: the same text is news then. Before the secrets are kept: a crash in between
-// leaves those of before, and the next text counts.
+// forgetGiven removes the fingerprints if this start has no configured text, so that any later text
+// counts as new. It runs before save, so a crash in between leaves the previous secrets.
 func (kr *Keyring) forgetGiven() error {
 	if kr.Secret != "" {
 		return nil
@@ -250,11 +259,11 @@ func (kr *Keyring) forgetGiven() error {
 	if err := kr.FS.Remove(opGiven, filepath.Join(kr.MetadataPath, givenName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return kr.FS.SyncDir(opGiven, kr.MetadataPath) // also what a start before removed
+	return kr.FS.SyncDir(opGiven, kr.MetadataPath) // also covers a removal by an earlier start
 }
 
-// Watch follows the file of the secrets, so that they are changed without a
-// restart: add the new one everywhere, make it the first everywhere, take the old one out.
+// Watch reloads the secrets when their file changes, until the node closes. To rotate without a
+// restart, add the new secret on all nodes, move it first on all, then remove the old one.
 func (kr *Keyring) Watch() {
 	if len(kr.Current) == 0 || kr.Peer == "" {
 		return
@@ -263,8 +272,8 @@ func (kr *Keyring) Watch() {
 	if path == "" {
 		path = filepath.Join(kr.MetadataPath, FileName)
 	}
-	now, seen := kr.Current, ""
-	kr.Background.Every(secretPoll, func() {
+	current, seen := kr.Current, ""
+	kr.Background.Every(pollInterval, func() {
 		text, err := datadir.ReadPrefix(kr.FS, opSecretRead, path, MaxFileSize)
 		if err == nil && text == nil {
 			err = fs.ErrNotExist
@@ -274,23 +283,23 @@ func (kr *Keyring) Watch() {
 		}
 		var secrets []transport.Secret
 		if err == nil {
-			if secrets, err = parse(string(text)); err == nil && !slices.Equal(secrets, now) {
+			if secrets, err = parse(string(text)); err == nil && !slices.Equal(secrets, current) {
 				err = kr.rotate(secrets)
 			}
 		}
 		if err != nil {
-			kr.Background.LogFailure("the cluster's secrets in "+path+" (the ones before stay in use)", err)
+			kr.Background.LogFailure("reloading the cluster's secrets from "+path+" (the previous ones stay in use)", err)
 			return
 		}
-		now, seen = secrets, string(text)
+		current, seen = secrets, string(text)
 	})
 }
 
-// rotate takes other secrets into use.
+// rotate puts new secrets into service.
 func (kr *Keyring) rotate(secrets []transport.Secret) error {
-	var prints []string
+	var fingerprints []string
 	for _, s := range secrets {
-		prints = append(prints, s.Fingerprint())
+		fingerprints = append(fingerprints, s.Fingerprint())
 	}
 	if kr.SecretFile != "" {
 		if err := kr.save(secrets, false); err != nil {
@@ -300,11 +309,11 @@ func (kr *Keyring) rotate(secrets []transport.Secret) error {
 	if err := kr.Use(secrets); err != nil {
 		return err
 	}
-	kr.Log.Info("the cluster's secrets have changed; the first is current", "fingerprints", prints)
+	kr.Log.Info("the cluster's secrets have changed; the first is current", "fingerprints", fingerprints)
 	return nil
 }
 
-// OnLoopback reports whether all of these, host:port, are of this machine alone.
+// OnLoopback reports whether every host:port address is on the loopback interface.
 func OnLoopback(addresses ...string) bool {
 	for _, a := range addresses {
 		host, _, err := net.SplitHostPort(a)

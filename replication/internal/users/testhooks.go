@@ -1,4 +1,4 @@
-package users
+package cache
 
 import (
 	"time"
@@ -9,11 +9,11 @@ import (
 // The cluster tests of package replication reach private state through these functions.
 
 // Cached returns the users in the cache, however old they are.
-func Cached(svc *Service) *control.Users { return svc.cache.known.Load().Users }
+func Cached(svc *Service) *control.Users { return svc.cache.current.Load().Users }
 
-// SetAge makes it seem that the control group was last asked d ago.
+// SetAge makes it seem that the users were last read d ago.
 func SetAge(svc *Service, d time.Duration) {
-	k := *svc.cache.known.Load()
-	k.asked, k.tried = time.Now().Add(-d), time.Now().Add(-d)
-	svc.cache.known.Store(&k)
+	k := *svc.cache.current.Load()
+	k.readAt, k.triedAt = time.Now().Add(-d), time.Now().Add(-d)
+	svc.cache.current.Store(&k)
 }

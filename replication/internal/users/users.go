@@ -1,5 +1,5 @@
 // Package users caches the cluster's users, keys and grants on a node, and changes them.
-package users
+package cache
 
 import (
 	"context"
@@ -22,176 +22,178 @@ type Deps struct {
 	Coord      *coord.Coordinator
 }
 
-// Service is safe for concurrent use.
+// Service reads and changes users. It is safe for concurrent use.
 type Service struct {
 	Deps
-	cache users
+	cache cache
 }
 
 // New returns a service that has not read the users yet.
-func New(d Deps) *Service { return &Service{Deps: d, cache: users{asking: make(chan struct{}, 1)}} }
+func New(d Deps) *Service { return &Service{Deps: d, cache: cache{reading: make(chan struct{}, 1)}} }
 
 const (
-	// RefreshAfter is for how long the users are believed without asking the control group again.
+	// RefreshAfter is how long cached users are served without reading the control group.
 	RefreshAfter = 5 * time.Second
-	// MaxAge is for how long they are believed when it does not answer.
+	// MaxAge is how long they are served while the control group does not respond.
 	MaxAge = time.Minute
-	// RefreshTimeout bounds the wait for it while what is known is still good.
+	// RefreshTimeout bounds a read while the cache is still usable.
 	RefreshTimeout = time.Second
 )
 
-// users are the cluster's users as this node knows them. They come with each entry of the
-// control group that this node applies; asking it as well bounds how old they can be on a node
-// that was cut off.
-type users struct {
-	known  atomic.Pointer[knownUsers]
-	mu     sync.Mutex    // held while known changes
-	asking chan struct{} // holds a token while the control group is asked
+// cache holds the cluster's users. Each control entry applied on this node updates it, and periodic
+// linearizable reads bound its staleness on a node that is cut off.
+type cache struct {
+	current atomic.Pointer[snapshot]
+	mu      sync.Mutex    // serializes changes to current
+	reading chan struct{} // semaphore, held while the control group is read
 }
 
-type knownUsers struct {
+type snapshot struct {
 	*control.Users
-	asked time.Time // they are no older than this
-	tried time.Time // when the control group was asked last
+	readAt  time.Time // the users are at least this fresh
+	triedAt time.Time // the last attempt to read them
 }
 
-// Users are the cluster's users, at most some seconds old, or a minute while the control group
-// does not answer; then KindUnavailable. Do not modify them.
+// Users returns the cluster's users, at most RefreshAfter old, or MaxAge while the control group
+// does not respond. After that it fails with KindUnavailable. Callers must not modify them.
 func (svc *Service) Users(ctx context.Context) (*control.Users, error) {
-	k, now := svc.cache.known.Load(), time.Now()
-	if k != nil && now.Sub(k.tried) < RefreshAfter && now.Sub(k.asked) < MaxAge {
-		return k.Users, nil
+	cached, now := svc.cache.current.Load(), time.Now()
+	if cached != nil && now.Sub(cached.triedAt) < RefreshAfter && now.Sub(cached.readAt) < MaxAge {
+		return cached.Users, nil
 	}
-	return svc.askUsers(ctx, now.Add(-RefreshAfter))
+	return svc.fetch(ctx, now.Add(-RefreshAfter))
 }
 
-// UsersNow are the cluster's users as they were at some time after the call began.
+// UsersNow reads the users from the control group, bypassing the cache. If that fails, it falls
+// back to cached users no older than MaxAge.
 func (svc *Service) UsersNow(ctx context.Context) (*control.Users, error) {
-	return svc.askUsers(ctx, time.Now())
+	return svc.fetch(ctx, time.Now())
 }
 
-// note keeps what is newer: the users (nil: none were read), when they were asked for, when that was tried.
-func (s *users) note(u *control.Users, asked, tried time.Time) *control.Users {
+// merge stores the newer of each argument and its cached value, and returns the users. u is nil if
+// none were read.
+func (s *cache) merge(u *control.Users, readAt, triedAt time.Time) *control.Users {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k := s.known.Load(); k != nil {
-		if u == nil || u.Generation < k.Generation {
-			u = k.Users
+	if cached := s.current.Load(); cached != nil {
+		if u == nil || u.Generation < cached.Generation {
+			u = cached.Users
 		}
-		if k.asked.After(asked) {
-			asked = k.asked
+		if cached.readAt.After(readAt) {
+			readAt = cached.readAt
 		}
-		if k.tried.After(tried) {
-			tried = k.tried
+		if cached.triedAt.After(triedAt) {
+			triedAt = cached.triedAt
 		}
 	}
-	s.known.Store(&knownUsers{u, asked, tried})
+	s.current.Store(&snapshot{u, readAt, triedAt})
 	return u
 }
 
-// askUsers asks the control group, unless somebody did so since a time. Those who wait share one answer.
-func (svc *Service) askUsers(ctx context.Context, since time.Time) (*control.Users, error) {
-	k := svc.cache.known.Load()
-	good := k != nil && time.Since(k.asked) < MaxAge
+// fetch reads the users, unless they were read after since. Concurrent callers share one read.
+func (svc *Service) fetch(ctx context.Context, since time.Time) (*control.Users, error) {
+	cached := svc.cache.current.Load()
+	usable := cached != nil && time.Since(cached.readAt) < MaxAge
 	limit := svc.Coord.Timeout()
-	if good {
+	if usable {
 		limit = RefreshTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	u, err := svc.readUsers(ctx, since)
+	u, err := svc.read(ctx, since)
 	switch {
 	case err == nil:
 		return u, nil
-	case good:
-		return svc.cache.note(nil, time.Time{}, time.Now()), nil
+	case usable:
+		return svc.cache.merge(nil, time.Time{}, time.Now()), nil
 	}
 	return nil, object.WithOp(err, "users", "", "")
 }
 
-func (svc *Service) readUsers(ctx context.Context, since time.Time) (u *control.Users, err error) {
+func (svc *Service) read(ctx context.Context, since time.Time) (u *control.Users, err error) {
 	select {
-	case svc.cache.asking <- struct{}{}:
-		defer func() { <-svc.cache.asking }()
+	case svc.cache.reading <- struct{}{}:
+		defer func() { <-svc.cache.reading }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	known := uint64(0)
-	if k := svc.cache.known.Load(); k != nil {
-		if !k.asked.Before(since) {
-			return k.Users, nil
+	generation := uint64(0)
+	if cached := svc.cache.current.Load(); cached != nil {
+		if !cached.readAt.Before(since) {
+			return cached.Users, nil
 		}
-		known = k.Generation
+		generation = cached.Generation
 	}
 	now := time.Now()
 	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-		u, err = v.Users(known)
+		u, err = v.Users(generation)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return svc.cache.note(u, now, now), nil
+	return svc.cache.merge(u, now, now), nil
 }
 
-// Refresh looks whether an entry that was applied here changed the users.
+// Refresh updates the cache from the local control replica, after it has applied an entry.
 func (svc *Service) Refresh() {
-	k := svc.cache.known.Load()
+	cached := svc.cache.current.Load()
 	r := svc.Coord.Partitions[object.Control].Local()
-	if k == nil || r == nil {
-		return // nobody has asked for them yet
+	if cached == nil || r == nil {
+		return // nothing is cached yet
 	}
 	v, err := r.Machine.Local()
 	if err != nil {
-		return // it is looked at again when the replica is whole
+		return // Refresh runs again once the replica is restored
 	}
 	defer v.Close()
-	u, err := v.Users(max(k.Generation, 1))
+	u, err := v.Users(max(cached.Generation, 1))
 	if err != nil {
-		svc.Background.LogFailure("the users", err)
+		svc.Background.LogFailure("refreshing the users", err)
 	} else if u != nil {
-		svc.cache.note(u, time.Time{}, time.Time{})
+		svc.cache.merge(u, time.Time{}, time.Time{})
 	}
 }
 
-// SetRoot gives root its access key. given: by a person, and then it replaces another; one that was
-// made counts only where there is none. KindStale: the credentials were replaced by others before.
+// SetRoot sets root's access key. A key that the operator supplied (given) replaces the current
+// one; a generated key applies only if there is none. KindStale means that these credentials were
+// replaced earlier.
 func (svc *Service) SetRoot(ctx context.Context, mut coord.Mutation, id, secret string, given bool) error {
-	return svc.changeUsers(ctx, mut, "root credentials", &control.Command{SetRoot: &control.SetRoot{Key: svc.newKey(id, secret), Given: given}})
+	return svc.change(ctx, mut, "root credentials", &control.Command{SetRoot: &control.SetRoot{Key: svc.newKey(id, secret), Given: given}})
 }
 
 func (svc *Service) newKey(id, secret string) control.AccessKey {
 	return control.AccessKey{ID: id, Secret: secret, Created: svc.Cluster.Now().UnixNano()}
 }
 
-// AddUser makes a user, who may make buckets and nothing else. KindExists: the name is taken.
+// AddUser creates a user who may only create buckets. KindExists means that the name is taken.
 func (svc *Service) AddUser(ctx context.Context, mut coord.Mutation, name string) error {
-	return svc.changeUsers(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name}})
+	return svc.change(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name}})
 }
 
-// RemoveUser ends a user with all keys and grants.
+// RemoveUser deletes a user with all its keys and grants.
 func (svc *Service) RemoveUser(ctx context.Context, mut coord.Mutation, name string) error {
-	return svc.changeUsers(ctx, mut, "remove user", &control.Command{RemoveUser: &control.RemoveUser{Name: name}})
+	return svc.change(ctx, mut, "remove user", &control.Command{RemoveUser: &control.RemoveUser{Name: name}})
 }
 
-// AddKey gives a user an access key; instead, if not "", ends in the same step.
-func (svc *Service) AddKey(ctx context.Context, mut coord.Mutation, user, id, secret, instead string) error {
-	return svc.changeUsers(ctx, mut, "add key", &control.Command{AddKey: &control.AddKey{User: user, Key: svc.newKey(id, secret), Instead: instead}})
+// AddKey gives a user an access key, and atomically revokes the key replaces unless that is "".
+func (svc *Service) AddKey(ctx context.Context, mut coord.Mutation, user, id, secret, replaces string) error {
+	return svc.change(ctx, mut, "add key", &control.Command{AddKey: &control.AddKey{User: user, Key: svc.newKey(id, secret), Instead: replaces}})
 }
 
-// RemoveKey ends an access key of a user.
+// RemoveKey revokes a user's access key.
 func (svc *Service) RemoveKey(ctx context.Context, mut coord.Mutation, user, id string) error {
-	return svc.changeUsers(ctx, mut, "remove key", &control.Command{RemoveKey: &control.RemoveKey{User: user, ID: id}})
+	return svc.change(ctx, mut, "remove key", &control.Command{RemoveKey: &control.RemoveKey{User: user, ID: id}})
 }
 
-// Grant gives a user a role in a bucket, named by its root directory; object.RootInode is all buckets
-// and the cluster. control.RoleNone takes it back.
+// Grant gives a user a role in the bucket with the given root directory. object.RootInode stands
+// for all buckets and the cluster, and control.RoleNone revokes the grant.
 func (svc *Service) Grant(ctx context.Context, mut coord.Mutation, user string, bucket object.InodeID, role control.Role) error {
-	return svc.changeUsers(ctx, mut, "grant", &control.Command{SetGrant: &control.SetGrant{User: user, Bucket: bucket, Role: role}})
+	return svc.change(ctx, mut, "grant", &control.Command{SetGrant: &control.SetGrant{User: user, Bucket: bucket, Role: role}})
 }
 
-// changeUsers returns when this node goes by the change, too.
-func (svc *Service) changeUsers(ctx context.Context, mut coord.Mutation, op string, c *control.Command) error {
+// change commits a command, then refreshes this node's cache.
+func (svc *Service) change(ctx context.Context, mut coord.Mutation, op string, c *control.Command) error {
 	if err := svc.Coord.Administer(ctx, mut, op, c); err != nil {
 		return err
 	}
