@@ -89,7 +89,7 @@ func TestDamagedLogIsReplaced(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"1", "2"} {
-		if !strings.Contains(strings.Join(heard.all(), "\n"), "set aside here at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status) directory="+filepath.Join(cfg.MetadataPath, datadir.QuarantinePrefix+name)) {
+		if !strings.Contains(strings.Join(heard.all(), "\n"), "quarantined at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status) directory="+filepath.Join(cfg.MetadataPath, datadir.QuarantinePrefix+name)) {
 			t.Errorf("nothing reminds of %s%s: %q", datadir.QuarantinePrefix, name, heard.all())
 		}
 	}

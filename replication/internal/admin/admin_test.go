@@ -51,13 +51,15 @@ func TestLeadershipTransferRejectsUnfitTargets(t *testing.T) {
 // A node that is needed only for the width of a Reed-Solomon scheme gets different advice.
 func TestDrainNoteExplainsErasureCodedGroups(t *testing.T) {
 	t.Parallel()
-	s := &control.State{Target: control.Target{Data: placement.NewMap(0)}, Nodes: []control.Node{{ID: "n5", Life: control.NodeUp, Draining: true}}}
+	s := &control.State{Target: control.Target{Data: placement.NewMap(0)},
+		Nodes: []control.Node{{ID: "n5", Life: control.NodeUp, Draining: true}}}
 	for _, c := range []struct {
 		data int
 		want string
 	}{{3, "stop this one"}, {0, "keep fewer copies"}} {
 		slots := [][]control.NodeID{{"n1", "n2", "n3", "n4", "n5"}}
-		s.Layouts = []*control.Layout{{Layout: &placement.Layout{Width: 5, Groups: []placement.Group{{Holders: slots[0]}}}, Schemes: []int{c.data}, Target: slots}}
+		s.Layouts = []*control.Layout{{Layout: &placement.Layout{Width: 5, Groups: []placement.Group{{Holders: slots[0]}}},
+			Schemes: []int{c.data}, Target: slots}}
 		if n := nodeStatus(s, &s.Nodes[0]); !strings.Contains(n.Note, c.want) || n.Empty {
 			t.Errorf("%d data shards: %+v", c.data, n)
 		}
@@ -73,7 +75,8 @@ func TestNearlyFullNodeGetsANote(t *testing.T) {
 		state string
 		other peers.Response
 		want  bool
-	}{"up": {"up", peers.Response{}, true}, "draining": {"draining", peers.Response{}, false}, "all nearly full": {"up", near, false}, "the other is unresponsive": {"up", peers.Response{Err: errors.New("no answer")}, false}} {
+	}{"up": {"up", peers.Response{}, true}, "draining": {"draining", peers.Response{}, false}, "all nearly full": {"up", near,
+		false}, "the other is unresponsive": {"up", peers.Response{Err: errors.New("no answer")}, false}} {
 		o := &Overview{Nodes: []NodeStatus{{ID: "n1", State: c.state}, {ID: "n2", State: "up"}}}
 		o.addNodeInfo(map[string]peers.Response{"n1": near, "n2": c.other})
 		if strings.Contains(o.Nodes[0].Note, "nearly full") != c.want {

@@ -64,7 +64,9 @@ type (
 // Errors: KindNotFound (no such partition or node), KindInvalid (no replica there can lead),
 // KindBusy (the node is draining, gone, unresponsive or far behind), and KindUnavailable (it did
 // not complete in time; View shows whether it does later).
-func (svc *Service) TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error) {
+func (svc *Service) TransferLeadership(
+	ctx context.Context, partition object.PartitionID, to string, keep time.Duration,
+) (leader string, err error) {
 	if keep == 0 {
 		keep = DefaultKeepLead
 	}
@@ -76,7 +78,8 @@ func (svc *Service) TransferLeadership(ctx context.Context, partition object.Par
 
 func (svc *Service) transferLeadership(ctx context.Context, t Transfer) (leader string, err error) {
 	if t.Keep < 0 || t.Keep > MaxKeepLead {
-		return "", object.Errorf(object.KindInvalid, "cannot keep a leadership for %s: give a duration of up to %s", t.Keep, MaxKeepLead)
+		return "", object.Errorf(object.KindInvalid, "cannot keep a leadership for %s: give a duration of up to %s", t.Keep,
+			MaxKeepLead)
 	}
 	s, err := svc.Coord.Control(ctx)
 	if err != nil {
@@ -101,7 +104,8 @@ func (svc *Service) transferLeadership(ctx context.Context, t Transfer) (leader 
 // checkTransferTarget rejects a target that the control state rules out.
 func checkTransferTarget(s *control.State, p object.PartitionID, to string) error {
 	if int(p) >= len(s.Partitions) {
-		return object.Errorf(object.KindNotFound, "there is no partition %d: the range is 0 (the control group) to %d", p, len(s.Partitions)-1)
+		return object.Errorf(object.KindNotFound, "there is no partition %d: the range is 0 (the control group) to %d", p,
+			len(s.Partitions)-1)
 	}
 	var at []string
 	for _, r := range s.Partitions[p].Replicas {
@@ -111,15 +115,18 @@ func checkTransferTarget(s *control.State, p object.PartitionID, to string) erro
 	}
 	switch c := s.Node(control.NodeID(to)); {
 	case to == "" && len(at) < 2:
-		return object.Errorf(object.KindInvalid, "partition %d has no other replica that could lead it: see \"bucketdb cluster partitions\"", p)
+		return object.Errorf(object.KindInvalid,
+			"partition %d has no other replica that could lead it: see \"bucketdb cluster partitions\"", p)
 	case to == "" || slices.Contains(at, to):
 		return nil
 	case c == nil || c.Life == control.NodeRemoved:
 		return object.Errorf(object.KindNotFound, "the cluster has no node %q: see \"bucketdb cluster nodes\"", to)
 	case c.State() != control.NodeUp:
-		return object.Errorf(object.KindBusy, "node %s is %s and cannot lead: choose one of %s", to, c.State(), formatCandidates(at))
+		return object.Errorf(object.KindBusy, "node %s is %s and cannot lead: choose one of %s", to, c.State(),
+			formatCandidates(at))
 	default:
-		return object.Errorf(object.KindInvalid, "node %s has no replica of partition %d that is in force: choose one of %s", to, p, formatCandidates(at))
+		return object.Errorf(object.KindInvalid, "node %s has no replica of partition %d that is in force: choose one of %s",
+			to, p, formatCandidates(at))
 	}
 }
 
@@ -180,7 +187,8 @@ func (svc *Service) transferAsLeader(ctx context.Context, t Transfer) (leader st
 	r := p.Led()
 	switch {
 	case r == nil:
-		return "", object.Errorf(object.KindUnavailable, "node %s no longer leads partition %d: try again", svc.Cluster.NodeID, t.Partition)
+		return "", object.Errorf(object.KindUnavailable, "node %s no longer leads partition %d: try again",
+			svc.Cluster.NodeID, t.Partition)
 	case t.To == svc.Cluster.NodeID:
 		svc.KeepLead(t.Partition, t.Keep)
 		return t.To, nil
@@ -196,7 +204,8 @@ func (svc *Service) transferAsLeader(ctx context.Context, t Transfer) (leader st
 		return svc.requestKeepLead(ctx, node, keepLeadRequest{t.Partition, keep})
 	}
 	if _, err := keepLead(t.Keep); err != nil {
-		return "", object.Errorf(object.KindBusy, "node %s does not respond, so partition %d stays at %s: see \"bucketdb cluster nodes\", or choose another node: %w", node, t.Partition, svc.Cluster.NodeID, err)
+		return "", object.Errorf(object.KindBusy, "node %s does not respond, so partition %d stays at %s: "+
+			"see \"bucketdb cluster nodes\", or choose another node: %w", node, t.Partition, svc.Cluster.NodeID, err)
 	}
 	if err := r.Group.TransferLeadership(ctx, to.String()); err != nil {
 		_, _ = keepLead(0) // best effort: the request expires anyway
@@ -209,7 +218,9 @@ func (svc *Service) transferAsLeader(ctx context.Context, t Transfer) (leader st
 			return node, nil
 		}
 		if waitErr := background.Backoff(ctx, round); waitErr != nil {
-			return "", object.Errorf(object.KindUnavailable, "partition %d was transferred to node %s, which has not confirmed that it leads: see \"bucketdb cluster partitions\", then try again: %w", t.Partition, node, cmp.Or(err, waitErr))
+			return "", object.Errorf(object.KindUnavailable, "partition %d was transferred to node %s, "+
+				"which has not confirmed that it leads: see \"bucketdb cluster partitions\", then try again: %w",
+				t.Partition, node, cmp.Or(err, waitErr))
 		}
 	}
 }
@@ -232,7 +243,8 @@ func (svc *Service) bestSuccessor(r *coord.Replica, node string) (best control.R
 	found, least := false, uint64(0)
 	for _, m := range r.Group.Members() {
 		id, err := control.ParseReplicaID(m.ID)
-		if err != nil || !m.Voter || id == r.ID || node != "" && string(id.Node) != node || node == "" && svc.Peers.IsFull(string(id.Node)) {
+		if err != nil || !m.Voter || id == r.ID || node != "" && string(id.Node) != node ||
+			node == "" && svc.Peers.IsFull(string(id.Node)) {
 			continue
 		}
 		if lag, ok := r.Group.Behind(m.ID); ok && (!found || lag < least) {
@@ -241,11 +253,14 @@ func (svc *Service) bestSuccessor(r *coord.Replica, node string) (best control.R
 	}
 	switch {
 	case !found && node != "":
-		return best, object.Errorf(object.KindBusy, "node %s has not responded to the leader of partition %d recently, or is not a voter there: see \"bucketdb cluster nodes\", or choose another node", node, r.Group.ID())
+		return best, object.Errorf(object.KindBusy, "node %s has not responded to the leader of partition %d recently, "+
+			"or is not a voter there: see \"bucketdb cluster nodes\", or choose another node", node, r.Group.ID())
 	case !found:
-		return best, object.Errorf(object.KindBusy, "no other replica of partition %d has responded to its leader recently: see \"bucketdb cluster nodes\"", r.Group.ID())
+		return best, object.Errorf(object.KindBusy,
+			"no other replica of partition %d has responded to its leader recently: see \"bucketdb cluster nodes\"", r.Group.ID())
 	case least > maxLag:
-		return best, object.Errorf(object.KindBusy, "node %s lacks %d entries of partition %d, and writes would stall until it had them: try again when it has caught up", best.Node, least, r.Group.ID())
+		return best, object.Errorf(object.KindBusy, "node %s lacks %d entries of partition %d, "+
+			"and writes would stall until it had them: try again when it has caught up", best.Node, least, r.Group.ID())
 	}
 	return best, nil
 }

@@ -33,9 +33,8 @@ type Service struct {
 	KeepLead func(object.PartitionID, time.Duration)
 }
 
-// Settings are the cluster-wide settings, such as the replication factor, when a node counts as
-// gone, and how much data moves at once.
-type Settings = control.Settings
+// MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.
+const MaxWeight = 1_000_000
 
 // MaxZone is the longest zone name, in bytes.
 const MaxZone = control.MaxZone
@@ -53,7 +52,9 @@ func (svc *Service) Drain(ctx context.Context, mut coord.Mutation, node string, 
 			return object.WithOp(err, "drain", "", "")
 		}
 		if !hasOtherDataNode(s, control.NodeID(node)) && s.Node(control.NodeID(node)) != nil {
-			return object.WithOp(object.Errorf(object.KindInvalid, "node %s is the last one that accepts data, so its data has nowhere to go: start another node with --join first, or give one a weight above 0", node), "drain", "", "")
+			return object.WithOp(object.Errorf(object.KindInvalid, "node %s is the last one that accepts data, "+
+				"so its data has nowhere to go: start another node with --join first, or give one a weight above 0",
+				node), "drain", "", "")
 		}
 	}
 	return svc.Coord.Administer(ctx, mut, "drain", &control.Command{Drain: &control.Drain{Node: control.NodeID(node), Undo: undo}})
@@ -121,8 +122,9 @@ func (svc *Service) markIfUnresponsive(ctx context.Context, id control.NodeID) (
 	responses := svc.Peers.QueryMembers(ctx, s)
 	for _, other := range s.Nodes {
 		if other.ID != id && !other.Gone && responses[string(other.ID)].Err != nil {
-			return nil, object.Errorf(object.KindBusy, "node %s does not respond either, so node %s may have the last copy of some data: "+
-				"bring one of them back, or wait until both count as gone (the setting gone-after)", other.ID, id)
+			return nil, object.Errorf(object.KindBusy,
+				"node %s does not respond either, so node %s may have the last copy of some data: "+
+					"bring one of them back, or wait until both count as gone (the setting gone-after)", other.ID, id)
 		}
 	}
 	return &control.Mark{Node: id, Incarnation: member.Incarnation}, nil
@@ -132,55 +134,16 @@ func (svc *Service) markIfUnresponsive(ctx context.Context, id control.NodeID) (
 // 100, and 0 moves everything away.
 func (svc *Service) SetWeight(ctx context.Context, mut coord.Mutation, node string, weight uint32) error {
 	if weight > MaxWeight {
-		return object.WithOp(object.Errorf(object.KindInvalid, "a weight of %d is too large: give 0 to %d", weight, MaxWeight), "weight", "", "")
+		return object.WithOp(object.Errorf(object.KindInvalid, "a weight of %d is too large: give 0 to %d", weight,
+			MaxWeight), "weight", "", "")
 	}
-	return svc.Coord.Administer(ctx, mut, "weight", &control.Command{SetWeight: &control.SetWeight{Node: control.NodeID(node), Weight: weight}})
+	return svc.Coord.Administer(ctx, mut, "weight",
+		&control.Command{SetWeight: &control.SetWeight{Node: control.NodeID(node), Weight: weight}})
 }
 
 // SetZone sets a node's failure domain; "" means none. A partition's replicas are placed in
 // different zones where possible.
 func (svc *Service) SetZone(ctx context.Context, mut coord.Mutation, node, zone string) error {
-	return svc.Coord.Administer(ctx, mut, "zone", &control.Command{SetZone: &control.SetZone{Node: control.NodeID(node), Zone: zone}})
+	return svc.Coord.Administer(ctx, mut, "zone",
+		&control.Command{SetZone: &control.SetZone{Node: control.NodeID(node), Zone: zone}})
 }
-
-// Settings reads the cluster's settings linearizably.
-func (svc *Service) Settings(ctx context.Context) (Settings, error) {
-	s, err := svc.Coord.Control(ctx)
-	if err != nil {
-		return Settings{}, object.WithOp(err, "settings", "", "")
-	}
-	return s.Settings, nil
-}
-
-// maxConfigureRetries bounds the retries after concurrent changes to the settings.
-const maxConfigureRetries = 8
-
-// Configure applies change to the cluster's settings and returns the result. It calls change again
-// after a conflict, so concurrent changes to different settings all succeed. KindInvalid means that
-// the resulting settings are invalid.
-func (svc *Service) Configure(ctx context.Context, mut coord.Mutation, change func(*Settings)) (Settings, error) {
-	for try := 0; ; try++ {
-		old, err := svc.Settings(ctx)
-		if err != nil {
-			return Settings{}, err
-		}
-		if try == 1 { // the client's token has stored the first conflict
-			mut = mut.SideStep()
-		}
-		updated := old
-		change(&updated)
-		err = svc.Coord.Administer(ctx, mut, "settings", &control.Command{Configure: &updated, Was: &old})
-		if err == nil {
-			return updated, nil
-		}
-		if !object.IsKind(err, object.KindConflict) || try >= maxConfigureRetries {
-			return Settings{}, err
-		}
-		if err := background.Backoff(ctx, try); err != nil {
-			return Settings{}, object.WithOp(err, "settings", "", "")
-		}
-	}
-}
-
-// MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.
-const MaxWeight = 1_000_000

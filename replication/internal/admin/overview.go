@@ -127,7 +127,8 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	old := err != nil
 	if old {
 		if s = svc.Cluster.State(); s == nil {
-			return nil, object.WithOp(object.Errorf(object.KindUnavailable, "this node has not received the cluster's map yet: %w", err), "cluster", "", "")
+			return nil, object.WithOp(object.Errorf(object.KindUnavailable,
+				"this node has not received the cluster's map yet: %w", err), "cluster", "", "")
 		}
 	}
 	all := svc.Peers.QueryMembers(ctx, s)
@@ -135,7 +136,8 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	o.Old = old
 	o.addNodeInfo(all)
 	// A transfer between healthy nodes is brief, and should not show as a leaderless partition.
-	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil && svc.Background.Sleep(handoverPoll); try++ {
+	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil &&
+		svc.Background.Sleep(handoverPoll); try++ {
 		all = svc.Peers.QueryMembers(ctx, s)
 	}
 	return o, nil
@@ -216,12 +218,15 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	}
 	leaves := c.Draining || c.Gone || c.Weight == 0
 	out.Empty = out.Replicas == 0 && out.Groups == 0
-	if planned := s.Planned >= s.Inputs && out.PlannedReplicas+out.PlannedGroups > 0; leaves && planned && c.Life != control.NodeRemoved {
+	if planned := s.Planned >= s.Inputs && out.PlannedReplicas+out.PlannedGroups > 0; leaves && planned &&
+		c.Life != control.NodeRemoved {
 		if out.PlannedReplicas == 0 && shards == out.PlannedGroups {
-			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon shards that no other node can take: add a node; or, if no bucket uses that scheme any more, stop this one, then remove it", shards)
+			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon shards that no other node can take: add a node; or, "+
+				"if no bucket uses that scheme any more, stop this one, then remove it", shards)
 			return out
 		}
-		out.Note = fmt.Sprintf("keeps %d replicas and %d chunk groups that no other node can take: add a node, or keep fewer copies (the replication factor, and the buckets' storage)", out.PlannedReplicas, out.PlannedGroups)
+		out.Note = fmt.Sprintf("keeps %d replicas and %d chunk groups that no other node can take: add a node, "+
+			"or keep fewer copies (the replication factor, and the buckets' storage)", out.PlannedReplicas, out.PlannedGroups)
 	}
 	return out
 }
@@ -248,7 +253,8 @@ func placedPartition(s *control.State, id object.PartitionID, responds func(cont
 	}
 	in := 0
 	for _, r := range s.Replicas(id) {
-		p.Replicas = append(p.Replicas, ReplicaStatus{ID: r.ID.String(), Node: string(r.ID.Node), State: r.State.String(), Lost: r.Lost})
+		p.Replicas = append(p.Replicas, ReplicaStatus{ID: r.ID.String(), Node: string(r.ID.Node), State: r.State.String(),
+			Lost: r.Lost})
 		if r.State == control.InForce && !r.Lost && responds(r.ID.Node) {
 			p.Good++
 		}
@@ -324,11 +330,13 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 			at.Error = resp.Err.Error()
 			continue
 		}
-		at.Reachable, at.Ready, at.Full, at.Version, at.Started, at.Leads = true, resp.Ready, resp.Full, resp.Version, resp.Started, len(resp.Leads)
+		at.Reachable, at.Ready, at.Full = true, resp.Ready, resp.Full
+		at.Version, at.Started, at.Leads = resp.Version, resp.Started, len(resp.Leads)
 		at.Usage, at.Chunks = resp.Usage, resp.Chunks
 		// A draining node gets no such note, because a note ends the wait for a drain.
 		if up := at.State == control.NodeUp.String(); resp.NearFull && hasSpace && up && at.Note == "" {
-			at.Note = "one of its disks is nearly full: it receives no new data while other nodes can take it, and moves to it are paused; free some space, or lower its weight"
+			at.Note = "one of its disks is nearly full: it receives no new data while other nodes can take it, " +
+				"and moves to it are paused; free some space, or lower its weight"
 		}
 		o.Progress.BytesToGo += resp.Chunks.BytesToGo
 		o.Progress.ShortChunks += resp.Chunks.UnderReplicated

@@ -11,8 +11,8 @@
 //     such a majority they are needed for reads and deletes, and accept entries until 64 MiB
 //     remain.
 //
-// The state ends at an eighth above the reserve, so that leadership does not flap with each
-// compaction.
+// A node stays full until its free space is an eighth above the reserve, so that leadership does
+// not flap with each compaction.
 package admission
 
 import (
@@ -36,6 +36,18 @@ type Control struct {
 
 	MetadataPath    string
 	MetadataReserve int64
+}
+
+// AdmitProposal applies CheckGrowth at the leader to a proposed entry that grows the state.
+func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entry []byte) error {
+	refusal := ctl.CheckGrowth(id)
+	if refusal == nil {
+		return nil
+	}
+	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() {
+		return nil
+	}
+	return refusal
 }
 
 // CheckGrowth returns nil if a partition that this node leads may grow. That takes a majority of
@@ -71,9 +83,11 @@ func (ctl *Control) CheckGrowth(id object.PartitionID) error {
 	case full == "" || withSpace > voters/2 && !ctl.Disks.AtReserve.Load():
 		return nil
 	case withSpace > voters/2:
-		return object.Errorf(object.KindUnavailable, "the disk of node %s, which leads partition %d, is nearly full: another node is taking over", ctl.Cluster.NodeID, id)
+		return object.Errorf(object.KindUnavailable,
+			"the disk of node %s, which leads partition %d, is nearly full: another node is taking over", ctl.Cluster.NodeID, id)
 	case withSpace+unresponsive > voters/2:
-		return object.Errorf(object.KindUnavailable, "the metadata disk of node %s is nearly full, and another replica of partition %d does not respond: free some space, or see \"bucketdb cluster nodes\"", full, id)
+		return object.Errorf(object.KindUnavailable, "the metadata disk of node %s is nearly full, "+
+			"and another replica of partition %d does not respond: free some space, or see \"bucketdb cluster nodes\"", full, id)
 	}
 	return ctl.errFull(full)
 }
@@ -122,19 +136,10 @@ func (ctl *Control) Dispensable(id object.PartitionID) bool {
 
 func (ctl *Control) errFull(node string) error {
 	if node == ctl.Cluster.NodeID {
-		return object.Errorf(object.KindNoSpace, "the disk of %s is nearly full (less than %d MiB free): free some space there", ctl.MetadataPath, ctl.MetadataReserve>>20)
+		return object.Errorf(object.KindNoSpace,
+			"the disk of %s is nearly full (less than %d MiB free): free some space there",
+			ctl.MetadataPath, ctl.MetadataReserve>>20)
 	}
-	return object.Errorf(object.KindNoSpace, "the metadata disk of node %s, which has a replica of this partition, is nearly full: free some space there", node)
-}
-
-// AdmitProposal applies CheckGrowth at the leader to a proposed entry that grows the state.
-func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entry []byte) error {
-	refusal := ctl.CheckGrowth(id)
-	if refusal == nil {
-		return nil
-	}
-	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() {
-		return nil
-	}
-	return refusal
+	return object.Errorf(object.KindNoSpace,
+		"the metadata disk of node %s, which has a replica of this partition, is nearly full: free some space there", node)
 }

@@ -28,18 +28,15 @@ func New(log *slog.Logger) *Runner {
 // Context returns a context that ends when Stop is called.
 func (bg *Runner) Context() context.Context { return bg.ctx }
 
+// Go runs fn in a goroutine that Stop waits for.
+func (bg *Runner) Go(fn func()) {
+	bg.work.Go(fn)
+}
+
 // Stop ends the context and waits for every goroutine.
 func (bg *Runner) Stop() {
 	bg.cancel()
 	bg.work.Wait()
-}
-
-// LogFailure logs a failed activity that the caller will retry. It ignores nil, and errors during
-// shutdown.
-func (bg *Runner) LogFailure(activity string, err error) {
-	if err != nil && bg.ctx.Err() == nil {
-		bg.log.Warn("background work failed and will be retried", "work", activity, "err", err)
-	}
 }
 
 // Every calls fn at intervals of d until Stop is called.
@@ -56,14 +53,11 @@ func (bg *Runner) Every(d time.Duration, fn func()) {
 	}
 }
 
+// Sleep waits for d. It returns false if Stop is called first.
+func (bg *Runner) Sleep(d time.Duration) bool { return wait.Sleep(bg.ctx, d) == nil }
+
 // StepTimeout bounds work that continues without its caller, such as a transaction.
 const StepTimeout = 30 * time.Second
-
-// Backoff sleeps for a jittered time that doubles with each attempt, up to about 64 ms.
-func Backoff(ctx context.Context, attempt int) error {
-	d := time.Millisecond << min(attempt, 6)
-	return wait.Sleep(ctx, d/2+rand.N(d))
-}
 
 // Detached returns a context for a step that must not be abandoned halfway. It ends only with
 // StepTimeout or Stop.
@@ -71,10 +65,16 @@ func (bg *Runner) Detached() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(bg.ctx, StepTimeout)
 }
 
-// Sleep waits for d. It returns false if Stop is called first.
-func (bg *Runner) Sleep(d time.Duration) bool { return wait.Sleep(bg.ctx, d) == nil }
+// LogFailure logs a failed activity that the caller will retry. It ignores nil, and errors during
+// shutdown.
+func (bg *Runner) LogFailure(activity string, err error) {
+	if err != nil && bg.ctx.Err() == nil {
+		bg.log.Warn("background work failed and will be retried", "work", activity, "err", err)
+	}
+}
 
-// Go runs fn in a goroutine that Stop waits for.
-func (bg *Runner) Go(fn func()) {
-	bg.work.Go(fn)
+// Backoff sleeps for a jittered time that doubles with each attempt, up to about 64 ms.
+func Backoff(ctx context.Context, attempt int) error {
+	d := time.Millisecond << min(attempt, 6)
+	return wait.Sleep(ctx, d/2+rand.N(d))
 }

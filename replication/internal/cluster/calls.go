@@ -32,8 +32,9 @@ const (
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
 // otherwise the later handler would silently serve both methods.
 var MethodNames = map[uint16]string{
-	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts", MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead",
-	MethodSpace: "Room", MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
+	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts",
+	MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead", MethodSpace: "Room",
+	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

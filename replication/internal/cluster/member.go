@@ -5,7 +5,6 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -37,60 +36,43 @@ type Member struct {
 	hasOthers atomic.Bool
 }
 
+// State returns the newest control state that this node has adopted, or nil before the first.
+// It may be stale. Callers must not modify it.
+func (m *Member) State() *control.State { return m.state.Load() }
+
 // Adopt makes s the node's current control state.
 func (m *Member) Adopt(s *control.State) { m.state.Store(s) }
 
+// NotifyChanged signals Changed. It never blocks.
+func (m *Member) NotifyChanged() { m.Changed.Notify() }
+
+// Alone reports whether the cluster has no other node, as far as this node knows.
+func (m *Member) Alone() bool { return !m.hasOthers.Load() }
+
 // SetAlone records whether the cluster has no other node.
 func (m *Member) SetAlone(alone bool) { m.hasOthers.Store(!alone) }
+
+// ClusterID returns the ID of this node's cluster, or "" if there is no state yet.
+func (m *Member) ClusterID() string {
+	if s := m.State(); s != nil {
+		return steward.ClusterName(s.Header.Cluster)
+	}
+	return ""
+}
+
+// Now returns the time on this node's clock, which may be wrong.
+func (m *Member) Now() time.Time {
+	if m.Clock != nil {
+		return m.Clock()
+	}
+	return time.Now()
+}
 
 // GCPaused reports whether deleting chunks is forbidden, by the cluster's settings or because there
 // is no state yet.
 func (m *Member) GCPaused() bool {
 	s := m.State()
 	return s == nil || s.Settings.Hold
-}
-
-// AwaitEpoch waits until this node has adopted a map of at least that epoch.
-func (m *Member) AwaitEpoch(ctx context.Context, epoch uint64) error {
-	tick := time.NewTicker(MapPoll)
-	defer tick.Stop()
-	for {
-		if s := m.State(); s != nil && s.Epoch >= epoch {
-			return nil
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return object.Errorf(object.KindUnavailable, "this node has not received epoch %d of the cluster map yet: try again: %w", epoch, ctx.Err())
-		}
-	}
-}
-
-// MapPoll is the polling interval while waiting for a newer map.
-const MapPoll = 20 * time.Millisecond
-
-// NotifyChanged signals Changed. It never blocks.
-func (m *Member) NotifyChanged() { m.Changed.Notify() }
-
-// State returns the newest control state that this node has adopted, or nil before the first.
-// It may be stale. Callers must not modify it.
-func (m *Member) State() *control.State { return m.state.Load() }
-
-// Alone reports whether the cluster has no other node, as far as this node knows.
-func (m *Member) Alone() bool { return !m.hasOthers.Load() }
-
-// Distance returns 0 for this node and for nodes in its zone, and 1 for all others.
-func (m *Member) Distance(s *control.State, node string) int {
-	self, other := s.Node(control.NodeID(m.NodeID)), s.Node(control.NodeID(node))
-	if node == m.NodeID || self != nil && other != nil && self.Zone != "" && self.Zone == other.Zone {
-		return 0
-	}
-	return 1
-}
-
-// NearFirst sorts replicas by Distance, stably.
-func (m *Member) NearFirst(s *control.State, places []access.Place) {
-	slices.SortStableFunc(places, func(a, b access.Place) int { return m.Distance(s, a.Node) - m.Distance(s, b.Node) })
 }
 
 // IsMember reports whether a node belongs to the cluster, or true if there is no state yet. It
@@ -111,16 +93,19 @@ func (m *Member) IsReplicaNode(node string) bool {
 	return s == nil || m.IsMember(node) && !s.Node(control.NodeID(node)).Gone
 }
 
-// Now returns the time on this node's clock, which may be wrong.
-func (m *Member) Now() time.Time {
-	if m.Clock != nil {
-		return m.Clock()
+// Distance returns 0 for this node and for nodes in its zone, and 1 for all others.
+func (m *Member) Distance(s *control.State, node string) int {
+	self, other := s.Node(control.NodeID(m.NodeID)), s.Node(control.NodeID(node))
+	if node == m.NodeID || self != nil && other != nil && self.Zone != "" && self.Zone == other.Zone {
+		return 0
 	}
-	return time.Now()
+	return 1
 }
 
-// Unified reports whether entries are applied by the rules of namespace.UnifiedProtocol.
-func (m *Member) Unified() bool { return m.HasFloor(namespace.UnifiedProtocol) }
+// NearFirst sorts replicas by Distance, stably.
+func (m *Member) NearFirst(s *control.State, places []access.Place) {
+	slices.SortStableFunc(places, func(a, b access.Place) int { return m.Distance(s, a.Node) - m.Distance(s, b.Node) })
+}
 
 // LeaseProtocol is the version of the node protocol that introduced leader leases.
 const LeaseProtocol = 9
@@ -131,64 +116,5 @@ func (m *Member) HasFloor(version uint64) bool {
 	return s != nil && s.Floor.Version >= version
 }
 
-// AwaitScheme waits until the adopted map lists a storage scheme. A chunk placement of the right
-// width is not enough, because chunk moves rely on its list of schemes.
-func (m *Member) AwaitScheme(ctx context.Context, s object.Scheme) error {
-	if s == object.DefaultScheme {
-		return nil
-	}
-	if err := m.AwaitState(ctx, func(state *control.State) bool { return HasScheme(state, s) }); err != nil {
-		return object.Errorf(object.KindUnavailable, "this node's cluster map has no placement for scheme %s yet: try again: %w", s, err)
-	}
-	return nil
-}
-
-// AwaitState waits up to stateWait until the adopted state satisfies cond.
-func (m *Member) AwaitState(ctx context.Context, cond func(*control.State) bool) error {
-	satisfied := func() bool { s := m.State(); return s != nil && cond(s) }
-	if satisfied() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, stateWait)
-	defer cancel()
-	tick := time.NewTicker(MapPoll)
-	defer tick.Stop()
-	for !satisfied() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
-// HasScheme reports whether s allows writing chunks with a scheme. s may be nil.
-func HasScheme(s *control.State, scheme object.Scheme) bool {
-	l := (*control.Layout)(nil)
-	if s != nil {
-		l = s.Layout(scheme.Width())
-	}
-	return l != nil && slices.Contains(l.Schemes, DataShards(scheme))
-}
-
-// DataShards returns a scheme's data shards as the control state counts them: 0 for full copies.
-func DataShards(s object.Scheme) int {
-	if s.Copies() {
-		return 0
-	}
-	data, _ := s.Split()
-	return data
-}
-
-// stateWait bounds the wait for the adopted state to catch up with a change, such as a bucket's
-// scheme or quota.
-const stateWait = 10 * time.Second
-
-// ClusterID returns the ID of this node's cluster, or "" if there is no state yet.
-func (m *Member) ClusterID() string {
-	if s := m.State(); s != nil {
-		return steward.ClusterName(s.Header.Cluster)
-	}
-	return ""
-}
+// Unified reports whether entries are applied by the rules of namespace.UnifiedProtocol.
+func (m *Member) Unified() bool { return m.HasFloor(namespace.UnifiedProtocol) }

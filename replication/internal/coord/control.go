@@ -8,6 +8,54 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// Control reads the control state linearizably. Callers must not modify it.
+func (co *Coordinator) Control(ctx context.Context) (state *control.State, err error) {
+	err = co.InView(ctx, object.Control, func(v *namespace.View) error {
+		state, err = v.Control()
+		return err
+	})
+	return state, err
+}
+
+// ControlState reads the control state, linearizably or from the local replica. It implements
+// steward.Config.State.
+func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*control.State, error) {
+	if linearizable {
+		return co.Control(ctx)
+	}
+	r := co.Partitions[object.Control].Local()
+	if r == nil {
+		return nil, object.Errorf(object.KindNotFound, "this node has no replica of the control group yet")
+	}
+	v, err := r.Machine.Local()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	return v.Control()
+}
+
+// Administer commits an administrative command in the control group, under the client's token or
+// else a new one. An indeterminate entry is proposed again, and the token keeps a late duplicate
+// from undoing a newer command. op names the operation in errors.
+func (co *Coordinator) Administer(ctx context.Context, mut Mutation, op string, c *control.Command) error {
+	data, err := c.Encode()
+	if err != nil {
+		return object.WithOp(err, op, "", "")
+	}
+	if mut.Token.Session.IsZero() {
+		mut.Token = NewSessionToken()
+	}
+	_, err = co.Idempotent(ctx, mut, func(mut Mutation) (*namespace.Result, error) {
+		return co.Commit(ctx, mut, object.Control, &namespace.Command{Control: data})
+	})
+	if err != nil {
+		return object.WithOp(co.explainControlError(err), op, "", "")
+	}
+	co.Cluster.NotifyChanged()
+	return nil
+}
+
 // ProposeControl proposes a command to the control group. It implements steward.Config.Propose.
 func (co *Coordinator) ProposeControl(ctx context.Context, c *control.Command) (*control.Result, error) {
 	data, err := c.Encode()
@@ -30,52 +78,4 @@ func (co *Coordinator) explainControlError(err error) error {
 		return co.ControlFailed(local.Group.Failure())
 	}
 	return err
-}
-
-// ControlState reads the control state, linearizably or from the local replica. It implements
-// steward.Config.State.
-func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*control.State, error) {
-	if linearizable {
-		return co.Control(ctx)
-	}
-	r := co.Partitions[object.Control].Local()
-	if r == nil {
-		return nil, object.Errorf(object.KindNotFound, "this node has no replica of the control group yet")
-	}
-	v, err := r.Machine.Local()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	return v.Control()
-}
-
-// Control reads the control state linearizably. Callers must not modify it.
-func (co *Coordinator) Control(ctx context.Context) (state *control.State, err error) {
-	err = co.InView(ctx, object.Control, func(v *namespace.View) error {
-		state, err = v.Control()
-		return err
-	})
-	return state, err
-}
-
-// Administer commits an administrative command in the control group, under the client's token or
-// else a new one. An indeterminate entry is proposed again, and the token keeps a late duplicate
-// from undoing a newer command. op names the operation in errors.
-func (co *Coordinator) Administer(ctx context.Context, mut Mutation, op string, c *control.Command) error {
-	data, err := c.Encode()
-	if err != nil {
-		return object.WithOp(err, op, "", "")
-	}
-	if mut.Token.Session.IsZero() {
-		mut.Token = NewSessionToken()
-	}
-	_, err = co.Idempotent(ctx, mut, func(mut Mutation) (*namespace.Result, error) {
-		return co.Commit(ctx, mut, object.Control, &namespace.Command{Control: data})
-	})
-	if err != nil {
-		return object.WithOp(co.explainControlError(err), op, "", "")
-	}
-	co.Cluster.NotifyChanged()
-	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
@@ -39,16 +40,16 @@ type Deps struct {
 	DataPartitions int
 
 	Pins *pins.Table
-	// ControlFailed is called when a proposal fails because the local replica of the control group has
-	// failed. It returns the error to report.
+	// ControlFailed is called when a proposal fails because the local control replica has failed.
+	// It returns the error to report.
 	ControlFailed func(error) error
 }
 
 // Coordinator runs a node's reads and mutations. It is safe for concurrent use.
 type Coordinator struct {
 	Deps
-	// Access routes entries and reads to leaders, and Restager prepares fragmented files. Both depend
-	// on the coordinator, so the node sets them after New, before it runs or serves anything.
+	// Access routes entries and reads to leaders, and Restager prepares fragmented files. Both
+	// depend on the coordinator, so the node sets them after New, before it runs anything.
 	Access   *access.Partitions
 	Restager Restager
 	// Partitions is indexed by ID. The first is the control group.
@@ -96,3 +97,10 @@ func New(d Deps) *Coordinator {
 	}
 	return co
 }
+
+// proposeTimeout is the default of Coordinator.Timeout. With it, a hung disk fails its callers
+// instead of blocking them.
+const proposeTimeout = 20 * time.Second
+
+// Timeout bounds the wait for one entry, or for a partition to become readable.
+func (co *Coordinator) Timeout() time.Duration { return time.Duration(co.Hooks.Timeout.Load()) }

@@ -3,7 +3,6 @@ package coord
 import (
 	"context"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -12,12 +11,50 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// InodeOf returns the inode of a mutation's result, or its error.
-func InodeOf(r *namespace.Result, err error) (*object.Inode, error) {
-	if err != nil {
-		return nil, err
+// Idempotent runs op, or returns the result of an earlier attempt with the same token. It repeats
+// op after ErrAgain. If a client's retry fails, it looks for a stored result once more, because the
+// first attempt may have been in flight.
+func (co *Coordinator) Idempotent(
+	ctx context.Context, mut Mutation, op func(Mutation) (*namespace.Result, error),
+) (_ *namespace.Result, failed error) {
+	// Storing results slows a small PUT by a quarter, and a single node loses no responses.
+	if mut.Token.Session.IsZero() && !co.Cluster.Alone() {
+		own := co.tokens.take()
+		defer func() { co.tokens.release(own, failed) }()
+		mut.Token = own
 	}
-	return r.Inode, nil
+	if r, err := co.StoredResult(ctx, mut); err != nil || r != nil {
+		if err != nil {
+			return nil, err
+		}
+		return r, r.Err()
+	}
+	retry := mut.isRetry()
+	mut.pending = &pendingEntries{}
+	var r *namespace.Result
+	err := co.Retry(ctx, func() (err error) {
+		mut := mut
+		if retry {
+			var stored *namespace.Result
+			if mut, stored, err = co.fence(ctx, mut); err != nil || stored != nil {
+				r = stored
+				return err
+			}
+		}
+		r, err = op(mut)
+		if retry && err != nil && r != nil && r.Fenced {
+			return Again(err) // a concurrent retry set a higher fence
+		}
+		return err
+	})
+	err = mut.pending.qualify(err)
+	switch {
+	case err != nil && retry:
+		return co.OrStoredResult(ctx, mut, err)
+	case err == nil && r != nil && r.Recalled:
+		return r, r.Err()
+	}
+	return r, err
 }
 
 // StoredResult returns the result that an earlier attempt stored for mut's token, or nil. It reads
@@ -129,91 +166,6 @@ func (pending *pendingEntries) qualify(err error) error {
 	if err == nil || len(pending.partitions) == 0 || types.IsIndeterminate(err) {
 		return err
 	}
-	return object.Errorf(object.KindTimeout, "the outcome of the change is unknown; check it, or retry with the same token: %w", err)
-}
-
-// tokenPool lends tokens to mutations that arrive without one, such as those from S3, so that the
-// node can propose an entry again after a lost response. A session serves one mutation at a time,
-// and each acknowledges the previous one, so few results stay stored.
-type tokenPool struct {
-	mu   sync.Mutex    // guards free
-	free []pooledToken // most recently used last
-}
-
-type pooledToken struct {
-	types.Token
-	used time.Time
-}
-
-// maxTokenIdle is how long an idle session stays reusable. It is far below the 24 hours after which
-// partitions expire one.
-const maxTokenIdle = time.Hour
-
-func (pool *tokenPool) take() types.Token {
-	pool.mu.Lock()
-	defer pool.mu.Unlock()
-	last := len(pool.free) - 1
-	if last < 0 || time.Since(pool.free[last].used) > maxTokenIdle {
-		pool.free = nil
-		return NewSessionToken()
-	}
-	t := pool.free[last].Token
-	pool.free = pool.free[:last]
-	t.Seq, t.Ack = t.Seq+1, t.Seq
-	return t
-}
-
-// release returns a token to the pool, unless its outcome is indeterminate and its entry may still
-// be applied.
-func (pool *tokenPool) release(t types.Token, err error) {
-	if err != nil && types.IsIndeterminate(err) {
-		return
-	}
-	pool.mu.Lock()
-	defer pool.mu.Unlock()
-	pool.free = append(pool.free, pooledToken{t, time.Now()})
-}
-
-// Idempotent runs op, or returns the result of an earlier attempt with the same token. It repeats
-// op after ErrAgain. If a client's retry fails, it looks for a stored result once more, because the
-// first attempt may have been in flight.
-func (co *Coordinator) Idempotent(ctx context.Context, mut Mutation, op func(Mutation) (*namespace.Result, error)) (_ *namespace.Result, failed error) {
-	// Storing results slows a small PUT by a quarter, and a single node loses no responses.
-	if mut.Token.Session.IsZero() && !co.Cluster.Alone() {
-		own := co.tokens.take()
-		defer func() { co.tokens.release(own, failed) }()
-		mut.Token = own
-	}
-	if r, err := co.StoredResult(ctx, mut); err != nil || r != nil {
-		if err != nil {
-			return nil, err
-		}
-		return r, r.Err()
-	}
-	retry := mut.isRetry()
-	mut.pending = &pendingEntries{}
-	var r *namespace.Result
-	err := co.Retry(ctx, func() (err error) {
-		mut := mut
-		if retry {
-			var stored *namespace.Result
-			if mut, stored, err = co.fence(ctx, mut); err != nil || stored != nil {
-				r = stored
-				return err
-			}
-		}
-		r, err = op(mut)
-		if retry && err != nil && r != nil && r.Fenced {
-			return Again(err) // a concurrent retry set a higher fence
-		}
-		return err
-	})
-	err = mut.pending.qualify(err)
-	switch {
-	case err != nil && retry:
-		return co.OrStoredResult(ctx, mut, err)
-	case err == nil && r != nil && r.Recalled:
-		return r, r.Err()
-	}
-	return r, err
+	return object.Errorf(object.KindTimeout,
+		"the outcome of the change is unknown; check it, or retry with the same token: %w", err)
 }

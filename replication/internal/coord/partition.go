@@ -12,38 +12,84 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// InLocalView calls read with the replica's own state, which may be stale.
-func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) error) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	v, err := r.Machine.Local()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return read(v)
+// FirstData is the ID of the first data partition.
+const FirstData = object.Control + 1
+
+// Partition is this node's handle on a partition, whether or not it has a replica of it.
+type Partition struct {
+	ID           object.PartitionID
+	Pins         *pins.Partition
+	GarbageAdded wait.Signal // there may be garbage to reclaim
+	NoticeAdded  wait.Signal // there may be webhook events to deliver
+	replica      atomic.Pointer[Replica]
+	// FilesToReencode and WalksPending tell package rewrite that it may have work here.
+	FilesToReencode, WalksPending atomic.Bool
+	// RecountAt is when the files awaiting re-encoding are next counted, in Unix nanoseconds.
+	RecountAt atomic.Int64
 }
 
-// WithPinLease calls try, which needs a pin lease from p's leader, until it stops failing with
-// KindUnavailable or Timeout has passed. The leader may have changed, or an election may be
-// running.
-func (co *Coordinator) WithPinLease(ctx context.Context, p *Partition, try func() error) error {
-	err := try()
-	for until := time.Now().Add(co.Timeout()); object.IsKind(err, object.KindUnavailable) && !co.Cluster.Standalone && ctx.Err() == nil && time.Now().Before(until); {
-		if cause := co.Access.FindLeader(ctx, p.ID); cause != nil {
-			if err := background.Backoff(ctx, 6); err != nil {
-				return err
-			}
-		}
-		err = try()
+// Replica is this node's replica of a partition, while it is open.
+type Replica struct {
+	ID      control.ReplicaID
+	Group   *group.Group
+	Machine *access.Machine
+}
+
+// Local returns this node's replica, or nil if it has none open.
+func (p *Partition) Local() *Replica { return p.replica.Load() }
+
+// SetLocal records that this node's replica was opened, or with nil that it was closed.
+func (p *Partition) SetLocal(r *Replica) { p.replica.Store(r) }
+
+// Led returns the local replica if it believes that it is the leader, or else nil.
+func (p *Partition) Led() *Replica {
+	if r := p.Local(); r != nil && r.Group.IsLeader() {
+		return r
 	}
-	return err
+	return nil
+}
+
+// WakeGC wakes the garbage collector.
+func (p *Partition) WakeGC() { p.GarbageAdded.Notify() }
+
+// WakeRewriter tells package rewrite to look for work in the partition.
+func (p *Partition) WakeRewriter() {
+	p.FilesToReencode.Store(true)
+	p.WalksPending.Store(true)
+}
+
+// Partition returns the partition with ID p. It fails with KindStale if there is none, as for an
+// invented inode ID.
+func (co *Coordinator) Partition(p object.PartitionID) (*Partition, error) {
+	if int(p) >= len(co.Partitions) {
+		return nil, object.Errorf(object.KindStale, "there is no partition %d", p)
+	}
+	return co.Partitions[p], nil
+}
+
+// PartitionIDs yields the partition IDs in order, starting at from.
+func (co *Coordinator) PartitionIDs(from object.PartitionID) iter.Seq[object.PartitionID] {
+	return func(yield func(object.PartitionID) bool) {
+		for id := from; int(id) <= co.DataPartitions && yield(id); id++ {
+		}
+	}
+}
+
+// RandomPartition picks a partition for a new directory.
+func (co *Coordinator) RandomPartition() object.PartitionID {
+	u := types.RandomID()
+	return object.PartitionID(1 + (int(u[0])<<8|int(u[1]))%co.DataPartitions)
+}
+
+// Leads reports whether this node believes that it leads an inode's partition. Use it only for work
+// that is harmless if two nodes do it.
+func (co *Coordinator) Leads(ino object.InodeID) bool {
+	p := int(ino.Partition())
+	return p < len(co.Partitions) && co.Partitions[p].Led() != nil
 }
 
 // ConfirmLeadership returns the term in which this node leads a partition, after confirming that it
@@ -67,83 +113,24 @@ func (co *Coordinator) ConfirmLeadership(ctx context.Context, id object.Partitio
 	return term, nil
 }
 
-// Leads reports whether this node believes that it leads an inode's partition. Use it only for work
-// that is harmless if two nodes do it.
-func (co *Coordinator) Leads(ino object.InodeID) bool {
-	p := int(ino.Partition())
-	return p < len(co.Partitions) && co.Partitions[p].Led() != nil
+// WithPinLease calls try, which needs a pin lease from p's leader, until it stops failing with
+// KindUnavailable or Timeout has passed. The leader may have changed, or an election may be
+// running.
+func (co *Coordinator) WithPinLease(ctx context.Context, p *Partition, try func() error) error {
+	err := try()
+	for until := time.Now().Add(co.Timeout()); object.IsKind(err, object.KindUnavailable) && !co.Cluster.Standalone &&
+		ctx.Err() == nil && time.Now().Before(until); {
+		if cause := co.Access.FindLeader(ctx, p.ID); cause != nil {
+			if err := background.Backoff(ctx, 6); err != nil {
+				return err
+			}
+		}
+		err = try()
+	}
+	return err
 }
 
 // ErrNoLeader returns the KindUnavailable error for a partition whose leader is unknown.
 func ErrNoLeader(part object.PartitionID) error {
 	return object.Errorf(object.KindUnavailable, "the leader of partition %d is unknown: try again", part)
 }
-
-// Partition returns the partition with ID p. It fails with KindStale if there is none, as for an
-// invented inode ID.
-func (co *Coordinator) Partition(p object.PartitionID) (*Partition, error) {
-	if int(p) >= len(co.Partitions) {
-		return nil, object.Errorf(object.KindStale, "there is no partition %d", p)
-	}
-	return co.Partitions[p], nil
-}
-
-// FirstData is the ID of the first data partition.
-const FirstData = object.Control + 1
-
-// PartitionIDs yields the partition IDs in order, starting at from.
-func (co *Coordinator) PartitionIDs(from object.PartitionID) iter.Seq[object.PartitionID] {
-	return func(yield func(object.PartitionID) bool) {
-		for id := from; int(id) <= co.DataPartitions && yield(id); id++ {
-		}
-	}
-}
-
-// RandomPartition picks a partition for a new directory.
-func (co *Coordinator) RandomPartition() object.PartitionID {
-	u := types.RandomID()
-	return object.PartitionID(1 + (int(u[0])<<8|int(u[1]))%co.DataPartitions)
-}
-
-// Partition is this node's handle on a partition, whether or not it has a replica of it.
-type Partition struct {
-	ID           object.PartitionID
-	Pins         *pins.Partition
-	GarbageAdded wait.Signal // there may be garbage to reclaim
-	NoticeAdded  wait.Signal // there may be webhook events to deliver
-	replica      atomic.Pointer[Replica]
-	// FilesToReencode and WalksPending tell package rewrite that it may have work here.
-	FilesToReencode, WalksPending atomic.Bool
-	// RecountAt is when the files awaiting re-encoding are next counted, in Unix nanoseconds.
-	RecountAt atomic.Int64
-}
-
-// Replica is this node's replica of a partition, while it is open.
-type Replica struct {
-	ID      control.ReplicaID
-	Group   *group.Group
-	Machine *access.Machine
-}
-
-// WakeRewriter tells package rewrite to look for work in the partition.
-func (p *Partition) WakeRewriter() {
-	p.FilesToReencode.Store(true)
-	p.WalksPending.Store(true)
-}
-
-// Led returns the local replica if it believes that it is the leader, or else nil.
-func (p *Partition) Led() *Replica {
-	if r := p.Local(); r != nil && r.Group.IsLeader() {
-		return r
-	}
-	return nil
-}
-
-// WakeGC wakes the garbage collector.
-func (p *Partition) WakeGC() { p.GarbageAdded.Notify() }
-
-// Local returns this node's replica, or nil if it has none open.
-func (p *Partition) Local() *Replica { return p.replica.Load() }
-
-// SetLocal records that this node's replica was opened, or with nil that it was closed.
-func (p *Partition) SetLocal(r *Replica) { p.replica.Store(r) }

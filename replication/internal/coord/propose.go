@@ -2,32 +2,10 @@ package coord
 
 import (
 	"context"
-	"errors"
-	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// ErrAgain tells the caller to resolve its path again and retry. See Coordinator.Retry.
-var ErrAgain = errors.New("resolve again")
-
-// againError is an ErrAgain with a cause.
-type againError struct{ cause error }
-
-// Again returns an ErrAgain that wraps cause.
-func Again(cause error) error { return againError{cause} }
-
-func (a againError) Error() string { return a.cause.Error() }
-
-func (a againError) Unwrap() error { return a.cause }
-
-func (a againError) Is(target error) bool { return target == ErrAgain }
-
-// proposeTimeout is the default of Coordinator.Timeout. With it, a hung disk fails its callers
-// instead of blocking them.
-const proposeTimeout = 20 * time.Second
 
 // Propose appends a command to a partition's log and returns the result of applying it. A refusal
 // is in the result, not in the error. KindTimeout means that the outcome is indeterminate.
@@ -73,12 +51,19 @@ func (co *Coordinator) Apply(ctx context.Context, id object.PartitionID, cmd *na
 }
 
 // Commit applies the entry that decides mut, adding its token and webhook events. See Apply.
-func (co *Coordinator) Commit(ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
+func (co *Coordinator) Commit(
+	ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command,
+) (*namespace.Result, error) {
 	return co.apply(ctx, id, mut.stamp(cmd), nil, mut.pending)
 }
 
+// maxConsolidations bounds the attempts to consolidate a file that keeps changing.
+const maxConsolidations = 8
+
 // apply implements Apply. If the command is part of the transaction ownTx, it yields to older ones.
-func (co *Coordinator) apply(ctx context.Context, id object.PartitionID, cmd *namespace.Command, ownTx *namespace.TxID, pending *pendingEntries) (r *namespace.Result, err error) {
+func (co *Coordinator) apply(
+	ctx context.Context, id object.PartitionID, cmd *namespace.Command, ownTx *namespace.TxID, pending *pendingEntries,
+) (r *namespace.Result, err error) {
 	defer func() { co.Restager.FinishRestaged(id, cmd, r, err) }()
 	for attempt, consolidations := 0, 0; ; attempt++ {
 		r, err = co.Propose(ctx, id, cmd)
@@ -108,24 +93,10 @@ func (co *Coordinator) apply(ctx context.Context, id object.PartitionID, cmd *na
 	}
 }
 
-// Retry calls op until it returns anything but ErrAgain. It gives up with KindConflict.
-func (co *Coordinator) Retry(ctx context.Context, op func() error) error {
-	for attempt := 0; ; attempt++ {
-		err := op()
-		if !errors.Is(err, ErrAgain) {
-			return err
-		}
-		if attempt >= 100 {
-			return object.Errorf(object.KindConflict, "too many concurrent changes to the same names: try again (%w)", errors.Unwrap(err))
-		}
-		if err := background.Backoff(ctx, attempt); err != nil {
-			return err
-		}
+// InodeOf returns the inode of a mutation's result, or its error.
+func InodeOf(r *namespace.Result, err error) (*object.Inode, error) {
+	if err != nil {
+		return nil, err
 	}
+	return r.Inode, nil
 }
-
-// Timeout bounds the wait for one entry, or for a partition to become readable.
-func (co *Coordinator) Timeout() time.Duration { return time.Duration(co.Hooks.Timeout.Load()) }
-
-// maxConsolidations bounds the attempts to consolidate a file that keeps changing.
-const maxConsolidations = 8

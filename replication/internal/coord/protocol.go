@@ -20,7 +20,8 @@ func (co *Coordinator) RequireProtocol(ctx context.Context, version uint64) erro
 	case s != nil && !s.AllSpeak(version):
 		return object.Errorf(object.KindVersion, "a node does not support protocol version %d: upgrade all nodes first", version)
 	}
-	if err := co.Administer(ctx, Mutation{}, "require version", &control.Command{RaiseFloor: &control.Floor{Version: version}}); err != nil {
+	if err := co.Administer(ctx, Mutation{}, "require version",
+		&control.Command{RaiseFloor: &control.Floor{Version: version}}); err != nil {
 		return err
 	}
 	// Adopting the state also raises the directory format.
@@ -74,7 +75,8 @@ func nextFloor(s *control.State) uint64 {
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
 // floor, so a cluster that was upgraded but not written to can still be downgraded.
 func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
-	changes := c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil || c.Prepare != nil
+	changes := c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil ||
+		c.Prepare != nil
 	if changes && co.Upgraded(ctx) || co.Cluster.Unified() {
 		c.Protocol = namespace.UnifiedProtocol
 	}

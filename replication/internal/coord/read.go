@@ -9,13 +9,48 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// IsGone reports whether an inode was deleted or has no links left.
-func (co *Coordinator) IsGone(ctx context.Context, ino object.InodeID) (bool, error) {
-	rec, err := co.GetAttr(ctx, ino)
-	if object.IsKind(err, object.KindStale) {
-		return true, nil
+// InView runs fn on a linearizable view of a partition.
+func (co *Coordinator) InView(ctx context.Context, id object.PartitionID, fn func(v *namespace.View) error) error {
+	v, err := co.View(ctx, id)
+	if err != nil {
+		return err
 	}
-	return err == nil && rec.Nlink == 0, err
+	defer v.Close()
+	return fn(v)
+}
+
+// View opens a linearizable view of a partition, local or remote. Close it before ctx ends.
+func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
+	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
+	v, err := co.Access.View(limit, id)
+	if err != nil {
+		limit.stop()
+		return nil, err
+	}
+	v.OnClose(limit.stop) // a remote view uses the context until it is closed
+	return v, nil
+}
+
+// InLocalView calls read with the replica's own state, which may be stale.
+func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	v, err := r.Machine.Local()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return read(v)
+}
+
+// CurrentMachine returns a partition's local state machine, once it has applied everything
+// acknowledged before the call. It returns nil and no error if the partition must be read from
+// another node; use View then.
+func (co *Coordinator) CurrentMachine(ctx context.Context, id object.PartitionID) (*namespace.Machine, error) {
+	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
+	defer limit.stop()
+	return co.Access.Here(limit, id)
 }
 
 // GetAttr reads an inode's record. It fails with KindStale if the inode was deleted.
@@ -27,20 +62,20 @@ func (co *Coordinator) GetAttr(ctx context.Context, ino object.InodeID) (i *obje
 	return i, err
 }
 
+// IsGone reports whether an inode was deleted or has no links left.
+func (co *Coordinator) IsGone(ctx context.Context, ino object.InodeID) (bool, error) {
+	rec, err := co.GetAttr(ctx, ino)
+	if object.IsKind(err, object.KindStale) {
+		return true, nil
+	}
+	return err == nil && rec.Nlink == 0, err
+}
+
 // BetweenReads runs the test hook of that name, if it is set.
 func (co *Coordinator) BetweenReads() {
 	if f := co.Hooks.BetweenReads.Load(); f != nil {
 		(*f)()
 	}
-}
-
-// CurrentMachine returns a partition's local state machine, once it has applied everything
-// acknowledged before the call. It returns nil and no error if the partition must be read from
-// another node; use View then.
-func (co *Coordinator) CurrentMachine(ctx context.Context, id object.PartitionID) (*namespace.Machine, error) {
-	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
-	defer limit.stop()
-	return co.Access.Here(limit, id)
 }
 
 // lazyTimeout is context.WithTimeout for calls that rarely wait: its timer starts on first use.
@@ -69,26 +104,4 @@ func (d *lazyTimeout) stop() {
 	if d.cancel != nil {
 		d.cancel()
 	}
-}
-
-// View opens a linearizable view of a partition, local or remote. Close it before ctx ends.
-func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
-	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
-	v, err := co.Access.View(limit, id)
-	if err != nil {
-		limit.stop()
-		return nil, err
-	}
-	v.OnClose(limit.stop) // a remote view uses the context until it is closed
-	return v, nil
-}
-
-// InView runs fn on a linearizable view of a partition.
-func (co *Coordinator) InView(ctx context.Context, id object.PartitionID, fn func(v *namespace.View) error) error {
-	v, err := co.View(ctx, id)
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return fn(v)
 }

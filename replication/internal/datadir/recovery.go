@@ -53,7 +53,9 @@ func openStopped(d *Dir) (_ *stoppedNode, err error) {
 		return nil, err
 	}
 	if s.store == nil || s.id == nil || s.id.Founding {
-		return nil, object.Errorf(object.KindInvalid, "%s is not the metadata path of a node that belongs to a cluster: give the one that the node was started with", d.MetadataPath)
+		return nil, object.Errorf(object.KindInvalid,
+			"%s is not the metadata path of a node that belongs to a cluster: give the one that the node was started with",
+			d.MetadataPath)
 	}
 	defer func() {
 		if err != nil {
@@ -85,7 +87,8 @@ func (s *stoppedNode) close() error {
 // group returns the configuration of a stopped replica whose state is in store.
 func (s *stoppedNode) group(p object.PartitionID, replica string, store *meta.Partition, keys, bytes int) group.Config {
 	return group.Config{
-		ID: p, Node: replica, Log: s.wal.Group(p), FS: s.dir.FS, Dir: filepath.Join(s.dir.MetadataPath, replicasName), Logger: s.log,
+		ID: p, Node: replica, Log: s.wal.Group(p), FS: s.dir.FS, Dir: filepath.Join(s.dir.MetadataPath,
+			replicasName), Logger: s.log,
 		Machine: access.NewMachine(namespace.Options{Partition: p, Store: store, MaxKeys: keys, MaxBytes: bytes, Logger: s.log}),
 	}
 }
@@ -112,7 +115,8 @@ func Inspect(ctx context.Context, d *Dir) (r *recovery.Report, err error) {
 }
 
 func (s *stoppedNode) inspect(ctx context.Context) (*recovery.Report, error) {
-	r := &recovery.Report{Cluster: hex.EncodeToString(s.id.Cluster[:]), Node: s.id.Node, Store: hex.EncodeToString(s.id.Store[:]), Taken: time.Now().UTC()}
+	r := &recovery.Report{Cluster: hex.EncodeToString(s.id.Cluster[:]), Node: s.id.Node,
+		Store: hex.EncodeToString(s.id.Store[:]), Taken: time.Now().UTC()}
 	for p := range object.PartitionID(s.store.Partitions + 1) {
 		rec, known := s.records[p]
 		if !known {
@@ -144,7 +148,9 @@ func (s *stoppedNode) inspect(ctx context.Context) (*recovery.Report, error) {
 
 // previewControl calls read with the control state after the whole log is applied. It works on a
 // copy in memory, because the plan may choose another replica's log.
-func (s *stoppedNode) previewControl(ctx context.Context, replica string, read func(*namespace.View, *meta.Partition) error) (err error) {
+func (s *stoppedNode) previewControl(
+	ctx context.Context, replica string, read func(*namespace.View, *meta.Partition) error,
+) (err error) {
 	db, err := meta.Open(meta.Options{InMemory: true, Logger: s.log})
 	if err != nil {
 		return err
@@ -246,7 +252,8 @@ func (s *stoppedNode) begin(ctx context.Context, plan *recovery.Plan, begun []by
 	}
 	if begun != nil {
 		if old, err := recovery.DecodePlan(begun); err != nil || old.To != plan.To {
-			return object.Errorf(object.KindConflict, "%s has begun another recovery (%s): finish that one first", s.dir.MetadataPath, RecoveryName)
+			return object.Errorf(object.KindConflict, "%s has begun another recovery (%s): finish that one first",
+				s.dir.MetadataPath, RecoveryName)
 		}
 		return nil
 	}
@@ -255,7 +262,8 @@ func (s *stoppedNode) begin(ctx context.Context, plan *recovery.Plan, begun []by
 		return err
 	}
 	if now.Cluster != plan.From || now.Digest() != mine.Report {
-		return object.Errorf(object.KindConflict, "node %s does not match the report that the plan was made from: it has run since, or belongs to another cluster; take the reports again, with all nodes stopped", s.id.Node)
+		return object.Errorf(object.KindConflict, "node %s does not match the report that the plan was made from: "+
+			"it has run since, or belongs to another cluster; take the reports again, with all nodes stopped", s.id.Node)
 	}
 	if err := s.dryRun(ctx, plan); err != nil {
 		return err
@@ -375,16 +383,4 @@ func (s *stoppedNode) finish(plan *recovery.Plan, to control.ClusterID) error {
 		return err
 	}
 	return s.dir.FS.SyncDir(opRecovery, s.dir.MetadataPath)
-}
-
-// checkNotRecovering fails with KindBusy during an unfinished recovery.
-func (d *Dir) checkNotRecovering() error {
-	_, err := d.FS.Stat(OpRead, filepath.Join(d.MetadataPath, RecoveryName))
-	switch {
-	case err == nil:
-		return object.Errorf(object.KindBusy, "a recovery of %s is unfinished: finish it with `bucketdb cluster recover --metadata %s --force`", d.MetadataPath, d.MetadataPath)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	}
-	return err
 }

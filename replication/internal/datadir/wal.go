@@ -38,7 +38,8 @@ func (d *Dir) OpenWAL() (log *wal.Log, quarantined bool, err error) {
 		return nil, false, errors.Join(err, opErr)
 	}
 	if !hasOthers(id) {
-		return nil, false, object.Errorf(object.KindCorrupt, "%w. No other node has the lost data: restore all of %s from a backup", err, d.MetadataPath)
+		return nil, false, object.Errorf(object.KindCorrupt,
+			"%w. No other node has the lost data: restore all of %s from a backup", err, d.MetadataPath)
 	}
 	to, opErr := d.nextQuarantinePath()
 	if opErr == nil {
@@ -50,8 +51,10 @@ func (d *Dir) OpenWAL() (log *wal.Log, quarantined bool, err error) {
 	if opErr != nil {
 		return nil, false, object.Errorf(object.KindOf(opErr), "%w; it cannot be quarantined: %w", err, opErr)
 	}
-	d.Log.Error("the write-ahead log is damaged and was quarantined; the cluster will rebuild this node's replicas from the other nodes. "+
-		"Check the disk; remove the directory when all partitions have their replicas again (bucketdb cluster status)", "directory", to, "error", err)
+	d.Log.Error("the write-ahead log is damaged and was quarantined; the cluster will rebuild this node's replicas from "+
+		"the other nodes. "+
+		"Check the disk; remove the directory when all partitions have their replicas again (bucketdb cluster status)",
+		"directory", to, "error", err)
 	log, err = d.openWAL()
 	return log, true, err
 }
@@ -94,7 +97,8 @@ func (d *Dir) warnOfQuarantined() {
 	}
 	for _, e := range list {
 		if strings.HasPrefix(e.Name(), QuarantinePrefix) {
-			d.Log.Warn("a damaged write-ahead log was quarantined at an earlier start; remove the directory when all partitions have their replicas again (bucketdb cluster status)",
+			d.Log.Warn("a damaged write-ahead log was quarantined at an earlier start; "+
+				"remove the directory when all partitions have their replicas again (bucketdb cluster status)",
 				"directory", filepath.Join(d.MetadataPath, e.Name()))
 		}
 	}

@@ -13,6 +13,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
+// Interval is how often the disks are measured.
+const Interval = time.Second
+
+// MinFree is the free space that Badger and the WAL need to run at all, in bytes.
+const MinFree = 64 << 20
+
+// OpRead labels the measuring of a disk.
+const OpRead = vfs.Op("space.read")
+
 // Monitor watches the disks of one node. It is safe for concurrent use.
 type Monitor struct {
 	Background *background.Runner
@@ -51,7 +60,8 @@ func (mon *Monitor) CheckReserve() {
 	mon.Exhausted.Store(full && u.FreeBytes < MinFree)
 	switch was := mon.AtReserve.Swap(full); {
 	case full && !was:
-		mon.Log.Warn("the metadata disk is nearly full; new data is refused while less than the reserve is free: free some space there", "free", u.FreeBytes, "reserve", reserve, "path", mon.MetadataPath)
+		mon.Log.Warn("the metadata disk is nearly full; new data is refused while less than the reserve is free: "+
+			"free some space there", "free", u.FreeBytes, "reserve", reserve, "path", mon.MetadataPath)
 	case was && !full:
 		mon.Log.Warn("the metadata disk has free space again", "free", u.FreeBytes, "path", mon.MetadataPath)
 	}
@@ -80,15 +90,7 @@ func (mon *Monitor) CheckNearlyFull() {
 	}
 	near := mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/divisor || chunks.FreeBytes < chunks.TotalBytes/divisor
 	if mon.NearlyFull.Store(near); near != was {
-		mon.Log.Warn("a disk of this node became nearly full or has free space again; placement takes that into account", "nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)
+		mon.Log.Warn("a disk of this node became nearly full or has free space again; placement takes that into account",
+			"nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)
 	}
 }
-
-// Interval is how often the disks are measured.
-const Interval = time.Second
-
-// OpRead labels the measuring of a disk.
-const OpRead = vfs.Op("space.read")
-
-// MinFree is the free space that Badger and the WAL need to run at all, in bytes.
-const MinFree = 64 << 20

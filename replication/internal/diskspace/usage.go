@@ -41,7 +41,8 @@ func (mon *Monitor) measureOnce(ctx context.Context) (measurement, error) {
 		}
 		return r.Val.(measurement), nil
 	case <-ctx.Done():
-		return measurement{}, object.Errorf(object.KindTimeout, "a disk of the storage paths does not report its free space: check whether it hangs: %w", ctx.Err())
+		return measurement{}, object.Errorf(object.KindTimeout,
+			"a disk of the storage paths does not report its free space: check whether it hangs: %w", ctx.Err())
 	}
 }
 

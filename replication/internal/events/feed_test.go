@@ -10,7 +10,8 @@ import (
 
 func FuzzFeed(f *testing.F) {
 	req := FeedRequest{Parts: []FeedPart{{ID: 3, Index: 7}}}
-	good, err := cbor.Marshal(&feedResponse{Gaps: []FeedPart{{ID: 3}}, Events: []feedEvent{{Part: 3, Kind: KindInode, Name: []byte{0xff}}}})
+	good, err := cbor.Marshal(&feedResponse{Gaps: []FeedPart{{ID: 3}},
+		Events: []feedEvent{{Part: 3, Kind: KindInode, Name: []byte{0xff}}}})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -41,7 +42,8 @@ func TestEventsComeFromTheLeader(t *testing.T) {
 	for _, c := range []struct {
 		candidates            []string
 		leader, current, want string
-	}{{candidates, "c", "b", "c"}, {candidates, "", "b", "b"}, {candidates, "avoided", "b", "b"}, {candidates, "", "", "a"}, {candidates, "", "avoided", "a"}, {nil, "c", "b", ""}} {
+	}{{candidates, "c", "b", "c"}, {candidates, "", "b", "b"}, {candidates, "avoided", "b", "b"}, {candidates, "", "",
+		"a"}, {candidates, "", "avoided", "a"}, {nil, "c", "b", ""}} {
 		if got := pickSource(c.candidates, c.leader, c.current); got != c.want {
 			t.Errorf("candidates %v, leader %q, current %q: got %q, want %q", c.candidates, c.leader, c.current, got, c.want)
 		}
@@ -52,7 +54,8 @@ func TestFetchedEventsAreAddedOnce(t *testing.T) {
 	t.Parallel()
 	const part, seen = 3, 10
 	resp := func(index uint64) *feedResponse {
-		return &feedResponse{Events: []feedEvent{{Part: part, Index: index, Kind: KindEntry}, {Part: part, Index: index, Kind: KindInode}}}
+		return &feedResponse{Events: []feedEvent{{Part: part, Index: index, Kind: KindEntry},
+			{Part: part, Index: index, Kind: KindInode}}}
 	}
 	to := newHub()
 	to.subs, to.generation = 1, 1

@@ -31,137 +31,6 @@ const (
 	maxHolders = 16 << 10
 )
 
-// lockOwner identifies a holder of locks, or a waiter.
-type lockOwner struct {
-	Session object.ClientID `cbor:"1,keyasint"`
-	Owner   uint64          `cbor:"2,keyasint"`
-}
-
-// waitEdge links a waiting request to the owners that block it.
-type waitEdge struct {
-	Seq     uint64      `cbor:"1,keyasint"` // with Waiter.Session, the request's token
-	Since   int64       `cbor:"2,keyasint"` // Unix nanoseconds, on its leader's clock
-	Waiter  lockOwner   `cbor:"3,keyasint"`
-	Holders []lockOwner `cbor:"4,keyasint"`
-}
-
-func (e *waitEdge) sameWait(o *waitEdge) bool {
-	return e.Seq == o.Seq && e.Since == o.Since && e.Waiter == o.Waiter
-}
-
-// compareAge orders waiters from oldest to youngest. Any total order works, as long as all nodes
-// agree on it.
-func compareAge(a, b *waitEdge) int {
-	return cmp.Or(cmp.Compare(a.Since, b.Since), bytes.Compare(a.Waiter.Session[:], b.Waiter.Session[:]), cmp.Compare(a.Seq, b.Seq))
-}
-
-// commonEdges returns the edges, and their holders, that appear in both collections.
-func commonEdges(first, second []waitEdge) (out []waitEdge) {
-	for _, e := range second {
-		i := slices.IndexFunc(first, func(o waitEdge) bool { return o.sameWait(&e) })
-		if i < 0 {
-			continue
-		}
-		was := first[i].Holders
-		e.Holders = slices.DeleteFunc(slices.Clone(e.Holders), func(holder lockOwner) bool { return !slices.Contains(was, holder) })
-		out = append(out, e)
-	}
-	return out
-}
-
-// findCycle returns the edges of a shortest cycle through from, in reverse order, or nil.
-func findCycle(edges []waitEdge, from *waitEdge) []*waitEdge {
-	waits := map[lockOwner][]*waitEdge{} // an owner with several threads may wait more than once
-	for i := range edges {
-		waits[edges[i].Waiter] = append(waits[edges[i].Waiter], &edges[i])
-	}
-	reachedBy := map[lockOwner]*waitEdge{} // the edge by which each owner was reached
-	prev := map[*waitEdge]*waitEdge{}
-	for todo := []*waitEdge{from}; len(todo) > 0; todo = todo[1:] {
-		e := todo[0]
-		for _, holder := range e.Holders {
-			if holder == from.Waiter {
-				var path []*waitEdge
-				for ; e != nil; e = prev[e] {
-					path = append(path, e)
-				}
-				return path
-			}
-			if reachedBy[holder] == nil {
-				reachedBy[holder] = e
-				for _, next := range waits[holder] {
-					prev[next] = e
-					todo = append(todo, next)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// edgesOf returns the edges of local waiters.
-func (mgr *Manager) edgesOf(waiting map[object.InodeID][]*waiter) (edges []waitEdge) {
-	left := maxHolders
-	for ino, waiters := range waiting {
-		list, err := mgr.queues.heldLocks(ino)
-		if err != nil {
-			continue // no longer the leader: the waiters are moving to the new one
-		}
-		for _, w := range waiters {
-			if e := edgeOf(w, list); left > len(e.Holders) {
-				left -= len(e.Holders) + 1
-				edges = append(edges, e)
-			}
-		}
-	}
-	return edges
-}
-
-func edgeOf(w *waiter, list []object.Lock) waitEdge {
-	req := w.req
-	e := waitEdge{Seq: req.Token.Seq, Since: w.since.UnixNano(), Waiter: lockOwner{req.Lock.Session, req.Lock.Owner}}
-	for i := range list {
-		holder := lockOwner{list[i].Session, list[i].Owner}
-		if list[i].Conflicts(&req.Lock) && !slices.Contains(e.Holders, holder) {
-			e.Holders = append(e.Holders, holder)
-		}
-	}
-	return e
-}
-
-// serveLockQueues serves MethodLockQueues with this node's wait edges.
-func (mgr *Manager) serveLockQueues(context.Context, transport.Peer, []byte) ([]byte, error) {
-	return cbor.Marshal(mgr.edgesOf(mgr.queues.waiting()))
-}
-
-// collectEdges returns the wait edges of all nodes that respond.
-func (mgr *Manager) collectEdges() []waitEdge {
-	edges := mgr.edgesOf(mgr.queues.waiting())
-	s := mgr.Cluster.State()
-	if s == nil || mgr.Cluster.Standalone {
-		return edges
-	}
-	ctx, cancel := context.WithTimeout(mgr.Background.Context(), collectTimeout)
-	defer cancel()
-	var mu sync.Mutex // guards edges
-	var all sync.WaitGroup
-	for i := range s.Nodes {
-		if id := string(s.Nodes[i].ID); id != mgr.Cluster.NodeID && s.Nodes[i].Life != control.NodeRemoved {
-			all.Go(func() {
-				more, err := cluster.Call[[]waitEdge](ctx, mgr.Cluster, id, cluster.MethodLockQueues, nil)
-				if err != nil {
-					return // a later check may find the cycle
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				edges = append(edges, more...)
-			})
-		}
-	}
-	all.Wait()
-	return edges
-}
-
 // DetectDeadlocks periodically checks this node's waiters until the node closes. It sleeps while
 // there are none.
 func (mgr *Manager) DetectDeadlocks() {
@@ -228,4 +97,135 @@ func (mgr *Manager) isVictim(w *waiter, edges []waitEdge) bool {
 	}
 	path := findCycle(edges, &edges[i])
 	return path != nil && slices.MaxFunc(path, compareAge) == &edges[i]
+}
+
+// collectEdges returns the wait edges of all nodes that respond.
+func (mgr *Manager) collectEdges() []waitEdge {
+	edges := mgr.edgesOf(mgr.queues.waiting())
+	s := mgr.Cluster.State()
+	if s == nil || mgr.Cluster.Standalone {
+		return edges
+	}
+	ctx, cancel := context.WithTimeout(mgr.Background.Context(), collectTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards edges
+	var all sync.WaitGroup
+	for i := range s.Nodes {
+		if id := string(s.Nodes[i].ID); id != mgr.Cluster.NodeID && s.Nodes[i].Life != control.NodeRemoved {
+			all.Go(func() {
+				more, err := cluster.Call[[]waitEdge](ctx, mgr.Cluster, id, cluster.MethodLockQueues, nil)
+				if err != nil {
+					return // a later check may find the cycle
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				edges = append(edges, more...)
+			})
+		}
+	}
+	all.Wait()
+	return edges
+}
+
+// serveLockQueues serves MethodLockQueues with this node's wait edges.
+func (mgr *Manager) serveLockQueues(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return cbor.Marshal(mgr.edgesOf(mgr.queues.waiting()))
+}
+
+// edgesOf returns the edges of local waiters.
+func (mgr *Manager) edgesOf(waiting map[object.InodeID][]*waiter) (edges []waitEdge) {
+	left := maxHolders
+	for ino, waiters := range waiting {
+		list, err := mgr.queues.heldLocks(ino)
+		if err != nil {
+			continue // no longer the leader: the waiters are moving to the new one
+		}
+		for _, w := range waiters {
+			if e := edgeOf(w, list); left > len(e.Holders) {
+				left -= len(e.Holders) + 1
+				edges = append(edges, e)
+			}
+		}
+	}
+	return edges
+}
+
+func edgeOf(w *waiter, list []object.Lock) waitEdge {
+	req := w.req
+	e := waitEdge{Seq: req.Token.Seq, Since: w.since.UnixNano(), Waiter: lockOwner{req.Lock.Session, req.Lock.Owner}}
+	for i := range list {
+		holder := lockOwner{list[i].Session, list[i].Owner}
+		if list[i].Conflicts(&req.Lock) && !slices.Contains(e.Holders, holder) {
+			e.Holders = append(e.Holders, holder)
+		}
+	}
+	return e
+}
+
+// lockOwner identifies a holder of locks, or a waiter.
+type lockOwner struct {
+	Session object.ClientID `cbor:"1,keyasint"`
+	Owner   uint64          `cbor:"2,keyasint"`
+}
+
+// waitEdge links a waiting request to the owners that block it.
+type waitEdge struct {
+	Seq     uint64      `cbor:"1,keyasint"` // with Waiter.Session, the request's token
+	Since   int64       `cbor:"2,keyasint"` // Unix nanoseconds, on its leader's clock
+	Waiter  lockOwner   `cbor:"3,keyasint"`
+	Holders []lockOwner `cbor:"4,keyasint"`
+}
+
+func (e *waitEdge) sameWait(o *waitEdge) bool {
+	return e.Seq == o.Seq && e.Since == o.Since && e.Waiter == o.Waiter
+}
+
+// compareAge orders waiters from oldest to youngest. Any total order works, as long as all nodes
+// agree on it.
+func compareAge(a, b *waitEdge) int {
+	return cmp.Or(cmp.Compare(a.Since, b.Since), bytes.Compare(a.Waiter.Session[:], b.Waiter.Session[:]), cmp.Compare(a.Seq, b.Seq))
+}
+
+// commonEdges returns the edges, and their holders, that appear in both collections.
+func commonEdges(first, second []waitEdge) (out []waitEdge) {
+	for _, e := range second {
+		i := slices.IndexFunc(first, func(o waitEdge) bool { return o.sameWait(&e) })
+		if i < 0 {
+			continue
+		}
+		was := first[i].Holders
+		e.Holders = slices.DeleteFunc(slices.Clone(e.Holders), func(holder lockOwner) bool { return !slices.Contains(was, holder) })
+		out = append(out, e)
+	}
+	return out
+}
+
+// findCycle returns the edges of a shortest cycle through from, in reverse order, or nil.
+func findCycle(edges []waitEdge, from *waitEdge) []*waitEdge {
+	waits := map[lockOwner][]*waitEdge{} // an owner with several threads may wait more than once
+	for i := range edges {
+		waits[edges[i].Waiter] = append(waits[edges[i].Waiter], &edges[i])
+	}
+	reachedBy := map[lockOwner]*waitEdge{} // the edge by which each owner was reached
+	prev := map[*waitEdge]*waitEdge{}
+	for todo := []*waitEdge{from}; len(todo) > 0; todo = todo[1:] {
+		e := todo[0]
+		for _, holder := range e.Holders {
+			if holder == from.Waiter {
+				var path []*waitEdge
+				for ; e != nil; e = prev[e] {
+					path = append(path, e)
+				}
+				return path
+			}
+			if reachedBy[holder] == nil {
+				reachedBy[holder] = e
+				for _, next := range waits[holder] {
+					prev[next] = e
+					todo = append(todo, next)
+				}
+			}
+		}
+	}
+	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -19,8 +18,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// MaxWait is the longest that one Lock call waits. To wait longer, call it again.
+	MaxWait = 10 * time.Second
+	// callMargin is how much longer than its wait a call to another node may take.
+	callMargin = 3 * time.Second
+	// leaderPoll is how often a remote wait checks whether the leader has changed.
+	leaderPoll = 250 * time.Millisecond
+	// maxRemoteWaits bounds the waits that have their own call to another node.
+	maxRemoteWaits = 128
 )
 
 // Deps is everything that a Manager uses.
@@ -54,25 +63,19 @@ func New(d Deps) *Manager {
 	return mgr
 }
 
-// Status reports a node's file locks. The counters run from the node's start.
-type Status struct {
-	Sessions  int   // sessions with an active lease, according to the local replica
-	Waiting   int   // waiters in the partitions that this node leads
-	Granted   int64 // locks granted through this node
-	Deadlocks int64 // waits that it canceled to break a deadlock
-	Expired   int64 // sessions that it ended because they were not renewed
+// HandleCalls registers the handlers for calls from other nodes.
+func (mgr *Manager) HandleCalls() {
+	mgr.Cluster.Net.HandleCall(cluster.MethodLease, mgr.serveLease)
+	mgr.Cluster.Net.HandleCall(cluster.MethodLockWait, mgr.ServeLockWait)
+	mgr.Cluster.Net.HandleCall(cluster.MethodLockQueues, mgr.serveLockQueues)
+	mgr.Cluster.Net.HandleCall(cluster.MethodLockBatch, mgr.serveBatch)
 }
 
-const (
-	// MaxWait is the longest that one Lock call waits. To wait longer, call it again.
-	MaxWait = 10 * time.Second
-	// callMargin is how much longer than its wait a call to another node may take.
-	callMargin = 3 * time.Second
-	// leaderPoll is how often a remote wait checks whether the leader has changed.
-	leaderPoll = 250 * time.Millisecond
-	// maxRemoteWaits bounds the waits that have their own call to another node.
-	maxRemoteWaits = 128
-)
+// OnUnlock wakes the waiters of inodes on which locks were released. It never blocks.
+func (mgr *Manager) OnUnlock(inos []object.InodeID) { mgr.queues.wakeInodes(inos) }
+
+// OnLeaderChange wakes the waiters in a partition that this node may no longer lead.
+func (mgr *Manager) OnLeaderChange(id object.PartitionID) { mgr.queues.wakePartition(id) }
 
 // Answer is the outcome of a lock request. If it was not granted, Conflict is a lock that blocks
 // it, or did a moment ago.
@@ -88,7 +91,9 @@ type Answer struct {
 // Errors: KindPrecondition (no lease; see OpenLease), KindSessionEnded (all the session's locks are
 // lost), KindDeadlock, KindCanceled (by CancelLock), KindNoLocks, KindStale and KindInvalid. Retry
 // after KindTimeout or KindUnavailable.
-func (mgr *Manager) Lock(ctx context.Context, mut coord.Mutation, ino object.InodeID, l object.Lock, wait time.Duration) (Answer, error) {
+func (mgr *Manager) Lock(
+	ctx context.Context, mut coord.Mutation, ino object.InodeID, l object.Lock, wait time.Duration,
+) (Answer, error) {
 	t, err := lockToken(mut)
 	if err != nil {
 		return Answer{}, err
@@ -111,140 +116,12 @@ func (mgr *Manager) takeLock(ctx context.Context, req *lockRequest, wait time.Du
 	if wait > 0 {
 		return mgr.awaitLock(ctx, req, wait)
 	}
-	r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(), &namespace.Command{Token: &req.Token, Lock: &namespace.Lock{Inode: req.Inode, Lock: req.Lock}})
+	r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(),
+		&namespace.Command{Token: &req.Token, Lock: &namespace.Lock{Inode: req.Inode, Lock: req.Lock}})
 	if err != nil {
 		return Answer{}, err
 	}
 	return answerOf(r), r.Err()
-}
-
-// lockToken returns mut's token, which every lock operation requires.
-func lockToken(mut coord.Mutation) (*namespace.Token, error) {
-	t := mut.LogToken()
-	if t == nil {
-		return nil, object.Errorf(object.KindInvalid, "a lock belongs to a session: send a token (session ID and sequence number)")
-	}
-	return t, nil
-}
-
-// lockCounts holds the counters of Status.
-type lockCounts struct{ granted, deadlocks, expired atomic.Int64 }
-
-// Status returns the node's lock statistics.
-func (mgr *Manager) Status() Status {
-	c := &mgr.counts
-	s := Status{Waiting: mgr.queues.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
-	if r := mgr.Coord.Partitions[object.Control].Local(); r != nil {
-		if by, err := leasesOf(r); err == nil { // fails during a snapshot restore
-			s.Sessions = len(by[namespace.LeaseActive])
-		}
-	}
-	return s
-}
-
-func answerOf(r *namespace.Result) Answer {
-	return Answer{Granted: !r.Failed && r.Conflict == nil, Conflict: r.Conflict}
-}
-
-// lockRequest is a waiter's request to the leader of the inode's partition.
-type lockRequest struct {
-	Inode object.InodeID  `cbor:"1,keyasint"`
-	Lock  object.Lock     `cbor:"2,keyasint"`
-	Token namespace.Token `cbor:"3,keyasint"`
-	Wait  int64           `cbor:"4,keyasint"` // ms
-}
-
-func (a *lockRequest) command() *namespace.Command {
-	t := a.Token
-	return &namespace.Command{Token: &t, Lock: &namespace.Lock{Inode: a.Inode, Lock: a.Lock, Wait: true}}
-}
-
-// awaitLock proposes the lock, then queues at the leader until it is decided or wait has passed.
-func (mgr *Manager) awaitLock(ctx context.Context, req *lockRequest, wait time.Duration) (Answer, error) {
-	end := time.Now().Add(wait)
-	for {
-		r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(), req.command())
-		if err != nil {
-			return Answer{}, err
-		}
-		if !r.Waits {
-			return answerOf(r), r.Err()
-		}
-		left := time.Until(end)
-		if left <= 0 {
-			return answerOf(r), nil
-		}
-		a, err := mgr.waitAtLeader(ctx, req, left)
-		switch {
-		case ctx.Err() != nil:
-			return Answer{}, ctx.Err()
-		case err != nil && !types.IsTransient(err) && !object.IsKind(err, object.KindCanceled):
-			return Answer{}, err
-		case err == nil && (a.Granted || time.Now().After(end)):
-			if !a.Granted && a.Conflict == nil {
-				a.Conflict = r.Conflict // the queue has seen no newer conflict
-			}
-			return a, nil
-		}
-		// The leader changed or is unreachable, or the request was canceled. The next proposal
-		// finds the new leader, or the stored result of CancelLock.
-		if err := background.Backoff(ctx, 6); err != nil {
-			return Answer{}, err
-		}
-	}
-}
-
-// waitAtLeader polls the queue at the partition's leader, and gives up if the leader changes.
-func (mgr *Manager) waitAtLeader(ctx context.Context, req *lockRequest, left time.Duration) (Answer, error) {
-	part := req.Inode.Partition()
-	leader, ok := mgr.Coord.Access.Leader(part)
-	switch {
-	case !ok:
-		return Answer{}, coord.ErrNoLeader(part)
-	case leader == mgr.Cluster.NodeID:
-		return mgr.queues.poll(ctx, req, left)
-	}
-	ctx, cancel := context.WithTimeout(ctx, left+callMargin)
-	defer cancel()
-	select {
-	case mgr.RemoteWaits <- struct{}{}:
-		defer func() { <-mgr.RemoteWaits }()
-	default:
-		return mgr.batches.poll(ctx, leader, req, left)
-	}
-	done := make(chan struct{})
-	defer close(done)
-	mgr.Background.Go(func() {
-		tick := time.NewTicker(leaderPoll)
-		defer tick.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-				if now, ok := mgr.Coord.Access.Leader(part); !ok || now != leader {
-					cancel()
-					return
-				}
-			}
-		}
-	})
-	send := *req
-	send.Wait = left.Milliseconds()
-	return cluster.Call[Answer](ctx, mgr.Cluster, leader, cluster.MethodLockWait, &send)
-}
-
-// ServeLockWait serves MethodLockWait at the partition's leader.
-func (mgr *Manager) ServeLockWait(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	var req lockRequest
-	if err := cbor.Unmarshal(request, &req); err != nil {
-		return nil, object.Errorf(object.KindInvalid, "cannot decode a lock request: %w", err)
-	}
-	a, err := mgr.queues.poll(ctx, &req, time.Duration(req.Wait)*time.Millisecond)
-	if err != nil {
-		return nil, err
-	}
-	return cbor.Marshal(a)
 }
 
 // CancelLock ends the lock request with mut's token, and reports whether it had been granted. If
@@ -254,7 +131,8 @@ func (mgr *Manager) CancelLock(ctx context.Context, mut coord.Mutation, ino obje
 	if err != nil {
 		return false, err
 	}
-	r, err := mgr.Coord.Propose(ctx, ino.Partition(), &namespace.Command{Token: t, CancelLock: &namespace.CancelLock{Kind: object.KindCanceled}})
+	r, err := mgr.Coord.Propose(ctx, ino.Partition(),
+		&namespace.Command{Token: t, CancelLock: &namespace.CancelLock{Kind: object.KindCanceled}})
 	switch {
 	case err != nil:
 		return false, err
@@ -296,16 +174,39 @@ func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.L
 	return conflict, err
 }
 
-// HandleCalls registers the handlers for calls from other nodes.
-func (mgr *Manager) HandleCalls() {
-	mgr.Cluster.Net.HandleCall(cluster.MethodLease, mgr.serveLease)
-	mgr.Cluster.Net.HandleCall(cluster.MethodLockWait, mgr.ServeLockWait)
-	mgr.Cluster.Net.HandleCall(cluster.MethodLockQueues, mgr.serveLockQueues)
-	mgr.Cluster.Net.HandleCall(cluster.MethodLockBatch, mgr.serveBatch)
+// lockToken returns mut's token, which every lock operation requires.
+func lockToken(mut coord.Mutation) (*namespace.Token, error) {
+	t := mut.LogToken()
+	if t == nil {
+		return nil, object.Errorf(object.KindInvalid, "a lock belongs to a session: send a token (session ID and sequence number)")
+	}
+	return t, nil
 }
 
-// OnUnlock wakes the waiters of inodes on which locks were released. It never blocks.
-func (mgr *Manager) OnUnlock(inos []object.InodeID) { mgr.queues.wakeInodes(inos) }
+func answerOf(r *namespace.Result) Answer {
+	return Answer{Granted: !r.Failed && r.Conflict == nil, Conflict: r.Conflict}
+}
 
-// OnLeaderChange wakes the waiters in a partition that this node may no longer lead.
-func (mgr *Manager) OnLeaderChange(id object.PartitionID) { mgr.queues.wakePartition(id) }
+// Status reports a node's file locks. The counters run from the node's start.
+type Status struct {
+	Sessions  int   // sessions with an active lease, according to the local replica
+	Waiting   int   // waiters in the partitions that this node leads
+	Granted   int64 // locks granted through this node
+	Deadlocks int64 // waits that it canceled to break a deadlock
+	Expired   int64 // sessions that it ended because they were not renewed
+}
+
+// lockCounts holds the counters of Status.
+type lockCounts struct{ granted, deadlocks, expired atomic.Int64 }
+
+// Status returns the node's lock statistics.
+func (mgr *Manager) Status() Status {
+	c := &mgr.counts
+	s := Status{Waiting: mgr.queues.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
+	if r := mgr.Coord.Partitions[object.Control].Local(); r != nil {
+		if by, err := leasesOf(r); err == nil { // fails during a snapshot restore
+			s.Sessions = len(by[namespace.LeaseActive])
+		}
+	}
+	return s
+}

@@ -19,7 +19,8 @@ func TestEveryCycleIsFoundAndHasAVictim(t *testing.T) {
 		var edges []waitEdge
 		reach := [owners][owners]bool{}
 		for i := range rapid.IntRange(1, 8).Draw(t, "edges") {
-			e := waitEdge{Seq: uint64(i), Since: rapid.Int64Range(0, 3).Draw(t, "since"), Waiter: lockOwner{Owner: rapid.Uint64Range(0, owners-1).Draw(t, "who")}}
+			e := waitEdge{Seq: uint64(i), Since: rapid.Int64Range(0, 3).Draw(t, "since"),
+				Waiter: lockOwner{Owner: rapid.Uint64Range(0, owners-1).Draw(t, "who")}}
 			for _, to := range rapid.SliceOfNDistinct(rapid.Uint64Range(0, owners-1), 0, 3, rapid.ID[uint64]).Draw(t, "for") {
 				if to != e.Waiter.Owner {
 					e.Holders = append(e.Holders, lockOwner{Owner: to})

@@ -243,7 +243,8 @@ func (qt *queueTable) heldLocks(ino object.InodeID) ([]object.Lock, error) {
 	}
 	r := part.Led()
 	if r == nil {
-		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d: try again", qt.mgr.Cluster.NodeID, part.ID)
+		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d: try again",
+			qt.mgr.Cluster.NodeID, part.ID)
 	}
 	v, err := r.Machine.Local()
 	if err != nil {
@@ -288,7 +289,8 @@ func (qt *queueTable) waiting() map[object.InodeID][]*waiter {
 // cancel fails a wait with the given kind, unless the lock was already granted.
 func (qt *queueTable) cancel(ctx context.Context, w *waiter, kind object.Kind) {
 	t := w.req.Token
-	r, err := qt.mgr.Coord.Propose(ctx, w.req.Inode.Partition(), &namespace.Command{Token: &t, CancelLock: &namespace.CancelLock{Kind: kind}})
+	r, err := qt.mgr.Coord.Propose(ctx, w.req.Inode.Partition(),
+		&namespace.Command{Token: &t, CancelLock: &namespace.CancelLock{Kind: kind}})
 	if err != nil {
 		qt.decide(w, Answer{}, err)
 		return

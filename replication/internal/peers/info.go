@@ -16,27 +16,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CheckEncryptionKey fails with KindConflict if a responding node lacks the current key, and so
-// could not read what this node encrypts.
-func (tr *Tracker) CheckEncryptionKey(ctx context.Context) error {
-	s := tr.Cluster.State()
-	if s == nil {
-		return nil
-	}
-	prints := tr.Keys.Prints()
-	for id, resp := range tr.QueryMembers(ctx, s) {
-		if resp.Err == nil && len(prints) > 0 && !slices.Contains(resp.Keys, prints[0]) {
-			return errMissingKey(id, prints[0])
-		}
-	}
-	return nil
-}
-
-func errMissingKey(node, print string) error {
-	id, _, _ := strings.Cut(print, ":")
-	return object.Errorf(object.KindConflict, "node %s does not have this node's encryption key %s: give the same file to all nodes (--encryption-key-file)", node, id)
-}
-
 // InfoTimeout bounds a request for node info. A slower node is shown as unreachable.
 const InfoTimeout = time.Second
 
@@ -63,6 +42,12 @@ type LedPartition struct {
 	Applied   uint64             `json:"a"`
 }
 
+// Response is a node's info, or the error of requesting it.
+type Response struct {
+	Info
+	Err error
+}
+
 // serveInfo serves MethodInfo.
 func (tr *Tracker) serveInfo(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
 	return json.Marshal(tr.Describe(ctx))
@@ -80,15 +65,10 @@ func (tr *Tracker) InfoOf(ctx context.Context, node string) (info Info, err erro
 		return info, err
 	}
 	if err := json.Unmarshal(b, &info); err != nil {
-		return info, object.Errorf(object.KindVersion, "cannot decode the info of node %s: run the same version on all nodes: %w", node, err)
+		return info, object.Errorf(object.KindVersion,
+			"cannot decode the info of node %s: run the same version on all nodes: %w", node, err)
 	}
 	return info, nil
-}
-
-// Response is a node's info, or the error of requesting it.
-type Response struct {
-	Info
-	Err error
 }
 
 // QueryMembers requests the info of every member of s, and returns the responses by node ID.
@@ -101,6 +81,8 @@ func (tr *Tracker) QueryMembers(ctx context.Context, s *control.State) map[strin
 	}
 	return tr.query(ctx, ids)
 }
+
+const maxConcurrentQueries = 64
 
 // query requests the info of some nodes concurrently.
 func (tr *Tracker) query(ctx context.Context, nodes []string) map[string]Response {
@@ -122,7 +104,27 @@ func (tr *Tracker) query(ctx context.Context, nodes []string) map[string]Respons
 	return out
 }
 
-const maxConcurrentQueries = 64
+// CheckEncryptionKey fails with KindConflict if a responding node lacks the current key, and so
+// could not read what this node encrypts.
+func (tr *Tracker) CheckEncryptionKey(ctx context.Context) error {
+	s := tr.Cluster.State()
+	if s == nil {
+		return nil
+	}
+	prints := tr.Keys.Prints()
+	for id, resp := range tr.QueryMembers(ctx, s) {
+		if resp.Err == nil && len(prints) > 0 && !slices.Contains(resp.Keys, prints[0]) {
+			return errMissingKey(id, prints[0])
+		}
+	}
+	return nil
+}
+
+func errMissingKey(node, print string) error {
+	id, _, _ := strings.Cut(print, ":")
+	return object.Errorf(object.KindConflict,
+		"node %s does not have this node's encryption key %s: give the same file to all nodes (--encryption-key-file)", node, id)
+}
 
 // settingsWait bounds AwaitSettings.
 const settingsWait = 20 * time.Second
@@ -150,7 +152,8 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 			return nil
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {
-			return object.Errorf(object.KindUnavailable, "the setting is stored, but node %s has not received it yet: set it again before you rely on it", behind)
+			return object.Errorf(object.KindUnavailable,
+				"the setting is stored, but node %s has not received it yet: set it again before you rely on it", behind)
 		}
 	}
 }

@@ -21,6 +21,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+const (
+	// exchangeInterval is how often nodes normally exchange status. A full node does so every
+	// diskspace.Interval, and peers trust its report for FullTTL.
+	exchangeInterval = time.Minute
+	FullTTL          = 5 * diskspace.Interval
+	// exchangeTimeout bounds one exchange.
+	exchangeTimeout = 2 * time.Second
+	// MaxSkew is the clock difference above which a warning is logged. No decision between nodes
+	// compares clocks, but file times depend on them.
+	MaxSkew = 5 * time.Second
+)
+
 // Tracker exchanges status with the other nodes. It is safe for concurrent use.
 type Tracker struct {
 	Background *background.Runner
@@ -35,17 +47,40 @@ type Tracker struct {
 	table peerTable
 }
 
-const (
-	// exchangeInterval is how often nodes normally exchange status. A full node does so every
-	// diskspace.Interval, and peers trust its report for FullTTL.
-	exchangeInterval = time.Minute
-	FullTTL          = 5 * diskspace.Interval
-	// exchangeTimeout bounds one exchange.
-	exchangeTimeout = 2 * time.Second
-	// MaxSkew is the clock difference above which a warning is logged. No decision between nodes
-	// compares clocks, but file times depend on them.
-	MaxSkew = 5 * time.Second
-)
+// HandleCalls registers the handlers for calls from other nodes.
+func (tr *Tracker) HandleCalls() {
+	tr.Cluster.Net.HandleCall(cluster.MethodStatus, tr.serveStatus)
+	tr.Cluster.Net.HandleCall(cluster.MethodInfo, tr.serveInfo)
+}
+
+// Run exchanges status until the node closes: continually while the metadata disk is full, once
+// when it recovers, and otherwise every exchangeInterval.
+func (tr *Tracker) Run() {
+	wasFull, at := false, time.Time{}
+	tr.Background.Every(diskspace.Interval, func() {
+		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || time.Since(at) >= exchangeInterval {
+			wasFull, at = full, time.Now()
+			tr.Exchange()
+		}
+	})
+}
+
+// IsFull reports whether a node's metadata disk is at its reserve, according to its recent status.
+func (tr *Tracker) IsFull(node string) bool {
+	if node == tr.Cluster.NodeID {
+		return tr.Disks.AtReserve.Load()
+	}
+	return tr.table.anyFull.Load() && tr.table.isFull(node)
+}
+
+// AnyPeerFull reports whether some other node may have its metadata disk at the reserve.
+func (tr *Tracker) AnyPeerFull() bool { return tr.table.anyFull.Load() }
+
+// Responds reports whether a node responded recently. It is meaningful while this node is full.
+func (tr *Tracker) Responds(node string) bool { return tr.table.seenRecently(node) }
+
+// MaxClockSkew returns the largest difference between this node's clock and another node's.
+func (tr *Tracker) MaxClockSkew() time.Duration { return tr.table.maxSkew() }
 
 // status is the request and the response of MethodStatus.
 type status struct {
@@ -55,19 +90,15 @@ type status struct {
 	Keys []string `cbor:"3,keyasint,omitempty"`
 }
 
-// peerTable holds what other nodes have reported. It is safe for concurrent use.
-type peerTable struct {
-	anyFull atomic.Bool // whether full has entries
-
-	mu       sync.Mutex           // guards what follows
-	lastSeen map[string]time.Time // the last response; frequent only while this node is full
-	full     map[string]time.Time
-	skew     map[string]time.Duration // how far each clock is ahead of this node's
-	warned   map[string]bool
-}
-
 func (tr *Tracker) ownStatus() status {
 	return status{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints()}
+}
+
+func decodeStatus(b []byte) (p status, err error) {
+	if err = cbor.Unmarshal(b, &p); err != nil {
+		return p, object.Errorf(object.KindInvalid, "cannot decode a node's status: %w", err)
+	}
+	return p, nil
 }
 
 // serveStatus serves MethodStatus: it records the caller's status and returns this node's.
@@ -78,13 +109,6 @@ func (tr *Tracker) serveStatus(_ context.Context, from transport.Peer, request [
 	}
 	tr.table.setFull(from.Node, reported.Full)
 	return cbor.Marshal(tr.ownStatus())
-}
-
-func decodeStatus(b []byte) (p status, err error) {
-	if err = cbor.Unmarshal(b, &p); err != nil {
-		return p, object.Errorf(object.KindInvalid, "cannot decode a node's status: %w", err)
-	}
-	return p, nil
 }
 
 // Exchange exchanges status with every other node. It skips those that do not respond.
@@ -134,10 +158,22 @@ func (tr *Tracker) exchangeWith(id string) {
 	ahead := time.Unix(0, reported.Now).Sub(at.Add(took / 2))
 	switch skewed, changed := tr.table.recordSkew(id, ahead, took/2); {
 	case skewed && changed:
-		tr.Log.Warn("the clock of another node, or of this one, is wrong, which affects file times and sessions: synchronize them with NTP", "node", id, "ahead", ahead.Round(time.Millisecond))
+		tr.Log.Warn("the clock of another node, or of this one, is wrong, which affects file times and sessions: "+
+			"synchronize them with NTP", "node", id, "ahead", ahead.Round(time.Millisecond))
 	case changed:
 		tr.Log.Info("the clock of another node agrees with this one's again", "node", id)
 	}
+}
+
+// peerTable holds what other nodes have reported. It is safe for concurrent use.
+type peerTable struct {
+	anyFull atomic.Bool // whether full has entries
+
+	mu       sync.Mutex           // guards what follows
+	lastSeen map[string]time.Time // the last response; frequent only while this node is full
+	full     map[string]time.Time
+	skew     map[string]time.Duration // how far each clock is ahead of this node's
+	warned   map[string]bool
 }
 
 // markSeen records that a node responded.
@@ -218,38 +254,3 @@ func (p *peerTable) forget(s *control.State) {
 		}
 	}
 }
-
-// Run exchanges status until the node closes: continually while the metadata disk is full, once
-// when it recovers, and otherwise every exchangeInterval.
-func (tr *Tracker) Run() {
-	wasFull, at := false, time.Time{}
-	tr.Background.Every(diskspace.Interval, func() {
-		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || time.Since(at) >= exchangeInterval {
-			wasFull, at = full, time.Now()
-			tr.Exchange()
-		}
-	})
-}
-
-// IsFull reports whether a node's metadata disk is at its reserve, according to its recent status.
-func (tr *Tracker) IsFull(node string) bool {
-	if node == tr.Cluster.NodeID {
-		return tr.Disks.AtReserve.Load()
-	}
-	return tr.table.anyFull.Load() && tr.table.isFull(node)
-}
-
-// HandleCalls registers the handlers for calls from other nodes.
-func (tr *Tracker) HandleCalls() {
-	tr.Cluster.Net.HandleCall(cluster.MethodStatus, tr.serveStatus)
-	tr.Cluster.Net.HandleCall(cluster.MethodInfo, tr.serveInfo)
-}
-
-// AnyPeerFull reports whether some other node may have its metadata disk at the reserve.
-func (tr *Tracker) AnyPeerFull() bool { return tr.table.anyFull.Load() }
-
-// Responds reports whether a node responded recently. It is meaningful while this node is full.
-func (tr *Tracker) Responds(node string) bool { return tr.table.seenRecently(node) }
-
-// MaxClockSkew returns the largest difference between this node's clock and another node's.
-func (tr *Tracker) MaxClockSkew() time.Duration { return tr.table.maxSkew() }

@@ -41,7 +41,8 @@ func TestClockSkewIsReportedWhenItChanges(t *testing.T) {
 	for _, c := range []struct {
 		ahead, tolerance time.Duration
 		skewed, changed  bool
-	}{{time.Second, 0, false, false}, {-6 * time.Second, 2 * time.Second, false, false}, {-8 * time.Second, 2 * time.Second, true, true}, {-time.Hour, 0, true, false}, {0, 0, false, true}} {
+	}{{time.Second, 0, false, false}, {-6 * time.Second, 2 * time.Second, false, false}, {-8 * time.Second, 2 * time.Second,
+		true, true}, {-time.Hour, 0, true, false}, {0, 0, false, true}} {
 		if skewed, changed := p.recordSkew("n", c.ahead, c.tolerance); skewed != c.skewed || changed != c.changed {
 			t.Errorf("%+v: %v %v", c, skewed, changed)
 		}

@@ -12,6 +12,20 @@ import (
 // A replica that cannot be opened is either a loss that other replicas repair, a reason to retry,
 // or fatal to the node's start.
 
+// Start runs the node's start, which AbortStart cancels. If start fails, Start returns the first
+// error recorded meanwhile, or else start's own.
+func (h *Host) Start(ctx context.Context, start func(context.Context) error) error {
+	ctx, h.cancelStart = context.WithCancel(ctx)
+	defer h.cancelStart()
+	err := start(ctx)
+	if err == nil {
+		return nil
+	}
+	h.startErrMu.Lock()
+	defer h.startErrMu.Unlock()
+	return cmp.Or(h.startErr, err)
+}
+
 // AbortStart cancels the node's start, if it is still running, with err as the cause.
 func (h *Host) AbortStart(err error) error {
 	h.recordStartError(err)
@@ -51,7 +65,8 @@ func (h *Host) classifyOpenError(ctx context.Context, p object.PartitionID, id c
 		h.recordStartError(err)
 		return err
 	case s.Irreplaceable(p, id):
-		return h.AbortStart(object.Errorf(object.KindCorrupt, "partition %d has no other active replica: restore this node from a backup, or remove it from the cluster to give up the partition: %w", p, err))
+		return h.AbortStart(object.Errorf(object.KindCorrupt, "partition %d has no other active replica: "+
+			"restore this node from a backup, or remove it from the cluster to give up the partition: %w", p, err))
 	}
 	return err
 }
@@ -63,18 +78,4 @@ func (h *Host) ControlFailed(err error) error {
 		return h.AbortStart(err)
 	}
 	return err
-}
-
-// Start runs the node's start, which AbortStart cancels. If start fails, Start returns the first
-// error recorded meanwhile, or else start's own.
-func (h *Host) Start(ctx context.Context, start func(context.Context) error) error {
-	ctx, h.cancelStart = context.WithCancel(ctx)
-	defer h.cancelStart()
-	err := start(ctx)
-	if err == nil {
-		return nil
-	}
-	h.startErrMu.Lock()
-	defer h.startErrMu.Unlock()
-	return cmp.Or(h.startErr, err)
 }

@@ -66,80 +66,6 @@ func New(d Deps) *Host {
 	return h
 }
 
-// beginOpening acquires the partition's semaphore. An abandoned attempt may still be using the same
-// files, and must end first.
-func (h *Host) beginOpening(ctx context.Context, p *coord.Partition) error {
-	select {
-	case h.semaphores[p.ID] <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return object.Errorf(object.KindTimeout, "partition %d: an earlier attempt to open it is still running; check the disk: %w", p.ID, ctx.Err())
-	case <-h.WAL.Failed():
-		return object.Errorf(object.KindUnavailable, "partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", p.ID, h.WAL.Err())
-	}
-}
-
-// openGroup opens a Raft group, and abandons the attempt if ctx ends or the WAL fails: Raft blocks
-// forever if it cannot store a term, and panics if it cannot read its log. On failure, cleanup is
-// called once after the attempt has ended, which may be after openGroup returns.
-func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() error) (*group.Group, error) {
-	type opened struct {
-		g   *group.Group
-		err error
-	}
-	done := make(chan opened, 1)
-	h.opening.Add(1)
-	go func() {
-		defer h.opening.Done()
-		var o opened
-		defer func() {
-			if p := recover(); p != nil {
-				o.err = object.Errorf(object.KindUnavailable, "partition %d cannot read its log (%v): check the disk, then restart", cfg.ID, p)
-			}
-			done <- o
-		}()
-		o.g, o.err = group.Open(cfg)
-	}()
-	var err error
-	select {
-	case o := <-done:
-		if o.err != nil {
-			return nil, errors.Join(o.err, cleanup())
-		}
-		return o.g, nil
-	case <-ctx.Done():
-		err = object.Errorf(object.KindTimeout, "partition %d did not start: %w", cfg.ID, ctx.Err())
-	case <-h.WAL.Failed():
-		err = object.Errorf(object.KindUnavailable, "partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
-	}
-	h.opening.Add(1)
-	go func() {
-		defer h.opening.Done()
-		if o := <-done; o.g != nil { // opened after it was abandoned
-			_ = o.g.Close()
-		}
-		_ = cleanup()
-	}()
-	return nil, err
-}
-
-// abandonedOpenWait bounds AwaitOpenings, because an attempt on a hung disk never ends.
-const abandonedOpenWait = 5 * time.Second
-
-// AwaitOpenings waits for attempts to open a group, which would otherwise go on to use closed
-// stores.
-func (h *Host) AwaitOpenings() {
-	done := make(chan struct{})
-	go func() {
-		h.opening.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-time.After(abandonedOpenWait):
-	}
-}
-
 // Open implements steward.Host.
 func (h *Host) Open(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
 	g, err := h.TryOpen(ctx, id, name, how)
@@ -150,13 +76,16 @@ func (h *Host) Open(ctx context.Context, id object.PartitionID, name control.Rep
 }
 
 // TryOpen opens a replica like Open, but returns a failure unclassified.
-func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start) (steward.Group, error) {
+func (h *Host) TryOpen(
+	ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start,
+) (steward.Group, error) {
 	p, err := h.Coord.Partition(id)
 	if err != nil {
 		return nil, err
 	}
 	if h.WAL.Err() != nil {
-		return nil, object.Errorf(object.KindUnavailable, "the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
+		return nil, object.Errorf(object.KindUnavailable,
+			"the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
 	}
 	if err := h.beginOpening(ctx, p); err != nil {
 		return nil, err
@@ -168,7 +97,8 @@ func (h *Host) TryOpen(ctx context.Context, id object.PartitionID, name control.
 		return nil, err
 	}
 	r.Group, err = h.openGroup(ctx, group.Config{
-		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine, Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
+		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine,
+		Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
 		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
 		OnLeader:  func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
 		Leases:    h.Leases,
@@ -218,4 +148,82 @@ func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.Replic
 	}
 	defer func() { <-h.semaphores[p.ID] }()
 	return group.Destroy(ctx, h.FS, h.Dir.ReplicaPath(), h.WAL.Group(id), id, h.Meta.Partition(id).DropAll)
+}
+
+// beginOpening acquires the partition's semaphore. An abandoned attempt may still be using the same
+// files, and must end first.
+func (h *Host) beginOpening(ctx context.Context, p *coord.Partition) error {
+	select {
+	case h.semaphores[p.ID] <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return object.Errorf(object.KindTimeout,
+			"partition %d: an earlier attempt to open it is still running; check the disk: %w", p.ID, ctx.Err())
+	case <-h.WAL.Failed():
+		return object.Errorf(object.KindUnavailable,
+			"partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", p.ID, h.WAL.Err())
+	}
+}
+
+// openGroup opens a Raft group, and abandons the attempt if ctx ends or the WAL fails: Raft blocks
+// forever if it cannot store a term, and panics if it cannot read its log. On failure, cleanup is
+// called once after the attempt has ended, which may be after openGroup returns.
+func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() error) (*group.Group, error) {
+	type opened struct {
+		g   *group.Group
+		err error
+	}
+	done := make(chan opened, 1)
+	h.opening.Add(1)
+	go func() {
+		defer h.opening.Done()
+		var o opened
+		defer func() {
+			if p := recover(); p != nil {
+				o.err = object.Errorf(object.KindUnavailable,
+					"partition %d cannot read its log (%v): check the disk, then restart", cfg.ID, p)
+			}
+			done <- o
+		}()
+		o.g, o.err = group.Open(cfg)
+	}()
+	var err error
+	select {
+	case o := <-done:
+		if o.err != nil {
+			return nil, errors.Join(o.err, cleanup())
+		}
+		return o.g, nil
+	case <-ctx.Done():
+		err = object.Errorf(object.KindTimeout, "partition %d did not start: %w", cfg.ID, ctx.Err())
+	case <-h.WAL.Failed():
+		err = object.Errorf(object.KindUnavailable,
+			"partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
+	}
+	h.opening.Add(1)
+	go func() {
+		defer h.opening.Done()
+		if o := <-done; o.g != nil { // opened after it was abandoned
+			_ = o.g.Close()
+		}
+		_ = cleanup()
+	}()
+	return nil, err
+}
+
+// abandonedOpenWait bounds AwaitOpenings, because an attempt on a hung disk never ends.
+const abandonedOpenWait = 5 * time.Second
+
+// AwaitOpenings waits for attempts to open a group, which would otherwise go on to use closed
+// stores.
+func (h *Host) AwaitOpenings() {
+	done := make(chan struct{})
+	go func() {
+		h.opening.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(abandonedOpenWait):
+	}
 }

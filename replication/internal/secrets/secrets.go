@@ -33,6 +33,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
+const (
+	FileName     = "cluster.secret"
+	givenName    = "cluster.secret.given" // fingerprints of the last configured text
+	MaxFileSize  = 4 << 10                // bytes; a rotation needs three secrets of about 70
+	pollInterval = 5 * time.Second
+	opSecret     = vfs.Op("secret.write")
+	opSecretRead = vfs.Op("secret.read")
+	opGiven      = vfs.Op("secret.given")
+)
+
 // Keyring holds the secrets of one node. The configuration fields are those of replication.Config.
 type Keyring struct {
 	Background *background.Runner
@@ -58,15 +68,11 @@ type Keyring struct {
 	unsaved   bool
 }
 
-const (
-	FileName     = "cluster.secret"
-	givenName    = "cluster.secret.given" // fingerprints of the last configured text
-	MaxFileSize  = 4 << 10                // bytes; a rotation needs three secrets of about 70
-	pollInterval = 5 * time.Second
-	opSecret     = vfs.Op("secret.write")
-	opSecretRead = vfs.Op("secret.read")
-	opGiven      = vfs.Op("secret.given")
-)
+// Load finds the secrets and sets Current. It writes nothing.
+func (kr *Keyring) Load() (err error) {
+	kr.unsaved, err = kr.find()
+	return err
+}
 
 // find sets Current by the package's order of precedence, and reports whether it must be saved. It
 // writes nothing.
@@ -80,7 +86,8 @@ func (kr *Keyring) find() (fresh bool, err error) {
 		return false, err
 	}
 	if kr.Peer == "" && kr.hasOthers(id) {
-		return false, object.Errorf(object.KindInvalid, "this store belongs to a cluster of several nodes: give the address at which they reach this one (--http)")
+		return false, object.Errorf(object.KindInvalid,
+			"this store belongs to a cluster of several nodes: give the address at which they reach this one (--http)")
 	}
 	stored, err := kr.Stored(id)
 	if err != nil {
@@ -101,7 +108,8 @@ func (kr *Keyring) find() (fresh bool, err error) {
 		}
 		if string(before) == fingerprints(given) {
 			if given[0] != stored[0] {
-				kr.Log.Info("the configured secret is outdated: using the secrets in "+FileName, "given", given[0].Fingerprint(), "current", stored[0].Fingerprint())
+				kr.Log.Info("the configured secret is outdated: using the secrets in "+FileName, "given",
+					given[0].Fingerprint(), "current", stored[0].Fingerprint())
 			}
 			given = nil
 		}
@@ -121,28 +129,25 @@ func (kr *Keyring) find() (fresh bool, err error) {
 		return false, nil
 	case id == nil && len(kr.Join) > 0:
 		if !OnLoopback(append(kr.Join, kr.Peer)...) {
-			return false, object.Errorf(object.KindInvalid, "joining %s needs the cluster's secret: give the join token that its first node printed, which is in %s under that node's metadata path (--cluster-secret-file, or BUCKETDB_CLUSTER_SECRET)",
+			return false, object.Errorf(object.KindInvalid, "joining %s needs the cluster's secret: "+
+				"give the join token that its first node printed, which is in %s under that node's metadata path "+
+				"(--cluster-secret-file, or BUCKETDB_CLUSTER_SECRET)",
 				kr.Join[0], FileName)
 		}
 		return false, nil
 	case OnLoopback(kr.Peer) && (!kr.Closed || kr.hasOthers(id)):
 		if kr.Closed {
-			kr.Log.Warn("this cluster has no secret, so programs on this machine can use the peer port without credentials: stop all nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
+			kr.Log.Warn("this cluster has no secret, so programs on this machine can use the peer port without "+
+				"credentials: stop all nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
 		}
 		return false, nil
 	case kr.hasOthers(id):
-		return false, object.Errorf(object.KindInvalid, "this cluster has no secret, and %s can be reached from other machines: stop all its nodes, and start each with the same --cluster-secret-file", kr.Peer)
+		return false, object.Errorf(object.KindInvalid, "this cluster has no secret, "+
+			"and %s can be reached from other machines: stop all its nodes, and start each with the same "+
+			"--cluster-secret-file", kr.Peer)
 	}
 	kr.generate()
 	return true, nil
-}
-
-// fingerprints returns the fingerprints of secrets, one per line.
-func fingerprints(secrets []transport.Secret) (text string) {
-	for _, s := range secrets {
-		text += s.Fingerprint() + "\n"
-	}
-	return text
 }
 
 func (kr *Keyring) generate() {
@@ -175,7 +180,8 @@ func (kr *Keyring) Stored(id *steward.Identity) ([]transport.Secret, error) {
 	}
 	secrets, err := parse(string(text))
 	if err != nil {
-		return nil, object.Errorf(object.KindCorrupt, "%s: %w: restore the file from a backup or from another node; on a single node you may remove it", path, err)
+		return nil, object.Errorf(object.KindCorrupt,
+			"%s: %w: restore the file from a backup or from another node; on a single node you may remove it", path, err)
 	}
 	return secrets, nil
 }
@@ -185,14 +191,16 @@ func (kr *Keyring) givenSecrets() ([]transport.Secret, error) {
 	text := kr.Secret
 	if path := kr.SecretFile; path != "" {
 		if text != "" {
-			return nil, object.Errorf(object.KindInvalid, "the cluster's secret is given twice, as a text and as the file %s: give one of them", path)
+			return nil, object.Errorf(object.KindInvalid,
+				"the cluster's secret is given twice, as a text and as the file %s: give one of them", path)
 		}
 		b, err := datadir.ReadPrefix(kr.FS, opSecretRead, path, MaxFileSize)
 		if err == nil && b == nil {
 			err = fs.ErrNotExist
 		}
 		if err != nil {
-			return nil, object.Errorf(object.KindInvalid, "the cluster's secret cannot be read: copy the file from the cluster's first node: %s: %w", path, err)
+			return nil, object.Errorf(object.KindInvalid,
+				"the cluster's secret cannot be read: copy the file from the cluster's first node: %s: %w", path, err)
 		}
 		if text = string(b); strings.TrimSpace(text) == "" {
 			return nil, object.Errorf(object.KindInvalid, "%s is empty: put the join token into it", path)
@@ -226,6 +234,22 @@ func parse(text string) (secrets []transport.Secret, err error) {
 		return nil, object.Errorf(object.KindInvalid, "no secret found")
 	}
 	return secrets, nil
+}
+
+// fingerprints returns the fingerprints of secrets, one per line.
+func fingerprints(secrets []transport.Secret) (text string) {
+	for _, s := range secrets {
+		text += s.Fingerprint() + "\n"
+	}
+	return text
+}
+
+// Save makes what Load found durable. The node must own its directory.
+func (kr *Keyring) Save() error {
+	if err := kr.forgetGiven(); err != nil || !kr.unsaved {
+		return err
+	}
+	return kr.save(kr.Current, kr.JoinToken != "")
 }
 
 // save writes secrets durably, which must happen before they are used. If this start created them,
@@ -322,18 +346,4 @@ func OnLoopback(addresses ...string) bool {
 		}
 	}
 	return true
-}
-
-// Load finds the secrets and sets Current. It writes nothing.
-func (kr *Keyring) Load() (err error) {
-	kr.unsaved, err = kr.find()
-	return err
-}
-
-// Save makes what Load found durable. The node must own its directory.
-func (kr *Keyring) Save() error {
-	if err := kr.forgetGiven(); err != nil || !kr.unsaved {
-		return err
-	}
-	return kr.save(kr.Current, kr.JoinToken != "")
 }

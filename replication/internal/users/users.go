@@ -1,17 +1,13 @@
 // Package users caches the cluster's users, keys and grants on a node, and changes them.
-package cache
+package users
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -31,135 +27,12 @@ type Service struct {
 // New returns a service that has not read the users yet.
 func New(d Deps) *Service { return &Service{Deps: d, cache: cache{reading: make(chan struct{}, 1)}} }
 
-const (
-	// RefreshAfter is how long cached users are served without reading the control group.
-	RefreshAfter = 5 * time.Second
-	// MaxAge is how long they are served while the control group does not respond.
-	MaxAge = time.Minute
-	// RefreshTimeout bounds a read while the cache is still usable.
-	RefreshTimeout = time.Second
-)
-
-// cache holds the cluster's users. Each control entry applied on this node updates it, and periodic
-// linearizable reads bound its staleness on a node that is cut off.
-type cache struct {
-	current atomic.Pointer[snapshot]
-	mu      sync.Mutex    // serializes changes to current
-	reading chan struct{} // semaphore, held while the control group is read
-}
-
-type snapshot struct {
-	*control.Users
-	readAt  time.Time // the users are at least this fresh
-	triedAt time.Time // the last attempt to read them
-}
-
-// Users returns the cluster's users, at most RefreshAfter old, or MaxAge while the control group
-// does not respond. After that it fails with KindUnavailable. Callers must not modify them.
-func (svc *Service) Users(ctx context.Context) (*control.Users, error) {
-	cached, now := svc.cache.current.Load(), time.Now()
-	if cached != nil && now.Sub(cached.triedAt) < RefreshAfter && now.Sub(cached.readAt) < MaxAge {
-		return cached.Users, nil
-	}
-	return svc.fetch(ctx, now.Add(-RefreshAfter))
-}
-
-// UsersNow reads the users from the control group, bypassing the cache. If that fails, it falls
-// back to cached users no older than MaxAge.
-func (svc *Service) UsersNow(ctx context.Context) (*control.Users, error) {
-	return svc.fetch(ctx, time.Now())
-}
-
-// merge stores the newer of each argument and its cached value, and returns the users. u is nil if
-// none were read.
-func (s *cache) merge(u *control.Users, readAt, triedAt time.Time) *control.Users {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if cached := s.current.Load(); cached != nil {
-		if u == nil || u.Generation < cached.Generation {
-			u = cached.Users
-		}
-		if cached.readAt.After(readAt) {
-			readAt = cached.readAt
-		}
-		if cached.triedAt.After(triedAt) {
-			triedAt = cached.triedAt
-		}
-	}
-	s.current.Store(&snapshot{u, readAt, triedAt})
-	return u
-}
-
-// fetch reads the users, unless they were read after since. Concurrent callers share one read.
-func (svc *Service) fetch(ctx context.Context, since time.Time) (*control.Users, error) {
-	cached := svc.cache.current.Load()
-	usable := cached != nil && time.Since(cached.readAt) < MaxAge
-	limit := svc.Coord.Timeout()
-	if usable {
-		limit = RefreshTimeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	u, err := svc.read(ctx, since)
-	switch {
-	case err == nil:
-		return u, nil
-	case usable:
-		return svc.cache.merge(nil, time.Time{}, time.Now()), nil
-	}
-	return nil, object.WithOp(err, "users", "", "")
-}
-
-func (svc *Service) read(ctx context.Context, since time.Time) (u *control.Users, err error) {
-	select {
-	case svc.cache.reading <- struct{}{}:
-		defer func() { <-svc.cache.reading }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	generation := uint64(0)
-	if cached := svc.cache.current.Load(); cached != nil {
-		if !cached.readAt.Before(since) {
-			return cached.Users, nil
-		}
-		generation = cached.Generation
-	}
-	now := time.Now()
-	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-		u, err = v.Users(generation)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return svc.cache.merge(u, now, now), nil
-}
-
-// Refresh updates the cache from the local control replica, after it has applied an entry.
-func (svc *Service) Refresh() {
-	cached := svc.cache.current.Load()
-	r := svc.Coord.Partitions[object.Control].Local()
-	if cached == nil || r == nil {
-		return // nothing is cached yet
-	}
-	v, err := r.Machine.Local()
-	if err != nil {
-		return // Refresh runs again once the replica is restored
-	}
-	defer v.Close()
-	u, err := v.Users(max(cached.Generation, 1))
-	if err != nil {
-		svc.Background.LogFailure("refreshing the users", err)
-	} else if u != nil {
-		svc.cache.merge(u, time.Time{}, time.Time{})
-	}
-}
-
 // SetRoot sets root's access key. A key that the operator supplied (given) replaces the current
 // one; a generated key applies only if there is none. KindStale means that these credentials were
 // replaced earlier.
 func (svc *Service) SetRoot(ctx context.Context, mut coord.Mutation, id, secret string, given bool) error {
-	return svc.change(ctx, mut, "root credentials", &control.Command{SetRoot: &control.SetRoot{Key: svc.newKey(id, secret), Given: given}})
+	return svc.change(ctx, mut, "root credentials",
+		&control.Command{SetRoot: &control.SetRoot{Key: svc.newKey(id, secret), Given: given}})
 }
 
 func (svc *Service) newKey(id, secret string) control.AccessKey {
@@ -178,7 +51,8 @@ func (svc *Service) RemoveUser(ctx context.Context, mut coord.Mutation, name str
 
 // AddKey gives a user an access key, and atomically revokes the key replaces unless that is "".
 func (svc *Service) AddKey(ctx context.Context, mut coord.Mutation, user, id, secret, replaces string) error {
-	return svc.change(ctx, mut, "add key", &control.Command{AddKey: &control.AddKey{User: user, Key: svc.newKey(id, secret), Instead: replaces}})
+	return svc.change(ctx, mut, "add key", &control.Command{AddKey: &control.AddKey{User: user, Key: svc.newKey(id, secret),
+		Instead: replaces}})
 }
 
 // RemoveKey revokes a user's access key.

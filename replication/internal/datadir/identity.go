@@ -1,0 +1,100 @@
+package datadir
+
+import (
+	"encoding/json"
+	"path/filepath"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+const (
+	FormatNewest     = 6 // the newest that this release supports
+	formatFirst      = 1
+	formatVersioning = 2 // would not keep versions
+	formatEncryption = 3 // would read encrypted content as plaintext
+	formatWebhooks   = 4 // would change objects without webhook events
+	formatDrafts     = 5 // would lose drafts when it replays the log
+	formatUnified    = 6 // would replay a log of protocol 8 to a different state
+)
+
+// Identity describes a store. It is kept in the metadata path, and each storage path repeats the
+// store's ID, so that directories that do not belong together are refused before they are used.
+type Identity struct {
+	Version    int    `json:"version"`
+	Store      string `json:"store"`
+	Partitions int    `json:"partitions,omitempty"`
+	Node       string `json:"node,omitempty"`
+	Cluster    string `json:"cluster,omitempty"` // written before the cluster is founded
+}
+
+// ReadIdentity reads the identity in dir, or returns nil if there is none.
+func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {
+	b, err := ReadPrefix(f, OpRead, filepath.Join(dir, identityFile), 64<<10)
+	if err != nil || b == nil {
+		return nil, err
+	}
+	var ident Identity
+	if err := json.Unmarshal(b, &ident); err != nil || ident.Store == "" {
+		return nil, object.Errorf(object.KindCorrupt, "%s in %s cannot be read: restore it from a backup", identityFile, dir)
+	}
+	if ident.Version > FormatNewest {
+		return nil, object.Errorf(object.KindVersion,
+			"%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program",
+			dir, ident.Version, FormatNewest)
+	}
+	return &ident, nil
+}
+
+// WriteIdentity writes the identity in dir, atomically and durably.
+func WriteIdentity(f vfs.FS, dir string, ident *Identity) error {
+	b, err := json.MarshalIndent(ident, "", "  ")
+	if err != nil {
+		return err
+	}
+	return vfs.WriteBytes(f, opWrite, filepath.Join(dir, identityFile), 0o644, append(b, '\n'))
+}
+
+// ErrBadIdentity returns the error for an identity file with a malformed ID.
+func (d *Dir) ErrBadIdentity() error {
+	return object.Errorf(object.KindCorrupt, "%s in %s has an invalid store or cluster ID: restore it from a backup",
+		identityFile, d.MetadataPath)
+}
+
+// AdoptFormat raises the directory format as far as a control state needs it, so that builds which
+// would misread the store refuse it. old is the state that the node adopted before, or nil.
+func (d *Dir) AdoptFormat(old, s *control.State) error {
+	if to := formatFor(s); to > formatFirst && (old == nil || to > formatFor(old)) {
+		return d.raiseFormat(to)
+	}
+	return nil
+}
+
+func formatFor(s *control.State) int {
+	switch {
+	case s.Floor.Version >= namespace.UnifiedProtocol:
+		return formatUnified
+	case s.Floor.Version >= types.DraftsProtocol:
+		return formatDrafts
+	case len(s.Webhooks) > 0:
+		return formatWebhooks
+	case len(s.Encrypted) > 0:
+		return formatEncryption
+	case len(s.Versioned) > 0:
+		return formatVersioning
+	}
+	return formatFirst
+}
+
+// raiseFormat raises the directory format to at least the given version.
+func (d *Dir) raiseFormat(to int) error {
+	ident, err := ReadIdentity(d.FS, d.MetadataPath)
+	if err != nil || ident == nil || ident.Version >= to {
+		return err
+	}
+	ident.Version = to
+	return WriteIdentity(d.FS, d.MetadataPath, ident)
+}
