@@ -106,6 +106,17 @@ var faults = []fault{
 		}
 		return n.c.Cut(ctx)
 	}},
+	{"restart one inside a lease", func(ctx context.Context, n *nemesis) error {
+		two := n.some(2) // the first keeps the leases that the second has promised to respect
+		if err := n.c.Cut(ctx, harness.Isolate(len(n.c.Nodes), two[0])...); err != nil {
+			return err
+		}
+		if err := errors.Join(n.c.Nodes[two[1]].Kill(), n.c.Nodes[two[1]].Launch()); err != nil {
+			return err
+		}
+		n.last(ctx, time.Second, 3*time.Second)
+		return errors.Join(n.c.Cut(ctx), n.c.Ready(ctx))
+	}},
 	{"kill one behind a cut", func(ctx context.Context, n *nemesis) error {
 		two := n.some(2)
 		if err := n.c.Cut(ctx, harness.Isolate(len(n.c.Nodes), two[0])...); err != nil {

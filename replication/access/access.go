@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/remote"
@@ -94,6 +95,7 @@ type Partitions struct {
 	views      *remote.Server
 	spool      *spool
 	suspects   suspects
+	calls      atomic.Uint64
 	indexCalls sync.Map             // node → *indexCalls
 	process    object.IncarnationID // random: tells views of this process from those before it
 

@@ -142,6 +142,7 @@ type node struct {
 }
 
 type cluster struct {
+	leases  atomic.Bool // whether leaders take leases, and readers use them
 	t       testing.TB
 	secret  transport.Secret
 	all     []*node // the last has no replica
@@ -237,7 +238,7 @@ func (n *node) open() {
 	if n.id != "d" {
 		n.openReplica()
 	}
-	n.Partitions, err = New(Config{Self: n.id, Transport: n.wire, Logger: testLog(), ReadWait: n.c.step, ProposeWait: max(n.c.wait, n.c.longest), RepeatWait: n.c.wait,
+	n.Partitions, err = New(Config{Self: n.id, Transport: n.wire, Logger: testLog(), Leases: n.c.leases.Load, ReadWait: n.c.step, ProposeWait: max(n.c.wait, n.c.longest), RepeatWait: n.c.wait,
 		Check: func(_ context.Context, _ object.PartitionID, entry []byte) error {
 			if f := n.check.Load(); f != nil {
 				return (*f)(entry)
@@ -273,7 +274,7 @@ func (n *node) openReplica() {
 		list = append(list, group.Member{ID: at.Replica, Address: at.Node, Voter: true})
 	}
 	n.group, err = group.Open(group.Config{ID: part, Node: n.id, Log: n.log.Group(part), Machine: n.machine, Transport: newPeers(tg, n.wire, n.id),
-		Dir: filepath.Join(n.dir, "groups"), Bootstrap: true, Members: list, Logger: testLog()})
+		Dir: filepath.Join(n.dir, "groups"), Bootstrap: true, Members: list, Leases: n.c.leases.Load, Logger: testLog()})
 	must(t, err)
 }
 

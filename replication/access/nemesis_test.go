@@ -257,7 +257,14 @@ func (l *load) show() {
 // than their followers.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
+	t.Run("quorum rounds", func(t *testing.T) { testLinearizable(t, false) })
+	t.Run("leader leases", func(t *testing.T) { testLinearizable(t, true) })
+}
+
+func testLinearizable(t *testing.T, leases bool) {
+	t.Parallel()
 	c := startWith(t, time.Second)
+	c.leases.Store(leases)
 	var files []object.InodeID
 	for i := range 4 {
 		files = append(files, c.file(fmt.Sprint("f", i)))

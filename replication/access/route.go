@@ -101,6 +101,7 @@ func gaveUp(pt *partition, why, last error) error {
 // call asks a node, and notes whether it answered.
 func (p *Partitions) call(ctx context.Context, node string, method uint16, request []byte) ([]byte, error) {
 	began := time.Now()
+	p.calls.Add(1)
 	b, err := p.cfg.Transport.Call(ctx, node, method, request)
 	switch {
 	case !object.IsKind(err, object.KindTimeout):
@@ -110,6 +111,9 @@ func (p *Partitions) call(ctx context.Context, node string, method uint16, reque
 	}
 	return b, err
 }
+
+// Calls returns how many calls this node has made to replicas on other nodes.
+func (p *Partitions) Calls() uint64 { return p.calls.Load() }
 
 // suspects are the nodes that did not answer lately.
 type suspects struct {

@@ -145,18 +145,21 @@ func (p *Partitions) elsewhere(pt *partition) bool {
 // openHere waits until the state here has everything that was acknowledged before
 // the call, and opens a view of it. How long it may take grows with the rounds.
 func (p *Partitions) openHere(ctx context.Context, pt *partition, l *local, round int, view func() (end func())) error {
-	if !l.leads() || p.elsewhere(pt) {
+	// In this order: what was whole before and is unchanged after was so between.
+	swaps, ok := l.Machine.whole()
+	current := ok && l.Group.IsCurrent()
+	if !current && (!l.leads() || p.elsewhere(pt)) {
 		var cancel context.CancelFunc
 		ctx, cancel = l.within(ctx, p.cfg.ReadWait<<min(round, 4))
 		defer cancel()
 	} // else there is nobody else to ask: ctx is the limit, and timers cost
-	// In this order: what was whole before and is unchanged after was so between.
-	swaps, ok := l.Machine.whole()
 	if !ok {
 		return errSwapped(pt)
 	}
-	if err := p.current(ctx, pt, l, patience(round)); err != nil {
-		return err
+	if !current {
+		if err := p.current(ctx, pt, l, patience(round)); err != nil {
+			return err
+		}
 	}
 	end := view()
 	if now := l.Machine.swaps.Load(); now != swaps {

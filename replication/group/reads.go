@@ -67,6 +67,13 @@ func (g *Group) Read(ctx context.Context) error {
 	return g.catchUp(ctx, i, committed)
 }
 
+// IsCurrent reports whether Read would return nil without waiting for anything.
+func (g *Group) IsCurrent() bool {
+	i := g.now()
+	committed := i.CommitIndex()
+	return g.LeadsForSure() && i.fsm.through.Load() >= committed
+}
+
 // LeadsForSure reports whether this node knows that it leads without asking a majority.
 func (g *Group) LeadsForSure() bool {
 	// In this order: a replica that leads now, and was the only voter before, led then too.

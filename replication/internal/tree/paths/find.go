@@ -35,6 +35,9 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 			return found, err
 		}
 	}
+	if found, ok := res.findSpeculatively(ctx, bucket, key, w); ok {
+		return found, nil
+	}
 	err = res.Coord.Retry(ctx, func() error {
 		p, err := res.Locate(ctx, bucket, key)
 		if err != nil {

@@ -67,7 +67,14 @@ func (p *Location) Found() bool { return len(p.Missing) == 0 }
 
 // Locate resolves a key in a bucket. It reads the rename epoch first, so that the partition that
 // applies the operation can detect a concurrent directory rename.
-func (res *Resolver) Locate(ctx context.Context, bucket, key string) (p Location, err error) {
+func (res *Resolver) Locate(ctx context.Context, bucket, key string) (Location, error) {
+	if p, ok := res.locateSpeculatively(ctx, bucket, key); ok {
+		return p, nil
+	}
+	return res.locateStepwise(ctx, bucket, key)
+}
+
+func (res *Resolver) locateStepwise(ctx context.Context, bucket, key string) (p Location, err error) {
 	if p.Epoch, p.Bucket, err = res.Root(ctx, bucket); err != nil {
 		return p, err
 	}
@@ -75,14 +82,23 @@ func (res *Resolver) Locate(ctx context.Context, bucket, key string) (p Location
 }
 
 // Walk is Locate from a given bucket root and epoch.
-func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID, key string) (p Location, err error) {
+func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID, key string) (Location, error) {
+	return walk(epoch, root, key, func(dir object.InodeID, name string) (object.InodeID, error) {
+		return res.Subdir(ctx, dir, name)
+	})
+}
+
+// subdirFunc returns the directory with a name in another, or 0.
+type subdirFunc func(dir object.InodeID, name string) (object.InodeID, error)
+
+func walk(epoch uint64, root object.InodeID, key string, subdir subdirFunc) (p Location, err error) {
 	p = Location{Epoch: epoch, Bucket: root, Dir: root, Key: key}
 	rest, isDir := strings.CutSuffix(key, "/")
 	p.IsDir = isDir
 	comps := strings.Split(rest, "/")
 	p.Name = comps[len(comps)-1]
 	for i, c := range comps[:len(comps)-1] {
-		sub, err := res.Subdir(ctx, p.Dir, c)
+		sub, err := subdir(p.Dir, c)
 		if err != nil {
 			return p, err
 		}

@@ -1,0 +1,127 @@
+package paths
+
+import (
+	"context"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Resolving step by step costs a call to a leader for each directory of a key. The functions here
+// resolve it from the local replicas instead, and confirm all steps in one round of calls. They
+// report false for anything but a plain success, and the caller then resolves step by step.
+
+// speculate begins a speculation, or returns nil where none would save anything.
+func (res *Resolver) speculate() *access.Speculation {
+	if res.Cluster.Alone() {
+		return nil
+	}
+	return res.Coord.Access.Speculate()
+}
+
+// locateSpeculatively is Locate for a key whose directories all exist.
+func (res *Resolver) locateSpeculatively(ctx context.Context, bucket, key string) (Location, bool) {
+	s := res.speculate()
+	if s == nil {
+		return Location{}, false
+	}
+	defer s.Close()
+	p, ok := res.locateCached(s, bucket, key)
+	return p, ok && s.Confirm(ctx, func(object.PartitionID) bool { return false })
+}
+
+// findSpeculatively is Find for a file that is in the partition of its name.
+func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, w want) (Found, bool) {
+	s := res.speculate()
+	if s == nil {
+		return Found{}, false
+	}
+	defer s.Close()
+	p, ok := res.locateCached(s, bucket, key)
+	if !ok || p.IsDir || w == WantName {
+		return Found{}, false
+	}
+	moved, ok := res.cachedLastMove(&p)
+	local := s.Machine(p.Dir.Partition())
+	if !ok || local == nil {
+		return Found{}, false
+	}
+	f, ok := localFile(local, &p, w)
+	// Writes to other files of the directory do not matter. Every change of this one, including a
+	// rename and its reversal, raises its Change.
+	ok = ok && s.Confirm(ctx, func(id object.PartitionID) bool {
+		if id != p.Dir.Partition() || p.walksThrough(id) {
+			return false
+		}
+		now, ok := localFile(local, &p, wantRecord)
+		return ok && now.Inode.ID == f.Inode.ID && now.Inode.Change == f.Inode.Change
+	})
+	if !ok {
+		return Found{}, false
+	}
+	return Found{Inode: f.Inode.ID, file: f, moved: moved}, true
+}
+
+// locateCached walks a key through the directories that the local replicas have cached.
+func (res *Resolver) locateCached(s *access.Speculation, bucket, key string) (p Location, ok bool) {
+	control := s.Machine(object.Control)
+	if control == nil {
+		return p, false
+	}
+	if p.Epoch, ok = control.Epoch(); !ok {
+		return p, false
+	}
+	if p.Bucket, ok = control.Dir(object.RootInode, bucket); !ok {
+		return p, false
+	}
+	p, _ = walk(p.Epoch, p.Bucket, key, func(dir object.InodeID, name string) (sub object.InodeID, _ error) {
+		if local := s.Machine(dir.Partition()); local != nil && !res.isHidden(name) {
+			sub, _ = local.Dir(dir, name)
+		}
+		return sub, nil
+	})
+	return p, p.Found() && strings.Count(key, "/") < object.MaxKey // else Ancestors is incomplete
+}
+
+// walksThrough reports whether a partition has one of the names that lead to p's directory.
+func (p *Location) walksThrough(id object.PartitionID) bool {
+	for c := p.Ancestors; c != nil; c = c.Up {
+		if c.Parent.Partition() == id {
+			return true
+		}
+	}
+	return id == object.Control
+}
+
+// cachedLastMove is lastMove if that needs no read.
+func (res *Resolver) cachedLastMove(p *Location) (last int64, ok bool) {
+	for dir, c := p.Dir, p.Ancestors; c != nil && p.Epoch > 1; dir, c = c.Parent, c.Up {
+		at, ok := res.moveTimes.get(p.Epoch, dir)
+		if !ok {
+			return 0, false
+		}
+		last = max(last, at)
+	}
+	return last, true
+}
+
+// localFile reads the file at p from a replica as it is. It reports false if there is none, if the
+// name is part of a transaction, or if the inode is in another partition.
+func localFile(local *access.Machine, p *Location, w want) (namespace.File, bool) {
+	if f, ok := local.File(p.Dir, p.Name); ok && (f.Whole || w == wantRecord) {
+		return f, true
+	}
+	v, err := local.Local()
+	if err != nil {
+		return namespace.File{}, false
+	}
+	defer v.Close()
+	e, err := v.LookupOne(p.Dir, p.Name, false)
+	if err != nil || e == nil || e.Tx != nil || e.Inode.Partition() != p.Dir.Partition() {
+		return namespace.File{}, false
+	}
+	f, err := v.File(p.Dir, e, w == wantContent)
+	return f, err == nil
+}
