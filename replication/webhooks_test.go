@@ -621,7 +621,7 @@ func TestWebhookIsRefused(t *testing.T) {
 		"https://HOST":  {URL: "http:///path"},
 		"authorization": {URL: "http://me:sesame@host/"},
 		"fragment":      {URL: "http://host/#x"},
-		"no event":      {URL: "http://host/", Events: []string{"s3:ObjectAccessed:Get"}},
+		"unknown event": {URL: "http://host/", Events: []string{"s3:ObjectAccessed:Get"}},
 		"header":        {URL: "http://host/", Authorization: "a\r\nb"},
 		"openssl":       {URL: "http://host/", Secret: []byte("short")},
 		"longer":        {URL: "http://host/", Prefix: strings.Repeat("x", object.MaxKey+1)},
