@@ -46,8 +46,8 @@ func (b *body) Close() error { return nil }
 // bodyOf puts a body in the request's place, for armAnswer to find it.
 func (s *Server) bodyOf(c *gin.Context, limit int64) *body {
 	b := &body{r: c.Request.Body, rc: http.NewResponseController(c.Writer), idle: s.opts.IdleTimeout, limit: limit, max: limit, left: c.Request.ContentLength}
-	if l := limitsOf(c); l != nil && b.left != 0 {
-		b.judge = l.judge
+	if l := scopeOf(c); l != nil && b.left != 0 {
+		b.judge = l.authorize
 	}
 	c.Request.Body = b
 	return b

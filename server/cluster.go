@@ -40,18 +40,18 @@ func (s adminAPI) usage(c *gin.Context) error {
 			return err
 		}
 	}
-	l := limitsOf(c)
-	if l != nil && !l.reads && ino != 0 && ino != object.RootInode {
-		if err := s.judge(c, ino, auth.Read); err != nil {
+	l := scopeOf(c)
+	if l != nil && !l.readsAll && ino != 0 && ino != object.RootInode {
+		if err := s.authorizeInode(c, ino, auth.Read); err != nil {
 			return err
 		}
-		ino = l.homes[ino][0] // what counts the file may be another bucket: its quota is not for them
+		ino = l.buckets[ino][0] // what counts the file may be another bucket: its quota is not for them
 	}
 	u, err := s.bucketStore.UsageAt(c.Request.Context(), ino)
 	if err != nil {
 		return object.WithOp(err, "statfs", "", "")
 	}
-	if l != nil && !l.reads && !u.Quota { // how full the disks are tells of others
+	if l != nil && !l.readsAll && !u.Quota { // how full the disks are tells of others
 		u.TotalBytes, u.FreeBytes, u.TotalInodes, u.FreeInodes = boundless, boundless, boundless, boundless
 	}
 	return s.writeJSON(c, http.StatusOK, usageOf(u))
@@ -59,15 +59,15 @@ func (s adminAPI) usage(c *gin.Context) error {
 
 // withRoom is a record as who is about to write to the file gets it: with the room that is left, where that is little.
 func (s *Server) withRoom(c *gin.Context, n *object.Inode) api.Inode {
-	n = s.seen(c, n)
+	n = s.redact(c, n)
 	if n == nil || n.Type != object.TypeRegular {
 		return api.Inode{Inode: n}
 	}
 	left, few, in := int64(0), false, cmp.Or(n.Home(), object.RootInode)
-	if l := limitsOf(c); l == nil || l.reads {
+	if l := scopeOf(c); l == nil || l.readsAll {
 		left, few = s.bucketStore.Room(c.Request.Context(), n)
-	} else if ino, err := inodeParam(c); err == nil && len(l.homes[ino]) > 0 { // as in usage
-		in = l.homes[ino][0]
+	} else if ino, err := inodeParam(c); err == nil && len(l.buckets[ino]) > 0 { // as in usage
+		in = l.buckets[ino][0]
 		left, few = s.bucketStore.QuotaRoom(c.Request.Context(), in)
 	}
 	if !few {
@@ -89,8 +89,8 @@ func (s *Server) reserve(c *gin.Context) error {
 		return err
 	}
 	o := replication.ReserveOptions{Least: in.Least, Most: in.Most}
-	if l := limitsOf(c); l != nil { // as in usage
-		dir, o.QuotaOnly = l.homes[dir][0], !l.reads
+	if l := scopeOf(c); l != nil { // as in usage
+		dir, o.QuotaOnly = l.buckets[dir][0], !l.readsAll
 	}
 	r, err := s.bucketStore.Reserve(ctx, dir, o)
 	if err != nil {

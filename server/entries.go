@@ -61,7 +61,7 @@ func (s *Server) link(c *gin.Context) error {
 	if in.Inode == 0 {
 		return object.Errorf(object.KindInvalid, "a link needs the inode to link to")
 	}
-	if err := s.judgeTwo(c, dir, object.InodeID(in.Inode)); err != nil {
+	if err := s.authorizePair(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
 	n, err := s.fileStore.Link(ctx, object.InodeID(in.Inode), dir, name)
@@ -92,7 +92,7 @@ func (s *Server) rename(c *gin.Context) error {
 	if err := s.allowIn(c, dir, object.InodeID(in.NewDir)); err != nil {
 		return err
 	}
-	if err := s.judgeTwo(c, dir, object.InodeID(in.NewDir)); err != nil {
+	if err := s.authorizePair(c, dir, object.InodeID(in.NewDir)); err != nil {
 		return err
 	}
 	err = s.fileStore.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName),

@@ -45,11 +45,11 @@ func (s fileAPI) lookup(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if atTopOf(c, dir) {
+	if isRestrictedRoot(c, dir) {
 		return s.lookupBucket(c, name)
 	}
 	n, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
-	s.find(c, n)
+	s.markFound(c, n)
 	return s.attr(c, n, err, "lookup", name)
 }
 
@@ -76,8 +76,8 @@ func (s fileAPI) getAttr(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if atTopOf(c, ino) {
-		return s.writeJSON(c, http.StatusOK, api.Inode{Inode: top()})
+	if isRestrictedRoot(c, ino) {
+		return s.writeJSON(c, http.StatusOK, api.Inode{Inode: redactedRoot()})
 	}
 	if q.Has("content") {
 		return s.getWithContent(c, ino, q)
@@ -130,8 +130,8 @@ func (s fileAPI) readDir(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if atTopOf(c, dir) {
-		return s.readTop(c, q, int(min(limit, replication.MaxListLimit)))
+	if isRestrictedRoot(c, dir) {
+		return s.readRoot(c, q, int(min(limit, replication.MaxListLimit)))
 	}
 	var (
 		entries []object.DirEntry
@@ -155,7 +155,7 @@ func (s fileAPI) readDir(c *gin.Context) error {
 func (s *Server) dirPage(c *gin.Context, entries []object.DirEntry, next string) error {
 	out := api.DirPage{Entries: make([]api.DirEntry, len(entries)), Cursor: api.Name(next)}
 	for i, e := range entries {
-		s.find(c, e.Attr)
+		s.markFound(c, e.Attr)
 		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Attr: s.shown(c, listed(e.Attr)).Record(),
 			Plain: e.Attr != nil && len(e.Attr.Xattrs) == 0}
 	}

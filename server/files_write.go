@@ -82,7 +82,7 @@ func (s *Server) create(c *gin.Context) error {
 	}
 	n, created, err := s.fileStore.Create(ctx, dir, name, node, in.Exclusive)
 	if err == nil {
-		err = s.made(c, dir, name, n)
+		err = s.markCreated(c, dir, name, n)
 	}
 	if err != nil {
 		return object.WithOp(err, "create", "", name)
@@ -181,7 +181,7 @@ func (s fileAPI) createWith(c *gin.Context) error {
 	}
 	n, err := s.fileStore.CreateWith(ctx, dir, name, node, r, o)
 	if err == nil {
-		err = s.made(c, dir, name, n)
+		err = s.markCreated(c, dir, name, n)
 	}
 	if err != nil {
 		return object.WithOp(err, "create", "", name)
@@ -267,7 +267,7 @@ func (s *Server) copyRange(c *gin.Context) error {
 		in.Offset > object.MaxFileSize-in.Length || in.SourceOffset > object.MaxFileSize-in.Length {
 		return object.Errorf(object.KindInvalid, "a copy needs a source, and offsets and a length between 0 and the maximum file size")
 	}
-	if err := s.judge(c, object.InodeID(in.Source), auth.Read); err != nil {
+	if err := s.authorizeInode(c, object.InodeID(in.Source), auth.Read); err != nil {
 		return err
 	}
 	n, copied, err := s.fileStore.CopyRange(ctx, object.InodeID(in.Source), in.SourceOffset, ino, in.Offset, in.Length)
@@ -292,7 +292,7 @@ func (s fileAPI) draft(c *gin.Context) error {
 		return object.WithOp(err, "draft", "", "")
 	}
 	if n != nil && n.DraftOf == ino { // a token that was used before is answered with anything
-		s.find(c, n)
+		s.markFound(c, n)
 	}
 	return s.writeJSON(c, http.StatusCreated, s.shown(c, n))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
-// Door lets another protocol, such as S3, at the same node. It brings its own operations and its own errors, and
-// shares REST's limits, deadlines, request ids, counters, log and end.
+// Door serves another protocol, such as S3, from the same node. The protocol supplies operations
+// and errors, and shares REST's limits, deadlines, request IDs, metrics, log and shutdown.
 type Door struct {
 	s       *Server
 	o       DoorOptions
@@ -25,19 +25,19 @@ type Door struct {
 	metrics map[string]*routeMetrics
 }
 
-// DoorOptions are what a protocol brings with it.
+// DoorOptions describe a protocol.
 type DoorOptions struct {
-	Name       string   // in metrics, in the place of the method
-	Operations []string // in the place of the route
-	IDHeader   string   // that carries the request's id in answers
-	// Pick names the operation that a request asks for, one of Operations, and what serves it. An error after the
-	// answer has begun cuts the connection.
+	Name       string   // the method label in metrics
+	Operations []string // the route labels in metrics
+	IDHeader   string   // the response header for the request ID
+	// Pick returns a request's operation, one of Operations, and its handler. An error after the
+	// response has begun aborts the connection.
 	Pick func(r *http.Request) (operation string, serve func(*gin.Context) error)
-	// Refuse answers with an error, before anything else was written.
+	// Refuse writes an error response. Nothing has been written before.
 	Refuse func(c *gin.Context, err error, requestID string) error
 }
 
-// NewDoor opens a door to the server's node. The server asks nobody for credentials there: Pick does.
+// NewDoor adds a frontend to the server. Pick, not the server, must authenticate its requests.
 func (s *Server) NewDoor(o DoorOptions) *Door {
 	d := &Door{s: s, o: o, engine: newEngine(), metrics: map[string]*routeMetrics{}}
 	for _, name := range o.Operations {
@@ -47,12 +47,12 @@ func (s *Server) NewDoor(o DoorOptions) *Door {
 	return d
 }
 
-// Serve is Server.Serve for the door: it ends with the server's Shutdown.
-func (d *Door) Serve(l net.Listener) error { return d.s.accept(l, continuing(d.engine)) }
+// Serve is like Server.Serve. It returns when the server shuts down.
+func (d *Door) Serve(l net.Listener) error { return d.s.accept(l, continueEmptyBody(d.engine)) }
 
-// continuing answers "100 Continue" also where no byte of a body is to come, as Amazon does and net/http does not: boto3 asks for it with empty
-// bodies, too, and without one it takes the next answer of the connection wrongly, and waits for its end.
-func continuing(h http.Handler) http.Handler {
+// continueEmptyBody sends "100 Continue" even for an empty body, as Amazon does and net/http does
+// not. Without it boto3 misreads the connection's next response and hangs.
+func continueEmptyBody(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength == 0 && r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 			w.WriteHeader(http.StatusContinue)
@@ -61,37 +61,39 @@ func continuing(h http.Handler) http.Handler {
 	})
 }
 
-// Node is the node; there is one while a request is served.
+// Node returns the node. It is valid while a request is being served.
 func (d *Door) Node() *replication.Node { return d.s.node }
 
-// Authority knows who may do what; there is one while a request is served.
+// Authority returns the authorizer. It is valid while a request is being served.
 func (d *Door) Authority() *auth.Authority { return d.s.authority }
 
-// MaxObjectSize bounds one body.
+// MaxObjectSize returns the size limit of one body.
 func (d *Door) MaxObjectSize() int64 { return d.s.opts.MaxObjectSize }
 
-// Bound lets no more than limit bytes of the request's body come, and no pause longer than the idle time.
+// Bound limits the request body to limit bytes and applies the idle timeout.
 func (d *Door) Bound(c *gin.Context, limit int64) { d.s.bodyOf(c, limit) }
 
-// BoundStranger is Bound for a body that begins with its sender's credentials; call known when those have come. KindOverload: too many such.
+// BoundStranger is Bound for a body that begins with the client's credentials; call known once they
+// have arrived. It returns KindOverload if too many such requests are in flight.
 func (d *Door) BoundStranger(c *gin.Context, limit int64) (known func(), err error) {
 	return d.s.strangersBody(c, limit)
 }
 
-// Audit adds what the path does not tell to the request's line in the audit log; a name may come several times. Not for concurrent use.
+// Audit adds a field to the request's audit record. Names may repeat. It is not safe for concurrent
+// use.
 func (d *Door) Audit(c *gin.Context, name, value string) { d.s.auditDetail(c, name, value) }
 
-// Answer has to come before an answer that ends the request: it sets its deadlines.
+// Answer sets the response deadlines. Call it before writing the final response.
 func (d *Door) Answer(c *gin.Context) { d.s.armAnswer(c) }
 
-// Writer takes a long answer, while its reader makes progress.
+// Writer returns a writer for a long response, which may last while the client keeps reading.
 func (d *Door) Writer(c *gin.Context) io.Writer { return responseWriter{c.Writer} }
 
-// Received counts the bytes of a body that was stored.
+// Received counts the bytes of a stored body.
 func (d *Door) Received(bytes int64) { d.s.metrics.received.Add(float64(bytes)) }
 
-// Enter notes who sent a request, once that is proved, for the audit log and the rate of their key. KindOverload:
-// the key has had its share.
+// Enter records the authenticated caller for the audit log and the rate limit. It returns
+// KindOverload if the access key has exceeded its rate.
 func (d *Door) Enter(c *gin.Context, who auth.Identity) error { return d.s.enter(c, who) }
 
 func (d *Door) serve(c *gin.Context) {
@@ -106,9 +108,9 @@ func (d *Door) serve(c *gin.Context) {
 	err := d.admit(c, h)
 	d.s.metrics.inFlight.Dec()
 	aborted := err != nil && (c.Writer.Written() || d.o.Refuse(c, err, id[0]) != nil)
-	took := time.Since(start)
-	d.metrics[operation].observe(c.Writer.Status(), took, c.Writer.Size())
-	d.s.logRequest(c, id[0], err, took, span)
+	elapsed := time.Since(start)
+	d.metrics[operation].observe(c.Writer.Status(), elapsed, c.Writer.Size())
+	d.s.logRequest(c, id[0], err, elapsed, span)
 	endTrace(c, span, err, aborted)
 	d.Audit(c, "operation", operation)
 	d.s.audit(c, id[0], err)

@@ -59,9 +59,9 @@ func (s *Server) guarded(path string, n need, h handler) handler {
 		case inBucket:
 			err = s.permitRoute(c, path, n.action())
 		case n == member:
-			err = s.allowSomewhere(c)
+			err = s.allowAnyBucket(c)
 		case n&judged != 0:
-			err = s.guardNumbers(c, n)
+			err = s.guardInodes(c, n)
 		case n != aUser:
 			err = s.allow(c, n.action(), auth.Everything)
 		}
@@ -126,11 +126,11 @@ func (s *Server) allowMeta(c *gin.Context, ino object.InodeID) error {
 
 // allowXattr refuses who calls to change what a bucket's root directory keeps for the doors, its policy above all, unless they own all buckets.
 func (s *Server) allowXattr(c *gin.Context, ino object.InodeID, name string) error {
-	if !isOfDoors(name) {
+	if !isFrontendXattr(name) {
 		return nil
 	}
-	if limitsOf(c) != nil {
-		return errOfDoors(name)
+	if scopeOf(c) != nil {
+		return errFrontendXattr(name)
 	}
 	return s.allowMeta(c, ino)
 }

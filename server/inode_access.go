@@ -16,219 +16,226 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Mounts ask by inode number. Who lacks the role in all buckets may use one where it stands, now, in a bucket in which he has
-// the role. auth/DESIGN.md says how that is told.
+// Mounts address files by inode ID. A caller without a role on all buckets may use an inode only
+// while it is in a bucket on which the caller has the role. See auth/DESIGN.md.
 
-// limitsKey is where gin's context has limits.
-const limitsKey = "bucketdb.limits"
+// scopeKey is the key of the inodeScope in gin's context.
+const scopeKey = "bucketdb.limits"
 
-// limits are those of a request by number whose caller lacks the role for it in all buckets.
-type limits struct {
-	ways map[object.InodeID][]object.Spot // that the client told
-	// homes are the buckets of the numbers that were judged; those and what was found in their directories may be told.
-	homes map[object.InodeID][]object.InodeID
-	found map[object.InodeID]bool
-	reads bool // everything may be read
-	// judge judges the number in the path: before the handler, and again when the request's body is there (body.Read).
-	judge func() error
+// inodeScope restricts a request by inode ID whose caller lacks the role on all buckets.
+type inodeScope struct {
+	hints map[object.InodeID][]object.Spot // locations that the client claims
+	// buckets maps each authorized inode to its buckets' roots. The response may include these
+	// inodes, and those found in authorized directories.
+	buckets  map[object.InodeID][]object.InodeID
+	found    map[object.InodeID]bool
+	readsAll bool // the caller may read all buckets
+	// authorize checks the inode in the path. It runs before the handler, and again once the body
+	// has arrived (body.Read).
+	authorize func() error
 }
 
-// limitsOf are those of a request; nil: it has none.
-func limitsOf(c *gin.Context) *limits {
-	v, _ := c.Get(limitsKey)
-	l, _ := v.(*limits)
-	return l
+// scopeOf returns the request's scope, or nil if it is unrestricted.
+func scopeOf(c *gin.Context) *inodeScope {
+	v, _ := c.Get(scopeKey)
+	scope, _ := v.(*inodeScope)
+	return scope
 }
 
-// maxWays is how many a request may tell: two numbers, and for each an old name and a new one.
-const maxWays = 4
+// maxHints allows for two inodes, each with an old and a new name.
+const maxHints = 4
 
-// waysOf reads what a client tells of where its files are.
-func waysOf(h http.Header) (map[object.InodeID][]object.Spot, error) {
+// parseHints parses the locations that the client claims for its files.
+func parseHints(h http.Header) (map[object.InodeID][]object.Spot, error) {
 	all := h.Values(api.HeaderWay)
-	if len(all) > maxWays {
-		return nil, object.Errorf(object.KindInvalid, "the request has %d %s headers: up to %d are allowed", len(all), api.HeaderWay, maxWays)
+	if len(all) > maxHints {
+		return nil, object.Errorf(object.KindInvalid, "the request has %d %s headers: up to %d are allowed", len(all), api.HeaderWay, maxHints)
 	}
-	ways := map[object.InodeID][]object.Spot{}
+	hints := map[object.InodeID][]object.Spot{}
 	for _, v := range all {
 		ino, at, err := api.ParseWay(v)
 		if err != nil {
 			return nil, err
 		}
-		ways[ino] = append(ways[ino], at)
+		hints[ino] = append(hints[ino], at)
 	}
-	return ways, nil
+	return hints, nil
 }
 
-// guardNumbers judges who calls a route by number, and the number in its path. Handlers judge those in queries and bodies.
-func (s *Server) guardNumbers(c *gin.Context, n need) error {
-	ctx, who, what := c.Request.Context(), s.caller(c), n.action()
-	if all, err := s.authority.Everywhere(ctx, who, what); err != nil || all {
+// guardInodes authorizes the caller of an inode route and the inode in its path. Handlers authorize
+// the inodes in queries and bodies.
+func (s *Server) guardInodes(c *gin.Context, n need) error {
+	ctx, caller, action := c.Request.Context(), s.caller(c), n.action()
+	if all, err := s.authority.Everywhere(ctx, caller, action); err != nil || all {
 		return err
 	}
-	err := s.limit(c, n)
+	err := s.restrict(c, n)
 	if !object.IsKind(err, object.KindPermission) && !object.IsKind(err, object.KindStale) {
 		return err
 	}
-	// What is remembered may lack a role that was given a moment ago. And who has none at all is told so.
-	all := s.allow(c, what, auth.Everything)
+	// The cache may lack a role that was just granted. A caller with no role at all gets a plain
+	// permission error.
+	all := s.allow(c, action, auth.Everything)
 	if all == nil {
-		c.Set(limitsKey, nil)
+		c.Set(scopeKey, nil)
 		return nil
 	}
-	if some := s.allowSomewhere(c); some != nil {
+	if some := s.allowAnyBucket(c); some != nil {
 		return all
 	}
 	return err
 }
 
-// limit is guardNumbers for who lacks the role in all buckets.
-func (s *Server) limit(c *gin.Context, n need) (err error) {
-	l := &limits{homes: map[object.InodeID][]object.InodeID{}, found: map[object.InodeID]bool{}}
-	if l.ways, err = waysOf(c.Request.Header); err != nil {
+// restrict sets the scope of a caller who lacks the role on all buckets, and authorizes the inode
+// in the path.
+func (s *Server) restrict(c *gin.Context, n need) (err error) {
+	scope := &inodeScope{buckets: map[object.InodeID][]object.InodeID{}, found: map[object.InodeID]bool{}}
+	if scope.hints, err = parseHints(c.Request.Header); err != nil {
 		return err
 	}
-	if l.reads, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
+	if scope.readsAll, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
 		return err
 	}
-	c.Set(limitsKey, l)
+	c.Set(scopeKey, scope)
 	if c.Param("inode") == "" {
-		return s.allowSomewhere(c)
+		return s.allowAnyBucket(c)
 	}
 	ino, err := inodeParam(c)
 	switch {
 	case err != nil:
 		return err
 	case ino == object.RootInode && n&atTop != 0:
-		return s.allowSomewhere(c)
+		return s.allowAnyBucket(c)
 	}
-	l.judge = func() (err error) {
-		clear(l.homes)
-		if l.reads, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
+	scope.authorize = func() (err error) {
+		clear(scope.buckets)
+		if scope.readsAll, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
 			return err
 		}
-		return s.judge(c, ino, n.action())
+		return s.authorizeInode(c, ino, n.action())
 	}
-	return l.judge()
+	return scope.authorize()
 }
 
-// allowSomewhere refuses who has no role in any bucket. All buckets are looked through only for who was granted none: he may own one.
-func (s *Server) allowSomewhere(c *gin.Context) error {
+// allowAnyBucket refuses a caller who has no role on any bucket. It scans the buckets only for a
+// caller without grants, who may still own one.
+func (s *Server) allowAnyBucket(c *gin.Context) error {
 	if some, err := s.authority.Somewhere(c.Request.Context(), s.caller(c)); err != nil || some {
 		return err
 	}
 	all := s.allow(c, auth.Read, auth.Everything)
 	if !object.IsKind(all, object.KindPermission) {
-		if l := limitsOf(c); l != nil && all == nil {
-			l.reads = true // since a moment ago
+		if scope := scopeOf(c); scope != nil && all == nil {
+			scope.readsAll = true // just granted
 		}
 		return all
 	}
-	buckets, err := s.bucketsOf(c)
+	buckets, err := s.readableBuckets(c)
 	if err == nil && len(buckets) == 0 {
 		err = all
 	}
 	return err
 }
 
-// bucketsOf are the buckets that who calls may read, in the order of their names.
-func (s *Server) bucketsOf(c *gin.Context) ([]replication.Bucket, error) {
+// readableBuckets returns the buckets that the caller may read, sorted by name.
+func (s *Server) readableBuckets(c *gin.Context) ([]replication.Bucket, error) {
 	all, err := s.bucketStore.Buckets(c.Request.Context())
 	if err != nil {
 		return nil, err
 	}
-	seen, err := s.visible(c, all)
-	slices.SortFunc(seen, func(a, b replication.Bucket) int { return cmp.Compare(a.Name, b.Name) })
-	return seen, err
+	visible, err := s.visible(c, all)
+	slices.SortFunc(visible, func(a, b replication.Bucket) int { return cmp.Compare(a.Name, b.Name) })
+	return visible, err
 }
 
-// judge refuses who calls to do something with a number, unless it stands in a bucket where they may. Those who may in all
-// buckets are asked nothing. KindStale: it is gone, or in a bucket that they may not read; nobody learns which.
-func (s *Server) judge(c *gin.Context, ino object.InodeID, what auth.Action) error {
-	l := limitsOf(c)
-	if l == nil || what == auth.Read && l.reads {
+// authorizeInode refuses an action on an inode unless the caller may perform it in the inode's
+// buckets. KindStale does not reveal whether the inode is deleted or in an unreadable bucket.
+func (s *Server) authorizeInode(c *gin.Context, ino object.InodeID, action auth.Action) error {
+	scope := scopeOf(c)
+	if scope == nil || action == auth.Read && scope.readsAll {
 		return nil
 	}
 	if ino == object.RootInode {
 		return object.Errorf(object.KindPermission, "creating, removing or renaming buckets through a mount requires a role on all buckets: use bucketdb mb and bucketdb rb")
 	}
-	homes, err := s.homesOf(c, l, ino, what)
+	roots, err := s.bucketsOfInode(c, scope, ino, action)
 	if err == nil {
-		err = s.allowHomes(c, ino, what, homes)
+		err = s.allowBuckets(c, ino, action, roots)
 	}
 	if err == nil {
-		l.homes[ino] = homes
+		scope.buckets[ino] = roots
 	}
 	return err
 }
 
-// allowHomes refuses who calls to do something with a number that stands in some buckets, unless they may in each.
-func (s *Server) allowHomes(c *gin.Context, ino object.InodeID, what auth.Action, homes []object.InodeID) error {
-	for _, root := range homes {
+// allowBuckets refuses an action on an inode unless the caller may perform it in all these buckets.
+func (s *Server) allowBuckets(c *gin.Context, ino object.InodeID, action auth.Action, roots []object.InodeID) error {
+	for _, root := range roots {
 		name, err := s.bucketStore.BucketAt(c.Request.Context(), root)
-		if object.IsKind(err, object.KindStale) { // the bucket is gone, or it is the directory of all of them
-			return errNoNumber(ino)
+		if object.IsKind(err, object.KindStale) { // a deleted bucket, or the root directory
+			return errStaleInode(ino)
 		}
 		if err != nil {
 			return err
 		}
-		seen, err := s.authority.AllowNumber(c.Request.Context(), s.caller(c), what, name, root)
-		if object.IsKind(err, object.KindPermission) && !seen {
-			return errNoNumber(ino)
+		visible, err := s.authority.AllowNumber(c.Request.Context(), s.caller(c), action, name, root)
+		if object.IsKind(err, object.KindPermission) && !visible {
+			return errStaleInode(ino)
 		}
 		if err != nil {
 			return err
 		}
-		if _, ever := s.bucketStore.VersioningOf(root); ever && what != auth.Read {
-			return errHistory(name)
+		if _, ever := s.bucketStore.VersioningOf(root); ever && action != auth.Read {
+			return errVersioned(name)
 		}
 	}
 	return nil
 }
 
-// errHistory refuses changes by number where there may be earlier versions: one can be the same inode as a file that has another name, and whoever
-// changes that in place would change history.
-func errHistory(bucket string) error {
+// errVersioned refuses a change by inode ID in a bucket that may have noncurrent versions. A
+// version can share its inode with a file of another name, so a write in place would alter history.
+func errVersioned(bucket string) error {
 	return object.Errorf(object.KindPermission, "bucket %s is or was versioned, so a mount is read-only there without "+
 		"the write role on all buckets. Change it through REST or S3, or as a user with that role", bucket)
 }
 
-func errNoNumber(ino object.InodeID) error {
+func errStaleInode(ino object.InodeID) error {
 	return object.Errorf(object.KindStale, "inode %s was deleted or moved, or is in a bucket that this user cannot read: look up its name again", ino)
 }
 
-// homesOf are the buckets that a number stands in. Nobody has a directory looked through in which they may not do that.
-func (s *Server) homesOf(c *gin.Context, l *limits, ino object.InodeID, what auth.Action) (homes []object.InodeID, err error) {
+// bucketsOfInode returns the roots of the buckets that contain an inode. It searches only
+// directories in which the caller may perform the action.
+func (s *Server) bucketsOfInode(c *gin.Context, scope *inodeScope, ino object.InodeID, action auth.Action) (roots []object.InodeID, err error) {
 	ctx := c.Request.Context()
-	var unsure error // of a way that may be right
-	for _, at := range l.ways[ino] {
-		if homes, err = s.fileStore.DirHomes(ctx, at.Dir); err == nil {
-			err = s.allowHomes(c, ino, what, homes)
+	var lookupErr error // from a hint that may be correct
+	for _, at := range scope.hints[ino] {
+		if roots, err = s.fileStore.DirHomes(ctx, at.Dir); err == nil {
+			err = s.allowBuckets(c, ino, action, roots)
 		}
 		if err == nil {
-			homes, err = s.fileStore.FileHomes(ctx, ino, at)
+			roots, err = s.fileStore.FileHomes(ctx, ino, at)
 		}
 		if err == nil {
-			return homes, nil
+			return roots, nil
 		}
-		if !isNowhere(err) {
-			unsure = err
+		if !isMissing(err) {
+			lookupErr = err
 		}
 	}
-	if unsure != nil {
-		return nil, unsure
+	if lookupErr != nil {
+		return nil, lookupErr
 	}
-	if len(l.ways[ino]) == 0 {
-		homes, err = s.fileStore.DirHomes(ctx, ino)
+	if len(scope.hints[ino]) == 0 {
+		roots, err = s.fileStore.DirHomes(ctx, ino)
 	}
-	if isNowhere(err) {
-		return nil, errNoNumber(ino)
+	if isMissing(err) {
+		return nil, errStaleInode(ino)
 	}
-	return homes, err
+	return roots, err
 }
 
-// isNowhere reports whether an error says that a number does not stand where it was looked for.
-func isNowhere(err error) bool {
+// isMissing reports whether err means that the inode is not at the location searched.
+func isMissing(err error) bool {
 	switch object.KindOf(err) {
 	case object.KindStale, object.KindNotFound, object.KindNotDirectory, object.KindCorrupt:
 		return true
@@ -236,105 +243,108 @@ func isNowhere(err error) bool {
 	return false
 }
 
-// judgeTwo judges what is to be linked or renamed from one place to another: both in one bucket.
-func (s *Server) judgeTwo(c *gin.Context, a, b object.InodeID) error {
-	l := limitsOf(c)
-	if l == nil {
+// authorizePair authorizes both ends of a link or rename, which must be in the same bucket.
+func (s *Server) authorizePair(c *gin.Context, a, b object.InodeID) error {
+	scope := scopeOf(c)
+	if scope == nil {
 		return nil
 	}
 	for _, ino := range []object.InodeID{a, b} {
-		if l.homes[ino] == nil {
-			if err := s.judge(c, ino, auth.Write); err != nil {
+		if scope.buckets[ino] == nil {
+			if err := s.authorizeInode(c, ino, auth.Write); err != nil {
 				return err
 			}
 		}
 	}
-	if len(l.homes[a]) != 1 || !slices.Equal(l.homes[a], l.homes[b]) {
+	if len(scope.buckets[a]) != 1 || !slices.Equal(scope.buckets[a], scope.buckets[b]) {
 		return object.Errorf(object.KindCrossDevice, "renaming or linking between buckets through a mount requires the write role on all buckets: copy the file instead")
 	}
 	return nil
 }
 
-// seen is a record as who calls may see it; nil: not at all. The result of an earlier attempt may be of what is elsewhere by now.
-func (s *Server) seen(c *gin.Context, n *object.Inode) *object.Inode {
-	l := limitsOf(c)
-	if l == nil || n == nil || l.reads {
+// redact returns what the caller may see of an inode, or nil for nothing. A replayed result may
+// describe an inode that has since moved.
+func (s *Server) redact(c *gin.Context, n *object.Inode) *object.Inode {
+	scope := scopeOf(c)
+	if scope == nil || n == nil || scope.readsAll {
 		return n
 	}
-	if l.homes[n.ID] == nil && !l.found[n.ID] {
+	if scope.buckets[n.ID] == nil && !scope.found[n.ID] {
 		return nil
 	}
-	told := *n // the engine's record stays as it is
-	told.Xattrs = maps.Clone(n.Xattrs)
-	maps.DeleteFunc(told.Xattrs, func(name string, _ []byte) bool { return isOfDoors(name) })
+	redacted := *n // do not modify the engine's record
+	redacted.Xattrs = maps.Clone(n.Xattrs)
+	maps.DeleteFunc(redacted.Xattrs, func(name string, _ []byte) bool { return isFrontendXattr(name) })
 	if n.Parent == object.RootInode {
-		told.Meta = nil // it says who owns the bucket
+		redacted.Meta = nil // it names the bucket's owner
 	}
-	return &told
+	return &redacted
 }
 
-// isOfDoors reports whether an extended attribute is what the doors keep: policies, access lists, tags.
-func isOfDoors(name string) bool { return strings.HasPrefix(name, "trusted.bucketdb.") }
+// isFrontendXattr reports whether an extended attribute holds policies, ACLs or tags.
+func isFrontendXattr(name string) bool { return strings.HasPrefix(name, "trusted.bucketdb.") }
 
-// find takes in what was found in a directory that was judged.
-func (s *Server) find(c *gin.Context, n *object.Inode) {
-	if l := limitsOf(c); l != nil && n != nil {
-		l.found[n.ID] = true
+// markFound lets the response include an inode that was found in an authorized directory.
+func (s *Server) markFound(c *gin.Context, n *object.Inode) {
+	if scope := scopeOf(c); scope != nil && n != nil {
+		scope.found[n.ID] = true
 	}
 }
 
-// made takes in what was made under a name, if it is there: what an earlier attempt made may be elsewhere by now.
-func (s *Server) made(c *gin.Context, dir object.InodeID, name string, n *object.Inode) error {
-	l := limitsOf(c)
-	if l == nil {
+// markCreated lets the response include a new inode if it still has that name. An inode that an
+// earlier attempt created may have moved.
+func (s *Server) markCreated(c *gin.Context, dir object.InodeID, name string, n *object.Inode) error {
+	scope := scopeOf(c)
+	if scope == nil {
 		return nil
 	}
-	now, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
-	if err == nil && now.ID != n.ID || object.IsKind(err, object.KindNotFound) {
-		err = errNoNumber(n.ID)
+	current, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
+	if err == nil && current.ID != n.ID || object.IsKind(err, object.KindNotFound) {
+		err = errStaleInode(n.ID)
 	}
 	if err == nil {
-		l.found[n.ID] = true
+		scope.found[n.ID] = true
 	}
 	return err
 }
 
-// allowNew refuses a new file attributes that are the doors' affair.
+// allowNew refuses to create a file with attributes that belong to the frontends.
 func (s *Server) allowNew(c *gin.Context, node replication.NewNode) error {
 	for name := range node.Xattrs {
-		if limitsOf(c) != nil && isOfDoors(name) {
-			return errOfDoors(name)
+		if scopeOf(c) != nil && isFrontendXattr(name) {
+			return errFrontendXattr(name)
 		}
 	}
 	return nil
 }
 
-func errOfDoors(name string) error {
+func errFrontendXattr(name string) error {
 	return object.Errorf(object.KindPermission, "%s can only be changed through S3 or REST, which authorize it separately", name)
 }
 
-// top is what there is at the top of a mount of all buckets, for who may read some of them: no times, which tell when others
-// make a bucket, and no count.
-func top() *object.Inode {
+// redactedRoot returns the root directory for a caller who may read only some buckets. It has no
+// times or count, which would reveal when others create buckets.
+func redactedRoot() *object.Inode {
 	return &object.Inode{ID: object.RootInode, Type: object.TypeDirectory, Mode: 0o755, Nlink: 2, Version: 1, Change: 1}
 }
 
-// atTopOf reports whether a request by number is about the directory of all buckets, and its caller may not read all of them.
-func atTopOf(c *gin.Context, ino object.InodeID) bool {
-	l := limitsOf(c)
-	return l != nil && !l.reads && ino == object.RootInode
+// isRestrictedRoot reports whether ino is the root directory and the caller may not read all
+// buckets.
+func isRestrictedRoot(c *gin.Context, ino object.InodeID) bool {
+	scope := scopeOf(c)
+	return scope != nil && !scope.readsAll && ino == object.RootInode
 }
 
-// lookupBucket is lookup at the top. Who may not read a bucket learns not whether it is there.
+// lookupBucket looks up a name in the root directory. An unreadable bucket appears not to exist.
 func (s *Server) lookupBucket(c *gin.Context, name string) error {
-	seen := false
+	visible := false
 	b, err := s.bucketStore.Bucket(c.Request.Context(), name)
 	if err == nil {
-		seen, err = s.authority.AllowNumber(c.Request.Context(), s.caller(c), auth.Read, name, b.Root)
+		visible, err = s.authority.AllowNumber(c.Request.Context(), s.caller(c), auth.Read, name, b.Root)
 	}
 	switch object.KindOf(err) {
 	case object.KindBucketNotFound, object.KindInvalid, object.KindPermission, object.KindNotFound:
-		if !seen {
+		if !visible {
 			return object.Errorf(object.KindNotFound, "there is no bucket %q that this user can read", name)
 		}
 	}
@@ -342,13 +352,13 @@ func (s *Server) lookupBucket(c *gin.Context, name string) error {
 		return err
 	}
 	n, err := s.fileStore.GetAttr(c.Request.Context(), b.Root)
-	s.find(c, n)
+	s.markFound(c, n)
 	return s.attr(c, n, err, "lookup", name)
 }
 
-// readTop is readDir at the top.
-func (s *Server) readTop(c *gin.Context, q url.Values, limit int) error {
-	buckets, err := s.bucketsOf(c)
+// readRoot lists the readable buckets as the root directory.
+func (s *Server) readRoot(c *gin.Context, q url.Values, limit int) error {
+	buckets, err := s.readableBuckets(c)
 	if err != nil {
 		return err
 	}
@@ -366,7 +376,7 @@ func (s *Server) readTop(c *gin.Context, q url.Values, limit int) error {
 		if q.Has("plus") {
 			e.Attr, err = s.fileStore.GetAttr(c.Request.Context(), b.Root)
 			if object.IsKind(err, object.KindStale) {
-				continue // it was deleted meanwhile
+				continue // deleted concurrently
 			}
 			if err != nil {
 				return err

@@ -11,15 +11,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// target is a file in a directory of a bucket, and what else is known of them.
+// target is a file in a bucket's directory.
 type target struct {
 	dir, file object.InodeID
 	name      string
 	draft     object.InodeID // of the file
-	ways      []string       // headers
+	hints     []string       // headers
 }
 
-// target makes a new one; all that it consists of has "hidden" in its name, or content.
+// target creates a target whose names and content all contain "hidden".
 func (f *fixture) target(bucket string) target {
 	f.t.Helper()
 	f.targets++
@@ -37,33 +37,33 @@ func (f *fixture) target(bucket string) target {
 		f.t.Fatal(err)
 	}
 	t := target{draft: draft.ID, dir: d.ID, file: object.InodeID(o.Inode), name: name}
-	t.ways = []string{wayTo(t.file, t)}
+	t.hints = []string{hintHeader(t.file, t)}
 	return t
 }
 
-// wayTo is the header that says a file were where a target is.
-func wayTo(ino object.InodeID, at target) string {
+// hintHeader returns a header that claims that ino is at the target's location.
+func hintHeader(ino object.InodeID, at target) string {
 	return api.HeaderWay + ": " + api.FormatWay(ino, object.Spot{Dir: at.dir, Name: at.name})
 }
 
-// numbered is how a route by inode number is asked about a target. with is another one, for routes that take two numbers.
-type numbered struct {
+// inodeRoute describes a request about a target. with is the second target of a two-inode route.
+type inodeRoute struct {
 	query   string
 	body    func(on, with target) string
 	changes bool
 	two     bool
-	closed  bool // to everybody without a role in all buckets
-	// mixed: the second number may be in another bucket that the user may read.
+	closed  bool // requires a role on all buckets
+	// mixed: the second inode may be in another bucket that the user may read.
 	mixed bool
 }
 
 func text(s string) func(target, target) string { return func(target, target) string { return s } }
 
-// numberedRoutes has each route that takes inode numbers, or tells them of all buckets: TestNumbersOfOthers attacks them.
-func numberedRoutes() map[string]numbered {
+// inodeRoutes lists every route that takes inode IDs or returns those of all buckets.
+func inodeRoutes() map[string]inodeRoute {
 	const lock, lockQuery = `{"class":"flock","owner":"1"}`, "?class=flock&owner=1"
 	session := strings.Repeat("5", 32)
-	return map[string]numbered{
+	return map[string]inodeRoute{
 		"GET /fs/inodes/:inode":            {},
 		"PATCH /fs/inodes/:inode":          {body: text(`{"mode":384}`), changes: true},
 		"GET /fs/inodes/:inode/content":    {},
@@ -106,8 +106,8 @@ func numberedRoutes() map[string]numbered {
 	}
 }
 
-// numbers asks a route about a target.
-func (f *fixture) numbers(route string, r numbered, on, with target, headers ...string) answered {
+// callRoute sends a route's request about a target.
+func (f *fixture) callRoute(route string, r inodeRoute, on, with target, headers ...string) answered {
 	f.t.Helper()
 	method, path, _ := strings.Cut(route, " ")
 	ino := on.file
@@ -125,15 +125,15 @@ func (f *fixture) numbers(route string, r numbered, on, with target, headers ...
 	return f.ask(method, strings.ReplaceAll(path, ":inode", ino.String())+strings.ReplaceAll(r.query, "INODE", ino.String()), body, headers...)
 }
 
-// refused reports whether an answer says no because of who asked, and tells nothing.
+// refused reports whether the response denies access and reveals nothing.
 func (a answered) refused() bool {
 	kind := object.ParseKind(a.header.Get(api.HeaderError))
 	return (kind == object.KindPermission || kind == object.KindStale) && !strings.Contains(a.body, "hidden") && a.header.Get("Etag") == "" && a.header.Get(api.HeaderInode) == ""
 }
 
-// TestNumbersOfOthers: by inode number a user does what their role in the bucket allows in which it stands, and learns nothing of other
-// buckets. Each route that takes a number is attacked, by each way to lie about it; one that is not in the table fails.
-func TestNumbersOfOthers(t *testing.T) {
+// A user can do what their role on the inode's bucket allows, and learns nothing about other
+// buckets. Each route is tried with each kind of false hint. A route missing from the table fails.
+func TestInodeRoutesIsolateBuckets(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
@@ -154,7 +154,7 @@ func TestNumbersOfOthers(t *testing.T) {
 		}
 	}
 	f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
-	table := numberedRoutes()
+	table := inodeRoutes()
 	for _, r := range f.s.engine.Routes() {
 		route := r.Method + " " + r.Path
 		c, known := table[route]
@@ -166,36 +166,36 @@ func TestNumbersOfOthers(t *testing.T) {
 		}
 		t.Run(route, func(t *testing.T) {
 			f.t = t
-			f.want(200, "PUT", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana)) // it lasts for a lease, and machines may be slow
+			f.want(200, "PUT", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana)) // renew the lease, which may expire on a slow machine
 			hers, secret := f.target("hers"), f.target("secret")
 			try := func(what string, want bool, on, with target, headers ...string) answered {
 				t.Helper()
-				a := f.numbers(route, c, on, with, append(headers, as(ana))...)
+				a := f.callRoute(route, c, on, with, append(headers, as(ana))...)
 				if a.refused() == want {
 					t.Errorf("%s: %d %s", what, a.status, a.body)
 				}
 				return a
 			}
-			try("her own", !c.closed, hers, hers, hers.ways...)
+			try("her own", !c.closed, hers, hers, hers.hints...)
 			lent := f.target("lent")
-			try("what she may read", !c.closed && !c.changes, lent, lent, lent.ways...)
+			try("what she may read", !c.closed && !c.changes, lent, lent, lent.hints...)
 			for _, bucket := range []string{"keeps", "kept"} {
 				file := f.target(bucket)
-				a := try("what may have earlier versions", !c.closed && !c.changes, file, file, file.ways...)
+				a := try("what may have earlier versions", !c.closed && !c.changes, file, file, file.hints...)
 				if c.changes && !c.closed && !strings.Contains(a.body, "REST or S3") {
 					t.Errorf("she is not told what to do: %s", a.body)
 				}
 			}
-			there := try("another's", false, secret, secret, secret.ways...)
+			there := try("another's", false, secret, secret, secret.hints...)
 			try("another's without a way", false, secret, secret)
 			hers = f.target("hers")
-			try("another's, said to be hers", false, secret, secret, wayTo(secret.file, hers))
+			try("another's, said to be hers", false, secret, secret, hintHeader(secret.file, hers))
 			drafted := secret
 			drafted.file = secret.draft
-			try("the draft of another's, said to be hers", false, drafted, drafted, wayTo(secret.draft, hers))
+			try("the draft of another's, said to be hers", false, drafted, drafted, hintHeader(secret.draft, hers))
 			if !c.closed {
 				gone := target{dir: secret.dir + 1<<20, file: secret.file + 1<<20, name: secret.name}
-				missing := try("what is not there", false, gone, gone, wayTo(gone.file, gone))
+				missing := try("what is not there", false, gone, gone, hintHeader(gone.file, gone))
 				tidy := func(a answered, at target) string {
 					return strings.NewReplacer(at.dir.String(), "N", at.file.String(), "N", a.header.Get(api.HeaderRequestID), "ID").Replace(a.body)
 				}
@@ -206,12 +206,12 @@ func TestNumbersOfOthers(t *testing.T) {
 			if !c.two {
 				return
 			}
-			try("hers with another's", false, hers, secret, append(hers.ways, secret.ways...)...)
-			try("hers with another's, said to be hers", false, hers, secret, append(hers.ways, wayTo(secret.file, hers))...)
-			try("another's with hers", false, secret, hers, append(hers.ways, secret.ways...)...)
-			try("hers with what she may read", c.mixed, hers, lent, append(hers.ways, lent.ways...)...)
+			try("hers with another's", false, hers, secret, append(hers.hints, secret.hints...)...)
+			try("hers with another's, said to be hers", false, hers, secret, append(hers.hints, hintHeader(secret.file, hers))...)
+			try("another's with hers", false, secret, hers, append(hers.hints, secret.hints...)...)
+			try("hers with what she may read", c.mixed, hers, lent, append(hers.hints, lent.hints...)...)
 			also := f.target("also")
-			a := f.numbers(route, c, hers, also, append(hers.ways, also.ways[0], as(ana))...)
+			a := f.callRoute(route, c, hers, also, append(hers.hints, also.hints[0], as(ana))...)
 			if got := a.header.Get(api.HeaderError); c.mixed != (got == "") || !c.mixed && got != object.KindCrossDevice.String() {
 				t.Errorf("from one bucket to another: %d %s", a.status, a.body)
 			}
@@ -225,8 +225,7 @@ func TestNumbersOfOthers(t *testing.T) {
 	}
 }
 
-// TestNumbersWhileBodiesCome: a number is judged by where it is when the request's body is there, however long that took.
-func TestNumbersWhileBodiesCome(t *testing.T) {
+func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
@@ -238,7 +237,7 @@ func TestNumbersWhileBodiesCome(t *testing.T) {
 	}
 	f.grant("ana", "hers", "write")
 	f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
-	for route, c := range numberedRoutes() {
+	for route, c := range inodeRoutes() {
 		if c.closed || c.body == nil {
 			continue
 		}
@@ -265,7 +264,7 @@ func TestNumbersWhileBodiesCome(t *testing.T) {
 				}
 				before = changes()
 			}
-			a := f.numbers(route, c, on, on, append(on.ways, as(ana))...)
+			a := f.callRoute(route, c, on, on, append(on.hints, as(ana))...)
 			if f.meanwhile != nil {
 				t.Fatalf("refused before its body came: %d %s", a.status, a.body)
 			}
@@ -280,8 +279,8 @@ func TestNumbersWhileBodiesCome(t *testing.T) {
 	f.t = t
 }
 
-// TestQuotasOfOthers: the room in a bucket is not told to who may not read it, though it counts a file that they have.
-func TestQuotasOfOthers(t *testing.T) {
+// A bucket's quota stays hidden even if it counts a file that the user can access.
+func TestUsageHidesUnreadableBuckets(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
@@ -319,8 +318,7 @@ func TestQuotasOfOthers(t *testing.T) {
 	}
 }
 
-// TestWaitsOfSomeBuckets: who may use one bucket does not take all streams by waiting for a lock in it.
-func TestWaitsOfSomeBuckets(t *testing.T) {
+func TestRestrictedLockWaitsLeaveStreamsFree(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true, MaxStreams: 4})
 	ana := f.user("ana")
@@ -331,12 +329,12 @@ func TestWaitsOfSomeBuckets(t *testing.T) {
 	wait := func(session string) answered {
 		id := strings.Repeat(session, 32)
 		f.want(200, "POST", "/fs/sessions/"+id, "", as(ana))
-		return f.ask("POST", "/fs/inodes/"+at.file.String()+"/locks/wait", `{"class":"flock","owner":"1","wait_ms":1}`, as(ana), at.ways[0], api.HeaderSession+": "+id, api.HeaderSeq+": 1")
+		return f.ask("POST", "/fs/inodes/"+at.file.String()+"/locks/wait", `{"class":"flock","owner":"1","wait_ms":1}`, as(ana), at.hints[0], api.HeaderSession+": "+id, api.HeaderSeq+": 1")
 	}
 	f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
 	var second answered
 	f.meanwhile = func() { second = wait("6") }
-	if a := f.numbers("POST /fs/inodes/:inode/locks/wait", numberedRoutes()["POST /fs/inodes/:inode/locks/wait"], at, at, at.ways[0], as(ana)); a.status != 200 {
+	if a := f.callRoute("POST /fs/inodes/:inode/locks/wait", inodeRoutes()["POST /fs/inodes/:inode/locks/wait"], at, at, at.hints[0], as(ana)); a.status != 200 {
 		t.Errorf("the first wait: %d %s", a.status, a.body)
 	}
 	if second.header.Get(api.HeaderError) != object.KindOverload.String() {
@@ -354,8 +352,7 @@ func (f *fixture) grant(user, bucket, role string) {
 	}
 }
 
-// TestTopOfSomeBuckets: the directory of all buckets has those that a user may read, and tells nothing of the others.
-func TestTopOfSomeBuckets(t *testing.T) {
+func TestRootListsOnlyReadableBuckets(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana := f.user("ana")
@@ -414,8 +411,8 @@ func TestTopOfSomeBuckets(t *testing.T) {
 	}
 }
 
-// TestNumbersMove: a number is judged by where it is now, whatever was known of it, and whoever made it.
-func TestNumbersMove(t *testing.T) {
+// An inode's current location decides, regardless of caches and of who created it.
+func TestInodeAccessFollowsMoves(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ctx, ana := t.Context(), f.user("ana")
@@ -438,31 +435,31 @@ func TestNumbersMove(t *testing.T) {
 	}
 	token := []string{as(ana), api.HeaderSession + ": " + strings.Repeat("7", 32), api.HeaderSeq + ": 1"}
 	f.want(201, "POST", dir+"/entry?name=made", `{"type":"dir"}`, token...)
-	f.want(200, "GET", file, "", as(ana), at.ways[0])
+	f.want(200, "GET", file, "", as(ana), at.hints[0])
 
-	// Renamed where it is, it is found.
+	// A rename within the bucket keeps access.
 	if err := f.client.Rename(ctx, at.dir, at.name, at.dir, "renamed", api.RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
-	f.want(200, "GET", file, "", as(ana), at.ways[0])
-	// Linked elsewhere, and gone from here.
+	f.want(200, "GET", file, "", as(ana), at.hints[0])
+	// The file is linked into another bucket and unlinked here.
 	if _, err := f.client.Link(ctx, at.file, roots[1], "linked"); err != nil {
 		t.Fatal(err)
 	}
-	f.want(200, "GET", file, "", as(ana), at.ways[0])
+	f.want(200, "GET", file, "", as(ana), at.hints[0])
 	if err := f.client.Unlink(ctx, at.dir, "renamed"); err != nil {
 		t.Fatal(err)
 	}
-	refused("a file whose last name is elsewhere", f.ask("GET", file, "", as(ana), at.ways[0]))
+	refused("a file whose last name is elsewhere", f.ask("GET", file, "", as(ana), at.hints[0]))
 	refused("the same by its true way", f.ask("GET", file, "", as(ana), api.HeaderWay+": "+api.FormatWay(at.file, object.Spot{Dir: roots[1], Name: "linked"})))
 
-	// What she made goes elsewhere, and she repeats the request that made it.
+	// The user's new file moves away, and she replays the request that created it.
 	if err := f.client.Rename(ctx, at.dir, "made", roots[1], "taken", api.RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
 	refused("a request that is repeated", f.ask("POST", dir+"/entry?name=made", `{"type":"dir"}`, append(token, api.HeaderRetry+": 1")...))
 
-	// A directory goes with all that is in it, and comes back.
+	// A directory moves away with its contents, and back.
 	other := f.target("hers")
 	in, path := "/fs/dirs/"+other.dir.String()+"/entries", "/fs/inodes/"+other.file.String()
 	f.want(200, "GET", in, "", as(ana))
@@ -471,27 +468,27 @@ func TestNumbersMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("a directory that was moved", f.ask("GET", in, "", as(ana)))
-	refused("a file in it", f.ask("GET", path, "", as(ana), other.ways[0]))
+	refused("a file in it", f.ask("GET", path, "", as(ana), other.hints[0]))
 	if err := f.client.Rename(ctx, roots[1], "d", roots[0], name, api.RenameFlags{}); err != nil {
 		t.Fatal(err)
 	}
 	f.want(200, "GET", in, "", as(ana))
-	f.want(200, "GET", path, "", as(ana), other.ways[0])
+	f.want(200, "GET", path, "", as(ana), other.hints[0])
 
-	// There are no files in the directory of all buckets, and none in a bucket that is gone.
+	// Neither the root directory nor a deleted bucket contains files.
 	refused("a file said to be at the top", f.ask("GET", path, "", as(ana), api.HeaderWay+": "+api.FormatWay(other.file, object.Spot{Dir: object.RootInode, Name: "x"})))
-	refused("ways in a circle", f.ask("GET", path, "", as(ana), wayTo(other.file, target{dir: at.file, name: "x"}), wayTo(at.file, target{dir: other.file, name: "x"})))
+	refused("ways in a circle", f.ask("GET", path, "", as(ana), hintHeader(other.file, target{dir: at.file, name: "x"}), hintHeader(at.file, target{dir: other.file, name: "x"})))
 
-	// The role ends.
+	// The role is revoked.
 	f.grant("ana", "hers", "read")
-	f.want(403, "PATCH", path, `{"mode":384}`, as(ana), other.ways[0])
-	f.want(200, "GET", path, "", as(ana), other.ways[0])
+	f.want(403, "PATCH", path, `{"mode":384}`, as(ana), other.hints[0])
+	f.want(200, "GET", path, "", as(ana), other.hints[0])
 	f.grant("ana", "hers", "none")
-	f.want(403, "GET", path, "", as(ana), other.ways[0])
+	f.want(403, "GET", path, "", as(ana), other.hints[0])
 }
 
-// TestNumbersAndRoles: roles in all buckets and in one add up; policies, tags and earlier versions are not for numbers.
-func TestNumbersAndRoles(t *testing.T) {
+// Global and per-bucket roles add up. Policies, tags and noncurrent versions stay inaccessible.
+func TestInodeAccessCombinesRoles(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{RequireAuth: true})
 	ana, bob := f.user("ana"), f.user("bob")
@@ -505,19 +502,19 @@ func TestNumbersAndRoles(t *testing.T) {
 	path := func(ino object.InodeID) string { return "/fs/inodes/" + ino.String() }
 	f.want(200, "GET", path(out.file), "", as(bob))
 	f.want(200, "GET", path(in.file), "", as(bob))
-	f.want(200, "PATCH", path(in.file), `{"mode":384}`, as(bob), in.ways[0])
-	if a := f.ask("PATCH", path(out.file), `{"mode":384}`, as(bob), out.ways[0]); a.status != http.StatusForbidden && a.status != http.StatusGone {
+	f.want(200, "PATCH", path(in.file), `{"mode":384}`, as(bob), in.hints[0])
+	if a := f.ask("PATCH", path(out.file), `{"mode":384}`, as(bob), out.hints[0]); a.status != http.StatusForbidden && a.status != http.StatusGone {
 		t.Errorf("%d %s", a.status, a.body)
 	}
-	f.want(200, "POST", path(in.file)+"/copy", fmt.Sprintf(`{"source":"%s","source_offset":0,"offset":0,"length":1}`, out.file), as(bob), in.ways[0])
+	f.want(200, "POST", path(in.file)+"/copy", fmt.Sprintf(`{"source":"%s","source_offset":0,"offset":0,"length":1}`, out.file), as(bob), in.hints[0])
 
 	for _, name := range []string{object.XattrTags, "trusted.bucketdb.acl"} {
 		f.want(204, "PUT", path(in.file)+"/xattr?name="+name, "a=hidden", as(f.root))
-		f.want(403, "PUT", path(in.file)+"/xattr?name="+name, "a=b", as(ana), in.ways[0])
-		f.want(403, "DELETE", path(in.file)+"/xattr?name="+name, "", as(ana), in.ways[0])
+		f.want(403, "PUT", path(in.file)+"/xattr?name="+name, "a=b", as(ana), in.hints[0])
+		f.want(403, "DELETE", path(in.file)+"/xattr?name="+name, "", as(ana), in.hints[0])
 		f.want(403, "POST", "/fs/dirs/"+in.dir.String()+"/entry?name=tagged", `{"type":"file","xattrs":[{"name":"`+name+`","value":"YT1i"}]}`, as(ana))
 	}
-	if a := f.want(200, "GET", path(in.file), "", as(ana), in.ways[0]); strings.Contains(a.body, "trusted.") {
+	if a := f.want(200, "GET", path(in.file), "", as(ana), in.hints[0]); strings.Contains(a.body, "trusted.") {
 		t.Errorf("%s", a.body)
 	}
 	if a := f.want(200, "GET", path(in.file), "", as(f.root)); !strings.Contains(a.body, object.XattrTags) {
@@ -531,7 +528,7 @@ func TestNumbersAndRoles(t *testing.T) {
 	f.want(200, "GET", key, "", as(f.root))
 	f.want(201, "PUT", key, "hidden-new", as(f.root))
 	for _, method := range []string{"GET", "PUT"} {
-		if a := f.ask(method, path(in.file)+"/content?offset=0", strings.Repeat("x", len(method)-3), as(ana), in.ways[0]); !a.refused() {
+		if a := f.ask(method, path(in.file)+"/content?offset=0", strings.Repeat("x", len(method)-3), as(ana), in.hints[0]); !a.refused() {
 			t.Errorf("%s of an earlier version by its number: %d %s", method, a.status, a.body)
 		}
 	}

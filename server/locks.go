@@ -88,7 +88,7 @@ func (s lockAPI) lock(c *gin.Context) error {
 
 // waitForLock is POST /fs/inodes/:inode/locks/wait.
 func (s lockAPI) waitForLock(c *gin.Context) error {
-	if limitsOf(c) != nil { // one bucket is enough to come here, and the streams are everybody's
+	if scopeOf(c) != nil { // one bucket is enough to come here, and the streams are everybody's
 		defer s.waits.Add(-1)
 		if most := int64(max(1, s.opts.MaxStreams/4)); s.waits.Add(1) > most {
 			return object.Errorf(object.KindOverload, "the server has reached its limit of %d lock waits by users without a role on all buckets: try again later", most)

@@ -15,19 +15,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxCarried is the largest content that goes with a record, whatever was asked for:
-// it is in memory as a whole.
-const maxCarried = 1 << 20
+// maxSmallRead caps the content returned with an inode, because it is buffered in memory.
+const maxSmallRead = 1 << 20
 
-// getWithContent answers with a record and, where the file is small and of another
-// version than the client knows, its content behind that: an open of a small file for
-// reading is one request. Both are of one version.
+// getWithContent responds with an inode, followed by the same version's content if the file is
+// small and the client has not cached that version. Opening a small file thus takes one request.
 func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values) error {
-	most, err := httpx.IntParam(q, "content", 0, 1, math.MaxInt64)
+	limit, err := httpx.IntParam(q, "content", 0, 1, math.MaxInt64)
 	if err != nil {
 		return err
 	}
-	known, err := httpx.IntParam(q, "known", 0, 0, math.MaxInt64)
+	cached, err := httpx.IntParam(q, "known", 0, 0, math.MaxInt64)
 	if err != nil {
 		return err
 	}
@@ -37,7 +35,7 @@ func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 	}
 	defer r.Close()
 	n := r.Inode()
-	if size := n.ContentLength(); size == 0 || size > min(most, maxCarried) || n.Version == uint64(known) {
+	if size := n.ContentLength(); size == 0 || size > min(limit, maxSmallRead) || n.Version == uint64(cached) {
 		return s.writeJSON(c, http.StatusOK, s.shown(c, n))
 	}
 	record, err := json.Marshal(s.shown(c, n))
@@ -47,7 +45,7 @@ func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 	body := bytes.NewBuffer(make([]byte, 0, len(record)+int(n.Size)))
 	body.Write(record)
 	if err := r.WriteRange(c.Request.Context(), body, 0, n.Size); err != nil {
-		// The record is right, and can be told: whoever reads the content meets the error.
+		// The inode is still valid. The client gets the error when it reads the content.
 		return s.writeJSON(c, http.StatusOK, s.shown(c, n))
 	}
 	h := c.Writer.Header()

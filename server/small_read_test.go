@@ -8,9 +8,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The record of a small file brings its content, byte for byte and of the same version;
-// not that of a version that is known, nor of a larger file.
-func TestContentComesWithTheRecord(t *testing.T) {
+// The content matches the inode's version, and is omitted for a cached version or a large file.
+func TestGetAttrIncludesSmallContent(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := t.Context(), f.client
@@ -42,8 +41,7 @@ func TestContentComesWithTheRecord(t *testing.T) {
 	f.want(400, "GET", "/fs/inodes/"+root.ID.String()+"?content=none", "")
 }
 
-// Who makes or removes a name may have the directory's record in the same answer.
-func TestParentComesWithAChange(t *testing.T) {
+func TestEntryChangeReturnsParent(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Options{})
 	ctx, c := t.Context(), f.client

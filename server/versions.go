@@ -85,7 +85,7 @@ func (s *Server) snap(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.judgeTwo(c, dir, object.InodeID(in.Inode)); err != nil {
+	if err := s.authorizePair(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
 	if err := s.fileStore.Snap(ctx, object.InodeID(in.Inode), dir, string(in.Name)); err != nil {
@@ -136,7 +136,7 @@ const maxEarlierFiles = 100
 
 // shown is a record as a mount gets it: with whether the file's bucket keeps versions, or tells a webhook of changes.
 func (s *Server) shown(c *gin.Context, n *object.Inode) api.Inode {
-	n = s.seen(c, n)
+	n = s.redact(c, n)
 	if n == nil || !s.bucketStore.Keeps(n) && !s.clusterAdmin.Watches(n) {
 		return api.Inode{Inode: n}
 	}

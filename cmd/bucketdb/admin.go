@@ -19,13 +19,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// onNode makes a command that changes something of a node and says so.
-func (a *app) onNode(c *cobra.Command, args int, do func(ctx context.Context, client *api.Client, args []string) (said string, err error)) *cobra.Command {
+// adminCommand completes a command that takes args arguments, runs do and prints its message.
+func (a *app) adminCommand(c *cobra.Command, args int, do func(ctx context.Context, client *api.Client, args []string) (message string, err error)) *cobra.Command {
 	c.Args = asUsage(cobra.ExactArgs(args))
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-		said, err := do(ctx, client, args)
+		message, err := do(ctx, client, args)
 		if err == nil {
-			_, err = fmt.Fprintln(a.io.out, said)
+			_, err = fmt.Fprintln(a.io.out, message)
 		}
 		return err
 	})
@@ -35,8 +35,8 @@ func (a *app) onNode(c *cobra.Command, args int, do func(ctx context.Context, cl
 
 func (a *app) drainCommand() *cobra.Command {
 	var undo bool
-	var wait waiting
-	c := a.onNode(&cobra.Command{
+	var wait waitFlags
+	c := a.adminCommand(&cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all data off a node before removing it",
 		Long: `Move all of a node's data to other nodes. The node keeps serving during the drain. The command
@@ -53,10 +53,10 @@ recorded), and 1 if it is not, or if the cluster cannot currently finish the dra
 		switch {
 		case undo:
 			return fmt.Sprintf("%s accepts data again.", node), nil
-		case wait.not:
+		case wait.noWait:
 			return fmt.Sprintf("%s is being drained; 'bucketdb cluster nodes' shows the progress.", node), nil
 		}
-		if err := a.untilEmpty(ctx, client, node, wait); err != nil {
+		if err := a.waitUntilEmpty(ctx, client, node, wait); err != nil {
 			return "", err
 		}
 		return fmt.Sprintf("%s is empty; 'bucketdb cluster remove %s' removes it from the cluster.", node, node), nil
@@ -67,7 +67,7 @@ recorded), and 1 if it is not, or if the cluster cannot currently finish the dra
 }
 
 func (a *app) removeCommand() *cobra.Command {
-	return a.onNode(&cobra.Command{
+	return a.adminCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Permanently remove a node from the cluster",
 		Long: `Permanently remove a node from the cluster. A running node must be empty ('bucketdb cluster
@@ -86,7 +86,7 @@ can never rejoin, but its name can be reused with empty directories and -join.`,
 }
 
 func (a *app) weightCommand() *cobra.Command {
-	return a.onNode(&cobra.Command{
+	return a.adminCommand(&cobra.Command{
 		Use:   "weight NODE WEIGHT",
 		Short: "Set a node's share of the data (100 is the default, 0 is none)",
 	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
@@ -103,7 +103,7 @@ func (a *app) weightCommand() *cobra.Command {
 }
 
 func (a *app) zoneCommand() *cobra.Command {
-	return a.onNode(&cobra.Command{
+	return a.adminCommand(&cobra.Command{
 		Use:   "zone NODE ZONE",
 		Short: "Set a node's failure domain, such as a rack or a room; '' clears it",
 	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
@@ -116,7 +116,7 @@ func (a *app) zoneCommand() *cobra.Command {
 
 func (a *app) transferCommand() *cobra.Command {
 	var keep time.Duration
-	c := a.onNode(&cobra.Command{
+	c := a.adminCommand(&cobra.Command{
 		Use:   "transfer PARTITION [NODE]",
 		Short: "Temporarily transfer a partition's leadership to another node",
 		Long: `Transfer a partition's leadership to another node, and wait until that node leads. Without NODE,
@@ -149,8 +149,8 @@ drained, is not responding or is far behind. The command is safe to repeat.`,
 }
 
 func (a *app) rebalanceCommand() *cobra.Command {
-	var wait waiting
-	c := a.onNode(&cobra.Command{
+	var wait waitFlags
+	c := a.adminCommand(&cobra.Command{
 		Use:   "rebalance",
 		Short: "Wait until all data is in its planned location",
 		Long: `Wait until all data is in its planned location, and show the progress. This command starts
@@ -159,7 +159,7 @@ at the rate set with 'bucketdb cluster settings'.
 
 The exit code is 0 when nothing is left to move, and 1 otherwise. --no-wait exits immediately.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
-		if err := a.untilBalanced(ctx, client, wait); err != nil {
+		if err := a.waitUntilBalanced(ctx, client, wait); err != nil {
 			return "", err
 		}
 		return "The cluster is balanced.", nil
@@ -168,7 +168,7 @@ The exit code is 0 when nothing is left to move, and 1 otherwise. --no-wait exit
 	return c
 }
 
-// settingNames are the settings by their names on the command line.
+// settingNames lists the settings as the command line spells them.
 func settingNames() []string {
 	return []string{"rf", "voters", "gone-after", "moves", "moves-per-node", "group-moves", "groups-per-node", "hold", "repair-rate", "rewrite-rate"}
 }
@@ -202,11 +202,11 @@ Each node applies new settings as soon as it receives them, without a restart.
 			if err != nil {
 				return err
 			}
-			ask := client.ClusterSettings
+			request := client.ClusterSettings
 			if len(args) > 0 {
-				ask = func(ctx context.Context) (api.Settings, error) { return client.Configure(ctx, change) }
+				request = func(ctx context.Context) (api.Settings, error) { return client.Configure(ctx, change) }
 			}
-			s, err := ask(ctx)
+			s, err := request(ctx)
 			switch {
 			case err != nil:
 				return err
@@ -222,7 +222,7 @@ Each node applies new settings as soon as it receives them, without a restart.
 }
 
 func settingsChange(args []string) (change api.SettingsChange, err error) {
-	at := map[string]**int{"rf": &change.RF, "voters": &change.Voters, "moves": &change.Moves, "moves-per-node": &change.MovesPerNode,
+	counts := map[string]**int{"rf": &change.RF, "voters": &change.Voters, "moves": &change.Moves, "moves-per-node": &change.MovesPerNode,
 		"group-moves": &change.GroupMoves, "groups-per-node": &change.GroupsPerNode}
 	rates := map[string]**int64{"repair-rate": &change.RepairRate, "rewrite-rate": &change.RewriteRate}
 	for _, arg := range args {
@@ -250,7 +250,7 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 			if err != nil {
 				return change, usagef("bucketdb cluster settings", "%s is %q; it must be a whole number", name, value)
 			}
-			*at[name] = &n
+			*counts[name] = &n
 		}
 	}
 	return change, nil
@@ -266,10 +266,10 @@ func (a *app) printSettings(s api.Settings) error {
 	return w.Flush()
 }
 
-// joining is what a new node needs to join, as --json shows it.
-type joining struct {
+// joinInfo is the output of 'cluster join --json'.
+type joinInfo struct {
 	ID      string   `json:"id"`
-	Join    []string `json:"join"` // addresses of nodes
+	Join    []string `json:"join"` // peer addresses
 	Secret  bool     `json:"secret"`
 	Command string   `json:"command"`
 }
@@ -288,7 +288,7 @@ data cannot be merged into a cluster. ID is the new node's name; the default is 
 			if err != nil {
 				return err
 			}
-			j, err := howToJoin(s, strings.Join(args, ""))
+			j, err := planJoin(s, strings.Join(args, ""))
 			switch {
 			case err != nil:
 				return err
@@ -303,9 +303,9 @@ data cannot be merged into a cluster. ID is the new node's name; the default is 
 	return c
 }
 
-// howToJoin finds a free name and the addresses of the nodes that there are.
-func howToJoin(s api.Cluster, id string) (joining, error) {
-	j := joining{ID: id}
+// planJoin builds the command for a new node. If id is empty, it picks an unused name.
+func planJoin(s api.Cluster, id string) (joinInfo, error) {
+	j := joinInfo{ID: id}
 	taken := map[string]string{}
 	for _, n := range s.Nodes {
 		taken[n.ID] = n.State
@@ -313,7 +313,7 @@ func howToJoin(s api.Cluster, id string) (joining, error) {
 			continue
 		}
 		j.Join = append(j.Join, n.Peer)
-		host, _, _ := net.SplitHostPort(n.Peer) // an address that is none needs the secret
+		host, _, _ := net.SplitHostPort(n.Peer) // an invalid address counts as remote
 		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 			j.Secret = true
 		}
@@ -340,7 +340,7 @@ func howToJoin(s api.Cluster, id string) (joining, error) {
 	return j, nil
 }
 
-func (a *app) printJoin(s api.Cluster, j joining) error {
+func (a *app) printJoin(s api.Cluster, j joinInfo) error {
 	text := "A node joins when it starts. On the new machine:\n\n  " + j.Command + "\n\n" +
 		"HOST is an address at which the other nodes can reach it. "
 	if j.Secret {
@@ -354,22 +354,21 @@ func (a *app) printJoin(s api.Cluster, j joining) error {
 	return err
 }
 
-// waiting is how long a command waits for what it began.
-type waiting struct {
-	not     bool
+// waitFlags say how long a command waits for background work.
+type waitFlags struct {
+	noWait  bool
 	timeout time.Duration
 }
 
-func (w *waiting) flags(c *cobra.Command) {
-	c.Flags().BoolVar(&w.not, "no-wait", false, "do not wait")
+func (w *waitFlags) flags(c *cobra.Command) {
+	c.Flags().BoolVar(&w.noWait, "no-wait", false, "do not wait")
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "wait at most this `TIME`; 0 is unlimited")
 }
 
-// lookEvery is the pause between two looks at what is waited for.
-const lookEvery = 500 * time.Millisecond
+const progressInterval = 500 * time.Millisecond
 
-// until looks again and again until there is nothing left, and shows how much is.
-func (a *app) until(ctx context.Context, w waiting, name string, look func(context.Context) (left int, done bool, err error)) error {
+// pollProgress calls poll until it reports done, and shows the remaining work.
+func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll func(context.Context) (left int, done bool, err error)) error {
 	if w.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, w.timeout)
@@ -379,10 +378,10 @@ func (a *app) until(ctx context.Context, w waiting, name string, look func(conte
 	failed := true
 	defer func() { bar.done(failed) }()
 	for {
-		left, done, err := look(ctx)
+		left, done, err := poll(ctx)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return a.goesOn(ctx.Err())
+			return errStoppedWaiting(ctx.Err())
 		case err != nil:
 			return err
 		}
@@ -391,22 +390,22 @@ func (a *app) until(ctx context.Context, w waiting, name string, look func(conte
 			failed = false
 			return nil
 		}
-		if w.not {
+		if w.noWait {
 			return object.Errorf(object.KindBusy, "the cluster is not balanced yet: %d moves remain, or placement is being planned", left)
 		}
-		if err := wait.Sleep(ctx, lookEvery); err != nil {
-			return a.goesOn(err)
+		if err := wait.Sleep(ctx, progressInterval); err != nil {
+			return errStoppedWaiting(err)
 		}
 	}
 }
 
-func (a *app) goesOn(err error) error {
+func errStoppedWaiting(err error) error {
 	return advise(fmt.Errorf("stopped waiting before the work finished: %w", err), "The cluster continues in the background; 'bucketdb cluster status' shows the progress.")
 }
 
-// untilEmpty waits until a node that is drained has nothing left.
-func (a *app) untilEmpty(ctx context.Context, client *api.Client, node string, w waiting) error {
-	return a.until(ctx, w, "draining "+node, func(ctx context.Context) (int, bool, error) {
+// waitUntilEmpty waits until a draining node has no data.
+func (a *app) waitUntilEmpty(ctx context.Context, client *api.Client, node string, w waitFlags) error {
+	return a.pollProgress(ctx, w, "draining "+node, func(ctx context.Context) (int, bool, error) {
 		list, err := client.ClusterNodes(ctx)
 		if err != nil {
 			return 0, false, err
@@ -429,9 +428,9 @@ func (a *app) untilEmpty(ctx context.Context, client *api.Client, node string, w
 	})
 }
 
-// untilBalanced waits until nothing is left to move.
-func (a *app) untilBalanced(ctx context.Context, client *api.Client, w waiting) error {
-	return a.until(ctx, w, "moving", func(ctx context.Context) (int, bool, error) {
+// waitUntilBalanced waits until nothing is left to move.
+func (a *app) waitUntilBalanced(ctx context.Context, client *api.Client, w waitFlags) error {
+	return a.pollProgress(ctx, w, "moving", func(ctx context.Context) (int, bool, error) {
 		s, err := client.Cluster(ctx)
 		if err != nil {
 			return 0, false, err

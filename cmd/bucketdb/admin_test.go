@@ -23,7 +23,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/s3"
 )
 
-// command runs the command line against an endpoint.
+// command runs the CLI against an endpoint.
 func command(t *testing.T, endpoint string, args ...string) (code int, out, errs string) {
 	t.Helper()
 	var o, e bytes.Buffer
@@ -31,8 +31,8 @@ func command(t *testing.T, endpoint string, args ...string) (code int, out, errs
 	return code, o.String(), e.String()
 }
 
-// aloneNode is a node that others could join, behind a server.
-func aloneNode(t *testing.T) (endpoint string) {
+// startSingleNode starts a joinable node and its API server.
+func startSingleNode(t *testing.T) (endpoint string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -59,9 +59,9 @@ func aloneNode(t *testing.T) (endpoint string) {
 	return l.Addr().String()
 }
 
-// What the cluster's commands say of a real node, and what they refuse.
+// TestClusterCommands checks the commands' output and errors against a real node.
 func TestClusterCommands(t *testing.T) {
-	at := aloneNode(t)
+	at := startSingleNode(t)
 	for _, tc := range []struct {
 		args string
 		code int
@@ -122,60 +122,58 @@ func TestClusterCommands(t *testing.T) {
 	}
 }
 
-// A secret is asked for where the nodes can be reached from other machines.
-func TestHowToJoin(t *testing.T) {
+// Joining requires the secret if the nodes are reachable from other machines.
+func TestJoinPlanRequiresSecretOffLoopback(t *testing.T) {
 	s := api.Cluster{Nodes: []api.ClusterNode{{ID: "a", State: "up", Peer: "10.0.0.1:8080"}, {ID: "n2", State: "removed", Peer: "10.0.0.2:8080"}, {ID: "c", State: "up", Peer: "10.0.0.3:8080"}}}
-	j, err := howToJoin(s, "")
+	j, err := planJoin(s, "")
 	if err != nil || j.ID != "n4" || !j.Secret || strings.Join(j.Join, ",") != "10.0.0.1:8080,10.0.0.3:8080" || !strings.Contains(j.Command, "--cluster-secret-file") {
 		t.Errorf("%+v, %v", j, err)
 	}
-	if j, err := howToJoin(s, "n2"); err != nil || j.ID != "n2" {
+	if j, err := planJoin(s, "n2"); err != nil || j.ID != "n2" {
 		t.Errorf("the name of a removed node: %+v, %v", j, err)
 	}
-	if _, err := howToJoin(api.Cluster{Nodes: []api.ClusterNode{{ID: "a", State: "up"}}}, ""); err == nil || !strings.Contains(complaint(err), "-http") {
+	if _, err := planJoin(api.Cluster{Nodes: []api.ClusterNode{{ID: "a", State: "up"}}}, ""); err == nil || !strings.Contains(complaint(err), "-http") {
 		t.Errorf("without a port: %v", err)
 	}
 }
 
-// draining is a server that answers any question about its nodes with the one that it is
-// given, one after the other, the last again and again.
-type draining struct {
-	mu      sync.Mutex
-	answers []api.ClusterNode
+// drainServer responds to node listings with a scripted sequence, and repeats the last entry.
+type drainServer struct {
+	mu        sync.Mutex
+	responses []api.ClusterNode
 }
 
-func (d *draining) say(answers ...api.ClusterNode) {
+func (d *drainServer) script(responses ...api.ClusterNode) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.answers = answers
+	d.responses = responses
 }
 
-func (d *draining) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *drainServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if r.Method == http.MethodPost {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	n := d.answers[0]
-	if len(d.answers) > 1 {
-		d.answers = d.answers[1:]
+	n := d.responses[0]
+	if len(d.responses) > 1 {
+		d.responses = d.responses[1:]
 	}
-	_ = json.NewEncoder(w).Encode(api.Nodes{Nodes: []api.ClusterNode{n}}) // who asked complains
+	_ = json.NewEncoder(w).Encode(api.Nodes{Nodes: []api.ClusterNode{n}}) // the client reports a failure
 }
 
-// drain waits until the node is empty; it ends where it never will be, when its time
-// is over, and when somebody takes it back.
-func TestDrainWaits(t *testing.T) {
-	var d draining
+// The command also ends if the drain is stuck, times out or is cancelled.
+func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
+	var d drainServer
 	srv := newFakeNode(&d)
 	defer srv.Close()
 	busy := api.ClusterNode{ID: "n3", State: "draining", Replicas: 4, Groups: 9}
 	stuck := api.ClusterNode{ID: "n3", State: "draining", Replicas: 1, PlannedReplicas: 1, Note: "keeps 1 replicas: add a node"}
 	for name, tc := range map[string]struct {
-		answers []api.ClusterNode
-		code    int
-		says    string
+		responses []api.ClusterNode
+		code      int
+		says      string
 	}{
 		"done":          {[]api.ClusterNode{busy, {ID: "n3", State: "draining", Empty: true}}, 0, "n3 is empty"},
 		"stuck":         {[]api.ClusterNode{busy, stuck}, 1, "add a node"},
@@ -183,7 +181,7 @@ func TestDrainWaits(t *testing.T) {
 		"too long":      {[]api.ClusterNode{busy}, 1, "continues in the background"},
 		"vanished":      {[]api.ClusterNode{{ID: "other"}}, 1, "no node"},
 	} {
-		d.say(tc.answers...)
+		d.script(tc.responses...)
 		timeout := "1m"
 		if name == "too long" {
 			timeout = "2s"
@@ -196,7 +194,7 @@ func TestDrainWaits(t *testing.T) {
 	}
 }
 
-// terminal is a new one: what is written to tty comes out of screen.
+// terminal opens a pseudo-terminal. Output written to tty is read from screen.
 func terminal(t *testing.T) (tty, screen *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -216,15 +214,14 @@ func terminal(t *testing.T) (tty, screen *os.File) {
 	return tty, screen
 }
 
-// TestDrainShowsABar: on a terminal drain shows how much has moved, until all has.
-func TestDrainShowsABar(t *testing.T) {
-	var d draining
+func TestDrainShowsProgressOnTerminal(t *testing.T) {
+	var d drainServer
 	srv := newFakeNode(&d)
 	defer srv.Close()
 	busy := func(replicas, groups int) api.ClusterNode {
 		return api.ClusterNode{ID: "n3", State: "draining", Replicas: replicas, Groups: groups}
 	}
-	d.say(busy(4, 9))
+	d.script(busy(4, 9))
 	tty, screen := terminal(t)
 	var out bytes.Buffer
 	code := make(chan int, 1)
@@ -243,13 +240,13 @@ func TestDrainShowsABar(t *testing.T) {
 		{"100 %", api.ClusterNode{}},
 	} {
 		for !strings.Contains(text, step.shown) {
-			n, err := screen.Read(b) // fails when nobody has the terminal open any more
+			n, err := screen.Read(b) // fails once the terminal is closed
 			if text += string(b[:n]); err != nil {
 				t.Fatalf("%q is not shown: %q", step.shown, text)
 			}
 		}
 		if step.next.ID != "" {
-			d.say(step.next)
+			d.script(step.next)
 		}
 	}
 	go func() { _, _ = io.Copy(io.Discard, screen) }()

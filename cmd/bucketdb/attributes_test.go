@@ -15,7 +15,7 @@ import (
 // TestFileAttributes follows modes, times and symlinks through the commands that copy and show them.
 func TestFileAttributes(t *testing.T) {
 	t.Parallel()
-	node, ctx := aloneNode(t), t.Context()
+	node, ctx := startSingleNode(t), t.Context()
 	client := clientOf(t, node)
 	old := time.Date(2001, 6, 15, 12, 0, 0, 500_000_000, time.UTC)
 	ok := func(t *testing.T, err error) {

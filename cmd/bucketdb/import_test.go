@@ -107,7 +107,7 @@ func runImport(t *testing.T, node, source, target string, flags ...string) (code
 
 func TestImportFromOddSources(t *testing.T) {
 	t.Parallel()
-	node := aloneNode(t)
+	node := startSingleNode(t)
 	var throttled atomic.Int32
 	next := func(token string) string { return "<NextContinuationToken>" + token + "</NextContinuationToken>" }
 	for name, c := range map[string]struct {

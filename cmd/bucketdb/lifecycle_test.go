@@ -9,7 +9,7 @@ import (
 
 // TestLifecycleCommand: rules are set by options or from a file, shown in words, and taken away; what the command prints as JSON it takes.
 func TestLifecycleCommand(t *testing.T) {
-	at, file := aloneNode(t), filepath.Join(t.TempDir(), "rules")
+	at, file := startSingleNode(t), filepath.Join(t.TempDir(), "rules")
 	say := func(code int, want string, args ...string) string {
 		t.Helper()
 		got, out, errs := command(t, at, args...)

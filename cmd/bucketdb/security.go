@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// readRoot finds the root credentials that a person gave: a file wins over the environment.
+// readRoot reads the operator's root credentials. A file takes precedence over the environment.
 func (s *serverFlags) readRoot(env lookupEnv) (err error) {
 	if s.rootFile != "" {
 		s.root, err = readCredentials(s.rootFile)
@@ -34,7 +34,7 @@ func (s *serverFlags) readRoot(env lookupEnv) (err error) {
 	return nil
 }
 
-// tls is how the API speaks, and its scheme.
+// tls returns the API's URL scheme and TLS configuration.
 func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, err error) {
 	if s.tlsCert == "" && s.tlsKey == "" {
 		return "http", nil, nil
@@ -49,7 +49,7 @@ func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, er
 	return "https", pair.Config(), nil
 }
 
-// audit is where the API's audit log goes.
+// audit opens the audit log, if one is configured.
 func (s *serverFlags) audit() (h slog.Handler, end func() error, err error) {
 	if s.auditFile == "" {
 		return nil, func() error { return nil }, nil
@@ -61,9 +61,9 @@ func (s *serverFlags) audit() (h slog.Handler, end func() error, err error) {
 	return slog.NewJSONHandler(f, nil), f.Close, nil
 }
 
-// asks is the rule of the door: a node that was given no credentials, and whose API listens on loopback only,
-// asks for none. --require-auth has it ask, --allow-anonymous has none ask.
-func (s *serverFlags) asks(logger *slog.Logger) (bool, error) {
+// requiresAuth reports whether the node requires credentials. By default it does, unless it has no
+// root credentials and its API listens only on loopback.
+func (s *serverFlags) requiresAuth(logger *slog.Logger) (bool, error) {
 	local, err := server.OnLoopback(s.api)
 	switch {
 	case err != nil:
@@ -84,10 +84,10 @@ func (s *serverFlags) asks(logger *slog.Logger) (bool, error) {
 	return s.requireAuth || s.root != nil || !local, nil
 }
 
-// ensureRoot sees to it that somebody can come in, and says how.
+// ensureRoot makes sure that root credentials exist, and prints them if they are new.
 func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, dir string, logger *slog.Logger) error {
 	root, err := auth.EnsureRoot(ctx, node, s.root, dir)
-	for passing(err) { // the control group is between leaders, or has no majority yet
+	for isTransient(err) { // the control group has no leader or no majority yet
 		logger.Warn("cannot get the root credentials from the control group; retrying", "error", err)
 		if wait.Sleep(ctx, time.Second) != nil {
 			return err
@@ -113,13 +113,13 @@ func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, di
 	return nil
 }
 
-// upgradePoll is how often a node asks whether the others know users by now.
+// upgradePoll is how often a node checks whether all nodes support users.
 const upgradePoll = 5 * time.Second
 
-// untilUpgraded makes sure of the root credentials, in a cluster of which a node may be too old to know users (KindVersion). This
-// one goes on then, so that the next can be upgraded: it refuses everybody, as nobody has credentials, and tries again until
-// end is called. What else goes wrong later is sent to failed.
-func untilUpgraded(ctx context.Context, pause time.Duration, logger *slog.Logger, ensure func(context.Context) error, failed chan<- error) (end func(), err error) {
+// ensureAfterUpgrade calls ensure. If some node is too old to support users (KindVersion), it
+// retries in the background until end is called, and sends other errors to failed. Meanwhile this
+// node runs but refuses all clients, so that the rolling upgrade can continue.
+func ensureAfterUpgrade(ctx context.Context, interval time.Duration, logger *slog.Logger, ensure func(context.Context) error, failed chan<- error) (end func(), err error) {
 	if err = ensure(ctx); !object.IsKind(err, object.KindVersion) {
 		return func() {}, err
 	}
@@ -129,7 +129,7 @@ func untilUpgraded(ctx context.Context, pause time.Duration, logger *slog.Logger
 	go func() {
 		defer close(done)
 		for {
-			if wait.Sleep(ctx, pause) != nil {
+			if wait.Sleep(ctx, interval) != nil {
 				return
 			}
 			err := ensure(ctx)
@@ -145,7 +145,7 @@ func untilUpgraded(ctx context.Context, pause time.Duration, logger *slog.Logger
 	return func() { cancel(); <-done }, nil
 }
 
-// passing reports whether an error can end by itself.
-func passing(err error) bool {
+// isTransient reports whether a retry may succeed.
+func isTransient(err error) bool {
 	return err != nil && (object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindOverload))
 }

@@ -185,7 +185,7 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 // taken should not cost a start of the store, and who asks a node that waits for
 // others is told what it waits for.
 func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *slog.Logger) error {
-	ask, err := s.asks(logger)
+	ask, err := s.requiresAuth(logger)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	endRoot := func() {}
 	if ask || s3ln != nil {
 		ensure := func(ctx context.Context) error { return s.ensureRoot(ctx, db.Node(), cfg.MetadataPath, logger) }
-		if endRoot, err = untilUpgraded(ctx, upgradePoll, logger, ensure, served); err != nil {
+		if endRoot, err = ensureAfterUpgrade(ctx, upgradePoll, logger, ensure, served); err != nil {
 			return errors.Join(err, s.stop(srv, logger), db.Close())
 		}
 	}

@@ -46,7 +46,7 @@ func TestRootCredentialsWaitForTheUpgrade(t *testing.T) {
 		for _, err := range c.answers {
 			asked <- err
 		}
-		end, err := untilUpgraded(t.Context(), time.Millisecond, slog.New(slog.DiscardHandler), func(context.Context) error { return <-asked }, failed)
+		end, err := ensureAfterUpgrade(t.Context(), time.Millisecond, slog.New(slog.DiscardHandler), func(context.Context) error { return <-asked }, failed)
 		if err != c.first {
 			t.Errorf("%s: %v, want %v", name, err, c.first)
 		}

@@ -55,7 +55,7 @@ func expecter(t *testing.T, node, dir string) func(line string, code int, says s
 
 func TestSourcesOfEveryKind(t *testing.T) {
 	t.Parallel()
-	node, dir := aloneNode(t), t.TempDir()
+	node, dir := startSingleNode(t), t.TempDir()
 	expect := expecter(t, node, dir)
 	writeTree(t, dir, map[string]string{"a/f": "A", "a/void/": "", "b/f": "B", "empty/": "", "into/": ""})
 	if err := os.Symlink("b", filepath.Join(dir, "link")); err != nil {
@@ -140,7 +140,7 @@ func TestSourcesOfEveryKind(t *testing.T) {
 func TestBackupPathsAreNotPatterns(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), `disk [2026]*\`)
-	expect := expecter(t, aloneNode(t), dir)
+	expect := expecter(t, startSingleNode(t), dir)
 	expect("backup create @", exitFailure, "no buckets to back up")
 	expect("backup check @", exitFailure, "there is no snapshot")
 	expect("mb box", 0, "")
@@ -164,7 +164,7 @@ func TestBackupPathsAreNotPatterns(t *testing.T) {
 func TestNamesAreEscapedInOutput(t *testing.T) {
 	t.Parallel()
 	const name, quoted = "a\nb\x1b[31m\u009b\u202e'", `$'a\nb\u001b[31m\u009b\u202e\''`
-	expect := expecter(t, aloneNode(t), t.TempDir())
+	expect := expecter(t, startSingleNode(t), t.TempDir())
 	expect("mb odd", 0, "")
 	expect("bucket versioning odd on", 0, "")
 	expect("cp - bd://odd/"+name, 0, "")

@@ -12,7 +12,7 @@ import (
 
 func TestImportKeepsANewerWriteWithAnOldMtime(t *testing.T) {
 	t.Parallel()
-	node, source := aloneNode(t), fakeSource(t, func(http.ResponseWriter, *http.Request, string) bool { return false })
+	node, source := startSingleNode(t), fakeSource(t, func(http.ResponseWriter, *http.Request, string) bool { return false })
 	if code, said := runImport(t, node, source, "box"); code != exitOK {
 		t.Fatal(said)
 	}
@@ -31,7 +31,7 @@ func TestImportKeepsANewerWriteWithAnOldMtime(t *testing.T) {
 
 func TestImportTiesContentEncodingToTheContent(t *testing.T) {
 	t.Parallel()
-	node, source := aloneNode(t), fakeSource(t, func(w http.ResponseWriter, _ *http.Request, key string) bool {
+	node, source := startSingleNode(t), fakeSource(t, func(w http.ResponseWriter, _ *http.Request, key string) bool {
 		if key == "a" {
 			w.Header().Set("Content-Encoding", "br")
 		}
@@ -59,7 +59,7 @@ func TestRestoreKeepsETagsAndContentEncoding(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	node, ctx := aloneNode(t), t.Context()
+	node, ctx := startSingleNode(t), t.Context()
 	c := clientOf(t, node)
 	_, err := c.CreateBucket(ctx, "box", "")
 	check(err)

@@ -309,7 +309,7 @@ func (s *change) bootstrap(c *Bootstrap) *Result {
 	}
 	b, err := soleTarget(n.ID, c.Partitions).encode()
 	s.put(targetKey(), b, err)
-	data, parity := object.DefaultScheme.Split() // whatever the partitions' RF is: see CLUSTER.md
+	data, parity := object.DefaultScheme.Split() // independent of the partitions' RF
 	if l, err := soleLayout(n.ID, data+parity, c.Groups); err != nil {
 		s.err = err
 	} else {

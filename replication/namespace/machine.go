@@ -105,7 +105,8 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 		if s.err != nil {
 			return 0, s.err
 		}
-		// A change of the control state is written by itself, which bounds the replay after a crash (../DESIGN.md, "Settings").
+		// A control state change is written alone, which bounds the replay after a crash
+		// (../DESIGN.md, "Start and stop").
 		if keys, bytes := txn.Size(); s.controlled || keys > m.o.MaxKeys/2 || bytes > m.o.MaxBytes/2 {
 			break
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The two-partition protocol; DESIGN.md beside package replication argues it.
+// Transactions across two partitions. See ../DESIGN.md, "Two-phase commit".
 
 // newTx is the id of a transaction that this entry begins.
 func (s *state) newTx() TxID {

@@ -23,9 +23,9 @@ const (
 	maxHead = 1 << 20
 )
 
-// inline is an http.RoundTripper for short calls, which does in the caller's goroutine what http.Transport hands to two others
-// and back. A mount's programs ask one thing after the other, and those hand-overs, each the wake-up of a thread, took a tenth of their time
-// (BENCH.md). HTTP/1.1 is written and parsed by net/http all the same.
+// inline is an http.RoundTripper for short calls that runs in the caller's goroutine.
+// http.Transport hands each call to two other goroutines, and those wake-ups cost a mount's
+// sequential requests a tenth of their time. net/http still writes and parses HTTP/1.1.
 //
 // It writes the whole request before it reads: so that must not block, and must fit the system's buffers. It is safe for concurrent use.
 type inline struct {

@@ -5,37 +5,37 @@ import (
 	"net/http"
 )
 
-// Features of Amazon's that are off for every bucket, as nothing here does what they ask for: they read as switched off, and can be switched
-// off once more. To switch one on is NotImplemented.
+// These S3 features are always disabled. They read as disabled, disabling them succeeds, and
+// enabling them returns NotImplemented.
 
-// exists refuses a request about a bucket that there is not.
-func (x *call) exists() error {
+// requireBucket fails if the request's bucket does not exist.
+func (x *call) requireBucket() error {
 	_, err := x.node.Bucket(x.ctx, x.bucket)
 	return err
 }
 
-// absent answers for a configuration that no bucket has, as nothing sets it.
-func absent(c code) func(*call) error {
+// getAbsent reports that a configuration does not exist.
+func getAbsent(c code) func(*call) error {
 	return func(x *call) error {
-		if err := x.exists(); err != nil {
+		if err := x.requireBucket(); err != nil {
 			return err
 		}
 		return fail(c, "")
 	}
 }
 
-// gone answers to whoever removes a configuration that there is not.
-func gone(x *call) error {
-	if err := x.exists(); err != nil {
+// deleteAbsent accepts the deletion of a configuration that does not exist.
+func deleteAbsent(x *call) error {
+	if err := x.requireBucket(); err != nil {
 		return err
 	}
 	return x.empty(http.StatusNoContent)
 }
 
-// state answers with a document that has the content, in XML; "": nothing is set.
-func state(name, content string) func(*call) error {
+// getFixed responds with an XML document that has fixed, possibly empty, content.
+func getFixed(name, content string) func(*call) error {
 	return func(x *call) error {
-		if err := x.exists(); err != nil {
+		if err := x.requireBucket(); err != nil {
 			return err
 		}
 		return x.xml(struct {
@@ -45,12 +45,13 @@ func state(name, content string) func(*call) error {
 	}
 }
 
-// switchOff takes a document that has no settings, or the one that says off; any other would be forgotten silently.
-func switchOff(name, what, off, instead string) func(*call) error {
+// putDisabled accepts only a document that is empty or disables the feature, so that no setting is
+// silently dropped.
+func putDisabled(name, setting, off, advice string) func(*call) error {
 	return func(x *call) error {
 		raw, err := x.text(maxXML)
 		if err == nil {
-			err = x.exists()
+			err = x.requireBucket()
 		}
 		if err != nil {
 			return err
@@ -65,25 +66,25 @@ func switchOff(name, what, off, instead string) func(*call) error {
 			return err
 		}
 		for _, s := range in.Settings {
-			if s.XMLName.Local != what || s.Value != off {
-				return fail(codeNotImplemented, "%s: %s", s.XMLName.Local, instead)
+			if s.XMLName.Local != setting || s.Value != off {
+				return fail(codeNotImplemented, "%s: %s", s.XMLName.Local, advice)
 			}
 		}
 		return x.empty(http.StatusOK)
 	}
 }
 
-// configurations answers for those that a bucket could have several of, by id, and has none.
-func configurations(list string) func(*call) error {
+// listEmpty serves a kind of configuration that is addressed by ID; no bucket has any.
+func listEmpty(list string) func(*call) error {
 	return func(x *call) error {
 		if x.query.Has("id") || x.Request.Method != http.MethodGet {
-			return absent(codeNoConfiguration)(x)
+			return getAbsent(codeNoConfiguration)(x)
 		}
-		return state(list, "<IsTruncated>false</IsTruncated>")(x)
+		return getFixed(list, "<IsTruncated>false</IsTruncated>")(x)
 	}
 }
 
-// restore would bring an object back from an archive: all are at hand.
+// restore rejects RestoreObject, because no object is ever archived.
 func (x bucketCall) restore() error {
 	if _, err := x.look(); err != nil {
 		return err

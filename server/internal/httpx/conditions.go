@@ -2,6 +2,7 @@ package httpx
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -9,9 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ParseETags reads a list of entity tags (RFC 9110 section 8.8.3). A weak tag
-// keeps its W/ where weak says so and is left out where the comparison is
-// strong: it matches nothing there.
+// ParseETags parses a list of entity tags (RFC 9110 section 8.8.3). Weak tags are included only if
+// weak is set, because they never match in a strong comparison.
 func ParseETags(header string, weak bool) ([]string, error) {
 	bad := func() ([]string, error) {
 		return nil, object.Errorf(object.KindInvalid, `%q is not a list of entity tags; write "TAG" with its quotes, or *`, header)
@@ -48,14 +48,14 @@ func ParseETags(header string, weak bool) ([]string, error) {
 		return bad()
 	}
 	if len(tags) == 0 {
-		tags = append(tags, "W/") // weak tags only: a list that matches no strong tag
+		tags = append(tags, "W/") // only weak tags: match nothing
 	}
 	return tags, nil
 }
 
-// ParseConditions reads the conditional headers. Dates that are not understood
-// are ignored, as RFC 9110 asks (a mutation refuses them: checkDates); tags are not: a write must not go through
-// because its condition was misread.
+// ParseConditions parses the conditional headers. It ignores invalid dates, as RFC 9110 requires
+// (but see CheckDates), and rejects invalid tags, so that a misread condition cannot permit a
+// write.
 func ParseConditions(h http.Header) (c replication.Conditions, err error) {
 	if v := h["If-Match"]; len(v) > 0 {
 		if c.IfMatch, err = ParseETags(strings.Join(v, ","), false); err != nil {
@@ -76,8 +76,7 @@ func ParseConditions(h http.Header) (c replication.Conditions, err error) {
 	return c, nil
 }
 
-// CheckDates refuses the dates of a mutation that conditionsOf ignored because
-// it did not understand them: the change would go through unconditionally.
+// CheckDates rejects dates that ParseConditions ignored, which would make a mutation unconditional.
 func CheckDates(h http.Header, c replication.Conditions) error {
 	for _, d := range []struct {
 		name    string
@@ -101,7 +100,7 @@ func parseDate(s string) time.Time {
 	return t
 }
 
-// IsUnconditional reports that c asks nothing.
+// IsUnconditional reports whether c has no conditions.
 func IsUnconditional(c replication.Conditions) bool {
 	return c.IfMatch == nil && c.IfNoneMatch == nil && c.IfModifiedSince.IsZero() && c.IfUnmodifiedSince.IsZero()
 }
@@ -127,16 +126,11 @@ func EvaluateRead(c replication.Conditions, n *object.Inode) error {
 }
 
 func matches(tags []string, etag string) bool {
-	for _, t := range tags {
-		if t == "*" || t == etag {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(tags, "*") || slices.Contains(tags, etag)
 }
 
-// IfRangeHolds judges If-Range (RFC 9110 section 13.1.5): a strong tag that is
-// equal, or exactly the date of the last modification.
+// IfRangeHolds evaluates If-Range (RFC 9110 section 13.1.5), which must equal the strong tag or the
+// modification time.
 func IfRangeHolds(header string, n *object.Inode) bool {
 	if header == "" {
 		return true

@@ -24,15 +24,14 @@ import (
 // Set Specification, 5.2.1.3.4).
 const crc64NVME = 0x9a6c9329ac4bc9b5
 
-// Digest is one digest that a client announced for its body.
+// Digest is a digest that the client declared for its body.
 type Digest struct {
-	name string // as the client wrote it, for the message
+	name string // the header, for error messages
 	want []byte
 	sum  hash.Hash
 }
 
-// NewHash makes the hash of an algorithm by its name in x-amz-checksum-* and
-// Content-Digest; nil: not known here.
+// NewHash returns the hash for an x-amz-checksum-* or Content-Digest algorithm, or nil.
 func NewHash(name string) hash.Hash {
 	switch name {
 	case "md5":
@@ -53,17 +52,16 @@ func NewHash(name string) hash.Hash {
 	return nil
 }
 
-// amzChecksums are the algorithms of x-amz-checksum-*.
+// amzChecksums lists the algorithms of x-amz-checksum-*.
 func amzChecksums() []string { return []string{"crc32", "crc32c", "crc64nvme", "sha1", "sha256"} }
 
-// AmzChecksumHeader starts the names of x-amz-checksum-*.
+// AmzChecksumHeader is the prefix of the x-amz-checksum-* headers.
 const AmzChecksumHeader = "X-Amz-Checksum-"
 
-// DeclaredDigests reads all digests that a request declares: Content-Digest
-// (RFC 9530), Content-MD5, x-amz-checksum-* and x-amz-content-sha256. Of the
-// last three, one that is not checked here is refused and not ignored.
+// DeclaredDigests parses Content-Digest (RFC 9530), Content-MD5, x-amz-checksum-* and
+// x-amz-content-sha256. It rejects unsupported values of all but Content-Digest.
 func DeclaredDigests(h http.Header) ([]Digest, error) {
-	if err := refuseUnchecked(h); err != nil {
+	if err := rejectUnsupported(h); err != nil {
 		return nil, err
 	}
 	var all []Digest
@@ -76,15 +74,15 @@ func DeclaredDigests(h http.Header) ([]Digest, error) {
 		all = append(all, Digest{header, want, sum})
 		return nil
 	}
-	base64Of := base64.StdEncoding.DecodeString
+	decodeBase64 := base64.StdEncoding.DecodeString
 	for _, v := range h["Content-Md5"] {
-		if err := add("Content-MD5", "md5", v, base64Of); err != nil {
+		if err := add("Content-MD5", "md5", v, decodeBase64); err != nil {
 			return nil, err
 		}
 	}
 	for _, a := range amzChecksums() {
 		for _, v := range h.Values(AmzChecksumHeader + a) {
-			if err := add("x-amz-checksum-"+a, a, v, base64Of); err != nil {
+			if err := add("x-amz-checksum-"+a, a, v, decodeBase64); err != nil {
 				return nil, err
 			}
 		}
@@ -103,7 +101,7 @@ func DeclaredDigests(h http.Header) ([]Digest, error) {
 			return nil, err
 		}
 		for _, d := range digests {
-			if err := add("Content-Digest "+d[0], d[0], d[1], base64Of); err != nil {
+			if err := add("Content-Digest "+d[0], d[0], d[1], decodeBase64); err != nil {
 				return nil, err
 			}
 		}
@@ -111,12 +109,11 @@ func DeclaredDigests(h http.Header) ([]Digest, error) {
 	return all, nil
 }
 
-// unsignedPayload stands in x-amz-content-sha256 where no digest is declared.
+// unsignedPayload is the x-amz-content-sha256 value that declares no digest.
 const unsignedPayload = "UNSIGNED-PAYLOAD"
 
-// refuseUnchecked refuses what announces a digest, or a framing of the body,
-// that is not known here: the client counts on it.
-func refuseUnchecked(h http.Header) error {
+// rejectUnsupported rejects unknown digests and body framings, because the client relies on them.
+func rejectUnsupported(h http.Header) error {
 	for name, values := range h {
 		algorithm, isChecksum := strings.CutPrefix(name, AmzChecksumHeader)
 		if isChecksum && !slices.ContainsFunc(amzChecksums(), func(known string) bool { return strings.EqualFold(known, algorithm) }) {
@@ -131,9 +128,8 @@ func refuseUnchecked(h http.Header) error {
 	return nil
 }
 
-// parseContentDigest reads "sha-256=:BASE64:, sha-512=:BASE64:" and returns the
-// pairs of those algorithms that RFC 9530 calls active; others are ignored, as
-// it asks.
+// parseContentDigest parses "sha-256=:BASE64:, sha-512=:BASE64:" into algorithm and value pairs. It
+// ignores algorithms that RFC 9530 does not list as active.
 func parseContentDigest(header string) (pairs [][2]string, err error) {
 	for _, member := range strings.Split(header, ",") {
 		member = strings.Trim(member, " \t")
@@ -151,9 +147,8 @@ func parseContentDigest(header string) (pairs [][2]string, err error) {
 	return pairs, nil
 }
 
-// verifier passes a body on and fails with KindDigest where it would end, if it
-// is not the one that was declared. When the length is known it withholds the
-// last bytes of a wrong body, so that a reader who counts notices too.
+// verifier returns KindDigest instead of EOF if the body does not match its digests. If the length
+// is known it also withholds the last bytes, so that a reader that stops at the length fails too.
 type verifier struct {
 	r       io.Reader
 	left    int64 // bytes still expected; negative: unknown
@@ -161,8 +156,8 @@ type verifier struct {
 	err     error
 }
 
-// Verify wraps r where digests were declared. An empty body is judged at once:
-// nobody may ask for its bytes.
+// Verify returns a reader that checks r against digests. It checks an empty body immediately,
+// because that may never be read.
 func Verify(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	if len(digests) == 0 {
 		return r, nil
@@ -174,9 +169,8 @@ func Verify(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	return v, nil
 }
 
-// VerifyWhole is verify for the whole of what is stored. Its SHA-256 becomes
-// known when the client declared one; hashing every byte for it a second time
-// (each chunk has a hash of its own) would cost large bodies a third of the CPU.
+// VerifyWhole is Verify for a whole object. The object gets a SHA-256 only if the client declared
+// one: chunks have their own hashes, and a second pass would cost large bodies a third of the CPU.
 func VerifyWhole(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	checked, err := Verify(r, size, digests)
 	if err != nil {
@@ -184,7 +178,7 @@ func VerifyWhole(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	}
 	return replication.Unsummed(checked, func() []byte {
 		for _, d := range digests {
-			if len(d.want) == sha256.Size { // no other digest here has its length
+			if len(d.want) == sha256.Size { // no other supported digest has this length
 				return d.want
 			}
 		}

@@ -10,8 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// DecodeKey reads an object's key from the escaped rest of a URL path: what is
-// behind the first '/', byte for byte, with nothing cleaned away.
+// DecodeKey unescapes an object key from the rest of a URL path. It removes only the leading '/'.
 func DecodeKey(escaped string) (string, error) {
 	key, err := url.PathUnescape(strings.TrimPrefix(escaped, "/"))
 	if err != nil {
@@ -20,7 +19,7 @@ func DecodeKey(escaped string) (string, error) {
 	return key, CheckKey(key)
 }
 
-// CheckKey refuses a key that no file can have. The engine is stricter about those of new objects.
+// CheckKey rejects a key that no file can have. The engine is stricter for new objects.
 func CheckKey(key string) error {
 	switch {
 	case key == "":
@@ -33,7 +32,7 @@ func CheckKey(key string) error {
 	return nil
 }
 
-// DecodeName reads a path parameter that is one component.
+// DecodeName unescapes a single-component path parameter.
 func DecodeName(what, escaped string) (string, error) {
 	name, err := url.PathUnescape(escaped)
 	if err != nil {
@@ -45,8 +44,7 @@ func DecodeName(what, escaped string) (string, error) {
 	return name, nil
 }
 
-// CheckEntryName is the query parameter ?name= of the routes under /fs: any bytes
-// that a directory entry may have; the engine judges the rest.
+// CheckEntryName checks the name parameter of the /fs routes. The engine checks it further.
 func CheckEntryName(name string) error {
 	switch {
 	case name == "":
@@ -59,7 +57,7 @@ func CheckEntryName(name string) error {
 	return nil
 }
 
-// BoolParam is a parameter that is false when it is missing, and true when it has no value.
+// BoolParam parses a Boolean parameter, which is false if absent and true if it has no value.
 func BoolParam(q url.Values, name string) (bool, error) {
 	switch q.Get(name) {
 	case "":
@@ -72,7 +70,7 @@ func BoolParam(q url.Values, name string) (bool, error) {
 	return false, object.Errorf(object.KindInvalid, "%s=%q is neither true nor false", name, q.Get(name))
 }
 
-// IntParam reads a number from lo to hi; where it is missing, def.
+// IntParam parses an integer parameter from lo to hi. It returns def if the parameter is absent.
 func IntParam(q url.Values, name string, def, lo, hi int64) (int64, error) {
 	if !q.Has(name) {
 		return def, nil

@@ -8,17 +8,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxRanges is how many ranges one request may ask for; more are ignored as a
-// whole, as RFC 9110 section 14.2 permits against abuse.
+// maxRanges limits a Range header. A longer one is ignored, as RFC 9110 section 14.2 permits.
 const maxRanges = 64
 
-// Span is a resolved range: length > 0 bytes from offset.
+// Span is a resolved, non-empty range.
 type Span struct{ Offset, Length int64 }
 
 func (s Span) End() int64 { return s.Offset + s.Length }
 
-// ParseRange reads a Range header (RFC 9110 section 14). ok is false when the
-// header must be ignored: another unit, a mistake in it, or too many ranges.
+// ParseRange parses a Range header (RFC 9110 section 14). If ok is false, the header must be
+// ignored: it is malformed, or has another unit or too many ranges.
 func ParseRange(header string) (ranges []object.Range, ok bool) {
 	unit, set, found := strings.Cut(header, "=")
 	if !found || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || strings.Count(set, ",") >= maxRanges {
@@ -38,14 +37,14 @@ func ParseRange(header string) (ranges []object.Range, ok bool) {
 	return ranges, len(ranges) > 0
 }
 
-// FirstRange is where a read will begin, as far as its Range says before the size is known:
-// [from, to), all of the file where there is none.
+// FirstRange returns the first range [from, to) as far as it is known without the object's size.
+// Without a valid header it returns the whole file.
 func FirstRange(header string) (from, to int64) {
 	ranges, ok := ParseRange(header)
 	switch {
 	case !ok:
 		return 0, math.MaxInt64
-	case ranges[0].Start < 0: // so many bytes from the end
+	case ranges[0].Start < 0: // a suffix range
 		return 0, 0
 	case ranges[0].End < 0 || ranges[0].End == math.MaxInt64:
 		return ranges[0].Start, math.MaxInt64
@@ -61,23 +60,23 @@ func parseRangeSpec(spec string) (object.Range, bool) {
 	end := int64(-1)
 	if last != "" {
 		var ok bool
-		if end, ok = digits(last); !ok {
+		if end, ok = parseDigits(last); !ok {
 			return object.Range{}, false
 		}
 	}
 	if first == "" {
 		return object.Range{Start: -1, End: end}, last != ""
 	}
-	start, ok := digits(first)
+	start, ok := parseDigits(first)
 	if !ok || (last != "" && end < start) {
 		return object.Range{}, false
 	}
 	return object.Range{Start: start, End: end}, true
 }
 
-// digits reads a number as HTTP writes one: digits and nothing else. What is
-// too large for us is behind the end of every object.
-func digits(s string) (int64, bool) {
+// parseDigits parses an unsigned decimal. Overflow yields MaxInt64, which is past every object's
+// end.
+func parseDigits(s string) (int64, bool) {
 	for i := 0; i < len(s); i++ {
 		if s[i] < '0' || s[i] > '9' {
 			return 0, false
@@ -90,10 +89,8 @@ func digits(s string) (int64, bool) {
 	return v, true
 }
 
-// ResolveRanges cuts ranges to a content of size bytes and drops those of which
-// nothing exists; none left means 416. Ranges that overlap or nearly touch are
-// joined where more than one is asked for, so that an answer is never longer
-// than the content and its framing.
+// ResolveRanges clips ranges to size and drops the empty ones; no result means 416. It merges
+// ranges that overlap or nearly touch, so that a response never exceeds the content plus framing.
 func ResolveRanges(ranges []object.Range, size int64) []Span {
 	var spans []Span
 	for _, r := range ranges {
@@ -107,12 +104,10 @@ func ResolveRanges(ranges []object.Range, size int64) []Span {
 	return joinSpans(spans)
 }
 
-// joinGap is the gap between two ranges below which sending it is cheaper than
-// another part's header.
+// joinGap is the largest gap that is cheaper to send than another part header.
 const joinGap = 80
 
-// joinSpans keeps the order of what was asked; each span takes in later ones
-// that touch it, until nothing changes.
+// joinSpans merges later spans into earlier ones that they touch, preserving the requested order.
 func joinSpans(spans []Span) []Span {
 	for changed := true; changed; {
 		changed = false
@@ -133,7 +128,7 @@ func joinSpans(spans []Span) []Span {
 	return spans
 }
 
-// ParseContentRange reads the header of a range write: "bytes FIRST-LAST/*".
+// ParseContentRange parses the header of a range write: "bytes FIRST-LAST/*".
 func ParseContentRange(header string) (Span, error) {
 	bad := func() (Span, error) {
 		return Span{}, object.Errorf(object.KindInvalid, `Content-Range %q is malformed; write "bytes FIRST-LAST/*"`, header)
@@ -147,8 +142,8 @@ func ParseContentRange(header string) (Span, error) {
 	if !found || !dash || total != "*" {
 		return bad()
 	}
-	start, ok1 := digits(first)
-	end, ok2 := digits(last)
+	start, ok1 := parseDigits(first)
+	end, ok2 := parseDigits(last)
 	if !ok1 || !ok2 || end < start {
 		return bad()
 	}
@@ -158,9 +153,9 @@ func ParseContentRange(header string) (Span, error) {
 	return Span{start, end - start + 1}, nil
 }
 
-// OneRange resolves a Range header that asks for one range of size bytes. It is to be ignored where asked is false;
-// length 0 says that no byte of it exists.
-func OneRange(header string, size int64) (offset, length int64, asked bool) {
+// OneRange resolves a single-range header against size. If ok is false, the header must be ignored;
+// length 0 means that the range is not satisfiable.
+func OneRange(header string, size int64) (offset, length int64, ok bool) {
 	ranges, ok := ParseRange(header)
 	if !ok || len(ranges) != 1 || size == 0 && ranges[0].Start < 0 && ranges[0].End > 0 {
 		return 0, 0, false
