@@ -170,13 +170,7 @@ func (l *lane) connected() {
 // pause waits out the backoff, or until the peer is seen to live.
 func (l *lane) pause(failures int) {
 	d := min(backoffMin<<min(failures-1, 8), backoffMax)
-	t := time.NewTimer(d/2 + rand.N(d))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-l.kick:
-	case <-l.p.ctx.Done():
-	}
+	_ = l.kick.Sleep(l.p.ctx, d/2+rand.N(d)) // the caller checks the context
 }
 
 func (l *lane) dial(ctx context.Context) (*link, error) {

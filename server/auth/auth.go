@@ -51,12 +51,12 @@ const Everything = ""
 type Authority struct {
 	node    *replication.Node
 	logins  *logins
-	buckets buckets
+	buckets *buckets
 }
 
 // New makes the authority of a node.
 func New(node *replication.Node) *Authority {
-	return &Authority{node: node, logins: newLogins(), buckets: buckets{known: map[string]*knownBucket{}}}
+	return &Authority{node: node, logins: newLogins(), buckets: newBuckets()}
 }
 
 // Key finds an access key. KindPermission: there is none. One that was made a moment ago is found

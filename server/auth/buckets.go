@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,8 +27,14 @@ const (
 // buckets are those that requests were about.
 type buckets struct {
 	mu    sync.Mutex // guards the rest, and tried of each
-	known map[string]*knownBucket
+	known *simplelru.LRU[string, *knownBucket]
 	size  int // bytes of policies
+}
+
+func newBuckets() *buckets {
+	b := &buckets{}
+	b.known, _ = simplelru.NewLRU(maxBuckets, func(_ string, k *knownBucket) { b.size -= k.size }) // the size is valid
+	return b
 }
 
 type knownBucket struct {
@@ -86,7 +94,7 @@ func (a *Authority) bucket(ctx context.Context, name string, now bool) (*knownBu
 func (b *buckets) look(name string, now bool) (k *knownBucket, good bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if k = b.known[name]; k == nil || time.Since(k.asked) > bucketKept {
+	if k, _ = b.known.Get(name); k == nil || time.Since(k.asked) > bucketKept {
 		return nil, false
 	}
 	good = time.Since(k.tried) < bucketFresh
@@ -100,19 +108,14 @@ func (b *buckets) look(name string, now bool) (k *knownBucket, good bool) {
 func (b *buckets) note(name string, k *knownBucket) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if old := b.known[name]; old != nil {
-		b.size -= old.size
-		delete(b.known, name)
-	}
+	b.known.Remove(name)
 	if k == nil {
 		return
 	}
-	if len(b.known) >= maxBuckets || b.size+k.size > maxPolicies {
-		clear(b.known)
-		b.size = 0
+	b.known.Add(name, k)
+	for b.size += k.size; b.size > maxPolicies; {
+		b.known.RemoveOldest()
 	}
-	b.known[name] = k
-	b.size += k.size
 }
 
 // Forget has a bucket's owner and policy asked for anew by the next request at this node. Others learn of a change within 5 s.

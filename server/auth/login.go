@@ -6,9 +6,9 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -32,15 +32,15 @@ type logins struct {
 	tries   *Rates // of the dashboard's login, by remote address
 	guesses *Rates // wrong secrets in HTTP Basic, by remote address and access key: others behind the address go on
 
-	mu    sync.Mutex           // guards ended
-	ended map[string]time.Time // logouts, by the cookie's nonce, until the cookie would have run out
+	// ended holds the nonces of logged-out cookies. Lookups do not refresh an entry, so the oldest
+	// logouts are evicted first.
+	ended *lru.Cache[string, struct{}]
 }
 
 func newLogins() *logins {
-	rates := func() *Rates {
-		return &Rates{limit: rate.Every(loginEvery), burst: loginBurst, keys: map[string]*rate.Limiter{}}
-	}
-	return &logins{tries: rates(), guesses: rates(), ended: map[string]time.Time{}}
+	ended, _ := lru.New[string, struct{}](maxEnded) // fails only for a size below 1
+	limit := rate.Every(loginEvery)
+	return &logins{tries: newRates(limit, loginBurst), guesses: newRates(limit, loginBurst), ended: ended}
 }
 
 // remoteHost is the address that a request came from, without its port.
@@ -75,7 +75,7 @@ func forBrowser(c api.Credentials, nonce string) api.Credentials {
 // Logout ends the login of a request's cookie at this node, and returns the cookie that has the browser forget it.
 func (a *Authority) Logout(r *http.Request) *http.Cookie {
 	if _, nonce, err := a.loggedIn(r); err == nil {
-		a.logins.end(nonce, time.Now())
+		a.logins.ended.Add(nonce, struct{}{})
 	}
 	return a.cookie(r, "", -1)
 }
@@ -117,37 +117,10 @@ func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err e
 	}
 	now := time.Now()
 	bad := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).CheckToken(token, now)
-	if bad != nil || k.ID == "" || a.logins.hasEnded(nonce) {
+	if bad != nil || k.ID == "" || a.logins.ended.Contains(nonce) {
 		return who, "", object.Errorf(object.KindUnauthenticated, "the login has expired: log in again")
 	}
 	return k.Identity(), nonce, nil
-}
-
-func (l *logins) hasEnded(nonce string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, ended := l.ended[nonce]
-	return ended
-}
-
-// end remembers a logout. Where there are too many, those whose cookies have run out go first, then any.
-func (l *logins) end(nonce string, now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.ended) >= maxEnded {
-		for n, until := range l.ended {
-			if until.Before(now) {
-				delete(l.ended, n)
-			}
-		}
-	}
-	for n := range l.ended {
-		if len(l.ended) < maxEnded {
-			break
-		}
-		delete(l.ended, n)
-	}
-	l.ended[nonce] = now.Add(loginLife)
 }
 
 // Role is what somebody may do in all buckets: "owner", "write", "read" or "".

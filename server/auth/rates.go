@@ -1,23 +1,20 @@
 package auth
 
 import (
-	"sync"
-
+	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxRated bounds the access keys whose rates are remembered; beyond it all begin anew.
+// maxRated bounds the number of access keys whose rates are tracked.
 const maxRated = 10_000
 
 // Rates bound the requests of each access key at this node. nil bounds nothing. It is safe for concurrent use.
 type Rates struct {
 	limit rate.Limit
 	burst int
-
-	mu   sync.Mutex // guards keys
-	keys map[string]*rate.Limiter
+	keys  *lru.Cache[string, *rate.Limiter]
 }
 
 // NewRates allows each key so many requests a second, and as many at once after a second of silence. 0: any number.
@@ -25,7 +22,12 @@ func NewRates(perSecond int) *Rates {
 	if perSecond == 0 {
 		return nil
 	}
-	return &Rates{limit: rate.Limit(perSecond), burst: perSecond, keys: map[string]*rate.Limiter{}}
+	return newRates(rate.Limit(perSecond), perSecond)
+}
+
+func newRates(limit rate.Limit, burst int) *Rates {
+	keys, _ := lru.New[string, *rate.Limiter](maxRated) // fails only for a size below 1
+	return &Rates{limit: limit, burst: burst, keys: keys}
 }
 
 // Take is KindOverload when a key has had its share.
@@ -41,22 +43,17 @@ func (r *Rates) Take(who Identity) error {
 
 // spent reports whether a key has had its share. It remembers nothing.
 func (r *Rates) spent(key string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.keys[key]
-	return l != nil && l.Tokens() < 1
+	l, ok := r.keys.Peek(key)
+	return ok && l.Tokens() < 1
 }
 
 func (r *Rates) of(key string) *rate.Limiter {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.keys[key]
-	if l == nil {
-		if len(r.keys) >= maxRated {
-			clear(r.keys)
-		}
-		l = rate.NewLimiter(r.limit, r.burst)
-		r.keys[key] = l
+	if l, ok := r.keys.Get(key); ok {
+		return l
+	}
+	l := rate.NewLimiter(r.limit, r.burst)
+	if existing, ok, _ := r.keys.PeekOrAdd(key, l); ok {
+		return existing
 	}
 	return l
 }

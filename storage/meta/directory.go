@@ -197,22 +197,7 @@ func (d *directory) readFile(op vfs.Op, name string) ([]byte, error) {
 	return data, errors.Join(err, f.Close())
 }
 
-// writeFile makes a small file durable: temp, fsync, rename, directory fsync.
+// writeFile durably replaces a small file.
 func (d *directory) writeFile(op vfs.Op, name, text string) error {
-	temp := d.name(name + ".tmp")
-	f, err := d.fs.OpenFile(op, temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write([]byte(text))
-	if err == nil {
-		err = f.Sync(op)
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := d.fs.Rename(op, temp, d.name(name)); err != nil {
-		return err
-	}
-	return d.fs.SyncDir(op, d.path)
+	return vfs.WriteBytes(d.fs, op, d.name(name), 0o600, []byte(text))
 }
