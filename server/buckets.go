@@ -18,7 +18,7 @@ import (
 // bucketAPI serves buckets and their settings.
 type bucketAPI struct{ *Server }
 
-func (s *Server) bucketOf(b replication.Bucket) api.Bucket {
+func (s bucketAPI) bucketOf(b replication.Bucket) api.Bucket {
 	out := api.Bucket{Name: api.Name(b.Name), Owner: b.Owner, Root: api.ID(b.Root), Created: b.Created, Storage: api.StorageOf(b.Scheme)}
 	if q := b.Quota; q != (replication.Quota{}) {
 		out.Quota = &api.Quota{Bytes: q.Bytes, Files: q.Inodes}
@@ -33,7 +33,7 @@ func (s *Server) bucketOf(b replication.Bucket) api.Bucket {
 }
 
 // bucketNow is a bucket, what it holds, and how far the rewriting of its data is.
-func (s *Server) bucketNow(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
+func (s bucketAPI) bucketNow(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
 	out := s.bucketOf(b)
 	if u, err := s.bucketStore.BucketUsage(ctx, b); err == nil { // without it rather than none, while a partition has no leader
 		out.Usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes}
@@ -62,8 +62,8 @@ func (s bucketAPI) listBuckets(c *gin.Context) error {
 }
 
 // createBucket is POST /buckets.
-func (s *Server) createBucket(c *gin.Context) error {
-	ctx, in, err := request[api.NewBucket](c, s)
+func (s bucketAPI) createBucket(c *gin.Context) error {
+	ctx, in, err := request[api.NewBucket](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -103,12 +103,12 @@ func (s bucketAPI) getBucket(c *gin.Context) error {
 }
 
 // patchBucket is PATCH /buckets/:bucket, which changes how its data is kept, or its quota.
-func (s *Server) patchBucket(c *gin.Context) error {
+func (s bucketAPI) patchBucket(c *gin.Context) error {
 	name, err := httpx.DecodeName("bucket's name", c.Param("bucket"))
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.BucketChange](c, s)
+	ctx, in, err := request[api.BucketChange](c, s.Server)
 	if err == nil && in.Quota != nil {
 		if err = s.allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
 			err = object.Errorf(object.KindPermission, "only an administrator can change a quota, because it also limits the bucket's owner: %w", err)
@@ -139,7 +139,7 @@ func (s *Server) patchBucket(c *gin.Context) error {
 	return s.writeJSON(c, http.StatusOK, out)
 }
 
-func (s *Server) changeBucket(ctx context.Context, name string, in api.BucketChange) (b replication.Bucket, err error) {
+func (s bucketAPI) changeBucket(ctx context.Context, name string, in api.BucketChange) (b replication.Bucket, err error) {
 	changes := 0
 	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
 		if given {

@@ -58,7 +58,7 @@ func (s adminAPI) usage(c *gin.Context) error {
 }
 
 // withRoom is a record as who is about to write to the file gets it: with the room that is left, where that is little.
-func (s *Server) withRoom(c *gin.Context, n *object.Inode) api.Inode {
+func (s fileAPI) withRoom(c *gin.Context, n *object.Inode) api.Inode {
 	n = s.redact(c, n)
 	if n == nil || n.Type != object.TypeRegular {
 		return api.Inode{Inode: n}
@@ -79,12 +79,12 @@ func (s *Server) withRoom(c *gin.Context, n *object.Inode) api.Inode {
 }
 
 // reserve is POST /fs/dirs/:inode/room.
-func (s *Server) reserve(c *gin.Context) error {
+func (s fileAPI) reserve(c *gin.Context) error {
 	dir, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.ReserveRequest](c, s)
+	ctx, in, err := request[api.ReserveRequest](c, s.Server)
 	if err != nil {
 		return err
 	}

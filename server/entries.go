@@ -40,7 +40,7 @@ func (s fileAPI) unlink(c *gin.Context) error {
 // parent is the record of a directory after a change in it, for a client that would ask
 // for it next: a kernel does, to judge who may make the next change. The change has
 // happened whatever comes of this; an implicit directory may have gone with it.
-func (s *Server) parent(c *gin.Context, dir object.InodeID) api.Inode {
+func (s fileAPI) parent(c *gin.Context, dir object.InodeID) api.Inode {
 	n, err := s.fileStore.GetAttr(c.Request.Context(), dir)
 	if err != nil {
 		return api.Inode{}
@@ -49,12 +49,12 @@ func (s *Server) parent(c *gin.Context, dir object.InodeID) api.Inode {
 }
 
 // link is POST /fs/dirs/:inode/link?name=.
-func (s *Server) link(c *gin.Context) error {
+func (s fileAPI) link(c *gin.Context) error {
 	dir, name, _, err := dirAndName(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.LinkRequest](c, s)
+	ctx, in, err := request[api.LinkRequest](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -72,12 +72,12 @@ func (s *Server) link(c *gin.Context) error {
 }
 
 // rename is POST /fs/dirs/:inode/rename.
-func (s *Server) rename(c *gin.Context) error {
+func (s fileAPI) rename(c *gin.Context) error {
 	dir, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.RenameRequest](c, s)
+	ctx, in, err := request[api.RenameRequest](c, s.Server)
 	if err != nil {
 		return err
 	}

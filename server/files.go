@@ -32,7 +32,7 @@ func dirAndName(c *gin.Context) (dir object.InodeID, name string, q url.Values, 
 }
 
 // attr answers with an inode's record, or with the error that stood in its way.
-func (s *Server) attr(c *gin.Context, n *object.Inode, err error, op, name string) error {
+func (s fileAPI) attr(c *gin.Context, n *object.Inode, err error, op, name string) error {
 	if err != nil {
 		return object.WithOp(err, op, "", name)
 	}
@@ -90,12 +90,12 @@ func (s fileAPI) getAttr(c *gin.Context) error {
 }
 
 // setAttr is PATCH /fs/inodes/:inode.
-func (s *Server) setAttr(c *gin.Context) error {
+func (s fileAPI) setAttr(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.SetAttr](c, s)
+	ctx, in, err := request[api.SetAttr](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (s fileAPI) readDir(c *gin.Context) error {
 }
 
 // dirPage answers with a page of a directory.
-func (s *Server) dirPage(c *gin.Context, entries []object.DirEntry, next string) error {
+func (s fileAPI) dirPage(c *gin.Context, entries []object.DirEntry, next string) error {
 	out := api.DirPage{Entries: make([]api.DirEntry, len(entries)), Cursor: api.Name(next)}
 	for i, e := range entries {
 		s.markFound(c, e.Attr)

@@ -64,12 +64,12 @@ func xattrsOf(list []api.Xattr, out *replication.NewNode) error {
 }
 
 // create is POST /fs/dirs/:inode/entry?name=.
-func (s *Server) create(c *gin.Context) error {
+func (s fileAPI) create(c *gin.Context) error {
 	dir, name, q, err := dirAndName(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.NewNode](c, s)
+	ctx, in, err := request[api.NewNode](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -99,12 +99,12 @@ func (s *Server) create(c *gin.Context) error {
 }
 
 // tmpfile is POST /fs/dirs/:inode/tmpfile.
-func (s *Server) tmpfile(c *gin.Context) error {
+func (s fileAPI) tmpfile(c *gin.Context) error {
 	dir, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.TmpfileRequest](c, s)
+	ctx, in, err := request[api.TmpfileRequest](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -254,12 +254,12 @@ func (s fileAPI) punch(c *gin.Context) error {
 }
 
 // copyRange is POST /fs/inodes/:inode/copy.
-func (s *Server) copyRange(c *gin.Context) error {
+func (s fileAPI) copyRange(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.CopyRange](c, s)
+	ctx, in, err := request[api.CopyRange](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -298,12 +298,12 @@ func (s fileAPI) draft(c *gin.Context) error {
 }
 
 // publish is POST /fs/inodes/:inode/publish.
-func (s *Server) publish(c *gin.Context) error {
+func (s fileAPI) publish(c *gin.Context) error {
 	ino, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.Publish](c, s)
+	ctx, in, err := request[api.Publish](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -363,8 +363,8 @@ func (s fileAPI) removeXattr(c *gin.Context) error {
 }
 
 // accessed is POST /fs/accessed.
-func (s *Server) accessed(c *gin.Context) error {
-	ctx, in, err := request[api.AccessedRequest](c, s)
+func (s fileAPI) accessed(c *gin.Context) error {
+	ctx, in, err := request[api.AccessedRequest](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -385,8 +385,8 @@ func (s *Server) accessed(c *gin.Context) error {
 }
 
 // holdOrRelease reads which files of which session are meant.
-func (s *Server) holdOrRelease(c *gin.Context, op string, do func(context.Context, object.ClientID, []object.InodeID) error) error {
-	ctx, in, err := request[api.HoldRequest](c, s)
+func (s fileAPI) holdOrRelease(c *gin.Context, op string, do func(context.Context, object.ClientID, []object.InodeID) error) error {
+	ctx, in, err := request[api.HoldRequest](c, s.Server)
 	if err != nil {
 		return err
 	}

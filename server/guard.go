@@ -91,7 +91,7 @@ func (s *Server) allow(c *gin.Context, what auth.Action, bucket string) error {
 }
 
 // stillReading ends a stream that goes on when its caller's key is removed, or may not read everything any more.
-func (s *Server) stillReading(c *gin.Context) error {
+func (s adminAPI) stillReading(c *gin.Context) error {
 	if !s.opts.RequireAuth {
 		return nil
 	}
@@ -125,7 +125,7 @@ func (s *Server) allowMeta(c *gin.Context, ino object.InodeID) error {
 }
 
 // allowXattr refuses who calls to change what a bucket's root directory keeps for the doors, its policy above all, unless they own all buckets.
-func (s *Server) allowXattr(c *gin.Context, ino object.InodeID, name string) error {
+func (s fileAPI) allowXattr(c *gin.Context, ino object.InodeID, name string) error {
 	if !isFrontendXattr(name) {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (s *Server) visible(c *gin.Context, buckets []replication.Bucket) ([]replic
 
 // ownerOf is who owns a new bucket: where the server asks who calls, they do, unless they may do everything and
 // name somebody else.
-func (s *Server) ownerOf(c *gin.Context, named string) (string, error) {
+func (s bucketAPI) ownerOf(c *gin.Context, named string) (string, error) {
 	who := s.caller(c)
 	if !s.opts.RequireAuth || named == who.User {
 		return named, nil

@@ -244,7 +244,7 @@ func isMissing(err error) bool {
 }
 
 // authorizePair authorizes both ends of a link or rename, which must be in the same bucket.
-func (s *Server) authorizePair(c *gin.Context, a, b object.InodeID) error {
+func (s fileAPI) authorizePair(c *gin.Context, a, b object.InodeID) error {
 	scope := scopeOf(c)
 	if scope == nil {
 		return nil
@@ -264,7 +264,7 @@ func (s *Server) authorizePair(c *gin.Context, a, b object.InodeID) error {
 
 // redact returns what the caller may see of an inode, or nil for nothing. A replayed result may
 // describe an inode that has since moved.
-func (s *Server) redact(c *gin.Context, n *object.Inode) *object.Inode {
+func (s fileAPI) redact(c *gin.Context, n *object.Inode) *object.Inode {
 	scope := scopeOf(c)
 	if scope == nil || n == nil || scope.readsAll {
 		return n
@@ -285,7 +285,7 @@ func (s *Server) redact(c *gin.Context, n *object.Inode) *object.Inode {
 func isFrontendXattr(name string) bool { return strings.HasPrefix(name, "trusted.bucketdb.") }
 
 // markFound lets the response include an inode that was found in an authorized directory.
-func (s *Server) markFound(c *gin.Context, n *object.Inode) {
+func (s fileAPI) markFound(c *gin.Context, n *object.Inode) {
 	if scope := scopeOf(c); scope != nil && n != nil {
 		scope.found[n.ID] = true
 	}
@@ -293,7 +293,7 @@ func (s *Server) markFound(c *gin.Context, n *object.Inode) {
 
 // markCreated lets the response include a new inode if it still has that name. An inode that an
 // earlier attempt created may have moved.
-func (s *Server) markCreated(c *gin.Context, dir object.InodeID, name string, n *object.Inode) error {
+func (s fileAPI) markCreated(c *gin.Context, dir object.InodeID, name string, n *object.Inode) error {
 	scope := scopeOf(c)
 	if scope == nil {
 		return nil
@@ -309,7 +309,7 @@ func (s *Server) markCreated(c *gin.Context, dir object.InodeID, name string, n 
 }
 
 // allowNew refuses to create a file with attributes that belong to the frontends.
-func (s *Server) allowNew(c *gin.Context, node replication.NewNode) error {
+func (s fileAPI) allowNew(c *gin.Context, node replication.NewNode) error {
 	for name := range node.Xattrs {
 		if scopeOf(c) != nil && isFrontendXattr(name) {
 			return errFrontendXattr(name)
@@ -336,7 +336,7 @@ func isRestrictedRoot(c *gin.Context, ino object.InodeID) bool {
 }
 
 // lookupBucket looks up a name in the root directory. An unreadable bucket appears not to exist.
-func (s *Server) lookupBucket(c *gin.Context, name string) error {
+func (s fileAPI) lookupBucket(c *gin.Context, name string) error {
 	visible := false
 	b, err := s.bucketStore.Bucket(c.Request.Context(), name)
 	if err == nil {
@@ -357,7 +357,7 @@ func (s *Server) lookupBucket(c *gin.Context, name string) error {
 }
 
 // readRoot lists the readable buckets as the root directory.
-func (s *Server) readRoot(c *gin.Context, q url.Values, limit int) error {
+func (s fileAPI) readRoot(c *gin.Context, q url.Values, limit int) error {
 	buckets, err := s.readableBuckets(c)
 	if err != nil {
 		return err

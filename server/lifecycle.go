@@ -21,7 +21,7 @@ type Lifecycle struct {
 }
 
 // lifecycleOf is a bucket's rules, and nil for who may not see them. Those that cannot be read are not in force, and so none.
-func (s *Server) lifecycleOf(c *gin.Context, b replication.Bucket) []api.LifecycleRule {
+func (s bucketAPI) lifecycleOf(c *gin.Context, b replication.Bucket) []api.LifecycleRule {
 	if s.opts.Lifecycle.Read == nil || s.permit(c, auth.Read, policy.Request{Action: "s3:GetLifecycleConfiguration", Bucket: b.Name}) != nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (s *Server) lifecycleOf(c *gin.Context, b replication.Bucket) []api.Lifecyc
 	return rules
 }
 
-func (s *Server) setLifecycle(ctx context.Context, bucket string, rules []api.LifecycleRule) error {
+func (s bucketAPI) setLifecycle(ctx context.Context, bucket string, rules []api.LifecycleRule) error {
 	l := s.opts.Lifecycle
 	if l.Write == nil {
 		return object.Errorf(object.KindNotSupported, "this server was built without lifecycle rules")

@@ -53,12 +53,12 @@ func (s lockAPI) closeLease(c *gin.Context) error {
 }
 
 // lockRequest reads what POST .../locks and .../locks/wait ask for.
-func (s *Server) lockRequest(c *gin.Context) (ctx context.Context, ino object.InodeID, l object.Lock, wait time.Duration, err error) {
+func (s lockAPI) lockRequest(c *gin.Context) (ctx context.Context, ino object.InodeID, l object.Lock, wait time.Duration, err error) {
 	if ino, err = inodeParam(c); err != nil {
 		return
 	}
 	var in api.LockRequest
-	if ctx, in, err = request[api.LockRequest](c, s); err != nil {
+	if ctx, in, err = request[api.LockRequest](c, s.Server); err != nil {
 		return
 	}
 	if in.WaitMS < 0 || in.WaitMS > replication.MaxLockWait.Milliseconds() {

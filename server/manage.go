@@ -97,8 +97,8 @@ func (s adminAPI) settings(c *gin.Context) error {
 }
 
 // configure is PATCH /cluster/settings.
-func (s *Server) configure(c *gin.Context) error {
-	ctx, in, err := request[api.SettingsChange](c, s)
+func (s adminAPI) configure(c *gin.Context) error {
+	ctx, in, err := request[api.SettingsChange](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -134,12 +134,12 @@ func (s *Server) configure(c *gin.Context) error {
 }
 
 // changeNode is PATCH /cluster/nodes/:node.
-func (s *Server) changeNode(c *gin.Context) error {
+func (s adminAPI) changeNode(c *gin.Context) error {
 	node, err := httpx.DecodeName("node's id", c.Param("node"))
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.NodeChange](c, s)
+	ctx, in, err := request[api.NodeChange](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -172,12 +172,12 @@ func (s adminAPI) undrain(c *gin.Context) error {
 func (s adminAPI) removeNode(c *gin.Context) error { return s.onNode(c, s.clusterAdmin.Remove) }
 
 // transfer is POST /cluster/partitions/:partition/transfer.
-func (s *Server) transfer(c *gin.Context) error {
+func (s adminAPI) transfer(c *gin.Context) error {
 	id, err := strconv.ParseUint(c.Param("partition"), 10, 16)
 	if err != nil {
 		return object.Errorf(object.KindInvalid, "the partition is %q: give its number, as shown by GET /cluster/partitions", c.Param("partition"))
 	}
-	ctx, in, err := request[api.LeadershipTransfer](c, s)
+	ctx, in, err := request[api.LeadershipTransfer](c, s.Server)
 	if err != nil {
 		return err
 	}

@@ -101,13 +101,13 @@ func (s objectAPI) listParts(c *gin.Context, bucket, key string, q url.Values) e
 }
 
 // completeUpload is POST ?upload=ID: the body names the parts, in order.
-func (s *Server) completeUpload(c *gin.Context, bucket, key, upload string) error {
+func (s objectAPI) completeUpload(c *gin.Context, bucket, key, upload string) error {
 	ctx, cond, err := change(c)
 	if err != nil {
 		return err
 	}
 	var in api.PartList
-	if err := readJSON(c, s, &in); err != nil {
+	if err := readJSON(c, s.Server, &in); err != nil {
 		return err
 	}
 	if len(in.Parts) == 0 || len(in.Parts) > maxParts {

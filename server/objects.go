@@ -189,7 +189,7 @@ func (s objectAPI) permitGiven(c *gin.Context, bucket, key string) error {
 }
 
 // stored answers with an object's description.
-func (s *Server) stored(c *gin.Context, status int, bucket, key string, n *object.Inode) error {
+func (s objectAPI) stored(c *gin.Context, status int, bucket, key string, n *object.Inode) error {
 	h := c.Writer.Header()
 	h["Etag"] = []string{`"` + n.ETag() + `"`}
 	if status == http.StatusCreated {
@@ -233,9 +233,9 @@ func (s objectAPI) postObject(c *gin.Context) error {
 }
 
 // verb is a rename, copy or link to the target that the body names.
-func (s *Server) verb(c *gin.Context, bucket, key, verb string) error {
+func (s objectAPI) verb(c *gin.Context, bucket, key, verb string) error {
 	var to api.Target
-	if err := readJSON(c, s, &to); err != nil {
+	if err := readJSON(c, s.Server, &to); err != nil {
 		return err
 	}
 	if err := checkTarget(verb, to); err != nil {
@@ -297,7 +297,7 @@ func checkTarget(verb string, to api.Target) error {
 }
 
 // copyObject makes the target a copy; the conditional headers are about the target.
-func (s *Server) copyObject(c *gin.Context, bucket, key string, to api.Target) error {
+func (s objectAPI) copyObject(c *gin.Context, bucket, key string, to api.Target) error {
 	ctx, cond, err := change(c)
 	if err != nil {
 		return err

@@ -110,12 +110,12 @@ func (s objectAPI) truncate(ctx context.Context, n *object.Inode, q url.Values, 
 	return n, err
 }
 
-func (s *Server) patchAttributes(ctx context.Context, c *gin.Context, n *object.Inode, cond replication.Conditions) (*object.Inode, error) {
+func (s objectAPI) patchAttributes(ctx context.Context, c *gin.Context, n *object.Inode, cond replication.Conditions) (*object.Inode, error) {
 	if !httpx.IsUnconditional(cond) {
 		return nil, object.Errorf(object.KindNotSupported, "?attributes does not support conditional headers; omit them")
 	}
 	var a api.SetAttr
-	if err := readJSON(c, s, &a); err != nil {
+	if err := readJSON(c, s.Server, &a); err != nil {
 		return nil, err
 	}
 	set, err := setAttrOf(a)

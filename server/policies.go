@@ -68,7 +68,7 @@ func (s *Server) hide(c *gin.Context, bucket string, list []api.Object) error {
 }
 
 // permitTree refuses to rename a directory where a policy denies something on some objects: it would not hold for them at their new keys.
-func (s *Server) permitTree(c *gin.Context, buckets ...string) error {
+func (s objectAPI) permitTree(c *gin.Context, buckets ...string) error {
 	if !s.opts.RequireAuth {
 		return nil
 	}

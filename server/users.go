@@ -50,8 +50,8 @@ func userOf(u *control.User, buckets map[object.InodeID]string) api.User {
 }
 
 // addUser is POST /users.
-func (s *Server) addUser(c *gin.Context) error {
-	ctx, in, err := request[api.NewUser](c, s)
+func (s adminAPI) addUser(c *gin.Context) error {
+	ctx, in, err := request[api.NewUser](c, s.Server)
 	if err == nil {
 		err = s.userStore.AddUser(ctx, in.Name)
 	}
@@ -78,12 +78,12 @@ func (s adminAPI) removeUser(c *gin.Context) error {
 }
 
 // addKey is POST /users/:user/keys.
-func (s *Server) addKey(c *gin.Context) error {
+func (s adminAPI) addKey(c *gin.Context) error {
 	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.NewKey](c, s)
+	ctx, in, err := request[api.NewKey](c, s.Server)
 	if err == nil {
 		err = s.userStore.AddKey(ctx, name, in.AccessKey, in.SecretKey, in.Instead)
 	}
@@ -114,12 +114,12 @@ func (s adminAPI) removeKey(c *gin.Context) error {
 }
 
 // grant is PUT /users/:user/grants.
-func (s *Server) grant(c *gin.Context) error {
+func (s adminAPI) grant(c *gin.Context) error {
 	name, err := httpx.DecodeName("user's name", c.Param("user"))
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.Grant](c, s)
+	ctx, in, err := request[api.Grant](c, s.Server)
 	if err != nil {
 		return err
 	}

@@ -76,12 +76,12 @@ func noMarker(err error) error {
 }
 
 // snap is POST /fs/dirs/:inode/snap.
-func (s *Server) snap(c *gin.Context) error {
+func (s fileAPI) snap(c *gin.Context) error {
 	dir, err := inodeParam(c)
 	if err != nil {
 		return err
 	}
-	ctx, in, err := request[api.Snap](c, s)
+	ctx, in, err := request[api.Snap](c, s.Server)
 	if err != nil {
 		return err
 	}
@@ -128,14 +128,14 @@ func (s objectAPI) earlierVersions(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "earlier versions", "", name)
 	}
-	return s.dirPage(c, entries, next)
+	return fileAPI(s).dirPage(c, entries, next)
 }
 
 // maxEarlierFiles bounds a page of files with earlier versions: each is looked at.
 const maxEarlierFiles = 100
 
 // shown is a record as a mount gets it: with whether the file's bucket keeps versions, or tells a webhook of changes.
-func (s *Server) shown(c *gin.Context, n *object.Inode) api.Inode {
+func (s fileAPI) shown(c *gin.Context, n *object.Inode) api.Inode {
 	n = s.redact(c, n)
 	if n == nil || !s.bucketStore.Keeps(n) && !s.clusterAdmin.Watches(n) {
 		return api.Inode{Inode: n}

@@ -13,7 +13,7 @@ import (
 )
 
 // webhookOf is a bucket's webhook as those may see it who may set it, without its secrets; else nil. URLs have secrets in them, too.
-func (s *Server) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
+func (s bucketAPI) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
 	h := s.bucketStore.Webhook(b.Root)
 	if h == nil || s.allow(c, auth.Own, auth.Everything) != nil {
 		return nil
@@ -21,7 +21,7 @@ func (s *Server) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
 	return &api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorized: h.Authorization != "", Signed: len(h.Secret) > 0}
 }
 
-func (s *Server) setWebhook(ctx context.Context, bucket string, in *api.Webhook) error {
+func (s bucketAPI) setWebhook(ctx context.Context, bucket string, in *api.Webhook) error {
 	if in.URL == "" {
 		return s.bucketStore.SetWebhook(ctx, bucket, nil)
 	}

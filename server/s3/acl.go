@@ -334,7 +334,7 @@ func (x *call) objectList() []byte {
 }
 
 // sameObject refuses to show an object that took the place of the one whose access list or tags let somebody in.
-func (x *call) sameObject(n *object.Inode) error {
+func (x objectCall) sameObject(n *object.Inode) error {
 	if x.judged == 0 || x.judged == n.ID {
 		return nil
 	}
@@ -370,7 +370,7 @@ func ownerships() []string {
 func isOwnership(s string) bool { return slices.Contains(ownerships(), s) }
 
 // setUp gives a new bucket the ownership and the access list that came with it.
-func (x *call) setUp(b replication.Bucket, ownership string, grants []policy.Grant) error {
+func (x bucketCall) setUp(b replication.Bucket, ownership string, grants []policy.Grant) error {
 	b.Xattrs = nil
 	if ownership != "" {
 		raw, err := checkOwnership([]byte("<OwnershipControls><Rule><ObjectOwnership>" + ownership + "</ObjectOwnership></Rule></OwnershipControls>"))

@@ -132,7 +132,7 @@ func decodeSum(s string) []byte {
 }
 
 // setChecksum tells a kept checksum in headers.
-func (x *call) setChecksum(kept string, whole bool) {
+func (x objectCall) setChecksum(kept string, whole bool) {
 	if algorithm, sum, ok := strings.Cut(kept, ":"); ok && sum != "" {
 		x.set(headerChecksum+algorithm, sum)
 		x.set("X-Amz-Checksum-Type", record{Whole: whole}.checksumType())
@@ -399,7 +399,7 @@ type read struct {
 }
 
 // read reads an object for a checksum that it does not have.
-func (x *call) read(from source, algorithm string) (read, error) {
+func (x objectCall) read(from source, algorithm string) (read, error) {
 	r, err := x.node.OpenVersion(x.ctx, from.bucket, from.key, from.version)
 	if err != nil {
 		return read{}, err

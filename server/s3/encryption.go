@@ -110,7 +110,7 @@ func (x *call) unlock(r *replication.Reader, prefix string) error {
 }
 
 // partKey is the key for a part of an upload, which has to be the one that it was begun with.
-func (x *call) partKey(up *object.Inode) ([]byte, error) {
+func (x uploadCall) partKey(up *object.Inode) ([]byte, error) {
 	key, err := x.customerKey(headerCustomer)
 	switch {
 	case err != nil:

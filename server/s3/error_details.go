@@ -12,6 +12,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// failedCall adds details to the error of a call.
+type failedCall struct{ *call }
+
 // detailed is an error with more elements for the body of its response.
 type detailed struct {
 	error
@@ -22,7 +25,7 @@ func (d detailed) Unwrap() error { return d.error }
 
 // withDetails adds the elements of Amazon's error bodies that follow from the request. Clients
 // branch on some of them.
-func (x *call) withDetails(err error) error {
+func (x failedCall) withDetails(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -75,7 +78,7 @@ func (x *call) orNoSuchBucket(bucket string, err error) error {
 }
 
 // failedCondition names the header that caused a PreconditionFailed.
-func (x *call) failedCondition() string {
+func (x failedCall) failedCondition() string {
 	if name := x.failedSourceCondition(); name != "" {
 		return "x-amz-copy-source-" + name
 	}
@@ -92,7 +95,7 @@ func (x *call) failedCondition() string {
 }
 
 // failedSourceCondition names the first condition that the source of a copy does not meet, or is "".
-func (x *call) failedSourceCondition() string {
+func (x failedCall) failedSourceCondition() string {
 	if x.source.key == "" {
 		return ""
 	}

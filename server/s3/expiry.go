@@ -55,7 +55,7 @@ func (x *call) tellExpiry(n *object.Inode) {
 }
 
 // tellAbort says when the bucket's rules will end an upload that nobody completes, and which one does.
-func (x *call) tellAbort(started time.Time) {
+func (x uploadCall) tellAbort(started time.Time) {
 	l := x.lifecycle()
 	if l == nil {
 		return

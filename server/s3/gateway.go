@@ -110,9 +110,9 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 		c.Writer.Header()[headerHost] = c.Writer.Header()["Server"]
 		x.shareWithOrigin()
 		if err != nil { // whoever asks
-			return x.withDetails(err)
+			return failedCall{x}.withDetails(err)
 		}
-		return x.withDetails(x.serve(op))
+		return failedCall{x}.withDetails(x.serve(op))
 	}
 }
 

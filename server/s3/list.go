@@ -100,7 +100,7 @@ type listing struct {
 	encode func(string) string
 }
 
-func (x *call) list(after string) (l listing, err error) {
+func (x listCall) list(after string) (l listing, err error) {
 	if l.max, err = x.limit("max-keys"); err != nil {
 		return l, err
 	}

@@ -111,7 +111,7 @@ func (x *call) lockable(what string) error {
 }
 
 // describeLock sets the headers that tell about an object's lock.
-func (x *call) describeLock(l *object.Retention) {
+func (x objectCall) describeLock(l *object.Retention) {
 	if l == nil {
 		return
 	}

@@ -133,7 +133,7 @@ func (x objectCall) removeIf(key, id, size, modified string, c replication.Condi
 
 // onlyIf judges a deletion's conditions on size and time, which the engine does not know, and has it delete only what was judged: what
 // comes to the key, or is changed, after that is PreconditionFailed, whatever its size.
-func (x *call) onlyIf(key, size, modified string, c *replication.Conditions) error {
+func (x objectCall) onlyIf(key, size, modified string, c *replication.Conditions) error {
 	obj, err := x.node.Stat(x.ctx, x.bucket, key)
 	if err != nil {
 		if object.IsKind(err, object.KindNotFound) { // it is gone, as was asked

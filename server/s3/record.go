@@ -230,7 +230,7 @@ func metaOf(h http.Header) (map[string]string, error) {
 }
 
 // describeObject sets the headers that tell about an object.
-func (x *call) describeObject(n *object.Inode, r record) {
+func (x objectCall) describeObject(n *object.Inode, r record) {
 	x.set("Etag", quote(n.ETag()))
 	x.set(headerModified, time.Unix(0, n.LastModified()).UTC().Format(http.TimeFormat))
 	x.set("Accept-Ranges", "bytes")
@@ -255,7 +255,7 @@ func (x *call) describeObject(n *object.Inode, r record) {
 
 // describeFileType marks what is neither a file nor a directory as s3fs-fuse does: by st_mode in
 // decimal. The body of a symlink is its target.
-func (x *call) describeFileType(n *object.Inode) {
+func (x objectCall) describeFileType(n *object.Inode) {
 	if n.Type == object.TypeRegular || n.IsDir() {
 		return
 	}

@@ -104,7 +104,7 @@ func (x *call) look() (*object.Inode, error) {
 }
 
 // open is look with the content.
-func (x *call) open() (*replication.Reader, error) {
+func (x objectCall) open() (*replication.Reader, error) {
 	id, err := x.version()
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ type removed struct {
 }
 
 // remove deletes an object, or a version of it for good. What is not there is as S3 wants it afterwards.
-func (x *call) remove(key, id string, c replication.Conditions) (d removed, err error) {
+func (x objectCall) remove(key, id string, c replication.Conditions) (d removed, err error) {
 	if id == "" {
 		d.version, err = x.node.DeleteMarked(x.ctx, x.bucket, key, c)
 		d.marker = d.version != ""
