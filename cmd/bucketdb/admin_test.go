@@ -112,7 +112,7 @@ func TestClusterCommands(t *testing.T) {
 			}
 		}
 	}
-	for args, into := range map[string]any{"cluster status": &api.Cluster{}, "cluster nodes": &api.Nodes{}, "cluster partitions": &api.Placement{}, "cluster settings": &api.Settings{}, "cluster join": &joining{}} {
+	for args, into := range map[string]any{"cluster status": &api.Cluster{}, "cluster nodes": &api.Nodes{}, "cluster partitions": &api.Placement{}, "cluster settings": &api.Settings{}, "cluster join": &joinInfo{}} {
 		code, out, errs := command(t, at, append(strings.Fields(args), "-json")...)
 		d := json.NewDecoder(strings.NewReader(out))
 		d.DisallowUnknownFields()

@@ -548,11 +548,11 @@ func TestDeletionOnWhatWasJudged(t *testing.T) {
 				c.modified = f.want(200, "HEAD", "/box/o", "").header.Get("Last-Modified")
 			}
 			x, cond := &call{node: f.node, ctx: t.Context(), bucket: "box", key: c.key}, replication.Conditions{}
-			if err := x.onlyIf(x.key, c.size, c.modified, &cond); err != nil {
+			if err := (objectCall{x}).onlyIf(x.key, c.size, c.modified, &cond); err != nil {
 				t.Fatalf("%+v: %v", c, err)
 			}
 			f.put(c.key, "12") // the tag is the same
-			if _, err := x.remove(c.key, "", cond); !object.IsKind(err, object.KindPrecondition) {
+			if _, err := (objectCall{x}).remove(c.key, "", cond); !object.IsKind(err, object.KindPrecondition) {
 				t.Errorf("%+v: %v", c, err)
 			}
 			if got := f.get(c.key); got != "12" {
