@@ -125,7 +125,7 @@ func nobody() (map[object.UploadID]bool, error) { return nil, nil }
 
 var (
 	// wholeCheck has more memory than any test's store needs.
-	wholeCheck = check.Limits{Hold: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
+	wholeCheck = check.Limits{MaxViewIdle: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
 	// smallCheck has less, and compares every id in detail.
 	smallCheck = check.Limits{Sums: 16, Rows: 40, All: true}
 )

@@ -70,7 +70,7 @@ func newTrio(t *testing.T, cfg Config) *trio {
 		return p
 	}
 	ours := wire("node1")
-	cfg.net = &chunks.Network{Places: places, Client: ours.HTTPClient}
+	cfg.net = &chunks.Network{Placement: places, Client: ours.HTTPClient}
 	tr := &trio{Node: openNode(t, cfg)}
 	t.Cleanup(func() { _ = ours.Close() })
 	listen("node1", ours, tr.copies)

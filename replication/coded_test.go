@@ -78,13 +78,13 @@ func TestFourPlusTwo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	short := buckets.SpreadOut(s, mustScheme(t, "rs:2+1")) != nil
+	short := buckets.CheckPlacementComplete(s, mustScheme(t, "rs:2+1")) != nil
 	_, err = nodes[3].MakeBucket(ctx, "narrow", BucketOptions{Scheme: mustScheme(t, "rs:2+1")})
 	switch {
 	case short && err == nil: // the groups must have got their holders in between
 		s, err = nodes[0].Control(ctx)
 		must(t, err)
-		must(t, buckets.SpreadOut(s, mustScheme(t, "rs:2+1")))
+		must(t, buckets.CheckPlacementComplete(s, mustScheme(t, "rs:2+1")))
 	case short:
 		assert.Kind(t, err, object.KindUnavailable)
 	case err != nil:

@@ -143,16 +143,16 @@ func TestFeedFallsBack(t *testing.T) {
 	root := dir.Partition()
 	seen := n.coord.Partitions[root].Local().Machine.Applied()
 	mustPut(t, n, "a", []byte("x"))
-	a, _ := n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Now: true}, {ID: 60000, Index: 3}}})
+	a, _ := n.events.ReadFeed(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Now: true}, {ID: 60000, Index: 3}}})
 	if len(a.Absent) != 1 || a.Absent[0] != 60000 || len(a.Gaps) != 1 || a.Gaps[0].Index <= seen || len(a.Events) != 0 {
 		t.Errorf("from now on: %+v", a)
 	}
-	a, _ = n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
+	a, _ = n.events.ReadFeed(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
 	if len(a.Gaps) != 0 || len(a.Events) == 0 || a.Events[0].Index <= seen {
 		t.Errorf("behind a position: %+v", a)
 	}
 	events.ForgetUpTo(n.events, root, seen+1)
-	b, _ := n.events.FeedNow(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
+	b, _ := n.events.ReadFeed(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Index: seen}}})
 	if len(b.Gaps) != 1 || b.Gaps[0].Index != seen+1 {
 		t.Errorf("behind a position that is lost: %+v", b)
 	}

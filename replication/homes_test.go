@@ -51,7 +51,7 @@ func TestHomesOfAMove(t *testing.T) {
 			}
 			rn := rename.Request{Dir: box, Name: "d", NewDir: other.Root, NewName: "d", Mount: true}
 			put := &namespace.PutDentry{Dir: other.Root, Name: "d", Inode: d, Type: object.TypeDirectory, Mount: true}
-			if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.Moving(sub)}, Decider: other.Root.Partition(), Epoch: rec.Epoch, KeepsRecord: true,
+			if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.SourceIntent(sub)}, Decider: other.Root.Partition(), Epoch: rec.Epoch, KeepsRecord: true,
 				BeforeDecide: func(c context.Context) error { return n.rename.RaiseEpochs(c, rec.Epoch) },
 				Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} }}); err != nil {
 				t.Fatal(err)

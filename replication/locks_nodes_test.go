@@ -26,7 +26,7 @@ func leaderOf(t testing.TB, nodes []*Node, id object.PartitionID) (leader *Node)
 	t.Helper()
 	eventually(t, fmt.Sprintf("a leader of partition %d", id), func() error {
 		for _, n := range nodes {
-			if !n.closing.Load() && n.coord.Partitions[id].Led() != nil {
+			if !n.closing.Load() && n.coord.Partitions[id].LeaderReplica() != nil {
 				leader = n
 				return nil
 			}

@@ -323,7 +323,7 @@ func silent(t testing.TB, nodes []*Node, s object.UploadID) {
 	t.Helper()
 	eventually(t, "a leader that knows the session", func() error {
 		for _, n := range nodes {
-			if !n.closing.Load() && locks.Silence(n.locks, s) && n.coord.Partitions[object.Control].Led() != nil {
+			if !n.closing.Load() && locks.MakeLeaseOverdue(n.locks, s) && n.coord.Partitions[object.Control].LeaderReplica() != nil {
 				return nil
 			}
 		}

@@ -111,7 +111,7 @@ func complete(t testing.TB, nodes []*Node) []namespace.ChunkRef {
 	if len(list) == 0 {
 		t.Fatal("no chunks at all")
 	}
-	eventually(t, "all chunks at their holders", func() error { return missingAt(list, nodes[0].repair.Places, nodes) })
+	eventually(t, "all chunks at their holders", func() error { return missingAt(list, nodes[0].repair.Placement, nodes) })
 	return list
 }
 
@@ -249,7 +249,7 @@ func TestFourthNode(t *testing.T) {
 	moved := fetched(nodes) - before
 	var mine, others int64
 	for _, c := range list {
-		site, err := fourth.repair.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+		site, err := fourth.repair.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -335,7 +335,7 @@ func checkDrop(t *testing.T, nodes []*Node, c namespace.ChunkRef) {
 		}
 		return nil
 	})
-	eventually(t, "the damaged copy whole again", func() error { return missingAt([]namespace.ChunkRef{c}, out.repair.Places, nodes) })
+	eventually(t, "the damaged copy whole again", func() error { return missingAt([]namespace.ChunkRef{c}, out.repair.Placement, nodes) })
 	checkPush(t, in, out, c, data)
 }
 
@@ -490,11 +490,11 @@ func TestCorruptFilesRepaired(t *testing.T) {
 	for _, c := range list {
 		damageFile(t, nodes[1], c.ID)
 	}
-	if err := missingAt(list[:1], nodes[1].repair.Places, nodes[1:2]); err == nil {
+	if err := missingAt(list[:1], nodes[1].repair.Placement, nodes[1:2]); err == nil {
 		t.Fatal("the damage did nothing")
 	}
 	untilChunks(t, nodes[1], "the end of the scrub that the first damage began", func(st ChunkStatus) bool { return st.Scrubbed != 0 && st.Corrupt >= int64(len(list)) })
-	eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].repair.Places, nodes) })
+	eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].repair.Placement, nodes) })
 	untilChunks(t, nodes[1], "every repair to be counted", func(st ChunkStatus) bool { return st.Repaired >= int64(len(list)) })
 	wrote.check(t, nodes[1])
 }
@@ -533,7 +533,7 @@ func TestMissingFilesFound(t *testing.T) {
 	if left, err := nodes[2].repair.CompareOnce(t.Context()); left || err != nil {
 		t.Fatalf("left %v, %v", left, err)
 	}
-	if err := missingAt(list, nodes[2].repair.Places, nodes); err != nil {
+	if err := missingAt(list, nodes[2].repair.Placement, nodes); err != nil {
 		t.Fatal(err)
 	}
 	if st := nodes[2].ChunkStatus(); st.UnderReplicated != 0 || st.Compared == 0 || st.Repaired < int64(len(list)/2) {
@@ -607,11 +607,11 @@ func TestMoverMemory(t *testing.T) {
 	second := openMember(t, cfg)
 	nodes := []*Node{first, second}
 	placed(t, first, 2, nodes...)
-	if err := missingAt(list, first.repair.Places, nodes); err != nil {
+	if err := missingAt(list, first.repair.Placement, nodes); err != nil {
 		t.Fatal(err) // the move had ended
 	}
 	wrote.check(t, second)
-	most, pages := second.repair.Moves.Most.Load(), second.repair.Moves.Pages.Load()
+	most, pages := second.repair.Moves.MaxPageIDs.Load(), second.repair.Moves.Pages.Load()
 	if most == 0 || most > page || pages < int64(len(list)/page) {
 		t.Fatalf("%d chunks moved in %d pages, up to %d at a time; pages have %d", len(list), pages, most, page)
 	}
@@ -660,7 +660,7 @@ func TestUploadAcrossMove(t *testing.T) {
 		return nil
 	})
 	waiting := map[int]bool{}
-	l := first.repair.Places.ByWidth[3].Load()
+	l := first.repair.Placement.ByWidth[3].Load()
 	for _, id := range onDisk() {
 		waiting[l.Group(id)] = true
 	}

@@ -30,7 +30,7 @@ import (
 
 // Node is one storage node. It is safe for concurrent use.
 //
-// Most of its methods forward to a method of the same name in an internal package, whose comment has
+// Most of its methods forward to a method in an internal package, whose comment has
 // the full contract and the kinds of errors.
 type Node struct {
 	cfg     Config
@@ -112,7 +112,7 @@ func (n *Node) openStores() (quarantined bool, err error) {
 		return false, cmp.Or(n.dir.CheckUnused(), err) // a running node is the likelier cause
 	}
 	n.secrets = &secrets.Keyring{
-		Background: n.background, Log: n.log, Closed: n.cfg.Closed, FS: n.cfg.FS,
+		Background: n.background, Log: n.log, RequiresAuth: n.cfg.Closed, FS: n.cfg.FS,
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, NodeID: n.cfg.NodeID,
 		Peer: n.cfg.Peer, Secret: n.cfg.Secret, SecretFile: n.cfg.SecretFile,
 		Use: n.useSecrets,

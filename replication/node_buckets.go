@@ -53,12 +53,12 @@ func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
 
 // Room estimates the free bytes of a file's bucket. few is false if there are plenty.
 func (n *Node) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
-	return n.quota.Room(ctx, ino)
+	return n.quota.FreeSpace(ctx, ino)
 }
 
 // QuotaRoom is Room by the bucket's quota alone.
 func (n *Node) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool) {
-	return n.quota.QuotaRoom(ctx, bucket)
+	return n.quota.FreeQuota(ctx, bucket)
 }
 
 // SetScheme sets how a bucket's data is stored. Existing data follows in the background.
@@ -98,5 +98,5 @@ func (n *Node) SetWebhook(ctx context.Context, bucket string, h *Webhook) error 
 
 // Watches reports whether a webhook reports changes of a file. Call Snap before making any.
 func (n *Node) Watches(i *object.Inode) bool {
-	return n.cluster.Watches(i)
+	return n.cluster.HasWebhookFor(i)
 }

@@ -134,12 +134,12 @@ func (n *Node) MountEntries(ctx context.Context, dir object.InodeID, cursor stri
 
 // DirHomes returns the root of a directory's bucket, or two while it moves between buckets.
 func (n *Node) DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error) {
-	return n.paths.DirHomes(ctx, dir)
+	return n.paths.DirBuckets(ctx, dir)
 }
 
 // FileHomes is DirHomes for a file that has a name in the directory at.Dir.
 func (n *Node) FileHomes(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error) {
-	return n.paths.FileHomes(ctx, ino, at)
+	return n.paths.FileBuckets(ctx, ino, at)
 }
 
 // BucketAt returns the name of the bucket with a root directory.
@@ -159,7 +159,7 @@ func (n *Node) Behind() bool {
 
 // Happened reports whether an earlier attempt with ctx's token succeeded.
 func (n *Node) Happened(ctx context.Context) (bool, error) {
-	return n.coord.Happened(ctx, mutationOf(ctx))
+	return n.coord.AlreadySucceeded(ctx, mutationOf(ctx))
 }
 
 // Rename moves a name, as renameat2(2) does.

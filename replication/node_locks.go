@@ -44,7 +44,7 @@ func (n *Node) CloseLease(ctx context.Context, s object.ClientID) error {
 
 // Hold takes or renews, for one lease period, a session's references to open files.
 func (n *Node) Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
-	return n.openFiles.Hold(ctx, session, inos)
+	return n.openFiles.Acquire(ctx, session, inos)
 }
 
 // Release drops references that Hold took.

@@ -24,7 +24,7 @@ func (n *Node) VersioningOf(root object.InodeID) (enabled, ever bool) {
 
 // Keeps reports whether a file is in a bucket with versioning enabled.
 func (n *Node) Keeps(i *object.Inode) bool {
-	return n.cluster.Keeps(i)
+	return n.cluster.IsVersioned(i)
 }
 
 // LatestMarker returns the id of the delete marker that hides a key, or "".
@@ -39,27 +39,27 @@ func (n *Node) SetVersioning(ctx context.Context, bucket string, enabled bool) e
 
 // EarlierFiles lists the files of a directory that have noncurrent versions.
 func (n *Node) EarlierFiles(ctx context.Context, dir object.InodeID, after string, limit int) (list []object.DirEntry, next string, err error) {
-	return n.history.EarlierFiles(ctx, dir, after, limit)
+	return n.history.FilesWithVersions(ctx, dir, after, limit)
 }
 
 // EarlierVersions lists the noncurrent versions of a file, newest first.
 func (n *Node) EarlierVersions(ctx context.Context, dir object.InodeID, name, after string, limit int) (list []object.DirEntry, next string, err error) {
-	return n.history.EarlierVersions(ctx, dir, name, after, limit)
+	return n.history.NoncurrentVersions(ctx, dir, name, after, limit)
 }
 
 // EarlierVersion returns one of EarlierVersions by its id.
 func (n *Node) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
-	return n.history.EarlierVersion(ctx, dir, name, id)
+	return n.history.NoncurrentVersion(ctx, dir, name, id)
 }
 
 // Snap keeps a file's content as a version before the file is changed in place.
 func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
-	return n.versions.Snap(ctx, ino, dir, name)
+	return n.versions.Snapshot(ctx, ino, dir, name)
 }
 
 // DeleteMarked is Delete as in S3: in a versioned bucket it adds a delete marker.
 func (n *Node) DeleteMarked(ctx context.Context, bucket, key string, c Conditions) (marker string, err error) {
-	return n.history.DeleteMarked(ctx, mutationOf(ctx), bucket, key, c)
+	return n.history.DeleteWithMarker(ctx, mutationOf(ctx), bucket, key, c)
 }
 
 // Versions lists the versions of a bucket's objects.
@@ -69,7 +69,7 @@ func (n *Node) Versions(ctx context.Context, bucket string, o VersionOptions) (p
 
 // LocksOf reports whether a bucket has object lock, and returns its default retention.
 func (n *Node) LocksOf(root object.InodeID) (locks bool, r Retention) {
-	return n.cluster.LocksOf(root)
+	return n.cluster.ObjectLockOf(root)
 }
 
 // SetLocks enables object lock in a versioned bucket for good, and sets its default retention.
@@ -79,7 +79,7 @@ func (n *Node) SetLocks(ctx context.Context, bucket string, r Retention) error {
 
 // Relock changes a file's retention, its legal hold, or both.
 func (n *Node) Relock(ctx context.Context, ino object.InodeID, retain *object.Retention, hold *bool) error {
-	return n.files.Relock(ctx, mutationOf(ctx), ino, retain, hold)
+	return n.files.SetObjectLock(ctx, mutationOf(ctx), ino, retain, hold)
 }
 
 // OpenVersion pins a version of an object ("": the current one) for reading.
@@ -94,7 +94,7 @@ func (n *Node) StatVersion(ctx context.Context, bucket, key, id string) (o Objec
 
 // EndVersion deletes a listed version for good, if it is still noncurrent.
 func (n *Node) EndVersion(ctx context.Context, root object.InodeID, v Version) error {
-	return n.history.EndVersion(ctx, mutationOf(ctx), root, v)
+	return n.history.ExpireVersion(ctx, mutationOf(ctx), root, v)
 }
 
 // DeleteVersion deletes a version for good, and reports whether it was a delete marker.

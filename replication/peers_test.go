@@ -92,7 +92,7 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 	})
 	all("one is full")
 	waitFor(t, "the full node to lead nothing", func() bool {
-		return !slices.ContainsFunc(nodes[2].coord.Partitions, func(p *coord.Partition) bool { return p.Led() != nil })
+		return !slices.ContainsFunc(nodes[2].coord.Partitions, func(p *coord.Partition) bool { return p.LeaderReplica() != nil })
 	})
 	all("it leads nothing")
 	if same(nodes[0], nodes[2]) {

@@ -23,7 +23,7 @@ func checkRanges(t *testing.T, nodes []*Node) {
 		}
 		n := nodes[i]
 		eventually(t, "the same map at the owner", func() error {
-			if list, err := n.repair.Differing(t.Context(), c.ID.Owner); err != nil || len(list) > 0 {
+			if list, err := n.repair.DifferingRanges(t.Context(), c.ID.Owner); err != nil || len(list) > 0 {
 				return fmt.Errorf("ranges %d of partition %d differ: %v", list, c.ID.Owner, err)
 			}
 			return nil
@@ -34,7 +34,7 @@ func checkRanges(t *testing.T, nodes []*Node) {
 		var list []int
 		var err error
 		waitFor(t, "the owner's leader to answer", func() bool { // until then all ranges differ
-			list, err = n.repair.Differing(t.Context(), c.ID.Owner)
+			list, err = n.repair.DifferingRanges(t.Context(), c.ID.Owner)
 			return len(list) < chunks.Ranges
 		})
 		if err != nil || len(list) != 1 || list[0] != int(c.ID.Upload[0]) {

@@ -245,7 +245,7 @@ func TestCompletionOfAnEndedUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	// A second completion has looked the parts up, and is slow.
-	sources, err := n.multipart.ChosenParts(ctx, part, id, []Part{p1})
+	sources, err := n.multipart.SelectParts(ctx, part, id, []Part{p1})
 	if err != nil {
 		t.Fatal(err)
 	}

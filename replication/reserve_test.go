@@ -124,7 +124,7 @@ func TestReservationAfterPlenty(t *testing.T) {
 		t.Fatal(err)
 	}
 	root := bound(1000).Root
-	quota.ForgetUsage(nodes[0].quota, root) // as a second later
+	quota.ExpireUsage(nodes[0].quota, root) // as a second later
 	decide, err := quota.RequestReservation(nodes[1].quota, root, 900, 1000)
 	if err != nil {
 		t.Fatal(err)

@@ -364,7 +364,7 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	spared := map[object.UploadID]bool{}
-	a.orphans.AskUploads(t.Context(), &control.Node{ID: "n2", Incarnation: control.Incarnation(b.cluster.Incarnation)}, []object.UploadID{silent.Upload}, spared)
+	a.orphans.QueryUploads(t.Context(), &control.Node{ID: "n2", Incarnation: control.Incarnation(b.cluster.Incarnation)}, []object.UploadID{silent.Upload}, spared)
 	if !spared[silent.Upload] {
 		t.Error("uploads of a node that does not answer are not spared")
 	}

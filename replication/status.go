@@ -52,7 +52,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 	f := peers.Info{
 		Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil,
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
-		Keys: n.keys.Prints(), Versioned: n.cluster.SettingsDigest(),
+		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(),
 	}
 	var err error
 	if f.Usage, err = n.disks.Usage(ctx); err != nil {
@@ -60,7 +60,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		f.Ready = false
 	}
 	for _, p := range n.coord.Partitions {
-		if r := p.Led(); r != nil {
+		if r := p.LeaderReplica(); r != nil {
 			f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
 		}
 	}

@@ -170,7 +170,7 @@ func (r *receiver) tell(t *testing.T, n *Node, bucket string, change func(*Webho
 func TestWebhookHearsOfEveryChange(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.DebounceInterval.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
 	mustPut(t, n, "before", []byte("1"))
 	root, err := n.Resolve(ctx, "box", "")
@@ -283,9 +283,9 @@ func TestWebhookHearsOfEveryChange(t *testing.T) {
 		{func() { deleteLatest(t, n, "v") }, []string{"ObjectCreated:Copy v 1"}}, // the one before it is the object again
 		{func() { deleteLatest(t, n, "v") }, []string{"ObjectRemoved:Delete v"}},
 	} {
-		n.outbox.Outboxes.Quiet.Store(int64(time.Hour)) // however long it takes, a file is told as the step leaves it
+		n.outbox.Outboxes.QuietPeriod.Store(int64(time.Hour)) // however long it takes, a file is told as the step leaves it
 		step.do()
-		n.outbox.Outboxes.Quiet.Store(0)
+		n.outbox.Outboxes.QuietPeriod.Store(0)
 		r.wait(t, step.want...)
 	}
 
@@ -393,7 +393,7 @@ func TestWebhookRefusesAKey(t *testing.T) {
 	r.refuse = "hot"
 	r.tell(t, n, "box", nil)
 	var hot, others []string
-	for i := range outbox.Batch + 10 {
+	for i := range outbox.BatchSize + 10 {
 		mustPut(t, n, "hot", make([]byte, i))
 		hot = append(hot, fmt.Sprint("ObjectCreated:Put hot ", i))
 	}
@@ -428,8 +428,8 @@ func TestOutboxIsBounded(t *testing.T) {
 	for _, refuses := range []bool{false, true} {
 		n, ctx := newNode(t)
 		const most = 20
-		n.outbox.Outboxes.Most.Store(most)
-		n.outbox.Outboxes.RoundFor.Store(int64(10 * time.Millisecond))
+		n.outbox.Outboxes.MaxPending.Store(most)
+		n.outbox.Outboxes.MaxRound.Store(int64(10 * time.Millisecond))
 		r := newReceiver(t)
 		if refuses {
 			r.refuse = "key"
@@ -511,14 +511,14 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 func TestWebhookHearsOfWhatHappened(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.DebounceInterval.Store(int64(10 * time.Millisecond))
 	r := newReceiver(t)
 	r.tell(t, n, "box", nil)
 	// told waits until nothing is left to tell, and returns the names of the events that came.
 	told := func() (names []string) {
 		t.Helper()
-		n.outbox.Outboxes.Quiet.Store(0)
-		defer n.outbox.Outboxes.Quiet.Store(int64(time.Hour)) // a file is told as the operation leaves it
+		n.outbox.Outboxes.QuietPeriod.Store(0)
+		defer n.outbox.Outboxes.QuietPeriod.Store(int64(time.Hour)) // a file is told as the operation leaves it
 		eventually(t, "empty outboxes", func() error {
 			for _, p := range n.coord.Partitions {
 				v, err := p.Local().Machine.Local()
@@ -579,8 +579,8 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 func TestWebhookDoesNotRefuseClients(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)
-	n.outbox.Outboxes.SettleEvery.Store(int64(10 * time.Millisecond))
-	n.outbox.Outboxes.Quiet.Store(0)
+	n.outbox.Outboxes.DebounceInterval.Store(int64(10 * time.Millisecond))
+	n.outbox.Outboxes.QuietPeriod.Store(0)
 	r := newReceiver(t)
 	mustPut(t, n, "up/dir/old", []byte("1"))
 	mustPut(t, n, "up/dir/moves", []byte("12"))

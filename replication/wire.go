@@ -68,7 +68,7 @@ type subsystems struct {
 	encryption *encryption.Policy
 	notices    *notices.Notifier
 	dentries   *dentries.Editor
-	versions   *versions.Keeper
+	versions   *versions.Store
 	rename     *rename.Service
 	objects    *objects.Service
 	multipart  *multipart.Service
@@ -138,8 +138,8 @@ func (n *Node) wireChunks() (err error) {
 	n.copies = n.repair.Copies
 	n.checker = &check.Service{
 		Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans, Copies: n.copies,
-		Store:  n.chunks,
-		Places: n.repair.Places,
+		Store:     n.chunks,
+		Placement: n.repair.Placement,
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (n *Node) wireServices() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Peers: n.peers, Copies: n.copies, Log: n.log, Meta: n.meta, WAL: n.wal, FS: n.cfg.FS,
 		LeasePeriod: n.cfg.LeasePeriod, MemTable: n.cfg.memTable,
-		MetadataPath: n.cfg.MetadataPath, ReclaimEvery: n.cfg.reclaimEvery,
+		MetadataPath: n.cfg.MetadataPath, ReclaimInterval: n.cfg.reclaimEvery,
 	}
 	n.content = content.New(content.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
@@ -206,7 +206,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Coord: n.coord, Paths: n.paths, Quota: n.quota,
 		Notices: n.notices,
 	}
-	n.versions = &versions.Keeper{
+	n.versions = &versions.Store{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content,
 		Paths: n.paths, Quota: n.quota, Notices: n.notices, Dentries: n.dentries,
 	}
@@ -247,7 +247,7 @@ func (n *Node) wireTree() {
 	})
 	n.rewriter = &rewrite.Rewriter{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
-		Content: n.content, Listing: n.listing, Log: n.log, ReclaimEvery: n.cfg.reclaimEvery,
+		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,
 	}
 }
 

@@ -6,34 +6,34 @@ groups:
         expr: max(bucketdb_lost_chunks) > 0
         labels: {severity: critical}
         annotations:
-          summary: Data of which no node has a good copy
-          description: "{{ $value }} chunks. Bring back nodes and disks that are gone before anything else: 'bucketdb cluster check' names the objects."
+          summary: No node has a good copy of some data
+          description: "{{ $value }} chunks. First bring back any missing nodes and disks. 'bucketdb cluster check' lists the chunks."
       - alert: BucketDBNodeNotReady
         expr: bucketdb_ready == 0 or up{job="bucketdb"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} does not serve
-          description: "'bucketdb health' and its log say what it waits for. The others go on; another one lost may stop writes."
+          summary: Node {{ $labels.instance }} is not serving
+          description: "'bucketdb health' and the node's log show what it is waiting for. Losing another node may stop writes."
       - alert: BucketDBNodeGone
         expr: max(bucketdb_nodes{state="gone"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: The cluster has given up a node and makes its data anew
-          description: "'bucketdb cluster nodes' names it. Bring it back, or put another in its place and remove it."
+          summary: A node is marked as gone, and its data is being rebuilt
+          description: "'bucketdb cluster nodes' names it. Bring it back, or add a replacement and remove it."
       - alert: BucketDBUnderReplicated
         expr: max(bucketdb_under_replicated_partitions) > 0 or max(bucketdb_short_chunk_groups) > 0 or sum(bucketdb_under_replicated_chunks) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Data has had fewer copies than it shall have for half an hour
-          description: "'bucketdb cluster status' says what is missing; 'bucketdb cluster rebalance' how repair goes on."
+          summary: Data has been under-replicated for half an hour
+          description: "'bucketdb cluster status' shows what is missing, and 'bucketdb cluster rebalance' the progress of repair."
       - alert: BucketDBDamagedCopies
         expr: increase(bucketdb_corrupt_chunks_total[1d]) > 0
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} found damaged copies on its disks
-          description: They are replaced from other nodes. Look at the disk's health (smartctl), and replace it if this goes on.
+          description: They are repaired from other nodes. Check the disk's health (smartctl), and replace it if this continues.
       - alert: BucketDBDiskNearlyFull
         expr: |
           bucketdb_capacity_bytes{state="free"} / ignoring(state) bucketdb_capacity_bytes{state="total"} < 0.1
@@ -42,7 +42,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disks left
-          description: Delete, add a node (data moves to it by itself), or give this one more disks.
+          description: Delete data, add a node, or give this node more disks.
       - alert: BucketDBErrors
         expr: |
           sum by (instance) (rate(bucketdb_http_requests_total{status="5xx"}[5m]))

@@ -184,7 +184,7 @@ func (svc *Service) transferAsLeader(ctx context.Context, t Transfer) (leader st
 	if err != nil {
 		return "", err
 	}
-	r := p.Led()
+	r := p.LeaderReplica()
 	switch {
 	case r == nil:
 		return "", object.Errorf(object.KindUnavailable, "node %s no longer leads partition %d: try again",
@@ -292,7 +292,7 @@ func (svc *Service) serveKeepLead(_ context.Context, _ transport.Peer, request [
 		return nil, err
 	}
 	svc.KeepLead(req.Partition, req.Keep)
-	return cbor.Marshal(keepLeadResponse{Leads: p.Led() != nil})
+	return cbor.Marshal(keepLeadResponse{Leads: p.LeaderReplica() != nil})
 }
 
 // HandleCalls registers the handlers for calls from other nodes.
@@ -317,7 +317,7 @@ func (svc *Service) shedLeadership() {
 		if !svc.Disks.AtReserve.Load() || svc.Background.Context().Err() != nil {
 			return
 		}
-		if p.Led() == nil || !object.IsKind(svc.Admission.CheckGrowth(p.ID), object.KindUnavailable) {
+		if p.LeaderReplica() == nil || !object.IsKind(svc.Admission.CheckGrowth(p.ID), object.KindUnavailable) {
 			continue
 		}
 		if _, err := svc.transferAsLeader(svc.Background.Context(), Transfer{Partition: p.ID, Keep: peers.FullTTL}); err != nil {

@@ -84,7 +84,7 @@ func (svc *Service) Remove(ctx context.Context, mut coord.Mutation, node string)
 	if probeErr != nil || mark == nil {
 		return cmp.Or(object.WithOp(probeErr, "remove", "", ""), err)
 	}
-	mut = mut.SideStep() // the client's token has stored the refusal
+	mut = mut.Auxiliary() // the client's token has stored the refusal
 	if err := svc.Coord.Administer(ctx, mut, "remove", &control.Command{MarkGone: mark}); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (svc *Service) Configure(ctx context.Context, mut coord.Mutation, change fu
 			return Settings{}, err
 		}
 		if try == 1 { // the client's token has stored the first conflict
-			mut = mut.SideStep()
+			mut = mut.Auxiliary()
 		}
 		updated := old
 		change(&updated)

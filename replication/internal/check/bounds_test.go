@@ -18,7 +18,7 @@ import (
 )
 
 // ampleLimits exceeds what any test's store needs.
-var ampleLimits = Limits{Hold: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
+var ampleLimits = Limits{MaxViewIdle: time.Hour, Sums: 1 << 12, Rows: 1 << 20}
 
 // consistentStore returns a store of dirs directories with files. Some files have several names,
 // and some chunks are shared between partitions.
@@ -187,8 +187,8 @@ func runCheck(t interface{ Fatalf(string, ...any) }, f *fakeStore, limits Limits
 			t.Fatalf("%d views of partition %d are left open", p.open, p.id)
 		}
 	}
-	// Views are opened together for each walk, or one by one if Hold is zero.
-	if walks := 1 + c.detailWalks; limits.Hold > 0 && f.batches != walks || limits.Hold == 0 && f.batches < walks {
+	// Views are opened together for each walk, or one by one if MaxViewIdle is zero.
+	if walks := 1 + c.detailWalks; limits.MaxViewIdle > 0 && f.batches != walks || limits.MaxViewIdle == 0 && f.batches < walks {
 		t.Fatalf("views were opened %d times for %d walks", f.batches, walks)
 	}
 	// The rows of one chunk are never split between walks.

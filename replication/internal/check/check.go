@@ -25,7 +25,7 @@ type Service struct {
 	Copies  *copies.Store
 	Store   *chunk.Store
 
-	Places *chunks.Placement
+	Placement *chunks.Placement
 }
 
 // Check verifies that every dentry refers to an inode, every inode has a name, link counts are
@@ -47,14 +47,14 @@ func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, er
 
 // Limits bounds the resources of a check.
 type Limits struct {
-	Hold time.Duration // how long a view may stay open unread
-	Sums int           // per array (there are two), 8 bytes each; a power of two, at least 2
-	Rows int           // per detail walk, about 130 bytes each
-	All  bool          // for tests: treat every ID as suspect
+	MaxViewIdle time.Duration // how long a view may stay open unread
+	Sums        int           // per array (there are two), 8 bytes each; a power of two, at least 2
+	Rows        int           // per detail walk, about 130 bytes each
+	All         bool          // for tests: treat every ID as suspect
 }
 
 // defaultLimits allows 8 MiB of sums and under 56 MiB of rows, including the maps' spare capacity.
-func defaultLimits() Limits { return Limits{Hold: maxViewIdle, Sums: 1 << 19, Rows: 1 << 18} }
+func defaultLimits() Limits { return Limits{MaxViewIdle: maxViewIdle, Sums: 1 << 19, Rows: 1 << 18} }
 
 // checker produces one report. Only the methods that lock mu are safe for concurrent use.
 type checker struct {

@@ -16,7 +16,7 @@ import (
 // version that a view can see.
 const maxViewIdle = 2 * time.Minute
 
-// walk calls fn with each partition's view, in order. As far as limits.Hold allows, the views are
+// walk calls fn with each partition's view, in order. As far as limits.MaxViewIdle allows, the views are
 // opened together, so a cross-partition change is seen in both partitions or in neither, unless it
 // is in progress.
 func (c *checker) walk(ctx context.Context, fn func(p object.PartitionID, v targetView) error) error {
@@ -25,7 +25,7 @@ func (c *checker) walk(ctx context.Context, fn func(p object.PartitionID, v targ
 	var opened time.Time
 	parts := c.store.partitions()
 	for i, p := range parts {
-		if len(views) == 0 || time.Since(opened) > c.limits.Hold {
+		if len(views) == 0 || time.Since(opened) > c.limits.MaxViewIdle {
 			closeViews(views)
 			var err error
 			if views, err = c.store.views(ctx, parts[i:]); err != nil {

@@ -100,7 +100,7 @@ func (c nodeTarget) uploading(ctx context.Context, u object.UploadID) (bool, err
 }
 
 func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
-	site, err := c.svc.Places.Locate(ch.ID, ch.Scheme)
+	site, err := c.svc.Placement.Locate(ch.ID, ch.Scheme)
 	if err != nil {
 		return true, false // without a placement, no other node can have it
 	}

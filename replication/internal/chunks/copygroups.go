@@ -32,7 +32,7 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 	byWidth := map[int]map[int]*incomingGroup{}
 	for _, m := range list {
 		k := m.Group
-		l := mgr.Places.ByWidth[k.Width].Load()
+		l := mgr.Placement.ByWidth[k.Width].Load()
 		if l == nil || k.Group >= len(l.Groups) || mgr.Moves.has(k) {
 			continue
 		}
@@ -47,7 +47,7 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 	}
 	var errs []error
 	for width, todo := range byWidth {
-		errs = append(errs, mgr.copyWidth(ctx, mgr.Places.ByWidth[width].Load(), todo))
+		errs = append(errs, mgr.copyWidth(ctx, mgr.Placement.ByWidth[width].Load(), todo))
 	}
 	return errors.Join(errs...)
 }
@@ -233,7 +233,7 @@ func (mgr *Manager) listSources(
 		}
 	}
 	mgr.Moves.Pages.Add(1)
-	mgr.Moves.Most.Store(max(mgr.Moves.Most.Load(), int64(total))) // calls are serialized
+	mgr.Moves.MaxPageIDs.Store(max(mgr.Moves.MaxPageIDs.Load(), int64(total))) // calls are serialized
 	tooFew := false
 	for i, t := range todo {
 		if t.listed < t.Lists {

@@ -30,7 +30,7 @@ func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
 			return err
 		}
 		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
-			if mgr.Places.inEveryWidth(id, placement.NodeID(mgr.Cluster.NodeID)) {
+			if mgr.Placement.inEveryWidth(id, placement.NodeID(mgr.Cluster.NodeID)) {
 				return nil
 			}
 			if batch = append(batch, id); len(batch) < ownerBatch {
@@ -59,7 +59,7 @@ func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids
 		return true, err
 	}
 	for _, c := range refs {
-		site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+		site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 		if err != nil || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
 			continue
 		}
@@ -101,7 +101,7 @@ func (mgr *Manager) push(ctx context.Context, c namespace.ChunkRef) {
 func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uint64) (dropped bool, err error) {
 	mgr.Moves.placementMu.Lock()
 	defer mgr.Moves.placementMu.Unlock()
-	site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil || site.Since != since || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
 		return false, err
 	}

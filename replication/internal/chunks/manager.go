@@ -44,9 +44,9 @@ type Manager struct {
 	Deps
 	// Copies reads and writes chunks at all their replica nodes.
 	Copies *copies.Store
-	// Places maps chunks to their replica nodes.
-	Places *Placement
-	Moves  Moves
+	// Placement maps chunks to their replica nodes.
+	Placement *Placement
+	Moves     Moves
 
 	damaged chan object.ChunkID // quarantined chunks that await repair
 	suspect wait.Signal         // requests a scrub
@@ -61,7 +61,7 @@ func Open(d Deps) (*Manager, error) {
 
 // BeginServing lets the manager locate chunks. Call it once the node has adopted a cluster map that
 // is newer than its start.
-func (mgr *Manager) BeginServing() { mgr.Places.starting.Store(false) }
+func (mgr *Manager) BeginServing() { mgr.Placement.starting.Store(false) }
 
 // ScrubSoon starts a scrub, because a disk has shown damage.
 func (mgr *Manager) ScrubSoon() { mgr.suspect.Notify() }

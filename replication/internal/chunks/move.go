@@ -56,17 +56,17 @@ type Moves struct {
 	mu       sync.Mutex // guards verified; a leaf lock
 	verified map[control.GroupKey]bool
 
-	page    int          // pageChunks, except in tests
-	Pages   atomic.Int64 // page listings so far
-	Most    atomic.Int64 // IDs in the largest page listing
-	Compare wait.Signal  // this node may lack chunks
-	drop    wait.Signal  // this node may have chunks that belong elsewhere
-	counts  chunkCounts
+	page       int          // pageChunks, except in tests
+	Pages      atomic.Int64 // page listings so far
+	MaxPageIDs atomic.Int64 // IDs in the largest page listing
+	Compare    wait.Signal  // this node may lack chunks
+	drop       wait.Signal  // this node may have chunks that belong elsewhere
+	counts     chunkCounts
 }
 
 func (m *Moves) open(rate int64, page int) {
 	m.Fetch, m.Repair, m.Read = copies.NewPacer(rate), copies.NewPacer(rate), copies.NewPacer(ReadFactor*rate)
-	m.Scrub = copies.NewPacer(rate / ScrubShare)
+	m.Scrub = copies.NewPacer(rate / ScrubRateDivisor)
 	m.verified, m.page = map[control.GroupKey]bool{}, cmp.Or(page, pageChunks)
 	m.Compare, m.drop = wait.NewSignal(), wait.NewSignal()
 }
@@ -80,7 +80,7 @@ func (mgr *Manager) SetRates(s *control.State) {
 	m.Fetch.SetRate(rate)
 	m.Repair.SetRate(rate)
 	m.Read.SetRate(ReadFactor * rate)
-	m.Scrub.SetRate(rate / ScrubShare)
+	m.Scrub.SetRate(rate / ScrubRateDivisor)
 	mgr.Copies.SetRepairRate(rate)
 	snapshots := s.Settings.RepairRate // 0 selects the transport's default
 	if snapshots > 0 {
@@ -130,7 +130,7 @@ func (m *Moves) dropFinished(s *control.State) {
 // AdoptedEpoch returns the epoch that this node validates puts against (steward.Config.Adopted). It
 // holds across a crash, because the node accepts nothing before BeginServing.
 func (mgr *Manager) AdoptedEpoch() uint64 {
-	if mgr.Places.starting.Load() {
+	if mgr.Placement.starting.Load() {
 		return 0
 	}
 	return mgr.Moves.epoch.Load()
@@ -141,8 +141,8 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 	mgr.Moves.placementMu.Lock()
 	lostGroup := false
 	for _, l := range s.Layouts {
-		previous := mgr.Places.ByWidth[l.Width].Load()
-		mgr.Places.Adopt(l.Layout)
+		previous := mgr.Placement.ByWidth[l.Width].Load()
+		mgr.Placement.Adopt(l.Layout)
 		lostGroup = lostGroup || losesGroup(placement.NodeID(mgr.Cluster.NodeID), previous, l.Layout)
 	}
 	mgr.Moves.placementMu.Unlock()

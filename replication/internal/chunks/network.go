@@ -12,9 +12,9 @@ import (
 
 // Network provides the placement of chunks and the connections to their replica nodes.
 type Network struct {
-	Places *Placement
-	Client func(node string) *http.Client
-	newer  func(ctx context.Context, epoch uint64) error
+	Placement *Placement
+	Client    func(node string) *http.Client
+	newer     func(ctx context.Context, epoch uint64) error
 }
 
 // singleNode returns the network of a one-node cluster, which stores every chunk of every scheme.
@@ -32,7 +32,7 @@ func singleNode(self string) (*Network, error) {
 	none := &http.Client{Transport: roundTripper(func(*http.Request) (*http.Response, error) {
 		return nil, object.Errorf(object.KindUnavailable, "this node is the only one in its cluster")
 	})}
-	return &Network{Places: p, Client: func(string) *http.Client { return none }}, nil
+	return &Network{Placement: p, Client: func(string) *http.Client { return none }}, nil
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)
@@ -46,9 +46,9 @@ func (mgr *Manager) openCopies() (err error) {
 			return err
 		}
 	}
-	mgr.Places = net.Places
+	mgr.Placement = net.Placement
 	mgr.Copies, err = copies.New(copies.Options{
-		Self: mgr.Cluster.NodeID, Local: mgr.Store, Locate: net.Places.Locate, Client: net.Client, Newer: net.newer, Live: mgr.IsReferenced,
+		Self: mgr.Cluster.NodeID, Local: mgr.Store, Locate: net.Placement.Locate, Client: net.Client, Newer: net.newer, Live: mgr.IsReferenced,
 		Late: min(copies.DefaultLate, mgr.BufferMemory/2), RepairRate: mgr.RepairRate, Logger: mgr.Log,
 		Compare: mgr.onMissedChunks, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
 		Near: func(node string) bool {
@@ -62,7 +62,7 @@ func (mgr *Manager) openCopies() (err error) {
 // clusterNetwork returns the network of this node's cluster. Until the control state supplies
 // placements, a founding node stores all chunks and a joining node locates none.
 func (mgr *Manager) clusterNetwork() (*Network, error) {
-	net := &Network{Places: &Placement{}}
+	net := &Network{Placement: &Placement{}}
 	if len(mgr.Join) == 0 {
 		var err error
 		if net, err = singleNode(mgr.Cluster.NodeID); err != nil {
@@ -71,7 +71,7 @@ func (mgr *Manager) clusterNetwork() (*Network, error) {
 	}
 	net.Client = func(node string) *http.Client { return mgr.Cluster.Net.HTTPClient(node) }
 	net.newer = mgr.Cluster.AwaitEpoch
-	net.Places.starting.Store(true)
+	net.Placement.starting.Store(true)
 	return net, nil
 }
 

@@ -71,10 +71,10 @@ func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, reques
 	if err != nil {
 		return nil, err
 	}
-	if p.Led() == nil {
+	if p.LeaderReplica() == nil {
 		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", mgr.Cluster.NodeID, p.ID)
 	}
-	out := &rangeSums{epoch: mgr.Places.epoch()}
+	out := &rangeSums{epoch: mgr.Placement.epoch()}
 	err = mgr.Coord.InView(ctx, p.ID, func(v *namespace.View) error {
 		return eachChunk(ctx, v, func(c namespace.ChunkRef) {
 			if mgr.StoresNow(placement.NodeID(from.Node), c) {
@@ -82,7 +82,7 @@ func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, reques
 			}
 		})
 	})
-	if mgr.Places.epoch() != out.epoch { // the placement changed during the scan: force a mismatch
+	if mgr.Placement.epoch() != out.epoch { // the placement changed during the scan: force a mismatch
 		out.epoch = 0
 	}
 	return out.encode(), err
@@ -111,7 +111,7 @@ func eachChunk(ctx context.Context, v *namespace.View, fn func(namespace.ChunkRe
 // StoresNow reports whether a node is a current replica node of a chunk. A future one gets the
 // chunk through the move.
 func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
-	site, err := mgr.Places.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil {
 		return false // the map has no placement for the scheme yet
 	}
@@ -119,10 +119,10 @@ func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
 	return i >= 0 && site.Now(i) == id
 }
 
-// Differing returns the ranges in which this node's files differ from what the owner's leader
+// DifferingRanges returns the ranges in which this node's files differ from what the owner's leader
 // expects, or all ranges if that cannot be determined.
-func (mgr *Manager) Differing(ctx context.Context, owner object.PartitionID) (list []int, err error) {
-	local := &rangeSums{epoch: mgr.Places.epoch()}
+func (mgr *Manager) DifferingRanges(ctx context.Context, owner object.PartitionID) (list []int, err error) {
+	local := &rangeSums{epoch: mgr.Placement.epoch()}
 	err = mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
 		local.add(id)
 		return nil
@@ -136,7 +136,7 @@ func (mgr *Manager) Differing(ctx context.Context, owner object.PartitionID) (li
 		expected = &rangeSums{}
 	}
 	for i := range local.ranges {
-		if expected.epoch != local.epoch || expected.epoch != mgr.Places.epoch() || expected.ranges[i] != local.ranges[i] {
+		if expected.epoch != local.epoch || expected.epoch != mgr.Placement.epoch() || expected.ranges[i] != local.ranges[i] {
 			list = append(list, i)
 		}
 	}
@@ -164,7 +164,7 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 	if mgr.Coord.Partitions[owner].Local() != nil {
 		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
 	}
-	list, err := mgr.Differing(ctx, owner)
+	list, err := mgr.DifferingRanges(ctx, owner)
 	for k := 0; k < len(list) && err == nil; {
 		end := k + 1
 		for end < len(list) && list[end] == list[end-1]+1 {

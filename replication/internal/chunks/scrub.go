@@ -13,11 +13,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// Every chunk file is read in full once per scrubInterval, at RepairRate/ScrubShare. At 16 MiB/s
+// Every chunk file is read in full once per scrubInterval, at RepairRate/ScrubRateDivisor. At 16 MiB/s
 // that covers 10 TB a week.
 const (
-	scrubInterval = 7 * 24 * time.Hour
-	ScrubShare    = 4
+	scrubInterval    = 7 * 24 * time.Hour
+	ScrubRateDivisor = 4
 )
 
 const (

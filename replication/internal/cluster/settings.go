@@ -42,8 +42,8 @@ func (m *Member) VersioningOf(root object.InodeID) (enabled, ever bool) {
 	return v != nil && v.Enabled(), v != nil
 }
 
-// Keeps reports whether i is a regular file in a bucket with versioning enabled.
-func (m *Member) Keeps(i *object.Inode) bool {
+// IsVersioned reports whether i is a regular file in a bucket with versioning enabled.
+func (m *Member) IsVersioned(i *object.Inode) bool {
 	s := m.State()
 	if s == nil || len(s.Versioned) == 0 || i.Type != object.TypeRegular {
 		return false
@@ -74,8 +74,8 @@ func (m *Member) SettingsDigest() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// LocksOf returns whether a bucket has object lock enabled, and its default retention.
-func (m *Member) LocksOf(root object.InodeID) (locks bool, r types.Retention) {
+// ObjectLockOf returns whether a bucket has object lock enabled, and its default retention.
+func (m *Member) ObjectLockOf(root object.InodeID) (locks bool, r types.Retention) {
 	if v := m.Versioning(root); v != nil {
 		return v.Locks, v.Retain
 	}
@@ -96,8 +96,8 @@ func (m *Member) Webhook(root object.InodeID) *types.Webhook {
 	return m.State().Webhook(root)
 }
 
-// Watches reports whether changes to a file's content trigger a webhook. If so, a client that
-// writes by inode ID must first report the file's name with Snap.
-func (m *Member) Watches(i *object.Inode) bool {
+// HasWebhookFor reports whether changes to a file's content trigger a webhook. If so, a client that
+// writes by inode ID must first report the file's name with Snapshot.
+func (m *Member) HasWebhookFor(i *object.Inode) bool {
 	return m.HasWebhooks() && i.Type == object.TypeRegular && m.Webhook(i.Home()) != nil
 }

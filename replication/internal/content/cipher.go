@@ -52,15 +52,15 @@ func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
 	case !s.Customer():
 		return store.ClusterCipher()
 	case key == nil:
-		return nil, ErrCustomer()
+		return nil, ErrCustomerKeyRequired()
 	case !k.Opens(s):
 		return nil, errWrongKey()
 	}
 	return &Cipher{k, s}, nil
 }
 
-// ErrCustomer returns the KindPermission error for access to an SSE-C object without its key.
-func ErrCustomer() error {
+// ErrCustomerKeyRequired returns the KindPermission error for access to an SSE-C object without its key.
+func ErrCustomerKeyRequired() error {
 	return object.Errorf(object.KindPermission,
 		"the object is encrypted with a customer-provided key (SSE-C): read or replace it through S3 with that key")
 }
@@ -90,7 +90,7 @@ func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 	case c.Key != "":
 		k, err = r.store.Keys.For(c)
 	case r.key == nil || !r.key.Fits(c):
-		err = ErrCustomer()
+		err = ErrCustomerKeyRequired()
 	default:
 		k = *r.key
 	}

@@ -72,9 +72,9 @@ func (s *fragmentation) unlock(ino object.InodeID) {
 	delete(s.busy, ino)
 }
 
-// NoteSmallWrite counts a write whose data is stored in its log entry, and starts a background
+// RecordSmallWrite counts a write whose data is stored in its log entry, and starts a background
 // compaction when one is due.
-func (store *Store) NoteSmallWrite(ino *object.Inode) {
+func (store *Store) RecordSmallWrite(ino *object.Inode) {
 	if ino == nil || ino.Content.IsZero() || !store.fragmentation.record(ino.ID) || !store.fragmentation.tryLock(ino.ID) {
 		return
 	}
@@ -219,6 +219,6 @@ func (store *Store) UnlockFile(ino object.InodeID) { store.fragmentation.unlock(
 // MoveSmallWrites transfers a draft's count of small writes to the file it was published to.
 func (store *Store) MoveSmallWrites(draft object.InodeID, file *object.Inode) {
 	for range min(store.fragmentation.reset(draft), compactAfter) {
-		store.NoteSmallWrite(file)
+		store.RecordSmallWrite(file)
 	}
 }

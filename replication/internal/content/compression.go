@@ -97,7 +97,7 @@ func (c *compressionCache) update(root object.InodeID, s cachedCompression) {
 	}
 }
 
-// NoteCompression makes this node use a bucket's new compression at once.
-func (store *Store) NoteCompression(root object.InodeID, name string) {
+// CacheCompression makes this node use a bucket's new compression at once.
+func (store *Store) CacheCompression(root object.InodeID, name string) {
 	store.compressions.update(root, cachedCompression{name, time.Now()})
 }

@@ -76,8 +76,8 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 	return nil, nil
 }
 
-// Happened reports whether an earlier attempt of mut succeeded.
-func (co *Coordinator) Happened(ctx context.Context, mut Mutation) (bool, error) {
+// AlreadySucceeded reports whether an earlier attempt of mut succeeded.
+func (co *Coordinator) AlreadySucceeded(ctx context.Context, mut Mutation) (bool, error) {
 	r, err := co.StoredResult(ctx, mut)
 	return r != nil && !r.Failed, err
 }

@@ -35,9 +35,9 @@ type ObjectKey struct{ Bucket, Key string }
 // NewSessionToken returns the first token of a new session.
 func NewSessionToken() types.Token { return types.Token{Session: types.RandomID(), Seq: 1} }
 
-// SideStep returns the mutation for a step that prepares or follows m's commit, and so must use
+// Auxiliary returns the mutation for a step that prepares or follows m's commit, and so must use
 // neither its token nor its notices.
-func (m Mutation) SideStep() Mutation {
+func (m Mutation) Auxiliary() Mutation {
 	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions}
 }
 

@@ -45,8 +45,8 @@ func (p *Partition) Local() *Replica { return p.replica.Load() }
 // SetLocal records that this node's replica was opened, or with nil that it was closed.
 func (p *Partition) SetLocal(r *Replica) { p.replica.Store(r) }
 
-// Led returns the local replica if it believes that it is the leader, or else nil.
-func (p *Partition) Led() *Replica {
+// LeaderReplica returns the local replica if it believes that it is the leader, or else nil.
+func (p *Partition) LeaderReplica() *Replica {
 	if r := p.Local(); r != nil && r.Group.IsLeader() {
 		return r
 	}
@@ -89,7 +89,7 @@ func (co *Coordinator) RandomPartition() object.PartitionID {
 // that is harmless if two nodes do it.
 func (co *Coordinator) Leads(ino object.InodeID) bool {
 	p := int(ino.Partition())
-	return p < len(co.Partitions) && co.Partitions[p].Led() != nil
+	return p < len(co.Partitions) && co.Partitions[p].LeaderReplica() != nil
 }
 
 // ConfirmLeadership returns the term in which this node leads a partition, after confirming that it
@@ -99,7 +99,7 @@ func (co *Coordinator) ConfirmLeadership(ctx context.Context, id object.Partitio
 	if err != nil {
 		return 0, err
 	}
-	r := p.Led()
+	r := p.LeaderReplica()
 	if r == nil {
 		return 0, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", co.Cluster.NodeID, id)
 	}

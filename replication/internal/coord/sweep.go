@@ -29,7 +29,7 @@ func (co *Coordinator) SweepTransactions(minAge time.Duration) error {
 	var errs []error
 	stillOpen := map[namespace.TxID]time.Time{}
 	for _, p := range co.Partitions {
-		if r := p.Led(); r != nil {
+		if r := p.LeaderReplica(); r != nil {
 			errs = append(errs, co.sweepPartition(p.ID, r, minAge, stillOpen))
 		}
 		if co.Background.Context().Err() != nil {

@@ -47,7 +47,7 @@ func (pol *Policy) RefuseCustomerKey(ctx context.Context, id object.InodeID) err
 	}
 	i, err := pol.Coord.GetAttr(ctx, id)
 	if err == nil && i.SSE.Customer() {
-		return content.ErrCustomer()
+		return content.ErrCustomerKeyRequired()
 	}
 	return types.IgnoreStale(err)
 }
@@ -55,7 +55,7 @@ func (pol *Policy) RefuseCustomerKey(ctx context.Context, id object.InodeID) err
 func (pol *Policy) cipherOf(i *object.Inode) (*content.Cipher, error) {
 	switch {
 	case i.SSE.Customer():
-		return nil, content.ErrCustomer()
+		return nil, content.ErrCustomerKeyRequired()
 	case i.SSE != nil, pol.Cluster.State().Encrypts(i.Home()) && i.Home() != 0:
 		return pol.Content.ClusterCipher()
 	}

@@ -58,9 +58,11 @@ type feedEvent struct {
 }
 
 func decodeFeedRequest(b []byte) (a FeedRequest, err error) {
-	if err = cbor.Unmarshal(b, &a); err != nil || len(a.Parts) > object.MaxPartitions {
-		return a, object.Errorf(object.KindInvalid, "cannot decode a request for the events of %d partitions: %w",
-			len(a.Parts), err)
+	if err = cbor.Unmarshal(b, &a); err != nil {
+		return a, object.Errorf(object.KindInvalid, "cannot decode a request for events: %w", err)
+	}
+	if len(a.Parts) > object.MaxPartitions {
+		return a, object.Errorf(object.KindInvalid, "a request for events names %d partitions", len(a.Parts))
 	}
 	return a, nil
 }
@@ -96,7 +98,7 @@ func (svc *Service) serveFeed(ctx context.Context, _ transport.Peer, request []b
 	ctx, cancel := context.WithTimeout(ctx, feedWait)
 	defer cancel()
 	for {
-		resp, wake := svc.FeedNow(&req)
+		resp, wake := svc.ReadFeed(&req)
 		if len(resp.Absent)+len(resp.Gaps)+len(resp.Events) > 0 || ctx.Err() != nil {
 			return cbor.Marshal(resp)
 		}
@@ -110,9 +112,9 @@ func (svc *Service) serveFeed(ctx context.Context, _ transport.Peer, request []b
 	}
 }
 
-// FeedNow returns the response to req without waiting, and a channel that is closed when there are
+// ReadFeed returns the response to req without waiting, and a channel that is closed when there are
 // more events.
-func (svc *Service) FeedNow(req *FeedRequest) (*feedResponse, <-chan struct{}) {
+func (svc *Service) ReadFeed(req *FeedRequest) (*feedResponse, <-chan struct{}) {
 	h := svc.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -29,7 +29,7 @@ func (gc *Collector) RunSweeper() {
 func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, error)) error {
 	var errs []error
 	for _, p := range gc.Coord.Partitions[1:] {
-		r := p.Led()
+		r := p.LeaderReplica()
 		for after, more := (object.ContentID{}), r != nil; more; {
 			v, err := r.Machine.Local()
 			if err != nil {

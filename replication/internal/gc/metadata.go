@@ -32,7 +32,7 @@ func (gc *Collector) CompactLogs() {
 // RunMetadataGC frees the disk space of deleted metadata, until the node closes.
 func (gc *Collector) RunMetadataGC() {
 	r := gc.newMetadataReclaimer()
-	gc.Background.Every(gc.ReclaimEvery, func() {
+	gc.Background.Every(gc.ReclaimInterval, func() {
 		gc.Background.LogFailure("reclaiming metadata space", r.round(gc.Background.Context(), gc.Disks.AtReserve.Load()))
 	})
 }

@@ -37,11 +37,11 @@ type Collector struct {
 	Meta       *meta.DB
 	WAL        *wal.Log
 
-	FS           vfs.FS
-	LeasePeriod  time.Duration
-	MemTable     int64
-	MetadataPath string
-	ReclaimEvery time.Duration
+	FS              vfs.FS
+	LeasePeriod     time.Duration
+	MemTable        int64
+	MetadataPath    string
+	ReclaimInterval time.Duration
 }
 
 const (
@@ -77,7 +77,7 @@ func (gc *Collector) Collect(part *coord.Partition) {
 		case <-p.GarbageAdded:
 		case <-retry.C:
 		}
-		r := p.Led()
+		r := p.LeaderReplica()
 		if r == nil {
 			clear(p.drafts)
 			continue // only the leader collects
@@ -90,7 +90,7 @@ func (gc *Collector) Collect(part *coord.Partition) {
 		if !gc.Background.Sleep(min(max(gc.LeasePeriod/15, minGrace), maxGrace)) {
 			return
 		}
-		if p.Led() != r || p.Pins.Wait() > 0 {
+		if p.LeaderReplica() != r || p.Pins.Wait() > 0 {
 			p.WakeGC()
 			continue
 		}

@@ -140,8 +140,11 @@ func (b *batcher) call(node string, batch []*batchedWait) ([]batchResult, error)
 // serveBatch serves MethodLockBatch. It responds as soon as one request is decided.
 func (mgr *Manager) serveBatch(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var q batchRequest
-	if err := cbor.Unmarshal(request, &q); err != nil || len(q.Requests) > maxBatch {
-		return nil, object.Errorf(object.KindInvalid, "cannot decode a batch of %d lock requests: %w", len(q.Requests), err)
+	if err := cbor.Unmarshal(request, &q); err != nil {
+		return nil, object.Errorf(object.KindInvalid, "cannot decode a batch of lock requests: %w", err)
+	}
+	if len(q.Requests) > maxBatch {
+		return nil, object.Errorf(object.KindInvalid, "a batch has %d lock requests: the limit is %d", len(q.Requests), maxBatch)
 	}
 	first, cancel := context.WithCancel(ctx)
 	defer cancel()

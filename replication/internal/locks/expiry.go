@@ -15,7 +15,7 @@ import (
 // returns when the node closes.
 func (mgr *Manager) ExpireLeases() {
 	mgr.Background.Every(min(max(mgr.LeasePeriod/30, 50*time.Millisecond), time.Second), func() {
-		r := mgr.Coord.Partitions[object.Control].Led()
+		r := mgr.Coord.Partitions[object.Control].LeaderReplica()
 		if r == nil {
 			return
 		}

@@ -114,8 +114,11 @@ func (mgr *Manager) requestLeaseOnce(ctx context.Context, req leaseRequest) (a l
 // serveLease serves MethodLease at the control leader.
 func (mgr *Manager) serveLease(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var req leaseRequest
-	if err := cbor.Unmarshal(request, &req); err != nil || req.Session.IsZero() {
+	if err := cbor.Unmarshal(request, &req); err != nil {
 		return nil, object.Errorf(object.KindInvalid, "cannot decode a lease request: %w", err)
+	}
+	if req.Session.IsZero() {
+		return nil, object.Errorf(object.KindInvalid, "a lease request has no session id")
 	}
 	a, err := mgr.renewAsLeader(ctx, req)
 	if err != nil {
@@ -127,7 +130,7 @@ func (mgr *Manager) serveLease(ctx context.Context, _ transport.Peer, request []
 // renewAsLeader records a renewal, and only then confirms that this node still leads and that the
 // lease is active. Any later leader therefore takes over after a successful renewal was sent.
 func (mgr *Manager) renewAsLeader(ctx context.Context, req leaseRequest) (a leaseResponse, err error) {
-	r := mgr.Coord.Partitions[object.Control].Led()
+	r := mgr.Coord.Partitions[object.Control].LeaderReplica()
 	if r == nil {
 		return a, coord.ErrNoLeader(object.Control)
 	}

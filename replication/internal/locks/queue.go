@@ -241,7 +241,7 @@ func (qt *queueTable) heldLocks(ino object.InodeID) ([]object.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := part.Led()
+	r := part.LeaderReplica()
 	if r == nil {
 		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d: try again",
 			qt.mgr.Cluster.NodeID, part.ID)

@@ -32,8 +32,8 @@ func StallQueue(mgr *Manager, ino object.InodeID) {
 	mgr.queues.byInode[ino] = &queue{running: true}
 }
 
-// Silence makes a session's lease overdue, and reports whether this node has seen it renewed.
-func Silence(mgr *Manager, s object.ClientID) bool {
+// MakeLeaseOverdue makes a session's lease overdue, and reports whether this node has seen it renewed.
+func MakeLeaseOverdue(mgr *Manager, s object.ClientID) bool {
 	mgr.leases.mu.Lock()
 	defer mgr.leases.mu.Unlock()
 	_, ok := mgr.leases.lastSeen[s]

@@ -20,10 +20,10 @@ type Service struct {
 	Coord *coord.Coordinator
 }
 
-// Hold takes or renews a session's open-file references. Each lasts until Release, or until no node
-// has renewed it for a lease period. If a file was already deleted, Hold references the rest and
+// Acquire takes or renews a session's open-file references. Each lasts until Release, or until no node
+// has renewed it for a lease period. If a file was already deleted, Acquire references the rest and
 // returns KindStale.
-func (svc *Service) Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
+func (svc *Service) Acquire(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
 	byPartition := map[object.PartitionID][]object.InodeID{}
 	for _, ino := range inos {
 		byPartition[ino.Partition()] = append(byPartition[ino.Partition()], ino)
@@ -41,7 +41,7 @@ func (svc *Service) Hold(ctx context.Context, session object.ClientID, inos []ob
 	return *stale.Load()
 }
 
-// holdInPartition is Hold for one partition. It stores a deleted inode's error in stale.
+// holdInPartition is Acquire for one partition. It stores a deleted inode's error in stale.
 func (svc *Service) holdInPartition(
 	ctx context.Context, id object.PartitionID, session object.ClientID, inos []object.InodeID, parallel int,
 	stale *atomic.Pointer[error],

@@ -49,15 +49,15 @@ func (au *Auditor) InProgress(ctx context.Context, uploads []object.UploadID) (m
 		}
 		// Skip a node that is marked gone: those taking over its chunks cannot wait for it.
 		if len(nodeUploads) > 0 && s.Nodes[i].Life != control.NodeRemoved && !s.Nodes[i].Gone {
-			au.AskUploads(ctx, &s.Nodes[i], nodeUploads, inProgress)
+			au.QueryUploads(ctx, &s.Nodes[i], nodeUploads, inProgress)
 		}
 	}
 	return inProgress, nil
 }
 
-// AskUploads adds to inProgress the uploads that a node reports as active, or all of them if the
+// QueryUploads adds to inProgress the uploads that a node reports as active, or all of them if the
 // request fails.
-func (au *Auditor) AskUploads(
+func (au *Auditor) QueryUploads(
 	ctx context.Context, node *control.Node, uploads []object.UploadID, inProgress map[object.UploadID]bool,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, uploadsTimeout)

@@ -18,7 +18,7 @@ import (
 // Debounce creates events for files that were written in place and are now quiet, whenever this
 // node leads p. It runs until the node stops.
 func (dp *Dispatcher) Debounce(p *coord.Partition) {
-	for dp.Background.Sleep(time.Duration(dp.Outboxes.SettleEvery.Load())) {
+	for dp.Background.Sleep(time.Duration(dp.Outboxes.DebounceInterval.Load())) {
 		if dp.Cluster.HasWebhooks() {
 			dp.Background.LogFailure("debouncing webhook events", dp.debouncePartition(p))
 		}
@@ -27,7 +27,7 @@ func (dp *Dispatcher) Debounce(p *coord.Partition) {
 
 func (dp *Dispatcher) debouncePartition(p *coord.Partition) (failed error) {
 	for after := object.InodeID(0); ; {
-		r := p.Led()
+		r := p.LeaderReplica()
 		if r == nil {
 			return failed
 		}
@@ -35,7 +35,7 @@ func (dp *Dispatcher) debouncePartition(p *coord.Partition) (failed error) {
 		if err != nil {
 			return err
 		}
-		files, err := v.Unsettled(after, Batch)
+		files, err := v.Unsettled(after, BatchSize)
 		v.Close()
 		if err != nil || len(files) == 0 {
 			return cmp.Or(err, failed)
@@ -48,7 +48,7 @@ func (dp *Dispatcher) debouncePartition(p *coord.Partition) (failed error) {
 // debounceBatch commits the events of the files that are due. It skips those that fail, which the
 // next scan retries, and returns one of their errors.
 func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsettled) error {
-	now, quiet := dp.Cluster.Now().UnixNano(), dp.Outboxes.Quiet.Load()
+	now, quiet := dp.Cluster.Now().UnixNano(), dp.Outboxes.QuietPeriod.Load()
 	due := make([]namespace.Notice, len(files))
 	var g errgroup.Group
 	g.SetLimit(maxParallelKeys)
@@ -57,7 +57,7 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 			continue
 		}
 		g.Go(func() (err error) {
-			ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.PlaceTimeout)
+			ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.LocateTimeout)
 			defer cancel()
 			if due[i], err = dp.noticeFor(ctx, &f); err != nil {
 				due[i] = namespace.Notice{}
@@ -94,7 +94,7 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		e, err := dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
 		if err != nil || e == nil || e.Inode != f.ID {
 			// A recent rename may not have recorded the new name yet.
-			if dp.Cluster.Now().UnixNano()-f.Ctime < 8*dp.Outboxes.Quiet.Load() {
+			if dp.Cluster.Now().UnixNano()-f.Ctime < 8*dp.Outboxes.QuietPeriod.Load() {
 				notice = namespace.Notice{}
 			}
 			return err

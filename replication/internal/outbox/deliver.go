@@ -36,7 +36,7 @@ type Deps struct {
 	Coord      *coord.Coordinator
 	Paths      *paths.Resolver
 	Notices    *notices.Notifier
-	Versions   *versions.Keeper
+	Versions   *versions.Store
 	Log        *slog.Logger
 }
 
@@ -64,9 +64,9 @@ const (
 	maxDebounce = time.Minute
 	// debounceInterval is the time between scans for quiet files.
 	debounceInterval = 2 * time.Second
-	// Batch is how many events or files are read at once. maxParallelKeys bounds concurrent sends
+	// BatchSize is how many events or files are read at once. maxParallelKeys bounds concurrent sends
 	// and key lookups.
-	Batch           = 128
+	BatchSize       = 128
 	maxParallelKeys = 8
 	// The pause after a failure doubles from minBackoff to maxBackoff.
 	minBackoff = 500 * time.Millisecond
@@ -94,7 +94,7 @@ type Outboxes struct {
 	client                     *webhook.Client
 	delivered, failed, dropped atomic.Int64
 	// These are quietPeriod, debounceInterval, maxRound and maxOutbox, unless a test changes them.
-	Quiet, SettleEvery, RoundFor, Most atomic.Int64
+	QuietPeriod, DebounceInterval, MaxRound, MaxPending atomic.Int64
 
 	// cursors holds, for each outbox, an ID at or below which no event is or will be pending. Scans
 	// start there to skip tombstones.
@@ -122,10 +122,10 @@ func (o *Outboxes) setCursor(box outboxID, first namespace.NoticeID) {
 
 func (o *Outboxes) open() {
 	o.client = webhook.New()
-	o.Quiet.Store(int64(quietPeriod))
-	o.SettleEvery.Store(int64(debounceInterval))
-	o.RoundFor.Store(int64(maxRound))
-	o.Most.Store(maxOutbox)
+	o.QuietPeriod.Store(int64(quietPeriod))
+	o.DebounceInterval.Store(int64(debounceInterval))
+	o.MaxRound.Store(int64(maxRound))
+	o.MaxPending.Store(maxOutbox)
 	o.cursors = types.NewCache[outboxID, namespace.NoticeID](maxCursors)
 }
 
@@ -147,7 +147,7 @@ func (dp *Dispatcher) Status() Status {
 
 // OutboxesOf lists a partition's outboxes, or nothing if another node leads it.
 func (dp *Dispatcher) OutboxesOf(p *coord.Partition) ([]namespace.Outbox, error) {
-	r := p.Led()
+	r := p.LeaderReplica()
 	if r == nil {
 		return nil, nil
 	}
@@ -207,7 +207,7 @@ type round struct {
 // deliverBucket delivers a bucket's events until none is pending or leadership is lost.
 func (dp *Dispatcher) deliverBucket(p *coord.Partition, bucket object.InodeID) {
 	r := round{deferred: map[string]time.Time{}}
-	for wait := minBackoff; dp.Background.Context().Err() == nil && p.Led() != nil; {
+	for wait := minBackoff; dp.Background.Context().Err() == nil && p.LeaderReplica() != nil; {
 		left, err := dp.deliverBatch(p, bucket, &r)
 		switch {
 		case err == nil && !left:
@@ -229,7 +229,7 @@ func (dp *Dispatcher) deliverBucket(p *coord.Partition, bucket object.InodeID) {
 // deliverBatch delivers the next events of a round, and reports whether more may be pending. Send
 // errors are returned only if no event was delivered.
 func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r *round) (left bool, err error) {
-	if dp.Cluster.Now().Sub(r.began) >= time.Duration(dp.Outboxes.RoundFor.Load()) {
+	if dp.Cluster.Now().Sub(r.began) >= time.Duration(dp.Outboxes.MaxRound.Load()) {
 		dp.beginRound(r)
 	}
 	first, after := r.after == namespace.NoticeID{}, r.after
@@ -255,7 +255,7 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 		}
 		return true, dp.remove(p, bucket, list)
 	}
-	if old := countOverdue(list, count, dp.Outboxes.Most.Load(), dp.Cluster.Now()); first && old > 0 {
+	if old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Now()); first && old > 0 {
 		if err = dp.remove(p, bucket, list[:old]); err == nil {
 			dp.Outboxes.dropped.Add(int64(old))
 			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old,
@@ -306,7 +306,7 @@ func (dp *Dispatcher) checkStateCurrent(ctx context.Context, state *control.Stat
 func (dp *Dispatcher) pending(
 	p *coord.Partition, bucket object.InodeID, after namespace.NoticeID,
 ) (list []namespace.Posted, count int64, err error) {
-	r := p.Led()
+	r := p.LeaderReplica()
 	if r == nil {
 		return nil, 0, nil
 	}
@@ -324,7 +324,7 @@ func (dp *Dispatcher) pending(
 			count = o.Count
 		}
 	}
-	list, err = v.Notices(bucket, after, Batch)
+	list, err = v.Notices(bucket, after, BatchSize)
 	return list, count, err
 }
 
@@ -413,7 +413,7 @@ func isEventError(err error) bool {
 
 func (dp *Dispatcher) send(p *coord.Partition, h *types.Webhook, w *namespace.Posted) error {
 	if w.At != nil { // the coordinator could not resolve the key
-		ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.PlaceTimeout)
+		ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.LocateTimeout)
 		defer cancel()
 		at, err := dp.Notices.Locate(ctx, w.At.Dir, w.At.Name)
 		switch {

@@ -22,17 +22,17 @@ const InfoTimeout = time.Second
 // Info is what a node reports about itself. It is sent as JSON, so that different releases
 // understand the fields that they share.
 type Info struct {
-	Incarnation object.IncarnationID `json:"incarnation"`
-	Version     string               `json:"version"`
-	Started     time.Time            `json:"started"`
-	Ready       bool                 `json:"ready"`
-	Full        bool                 `json:"full"`
-	NearFull    bool                 `json:"near_full,omitempty"`
-	Usage       types.Usage          `json:"usage"`
-	Leads       []LedPartition       `json:"leads"`
-	Chunks      types.ChunkStatus    `json:"chunks"`
-	Keys        []string             `json:"keys,omitempty"`      // sse.File.Prints
-	Versioned   string               `json:"versioned,omitempty"` // cluster.Member.SettingsDigest
+	Incarnation    object.IncarnationID `json:"incarnation"`
+	Version        string               `json:"version"`
+	Started        time.Time            `json:"started"`
+	Ready          bool                 `json:"ready"`
+	Full           bool                 `json:"full"`
+	NearFull       bool                 `json:"near_full,omitempty"`
+	Usage          types.Usage          `json:"usage"`
+	Leads          []LedPartition       `json:"leads"`
+	Chunks         types.ChunkStatus    `json:"chunks"`
+	Keys           []string             `json:"keys,omitempty"`      // sse.File.Prints
+	SettingsDigest string               `json:"versioned,omitempty"` // cluster.Member.SettingsDigest
 }
 
 // LedPartition is a partition that a node leads.
@@ -144,7 +144,7 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 		}
 		behind := ""
 		for id, resp := range tr.query(ctx, others) {
-			if resp.Err == nil && resp.Versioned != tr.Cluster.SettingsDigest() {
+			if resp.Err == nil && resp.SettingsDigest != tr.Cluster.SettingsDigest() {
 				behind = id
 			}
 		}

@@ -133,21 +133,21 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 	return u, err
 }
 
-// Room estimates how many more bytes fit in a file's bucket, and reports whether space is low. A
+// FreeSpace estimates how many more bytes fit in a file's bucket, and reports whether space is low. A
 // client that buffers writes should then request a reservation.
-func (enf *Enforcer) Room(ctx context.Context, ino *object.Inode) (left int64, low bool) {
+func (enf *Enforcer) FreeSpace(ctx context.Context, ino *object.Inode) (left int64, low bool) {
 	left = lowSpace
 	if u, _, err := enf.capacity(ctx, ino.Scheme, time.Time{}); err == nil {
 		left = int64(min(u.FreeBytes, lowSpace))
 	}
-	if quota, low := enf.QuotaRoom(ctx, ino.Home()); low && quota < left {
+	if quota, low := enf.FreeQuota(ctx, ino.Home()); low && quota < left {
 		return quota, true
 	}
 	return left, left < lowSpace
 }
 
-// QuotaRoom is like Room, but considers only the quota of the bucket with the given root.
-func (enf *Enforcer) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, low bool) {
+// FreeQuota is like FreeSpace, but considers only the quota of the bucket with the given root.
+func (enf *Enforcer) FreeQuota(ctx context.Context, bucket object.InodeID) (left int64, low bool) {
 	if s := enf.Cluster.State(); s != nil && len(s.Quotas) > 0 {
 		if q, ok := s.Quota(bucket); ok && q.Bytes > 0 {
 			u, _, err := enf.remaining(ctx, q, time.Time{})

@@ -80,7 +80,7 @@ func (enf *Enforcer) GrowthOfSplice(c *namespace.Splice) Growth {
 	if freed := g.Freed; freed != nil {
 		g.Freed = func(ctx context.Context) (u namespace.Usage, err error) {
 			// Nothing is freed if the overwritten bytes survive as a noncurrent version.
-			if i, err := enf.Coord.GetAttr(ctx, c.Inode); err != nil || enf.Cluster.Keeps(i) || i.Previous != 0 {
+			if i, err := enf.Coord.GetAttr(ctx, c.Inode); err != nil || enf.Cluster.IsVersioned(i) || i.Previous != 0 {
 				return u, types.IgnoreStale(err)
 			}
 			return freed(ctx)

@@ -18,8 +18,8 @@ func SetReservationExpiry(enf *Enforcer, at time.Time) {
 	}
 }
 
-// ForgetUsage makes the last sum of a bucket's usage stale.
-func ForgetUsage(enf *Enforcer, bucket object.InodeID) {
+// ExpireUsage makes the last sum of a bucket's usage stale.
+func ExpireUsage(enf *Enforcer, bucket object.InodeID) {
 	b := enf.budget(bucket)
 	b.mu.Lock()
 	defer b.mu.Unlock()

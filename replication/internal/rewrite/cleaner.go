@@ -36,10 +36,10 @@ type victims map[object.ContentID]map[object.ChunkID]bool
 
 // RunCleaner rewrites mostly dead chunks until the node closes.
 func (rw *Rewriter) RunCleaner() {
-	for pause := rw.ReclaimEvery; rw.Background.Sleep(pause); {
+	for pause := rw.ReclaimInterval; rw.Background.Sleep(pause); {
 		scanned, err := rw.CleanOnce(rw.Background.Context())
 		rw.Background.LogFailure("rewriting mostly dead chunks", err)
-		pause = max(rw.ReclaimEvery, cleanerIdleFactor*scanned)
+		pause = max(rw.ReclaimInterval, cleanerIdleFactor*scanned)
 	}
 }
 
@@ -47,7 +47,7 @@ func (rw *Rewriter) RunCleaner() {
 func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err error) {
 	surveys, dead := map[object.PartitionID]chunkSurvey{}, int64(0)
 	for _, p := range rw.Coord.Partitions {
-		r := p.Led()
+		r := p.LeaderReplica()
 		if r == nil {
 			continue
 		}

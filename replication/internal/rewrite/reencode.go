@@ -28,7 +28,7 @@ type Rewriter struct {
 	Listing    *listing.Service
 	Log        *slog.Logger
 
-	ReclaimEvery time.Duration
+	ReclaimInterval time.Duration
 
 	// DeadBytes estimates the unused bytes of live chunks in the partitions that this node leads.
 	DeadBytes   atomic.Int64
@@ -85,7 +85,7 @@ func (rw *Rewriter) RunReencoding() {
 			}
 		}
 		for _, p := range rw.Coord.Partitions {
-			if r := p.Led(); r != nil && p.FilesToReencode.Swap(false) {
+			if r := p.LeaderReplica(); r != nil && p.FilesToReencode.Swap(false) {
 				remaining, err := rw.ReencodePartition(p, r, retryAt)
 				rw.Background.LogFailure("re-encoding files", err)
 				if remaining || err != nil {
@@ -101,7 +101,7 @@ func (rw *Rewriter) RunReencoding() {
 func (rw *Rewriter) ReencodePartition(
 	p *coord.Partition, r *coord.Replica, retryAt map[object.InodeID]time.Time,
 ) (remaining bool, err error) {
-	for after := object.InodeID(0); p.Led() == r && rw.Background.Context().Err() == nil; {
+	for after := object.InodeID(0); p.LeaderReplica() == r && rw.Background.Context().Err() == nil; {
 		v, err := r.Machine.Local()
 		if err != nil {
 			return true, err

@@ -13,7 +13,7 @@ import (
 func (rw *Rewriter) RunWalks() {
 	rw.Background.Every(pollInterval, func() {
 		for _, p := range rw.Coord.Partitions {
-			if r := p.Led(); r != nil && p.WalksPending.Swap(false) {
+			if r := p.LeaderReplica(); r != nil && p.WalksPending.Swap(false) {
 				remaining, err := rw.WalkAll(p, r)
 				rw.Background.LogFailure("applying a bucket's scheme", err)
 				if remaining || err != nil {
@@ -47,7 +47,7 @@ func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
 		if err := rw.walkStep(w); err != nil {
 			return err
 		}
-		if err := rw.saveProgress(w, false); err != nil || p.Led() == nil {
+		if err := rw.saveProgress(w, false); err != nil || p.LeaderReplica() == nil {
 			return err
 		}
 		if !w.Progress.Walked && !rw.Background.Sleep(walkPause) {

@@ -48,7 +48,7 @@ type Keyring struct {
 	Background *background.Runner
 	Log        *slog.Logger
 
-	Closed       bool
+	RequiresAuth bool
 	FS           vfs.FS
 	Join         []string
 	MetadataPath string
@@ -135,8 +135,8 @@ func (kr *Keyring) find() (fresh bool, err error) {
 				kr.Join[0], FileName)
 		}
 		return false, nil
-	case OnLoopback(kr.Peer) && (!kr.Closed || kr.hasOthers(id)):
-		if kr.Closed {
+	case OnLoopback(kr.Peer) && (!kr.RequiresAuth || kr.hasOthers(id)):
+		if kr.RequiresAuth {
 			kr.Log.Warn("this cluster has no secret, so programs on this machine can use the peer port without "+
 				"credentials: stop all nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
 		}

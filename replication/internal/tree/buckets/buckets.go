@@ -41,16 +41,16 @@ func (svc *Service) CreateBucket(ctx context.Context, mut coord.Mutation, name, 
 // MakeBucket creates an empty bucket. It returns KindBucketExists if the name is taken, and
 // KindInvalid if the name is invalid or the cluster has too few nodes for the scheme.
 func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions) (types.Bucket, error) {
-	ino, err := svc.MakeRoot(ctx, mut, name, o, types.NewNode{Mode: 0o755})
+	ino, err := svc.CreateRoot(ctx, mut, name, o, types.NewNode{Mode: 0o755})
 	if err != nil {
 		return types.Bucket{}, object.WithOp(err, "create bucket", name, "")
 	}
 	return paths.AsBucket(name, ino), nil
 }
 
-// MakeRoot creates a bucket whose root directory has the attributes of node, and returns that
+// CreateRoot creates a bucket whose root directory has the attributes of node, and returns that
 // inode.
-func (svc *Service) MakeRoot(
+func (svc *Service) CreateRoot(
 	ctx context.Context, mut coord.Mutation, name string, o types.BucketOptions, node types.NewNode,
 ) (*object.Inode, error) {
 	if err := paths.CheckBucketName(name); err != nil {

@@ -41,7 +41,7 @@ func (svc *Service) ensurePlacement(ctx context.Context, scheme object.Scheme) e
 		if err := checkNodeCount(s, scheme); err != nil {
 			return err
 		}
-		if err := SpreadOut(s, scheme); err != nil {
+		if err := CheckPlacementComplete(s, scheme); err != nil {
 			return err
 		}
 		if cluster.HasScheme(s, scheme) {
@@ -96,9 +96,9 @@ func checkNodeCount(s *control.State, scheme object.Scheme) error {
 		scheme, need, nodes, nodes-1)
 }
 
-// SpreadOut rejects an erasure-coded scheme while its placement, created when the cluster was
+// CheckPlacementComplete rejects an erasure-coded scheme while its placement, created when the cluster was
 // smaller, still has groups with fewer replica nodes than shards.
-func SpreadOut(s *control.State, scheme object.Scheme) error {
+func CheckPlacementComplete(s *control.State, scheme object.Scheme) error {
 	l := s.Layout(scheme.Width())
 	if scheme.Copies() || l == nil {
 		return nil

@@ -61,11 +61,11 @@ func TestSchemeRequiresEnoughNodes(t *testing.T) {
 func TestErasureCodingWaitsForFullPlacement(t *testing.T) {
 	t.Parallel()
 	for replicas, want := range map[int]bool{1: false, 2: false, 3: true} {
-		err := SpreadOut(stateOf(3, replicas), mustScheme(t, "rs:2+1"))
+		err := CheckPlacementComplete(stateOf(3, replicas), mustScheme(t, "rs:2+1"))
 		if (err == nil) != want || err != nil && !object.IsKind(err, object.KindUnavailable) {
 			t.Errorf("%d replica nodes: %v", replicas, err)
 		}
-		if err := SpreadOut(stateOf(3, replicas), object.DefaultScheme); err != nil {
+		if err := CheckPlacementComplete(stateOf(3, replicas), object.DefaultScheme); err != nil {
 			t.Error("copies do not wait:", err)
 		}
 	}

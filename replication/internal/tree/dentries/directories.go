@@ -122,7 +122,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 			return err
 		}
 		// A side step must not consume the client's token.
-		ino, err := ed.makeDir(ctx, mut.SideStep(), p.Dir, name, node, part, p.Epoch, false)
+		ino, err := ed.makeDir(ctx, mut.Auxiliary(), p.Dir, name, node, part, p.Epoch, false)
 		if object.IsKind(err, object.KindExists) {
 			if ino, err = resolver.Subdir(ctx, p.Dir, name); err == nil && ino == 0 {
 				return coord.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently"))

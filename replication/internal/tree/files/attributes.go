@@ -78,9 +78,9 @@ func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *name
 	return err
 }
 
-// Relock changes a file's retention, legal hold, or both. It returns KindPermission if the current
+// SetObjectLock changes a file's retention, legal hold, or both. It returns KindPermission if the current
 // object lock forbids the change.
-func (svc *Service) Relock(
+func (svc *Service) SetObjectLock(
 	ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool,
 ) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {

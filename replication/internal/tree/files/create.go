@@ -35,7 +35,7 @@ type Service struct {
 	Encryption *encryption.Policy
 	Notices    *notices.Notifier
 	Dentries   *dentries.Editor
-	Versions   *versions.Keeper
+	Versions   *versions.Store
 	Buckets    *buckets.Service
 
 	ChunkSize int64
@@ -126,7 +126,7 @@ func (svc *Service) Mkdir(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode,
 ) (*object.Inode, error) {
 	if dir == object.RootInode {
-		ino, err := svc.Buckets.MakeRoot(ctx, mut, name, types.BucketOptions{}, node)
+		ino, err := svc.Buckets.CreateRoot(ctx, mut, name, types.BucketOptions{}, node)
 		if object.IsKind(err, object.KindBucketExists) {
 			err = object.Errorf(object.KindExists, "the bucket exists")
 		}
@@ -275,7 +275,7 @@ func (svc *Service) Tmpfile(
 			return nil, err
 		}
 		// The file is garbage until it is referenced, and may already have been reclaimed.
-		if err = svc.OpenFiles.Hold(ctx, session, []object.InodeID{r.Inode.ID}); !object.IsKind(err, object.KindStale) {
+		if err = svc.OpenFiles.Acquire(ctx, session, []object.InodeID{r.Inode.ID}); !object.IsKind(err, object.KindStale) {
 			return r.Inode, err
 		}
 	}

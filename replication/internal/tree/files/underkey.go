@@ -89,7 +89,7 @@ func (svc *Service) saveVersion(
 	}
 	defer done()
 	changed := coord.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
-	if err := svc.Versions.KeepCopy(ctx, p, saved, namespace.Cond{Version: saved.Version}); err != nil {
+	if err := svc.Versions.SaveCopy(ctx, p, saved, namespace.Cond{Version: saved.Version}); err != nil {
 		if object.IsKind(err, object.KindPrecondition) {
 			err = changed
 		}

@@ -66,7 +66,7 @@ func (svc *Service) Write(
 		return nil, 0, err
 	}
 	if sp.Data != nil || len(sp.Extents) == 1 && sp.Extents[0].Data != nil {
-		svc.Content.NoteSmallWrite(r.Inode)
+		svc.Content.RecordSmallWrite(r.Inode)
 	}
 	return r.Inode, r.Offset, nil
 }

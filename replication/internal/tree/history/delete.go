@@ -15,9 +15,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// DeleteMarked deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
+// DeleteWithMarker deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
 // the key does not exist, and returns the marker's ID.
-func (svc *Service) DeleteMarked(
+func (svc *Service) DeleteWithMarker(
 	ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions,
 ) (marker string, err error) {
 	err = svc.Objects.Delete(ctx, mut, bucket, key, c)
@@ -31,8 +31,8 @@ func (svc *Service) DeleteMarked(
 	return marker, err
 }
 
-// EndVersion permanently removes a listed version, provided that it is still noncurrent.
-func (svc *Service) EndVersion(ctx context.Context, mut coord.Mutation, root object.InodeID, v Version) error {
+// ExpireVersion permanently removes a listed version, provided that it is still noncurrent.
+func (svc *Service) ExpireVersion(ctx context.Context, mut coord.Mutation, root object.InodeID, v Version) error {
 	k, err := svc.Versions.Find(ctx, root, v.Key, v.ID)
 	switch {
 	case err != nil:
@@ -173,7 +173,7 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 		}
 		_, err = svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir,
-				NewName: to.Name, Epoch: to.Epoch, Chain: from.Ancestors, Over: &over, Back: true}, e)
+				NewName: to.Name, Epoch: to.Epoch, Ancestors: from.Ancestors, Replaces: &over, Restore: true}, e)
 		})
 		missing = object.IsKind(err, object.KindNotFound)
 		return types.IgnoreNotFound(err)

@@ -29,10 +29,10 @@ func (svc *Service) locate(ctx context.Context, dir object.InodeID, name string)
 	return bucket, p, err
 }
 
-// EarlierFiles lists, by name, the files of dir that have noncurrent versions, including deleted
+// FilesWithVersions lists, by name, the files of dir that have noncurrent versions, including deleted
 // files. Each entry has the inode of the newest such version. Pass next as after to continue; it is
 // "" at the end. It returns KindNotFound if the bucket was never versioned.
-func (svc *Service) EarlierFiles(
+func (svc *Service) FilesWithVersions(
 	ctx context.Context, dir object.InodeID, after string, limit int,
 ) (list []object.DirEntry, next string, err error) {
 	bucket, p, err := svc.locate(ctx, dir, "")
@@ -87,9 +87,9 @@ func (svc *Service) EarlierFiles(
 	}
 }
 
-// EarlierVersions lists a file's noncurrent versions, newest first, as entries named by version ID
-// and with Attr set. Paging and errors are as for EarlierFiles.
-func (svc *Service) EarlierVersions(
+// NoncurrentVersions lists a file's noncurrent versions, newest first, as entries named by version ID
+// and with Attr set. Paging and errors are as for FilesWithVersions.
+func (svc *Service) NoncurrentVersions(
 	ctx context.Context, dir object.InodeID, name, after string, limit int,
 ) (list []object.DirEntry, next string, err error) {
 	bucket, p, err := svc.locate(ctx, dir, name)
@@ -104,8 +104,8 @@ func (svc *Service) EarlierVersions(
 	return list, next, err
 }
 
-// EarlierVersion returns one of EarlierVersions by ID, or KindNotFound.
-func (svc *Service) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
+// NoncurrentVersion returns one of NoncurrentVersions by ID, or KindNotFound.
+func (svc *Service) NoncurrentVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
 	_, p, err := svc.locate(ctx, dir, name)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ type Service struct {
 	Listing  *listing.Service
 	Notices  *notices.Notifier
 	Dentries *dentries.Editor
-	Versions *versions.Keeper
+	Versions *versions.Store
 	Rename   *rename.Service
 	Objects  *objects.Service
 }
@@ -135,7 +135,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 			continue
 		}
 		e := versionEntry{key: key,
-			noncurrent: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Born: born, Kind: kind}, attr: ob.Inode}
+			noncurrent: &versions.Noncurrent{Name: name, Inode: ob.Inode.ID, Btime: born, Kind: kind}, attr: ob.Inode}
 		if i := strings.Index(strings.TrimPrefix(key, o.Prefix), o.Delimiter); o.Delimiter != "" && i >= 0 {
 			e = versionEntry{key: key[:len(o.Prefix)+i+len(o.Delimiter)], common: true}
 		}
@@ -237,7 +237,7 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 		case before != nil && e.attr.Copies(before):
 			continue // a copy that still equals its original
 		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) ||
-			e.noncurrent.IsMarker() && e.noncurrent.Born > live.Btime):
+			e.noncurrent.IsMarker() && e.noncurrent.Btime > live.Btime):
 			continue // left by an unfinished replacement or deletion
 		}
 		if first && !e.noncurrent.IsMarker() {

@@ -24,7 +24,7 @@ func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket,
 // interrupted or whose bucket was deleted.
 func (svc *Service) AbortAbandoned() error {
 	for _, p := range svc.Coord.Partitions[1:] {
-		r := p.Led()
+		r := p.LeaderReplica()
 		for after, more := (object.UploadID{}), r != nil; more; {
 			var ids []object.UploadID
 			var recs []namespace.UploadRec

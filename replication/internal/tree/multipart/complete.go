@@ -40,7 +40,7 @@ func (svc *Service) completeUpload(
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
-	sources, err := svc.ChosenParts(ctx, part, id, parts)
+	sources, err := svc.SelectParts(ctx, part, id, parts)
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +77,8 @@ func (svc *Service) completeUpload(
 	return r.Inode, nil
 }
 
-// ChosenParts validates the parts that a completion lists, and returns their records.
-func (svc *Service) ChosenParts(
+// SelectParts validates the parts that a completion lists, and returns their records.
+func (svc *Service) SelectParts(
 	ctx context.Context, part object.PartitionID, id object.UploadID, parts []types.Part,
 ) ([]namespace.PartRec, error) {
 	if len(parts) == 0 {

@@ -96,7 +96,7 @@ func (svc *Service) createUpload(
 	node := svc.Objects.NewInode(ctx, o, &content.Received{Cipher: c})
 	given := objects.ExplicitIn(o)
 	if svc.Coord.Upgraded(ctx) {
-		given.NoteOwner(&node)
+		given.RecordOwner(&node)
 	}
 	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node,
 		Inherit: !given.Mode}

@@ -89,7 +89,7 @@ func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name s
 	if !nt.Cluster.HasWebhooks() {
 		return nil
 	}
-	bounded, cancel := context.WithTimeout(ctx, PlaceTimeout)
+	bounded, cancel := context.WithTimeout(ctx, LocateTimeout)
 	defer cancel()
 	p, err := nt.Locate(bounded, dir, name)
 	if err == nil {
@@ -142,7 +142,7 @@ func (nt *Notifier) ForLink(
 	if p == nil {
 		return mut
 	}
-	bounded, cancel := context.WithTimeout(ctx, PlaceTimeout)
+	bounded, cancel := context.WithTimeout(ctx, LocateTimeout)
 	defer cancel()
 	i, err := nt.Coord.GetAttr(bounded, ino)
 	switch {
@@ -187,5 +187,5 @@ func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name str
 	return types.IgnoreStale(err)
 }
 
-// PlaceTimeout bounds the search for the key of a file.
-const PlaceTimeout = 2 * time.Second
+// LocateTimeout bounds the search for the key of a file.
+const LocateTimeout = 2 * time.Second

@@ -40,8 +40,8 @@ func (e Explicit) override(stated namespace.POSIXMetadata, node *object.Inode) n
 // in upload records, from protocol 8 on.
 const attrExplicitOwner = "trusted.bucketdb.explicit-owner"
 
-// NoteOwner records in an upload's inode which of UID and GID were set explicitly.
-func (e Explicit) NoteOwner(node *object.Inode) {
+// RecordOwner records in an upload's inode which of UID and GID were set explicitly.
+func (e Explicit) RecordOwner(node *object.Inode) {
 	var given []string
 	if e.uid {
 		given = append(given, "uid")
@@ -57,7 +57,7 @@ func (e Explicit) NoteOwner(node *object.Inode) {
 	}
 }
 
-// UploadInode returns an upload's inode without NoteOwner's attribute, and what was set explicitly.
+// UploadInode returns an upload's inode without RecordOwner's attribute, and what was set explicitly.
 func UploadInode(rec *namespace.UploadRec) (object.Inode, Explicit) {
 	node := rec.Node
 	given := string(node.Xattrs[attrExplicitOwner])

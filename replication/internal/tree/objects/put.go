@@ -35,7 +35,7 @@ type Service struct {
 	Encryption *encryption.Policy
 	Notices    *notices.Notifier
 	Dentries   *dentries.Editor
-	Versions   *versions.Keeper
+	Versions   *versions.Store
 
 	MaxObjectSize int64
 }

@@ -46,8 +46,8 @@ func (res *Resolver) MountEntries(
 	return slices.DeleteFunc(entries, func(e object.DirEntry) bool { return plus && e.Attr == nil }), next, nil
 }
 
-// Aliased returns the entry that alias stands for, or nil.
-func (res *Resolver) Aliased(ctx context.Context, dir object.InodeID, alias string) (*namespace.Entry, error) {
+// ResolveAlias returns the entry that alias stands for, or nil.
+func (res *Resolver) ResolveAlias(ctx context.Context, dir object.InodeID, alias string) (*namespace.Entry, error) {
 	stem, partial, ok := escape.AliasStem(alias)
 	if !ok {
 		return nil, nil
@@ -93,7 +93,7 @@ func (res *Resolver) completeStem(ctx context.Context, dir object.InodeID, stem,
 
 // RealName resolves an alias. It returns any other name unchanged.
 func (res *Resolver) RealName(ctx context.Context, dir object.InodeID, name string) (string, error) {
-	e, err := res.Aliased(ctx, dir, name)
+	e, err := res.ResolveAlias(ctx, dir, name)
 	if e != nil {
 		name = e.Name
 	}
@@ -104,7 +104,7 @@ func (res *Resolver) RealName(ctx context.Context, dir object.InodeID, name stri
 func (res *Resolver) MountEntry(
 	ctx context.Context, dir object.InodeID, name string,
 ) (own string, file, sub *namespace.Entry, err error) {
-	e, err := res.Aliased(ctx, dir, name)
+	e, err := res.ResolveAlias(ctx, dir, name)
 	switch {
 	case err != nil:
 		return "", nil, nil, err

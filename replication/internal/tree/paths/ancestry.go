@@ -24,10 +24,10 @@ func errDeletedOrMoved() error {
 	return object.Errorf(object.KindStale, "the file was deleted or moved")
 }
 
-// DirHomes returns the roots of the buckets that contain dir: one, or two while dir or an ancestor
+// DirBuckets returns the roots of the buckets that contain dir: one, or two while dir or an ancestor
 // is moving between buckets. For the root directory it returns dir itself. It returns KindStale if
 // dir was deleted, is not a directory, or holds noncurrent versions.
-func (res *Resolver) DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error) {
+func (res *Resolver) DirBuckets(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error) {
 	err = res.retryRead(ctx, func() error {
 		roots, _, err = res.owningBuckets(ctx, dir)
 		return err
@@ -35,9 +35,9 @@ func (res *Resolver) DirHomes(ctx context.Context, dir object.InodeID) (roots []
 	return roots, err
 }
 
-// FileHomes is DirHomes for a file. It returns KindStale unless the file has a name in at.Dir,
+// FileBuckets is DirBuckets for a file. It returns KindStale unless the file has a name in at.Dir,
 // which need not be at.Name.
-func (res *Resolver) FileHomes(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error) {
+func (res *Resolver) FileBuckets(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error) {
 	err = res.retryRead(ctx, func() error {
 		before, _, err := res.owningBuckets(ctx, at.Dir)
 		if err != nil {
@@ -96,7 +96,7 @@ func (res *Resolver) checkLinked(ctx context.Context, ino object.InodeID, at obj
 	return errDeletedOrMoved()
 }
 
-// owningBuckets implements DirHomes, and also returns the rename epoch in which the result holds.
+// owningBuckets implements DirBuckets, and also returns the rename epoch in which the result holds.
 func (res *Resolver) owningBuckets(ctx context.Context, dir object.InodeID) (roots []object.InodeID, epoch uint64, err error) {
 	if epoch, err = res.CurrentEpoch(ctx); err != nil || dir == object.RootInode {
 		return []object.InodeID{dir}, epoch, err

@@ -102,7 +102,7 @@ func (svc *Service) moveDir(
 	}
 	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace}
-	ops := []coord.Operation{rn.Moving(e)}
+	ops := []coord.Operation{rn.SourceIntent(e)}
 	if sub != nil {
 		put.Replace = sub.Inode
 		ops = append(ops, coord.Operation{Partition: sub.Inode.Partition(),

@@ -32,7 +32,7 @@ type Deps struct {
 	Quota      *quota.Enforcer
 	Notices    *notices.Notifier
 	Dentries   *dentries.Editor
-	Versions   *versions.Keeper
+	Versions   *versions.Store
 	Log        *slog.Logger
 }
 
@@ -52,10 +52,10 @@ type Request struct {
 	flags         types.RenameFlags
 	Mount         bool
 	Epoch         uint64
-	Chain         *namespace.Cascade // the ancestors of Dir
+	Ancestors     *namespace.Cascade // the ancestors of Dir
 	to            *paths.Location    // the destination, if known
-	Over          *object.InodeID    // the inode that the destination must name (0: none); nil: any
-	Back          bool               // the rename restores a noncurrent version
+	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
+	Restore       bool               // the rename restores a noncurrent version
 }
 
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
@@ -116,7 +116,7 @@ func (svc *Service) renameKeys(
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 		rn := Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, flags: f, Epoch: from.Epoch,
-			Chain: from.Ancestors, to: &to}
+			Ancestors: from.Ancestors, to: &to}
 		e, rename := file, svc.MoveFile
 		if from.IsDir {
 			e, rename = sub, svc.renameDir
@@ -134,7 +134,7 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 	if err != nil {
 		return nil, err
 	}
-	target, err := svc.Paths.Aliased(ctx, rn.NewDir, rn.NewName)
+	target, err := svc.Paths.ResolveAlias(ctx, rn.NewDir, rn.NewName)
 	if rn.Name = name; target != nil {
 		rn.NewName = target.Name
 		// An entry of the other type beside an aliased target is no obstacle.
@@ -166,7 +166,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		return nil, err
 	}
 	defer done()
-	if rn.Over == nil && !rn.flags.NoReplace {
+	if rn.Replaces == nil && !rn.flags.NoReplace {
 		if err := svc.saveTarget(ctx, &rn, e); err != nil {
 			return nil, err
 		}
@@ -176,8 +176,8 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if srcPart == dstPart {
 		return svc.Coord.Commit(ctx, mut, srcPart,
 			&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
-				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Chain,
-				Over: rn.Over, Back: rn.Back}})
+				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
+				Over: rn.Replaces, Back: rn.Restore}})
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
 	switch {
@@ -187,7 +187,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		return nil, object.Errorf(object.KindIsDirectory, "the destination is a directory")
 	case old != nil && rn.flags.NoReplace:
 		return nil, object.Errorf(object.KindExists, "the destination already exists")
-	case rn.Over != nil && (old == nil && *rn.Over != 0 || old != nil && old.Inode != *rn.Over):
+	case rn.Replaces != nil && (old == nil && *rn.Replaces != 0 || old != nil && old.Inode != *rn.Replaces):
 		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
@@ -196,7 +196,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		put.Replace = old.Inode
 	}
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{rn.Moving(e)},
+		Operations: []coord.Operation{rn.SourceIntent(e)},
 		Decider:    dstPart,
 		Epoch:      rn.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
@@ -230,11 +230,11 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 	}
 }
 
-// Moving returns the participant operation that puts an intent on the source name.
-func (rn *Request) Moving(e *namespace.Entry) coord.Operation {
+// SourceIntent returns the participant operation that puts an intent on the source name.
+func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
 	return coord.Operation{Partition: rn.Dir.Partition(),
 		Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
-			Inode: e.Inode, Cascade: rn.Chain, Explicit: rn.Mount, Back: rn.Back}}}
+			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Back: rn.Restore}}}
 }
 
 // touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
@@ -267,7 +267,7 @@ func (svc *Service) chargeMove(ctx context.Context, mut coord.Mutation, rn Reque
 	return svc.Quota.Charge(ctx, g)
 }
 
-// saveTarget saves the file that a rename will replace as a noncurrent version, and sets rn.Over so
+// saveTarget saves the file that a rename will replace as a noncurrent version, and sets rn.Replaces so
 // that the rename replaces nothing else. The incoming file becomes the latest version.
 func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.Entry) error {
 	p, err := rn.to, error(nil)
@@ -299,17 +299,17 @@ func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.En
 			return err
 		}
 	}
-	if rn.Over = new(object.InodeID); current == nil {
+	if rn.Replaces = new(object.InodeID); current == nil {
 		return nil
 	}
-	*rn.Over = current.ID
-	return svc.Versions.Keep(ctx, p, v, current)
+	*rn.Replaces = current.ID
+	return svc.Versions.SaveCurrent(ctx, p, v, current)
 }
 
 // checkMovable rejects renaming a locked object, or any directory in a bucket with object lock,
 // because versions stay under their keys. KindCrossDevice makes mv copy and remove instead.
 func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.Entry) error {
-	if s := svc.Cluster.State(); rn.Back || s == nil ||
+	if s := svc.Cluster.State(); rn.Restore || s == nil ||
 		!slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }) {
 		return nil
 	}
@@ -334,7 +334,7 @@ func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.
 // Restoring a version has no deletion event.
 func (svc *Service) addMoveEvents(ctx context.Context, mut coord.Mutation, rn *Request, e *namespace.Entry) coord.Mutation {
 	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
-	if !rn.Back {
+	if !rn.Restore {
 		mut = svc.Notices.ForUnlink(ctx, mut, rn.Dir, rn.Name, e.Type, e.Type == object.TypeDirectory)
 	}
 	return mut

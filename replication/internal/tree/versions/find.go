@@ -11,19 +11,19 @@ import (
 )
 
 // Locate returns the location of a noncurrent version, which need not exist.
-func (kp *Keeper) Locate(ctx context.Context, root object.InodeID, key, name string) (paths.Location, error) {
-	epoch, err := kp.Paths.CurrentEpoch(ctx)
+func (vs *Store) Locate(ctx context.Context, root object.InodeID, key, name string) (paths.Location, error) {
+	epoch, err := vs.Paths.CurrentEpoch(ctx)
 	if err != nil {
 		return paths.Location{}, err
 	}
-	return kp.Paths.WithVersions().Walk(ctx, epoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
+	return vs.Paths.WithVersions().Walk(ctx, epoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
 }
 
 // Noncurrent is a noncurrent version or a delete marker.
 type Noncurrent struct {
 	Name  string
 	Inode object.InodeID
-	Born  int64
+	Btime int64
 	Kind  byte
 }
 
@@ -33,16 +33,16 @@ func (k *Noncurrent) IsMarker() bool { return k.Kind == kindMarker || k.Kind == 
 func (k *Noncurrent) isNull() bool { return k.Kind == kindNull || k.Kind == kindNullMarker }
 
 // eachNoncurrent calls f for a key's noncurrent versions, newest first, until f returns false.
-func (kp *Keeper) eachNoncurrent(ctx context.Context, root object.InodeID, key string, page int, f func(k Noncurrent) bool) error {
+func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key string, page int, f func(k Noncurrent) bool) error {
 	for from := ""; ; {
 		var list []Noncurrent
 		more := false
-		err := kp.Coord.Retry(ctx, func() error {
-			p, err := kp.Locate(ctx, root, key, "")
+		err := vs.Coord.Retry(ctx, func() error {
+			p, err := vs.Locate(ctx, root, key, "")
 			if list, more = nil, false; err != nil || !p.Found() {
 				return err
 			}
-			_, entries, stored, err := kp.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, p.Name+from, page, false, false)
+			_, entries, stored, err := vs.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, p.Name+from, page, false, false)
 			if object.IsKind(err, object.KindStale) {
 				return nil // the directory was removed with its last version
 			}
@@ -75,8 +75,8 @@ func (kp *Keeper) eachNoncurrent(ctx context.Context, root object.InodeID, key s
 }
 
 // List returns a key's newest noncurrent versions, up to limit.
-func (kp *Keeper) List(ctx context.Context, root object.InodeID, key string, limit int) (list []Noncurrent, err error) {
-	err = kp.eachNoncurrent(ctx, root, key, limit, func(k Noncurrent) bool {
+func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limit int) (list []Noncurrent, err error) {
+	err = vs.eachNoncurrent(ctx, root, key, limit, func(k Noncurrent) bool {
 		list = append(list, k)
 		return len(list) < limit
 	})
@@ -84,8 +84,8 @@ func (kp *Keeper) List(ctx context.Context, root object.InodeID, key string, lim
 }
 
 // FindNull scans a key's noncurrent versions for the null version. It returns nil if there is none.
-func (kp *Keeper) FindNull(ctx context.Context, root object.InodeID, key string) (found *Noncurrent, err error) {
-	err = kp.eachNoncurrent(ctx, root, key, types.DefaultListLimit, func(k Noncurrent) bool {
+func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) (found *Noncurrent, err error) {
+	err = vs.eachNoncurrent(ctx, root, key, types.DefaultListLimit, func(k Noncurrent) bool {
 		if k.isNull() {
 			found = &k
 		}
@@ -95,33 +95,33 @@ func (kp *Keeper) FindNull(ctx context.Context, root object.InodeID, key string)
 }
 
 // LatestTime returns the birth time of a key's newest version, and at least v.Since.
-func (kp *Keeper) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
+func (vs *Store) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
 	at := v.Since
 	if current != nil {
 		at = max(at, current.Btime)
 	}
-	last, err := kp.List(ctx, p.Bucket, p.Key, 1)
+	last, err := vs.List(ctx, p.Bucket, p.Key, 1)
 	if len(last) > 0 {
-		at = max(at, last[0].Born)
+		at = max(at, last[0].Btime)
 	}
 	return at, err
 }
 
 // Find returns the noncurrent version with an ID, or nil.
-func (kp *Keeper) Find(ctx context.Context, root object.InodeID, key, id string) (k *Noncurrent, err error) {
+func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) (k *Noncurrent, err error) {
 	if id == NullVersion {
-		return kp.FindNull(ctx, root, key)
+		return vs.FindNull(ctx, root, key)
 	}
 	born, kind, ok := ParseName(id)
 	if !ok {
 		return nil, nil
 	}
-	err = kp.Coord.Retry(ctx, func() error {
-		p, err := kp.Locate(ctx, root, key, id)
+	err = vs.Coord.Retry(ctx, func() error {
+		p, err := vs.Locate(ctx, root, key, id)
 		if err != nil || !p.Found() {
 			return err
 		}
-		file, _, err := kp.Paths.EntriesUnder(ctx, p.Epoch, p.Dir, p.Name)
+		file, _, err := vs.Paths.EntriesUnder(ctx, p.Epoch, p.Dir, p.Name)
 		if file != nil {
 			k = &Noncurrent{id, file.Inode, born, kind}
 		}
@@ -133,4 +133,4 @@ func (kp *Keeper) Find(ctx context.Context, root object.InodeID, key, id string)
 // ImpliedMarker returns the ID of the delete marker shown for a missing key whose newest version is
 // not a marker. That happens when a mount removes or renames the file, or a node stops between the
 // two steps of a deletion.
-func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Born+1, kindMarker) }
+func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Btime+1, kindMarker) }

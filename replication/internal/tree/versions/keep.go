@@ -22,8 +22,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Keeper is safe for concurrent use.
-type Keeper struct {
+// Store is safe for concurrent use.
+type Store struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
@@ -35,15 +35,15 @@ type Keeper struct {
 }
 
 // Replace applies a Put in a versioned bucket, saving the version that it replaces.
-func (kp *Keeper) Replace(
+func (vs *Store) Replace(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, v *control.Versioning,
 ) (*namespace.Result, error) {
-	current, dangling, err := kp.Paths.InodeAt(ctx, p)
+	current, dangling, err := vs.Paths.InodeAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	next := *put
-	latest, err := kp.LatestTime(ctx, p, v, current)
+	latest, err := vs.LatestTime(ctx, p, v, current)
 	if err != nil {
 		return nil, err
 	}
@@ -59,38 +59,38 @@ func (kp *Keeper) Replace(
 			return nil, object.Errorf(object.KindCorrupt, "the key refers to a missing inode: overwrite the object unconditionally")
 		}
 		next.Free = !dangling
-		r, err = kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &next})
+		r, err = vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &next})
 	} else {
 		if err := put.Cond.Check(current); err != nil {
 			return nil, err
 		}
-		if err := kp.Keep(ctx, p, v, current); err != nil {
+		if err := vs.SaveCurrent(ctx, p, v, current); err != nil {
 			return nil, err
 		}
-		r, err = kp.Dentries.PutLocked(ctx, mut, p, &next, current.ID)
+		r, err = vs.Dentries.PutLocked(ctx, mut, p, &next, current.ID)
 	}
 	// If the replaced object was the null version, there is no other to drop.
 	if err == nil && !v.Enabled() && (current == nil || !isNull(v, current)) {
-		kp.dropNull(ctx, mut, p)
+		vs.dropNull(ctx, mut, p)
 	}
 	return r, err
 }
 
-// Keep saves the current version as noncurrent, unless it is the null version and versioning is
+// SaveCurrent saves the current version as noncurrent, unless it is the null version and versioning is
 // suspended.
-func (kp *Keeper) Keep(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
+func (vs *Store) SaveCurrent(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
 	if !v.Enabled() && isNull(v, current) {
 		return nil
 	}
-	return kp.linkVersion(ctx, p, v, current)
+	return vs.linkVersion(ctx, p, v, current)
 }
 
 // linkVersion links the current version of a key into the hidden directory.
-func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
+func (vs *Store) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
 	mut := coord.Mutation{InVersions: true}
 	name, born := NameOf(v, i), i.Btime
 	if isNull(v, i) {
-		switch other, err := kp.FindNull(ctx, p.Bucket, p.Key); {
+		switch other, err := vs.FindNull(ctx, p.Bucket, p.Key); {
 		case err != nil:
 			return err
 		case other != nil && other.Inode != i.ID: // a file was renamed to this key: keep both
@@ -98,16 +98,16 @@ func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control
 		}
 	}
 	for {
-		err := kp.Coord.Retry(ctx, func() error {
-			at, err := kp.Locate(ctx, p.Bucket, p.Key, name)
+		err := vs.Coord.Retry(ctx, func() error {
+			at, err := vs.Locate(ctx, p.Bucket, p.Key, name)
 			if err != nil {
 				return err
 			}
-			_, err = kp.Dentries.WithParents(ctx, mut, &at, kp.Coord.RandomPartition(), func() (*namespace.Result, error) {
-				return kp.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
+			_, err = vs.Dentries.WithParents(ctx, mut, &at, vs.Coord.RandomPartition(), func() (*namespace.Result, error) {
+				return vs.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
 			})
 			if object.IsKind(err, object.KindExists) {
-				file, _, lookupErr := kp.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
+				file, _, lookupErr := vs.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
 				if lookupErr != nil || file != nil && file.Inode == i.ID {
 					return lookupErr // a concurrent replacement linked it first
 				}
@@ -127,39 +127,39 @@ func (kp *Keeper) linkVersion(ctx context.Context, p *paths.Location, v *control
 }
 
 // dropNull removes a superseded null version. If that fails, listings hide it.
-func (kp *Keeper) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Location) {
-	k, err := kp.FindNull(ctx, p.Bucket, p.Key)
+func (vs *Store) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Location) {
+	k, err := vs.FindNull(ctx, p.Bucket, p.Key)
 	if k != nil {
-		err = types.IgnoreNotFound(kp.Drop(ctx, mut, p.Bucket, p.Key, k.Name))
+		err = types.IgnoreNotFound(vs.Drop(ctx, mut, p.Bucket, p.Key, k.Name))
 	}
-	kp.Background.LogFailure("removing a superseded null version", err)
+	vs.Background.LogFailure("removing a superseded null version", err)
 }
 
 // Drop permanently removes a noncurrent version, unless it is locked. It returns KindNotFound if
 // the version does not exist or has just been restored.
-func (kp *Keeper) Drop(ctx context.Context, mut coord.Mutation, root object.InodeID, key, name string) error {
+func (vs *Store) Drop(ctx context.Context, mut coord.Mutation, root object.InodeID, key, name string) error {
 	mut = coord.Mutation{BypassGovernance: mut.BypassGovernance, InVersions: true}
-	return kp.Coord.Retry(ctx, func() error {
-		at, err := kp.Locate(ctx, root, key, name)
+	return vs.Coord.Retry(ctx, func() error {
+		at, err := vs.Locate(ctx, root, key, name)
 		if err == nil && !at.Found() {
 			err = types.ErrNoVersion()
 		}
 		if err != nil {
 			return err
 		}
-		current, _, err := kp.Paths.InodeAt(ctx, &at)
+		current, _, err := vs.Paths.InodeAt(ctx, &at)
 		if err == nil && current == nil { // missing or dangling
-			_, err = kp.Dentries.Unlink(ctx, mut, &at, namespace.Cond{})
+			_, err = vs.Dentries.Unlink(ctx, mut, &at, namespace.Cond{})
 		} else if err == nil {
-			err = kp.DropAt(ctx, mut, &at, current)
+			err = vs.DropAt(ctx, mut, &at, current)
 		}
 		return err
 	})
 }
 
 // DropAt permanently removes the version i at a location, unless it is locked. Other links remain.
-func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
-	_, err := kp.Coord.Transact(ctx, mut, coord.Transaction{
+func (vs *Store) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
+	_, err := vs.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: i.ID.Partition(),
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance}}}},
 		Decider: at.Dir.Partition(),
@@ -172,15 +172,15 @@ func (kp *Keeper) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Loca
 }
 
 // Delete removes a key in a versioned bucket, saving its current version.
-func (kp *Keeper) Delete(
+func (vs *Store) Delete(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond, v *control.Versioning,
 ) (*namespace.Result, error) {
-	current, dangling, err := kp.Paths.InodeAt(ctx, p)
+	current, dangling, err := vs.Paths.InodeAt(ctx, p)
 	switch {
 	case err != nil:
 		return nil, err
 	case dangling:
-		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch,
+		return vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch,
 			Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
 	}
 	if err := c.Check(current); err != nil {
@@ -189,32 +189,32 @@ func (kp *Keeper) Delete(
 	if current == nil {
 		return nil, types.ErrNoObject()
 	}
-	if err := kp.Keep(ctx, p, v, current); err != nil {
+	if err := vs.SaveCurrent(ctx, p, v, current); err != nil {
 		return nil, err
 	}
-	return kp.Dentries.UnlinkLocked(ctx, mut, p.Epoch,
+	return vs.Dentries.UnlinkLocked(ctx, mut, p.Epoch,
 		&namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: current.ID, Cond: c, Cascade: p.Ancestors})
 }
 
 // AddDeleteMarker adds a delete marker to a key and returns its ID, or "" in an unversioned bucket.
 // A quota never blocks a deletion, so the marker may exceed it. If nothing was deleted and the
 // quota is full, no marker is added.
-func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket, key string, deleted bool) (string, error) {
+func (vs *Store) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket, key string, deleted bool) (string, error) {
 	if strings.HasSuffix(key, "/") || !deleted && paths.CheckKey(key, true) != nil {
 		return "", nil
 	}
-	_, root, err := kp.Paths.Root(ctx, bucket)
-	v := kp.Cluster.Versioning(root)
+	_, root, err := vs.Paths.Root(ctx, bucket)
+	v := vs.Cluster.Versioning(root)
 	if err != nil || v == nil {
 		return "", err
 	}
 	p, kind := paths.Location{Bucket: root, Key: key}, byte(kindMarker)
 	if !v.Enabled() {
 		kind = kindNullMarker
-		kp.dropNull(ctx, mut, &p)
+		vs.dropNull(ctx, mut, &p)
 	}
 	if !deleted {
-		done, err := kp.Quota.Charge(ctx, quota.Growth{In: root, Usage: namespace.Usage{Inodes: 1}})
+		done, err := vs.Quota.Charge(ctx, quota.Growth{In: root, Usage: namespace.Usage{Inodes: 1}})
 		if object.IsKind(err, object.KindQuota) {
 			return "", nil
 		} else if err != nil {
@@ -222,19 +222,19 @@ func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucke
 		}
 		defer done()
 	}
-	latest, err := kp.LatestTime(ctx, &p, v, nil)
+	latest, err := vs.LatestTime(ctx, &p, v, nil)
 	if err != nil {
 		return "", err
 	}
 	name := FormatName(max(time.Now().UnixNano(), latest+1), kind)
 	mut = coord.Mutation{InVersions: true}
-	err = kp.Coord.Retry(ctx, func() error {
-		at, err := kp.Locate(ctx, root, key, name)
+	err = vs.Coord.Retry(ctx, func() error {
+		at, err := vs.Locate(ctx, root, key, name)
 		if err != nil {
 			return err
 		}
-		_, err = kp.Dentries.WithParents(ctx, mut, &at, kp.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			return kp.Dentries.Put(ctx, mut, &at,
+		_, err = vs.Dentries.WithParents(ctx, mut, &at, vs.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			return vs.Dentries.Put(ctx, mut, &at,
 				&namespace.Put{Dir: at.Dir, Name: at.Name, Node: dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o444})})
 		})
 		return err
@@ -243,18 +243,18 @@ func (kp *Keeper) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucke
 }
 
 // Unlink is Delete for a mount.
-func (kp *Keeper) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location) (*namespace.Result, error) {
+func (vs *Store) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location) (*namespace.Result, error) {
 	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Mount: true}
-	current, _, err := kp.Paths.InodeAt(ctx, p)
+	current, _, err := vs.Paths.InodeAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	if current == nil { // missing or dangling
-		return kp.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Unlink: un})
+		return vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Unlink: un})
 	}
-	if err := kp.Keep(ctx, p, kp.Cluster.Versioning(p.Bucket), current); err != nil {
+	if err := vs.SaveCurrent(ctx, p, vs.Cluster.Versioning(p.Bucket), current); err != nil {
 		return nil, err
 	}
 	un.Inode = current.ID
-	return kp.Dentries.UnlinkLocked(ctx, mut, 0, un)
+	return vs.Dentries.UnlinkLocked(ctx, mut, 0, un)
 }

@@ -63,8 +63,8 @@ func NameOf(v *control.Versioning, i *object.Inode) string {
 }
 
 // VersionID returns an object's version ID, or "" if its bucket was never versioned.
-func (kp *Keeper) VersionID(root object.InodeID, i *object.Inode) string {
-	v := kp.Cluster.Versioning(root)
+func (vs *Store) VersionID(root object.InodeID, i *object.Inode) string {
+	v := vs.Cluster.Versioning(root)
 	switch {
 	case v == nil:
 		return ""
@@ -75,27 +75,27 @@ func (kp *Keeper) VersionID(root object.InodeID, i *object.Inode) string {
 }
 
 // VersionOf is VersionID with the bucket given by name.
-func (kp *Keeper) VersionOf(ctx context.Context, bucket string, i *object.Inode) string {
-	if s := kp.Cluster.State(); s == nil || len(s.Versioned) == 0 {
+func (vs *Store) VersionOf(ctx context.Context, bucket string, i *object.Inode) string {
+	if s := vs.Cluster.State(); s == nil || len(s.Versioned) == 0 {
 		return ""
 	}
-	_, root, err := kp.Paths.Root(ctx, bucket)
+	_, root, err := vs.Paths.Root(ctx, bucket)
 	if err != nil {
 		return ""
 	}
-	return kp.VersionID(root, i)
+	return vs.VersionID(root, i)
 }
 
 // LatestMarker returns the ID of the delete marker that hides a missing key, or "".
-func (kp *Keeper) LatestMarker(ctx context.Context, bucket, key string) string {
-	if s := kp.Cluster.State(); s == nil || len(s.Versioned) == 0 {
+func (vs *Store) LatestMarker(ctx context.Context, bucket, key string) string {
+	if s := vs.Cluster.State(); s == nil || len(s.Versioned) == 0 {
 		return ""
 	}
-	_, root, err := kp.Paths.Root(ctx, bucket)
-	if err != nil || kp.Cluster.Versioning(root) == nil {
+	_, root, err := vs.Paths.Root(ctx, bucket)
+	if err != nil || vs.Cluster.Versioning(root) == nil {
 		return ""
 	}
-	list, err := kp.List(ctx, root, key, 1)
+	list, err := vs.List(ctx, root, key, 1)
 	switch {
 	case err != nil || len(list) == 0:
 		return ""

@@ -12,11 +12,11 @@ import (
 
 // OpenVersion pins a version of an object for reading; the ID "" means the current one. It returns
 // KindNotFound for an unknown ID, and KindNotSupported for a delete marker.
-func (kp *Keeper) OpenVersion(ctx context.Context, bucket, key, id string) (r *content.Reader, err error) {
+func (vs *Store) OpenVersion(ctx context.Context, bucket, key, id string) (r *content.Reader, err error) {
 	if id == "" {
-		return kp.Paths.OpenObject(ctx, bucket, key)
+		return vs.Paths.OpenObject(ctx, bucket, key)
 	}
-	err = kp.atVersion(ctx, bucket, key, id, func(in *paths.Resolver, key string) (*object.Inode, error) {
+	err = vs.atVersion(ctx, bucket, key, id, func(in *paths.Resolver, key string) (*object.Inode, error) {
 		if r, err = in.OpenObject(ctx, bucket, key); err != nil {
 			return nil, err
 		}
@@ -29,11 +29,11 @@ func (kp *Keeper) OpenVersion(ctx context.Context, bucket, key, id string) (r *c
 }
 
 // StatVersion describes a version of an object. IDs and errors are as for OpenVersion.
-func (kp *Keeper) StatVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (o types.Object, err error) {
+func (vs *Store) StatVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (o types.Object, err error) {
 	if id == "" {
-		return kp.Paths.Stat(ctx, mut, bucket, key)
+		return vs.Paths.Stat(ctx, mut, bucket, key)
 	}
-	err = kp.atVersion(ctx, bucket, key, id, func(in *paths.Resolver, at string) (*object.Inode, error) {
+	err = vs.atVersion(ctx, bucket, key, id, func(in *paths.Resolver, at string) (*object.Inode, error) {
 		i, err := in.StatKey(ctx, bucket, at)
 		o = types.Object{Bucket: bucket, Key: key, Inode: i}
 		return i, err
@@ -43,26 +43,26 @@ func (kp *Keeper) StatVersion(ctx context.Context, mut coord.Mutation, bucket, k
 
 // atVersion calls read with the object's key and, if that is not the wanted version, with the
 // version's hidden key. It calls release after a successful read of the wrong version.
-func (kp *Keeper) atVersion(
+func (vs *Store) atVersion(
 	ctx context.Context, bucket, key, id string, read func(*paths.Resolver, string) (*object.Inode, error), release func(),
 ) error {
-	_, root, err := kp.Paths.Root(ctx, bucket)
+	_, root, err := vs.Paths.Root(ctx, bucket)
 	if err != nil {
 		return err
 	}
 	// A version is saved before it is replaced, so only a concurrent restore can hide it from both
 	// reads. A second pass covers that.
 	for range 2 {
-		current, err := read(kp.Paths, key)
+		current, err := read(vs.Paths, key)
 		if err == nil {
-			if kp.VersionID(root, current) == id || id == NullVersion && kp.Cluster.Versioning(root) == nil {
+			if vs.VersionID(root, current) == id || id == NullVersion && vs.Cluster.Versioning(root) == nil {
 				return nil
 			}
 			release()
 		} else if !object.IsKind(err, object.KindNotFound) {
 			return err
 		}
-		k, err := kp.Find(ctx, root, key, id)
+		k, err := vs.Find(ctx, root, key, id)
 		switch {
 		case err != nil:
 			return err
@@ -71,7 +71,7 @@ func (kp *Keeper) atVersion(
 		case k.IsMarker():
 			return object.Errorf(object.KindNotSupported, "this version is a delete marker")
 		}
-		if _, err = read(kp.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err,
+		if _, err = read(vs.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err,
 			object.KindNotFound) {
 			return err
 		}
