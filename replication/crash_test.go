@@ -220,8 +220,8 @@ func TestCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// vanishing is a hook of Node.step that lets nothing through from the crashAt-th
-// entry on, counted in count.
+// vanishing returns a fault hook that fails every entry from the crashAt-th on. It counts the
+// entries in count.
 func vanishing(count *atomic.Int32, crashAt int) func(object.PartitionID) error {
 	return func(object.PartitionID) error {
 		if count.Add(1) >= int32(crashAt) {

@@ -105,7 +105,7 @@ func TestWrongAddressHarmsNothing(t *testing.T) {
 	eventually(t, "it is found again", func() bool { return echo(t, a, "b", "x") == nil })
 }
 
-// TestRetiredLinkEndsInTime waits for an answer that never comes.
+// TestRetiredLink waits for a response that never arrives.
 func TestRetiredLink(t *testing.T) {
 	t.Parallel()
 	a, b, _ := pair(t)

@@ -33,7 +33,7 @@ func (e Extent) Rest(n int) Extent {
 }
 
 // noteBreak is called before a write of n bytes is appended to e. It keeps just enough boundaries
-// that each run between two of them is a single write or fits into minRequest.
+// that each run between two of them is a single write or fits into MinRequest.
 func (e *Extent) noteBreak(n int) {
 	last := 0
 	if len(e.breaks) > 0 {
