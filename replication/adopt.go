@@ -47,7 +47,7 @@ func (n *Node) adoptState() {
 		}
 		n.cluster.NearFirst(s, table[id])
 	}
-	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(n.cluster.State(), s))
+	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.repair.AdoptPlacement(n.cluster.State(), s)

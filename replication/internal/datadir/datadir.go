@@ -43,6 +43,7 @@ type Dir struct {
 	// Identity is the identity stored in the metadata path. Claim sets it.
 	Identity Identity
 	locks    []io.Closer // of the storage paths
+	adopted  int         // the highest format that AdoptFormat has stored
 }
 
 func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger") }

@@ -65,10 +65,14 @@ func (d *Dir) ErrBadIdentity() error {
 }
 
 // AdoptFormat raises the directory format as far as a control state needs it, so that builds which
-// would misread the store refuse it. old is the state that the node adopted before, or nil.
-func (d *Dir) AdoptFormat(old, s *control.State) error {
-	if to := formatFor(s); to > formatFirst && (old == nil || to > formatFor(old)) {
-		return d.raiseFormat(to)
+// would misread the store refuse it. After a failure the next call tries again. Calls must not
+// overlap.
+func (d *Dir) AdoptFormat(s *control.State) error {
+	if to := formatFor(s); to > max(formatFirst, d.adopted) {
+		if err := d.raiseFormat(to); err != nil {
+			return err
+		}
+		d.adopted = to
 	}
 	return nil
 }
