@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -92,7 +93,12 @@ func (p *peers) address(cmd any) {
 		h = &c.RPCHeader
 	}
 	from := string(h.ID)
-	h.Addr = []byte(p.self + "\x00" + from + "\x00" + from)
+	var term string // of a TimeoutNow; see the group package's withTerm
+	if _, rest, ok := strings.Cut(string(h.Addr), "\x01"); ok {
+		digits, _, _ := strings.Cut(rest, "\x00")
+		term = "\x01" + digits + "\x00"
+	}
+	h.Addr = []byte(p.self + "\x00" + from + "\x00" + term + from)
 }
 
 // recorder is a machine that notes at which indexes each entry was applied.
@@ -142,16 +148,17 @@ type node struct {
 }
 
 type cluster struct {
-	leases  atomic.Bool // whether leaders take leases, and readers use them
-	t       testing.TB
-	secret  transport.Secret
-	all     []*node // the last has no replica
-	proxies map[[2]string]*proxy
-	places  []Place
-	step    time.Duration // ReadWait
-	wait    time.Duration // ProposeWait and RepeatWait
-	longest time.Duration // ProposeWait, when it is more
-	files   atomic.Int32  // made by file, each in its own session
+	leases    atomic.Bool // whether leaders take leases, and readers use them
+	leaseless atomic.Bool // leaders take none even so
+	t         testing.TB
+	secret    transport.Secret
+	all       []*node // the last has no replica
+	proxies   map[[2]string]*proxy
+	places    []Place
+	step      time.Duration // ReadWait
+	wait      time.Duration // ProposeWait and RepeatWait
+	longest   time.Duration // ProposeWait, when it is more
+	files     atomic.Int32  // made by file, each in its own session
 }
 
 func must(t testing.TB, err error) {
@@ -274,7 +281,8 @@ func (n *node) openReplica() {
 		list = append(list, group.Member{ID: at.Replica, Address: at.Node, Voter: true})
 	}
 	n.group, err = group.Open(group.Config{ID: part, Node: n.id, Log: n.log.Group(part), Machine: n.machine, Transport: newPeers(tg, n.wire, n.id),
-		Dir: filepath.Join(n.dir, "groups"), Bootstrap: true, Members: list, Leases: n.c.leases.Load, Logger: testLog()})
+		Dir: filepath.Join(n.dir, "groups"), Bootstrap: true, Members: list,
+		Leases: func() bool { return n.c.leases.Load() && !n.c.leaseless.Load() }, Logger: testLog()})
 	must(t, err)
 }
 

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"encoding/binary"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -13,10 +14,18 @@ import (
 
 // A leader with a lease knows its read index without asking anybody, so one call fetches the
 // indexes of many partitions for many readers. The request is a list of 2-byte partition ids, the
-// response a list of 8-byte indexes, both big-endian. An index of 0 means "use MethodIndex".
+// response a list of 8-byte indexes, both big-endian. For 0 and for noLease the reader falls back
+// to MethodIndex.
 
-// leasedWait bounds how long a node lets all partitions of one call apply what they have committed.
-const leasedWait = 20 * time.Millisecond
+const (
+	// noLease is the index of a partition for which the node has no lease.
+	noLease = math.MaxUint64
+	// noLeasePause is how long readers then skip the call, which would only delay them.
+	noLeasePause = 250 * time.Millisecond
+	// leasedWait bounds how long the partitions of one call may apply what they have committed. It
+	// is short because the readers of all other partitions wait too.
+	leasedWait = 2 * time.Millisecond
+)
 
 // indexCalls runs one call at a time to one node. Readers join the next call, never the one in
 // flight, whose indexes may have been taken before they began.
@@ -36,10 +45,11 @@ type indexCall struct {
 type pendingIndex struct {
 	call *indexCall
 	at   int
+	pt   *partition
 }
 
-// wait returns the read index, or 0 if there is none.
-func (w pendingIndex) wait(ctx context.Context) uint64 {
+// wait returns the read index for the replica l, or 0 if there is none.
+func (w pendingIndex) wait(ctx context.Context, l *local) uint64 {
 	if w.call == nil {
 		return 0
 	}
@@ -47,11 +57,25 @@ func (w pendingIndex) wait(ctx context.Context) uint64 {
 	case <-w.call.done:
 	case <-ctx.Done():
 		return 0
+	case <-l.ctx.Done():
+		return 0
 	}
 	if w.call.indexes == nil {
 		return 0
 	}
-	return binary.BigEndian.Uint64(w.call.indexes[8*w.at:])
+	index := binary.BigEndian.Uint64(w.call.indexes[8*w.at:])
+	if index == noLease {
+		until := time.Now().Add(noLeasePause)
+		w.pt.noLeaseUntil.Store(&until)
+		return 0
+	}
+	return index
+}
+
+// lacksLease reports whether the partition's leader said a moment ago that it has no lease.
+func (pt *partition) lacksLease() bool {
+	until := pt.noLeaseUntil.Load()
+	return until != nil && time.Until(*until) > 0
 }
 
 func (p *Partitions) usesLeases() bool { return p.cfg.Leases != nil && p.cfg.Leases() }
@@ -60,7 +84,7 @@ func (p *Partitions) usesLeases() bool { return p.cfg.Leases != nil && p.cfg.Lea
 // start, if not nil, must be run to send the call.
 func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) {
 	node := pt.leaderBut(p.cfg.Self)
-	if node == "" || p.suspects.has(node) {
+	if node == "" || pt.lacksLease() || p.suspects.has(node) {
 		return w, nil
 	}
 	found, ok := p.indexCalls.Load(node)
@@ -73,7 +97,7 @@ func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) 
 	if calls.next == nil {
 		calls.next = &indexCall{done: make(chan struct{})}
 	}
-	w = pendingIndex{calls.next, slices.Index(calls.next.ids, pt.id)}
+	w = pendingIndex{calls.next, slices.Index(calls.next.ids, pt.id), pt}
 	if w.at < 0 {
 		w.at, w.call.ids = len(w.call.ids), append(w.call.ids, pt.id)
 	}
@@ -84,7 +108,7 @@ func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) 
 }
 
 // leasedIndex returns a partition's read index if its leader has a lease, and 0 otherwise.
-func (p *Partitions) leasedIndex(ctx context.Context, pt *partition) uint64 {
+func (p *Partitions) leasedIndex(ctx context.Context, pt *partition, l *local) uint64 {
 	if !p.usesLeases() {
 		return 0
 	}
@@ -92,7 +116,7 @@ func (p *Partitions) leasedIndex(ctx context.Context, pt *partition) uint64 {
 	if start != nil {
 		go start()
 	}
-	return w.wait(ctx)
+	return w.wait(ctx, l)
 }
 
 func (p *Partitions) runIndexCalls(node string, calls *indexCalls) {
@@ -104,17 +128,26 @@ func (p *Partitions) runIndexCalls(node string, calls *indexCalls) {
 		if call == nil {
 			return
 		}
-		request := make([]byte, 0, 2*len(call.ids))
-		for _, id := range call.ids {
-			request = binary.BigEndian.AppendUint16(request, uint16(id))
+		if !p.suspects.has(node) { // else its readers have waited out one timeout already
+			call.indexes = p.fetchIndexes(node, call.ids)
 		}
-		ctx, cancel := context.WithTimeout(p.ctx, p.cfg.ReadWait)
-		if b, err := p.call(ctx, node, MethodLeasedIndexes, request); err == nil && len(b) == 8*len(call.ids) {
-			call.indexes = b
-		}
-		cancel()
 		close(call.done)
 	}
+}
+
+// fetchIndexes returns a node's response, or nil if the call failed.
+func (p *Partitions) fetchIndexes(node string, ids []object.PartitionID) []byte {
+	request := make([]byte, 0, 2*len(ids))
+	for _, id := range ids {
+		request = binary.BigEndian.AppendUint16(request, uint16(id))
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.ReadWait)
+	defer cancel()
+	response, err := p.call(ctx, node, MethodLeasedIndexes, request)
+	if err != nil || len(response) != 8*len(ids) {
+		return nil
+	}
+	return response
 }
 
 func (p *Partitions) serveLeasedIndexes(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
@@ -125,7 +158,7 @@ func (p *Partitions) serveLeasedIndexes(ctx context.Context, _ transport.Peer, r
 	defer cancel()
 	response := make([]byte, 0, 4*len(request))
 	for id := range slices.Chunk(request, 2) {
-		var index uint64
+		index := uint64(noLease)
 		if _, l, _ := p.replica(object.PartitionID(binary.BigEndian.Uint16(id))); l != nil {
 			if l.Group.LeadsForSure() {
 				index, _ = l.Group.ReadIndex(ctx) // 0 on an error

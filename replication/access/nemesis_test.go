@@ -262,7 +262,6 @@ func TestLinearizable(t *testing.T) {
 }
 
 func testLinearizable(t *testing.T, leases bool) {
-	t.Parallel()
 	c := startWith(t, time.Second)
 	c.leases.Store(leases)
 	var files []object.InodeID

@@ -98,6 +98,8 @@ type partition struct {
 	// lagged is 1 + what the replica here had applied when a read waited for more in
 	// vain: until it applies something, others need not wait for it too.
 	lagged atomic.Uint64
+	// noLeaseUntil is until when readers assume that the leader has no lease.
+	noLeaseUntil atomic.Pointer[time.Time]
 
 	mu     sync.Mutex // guards what follows; a leaf
 	here   *local

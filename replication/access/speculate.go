@@ -29,7 +29,8 @@ func (p *Partitions) Speculate() *Speculation {
 }
 
 // Machine returns the local state machine of a partition, which may be stale, or nil if there is
-// none. Nothing that is read from it may be used or cached before Confirm.
+// none or its leader is known to have no lease. Nothing that is read from it may be used or cached
+// before Confirm.
 func (s *Speculation) Machine(id object.PartitionID) *Machine {
 	if i := slices.IndexFunc(s.reads, func(r speculativeRead) bool { return r.pt.id == id }); i >= 0 {
 		return s.reads[i].l.Machine
@@ -39,7 +40,7 @@ func (s *Speculation) Machine(id object.PartitionID) *Machine {
 		return nil
 	}
 	swaps, whole := l.Machine.whole()
-	if !whole {
+	if !whole || pt.lacksLease() && !l.leads() {
 		l.uses.Done()
 		return nil
 	}
@@ -77,7 +78,7 @@ func (s *Speculation) Confirm(ctx context.Context, unchanged func(object.Partiti
 func (r speculativeRead) confirm(ctx context.Context, w pendingIndex, unchanged func(object.PartitionID) bool) bool {
 	var index uint64
 	if w.call != nil {
-		if index = w.wait(ctx); index == 0 {
+		if index = w.wait(ctx, r.l); index == 0 {
 			return false
 		}
 	}

@@ -180,7 +180,7 @@ func (p *Partitions) current(ctx context.Context, pt *partition, l *local, lag t
 		return l.Group.Read(ctx)
 	}
 	var err error
-	index := p.leasedIndex(ctx, pt)
+	index := p.leasedIndex(ctx, pt, l)
 	if index == 0 {
 		if index, err = pt.index.get(ctx, func() (uint64, error) { return p.readIndex(pt) }); err != nil {
 			return err

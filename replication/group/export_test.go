@@ -124,3 +124,6 @@ func CopyNode(to, from string, power bool) error {
 		return nil
 	}
 }
+
+// RefusesPreVotes reports whether the promise keeps a pre-vote from raft.
+func (g *Group) RefusesPreVotes() bool { return g.screen(&raft.RequestPreVoteRequest{}) != nil }

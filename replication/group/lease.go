@@ -57,6 +57,10 @@ func (g *Group) screen(command any) error {
 		if !c.LeadershipTransfer && g.promise.binds() {
 			return errPromised
 		}
+	case *raft.RequestPreVoteRequest: // or the candidate would raise its term and depose the leader
+		if g.promise.binds() {
+			return errPromised
+		}
 	case *raft.TimeoutNowRequest:
 		term, ok := cutTerm(&c.RPCHeader)
 		if !ok { // from a build without leases

@@ -154,3 +154,20 @@ func TestFailedTransferEndsLeasesForItsTerm(t *testing.T) {
 		}
 	})
 }
+
+// A pre-vote that is granted and then not honoured would let the candidate depose a healthy leader.
+func TestRestartedReplicaRefusesPreVotesUntilItsPromiseEnds(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
+		c := leaseCluster(t, nil, 0)
+		for _, r := range c.all {
+			r.stop(t)
+		}
+		restarted := c.start(c.all[1], group.Config{})
+		if !restarted.RefusesPreVotes() {
+			t.Error("a pre-vote is accepted during the promise")
+		}
+		if <-time.After(time.Second); restarted.RefusesPreVotes() {
+			t.Error("a pre-vote is refused after the promise")
+		}
+	})
+}

@@ -51,9 +51,9 @@ type Observation struct {
 	Hanging  []string // of the voters that do not answer, or take no entries
 }
 
-// Observe tells what the group is: a majority answered something that was sent after
-// the call began, and the rest was read after that. No change of members that this
-// replica has begun is outstanding then. Errors are Read's.
+// Observe confirms, as Read does, that this replica had no successor when the call began, and then
+// describes the group. No membership change that this replica began is outstanding then. Errors
+// are Read's.
 func (g *Group) Observe(ctx context.Context) (Observation, error) {
 	for {
 		moved := g.progress.wait()

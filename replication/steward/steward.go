@@ -59,8 +59,8 @@ type Host interface {
 type Group interface {
 	// IsLeader reports whether this replica leads, as far as it knows.
 	IsLeader() bool
-	// Observe tells what the group is: a majority acknowledged something that was sent
-	// after the call, and the rest was read after that. The list of members is the newest
+	// Observe confirms that this replica had no successor when the call began, and then
+	// describes the group. The list of members is the newest
 	// and committed, and no change of it that this replica has begun can come any more,
 	// also none whose outcome was unknown. An error: it cannot be told now.
 	Observe(ctx context.Context) (Observation, error)

@@ -48,18 +48,30 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 	if floor == 0 {
 		return co.Cluster.Unified()
 	}
-	co.floor.mu.Lock()
-	defer co.floor.mu.Unlock()
-	if time.Since(co.floor.failed) >= raiseBackoff {
-		own, cancel := context.WithTimeout(co.Background.Context(), raiseTimeout)
-		defer cancel()
-		defer context.AfterFunc(ctx, cancel)()
-		if err := co.RequireProtocol(own, floor); err != nil && ctx.Err() == nil {
-			co.floor.failed = time.Now()
-			co.Background.LogFailure("raising the protocol version", err)
+	if co.Cluster.Unified() { // later versions only make reads faster, so no write waits for them
+		if co.floor.mu.TryLock() {
+			co.Background.Go(func() { co.raiseFloorAndUnlock(co.Background.Context(), floor) })
 		}
+		return true
 	}
+	co.floor.mu.Lock()
+	co.raiseFloorAndUnlock(ctx, floor)
 	return co.Cluster.Unified()
+}
+
+// raiseFloorAndUnlock makes one attempt, unless another failed a moment ago, and releases floor.mu.
+func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
+	defer co.floor.mu.Unlock()
+	if time.Since(co.floor.failed) < raiseBackoff {
+		return
+	}
+	own, cancel := context.WithTimeout(co.Background.Context(), raiseTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	if err := co.RequireProtocol(own, floor); err != nil && ctx.Err() == nil {
+		co.floor.failed = time.Now()
+		co.Background.LogFailure("raising the protocol version", err)
+	}
 }
 
 // nextFloor returns the highest version above the floor that all members support, or 0.
