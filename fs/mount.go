@@ -285,7 +285,7 @@ func Remount(o Options) error {
 		return err
 	}
 	if top != "fuse."+fuseName {
-		return object.Errorf(object.KindNotFound, "nothing of BucketDB is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)
+		return object.Errorf(object.KindNotFound, "no BucketDB filesystem is mounted on %s; 'findmnt -t fuse.%s' lists the mounts", o.Dir, fuseName)
 	}
 	flags := uintptr(unix.MS_REMOUNT)
 	for flag, wanted := range map[uintptr]bool{unix.MS_RDONLY: o.ReadOnly, unix.MS_NOEXEC: o.NoExec, unix.MS_NOSUID: !o.AllowSuid, unix.MS_NODEV: !o.AllowDev,

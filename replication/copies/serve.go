@@ -314,7 +314,7 @@ func (s *Store) serveCompare(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "n must be the number of chunks that this node is missing", http.StatusBadRequest)
 		return
 	}
-	s.log.Info("chunks were written while this node was offline; fetching them", "chunks", n, "told by", peerOf(r))
+	s.log.Info("chunks were written while this node was offline; fetching them", "chunks", n, "reported_by", peerOf(r))
 	s.lacks(s.o.Self, n)
 	w.WriteHeader(http.StatusAccepted)
 }

@@ -152,7 +152,7 @@ func isPlacement(a control.Action) bool { return a.Verb == control.Propose && a.
 func (s *Steward) performOne(ctx context.Context, a control.Action) error {
 	switch err := s.act(ctx, a); {
 	case err == nil:
-		s.log.Info("done", "what", describe(a))
+		s.log.Info("cluster action completed", "action", describe(a))
 	case object.IsKind(err, object.KindConflict), object.IsKind(err, object.KindStale):
 		s.log.Debug("the map has changed", "what", describe(a), "error", err)
 	default:

@@ -54,5 +54,5 @@ func ParseWay(s string) (ino object.InodeID, at object.Spot, err error) {
 
 // WhoAmI tells who this client is to the node, and the role that it has in all buckets.
 func (c *Client) WhoAmI(ctx context.Context) (l Login, err error) {
-	return l, c.doJSON(ctx, &call{op: "who am I", method: "GET", path: "/login"}, &l)
+	return l, c.doJSON(ctx, &call{op: "get identity", method: "GET", path: "/login"}, &l)
 }

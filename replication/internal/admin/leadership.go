@@ -78,7 +78,7 @@ func (svc *Service) TransferLeadership(
 
 func (svc *Service) transferLeadership(ctx context.Context, t Transfer) (leader string, err error) {
 	if t.Keep < 0 || t.Keep > MaxKeepLead {
-		return "", object.Errorf(object.KindInvalid, "cannot keep a leadership for %s: give a duration of up to %s", t.Keep,
+		return "", object.Errorf(object.KindInvalid, "cannot pin leadership for %s: give a duration of up to %s", t.Keep,
 			MaxKeepLead)
 	}
 	s, err := svc.Coord.Control(ctx)
@@ -265,7 +265,7 @@ func (svc *Service) bestSuccessor(r *coord.Replica, node string) (best control.R
 	return best, nil
 }
 
-// requestKeepLead asks a node to keep a leadership, and reports whether it holds it.
+// requestKeepLead asks a node to pin leadership, and reports whether it holds it.
 func (svc *Service) requestKeepLead(ctx context.Context, node string, req keepLeadRequest) (leads bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, keepLeadTimeout)
 	defer cancel()
@@ -285,7 +285,7 @@ func (svc *Service) requestKeepLead(ctx context.Context, node string, req keepLe
 func (svc *Service) serveKeepLead(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var req keepLeadRequest
 	if err := cbor.Unmarshal(request, &req); err != nil || req.Keep < 0 || req.Keep > MaxKeepLead {
-		return nil, object.Errorf(object.KindInvalid, "invalid request to keep a leadership: %v", err)
+		return nil, object.Errorf(object.KindInvalid, "invalid request to pin leadership: %v", err)
 	}
 	p, err := svc.Coord.Partition(req.Partition)
 	if err != nil {

@@ -168,7 +168,7 @@ const renameGrace = 2 * time.Second
 
 // BeginRename takes the rename record, first resolving an unfinished predecessor.
 func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename) (*namespace.DirRename, error) {
-	var predecessor object.UploadID // the predecessor's nonce, first seen at since
+	var predecessor object.TxID // the predecessor's nonce, first seen at since
 	var since time.Time
 	for {
 		r, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{BeginRename: cmd})
