@@ -246,9 +246,12 @@ func TestNewMap(t *testing.T) {
 	// In the joint epoch both sets need their quorum.
 	in[1].proxy.Die()
 	out[0].proxy.Die()
-	_, released, err := putIn(t.Context(), in[0], id, Copies(3), data)
+	other := someID() // a live replica may store a failed put late, after the deletions below
+	for l.Group(other) != g {
+		other = someID()
+	}
+	_, _, err = putIn(t.Context(), in[0], other, Copies(3), data)
 	wantKind(t, err, object.KindUnavailable)
-	within(t, "the release", released) // else our own disk may store it after the deletion below
 	// The move is over, the old holders dropped it; who does not know yet follows.
 	final, err := joint.Finish(3, g)
 	must(t, err)
