@@ -45,7 +45,7 @@ func TestCredentials(t *testing.T) {
 	refusedTo("--credentials-file", "ls")
 	cli(t, n, "mb", "box", asRoot)
 	check(t, os.WriteFile(filepath.Join(dir, "ana"), []byte(cli(t, n, "user", "add", "ana", asRoot)), 0o600))
-	refusedTo("role read", "ls", "box", asAna)
+	refusedTo("the read role", "ls", "box", asAna)
 	cli(t, n, "grant", "ana", "box", "read", asRoot)
 	cli(t, n, "ls", "box", asAna)
 	refusedTo("write role", "cp", filepath.Join(dir, "ana"), "bd://box/x", asAna)

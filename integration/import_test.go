@@ -71,7 +71,7 @@ func TestImport(t *testing.T) {
 	}
 	_, err = client(t, here, api.ClientOptions{}).Put(t.Context(), "mine", "a/b", strings.NewReader("newer here"), api.PutOptions{})
 	check(t, err)
-	if out, err := run(); err == nil || !strings.Contains(out, "missing: a/b: it is newer here") {
+	if out, err := run(); err == nil || !strings.Contains(out, "missing: a/b: skipped because it is newer here") {
 		t.Errorf("%v %s", err, out)
 	}
 	if got := cli(t, here, "cat", "mine/a/b"); got != "newer here" {
