@@ -219,7 +219,7 @@ func (p *page) uploadOutlivesThePage() {
 	choose := func(path string) step {
 		return chromedp.SetUploadFiles(chromedp.CSS(`input[data-upload]`), []string{path})
 	}
-	p.do(choose(other), until(fmt.Sprintf(job, "other.bin is another file")), choose(first),
+	p.do(choose(other), until(fmt.Sprintf(job, "other.bin is a different file")), choose(first),
 		until(`[...document.querySelectorAll(".row a")].some((a) => a.innerText === "first.bin")`))
 	r, err := p.client.Get(ctx, "photos", "first.bin", api.GetOptions{})
 	if err != nil {
