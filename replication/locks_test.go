@@ -160,10 +160,10 @@ func TestLocks(t *testing.T) {
 	}
 	b.lock(ino, theirs) // so the late attempt of a took nothing
 
-	stranger := &locker{t: t, n: n, session: types.RandomID()}
-	_, err = n.Lock(stranger.next(), ino, mine, 0)
+	unregistered := &locker{t: t, n: n, session: types.RandomID()}
+	_, err = n.Lock(unregistered.next(), ino, mine, 0)
 	assert.Kind(t, err, object.KindPrecondition)
-	_, err = n.RenewLease(t.Context(), stranger.session)
+	_, err = n.RenewLease(t.Context(), unregistered.session)
 	assert.Kind(t, err, object.KindPrecondition)
 	_, err = n.Lock(t.Context(), ino, mine, 0)
 	assert.Kind(t, err, object.KindInvalid)

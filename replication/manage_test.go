@@ -94,7 +94,7 @@ func TestRates(t *testing.T) {
 		eventually(t, "the rates at "+n.cfg.NodeID, func() error {
 			m := &n.repair.Moves
 			if m.Fetch.Rate() != repair || m.Repair.Rate() != repair || m.Read.Rate() != chunks.ReadFactor*repair || m.Scrub.Rate() != repair/chunks.ScrubRateDivisor || n.content.RewritePacer.Rate() != rewrite {
-				return fmt.Errorf("fetch %d, mend %d, read %d, scrub %d, rewrite %d; want %d and %d", m.Fetch.Rate(), m.Repair.Rate(), m.Read.Rate(), m.Scrub.Rate(), n.content.RewritePacer.Rate(), repair, rewrite)
+				return fmt.Errorf("fetch %d, repair %d, read %d, scrub %d, rewrite %d; want %d and %d", m.Fetch.Rate(), m.Repair.Rate(), m.Read.Rate(), m.Scrub.Rate(), n.content.RewritePacer.Rate(), repair, rewrite)
 			}
 			if rate := n.cluster.Net.SnapshotRate(); rate != snapshots {
 				return fmt.Errorf("snapshots are sent at %d, not %d", rate, snapshots)
