@@ -18,7 +18,7 @@ import (
 
 // TestTraces: a request has a span named after its operation, below that of the client; log and span lead to each other; a link's signature stays out.
 func TestTraces(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the tracer is process-wide, and would record the requests of other tests.
 	log := &lines{}
 	f := newFixture(t, func(o *server.Options) {
 		o.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
