@@ -34,29 +34,37 @@ export function problemOf(status, text) {
   return new Problem(status, found?.message ? found : { message: `the server responded ${status}`, hint: "try again in a moment" });
 }
 
+// unreachable is the Problem of a request that got no response, or only part of one.
+export function unreachable() {
+  return new Problem(0, { kind: "unreachable", message: "the server is not responding", hint: "check that it is running and that you are connected" });
+}
+
+// lost rethrows a network error as a Problem. An abort stays what it is.
+function lost(error) {
+  throw error.name === "AbortError" ? error : unreachable();
+}
+
 // request sends a request and resolves to the Response. Every other outcome is a Problem.
 export async function request(method, path, { body, signal, ...more } = {}) {
-  let answer;
-  try {
-    answer = await fetch(path, { method, signal, headers: { ...headersFor(path), ...more.headers }, body });
-  } catch (error) {
-    if (error.name === "AbortError") throw error;
-    throw new Problem(0, { kind: "unreachable", message: "the server is not responding", hint: "check that it is running and that you are connected" });
-  }
+  const answer = await fetch(path, { method, signal, headers: { ...headersFor(path), ...more.headers }, body }).catch(lost);
   const foreign = checkSender(answer.status, (name) => answer.headers.get(name));
   if (foreign) throw foreign;
-  if (!answer.ok) throw problemOf(answer.status, await answer.text());
+  if (!answer.ok) throw problemOf(answer.status, await answer.text().catch(lost));
   return answer;
+}
+
+async function jsonOf(answer) {
+  return JSON.parse(await answer.text().catch(lost));
 }
 
 // get resolves to the answer's JSON, send likewise (null: none), with a JSON body.
 export async function get(path, options) {
-  return (await request("GET", path, options)).json();
+  return jsonOf(await request("GET", path, options));
 }
 
 export async function send(method, path, value, options) {
   const answer = await request(method, path, { ...options, body: value === undefined ? undefined : JSON.stringify(value) });
-  return answer.status === 204 ? null : answer.json();
+  return answer.status === 204 ? null : jsonOf(answer);
 }
 
 // objectPath is the URL of an object. Every slash of the key is escaped: browsers would tidy up the rest.

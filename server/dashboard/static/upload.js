@@ -1,5 +1,5 @@
 // Uploads: many files at once, large ones in parts, each of which is repeated where it fails. A pause keeps the parts that have arrived.
-import { checkSender, get, headersFor, objectPath, Problem, problemOf, send } from "./api.js";
+import { checkSender, get, headersFor, objectPath, Problem, problemOf, send, unreachable } from "./api.js";
 import { sentence } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { job } from "./jobs.js";
@@ -32,7 +32,6 @@ function put(method, url, body, more, signal, progress) {
   return new Promise((resolve, reject) => {
     const x = new XMLHttpRequest();
     const abort = () => x.abort();
-    const fail = () => reject(new Problem(0, { kind: "unreachable", message: "the server is not responding", hint: "check that it is running and that you are connected" }));
     x.open(method, url);
     for (const [name, value] of Object.entries({ ...headersFor(url), ...more })) x.setRequestHeader(name, value);
     x.upload.onprogress = (event) => progress?.(event.loaded);
@@ -41,7 +40,7 @@ function put(method, url, body, more, signal, progress) {
       if (foreign || x.status >= 300) reject(foreign ?? problemOf(x.status, x.responseText));
       else resolve(JSON.parse(x.responseText));
     };
-    x.onerror = fail;
+    x.onerror = () => reject(unreachable());
     x.onabort = () => reject(signal.reason);
     x.onloadend = () => signal.removeEventListener("abort", abort);
     signal.addEventListener("abort", abort);
@@ -104,7 +103,7 @@ class Sending {
     if (this.file.size <= partSize) {
       await persist(signal, () => put("PUT", this.url, this.file, { ...type, ...only, ...this.change.headers() }, signal, note(0)));
     } else {
-      if (!over && (await this.taken(signal))) throw new Problem(412, { message: "the name already exists" });
+      if (!over && (await persist(signal, () => this.taken(signal)))) throw new Problem(412, { message: "the name already exists" });
       if (!this.upload) await this.findParts(signal, note);
       await this.sendParts(signal, type, over, note);
       const list = [...this.parts.values()].sort((a, b) => a.number - b.number);
