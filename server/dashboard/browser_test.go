@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +28,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
@@ -48,6 +50,7 @@ type page struct {
 	stop   func() // ends the server; the node goes on
 	root   api.Credentials
 	client *api.Client
+	marker chan struct{} // receives a value for each consoleMarker
 
 	mu       sync.Mutex // guards problems
 	problems []string
@@ -71,6 +74,7 @@ func (p *page) browse() {
 	t.Cleanup(end)
 	p.ctx, end = chromedp.NewContext(ctx)
 	t.Cleanup(end)
+	p.marker = make(chan struct{}, 1)
 	go p.hear(chromedp.Console(p.ctx))
 }
 
@@ -79,6 +83,9 @@ func (p *page) hear(messages iter.Seq2[chromedp.ConsoleMessage, error]) {
 	for m, err := range messages {
 		if err != nil {
 			return // the browser has ended
+		}
+		if strings.Contains(m.Text, consoleMarker) {
+			p.marker <- struct{}{}
 		}
 		if m.IsException() || m.Type == "error" || m.Type == "warning" {
 			p.mu.Lock()
@@ -113,7 +120,11 @@ func (p *page) serve(keys string) {
 	}
 	p.root = api.Credentials{AccessKey: root.ID, SecretKey: root.Secret}
 	p.node = node
-	addr := p.listen("127.0.0.1:0")
+	addr, err := harness.FreeAddress() // stays reserved while a test restarts the server
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.listen(addr)
 	p.url = "http://" + addr
 	if p.client, err = api.NewClient([]string{addr}, api.ClientOptions{Authorize: p.root.Authorize()}); err != nil {
 		t.Fatal(err)
@@ -122,7 +133,7 @@ func (p *page) serve(keys string) {
 }
 
 // listen starts a server of the node, which ends with p.stop or with the test.
-func (p *page) listen(addr string) string {
+func (p *page) listen(addr string) {
 	t := p.t
 	s, err := server.New(p.node, server.Options{RequireAuth: true, Lifecycle: s3.Lifecycle()})
 	if err != nil {
@@ -145,7 +156,6 @@ func (p *page) listen(addr string) string {
 		}
 	})
 	t.Cleanup(p.stop)
-	return l.Addr().String()
 }
 
 // step is one thing that a person does or sees.
@@ -468,20 +478,43 @@ func (p *page) lifecycle() {
 	p.do(show("files/photos/"))
 }
 
-// forgive takes out of what the console said since then what the test brought about. The console may say it later than the page shows it.
-func (p *page) forgive(since int, text string) {
+// connectionLost matches what Chromium logs when a server goes away. The code depends on how far
+// the request had come.
+const connectionLost = `net::ERR_(CONNECTION_(REFUSED|RESET|CLOSED|ABORTED|FAILED)|SOCKET_NOT_CONNECTED|` +
+	`EMPTY_RESPONSE|RESPONSE_HEADERS_TRUNCATED|INCOMPLETE_CHUNKED_ENCODING|CONTENT_LENGTH_MISMATCH)\b`
+
+// forgive removes the console messages from index since on that match pattern, which the test
+// caused. There must be at least one.
+func (p *page) forgive(since int, pattern string) {
 	p.t.Helper()
+	caused := regexp.MustCompile(pattern).MatchString
 	forgiven := func() bool {
+		p.syncConsole()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		before := len(p.problems)
-		p.problems = append(p.problems[:since], slices.DeleteFunc(p.problems[since:], func(s string) bool { return strings.Contains(s, text) })...)
+		p.problems = append(p.problems[:since], slices.DeleteFunc(p.problems[since:], caused)...)
 		return len(p.problems) < before
 	}
 	for deadline := time.Now().Add(patience); !forgiven(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			p.t.Fatalf("the console never said %q", text)
+			p.t.Fatalf("the console never said %q, only %q", pattern, p.said())
 		}
+	}
+}
+
+// consoleMarker is the message with which syncConsole finds the end of the console's stream.
+const consoleMarker = "end of the console"
+
+// syncConsole waits until hear has received all that the page has logged. Messages arrive in
+// order, but may arrive after the page shows their effect.
+func (p *page) syncConsole() {
+	p.t.Helper()
+	p.do(until(fmt.Sprintf("(console.info(%q), true)", consoleMarker)))
+	select {
+	case <-p.marker:
+	case <-time.After(patience):
+		p.t.Fatal("the console's messages do not arrive")
 	}
 }
 

@@ -69,7 +69,7 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 	p.do(until(`document.querySelector(".job")?.innerText.includes("Waiting for the server")`), upload(-1))
 	again(c.Nodes[0])
 	p.do(until(`[...document.querySelectorAll(".row a")].some((a) => a.innerText === "long.bin")`))
-	p.forgive(before, "ERR_CONNECTION")
+	p.forgive(before, connectionLost)
 	r, err := p.client.Get(ctx, "shards", "long.bin", api.GetOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -57,7 +57,7 @@ func (p *page) uploadGoesOn() {
 	if got := hashOf(t, r); got != sum {
 		t.Error("what was cut off arrived as something else")
 	}
-	p.forgive(before, "ERR_CONNECTION")
+	p.forgive(before, connectionLost)
 }
 
 // randomFile makes a file, and returns its SHA-256, too.
