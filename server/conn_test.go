@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -64,7 +63,7 @@ func TestSlowDownloadIsNotCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() { _ = f.s.Serve(slowLink{l}) }() // the fixture shuts it down
-	resp, err := http.Get(fmt.Sprintf("http://%s/objects/assets/song", l.Addr()))
+	resp, err := testHTTP.Get(fmt.Sprintf("http://%s/objects/assets/song", l.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,8 +97,9 @@ func TestWaysIn(t *testing.T) {
 	f.want(200, "GET", path, "", "Authorization: Bearer "+f.root.Token(time.Now().Add(time.Minute)))
 	wrong, unknown := f.root, f.root
 	wrong.SecretKey, unknown.AccessKey = wrong.SecretKey[1:], "nobody"
-	token := f.root.Token(time.Now().Add(time.Minute))
-	later := strings.Replace(token, fmt.Sprint(time.Now().Add(time.Minute).Unix()/10), fmt.Sprint(time.Now().Add(time.Hour).Unix()/10), 1)
+	expires := time.Now().Add(time.Minute)
+	token := f.root.Token(expires)
+	later := strings.Replace(token, fmt.Sprint(expires.Unix()/10), fmt.Sprint(time.Now().Add(time.Hour).Unix()/10), 1)
 	for what, header := range map[string]string{
 		"a wrong secret": as(wrong), "an unknown key": as(unknown), "nothing": as(api.Credentials{}), "half of a header": "Authorization: Basic", "another scheme": "Authorization: Digest x",
 		"an expired token": "Authorization: Bearer " + f.root.Token(time.Now().Add(-time.Second)), "a token for ever": "Authorization: Bearer " + f.root.Token(time.Now().Add(2*api.MaxTokenLife)),
@@ -290,7 +291,7 @@ func TestGrants(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.SetBasicAuth(bob.AccessKey, bob.SecretKey)
-	events, err := http.DefaultTransport.RoundTrip(req)
+	events, err := testHTTP.Transport.RoundTrip(req)
 	if err != nil || events.StatusCode != 200 {
 		t.Fatalf("%+v, %v", events, err)
 	}

@@ -67,7 +67,7 @@ func TestRewrittenPathNeverReachesAnotherObject(t *testing.T) {
 
 func TestEventStreamTurnsOffProxyBuffering(t *testing.T) {
 	t.Parallel()
-	resp, err := http.Get("http://" + newFixture(t, Options{}).addr + "/events")
+	resp, err := testHTTP.Get("http://" + newFixture(t, Options{}).addr + "/events")
 	if err != nil {
 		t.Fatal(err)
 	}

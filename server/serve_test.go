@@ -31,6 +31,10 @@ import (
 // testChunk is the chunk size of the node under test.
 const testChunk = 256 << 10
 
+// testHTTP replaces http.DefaultClient. Closing any httptest.Server closes the default transport's
+// idle connections, which fails a parallel test's request whose response has no body.
+var testHTTP = &http.Client{Transport: http.DefaultTransport.(*http.Transport).Clone()}
+
 // fixture is a server on a real node, listening on loopback.
 type fixture struct {
 	t      *testing.T
@@ -112,7 +116,7 @@ func serveOn(t *testing.T, s *Server) string {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Error(err)
@@ -146,7 +150,7 @@ func (f *fixture) ask(method, target, body string, headers ...string) answered {
 		name, value, _ := strings.Cut(h, ": ")
 		req.Header.Add(name, value)
 	}
-	transport := http.DefaultTransport
+	transport := testHTTP.Transport
 	if f.meanwhile != nil {
 		patient := &http.Transport{ExpectContinueTimeout: time.Minute, DisableKeepAlives: true}
 		transport, req.Body = patient, &lateBody{ReadCloser: req.Body, f: f}

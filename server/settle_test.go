@@ -43,7 +43,7 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 		l.kept = append(l.kept, again)
 		return nil, errors.New("no answer yet")
 	}
-	resp, err := http.DefaultTransport.RoundTrip(r)
+	resp, err := testHTTP.Transport.RoundTrip(r)
 	if err == nil && l.lose {
 		resp.Body.Close()
 		return nil, errors.New("the answer is lost")
@@ -54,7 +54,7 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 // arrive delivers what was on its way.
 func (l *lossy) arrive(t *testing.T) {
 	for _, r := range l.kept {
-		resp, err := http.DefaultTransport.RoundTrip(r)
+		resp, err := testHTTP.Transport.RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}

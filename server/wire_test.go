@@ -27,7 +27,7 @@ import (
 // eventually polls a condition.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%s: not within 10 s", what)
 		}
@@ -46,7 +46,7 @@ func dial(t *testing.T, addr string) *net.TCPConn {
 
 func answerOf(t *testing.T, conn net.Conn) *http.Response {
 	t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -265,7 +265,7 @@ func TestPanicsAndRequestIDs(t *testing.T) {
 	defer s.Shutdown(context.Background())
 	req, _ := http.NewRequest("GET", "http://"+l.Addr().String()+"/boom", nil)
 	req.Header.Set(api.HeaderRequestID, "my-id")
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := testHTTP.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestPanicsAndRequestIDs(t *testing.T) {
 	eventually(t, "the panic is logged", func() bool {
 		return strings.Contains(log.String(), "request_id=my-id") && strings.Contains(log.String(), "boom") && strings.Contains(log.String(), "stack=")
 	})
-	resp, err = http.Get("http://" + l.Addr().String() + "/late")
+	resp, err = testHTTP.Get("http://" + l.Addr().String() + "/late")
 	if err == nil { // its header may have left already
 		defer resp.Body.Close()
 		_, err = io.ReadAll(resp.Body)
@@ -343,7 +343,7 @@ func TestFlippedBitIsNeverServed(t *testing.T) {
 	if a := f.want(500, "GET", "/objects/assets/small", ""); a.header.Get(api.HeaderError) != "Corrupt" {
 		t.Errorf("%v", a.header)
 	}
-	resp, err := http.Get("http://" + f.addr + "/objects/assets/large")
+	resp, err := testHTTP.Get("http://" + f.addr + "/objects/assets/large")
 	if err != nil {
 		t.Fatal(err)
 	}

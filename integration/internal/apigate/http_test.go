@@ -33,7 +33,7 @@ func TestRoutesAndMetricsAreKept(t *testing.T) {
 }
 
 func TestHTTPGateReportsBreaks(t *testing.T) {
-	t.Parallel()
+	// Not parallel: closing an httptest.Server closes the default transport's connections.
 	scrape := func(metrics string, routes ...string) names {
 		mux := http.NewServeMux()
 		for _, route := range routes {
