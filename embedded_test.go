@@ -5,20 +5,19 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
 // address is a free one on loopback.
 func address(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := harness.FreeAddress()
 	check(t, err)
-	defer l.Close()
-	return l.Addr().String()
+	return addr
 }
 
 // everywhere waits until everything is at its place, seen from each of the nodes.

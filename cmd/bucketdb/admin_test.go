@@ -38,13 +38,7 @@ func startSingleNode(t *testing.T) (endpoint string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	peer := free.Addr().String()
-	free.Close()
-	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: peer,
+	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: freeAddress(t),
 		MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 64 << 10, BufferMemory: 8 << 20})
 	if err != nil {
 		t.Fatal(err)

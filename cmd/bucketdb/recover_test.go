@@ -3,24 +3,23 @@ package main
 import (
 	"bytes"
 	"context"
-	"net"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 )
 
-func listened(t *testing.T) string {
+func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := harness.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addr
 }
 
 // pair is a cluster of two whose partitions all are on both, and both are stopped.
@@ -32,7 +31,7 @@ func pair(t *testing.T) (metadata []string) {
 	first := replication.Config{}
 	for _, id := range []string{"n1", "n2"} {
 		dir := t.TempDir()
-		cfg := replication.Config{NodeID: id, API: "127.0.0.1:1", Peer: listened(t), MetadataPath: filepath.Join(dir, "meta"), StoragePaths: []string{filepath.Join(dir, "data")}, Partitions: 2}
+		cfg := replication.Config{NodeID: id, API: "127.0.0.1:1", Peer: freeAddress(t), MetadataPath: filepath.Join(dir, "meta"), StoragePaths: []string{filepath.Join(dir, "data")}, Partitions: 2}
 		if id == "n1" {
 			first = cfg
 		} else {
