@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -285,21 +286,25 @@ func (l *lateReader) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// The clock is simulated: on a busy machine, real time could pass abandonAfter.
 func TestReadThatEndsSoonHasEndedWhenTheCallReturns(t *testing.T) {
-	body := &lateReader{make(chan struct{}), make(chan struct{}), atomic.Bool{}}
-	c, err := NewClient([]string{"h:1"}, ClientOptions{HTTPClient: &http.Client{Transport: heldTransport{body.reading}}, Retries: -1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		<-body.reading
-		runtime.Gosched()
-		close(body.memory)
-	}()
-	err = wantEnd(t, put(t, c, context.Background(), body, PutOptions{Size: 10}))
-	if !object.IsKind(err, object.KindUnavailable) || !body.ended.Load() {
-		t.Errorf("%v; the Read had ended: %v", err, body.ended.Load())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		body := &lateReader{make(chan struct{}), make(chan struct{}), atomic.Bool{}}
+		c, err := NewClient([]string{"h:1"}, ClientOptions{HTTPClient: &http.Client{Transport: heldTransport{body.reading}}, Retries: -1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		go func() {
+			<-body.reading
+			<-time.After(abandonAfter / 2)
+			close(body.memory)
+		}()
+		err = wantEnd(t, put(t, c, context.Background(), body, PutOptions{Size: 10}))
+		if !object.IsKind(err, object.KindUnavailable) || !body.ended.Load() {
+			t.Errorf("%v; the Read had ended: %v", err, body.ended.Load())
+		}
+	})
 }
 
 // A size that is not the body's is the caller's mistake: it is said at once, and

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,15 +88,15 @@ func TestMutationIsRetriedUnderItsToken(t *testing.T) {
 }
 
 func TestBodyThatCannotBeReadAgain(t *testing.T) {
-	calls := 0
+	var calls atomic.Int32
 	c := newTestClient(t, func(w http.ResponseWriter, r *http.Request) {
-		calls++
+		calls.Add(1)
 		io.Copy(io.Discard, r.Body)
 		refuse(w, object.KindUnavailable)
 	})
 	_, err := c.Put(context.Background(), "b", "k", onlyReader{strings.NewReader("hello")}, PutOptions{})
-	if !object.IsKind(err, object.KindUnavailable) || calls != 1 {
-		t.Errorf("%v after %d calls", err, calls)
+	if !object.IsKind(err, object.KindUnavailable) || calls.Load() != 1 {
+		t.Errorf("%v after %d calls", err, calls.Load())
 	}
 }
 
@@ -104,13 +105,13 @@ func TestUntouchedBodyGoesToTheNextNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dead := l.Addr().String()
-	l.Close()
 	srv := newNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		io.WriteString(w, `{"size":`+strconv.Itoa(len(b))+`}`)
 	}))
 	defer srv.Close()
+	dead := l.Addr().String()
+	l.Close() // only now, or srv could get its port
 	c, err := NewClient([]string{dead, srv.URL}, ClientOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -124,14 +125,14 @@ func TestUntouchedBodyGoesToTheNextNode(t *testing.T) {
 
 func TestOwnReadErrorIsNotRetried(t *testing.T) {
 	broken := object.Errorf(object.KindNoSpace, "my own error")
-	calls := 0
-	c := newTestClient(t, func(w http.ResponseWriter, r *http.Request) { calls++; io.Copy(io.Discard, r.Body) })
+	var calls atomic.Int32
+	c := newTestClient(t, func(w http.ResponseWriter, r *http.Request) { calls.Add(1); io.Copy(io.Discard, r.Body) })
 	body := io.MultiReader(strings.NewReader("hel"), onlyReader{errReader{broken}})
 	if _, err := c.Put(context.Background(), "b", "k", body, PutOptions{}); !errors.Is(err, broken.Err) || !object.IsKind(err, object.KindNoSpace) {
 		t.Errorf("%v", err)
 	}
-	if calls > 1 {
-		t.Errorf("%d calls", calls)
+	if calls.Load() > 1 {
+		t.Errorf("%d calls", calls.Load())
 	}
 }
 
