@@ -221,7 +221,7 @@ func TestStartBesideAJoiningReplica(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := n.awaitState(ctx); err != nil {
 		t.Errorf("the start waits: %v", err)

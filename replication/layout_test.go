@@ -82,12 +82,17 @@ func killedStore(t *testing.T) Config {
 	return copied
 }
 
-// copyTree copies a directory; Badger's files are large and almost empty.
+// copyTree copies a directory of a running node. It starts over if the node renames or removes a
+// file that cp has listed. Badger's files are large and almost empty.
 func copyTree(t *testing.T, from, to string) {
 	t.Helper()
-	if out, err := exec.Command("cp", "-a", "--sparse=always", from, to).CombinedOutput(); err != nil {
-		t.Fatal(err, string(out))
-	}
+	eventually(t, "a copy of "+from, func() error {
+		must(t, os.RemoveAll(to))
+		if out, err := exec.Command("cp", "-a", "--sparse=always", from, to).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // rewriteFile changes the files that match, until the test ends.

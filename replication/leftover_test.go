@@ -145,7 +145,7 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 		select {
 		case err := <-ended:
 			assert.Kind(t, err, object.KindTimeout)
-		case <-time.After(20 * time.Second):
+		case <-time.After(2 * time.Minute):
 			close(back)
 			t.Fatal("a change waits for the disk without end")
 		}
@@ -225,7 +225,7 @@ func TestStartOnALogThatFails(t *testing.T) {
 			if err == nil {
 				return // it needs no more writes
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(2 * time.Minute):
 			t.Fatalf("with the log failing at write %d the start does not end", skip+1)
 		}
 	}

@@ -200,9 +200,7 @@ func TestRecoverKilled(t *testing.T) {
 	// As kill -9 leaves them, but for what the disk has: copies of the open directories.
 	copied := testConfig(t)
 	for from, to := range map[string]string{cfgs[0].MetadataPath: copied.MetadataPath, cfgs[0].StoragePaths[0]: copied.StoragePaths[0]} {
-		if err := os.CopyFS(to, os.DirFS(from)); err != nil {
-			t.Fatal(err)
-		}
+		copyTree(t, from, to)
 	}
 	closeAll(t, nodes...)
 	cfg := cfgs[0]
