@@ -3,6 +3,7 @@ package copies
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
 	"io"
 	"net/http"
@@ -80,6 +81,7 @@ func (u *upload) body() (io.ReadCloser, error) {
 // putAt sends a copy or shard to another node, and returns the SHA-256 of what it
 // stored. Nobody reads the content any more when it returns.
 func (s *Store) putAt(ctx context.Context, node string, l *load, c *content, epoch uint64) (sum [32]byte, err error) {
+	sha := c.sha()
 	ctx, dog, stop := s.watch(ctx, node)
 	defer stop()
 	u := &upload{pieces: c.pieces, moved: dog.moved}
@@ -97,6 +99,7 @@ func (s *Store) putAt(ctx context.Context, node string, l *load, c *content, epo
 	}
 	req.ContentLength, req.GetBody = c.length, u.body // again, when a kept connection was dead
 	req.Header.Set(headEpoch, strconv.FormatUint(epoch, 10))
+	req.Header.Set(headSHA, hex.EncodeToString(sha[:]))
 	req.Header.Set(headSum, strconv.FormatUint(uint64(c.crc()), 16))
 	resp, err := s.exchange(node, req)
 	if err != nil {

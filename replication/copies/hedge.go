@@ -5,23 +5,21 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // sink takes the checked bytes of one range from several sources at once. A chunk
 // never changes, so what one source began another may go on with.
 type sink struct {
-	moved wait.Signal // there is more
-
 	mu   sync.Mutex // guards what follows
 	dst  []byte
 	n    int // bytes of dst that are there
 	end  int // bytes that are to come in all
 	shut bool
+	grew time.Time // when n last rose
 }
 
-func newSink(dst []byte) *sink { return &sink{moved: wait.NewSignal(), dst: dst, end: len(dst)} }
+func newSink(dst []byte) *sink { return &sink{dst: dst, end: len(dst)} }
 
 // put takes the bytes at offset at of the range; it reports false when nobody
 // wants more.
@@ -33,8 +31,7 @@ func (k *sink) put(at int, b []byte) bool {
 	}
 	if at <= k.n && at+len(b) > k.n {
 		copy(k.dst[at:], b)
-		k.n = at + len(b)
-		k.moved.Notify()
+		k.n, k.grew = at+len(b), time.Now()
 	}
 	return k.n < k.end
 }
@@ -53,6 +50,13 @@ func (k *sink) have() (n, end int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.n, k.end
+}
+
+// lastProgress returns when the sink last received new bytes.
+func (k *sink) lastProgress() time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.grew
 }
 
 // close leaves dst to its owner.
@@ -104,10 +108,13 @@ func (r *race) run(ctx context.Context) (failures []failure) {
 		select {
 		case <-ctx.Done():
 			return append(failures, failure{r.s.o.Self, ctx.Err()})
-		case <-r.sink.moved:
-			r.waited = time.Now()
-			timer.Reset(r.patience())
 		case <-timer.C:
+			// Progress is polled here, because a wake-up for each frame would cost more than its copy.
+			if at := r.sink.lastProgress(); at.After(r.waited) {
+				r.waited = at
+				timer.Reset(r.patience() - time.Since(at))
+				continue
+			}
 			if waited := time.Since(r.waited); waited >= r.s.o.Stall {
 				return append(failures, r.overdue()...)
 			} else if len(r.asked) < len(r.sources) && r.s.speed.mayHedge(waited) {

@@ -18,11 +18,11 @@ import (
 
 // content is the bytes that one spot keeps.
 type content struct {
-	pieces  [][]byte
-	length  int64
-	crc     func() uint32   // once, by anybody; for other nodes only
-	compute func() [32]byte // once, by anybody
-	known   *[32]byte       // what our own disk computed; only for who judges the answers
+	pieces [][]byte
+	length int64
+	// These compute their result once, and are safe for concurrent use.
+	crc func() uint32
+	sha func() [32]byte
 }
 
 func newContent(pieces [][]byte) *content {
@@ -36,7 +36,7 @@ func newContent(pieces [][]byte) *content {
 		}
 		return crc
 	})
-	c.compute = sync.OnceValue(func() [32]byte {
+	c.sha = sync.OnceValue(func() [32]byte {
 		h := sha256.New()
 		for _, p := range c.pieces {
 			h.Write(p)
@@ -44,13 +44,6 @@ func newContent(pieces [][]byte) *content {
 		return [32]byte(h.Sum(nil))
 	})
 	return c
-}
-
-func (c *content) sha() [32]byte {
-	if c.known != nil {
-		return *c.known
-	}
-	return c.compute()
 }
 
 // load is what a put carries to its holders. The memory goes back when nobody
@@ -177,7 +170,7 @@ func (s *Store) deliver(ctx context.Context, l *load) (Chunk, error) {
 // or to wait for, there is nothing to do beside it, and one hash. A disk of ours
 // that hangs holds the caller, who would have nowhere else to go.
 func (s *Store) putAlone(ctx context.Context, l *load, epoch uint64) (Chunk, error) {
-	t := s.take(ctx, l.id, l.scheme, epoch, l.whole.pieces)
+	t := s.take(ctx, l.id, l.scheme, epoch, l.whole.pieces, nil)
 	if t.err != nil {
 		return Chunk{}, t.err
 	}
@@ -235,26 +228,18 @@ type result struct {
 // run starts all attempts and waits for the quorum.
 func (p *put) run(ctx context.Context) (Chunk, error) {
 	p.attempts = make(map[int]*attempt, len(p.spots))
-	ours := false
 	for i, sp := range p.spots {
 		// They outlive the caller once there is a quorum, not before.
 		actx, cancel := context.WithTimeout(tracing.Carry(p.s.ctx, ctx), attemptBound)
 		p.attempts[i] = &attempt{spot: sp, cancel: cancel}
 		p.l.refs.Add(1)
-		ours = ours || sp.node == p.s.o.Self
 		p.s.background(func() {
 			defer p.l.drop()
 			r := p.s.putTo(actx, sp, p.l, p.since)
 			cancel()
-			if r.at = i; p.l.scheme.Coded() && r.err == nil {
-				p.l.of(sp.shard).compute() // here, where others are waited for
-			}
+			r.at = i
 			p.results <- r
 		})
-	}
-	if !ours { // else our disk computes it, and we compare with that
-		p.l.refs.Add(1)
-		p.s.background(func() { defer p.l.drop(); p.l.whole.compute() })
 	}
 	if err := p.quorum(ctx); err != nil {
 		for _, a := range p.attempts {
@@ -291,11 +276,7 @@ func (p *put) judge(r result) {
 	if a.late {
 		p.s.late.release(a.node, c.length)
 	}
-	switch {
-	case r.err != nil:
-	case a.node == p.s.o.Self:
-		c.known = &r.sum
-	case r.sum != c.sha():
+	if r.err == nil && r.sum != c.sha() {
 		r.err = object.Errorf(object.KindCorrupt, "it stored different content than was sent")
 	}
 	if r.err == nil {
@@ -375,7 +356,7 @@ func (s *Store) putHere(ctx context.Context, l *load, c *content, epoch uint64) 
 	s.background(func() {
 		defer l.drop()
 		defer s.local.Release(c.length)
-		done <- s.take(ctx, l.id, l.scheme, epoch, c.pieces)
+		done <- s.take(ctx, l.id, l.scheme, epoch, c.pieces, c.sha)
 	})
 	for {
 		select {

@@ -3,8 +3,12 @@ package copies
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
+	"net/http"
 	"slices"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -365,4 +369,32 @@ func TestBusyDisk(t *testing.T) {
 	}
 	close(gate)
 	must(t, <-done)
+}
+
+// A replica node stores the hash that the coordinator sent. It computes one only for an older
+// coordinator, which sends none.
+func TestReplicaHashesOnlyWhenNoHashIsSent(t *testing.T) {
+	c := start(t, 2, 2)
+	data := someData(1000)
+	actual, declared := sha256.Sum256(data), [32]byte{1}
+	for _, tc := range []struct{ sent, want string }{
+		{"", hex.EncodeToString(actual[:])},
+		{hex.EncodeToString(declared[:]), hex.EncodeToString(declared[:])},
+		{"not a hash", ""},
+	} {
+		url := "http://n1" + want{chunk: Chunk{ID: someID(), Scheme: Copies(2)}}.path("")
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url, bytes.NewReader(data))
+		must(t, err)
+		req.Header.Set(headEpoch, "1")
+		req.Header.Set(headSum, strconv.FormatUint(uint64(sumOf(data)), 16))
+		if tc.sent != "" {
+			req.Header.Set(headSHA, tc.sent)
+		}
+		resp, err := c.nodes[0].wire.HTTPClient("n1").Do(req)
+		must(t, err)
+		must(t, resp.Body.Close())
+		if got := resp.Header.Get(headSHA); got != tc.want {
+			t.Errorf("sent %q: %s with the hash %q, want %q", tc.sent, resp.Status, got, tc.want)
+		}
+	}
 }

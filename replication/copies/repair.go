@@ -100,7 +100,7 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 		return err
 	}
 	pieces := [][]byte{data}
-	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces).err
+	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
 	if object.IsKind(err, object.KindConflict) || errors.Is(err, syscall.EIO) {
 		reason := object.Errorf(object.KindCorrupt, "it does not match the owner's reference, which has SHA-256 %x: %w", c.SHA256, err)
 		if object.IsKind(err, object.KindConflict) && s.hasOtherShard(ctx, c, data) {
@@ -109,7 +109,7 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 			err = s.o.Local.Quarantine(ctx, c.ID, reason)
 		}
 		if err == nil {
-			err = s.take(ctx, c.ID, c.Scheme, p.since, pieces).err
+			err = s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
 		}
 	}
 	if s.mends.deleted(mend) {

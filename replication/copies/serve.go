@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"strconv"
@@ -68,6 +69,10 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 	if err != nil {
 		return invalid("%s: %w", headSum, err)
 	}
+	sha, err := declaredSHA(r.Header)
+	if err != nil {
+		return err
+	}
 	n := r.ContentLength
 	if n <= 0 || n > chunk.MaxLength {
 		return invalid("a chunk must have 1 to %d bytes, not %d", chunk.MaxLength, n)
@@ -75,17 +80,28 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 	peer := peerOf(r)
 	if err := s.admit(r.Context(), peer, ask, epoch, n); err != nil {
 		// Who is sent away in the middle of a body may not get to read why.
-		return errors.Join(err, s.receive(w, r, n, nil))
+		return errors.Join(err, s.drain(w, r))
 	}
 	defer s.served.release(peer, n)
-	data := make([]byte, n)
-	if err := s.receive(w, r, n, data); err != nil {
+	var pieces [][]byte
+	var buffers []*[]byte
+	defer func() {
+		for _, buf := range buffers {
+			s.frames.Put(buf)
+		}
+	}()
+	crc, err := s.receive(w, r, func(size int64) []byte {
+		buf := s.frames.Get().(*[]byte)
+		buffers, pieces = append(buffers, buf), append(pieces, (*buf)[:size])
+		return (*buf)[:size]
+	})
+	if err != nil {
 		return err
 	}
-	if sumOf(data) != uint32(sum) {
+	if crc != uint32(sum) {
 		return object.Errorf(object.KindDigest, "the chunk was damaged in transit")
 	}
-	t := s.takeFor(w, r, ask, epoch, data)
+	t := s.takeFor(w, r, ask, epoch, pieces, sha)
 	if t.err != nil {
 		return t.err
 	}
@@ -94,11 +110,20 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 	return nil
 }
 
+// declaredSHA returns the hash that the sender of a chunk computed, or nil if it sent none.
+func declaredSHA(h http.Header) (func() [32]byte, error) {
+	if h.Get(headSHA) == "" {
+		return nil, nil
+	}
+	sha, err := parseSHA(h.Get(headSHA))
+	return func() [32]byte { return sha }, err
+}
+
 // takeFor is take that tells the client now and then, by an interim answer, that
 // the disks are busy but move. It waits for a disk that hangs: so does the memory.
-func (s *Store) takeFor(w http.ResponseWriter, r *http.Request, ask want, epoch uint64, data []byte) taken {
+func (s *Store) takeFor(w http.ResponseWriter, r *http.Request, ask want, epoch uint64, pieces [][]byte, sha func() [32]byte) taken {
 	began, done := time.Now(), make(chan taken, 1)
-	s.background(func() { done <- s.take(r.Context(), ask.chunk.ID, ask.chunk.Scheme, epoch, [][]byte{data}) })
+	s.background(func() { done <- s.take(r.Context(), ask.chunk.ID, ask.chunk.Scheme, epoch, pieces, sha) })
 	tick := time.NewTicker(s.o.Stall / beats)
 	defer tick.Stop()
 	for {
@@ -132,34 +157,34 @@ func (s *Store) admit(ctx context.Context, peer string, ask want, epoch uint64, 
 	return s.served.acquire(ctx, peer, n, s.o.Stall/2)
 }
 
-// receive reads a body of n bytes, whose sender has to keep moving, into data, or
-// throws it away.
-func (s *Store) receive(w http.ResponseWriter, r *http.Request, n int64, data []byte) error {
-	const step = 64 << 10
-	var waste []byte
-	if data == nil {
-		waste = make([]byte, step)
-	}
+// receive reads a request's body, at most one frame at a time, into the buffers that next returns.
+// It returns the body's CRC32C. The sender must keep making progress.
+func (s *Store) receive(w http.ResponseWriter, r *http.Request, next func(size int64) []byte) (crc uint32, err error) {
 	rc, end := http.NewResponseController(w), time.Now().Add(attemptBound)
-	for done := int64(0); done < n; {
+	for left := r.ContentLength; left > 0; left -= chunk.FrameSize {
 		deadline := time.Now().Add(s.o.Stall)
 		if deadline.After(end) {
 			deadline = end
 		}
 		if err := rc.SetReadDeadline(deadline); err != nil {
-			return err
+			return 0, err
 		}
-		into := waste
-		if data != nil {
-			into = data[done:]
+		piece := next(min(left, chunk.FrameSize))
+		if _, err := io.ReadFull(r.Body, piece); err != nil {
+			return 0, object.Errorf(object.KindIncomplete, "the chunk is incomplete: %w", err)
 		}
-		k, err := io.ReadFull(r.Body, into[:min(n-done, step)])
-		if done += int64(k); err != nil {
-			return object.Errorf(object.KindIncomplete, "the chunk is incomplete: %w", err)
-		}
+		crc = crc32.Update(crc, castagnoli(), piece)
 	}
 	// A deadline left behind would look like a client that left, once it passes.
-	return rc.SetReadDeadline(time.Time{})
+	return crc, rc.SetReadDeadline(time.Time{})
+}
+
+// drain discards a request's body.
+func (s *Store) drain(w http.ResponseWriter, r *http.Request) error {
+	buf := s.frames.Get().(*[]byte)
+	defer s.frames.Put(buf)
+	_, err := s.receive(w, r, func(size int64) []byte { return (*buf)[:size] })
+	return err
 }
 
 // current refuses an epoch older than that of the chunk's group here.
@@ -183,12 +208,13 @@ type taken struct {
 // take makes a copy or shard durable here, unless it was placed under an old map.
 // That is looked at again once it is durable: who adopts a new epoch lists its
 // chunks after that, and what is acknowledged under the old one must be in the list.
-func (s *Store) take(ctx context.Context, id object.ChunkID, scheme Scheme, epoch uint64, pieces [][]byte) (t taken) {
+// If sha is nil, the local store computes the hash.
+func (s *Store) take(ctx context.Context, id object.ChunkID, scheme Scheme, epoch uint64, pieces [][]byte, sha func() [32]byte) (t taken) {
 	if t.err = s.current(id, scheme, epoch); t.err != nil {
 		return t
 	}
 	ctx, span := traceDisk(ctx, "chunk.write", id)
-	t.ref, t.err = s.o.Local.PutPieces(ctx, id, pieces)
+	t.ref, t.err = s.o.Local.PutPiecesHash(ctx, id, pieces, sha)
 	span.Int("bucketdb.length", t.ref.Length)
 	span.End(t.err)
 	if t.err == nil {

@@ -17,7 +17,7 @@ import (
 
 // What nodes say to each other, over HTTP/1.1 on the transport's connections.
 //
-//	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c; answers X-Sha256
+//	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c, X-Sha256; answers X-Sha256
 //	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, frames
 //	HEAD /chunks/ID?s&i&sha[&verify=1]                      answers X-Length, X-Sha256, X-Size
 //	POST /chunks/ID/repair?s&sha&len                        "your copy is missing or bad"
@@ -28,7 +28,8 @@ import (
 // s is the scheme, i the shard (for copies any number), sha the SHA-256 of the chunk's
 // bytes (zeros: any), off and len a range of the copy or shard. X-Length is the length of the
 // whole copy or shard, without its trailer. Errors carry X-Kind, X-Epoch (the holder's, of the
-// chunk's group) and what went wrong as text.
+// chunk's group) and what went wrong as text. Older nodes omit X-Sha256 from a PUT; the receiver
+// then computes it.
 const (
 	headEpoch  = "X-Epoch"
 	headSum    = "X-Crc32c"

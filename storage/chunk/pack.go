@@ -54,10 +54,7 @@ func (c content) sha256() (sum [32]byte) {
 }
 
 // hashing computes the SHA-256 of data beside the writing; the result waits for it.
-func hashing(data content, known *[32]byte) func() [32]byte {
-	if known != nil {
-		return func() [32]byte { return *known }
-	}
+func hashing(data content) func() [32]byte {
 	const small = 256 << 10 // a goroutine costs more
 	if data.length < small {
 		sum := data.sha256()

@@ -30,7 +30,7 @@ func (s *Store) Put(ctx context.Context, id object.ChunkID, data []byte) (Ref, e
 // PutHash is Put for a caller that has the SHA-256 of data already. A wrong one
 // makes a chunk that fails its checks.
 func (s *Store) PutHash(ctx context.Context, id object.ChunkID, data []byte, sha [32]byte) (Ref, error) {
-	return s.put(ctx, id, [][]byte{data}, &sha)
+	return s.put(ctx, id, [][]byte{data}, func() [32]byte { return sha })
 }
 
 // PutPieces is Put for data that lies in pieces, one after another. All but the
@@ -39,13 +39,22 @@ func (s *Store) PutPieces(ctx context.Context, id object.ChunkID, pieces [][]byt
 	return s.put(ctx, id, pieces, nil)
 }
 
-func (s *Store) put(ctx context.Context, id object.ChunkID, pieces [][]byte, sha *[32]byte) (Ref, error) {
+// PutPiecesHash is PutPieces for a caller that supplies the SHA-256. The store calls sum as late as
+// it can, and may call it several times. A wrong hash makes a chunk that fails its checks. If sum is
+// nil, the store computes the hash.
+func (s *Store) PutPiecesHash(ctx context.Context, id object.ChunkID, pieces [][]byte, sum func() [32]byte) (Ref, error) {
+	return s.put(ctx, id, pieces, sum)
+}
+
+func (s *Store) put(ctx context.Context, id object.ChunkID, pieces [][]byte, sum func() [32]byte) (Ref, error) {
 	data, err := newContent(pieces)
 	if err != nil {
 		return Ref{}, failed("chunk.put", id, err)
 	}
-	sum := hashing(data, sha)
-	defer sum() // the hash reads data, which is the caller's again when we return
+	if sum == nil {
+		sum = hashing(data)
+		defer sum() // the hash reads data, which is the caller's again when we return
+	}
 	g, err := s.hold(ctx, id)
 	if err != nil {
 		return Ref{}, failed("chunk.put", id, err)
