@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -240,15 +241,12 @@ func (n *node) open() {
 	p.wire.HandleCall(methodPropose, p.servePropose)
 	p.wire.HandleCall(methodState, p.serveState)
 	p.wire.HandleCall(methodWrite, p.serveWrite)
-	listen := n.addr
-	if listen == "" {
-		listen = "127.0.0.1:0"
+	if n.addr == "" {
+		n.addr, err = harness.FreeAddress() // stays reserved while the node restarts
+		must(t, err)
 	}
-	n.c.eventually("the address "+listen, func() bool {
-		a, err := p.wire.Listen(listen)
-		if err == nil {
-			n.addr = a.String()
-		}
+	n.c.eventually("the address "+n.addr, func() bool {
+		_, err := p.wire.Listen(n.addr)
 		return err == nil
 	})
 	p.steward, err = steward.Open(steward.Config{
