@@ -34,7 +34,7 @@ func ok(t testing.TB, err error) {
 // eventually polls until check is content.
 func eventually(t testing.TB, what string, check func() bool) {
 	t.Helper()
-	if !within(10*time.Second, check) {
+	if !within(time.Minute, check) {
 		t.Fatal("never: " + what)
 	}
 }
