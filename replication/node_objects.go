@@ -67,7 +67,8 @@ func (n *Node) Parts(ctx context.Context, bucket, key, upload string, after, lim
 	return n.multipart.Parts(ctx, bucket, key, upload, after, limit)
 }
 
-// Uploads lists up to limit multipart uploads of a bucket after a key.
+// Uploads lists up to limit multipart uploads of a bucket after a key, or after the upload
+// whose Cursor is given.
 func (n *Node) Uploads(ctx context.Context, bucket, prefix, after string, limit int) ([]Upload, error) {
 	return n.multipart.Uploads(ctx, bucket, prefix, after, limit)
 }

@@ -211,6 +211,11 @@ func (s *Server) writeJSON(c *gin.Context, status int, v any) error {
 	if err != nil {
 		return &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("answer: %w", err)}
 	}
+	return s.sendJSON(c, status, raw)
+}
+
+// sendJSON responds with an encoded document.
+func (s *Server) sendJSON(c *gin.Context, status int, raw []byte) error {
 	h := c.Writer.Header()
 	h["Content-Type"] = []string{"application/json"}
 	h["Content-Length"] = []string{strconv.Itoa(len(raw) + 1)}
@@ -218,7 +223,7 @@ func (s *Server) writeJSON(c *gin.Context, status int, v any) error {
 	s.armAnswer(c)
 	c.Status(status)
 	c.Writer.WriteHeaderNow()
-	_, err = c.Writer.Write(append(raw, '\n'))
+	_, err := c.Writer.Write(append(raw, '\n'))
 	return gone(err)
 }
 

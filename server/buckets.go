@@ -230,7 +230,11 @@ func (s bucketAPI) listObjects(c *gin.Context) error {
 	if list.Next != "" {
 		out.Cursor = encodeCursor(list.Next)
 	}
-	return s.writeJSON(c, http.StatusOK, out)
+	raw, err := encodeObjectList(out)
+	if err != nil {
+		return object.WithOp(err, "list", name, "")
+	}
+	return s.sendJSON(c, http.StatusOK, raw)
 }
 
 // listBytes is about what a listing takes as a page.
@@ -257,31 +261,14 @@ func (s bucketAPI) listUploads(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "list uploads", name, "")
 	}
-	full := len(uploads) == limit
-	if full {
-		uploads = wholeKeys(uploads)
-	}
 	out := api.UploadList{Uploads: make([]api.Upload, len(uploads))}
 	for i, u := range uploads {
 		out.Uploads[i] = uploadOf(u)
 	}
-	if full {
-		out.Cursor = encodeCursor(uploads[len(uploads)-1].Key)
+	if len(uploads) == limit {
+		out.Cursor = encodeCursor(uploads[limit-1].Cursor())
 	}
 	return s.writeJSON(c, http.StatusOK, out)
-}
-
-// wholeKeys leaves the uploads of a full page's last key to the next page,
-// which starts behind a key: there may be more of them. A page of one key stays.
-func wholeKeys(uploads []replication.Upload) []replication.Upload {
-	end := len(uploads)
-	for end > 0 && uploads[end-1].Key == uploads[len(uploads)-1].Key {
-		end--
-	}
-	if end == 0 {
-		return uploads
-	}
-	return uploads[:end]
 }
 
 // page reads what the listings of a bucket have in common. A limit above the

@@ -1,4 +1,5 @@
-// Package escape presents names through an API that cannot carry them as they are.
+// Package escape presents names through an API that cannot carry them as they are, and tells which
+// text needs no escaping.
 package escape
 
 import (

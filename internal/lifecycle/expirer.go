@@ -308,7 +308,6 @@ func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *Conf
 		if err := e.same(ctx, b); err != nil {
 			return err
 		}
-		ended := t.uploads
 		for _, u := range list {
 			if !rules.abandoned(u.Key, u.Started, e.Now()) {
 				continue
@@ -320,8 +319,8 @@ func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *Conf
 				return err
 			}
 		}
-		if some = len(list) == expirePage; some && ended == t.uploads { // otherwise the same page has room for more of its last key
-			after = list[len(list)-1].Key
+		if some = len(list) == expirePage; some {
+			after = list[len(list)-1].Cursor()
 		}
 	}
 	return nil

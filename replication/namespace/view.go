@@ -58,22 +58,30 @@ func (v *View) load(key []byte, into any) (bool, error) {
 		return false, err
 	}
 	if err := codec.dec.Unmarshal(b, into); err != nil {
-		return false, object.Errorf(object.KindCorrupt, "metadata record %x cannot be read: %w", key, err)
+		return false, errUnreadable(key, err)
 	}
 	return true, nil
 }
 
+func errUnreadable(key []byte, err error) error {
+	return object.Errorf(object.KindCorrupt, "metadata record %x cannot be read: %w", key, err)
+}
+
 // Inode is the record of a local inode; KindStale when there is none.
 func (v *View) Inode(id object.InodeID) (*object.Inode, error) {
-	var r inodeRec
-	ok, err := v.load(inodeKey(id), &r)
+	key := inodeKey(id)
+	b, ok, err := v.snap.Get(key)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
 		return nil, object.Errorf(object.KindStale, "inode %s does not exist", id)
 	}
-	return &r.I, nil
+	n, err := decodeInode(b)
+	if err != nil {
+		return nil, errUnreadable(key, err)
+	}
+	return n, nil
 }
 
 // Pinned is nil while the content that an inode had when its Change was pin is
@@ -157,8 +165,8 @@ func (v *View) has(key []byte) (bool, error) {
 func (v *View) ReadDir(dir object.InodeID, from string, plus, shadow bool, fn func(stored string, e object.DirEntry, moving *TxRef) bool) error {
 	prefix := dirPrefix(dir)
 	return v.snap.Ascend(dentryKey(dir, from), after(prefix), func(k, b []byte) (bool, error) {
-		var r dentryRec
-		if err := codec.dec.Unmarshal(b, &r); err != nil {
+		r, err := decodeDentry(b)
+		if err != nil {
 			return false, object.Errorf(object.KindCorrupt, "directory entry %x cannot be read: %w", k, err)
 		}
 		stored := string(k[len(prefix):])
@@ -173,7 +181,6 @@ func (v *View) ReadDir(dir object.InodeID, from string, plus, shadow bool, fn fu
 		}
 		e := object.DirEntry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}}
 		if plus && r.Inode.Partition() == v.part {
-			var err error
 			if e.Attr, err = v.Inode(r.Inode); err != nil && !object.IsKind(err, object.KindStale) {
 				return false, err
 			}

@@ -276,17 +276,21 @@ func (x uploadCall) listUploads() error {
 		idMarker = "" // S3 ignores it then
 	}
 	prefix, delimiter := x.query.Get("prefix"), x.query.Get("delimiter")
-	after := keyMarker
-	if after != "" && commonOf(after, prefix, delimiter) == after { // a page ended with that prefix: go on behind all that it stands for
-		after, idMarker = after+"\xff", "" // no UTF-8 has that byte
+	after, last := keyMarker, "" // last is the common prefix of the previous upload
+	switch {
+	case keyMarker != "" && commonOf(keyMarker, prefix, delimiter) == keyMarker:
+		// A page ended with that prefix. The loop skips those of its keys that are not UTF-8.
+		after, last, idMarker = keyMarker+"\xff", keyMarker, ""
+	case idMarker != "":
+		after = replication.Upload{Key: keyMarker, ID: idMarker}.Cursor()
 	}
-	uploads, err := x.uploadsBehind(after, idMarker)
+	uploads, err := x.node.Uploads(x.ctx, x.bucket, prefix, after, replication.MaxListLimit)
 	if err != nil {
 		return err
 	}
 	var list []uploadEntry
 	var prefixes []commonPrefix
-	last, nextKey, nextID, truncated := "", "", "", false
+	nextKey, nextID, truncated := "", "", false
 	for _, u := range uploads {
 		common := commonOf(u.Key, prefix, delimiter)
 		if common != "" && common == last {
@@ -341,23 +345,4 @@ func commonOf(key, prefix, delimiter string) string {
 		return ""
 	}
 	return key[:len(prefix)+i+len(delimiter)]
-}
-
-// uploadsBehind are the uploads behind a key, and those of the key itself that are behind an id.
-func (x uploadCall) uploadsBehind(key, id string) ([]replication.Upload, error) {
-	prefix := x.query.Get("prefix")
-	var list []replication.Upload
-	if id != "" && strings.HasPrefix(key, prefix) {
-		same, err := x.node.Uploads(x.ctx, x.bucket, key, "", replication.MaxListLimit)
-		if err != nil {
-			return nil, err
-		}
-		for _, u := range same {
-			if u.Key == key && u.ID > id {
-				list = append(list, u)
-			}
-		}
-	}
-	more, err := x.node.Uploads(x.ctx, x.bucket, prefix, key, replication.MaxListLimit)
-	return append(list, more...), err
 }

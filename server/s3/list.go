@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/xml"
+	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -61,8 +62,10 @@ func (x *call) paged(limitName string) (limit int, encode func(string) string, b
 
 // encodeName leaves '/' and writes a space as %20, which every way to decode understands.
 func encodeName(s string) string {
-	return strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(escape.Key(s)))
+	return queryToPath.Replace(url.QueryEscape(escape.Key(s)))
 }
+
+var queryToPath = strings.NewReplacer("%2F", "/", "+", "%20")
 
 type owner struct {
 	ID          string
@@ -115,18 +118,29 @@ func (x listCall) list(after string) (l listing, err error) {
 	return l, err
 }
 
-// contents are the objects of a page as XML. encoding/xml would take most of a listing's time.
-func (l *listing) contents(owned bool) []byte {
+// respond sends a page. document has all its elements but the objects, which follow IsTruncated.
+// encoding/xml would take most of the request's time for those.
+func (x listCall) respond(l *listing, document any, withOwner bool) error {
+	const (
+		mark        = "</IsTruncated>" // no text contains it, because text is escaped
+		usualObject = 384              // bytes
+	)
+	raw, err := xml.Marshal(document)
+	if err != nil {
+		return object.Errorf(object.KindInternal, "cannot encode the listing: %w", err)
+	}
 	var who *owner
-	if owned {
+	if withOwner {
 		who = ownerOf(l.bucket)
 	}
-	b := make([]byte, 0, len(l.page.Objects)*384)
+	head, tail, _ := bytes.Cut(raw, []byte(mark))
+	b := make([]byte, 0, len(xml.Header)+len(raw)+len(l.page.Objects)*usualObject)
+	b = append(append(append(b, xml.Header...), head...), mark...)
 	for _, o := range l.page.Objects {
 		e := entryOf(l.encode(o.Key), o.Inode, who)
 		b = e.append(b, "Contents")
 	}
-	return b
+	return x.g.send(x.Context, http.StatusOK, typeXML, append(b, tail...))
 }
 
 // append writes an element as encoding/xml does.
@@ -152,14 +166,21 @@ func (e *entry) append(b []byte, name string) []byte {
 	return append(append(append(b, "</"...), name...), '>')
 }
 
+// plainXML are the bytes that encoding/xml writes as they are.
+var plainXML = escape.PrintableExcept(`"'&<>`)
+
 func appendElement(b []byte, name, text string) []byte {
 	b = append(append(append(b, '<'), name...), '>')
-	if plain(text, `"'&<>`) {
-		b = append(b, text...)
-	} else {
-		out := bytes.NewBuffer(b)
-		_ = xml.EscapeText(out, []byte(text)) // a buffer takes everything
-		b = out.Bytes()
+	for text != "" {
+		n := plainXML.Span(text)
+		b, text = append(b, text[:n]...), text[n:]
+		if rest, ok := strings.CutPrefix(text, `"`); ok { // every ETag has two
+			b, text = append(b, "&#34;"...), rest
+		} else if text != "" {
+			out := bytes.NewBuffer(b)
+			_ = xml.EscapeText(out, []byte(text)) // a buffer takes everything
+			b, text = out.Bytes(), ""
+		}
 	}
 	return append(append(append(b, "</"...), name...), '>')
 }
@@ -187,7 +208,7 @@ func (x listCall) listObjects() error {
 	if err != nil {
 		return err
 	}
-	return x.xml(struct {
+	return x.respond(&l, struct {
 		XMLName        xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
 		Name           string
 		Prefix         string
@@ -197,11 +218,10 @@ func (x listCall) listObjects() error {
 		Delimiter      string `xml:",omitempty"`
 		EncodingType   string `xml:",omitempty"`
 		IsTruncated    bool
-		Contents       []byte `xml:",innerxml"`
 		CommonPrefixes []commonPrefix
 	}{Name: x.bucket, Prefix: l.encode(x.query.Get("prefix")), Marker: l.encode(marker), NextMarker: l.encode(l.page.Next), MaxKeys: l.max,
 		Delimiter: l.encode(x.query.Get("delimiter")), EncodingType: x.query.Get("encoding-type"), IsTruncated: l.page.Next != "",
-		Contents: l.contents(true), CommonPrefixes: l.prefixes()})
+		CommonPrefixes: l.prefixes()}, true)
 }
 
 func (x listCall) listObjectsV2() error {
@@ -224,7 +244,7 @@ func (x listCall) listObjectsV2() error {
 	if l.page.Next != "" {
 		next = base64.RawURLEncoding.EncodeToString([]byte(l.page.Next))
 	}
-	return x.xml(struct {
+	return x.respond(&l, struct {
 		XMLName               xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
 		Name                  string
 		Prefix                string
@@ -236,9 +256,8 @@ func (x listCall) listObjectsV2() error {
 		Delimiter             string `xml:",omitempty"`
 		EncodingType          string `xml:",omitempty"`
 		IsTruncated           bool
-		Contents              []byte `xml:",innerxml"`
 		CommonPrefixes        []commonPrefix
 	}{Name: x.bucket, Prefix: l.encode(x.query.Get("prefix")), StartAfter: l.encode(x.query.Get("start-after")), ContinuationToken: token,
 		NextContinuationToken: next, KeyCount: len(l.page.Objects) + len(l.page.Prefixes), MaxKeys: l.max, Delimiter: l.encode(x.query.Get("delimiter")),
-		EncodingType: x.query.Get("encoding-type"), IsTruncated: next != "", Contents: l.contents(x.query.Get("fetch-owner") == "true"), CommonPrefixes: l.prefixes()})
+		EncodingType: x.query.Get("encoding-type"), IsTruncated: next != "", CommonPrefixes: l.prefixes()}, x.query.Get("fetch-owner") == "true")
 }

@@ -3,8 +3,14 @@ package s3
 import (
 	"encoding/json"
 	"encoding/xml"
+	"math"
 	"reflect"
 	"testing"
+	"time"
+
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"github.com/skshohagmiah/bucketdb/replication"
 )
 
 // TestEntriesAsXML: what is written by hand is what encoding/xml writes.
@@ -45,5 +51,29 @@ func TestUsualRecords(t *testing.T) {
 		if r, ok := usualRecord(raw); ok && (bad != nil || !reflect.DeepEqual(r, want)) {
 			t.Errorf("%s is read as %+v, not %+v (%v)", raw, r, want, bad)
 		}
+	}
+}
+
+func TestStampHasMilliseconds(t *testing.T) {
+	t.Parallel()
+	for _, ns := range []int64{0, -1, 999_999, 1e6, 12e6, 1_700_000_000_123_999_999, math.MaxInt64, math.MinInt64} {
+		if got, want := stamp(ns), time.Unix(0, ns).UTC().Format("2006-01-02T15:04:05.000Z"); got != want {
+			t.Errorf("%d: got %s, want %s", ns, got, want)
+		}
+	}
+}
+
+func TestUploadsPagePastPrefixOfRawKeys(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for _, key := range []string{"a/\xffx", "b"} {
+		if _, err := f.node.CreateUpload(t.Context(), "box", key, replication.PutOptions{RawKey: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	page, err := f.ListMultipartUploads(t.Context(), &sdk.ListMultipartUploadsInput{
+		Bucket: new("box"), Delimiter: new("/"), KeyMarker: new("a/"), MaxUploads: new(int32(1))})
+	if err != nil || len(page.CommonPrefixes) != 0 || len(page.Uploads) != 1 {
+		t.Fatalf("the page after the prefix a/ is %+v, %v", page, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -67,21 +68,14 @@ func usualRecord(raw string) (r record, ok bool) {
 	raw, begins := strings.CutPrefix(raw, `{"etag":"`)
 	raw, ends := strings.CutSuffix(raw, `","whole":true}`)
 	etag, sum, both := strings.Cut(raw, `","checksum":"`)
-	if !begins || !ends || !both || !plain(etag, `"\`) || !plain(sum, `"\`) {
+	if !begins || !ends || !both || !plainJSON.All(etag) || !plainJSON.All(sum) {
 		return record{}, false
 	}
 	return record{ETag: etag, Checksum: sum, Whole: true}, true
 }
 
-// plain reports whether a text has printable characters of ASCII only, and none of those in but.
-func plain(text, but string) bool {
-	for i := range len(text) {
-		if c := text[i]; c < ' ' || c > '~' || strings.IndexByte(but, c) >= 0 {
-			return false
-		}
-	}
-	return true
-}
+// plainJSON are the bytes that stand for themselves in a JSON string.
+var plainJSON = escape.PrintableExcept(`"\`)
 
 // put writes the record into an inode's record to be.
 func (r record) put(n *object.Inode) {
@@ -278,7 +272,13 @@ func contentTypeOf(key string, n *object.Inode) string {
 func quote(etag string) string { return `"` + etag + `"` }
 
 // stamp is a time as S3 writes it in documents.
-func stamp(ns int64) string { return time.Unix(0, ns).UTC().Format("2006-01-02T15:04:05.000Z") }
+func stamp(ns int64) string {
+	// Package time formats RFC 3339 much faster than a layout with milliseconds.
+	t := time.Unix(0, ns).UTC()
+	b := t.AppendFormat(make([]byte, 0, 32), time.RFC3339)
+	ms := t.Nanosecond() / 1e6
+	return string(append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z'))
+}
 
 // packSizes writes the sizes of an object's parts, where few differ: "5242880x99,77".
 func packSizes(sizes []int64) string {

@@ -96,6 +96,10 @@ type Upload struct {
 	Inode       *object.Inode // the future object's record, if known
 }
 
+// Cursor is the position from which a listing of uploads continues with the next upload, which may
+// have the same key. No key contains NUL, so cursors sort by key and then by ID.
+func (u Upload) Cursor() string { return u.Key + "\x00" + u.ID }
+
 // Encryption asks for stored content to be encrypted.
 type Encryption struct {
 	// Key is a customer key of sse.KeySize bytes, which every read must supply again; nil: the

@@ -38,7 +38,9 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 		if o.Delimiter != "" && strings.HasPrefix(o.After, o.Prefix) && strings.HasSuffix(o.After, o.Delimiter) &&
 			len(o.After) >= len(o.Prefix)+len(o.Delimiter) &&
 			strings.Index(o.After[len(o.Prefix):], o.Delimiter) == len(o.After)-len(o.Prefix)-len(o.Delimiter) {
-			from = successor(o.After) // skip everything under the common prefix
+			if from = successor(o.After); from == "" { // skip everything under the common prefix
+				return types.ListPage{}, nil
+			}
 		}
 	}
 	var page types.ListPage
@@ -75,7 +77,7 @@ type lister struct {
 	from   string // keys below it are skipped; it only rises
 	page   types.ListPage
 	last   string
-	full   bool
+	full   bool      // the page takes no more keys
 	moved  int64     // the latest rename of a directory above the entries being listed
 	snap   *snapshot // nil if the page need not be consistent
 	// enter, if not nil, is called for each directory before its entries are read.
@@ -148,6 +150,9 @@ func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode,
 			return err
 		}
 		l.snap.addDir(at, fromParent, since, before)
+		if l.page.Objects == nil && len(entries) > minBatch {
+			l.page.Objects = make([]types.Object, 0, len(entries))
+		}
 		for i, e := range entries {
 			if more, err := l.entry(base+stored[i], e); err != nil || !more || l.full {
 				return err
@@ -236,6 +241,7 @@ func (l *lister) emit(key string, ino *object.Inode) {
 			common := key[:len(l.o.Prefix)+i+len(d)]
 			l.page.Prefixes = append(l.page.Prefixes, common)
 			l.last, l.from = common, successor(common)
+			l.full = l.from == ""
 			return
 		}
 	}
@@ -243,7 +249,7 @@ func (l *lister) emit(key string, ino *object.Inode) {
 	l.last, l.from = key, key+"\x00"
 }
 
-// successor returns the first key after all keys that begin with p.
+// successor returns the first key after all keys that begin with p, or "" if there is none.
 func successor(p string) string {
 	b := []byte(p)
 	for i := len(b) - 1; i >= 0; i-- {
@@ -251,7 +257,7 @@ func successor(p string) string {
 			return string(b[:i+1])
 		}
 	}
-	return "\U0010ffff\U0010ffff" // after every valid key
+	return ""
 }
 
 // WithVersions returns a service that also lists the hidden directory of noncurrent versions.

@@ -250,7 +250,8 @@ func (svc *Service) partRecs(
 	return recs, err
 }
 
-// Uploads lists, in key order, up to limit uploads of a bucket with keys greater than after.
+// Uploads lists up to limit uploads of a bucket, ordered by key and ID. It starts after all uploads
+// of the key after or, if that is an upload's Cursor, after that upload.
 func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, limit int) ([]types.Upload, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
@@ -259,11 +260,13 @@ func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, l
 	if limit <= 0 || limit > types.MaxListLimit {
 		limit = types.DefaultListLimit
 	}
+	afterKey, afterID, withinKey := strings.Cut(after, "\x00")
 	var list []types.Upload
 	for part := range svc.Coord.PartitionIDs(coord.FirstData) {
 		err := svc.Coord.InView(ctx, part, func(v *namespace.View) error {
 			return v.Uploads(object.UploadID{}, func(id object.UploadID, r namespace.UploadRec) bool {
-				if !r.Ended && r.Bucket == b.Root && strings.HasPrefix(r.Key, prefix) && r.Key > after {
+				follows := r.Key > afterKey || withinKey && r.Key == afterKey && uploadName(part, id) > afterID
+				if follows && !r.Ended && r.Bucket == b.Root && strings.HasPrefix(r.Key, prefix) {
 					u := asUpload(part, id, r)
 					u.Inode = &r.Node
 					list = append(list, u)

@@ -101,10 +101,14 @@ func (res *Resolver) readDirOnce(
 		if !at.IsDir() {
 			return object.Errorf(object.KindNotDirectory, "it is not a directory")
 		}
-		return v.ReadDir(dir, from, plus, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
+		err = v.ReadDir(dir, from, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
 			entries, stored, moving = append(entries, e), append(stored, s), tx
 			return len(entries) < limit && tx == nil
 		})
+		if err != nil || !plus || moving != nil {
+			return err
+		}
+		return v.FillAttrs(entries)
 	}
 	if v := frozen[dir.Partition()]; v != nil {
 		err = read(v)
@@ -116,28 +120,17 @@ func (res *Resolver) readDirOnce(
 
 // fillAttrs reads the inodes that live in other partitions, and reports whether all still exist.
 func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (complete bool, err error) {
-	complete = true
-	remote := map[object.PartitionID][]int{}
-	for i, e := range entries {
-		if e.Attr == nil {
-			remote[e.Inode.Partition()] = append(remote[e.Inode.Partition()], i)
+	missing := func(e object.DirEntry) bool { return e.Attr == nil }
+	parts := map[object.PartitionID]bool{}
+	for _, e := range entries {
+		if missing(e) {
+			parts[e.Inode.Partition()] = true
 		}
 	}
-	for part, list := range remote {
-		err := res.Coord.InView(ctx, part, func(v *namespace.View) error {
-			for _, i := range list {
-				ino, err := v.Inode(entries[i].Inode)
-				if err != nil && !object.IsKind(err, object.KindStale) {
-					return err
-				}
-				entries[i].Attr = ino
-				complete = complete && ino != nil
-			}
-			return nil
-		})
-		if err != nil {
+	for part := range parts {
+		if err := res.Coord.InView(ctx, part, func(v *namespace.View) error { return v.FillAttrs(entries) }); err != nil {
 			return false, err
 		}
 	}
-	return complete, nil
+	return !slices.ContainsFunc(entries, missing), nil
 }
