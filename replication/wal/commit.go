@@ -19,6 +19,9 @@ type request struct {
 	// retire, unless 0, tells readers of the log that older segments are not needed.
 	retire uint64
 
+	// written, unless nil, is called between the write and the sync.
+	written func()
+
 	// alone is run by the leader on its own, in place of a batch.
 	alone func() error
 
@@ -155,6 +158,14 @@ func (l *Log) commitBatch(batch []*request) error {
 	b := l.assemble(h, reqs)
 	if n, err := l.active.file.WriteAt(b, l.active.end); err != nil {
 		return l.writeFailed(n, fmt.Errorf("writing log segment %s: %w", l.active.path, err))
+	}
+	for _, r := range reqs {
+		if r.written != nil {
+			r.written()
+		}
+	}
+	if err := l.active.preallocate(h.span()); err != nil {
+		return l.stop(fmt.Errorf("writing log segment %s: %w", l.active.path, err))
 	}
 	if err := l.active.file.Sync(opAppendSync); err != nil {
 		return l.stop(fmt.Errorf("syncing log segment %s: %w", l.active.path, err))

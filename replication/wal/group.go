@@ -192,7 +192,12 @@ func (g *Group) StoreLog(e *raft.Log) error { return g.StoreLogs([]*raft.Log{e})
 // StoreLogs makes the entries durable, all or none. An entry replaces one of the
 // same index; gaps may be left. The entries' slices are kept in memory for a
 // while and must not be changed afterwards.
-func (g *Group) StoreLogs(logs []*raft.Log) error {
+func (g *Group) StoreLogs(logs []*raft.Log) error { return g.StoreLogsNotify(logs, nil) }
+
+// StoreLogsNotify is StoreLogs that calls written, unless nil, once the entries are written and
+// before they are synced. From then on it can fail only by stopping the log. written may run on
+// another goroutine, and must not block.
+func (g *Group) StoreLogsNotify(logs []*raft.Log, written func()) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -204,7 +209,12 @@ func (g *Group) StoreLogs(logs []*raft.Log) error {
 		recs[i] = record{typ: recEntry, group: g.id, entry: *e}
 		recs[i].entry.Data, recs[i].entry.Extensions = orNil(e.Data), orNil(e.Extensions)
 	}
-	return g.l.commit(recs...)
+	r, err := newRequest(recs)
+	if err != nil {
+		return err
+	}
+	r.written = written
+	return g.l.enqueue(r)
 }
 
 // DeleteRange durably deletes the entries lo..hi, of either end of the log.

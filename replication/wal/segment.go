@@ -68,6 +68,8 @@ type segment struct {
 
 	end  int64 // where the next batch goes; only the leader writes it, under Log.mu
 	live int64 // bytes of live records; guarded by Log.mu
+
+	allocated int64 // bytes that were written at least once; the leader's
 }
 
 // kind says what a batch header stands for. On disk: append only.
@@ -287,4 +289,29 @@ func (s *segment) seal(oldest uint64) error {
 		return err
 	}
 	return s.file.Truncate(opSealTruncate, s.end+batchHead)
+}
+
+const (
+	// maxPreallocation is how far zeros are written ahead of the batches at most.
+	maxPreallocation = 1 << 20
+	// largeBatch is the size from which writing every byte twice costs more than allocating.
+	largeBatch = 128 << 10
+)
+
+var zeros [maxPreallocation]byte
+
+// preallocate writes zeros after a batch of span bytes at s.end that has reached the file's hole.
+// The batches that follow then overwrite allocated blocks, and their syncs write no filesystem
+// metadata. The distance doubles, so that a segment that sees little use stays small.
+func (s *segment) preallocate(span int64) error {
+	end := s.end + span
+	if end+batchHead <= s.allocated || span >= largeBatch {
+		return nil
+	}
+	n, err := s.file.WriteAt(zeros[:min(end, maxPreallocation, s.size-end)], end)
+	s.allocated = end + int64(n)
+	if object.IsKind(err, object.KindNoSpace) {
+		return nil // the batch itself had room
+	}
+	return err
 }
