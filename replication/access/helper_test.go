@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // part is the partition of the tests.
@@ -138,6 +139,7 @@ type node struct {
 
 	*Partitions
 	wire    *transport.Node
+	disk    *vfs.Faulty // under the log
 	log     *wal.Log
 	db      *meta.DB
 	group   *group.Group
@@ -268,7 +270,8 @@ func (n *node) openReplica() {
 	t := n.c.t
 	t.Helper()
 	var err error
-	n.log, err = wal.Open(wal.Options{Dir: filepath.Join(n.dir, "wal"), SegmentBytes: 4 << 20})
+	n.disk = vfs.NewFaulty(vfs.OS())
+	n.log, err = wal.Open(wal.Options{FS: n.disk, Dir: filepath.Join(n.dir, "wal"), SegmentBytes: 4 << 20})
 	must(t, err)
 	n.db, err = meta.Open(meta.Options{Dir: filepath.Join(n.dir, "meta"), MemTableBytes: 8 << 20, BlockCacheBytes: 4 << 20, IndexCacheBytes: 4 << 20})
 	must(t, err)

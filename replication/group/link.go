@@ -37,6 +37,8 @@ type link struct {
 	g      *Group
 	rpcs   chan raft.RPC
 	ending chan struct{} // closed when raft is about to be stopped
+
+	pipelines pipelines
 }
 
 func newLink(g *Group, rpcs chan raft.RPC) *link {
@@ -131,27 +133,6 @@ func (l *link) appendEntries(id raft.ServerID, to raft.ServerAddress, args *raft
 	}
 	l.g.reads.answered(id, args.Term, seq, resp)
 	return nil
-}
-
-// AppendEntriesPipeline is raft.Transport's.
-func (l *link) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := l.Peers.AppendEntriesPipeline(id, to)
-	if err != nil {
-		return nil, err
-	}
-	return pipeline{p, id}, nil
-}
-
-type pipeline struct {
-	raft.AppendPipeline
-	to raft.ServerID
-}
-
-// AppendEntries is raft.AppendPipeline's.
-func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	c := *args
-	c.RPCHeader = toward(args.RPCHeader, p.to)
-	return p.AppendPipeline.AppendEntries(&c, resp)
 }
 
 var errQueued = errors.New("a membership change from an earlier term is not resolved yet")

@@ -50,10 +50,14 @@ func (l *logs) DeleteRange(lo, hi uint64) error {
 // StoreLog is StoreLogs of one entry.
 func (l *logs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs is raft.LogStore's.
+// StoreLogs is raft.LogStore's. A leader sends the entries to its followers while it syncs them.
 func (l *logs) StoreLogs(entries []*raft.Log) error {
+	var written func()
+	if i := l.g.now(); i != nil && i.State() == raft.Leader && !changesMembers(entries) {
+		written = func() { i.link.pipelines.sendEarly(entries, i.CommitIndex()) }
+	}
 	for {
-		err := l.Group.StoreLogs(entries)
+		err := l.StoreLogsNotify(entries, written)
 		switch {
 		case err == nil:
 			l.truncated = false

@@ -323,30 +323,39 @@ func (g *Group) sendAppend(ctx context.Context, l *link, node string, args *raft
 	defer cancel()
 	parts := split(args, appendSize)
 	for i, part := range parts {
-		seq, has := g.sent.Add(1), lastOf(part)
-		size := 64
+		size := 0
 		for _, e := range part.Entries {
 			size += entrySize(e)
 		}
-		if size > limitBulk {
+		if appendHead+size > limitBulk {
 			return object.Errorf(object.KindTooLarge, "a raft entry of %d bytes cannot be sent; at most %d", size, MaxEntry)
 		}
-		last := i == len(parts)-1
-		ex := &exchange{done: func(f frame, err error) bool {
-			var resp raft.AppendEntriesResponse
-			if err = settle(f, err, &resp); err == nil {
-				g.acknowledged(node, seq, args.Term, has, &resp)
-			}
-			if last {
-				done(resp, err)
-			}
-			return true
-		}}
-		if _, err := l.send(ctx, appendRequest(newFrame(frameRaft, size), g.id, part), ex); err != nil {
+		answered := done
+		if i < len(parts)-1 {
+			answered = func(raft.AppendEntriesResponse, error) {}
+		}
+		frame, ex := g.appendFrame(node, part, size, answered)
+		if _, err := l.send(ctx, frame, ex); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// appendHead is the room in a frame for the fields of an AppendEntries other than its entries.
+const appendHead = 64
+
+// appendFrame encodes a request whose entries have size bytes. The exchange passes the response to done.
+func (g *Group) appendFrame(node string, args *raft.AppendEntriesRequest, size int, done func(raft.AppendEntriesResponse, error)) ([]byte, *exchange) {
+	seq, term, has := g.sent.Add(1), args.Term, lastOf(args)
+	return appendRequest(newFrame(frameRaft, appendHead+size), g.id, args), &exchange{done: func(f frame, err error) bool {
+		var resp raft.AppendEntriesResponse
+		if err = settle(f, err, &resp); err == nil {
+			g.acknowledged(node, seq, term, has, &resp)
+		}
+		done(resp, err)
+		return true
+	}}
 }
 
 // InstallSnapshot streams a snapshot of args.Size bytes, at the rate that the node

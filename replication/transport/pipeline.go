@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,12 @@ type pipeline struct {
 	// told is the last request, if it had no entries; raft makes one at a time.
 	told   *raft.AppendEntriesRequest
 	repeat atomic.Bool // one that says the same again is under way
+
+	sending sync.Mutex // held while a request is made; guards what follows
+	header  raft.RPCHeader
+	term    uint64
+	end     entryID // header, term and last entry of Raft's last request
+	early   *early  // sent, and not yet requested by Raft
 }
 
 // AppendEntriesPipeline opens a pipeline. It does not wait for the peer.
@@ -52,10 +59,17 @@ func (pl *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.Ap
 		return nil, errTerm()
 	}
 	pl.g.leads(pl.p.node, args)
+	pl.sending.Lock()
+	defer pl.sending.Unlock()
+	pl.header, pl.term, pl.end = args.RPCHeader, args.Term, lastOf(args)
+	repeats := pl.saysNothing(args)
+	if f := pl.claimEarly(args, resp); f != nil {
+		return f, nil
+	}
 	l := pl.l.Load()
 	// Only while nothing is unanswered: a repeat that overtook the entries before it would be refused
 	// for their want, and that ends the pipeline.
-	if pl.saysNothing(args) && len(pl.slots) == 0 && l != nil && l.failure() == nil && !pl.repeat.Swap(true) {
+	if repeats && len(pl.slots) == 0 && l != nil && l.failure() == nil && !pl.repeat.Swap(true) {
 		return pl.withBeats(args, resp), nil
 	}
 	if err := pl.take(); err != nil {

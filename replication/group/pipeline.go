@@ -1,0 +1,65 @@
+package group
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// earlySender is a pipeline that can send entries while the leader syncs them. SendEarly never
+// blocks, and may send nothing.
+type earlySender interface {
+	SendEarly(entries []*raft.Log, committed uint64)
+}
+
+// pipelines are a leader's open pipelines that can send early.
+type pipelines struct {
+	mu   sync.Mutex
+	open []earlySender
+}
+
+func (ps *pipelines) sendEarly(entries []*raft.Log, committed uint64) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.open {
+		p.SendEarly(entries, committed)
+	}
+}
+
+// AppendEntriesPipeline is raft.Transport's.
+func (l *link) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := l.Peers.AppendEntriesPipeline(id, to)
+	if err != nil {
+		return nil, err
+	}
+	if s, ok := p.(earlySender); ok {
+		l.pipelines.mu.Lock()
+		l.pipelines.open = append(l.pipelines.open, s)
+		l.pipelines.mu.Unlock()
+	}
+	return pipeline{p, id, &l.pipelines}, nil
+}
+
+type pipeline struct {
+	raft.AppendPipeline
+	to  raft.ServerID
+	all *pipelines
+}
+
+// AppendEntries is raft.AppendPipeline's.
+func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	c := *args
+	c.RPCHeader = toward(args.RPCHeader, p.to)
+	return p.AppendPipeline.AppendEntries(&c, resp)
+}
+
+// Close is raft.AppendPipeline's.
+func (p pipeline) Close() error {
+	if s, ok := p.AppendPipeline.(earlySender); ok {
+		p.all.mu.Lock()
+		p.all.open = slices.DeleteFunc(p.all.open, func(o earlySender) bool { return o == s })
+		p.all.mu.Unlock()
+	}
+	return p.AppendPipeline.Close()
+}
