@@ -119,8 +119,12 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 		return 0, s.err
 	}
 	last := entries[n-1].Index
+	commit := txn.CommitBuffered
+	if s.controlled {
+		commit = txn.Commit
+	}
 	m.names.begin(&s.touched)
-	err := txn.Commit(last)
+	err := commit(last)
 	m.names.end()
 	if err != nil {
 		return 0, err

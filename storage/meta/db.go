@@ -1,5 +1,5 @@
 // Package meta keeps one node's metadata: one Badger database, cut into ordered
-// key ranges by partition, whose state after any stop is a prefix of its commits.
+// key ranges by partition. After any stop, a partition's state is a prefix of its commits.
 //
 // DESIGN.md beside this file says why the memtable logs are never read.
 //
@@ -13,8 +13,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -73,6 +76,7 @@ type DB struct {
 	lines  *badgerLog
 
 	maxKeys, maxBytes int
+	bufferDelay       time.Duration
 
 	mu         sync.Mutex // guards partitions and flushed
 	partitions map[object.PartitionID]*Partition
@@ -130,7 +134,7 @@ func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
 	if err != nil {
 		return nil, object.Errorf(object.KindOf(err), "opening the metadata database in %s: %w", opts.Dir, err)
 	}
-	db := &DB{badger: b, dir: dir, log: log, lines: lines, partitions: map[object.PartitionID]*Partition{}, stopSpares: make(chan struct{})}
+	db := &DB{badger: b, dir: dir, log: log, lines: lines, bufferDelay: bufferDelay, partitions: map[object.PartitionID]*Partition{}, stopSpares: make(chan struct{})}
 	db.spares.Go(func() { dropSpares(allocators(b), db.stopSpares) })
 	// Badger wants strictly less than its limits, and counts one entry and some
 	// bytes of its own.
@@ -237,6 +241,12 @@ func (db *DB) Partition(p object.PartitionID) *Partition {
 	return part
 }
 
+func (db *DB) allPartitions() []*Partition {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	return slices.Collect(maps.Values(db.partitions))
+}
+
 // MaxTxn is what one Txn may hold, in keys and in bytes as Txn.Size counts them.
 func (db *DB) MaxTxn() (keys, bytes int) { return db.maxKeys, db.maxBytes }
 
@@ -277,6 +287,9 @@ func (db *DB) tableBytes() (sum int64) {
 // transactions must have ended. Only the first call does anything.
 func (db *DB) Close() error {
 	db.closing.Do(func() {
+		if err := db.drainAll(); err != nil {
+			db.log.Warn("buffered metadata was not stored; the next start replays it from the log", "error", err)
+		}
 		db.closed.Store(true)
 		if db.closeErr = db.closeBadger(); db.closeErr != nil {
 			db.closeErr = errors.Join(db.closeErr, db.dir.unlock())

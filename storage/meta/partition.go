@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -30,8 +31,15 @@ type Partition struct {
 	prefix []byte // 2 bytes, big endian
 	id     object.PartitionID
 
-	writing sync.Mutex // held by the open Txn
 	applied atomic.Uint64
+	stored  atomic.Uint64 // the applied index that Badger has
+
+	writing    sync.Mutex // held by the open Txn, or to drain the buffer; guards the next two
+	txns       uint64     // counts calls of Begin
+	drainTimer *time.Timer
+
+	bufferMu sync.Mutex
+	buffer   *buffer // nil: Badger has every commit; changed under both locks
 
 	trailMu sync.Mutex // guards trail; taken last
 	trail   trail
@@ -50,6 +58,7 @@ func (p *Partition) Applied() uint64 { return p.applied.Load() }
 // recovered sets the index found at Open: what Open finds is in the tables.
 func (p *Partition) recovered(applied uint64) {
 	p.applied.Store(applied)
+	p.stored.Store(applied)
 	p.trailMu.Lock()
 	defer p.trailMu.Unlock()
 	p.trail = trail{durable: applied}
@@ -64,31 +73,33 @@ func (p *Partition) Durable() uint64 {
 		defer p.trailMu.Unlock()
 		return p.trail.durable
 	}
-	applied := p.Applied()
+	stored := p.stored.Load()
 	now := p.db.newest()
 	bound := now.version()
 	now.discard()
 	flushed := p.db.tableVersion()
 	p.trailMu.Lock()
 	defer p.trailMu.Unlock()
-	p.trail.note(bound, applied)
+	p.trail.note(bound, stored)
 	return p.trail.advance(flushed)
 }
 
 // View is a consistent snapshot. Close it soon: it holds old versions back.
 func (p *Partition) View() *Snapshot {
-	return &Snapshot{part: p, counted: p.db.views.open(), ranger: p.db.newest()}
+	return &Snapshot{part: p, state: p.current()}
 }
 
 // Begin starts the partition's one transaction; a second Begin waits until the
 // first has ended. It must end with Commit or Discard.
 func (p *Partition) Begin() *Txn {
 	p.writing.Lock()
-	t := &Txn{part: p, ranger: p.db.newest()}
-	// All commits before this one have a version of at most the read version:
-	// Badger does not tell a transaction's own.
+	p.txns++
+	t := &Txn{part: p, state: p.current(), number: p.txns}
+	t.changes = t.changes.fork()
+	// Badger does not report a transaction's version, but every stored one has at most the version
+	// that this one reads.
 	p.trailMu.Lock()
-	p.trail.note(t.ranger.version(), p.applied.Load())
+	p.trail.note(t.version(), p.stored.Load())
 	p.trailMu.Unlock()
 	return t
 }
@@ -130,41 +141,34 @@ func (p *Partition) dropSome() (more bool, err error) {
 	if n == 0 {
 		return false, t.forget()
 	}
-	return true, t.commit(p.applied.Load())
+	return true, t.Commit(p.applied.Load())
 }
 
 // Snapshot is a Reader of the state at the time of View.
 type Snapshot struct {
-	part    *Partition
-	ranger  ranger
-	counted *atomic.Int64 // of openViews; nil once closed
+	part *Partition
+	state
+	closed bool
 }
 
 // Get is Reader's.
-func (s *Snapshot) Get(key []byte) ([]byte, bool, error) {
-	if err := s.part.db.usable("get"); err != nil {
-		return nil, false, err
-	}
-	value, found, err := s.ranger.get(s.part.full(key))
-	return value, found, storeError("get", err)
-}
+func (s *Snapshot) Get(key []byte) ([]byte, bool, error) { return s.read(s.part, key) }
 
 // Ascend is Reader's.
 func (s *Snapshot) Ascend(start, end []byte, fn func(key, value []byte) (bool, error)) error {
-	return s.part.scan(s.ranger, nil, start, end, false, fn)
+	return s.part.scan(s.state, start, end, false, fn)
 }
 
 // Descend is Reader's.
 func (s *Snapshot) Descend(start, end []byte, fn func(key, value []byte) (bool, error)) error {
-	return s.part.scan(s.ranger, nil, start, end, true, fn)
+	return s.part.scan(s.state, start, end, true, fn)
 }
 
 // Close ends the snapshot; more than once does no harm.
 func (s *Snapshot) Close() error {
-	s.ranger.discard()
-	if s.counted != nil {
-		s.counted.Add(-1)
-		s.counted = nil
+	if !s.closed {
+		s.closed = true
+		s.release()
 	}
 	return nil
 }

@@ -104,13 +104,10 @@ func (db *DB) Flush(ctx context.Context) error {
 	if err := db.usable("flush"); err != nil {
 		return err
 	}
-	db.mu.Lock()
-	partitions := make([]*Partition, 0, len(db.partitions))
-	for _, p := range db.partitions {
-		partitions = append(partitions, p)
+	if err := db.drainAll(); err != nil {
+		return err
 	}
-	db.mu.Unlock()
-	for _, p := range partitions {
+	for _, p := range db.allPartitions() {
 		p.Durable() // notes the applied index under a version that the flush will cover
 	}
 
@@ -143,10 +140,12 @@ func (db *DB) Flush(ctx context.Context) error {
 	return nil
 }
 
+func paddingKey() []byte { return binary.BigEndian.AppendUint16(nil, paddingPrefix) }
+
 func (db *DB) pad(value []byte) error {
 	w := db.badger.NewTransaction(true)
 	defer w.Discard()
-	if err := w.Set(binary.BigEndian.AppendUint16(nil, paddingPrefix), value); err != nil {
+	if err := w.Set(paddingKey(), value); err != nil {
 		return storeError("flush", err)
 	}
 	return storeError("flush", db.commit(w))

@@ -1,10 +1,6 @@
 package meta
 
 import (
-	"encoding/binary"
-	"errors"
-	"slices"
-
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -13,32 +9,24 @@ import (
 // Txn is a partition's one open transaction: a Reader that sees its own writes.
 // It is for one goroutine.
 type Txn struct {
-	part    *Partition
-	ranger  ranger
-	pending overlay
-	ended   bool
+	part        *Partition
+	state              // its changes are the buffer's and its own
+	number      uint64 // marks its own changes
+	keys, bytes int    // of its own changes
+	ended       bool
 }
 
 // Get is Reader's.
-func (t *Txn) Get(key []byte) ([]byte, bool, error) {
-	if e := t.pending.get(key); e != nil {
-		return e.value, !e.deleted, nil
-	}
-	if err := t.part.db.usable("get"); err != nil {
-		return nil, false, err
-	}
-	value, found, err := t.ranger.get(t.part.full(key))
-	return value, found, storeError("get", err)
-}
+func (t *Txn) Get(key []byte) ([]byte, bool, error) { return t.read(t.part, key) }
 
 // Ascend is Reader's.
 func (t *Txn) Ascend(start, end []byte, fn func(key, value []byte) (bool, error)) error {
-	return t.part.scan(t.ranger, &t.pending, start, end, false, fn)
+	return t.part.scan(t.state, start, end, false, fn)
 }
 
 // Descend is Reader's.
 func (t *Txn) Descend(start, end []byte, fn func(key, value []byte) (bool, error)) error {
-	return t.part.scan(t.ranger, &t.pending, start, end, true, fn)
+	return t.part.scan(t.state, start, end, true, fn)
 }
 
 // Set puts value under key; it copies both. KindTooLarge, with nothing changed,
@@ -47,50 +35,79 @@ func (t *Txn) Set(key, value []byte) error {
 	if len(value) > MaxValue {
 		return object.Errorf(object.KindTooLarge, "a metadata value of %d bytes exceeds the limit of %d", len(value), MaxValue)
 	}
-	if err := t.room(key, value); err != nil {
-		return err
-	}
 	// Never nil, so that an empty value and none stay apart.
-	t.pending.put(key, append(make([]byte, 0, len(value)), value...), false)
-	return nil
+	return t.add(entry{key: string(key), value: append(make([]byte, 0, len(value)), value...)})
 }
 
 // Delete removes key, which need not be there. Errors as Set's.
-func (t *Txn) Delete(key []byte) error {
-	if err := t.room(key, nil); err != nil {
-		return err
+func (t *Txn) Delete(key []byte) error { return t.add(entry{key: string(key), deleted: true}) }
+
+// add counts only the Txn's own changes against the limits. What is buffered differs between
+// replicas, and all must refuse the same entries.
+func (t *Txn) add(e entry) error {
+	if t.ended {
+		return errEnded()
 	}
-	t.pending.put(key, nil, true)
+	if len(e.key) > MaxKey {
+		return object.Errorf(object.KindTooLarge, "a metadata key of %d bytes exceeds the limit of %d", len(e.key), MaxKey)
+	}
+	keys, bytes := t.keys+1, t.bytes+e.size()
+	if old, ok := t.changes.get(e.key); ok && old.txn == t.number {
+		keys, bytes = keys-1, bytes-old.size()
+	}
+	if maxKeys, maxBytes := t.part.db.MaxTxn(); keys > maxKeys || bytes > maxBytes {
+		return object.Errorf(object.KindTooLarge, "one metadata transaction holds at most %d keys and %d bytes", maxKeys, maxBytes)
+	}
+	e.txn, t.keys, t.bytes = t.number, keys, bytes
+	t.changes.put(e)
 	return nil
 }
 
-func (t *Txn) room(key, value []byte) error {
-	if t.ended {
-		return object.Errorf(object.KindInternal, "the metadata transaction has ended")
-	}
-	if len(key) > MaxKey {
-		return object.Errorf(object.KindTooLarge, "a metadata key of %d bytes exceeds the limit of %d", len(key), MaxKey)
-	}
-	keys, bytes := t.pending.grows(key, value)
-	maxKeys, maxBytes := t.part.db.MaxTxn()
-	if len(t.pending.byKey)+keys > maxKeys || t.pending.bytes+bytes > maxBytes {
-		return object.Errorf(object.KindTooLarge, "one metadata transaction holds at most %d keys and %d bytes", maxKeys, maxBytes)
-	}
-	return nil
+func errEnded() error {
+	return object.Errorf(object.KindInternal, "the metadata transaction has ended")
 }
 
 // Size is how much the Txn holds, as DB.MaxTxn counts.
-func (t *Txn) Size() (keys, bytes int) { return len(t.pending.byKey), t.pending.bytes }
+func (t *Txn) Size() (keys, bytes int) { return t.keys, t.bytes }
 
 // Commit makes the changes visible, all at once and together with the applied
 // index, which must not sink, and ends the Txn. It is not durable yet: see
 // Partition.Durable. After an error nothing has changed.
 func (t *Txn) Commit(applied uint64) error {
+	defer t.Discard()
+	if err := t.mayCommit(applied); err != nil {
+		return err
+	}
+	return t.writeThrough(applied, func(w *badger.Txn, _ int) error { return t.part.setApplied(w, applied) })
+}
+
+// CommitBuffered is Commit that does not wait for Badger unless the partition's write buffer is
+// full. A crash may then keep a later commit of another partition and lose this one.
+func (t *Txn) CommitBuffered(applied uint64) error {
+	defer t.Discard()
+	if err := t.mayCommit(applied); err != nil {
+		return err
+	}
+	p, b := t.part, &buffer{state: t.state, applied: applied, keys: t.keys, bytes: t.bytes}
+	if old := p.buffer; old != nil {
+		b.keys, b.bytes = b.keys+old.keys, b.bytes+old.bytes
+	}
+	if b.keys > p.db.maxKeys/2 || b.bytes > min(bufferBytes, p.db.maxBytes/2) {
+		return t.Commit(applied)
+	}
+	p.setBuffer(b)
+	p.applied.Store(applied)
+	return nil
+}
+
+func (t *Txn) mayCommit(applied uint64) error {
+	if t.ended {
+		return errEnded()
+	}
 	if last := t.part.Applied(); applied < last {
-		t.Discard()
 		return object.Errorf(object.KindInternal, "partition %d: commit of index %d after %d", t.part.id, applied, last)
 	}
-	return t.commit(applied)
+	return t.part.db.usable("commit")
 }
 
 // Discard ends the Txn without a trace; after Commit it does nothing.
@@ -99,18 +116,13 @@ func (t *Txn) Discard() {
 		return
 	}
 	t.ended = true
-	t.ranger.discard()
+	t.release()
 	t.part.writing.Unlock()
 }
 
-func (t *Txn) commit(applied uint64) error {
-	index := binary.BigEndian.AppendUint64(nil, applied)
-	return t.write(applied, func(w *badger.Txn) error { return w.Set(t.part.appliedKey(), index) })
-}
-
-// forget removes the partition's applied index.
+// forget commits the Txn without the partition's applied index.
 func (t *Txn) forget() error {
-	if err := t.write(0, func(w *badger.Txn) error { return w.Delete(t.part.appliedKey()) }); err != nil {
+	if err := t.writeThrough(0, func(w *badger.Txn, _ int) error { return w.Delete(t.part.appliedKey()) }); err != nil {
 		return err
 	}
 	t.part.trailMu.Lock()
@@ -119,49 +131,14 @@ func (t *Txn) forget() error {
 	return nil
 }
 
-// write commits the pending changes and what system adds, and ends the Txn.
-func (t *Txn) write(applied uint64, system func(*badger.Txn) error) error {
-	if t.ended {
-		return object.Errorf(object.KindInternal, "the metadata transaction has ended")
-	}
-	defer t.Discard()
-	if err := t.part.db.usable("commit"); err != nil {
+// writeThrough gives Badger the buffer, and then the Txn's own changes with what finish adds.
+func (t *Txn) writeThrough(applied uint64, finish func(*badger.Txn, int) error) error {
+	if err := t.part.drainLocked(); err != nil {
 		return err
 	}
-	// Reads in an updating transaction are remembered for conflicts, even with
-	// conflict detection off; so it is made only now.
-	w := t.part.db.badger.NewTransaction(true)
-	defer w.Discard()
-	deleted := int64(0)
-	err := t.pending.each(func(e *entry) error {
-		key := slices.Concat(t.part.prefix, []byte(e.key))
-		if e.deleted {
-			deleted++
-			return w.Delete(key)
-		}
-		return w.Set(key, e.value)
-	})
-	if err = errors.Join(err, system(w)); err != nil {
-		return storeError("commit", err)
-	}
-	if err := t.part.db.commit(w); err != nil {
-		return storeError("commit", err)
+	if err := t.part.store(t.changes, t.number, applied, finish); err != nil {
+		return err
 	}
 	t.part.applied.Store(applied)
-	t.part.db.writtenBytes.Add(int64(t.pending.bytes))
-	t.part.db.deletedKeys.Add(deleted)
 	return nil
-}
-
-// commit waits for Badger, which waits for room, which waits for compactions: while
-// one is held without an end, whether w is kept is unknown until the next start.
-func (db *DB) commit(w *badger.Txn) error {
-	done := make(chan error, 1)
-	w.CommitWith(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return err
-	case <-db.lines.stuck:
-		return db.lines.held()
-	}
 }

@@ -1,0 +1,105 @@
+package meta
+
+import "bytes"
+
+// scan merges the stored keys of a state with its changes over [start, end) of the partition.
+// fn may change what lies ahead.
+func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (err error) {
+	if err := p.db.usable("scan"); err != nil {
+		return err
+	}
+	if end != nil && bytes.Compare(start, end) >= 0 {
+		return nil
+	}
+	lo, hi := p.limits(start, end)
+	w := s.open(lo, hi, reverse)
+	defer w.close(&err)
+	c := newCursor(s.changes, start, end, reverse)
+	for {
+		stored := w.within(lo, hi, reverse)
+		var key []byte
+		if stored {
+			key = w.key()[len(p.prefix):]
+		}
+		more, err := true, error(nil)
+		switch e, ok := c.peek(); {
+		case ok && (!stored || !c.before(key, e.key)):
+			stored = stored && string(key) == e.key // the change replaces the stored key
+			c.pop()
+			if !e.deleted {
+				more, err = fn([]byte(e.key), e.value)
+			}
+		case stored:
+			c.pass(key)
+			more, err = w.give(len(p.prefix), fn)
+		default:
+			return nil
+		}
+		if err != nil || !more {
+			return err
+		}
+		if stored {
+			w.next()
+		}
+	}
+}
+
+// cursor walks the changes of a scan.
+type cursor struct {
+	changes *overlay
+	lo, hi  []byte // what is left of the range: [lo, hi)
+	open    bool   // the range has no end
+	reverse bool
+
+	next    entry
+	ok      bool // there is a next entry
+	foundAt int  // overlay.puts when next was looked up; -1: it was not
+}
+
+func newCursor(changes *overlay, start, end []byte, reverse bool) cursor {
+	if changes == nil {
+		return cursor{}
+	}
+	return cursor{changes: changes, lo: bytes.Clone(start), hi: bytes.Clone(end), open: end == nil, reverse: reverse, foundAt: -1}
+}
+
+// peek returns the next change in the range.
+func (c *cursor) peek() (entry, bool) {
+	if c.changes == nil || c.foundAt == c.changes.puts {
+		return c.next, c.ok
+	}
+	c.foundAt = c.changes.puts
+	if c.reverse {
+		c.next, c.ok = c.changes.below(string(c.hi), c.open)
+		c.ok = c.ok && c.next.key >= string(c.lo)
+	} else {
+		c.next, c.ok = c.changes.from(string(c.lo))
+		c.ok = c.ok && (c.open || c.next.key < string(c.hi))
+	}
+	return c.next, c.ok
+}
+
+// before reports whether the scan reaches a stored key before a changed one.
+func (c *cursor) before(stored []byte, changed string) bool {
+	if c.reverse {
+		return string(stored) > changed
+	}
+	return string(stored) < changed
+}
+
+// pop moves the cursor past the change that peek returned.
+func (c *cursor) pop() {
+	c.pass([]byte(c.next.key))
+	c.foundAt = -1
+}
+
+// pass moves the cursor past key.
+func (c *cursor) pass(key []byte) {
+	switch {
+	case c.changes == nil:
+	case c.reverse:
+		c.hi, c.open = append(c.hi[:0], key...), false
+	default:
+		c.lo = append(append(c.lo[:0], key...), 0)
+	}
+}
