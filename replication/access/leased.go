@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // A leader with a lease knows its read index without asking anybody, so one call fetches the
@@ -30,12 +31,13 @@ const (
 // indexCalls runs one call at a time to one node. Readers join the next call, never the one in
 // flight, whose indexes may have been taken before they began.
 type indexCalls struct {
-	mu   sync.Mutex // guards the fields below, and next.ids
+	mu   sync.Mutex // guards the fields below, and next.ids and next.ctx
 	next *indexCall
 	busy bool
 }
 
 type indexCall struct {
+	ctx     context.Context // carries the span of one of its readers, if any is traced
 	ids     []object.PartitionID
 	done    chan struct{} // closed once indexes is set
 	indexes []byte        // nil if the call failed
@@ -82,7 +84,7 @@ func (p *Partitions) usesLeases() bool { return p.cfg.Leases != nil && p.cfg.Lea
 
 // requestIndex asks for a partition's read index in the next call to its leader. It does not block.
 // start, if not nil, must be run to send the call.
-func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) {
+func (p *Partitions) requestIndex(ctx context.Context, pt *partition) (w pendingIndex, start func()) {
 	node := pt.leaderBut(p.cfg.Self)
 	if node == "" || pt.lacksLease() || p.suspects.has(node) {
 		return w, nil
@@ -95,8 +97,9 @@ func (p *Partitions) requestIndex(pt *partition) (w pendingIndex, start func()) 
 	calls.mu.Lock()
 	defer calls.mu.Unlock()
 	if calls.next == nil {
-		calls.next = &indexCall{done: make(chan struct{})}
+		calls.next = &indexCall{ctx: p.ctx, done: make(chan struct{})}
 	}
+	calls.next.ctx = tracing.Carry(calls.next.ctx, ctx)
 	w = pendingIndex{calls.next, slices.Index(calls.next.ids, pt.id), pt}
 	if w.at < 0 {
 		w.at, w.call.ids = len(w.call.ids), append(w.call.ids, pt.id)
@@ -112,7 +115,7 @@ func (p *Partitions) leasedIndex(ctx context.Context, pt *partition, l *local) u
 	if !p.usesLeases() {
 		return 0
 	}
-	w, start := p.requestIndex(pt)
+	w, start := p.requestIndex(ctx, pt)
 	if start != nil {
 		go start()
 	}
@@ -129,19 +132,19 @@ func (p *Partitions) runIndexCalls(node string, calls *indexCalls) {
 			return
 		}
 		if !p.suspects.has(node) { // else its readers have waited out one timeout already
-			call.indexes = p.fetchIndexes(node, call.ids)
+			call.indexes = p.fetchIndexes(call.ctx, node, call.ids)
 		}
 		close(call.done)
 	}
 }
 
 // fetchIndexes returns a node's response, or nil if the call failed.
-func (p *Partitions) fetchIndexes(node string, ids []object.PartitionID) []byte {
+func (p *Partitions) fetchIndexes(ctx context.Context, node string, ids []object.PartitionID) []byte {
 	request := make([]byte, 0, 2*len(ids))
 	for _, id := range ids {
 		request = binary.BigEndian.AppendUint16(request, uint16(id))
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, p.cfg.ReadWait)
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.ReadWait)
 	defer cancel()
 	response, err := p.call(ctx, node, MethodLeasedIndexes, request)
 	if err != nil || len(response) != 8*len(ids) {

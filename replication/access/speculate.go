@@ -59,7 +59,7 @@ func (s *Speculation) Confirm(ctx context.Context, unchanged func(object.Partiti
 	for i, r := range s.reads {
 		if !r.l.leads() {
 			var start func()
-			if pending[i], start = s.p.requestIndex(r.pt); start != nil {
+			if pending[i], start = s.p.requestIndex(ctx, r.pt); start != nil {
 				starts = append(starts, start)
 			}
 		}
