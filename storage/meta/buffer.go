@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -15,6 +16,10 @@ const (
 	bufferDelay = 100 * time.Millisecond
 	bufferBytes = 512 << 10
 )
+
+// commitOverhead is what a buffered commit counts beyond its changes, about the room that an empty
+// commit takes in a memtable.
+const commitOverhead = 256
 
 // base is a version of the database that readers share.
 type base struct {
@@ -88,7 +93,7 @@ func (p *Partition) setBuffer(b *buffer) {
 	case old != nil:
 		old.release()
 	case b != nil && p.drainTimer == nil:
-		// After an error the buffer stays, and the commit that fills it reports the error.
+		// After an error the buffer stays, and the next commit tries again.
 		p.drainTimer = time.AfterFunc(p.db.bufferDelay, func() { _ = p.drain() })
 	case b != nil:
 		p.drainTimer.Reset(p.db.bufferDelay)
@@ -113,29 +118,29 @@ func (p *Partition) drainLocked() error {
 	if b == nil {
 		return nil
 	}
-	err := p.store(b.changes, 0, b.applied, func(w *badger.Txn, written int) error {
+	p.drainTimer.Stop()
+	p.drainErr = p.store(b.changes, 0, b.applied, func(w *badger.Txn, written int) error {
 		// The Raft log is truncated as memtables fill. Changes that overwrite each other in the
 		// buffer would fill none, and leave a log that takes ever longer to replay.
 		if short := b.bytes/2 - written; short > 0 {
 			if err := w.Set(paddingKey(), make([]byte, short)); err != nil {
 				return err
 			}
+			p.db.writtenBytes.Add(int64(short))
 		}
 		return p.setApplied(w, b.applied)
 	})
-	if err == nil {
-		p.drainTimer.Stop()
+	if p.drainErr == nil {
 		p.setBuffer(nil)
 	}
-	return err
+	return p.drainErr
 }
 
-// drainAll writes the buffers of all partitions to Badger.
+// drainAll writes the buffers of all partitions to Badger, and returns the first error. It leaves
+// no timer running for the buffers that it found.
 func (db *DB) drainAll() (err error) {
 	for _, p := range db.allPartitions() {
-		if err = p.drain(); err != nil {
-			break
-		}
+		err = cmp.Or(err, p.drain())
 	}
 	return err
 }

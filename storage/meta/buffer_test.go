@@ -146,17 +146,19 @@ func TestDurableLeavesOutTheBuffer(t *testing.T) {
 	}
 }
 
-// Otherwise the Raft log would grow without end under a workload that rewrites one key.
-func TestOverwritesInTheBufferStillBecomeDurable(t *testing.T) {
+// Otherwise the Raft log would grow without end.
+func TestCommitsThatStoreLittleStillBecomeDurable(t *testing.T) {
 	t.Parallel()
-	db := openUntimed(t, t.TempDir())
-	p, value := db.Partition(1), strings.Repeat("x", 4<<10)
-	for i := range uint64(3 * small("").MemTableBytes / int64(len(value))) {
-		putBuffered(t, p, i+1, "hot", value)
-	}
-	waitFlushed(t, db)
-	if p.Durable() == 0 {
-		t.Error("nothing is durable after three memtables of commits")
+	for name, pairs := range map[string][]string{"overwrites": {"hot", strings.Repeat("x", 4<<10)}, "empty": nil} {
+		db := openUntimed(t, t.TempDir())
+		p := db.Partition(1)
+		for i := range uint64(3 * small("").MemTableBytes / int64(commitOverhead+len(strings.Join(pairs, "")))) {
+			putBuffered(t, p, i+1, pairs...)
+		}
+		waitFlushed(t, db)
+		if p.Durable() == 0 {
+			t.Errorf("%s: nothing is durable after three memtables of commits", name)
+		}
 	}
 }
 

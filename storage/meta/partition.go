@@ -34,9 +34,10 @@ type Partition struct {
 	applied atomic.Uint64
 	stored  atomic.Uint64 // the applied index that Badger has
 
-	writing    sync.Mutex // held by the open Txn, or to drain the buffer; guards the next two
+	writing    sync.Mutex // held by the open Txn, or to drain the buffer; guards the next three
 	txns       uint64     // counts calls of Begin
 	drainTimer *time.Timer
+	drainErr   error // of the last drain
 
 	bufferMu sync.Mutex
 	buffer   *buffer // nil: Badger has every commit; changed under both locks

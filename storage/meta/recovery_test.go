@@ -144,7 +144,7 @@ func TestLostMemtableLogs(t *testing.T) {
 // waitFlushed waits until no memtable waits for its flush: the tables stand still.
 func waitFlushed(t *testing.T, db *DB) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		logs, err := filepath.Glob(filepath.Join(db.dir.data(), "*"+memSuffix))
 		must(t, err)
 		if len(logs) == 1 {

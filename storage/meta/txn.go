@@ -88,11 +88,11 @@ func (t *Txn) CommitBuffered(applied uint64) error {
 	if err := t.mayCommit(applied); err != nil {
 		return err
 	}
-	p, b := t.part, &buffer{state: t.state, applied: applied, keys: t.keys, bytes: t.bytes}
+	p, b := t.part, &buffer{state: t.state, applied: applied, keys: t.keys, bytes: t.bytes + commitOverhead}
 	if old := p.buffer; old != nil {
 		b.keys, b.bytes = b.keys+old.keys, b.bytes+old.bytes
 	}
-	if b.keys > p.db.maxKeys/2 || b.bytes > min(bufferBytes, p.db.maxBytes/2) {
+	if p.drainErr != nil || b.keys > p.db.maxKeys/2 || b.bytes > min(bufferBytes, p.db.maxBytes/2) {
 		return t.Commit(applied)
 	}
 	p.setBuffer(b)

@@ -22,8 +22,8 @@ func (v *openViews) open() *atomic.Int64 {
 	return counter
 }
 
-// AwaitViews waits until every Snapshot that was open at the call is closed. Until then a
-// compaction would keep the values that those see.
+// AwaitViews waits until every Snapshot, Txn and write buffer that was open at the call has ended.
+// Until then a compaction would keep the values that those see.
 func (db *DB) AwaitViews(ctx context.Context) error {
 	v := &db.views
 	v.waiting.Lock()
