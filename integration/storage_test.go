@@ -26,7 +26,7 @@ import (
 func chunkBytes(t testing.TB, c *harness.Cluster) (sum int64) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		err := filepath.WalkDir(n.Storage(), func(_ string, d fs.DirEntry, err error) error {
+		err := filepath.WalkDir(chunksBelow(n), func(_ string, d fs.DirEntry, err error) error {
 			if os.IsNotExist(err) {
 				return nil // it went while we looked
 			}

@@ -48,6 +48,9 @@ func (n *Node) adoptState() {
 		n.cluster.NearFirst(s, table[id])
 	}
 	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
+	if n.dir.AllowsJournal() {
+		n.chunks.EnableJournal()
+	}
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.repair.AdoptPlacement(n.cluster.State(), s)

@@ -1,5 +1,5 @@
-// Package chunk stores immutable chunks on one node's disks. Each chunk is a file that is durable
-// before Put returns, and every byte is verified before it is returned. See storage/DESIGN.md.
+// Package chunk stores immutable chunks on one node's disks. Each chunk is a file, and is durable
+// before Put returns. Every byte is verified before it is returned. See storage/DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package chunk
@@ -34,6 +34,13 @@ const (
 	OpRemove     vfs.Op = "chunk.remove"          // of a released chunk
 	OpAbandon    vfs.Op = "chunk.abandon"         // of a temporary file whose Put failed
 	OpQuarantine vfs.Op = "chunk.quarantine.move" //
+
+	OpJournalCreate vfs.Op = "chunk.journal.create" // a new segment, through vfs.WriteFile
+	OpJournal       vfs.Op = "chunk.journal"        // opening a segment; its writes are vfs.WriteOp(OpJournal)
+	OpJournalSync   vfs.Op = "chunk.journal.sync"   // of a segment
+	OpJournalRemove vfs.Op = "chunk.journal.remove" // of an empty or replayed segment
+	OpCheckpoint    vfs.Op = "chunk.checkpoint"     // the sync of a journaled chunk's file
+	OpReplay        vfs.Op = "chunk.replay"         // reading a segment and rewriting its chunks
 )
 
 // Defaults of Options.
@@ -102,11 +109,15 @@ type Store struct {
 	files   *fileCache
 	buffers sync.Pool // *[]byte with room for one frame, compressed or not
 	bodies  sync.Pool // *[]byte of a compressed chunk
+	records sync.Pool // *[maxRecord]byte
 	temps   atomic.Uint64
 	stats   counters
+
+	journaling atomic.Bool // see EnableJournal
 }
 
-// Open opens or makes the store and drops temporary files that a crash left.
+// Open opens or makes the store. It replays the journal and drops the temporary files that a crash
+// left.
 func Open(opts Options) (*Store, error) {
 	if err := opts.complete(); err != nil {
 		return nil, err
@@ -119,12 +130,9 @@ func Open(opts Options) (*Store, error) {
 	}
 	s.buffers.New = func() any { b := make([]byte, 0, maxEncoded()); return &b }
 	s.bodies.New = func() any { return new([]byte) }
+	s.records.New = func() any { return new([maxRecord]byte) }
 	for _, dir := range opts.Dirs {
-		d := &disk{dir: dir, fs: opts.FS, settled: map[string]bool{}}
-		d.syncs = &dirSyncs{fs: opts.FS, dirs: map[string]*dirState{}, onFailure: func(err error) {
-			s.log.Error("a disk is now read-only: a directory sync failed", "dir", d.dir, "err", err)
-			d.fail(err)
-		}}
+		d := newDisk(dir, opts.FS, s.log)
 		if err := d.open(); err != nil {
 			return nil, object.WithOp(fmt.Errorf("storage path %s: %w", dir, err), "chunk.open", "", "")
 		}
@@ -145,8 +153,13 @@ func (s *Store) weigh() {
 	}
 }
 
-// Close closes the cached files. Calls must have ended before.
-func (s *Store) Close() error { return s.files.close() }
+// Close empties the journal and closes the cached files. Calls must have ended before.
+func (s *Store) Close() error {
+	for _, d := range s.disks {
+		d.journal.close()
+	}
+	return s.files.close()
+}
 
 // DiskUsage is the state of one disk.
 type DiskUsage struct {

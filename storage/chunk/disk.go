@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io/fs"
+	"log/slog"
 	"math"
 	"path/filepath"
 	"slices"
@@ -21,21 +22,31 @@ import (
 //	chunks/<partition, 4 hex>/<first byte of the upload id, 2 hex>/<chunk id>
 //	tmp/         files being written; emptied by Open
 //	quarantine/  files that failed a check; kept for a person to look at
+//	journal.<n>  segments of the journal; replayed and removed by Open
 //
 // The first byte of the upload id (random) spreads the uploads, keeps one
 // upload's chunks together, so that their directory syncs can be shared, and
 // makes directory order chunk id order.
 type disk struct {
-	dir    string
-	fs     vfs.FS
-	syncs  *dirSyncs
-	weight float64 // its part of the capacity; at least 1
+	dir          string
+	fs           vfs.FS
+	log          *slog.Logger
+	syncs        *syncGroup // of directories
+	journalSyncs *syncGroup
+	journal      *journal
+	weight       float64 // its part of the capacity; at least 1
 
 	mu      sync.Mutex      // guards what follows
 	settled map[string]bool // directories below chunks/ whose names are known to be durable
-	failed  error           // a directory sync failed: no more writes here
+	failed  error           // a shared sync or a checkpoint failed: no more writes here
 	usage   vfs.Usage
 	usageAt time.Time
+}
+
+func newDisk(dir string, fsys vfs.FS, log *slog.Logger) *disk {
+	d := &disk{dir: dir, fs: fsys, log: log, settled: map[string]bool{}}
+	d.syncs, d.journalSyncs, d.journal = newSyncGroup(d), newSyncGroup(d), newJournal(d)
+	return d
 }
 
 func (d *disk) chunks() string     { return filepath.Join(d.dir, "chunks") }
@@ -53,13 +64,16 @@ func (d *disk) leaf(id object.ChunkID) string {
 
 func (d *disk) path(id object.ChunkID) string { return filepath.Join(d.leaf(id), id.String()) }
 
-// open makes the directories and drops what a crash left half-written.
+// open makes the directories, replays the journal and drops what a crash left half-written.
 func (d *disk) open() error {
 	made := missingParents(d.fs, d.dir)
 	for _, dir := range []string{d.chunks(), d.tmp(), d.quarantine()} {
 		if err := d.fs.MkdirAll(OpOpen, dir, 0o755); err != nil {
 			return err
 		}
+	}
+	if err := d.journal.replay(); err != nil {
+		return err
 	}
 	for _, dir := range append(made, d.dir) {
 		if err := d.fs.SyncDir(OpOpen, dir); err != nil {
@@ -147,6 +161,7 @@ func (d *disk) fail(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.failed == nil {
+		d.log.Error("a disk is now read-only: a sync failed", "dir", d.dir, "err", err)
 		d.failed = object.Errorf(object.KindInternal,
 			"%s accepts no writes because a sync failed (%w): check the disk, then restart", d.dir, err)
 	}
@@ -156,14 +171,11 @@ func (d *disk) fail(err error) {
 // kernel still knows of the change is unknown, and a second try that succeeds
 // would prove nothing.
 func (d *disk) sync(ctx context.Context, dir string) error {
-	if err := d.failure(); err != nil {
-		return err
-	}
-	return d.syncs.sync(ctx, dir)
+	return d.syncs.sync(ctx, dir, func() error { return d.fs.SyncDir(OpDirSync, dir) })
 }
 
-// settleChunk makes the name of a chunk durable whose bytes are. Bytes are synced
-// before a file gets its name, so a name that is there needs no more than this.
+// settleChunk makes the name of a chunk durable whose bytes are. Bytes are synced,
+// in the file or the journal, before a file gets its name, so a name needs no more than this.
 func (d *disk) settleChunk(ctx context.Context, id object.ChunkID) error {
 	if err := d.sync(ctx, d.leaf(id)); err != nil {
 		return err

@@ -18,13 +18,21 @@ type ledger struct {
 	doubt   map[int]bool // a Delete began
 }
 
-// script puts, puts again, damages and deletes chunks until the power goes.
-func script(t *testing.T, disk *vfs.PowerCut) *ledger {
-	l := &ledger{map[int][]byte{}, map[int]bool{}, map[int]bool{}, map[int]bool{}}
+func newLedger() *ledger {
+	return &ledger{map[int][]byte{}, map[int]bool{}, map[int]bool{}, map[int]bool{}}
+}
+
+// script puts, puts again and deletes chunks, then closes the store, until the power goes.
+func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
+	l := newLedger()
 	s, err := Open(Options{FS: disk, Dirs: []string{"/deep/er/disk"}, Compression: S2, Logger: quiet()})
 	if err != nil {
 		wantCut(t, err)
 		return l
+	}
+	defer func() { must(t, s.Close()) }()
+	if journal {
+		s.EnableJournal()
 	}
 	put := func(n int, data []byte) bool {
 		l.put[n] = data
@@ -51,6 +59,7 @@ func script(t *testing.T, disk *vfs.PowerCut) *ledger {
 		}
 		l.deleted[n] = true
 	}
+	put(8, noise(5000, 8)) // over the dead records of a journal
 	return l
 }
 
@@ -64,7 +73,11 @@ func wantCut(t *testing.T, err error) {
 // audit opens the store after a crash and holds it to the ledger.
 func (l *ledger) audit(t *testing.T, disk *vfs.PowerCut) {
 	t.Helper()
-	s := openStore(t, Options{FS: disk, Dirs: []string{"/deep/er/disk"}})
+	l.check(t, openStore(t, Options{FS: disk, Dirs: []string{"/deep/er/disk"}}))
+}
+
+func (l *ledger) check(t *testing.T, s *Store) {
+	t.Helper()
 	if left := entries(t, s, "tmp"); len(left) > 0 {
 		t.Fatalf("temporary files: %v", left)
 	}
@@ -91,14 +104,18 @@ func (l *ledger) audit(t *testing.T, disk *vfs.PowerCut) {
 	}
 }
 
-func TestPowerCutAtEveryCall(t *testing.T) {
+func TestPowerCutAtEveryCall(t *testing.T)            { cutAtEveryCall(t, false) }
+func TestPowerCutAtEveryCallWithJournal(t *testing.T) { cutAtEveryCall(t, true) }
+
+func cutAtEveryCall(t *testing.T, journal bool) {
+	t.Parallel()
 	dry := vfs.NewPowerCut()
-	script(t, dry)
+	script(t, dry, journal)
 	total := len(dry.Calls())
 	for n := 1; n <= total+1; n++ {
 		disk := vfs.NewPowerCut()
 		disk.CutAt(n)
-		l := script(t, disk)
+		l := script(t, disk, journal)
 		l.audit(t, disk.Crash(nil))
 		for seed := range int64(4) {
 			l.audit(t, disk.Crash(rand.New(rand.NewSource(seed*1000+int64(n)))))

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // Ref is what there is to know of a stored chunk besides its id.
@@ -96,6 +97,11 @@ func (g *grip) putAgain(ctx context.Context, sum func() [32]byte) (ref Ref, foun
 
 // putNew writes the chunk to the first disk, in the order of rank, that takes it.
 func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum func() [32]byte) (Ref, error) {
+	for _, d := range s.disks { // a failed put may have left a record, perhaps of other content
+		if err := d.journal.retire(ctx, id); err != nil {
+			return Ref{}, err
+		}
+	}
 	packed, err := s.pack(data, s.compressionFor(id))
 	if err != nil {
 		return Ref{}, err
@@ -106,22 +112,45 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 		if err := ctx.Err(); err != nil {
 			return Ref{}, err
 		}
-		err := d.writable(packed.fileSize(), s.opts.Reserve)
+		named, err := s.putOn(ctx, d, id, packed, sum)
 		if err == nil {
-			var named bool
-			if named, err = s.write(d, id, packed, sum); named {
-				if err = d.settleChunk(ctx, id); err != nil {
-					return Ref{}, err // it has its name: a second copy elsewhere would help nobody
-				}
-				s.stats.puts.Add(1)
-				s.stats.putBytes.Add(data.length)
-				s.stats.storedBytes.Add(packed.stored)
-				return Ref{SHA256: sum(), Length: data.length, Stored: packed.stored}, nil
-			}
+			s.stats.puts.Add(1)
+			s.stats.putBytes.Add(data.length)
+			s.stats.storedBytes.Add(packed.stored)
+			return Ref{SHA256: sum(), Length: data.length, Stored: packed.stored}, nil
+		}
+		if named {
+			return Ref{}, err // a second copy elsewhere would help nobody
 		}
 		failures = append(failures, err)
 	}
 	return Ref{}, noDisk(failures)
+}
+
+// putOn makes a chunk durable on one disk. named reports that its file has its name, even after an
+// error.
+func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed, sum func() [32]byte) (named bool, err error) {
+	if err := d.writable(p.fileSize(), s.opts.Reserve); err != nil {
+		return false, err
+	}
+	defer d.filled()
+	if p.length <= maxJournaled && s.journaling.Load() {
+		if used, err := s.putJournaled(d, id, p, sum); used {
+			return err == nil, err
+		}
+	}
+	f, err := s.createTemp(d, id)
+	if err != nil {
+		return false, err
+	}
+	if err = p.writeTo(f, id, sum); err == nil {
+		err = f.Sync(OpSync)
+	}
+	closeWith(f, &err)
+	if err := d.publish(f.Name(), id, err); err != nil {
+		return false, err
+	}
+	return true, d.settleChunk(ctx, id)
 }
 
 // noDisk sums up why no disk took a chunk: KindNoSpace when all are full.
@@ -139,28 +168,23 @@ func noDisk(failures []error) error {
 	return object.Errorf(kind, "no disk accepted the chunk: %w", errors.Join(failures...))
 }
 
-// write makes a synced temporary file and gives it its name. named reports that
-// it got so far; otherwise nothing is left.
-func (s *Store) write(d *disk, id object.ChunkID, p *packed, sum func() [32]byte) (named bool, err error) {
+// createTemp creates a chunk's directory and a temporary file for it.
+func (s *Store) createTemp(d *disk, id object.ChunkID) (vfs.File, error) {
 	if err := d.makeLeaf(id); err != nil {
-		return false, err
+		return nil, err
 	}
 	tmp := filepath.Join(d.tmp(), fmt.Sprintf("%s.%d", id, s.temps.Add(1)))
-	f, err := d.fs.OpenFile(OpCreate, tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	if err != nil {
-		return false, err
-	}
-	defer d.filled()
-	err = p.writeTo(f, id, sum)
-	if err == nil {
-		err = f.Sync(OpSync)
-	}
-	closeWith(f, &err)
+	return d.fs.OpenFile(OpCreate, tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+}
+
+// publish gives a temporary file its chunk's name. err is the outcome of writing it. After any error
+// publish removes the file instead.
+func (d *disk) publish(tmp string, id object.ChunkID, err error) error {
 	if err == nil {
 		err = d.fs.Rename(OpRename, tmp, d.path(id))
 	}
 	if err == nil {
-		return true, nil
+		return nil
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		d.unsettle(id) // somebody removed the directory: the next try makes it again
@@ -168,5 +192,5 @@ func (s *Store) write(d *disk, id object.ChunkID, p *packed, sum func() [32]byte
 	if rerr := d.fs.Remove(OpAbandon, tmp); rerr != nil && !errors.Is(rerr, fs.ErrNotExist) {
 		err = errors.Join(err, rerr)
 	}
-	return false, err
+	return err
 }

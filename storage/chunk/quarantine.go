@@ -86,6 +86,9 @@ func (s *Store) Quarantine(ctx context.Context, id object.ChunkID, reason error)
 
 // moveAway moves the chunk's file on d to quarantine, durably.
 func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
+	if err := d.journal.retire(ctx, g.id); err != nil {
+		return err
+	}
 	to, err := d.quarantineName(g.id)
 	if err != nil {
 		return err

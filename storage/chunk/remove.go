@@ -59,6 +59,10 @@ func (s *Store) remove(ctx context.Context, id object.ChunkID) error {
 	defer s.files.evict(id)
 	var errs []error
 	for _, d := range s.disks {
+		if err := d.journal.retire(ctx, id); err != nil {
+			errs = append(errs, err)
+			continue
+		}
 		err := d.fs.Remove(OpRemove, d.path(id))
 		if err == nil {
 			s.stats.deletes.Add(1)

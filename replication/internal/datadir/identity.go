@@ -12,14 +12,18 @@ import (
 )
 
 const (
-	FormatNewest     = 6 // the newest that this release supports
+	FormatNewest     = 7 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2 // would not keep versions
 	formatEncryption = 3 // would read encrypted content as plaintext
 	formatWebhooks   = 4 // would change objects without webhook events
 	formatDrafts     = 5 // would lose drafts when it replays the log
 	formatUnified    = 6 // would replay a log of protocol 8 to a different state
+	formatJournal    = 7 // would not replay the chunk journal
 )
+
+// journalProtocol is the first protocol version whose builds all replay the chunk journal.
+const journalProtocol = 9
 
 // Identity describes a store. It is kept in the metadata path, and each storage path repeats the
 // store's ID, so that directories that do not belong together are refused before they are used.
@@ -77,8 +81,14 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 	return nil
 }
 
+// AllowsJournal reports whether the stored format keeps out builds that ignore the chunk journal.
+// Calls must not overlap with AdoptFormat.
+func (d *Dir) AllowsJournal() bool { return d.adopted >= formatJournal }
+
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= journalProtocol:
+		return formatJournal
 	case s.Floor.Version >= namespace.UnifiedProtocol:
 		return formatUnified
 	case s.Floor.Version >= types.DraftsProtocol:
