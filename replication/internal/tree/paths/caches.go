@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"sync/atomic"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -9,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// caches holds a node's caches of the tree, by inode ID. It is safe for concurrent use.
+// caches holds a node's caches of the tree. It is safe for concurrent use.
 type caches struct {
 	moveTimes epochCache[int64]          // Inode.Moved of directories
 	owners    epochCache[object.InodeID] // the owning bucket of each directory
@@ -17,6 +18,9 @@ type caches struct {
 	names *lru.Cache[object.InodeID, string]
 	// charged maps inodes to the bucket they are charged to. Entries expire after chargedTTL.
 	charged *lru.Cache[object.InodeID, chargedBucket]
+	// dirs maps the paths of directories to their inodes. Entries are verified on each use.
+	dirs    *lru.Cache[dirPath, cachedDir]
+	settled atomic.Uint64 // the last result of settledEpoch
 }
 
 type chargedBucket struct {
@@ -30,6 +34,7 @@ func newCaches() *caches {
 	c := &caches{
 		names:   types.NewCache[object.InodeID, string](4096),
 		charged: types.NewCache[object.InodeID, chargedBucket](4096),
+		dirs:    types.NewCache[dirPath, cachedDir](4096),
 	}
 	c.moveTimes.entries = types.NewCache[object.InodeID, inEpoch[int64]](1 << 16)
 	c.owners.entries = types.NewCache[object.InodeID, inEpoch[object.InodeID]](1 << 16)

@@ -35,12 +35,16 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 			return found, err
 		}
 	}
-	if found, ok := res.findSpeculatively(ctx, bucket, key, w); ok {
+	if found, ok := res.findInCachedDir(ctx, bucket, key, w); ok {
 		return found, nil
 	}
-	err = res.Coord.Retry(ctx, func() error {
-		p, err := res.Locate(ctx, bucket, key)
-		if err != nil {
+	settled := res.settledEpoch()
+	if found, ok := res.findSpeculatively(ctx, bucket, key, w, settled); ok {
+		return found, nil
+	}
+	var p Location
+	err = res.Coord.Retry(ctx, func() (err error) {
+		if p, err = res.Locate(ctx, bucket, key); err != nil {
 			return err
 		}
 		found, err = res.findAt(ctx, &p, w)
@@ -55,6 +59,9 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 		}
 		return err
 	})
+	if err == nil && w != WantName {
+		res.cacheDir(bucket, &p, found.moved, settled)
+	}
 	return found, err
 }
 

@@ -32,8 +32,9 @@ func (res *Resolver) locateSpeculatively(ctx context.Context, bucket, key string
 	return p, ok && s.Confirm(ctx, func(object.PartitionID) bool { return false })
 }
 
-// findSpeculatively is Find for a file that is in the partition of its name.
-func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, w want) (Found, bool) {
+// findSpeculatively is Find for a file that is in the partition of its name. settled is for
+// cacheDir.
+func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, w want, settled uint64) (Found, bool) {
 	s := res.speculate()
 	if s == nil {
 		return Found{}, false
@@ -49,19 +50,21 @@ func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, 
 		return Found{}, false
 	}
 	f, ok := localFile(local, &p, w)
-	// Writes to other files of the directory do not matter. Every change of this one, including a
-	// rename and its reversal, raises its Change.
 	ok = ok && s.Confirm(ctx, func(id object.PartitionID) bool {
-		if id != p.Dir.Partition() || p.walksThrough(id) {
-			return false
-		}
-		now, ok := localFile(local, &p, wantRecord)
-		return ok && now.Inode.ID == f.Inode.ID && now.Inode.Change == f.Inode.Change
+		return id == p.Dir.Partition() && !p.walksThrough(id) && fileUnchanged(local, &p, f.Inode)
 	})
 	if !ok {
 		return Found{}, false
 	}
+	res.cacheDir(bucket, &p, moved, settled)
 	return Found{Inode: f.Inode.ID, file: f, moved: moved}, true
+}
+
+// fileUnchanged reports whether p has named the same state of a file since it was read. Every change
+// of the file, including a rename and its reversal, raises its Change.
+func fileUnchanged(local *access.Machine, p *Location, read *object.Inode) bool {
+	now, ok := localFile(local, p, wantRecord)
+	return ok && now.Inode.ID == read.ID && now.Inode.Change == read.Change
 }
 
 // locateCached walks a key through the directories that the local replicas have cached.
