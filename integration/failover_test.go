@@ -94,7 +94,7 @@ func clientOf(t *testing.T, list []*served) *api.Client {
 	for i := range list {
 		endpoints = append(endpoints, list[len(list)-1-i].proxy.Addr())
 	}
-	c, err := api.NewClient(endpoints, api.ClientOptions{})
+	c, err := api.NewClient(endpoints, api.ClientOptions{NoLeaderHints: true}) // so that all requests meet the failure
 	check(t, err)
 	t.Cleanup(c.Close)
 	return c

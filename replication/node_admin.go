@@ -28,6 +28,16 @@ func (n *Node) Leads(ino object.InodeID) bool {
 	return n.coord.Leads(ino)
 }
 
+// LedPartitions returns the partitions that this node believes it leads.
+func (n *Node) LedPartitions() (led []object.PartitionID) {
+	for _, p := range n.coord.Partitions {
+		if p.LeaderReplica() != nil {
+			led = append(led, p.ID)
+		}
+	}
+	return led
+}
+
 // TransferLeadership moves a partition's leadership to a node ("": any other) for the time keep.
 func (n *Node) TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error) {
 	return n.admin.TransferLeadership(ctx, partition, to, keep)

@@ -89,6 +89,7 @@ type clusterAdmin interface {
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	Drain(ctx context.Context, node string, undo bool) error
 	Happened(ctx context.Context) (bool, error)
+	LedPartitions() []object.PartitionID
 	Ready() error
 	Remove(ctx context.Context, node string) error
 	SetWeight(ctx context.Context, node string, weight uint32) error

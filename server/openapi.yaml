@@ -20,6 +20,9 @@ info:
     Bucketdb-Cluster. A response with neither comes from a proxy and says nothing about an object. Repeat the request's path in the header
     Bucketdb-Path to have it refused (400) if a proxy rewrites the path.
 
+    Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header
+    Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P.
+
     A server that requires credentials accepts HTTP Basic (access key and secret), bearer tokens (`bucketdb token`) and AWS Signature V4 for
     the service bucketdb (not s3, which is for the S3 gateway), in a header or the query. It returns 401 without credentials, and 403
     without permission. /objects and /buckets require a role on the bucket: read, write, or owner. Everything else covers all buckets and

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -160,6 +161,9 @@ func (s *Server) wrap(m *routeMetrics, t traffic, h handler) gin.HandlerFunc {
 		header["Server"] = s.header
 		if s.attached.Load() {
 			header[api.HeaderCluster] = s.clusterID
+			if slices.Contains(c.Request.Header["Prefer"], api.PreferLeads) {
+				header[api.HeaderLeads] = []string{api.FormatLeads(s.clusterAdmin.LedPartitions())}
+			}
 		}
 		var span tracing.Span
 		if t == counted && tracing.On() { // the others last for ever, or are asked all the time

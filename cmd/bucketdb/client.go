@@ -23,6 +23,7 @@ const (
 func (a *app) endpointFlag(c *cobra.Command) {
 	c.Flags().StringSliceVar(&a.endpoints, "endpoint", []string{defaultEndpoint}, "`URL` of a node, or a comma-separated list for failover")
 	c.Flags().StringVar(&a.caFile, "ca-file", "", "`FILE` with the CA certificates to trust for https, instead of the system's")
+	c.Flags().BoolVar(&a.noLeaderHints, "no-leader-hints", false, "send all requests to one endpoint, instead of each to the endpoint that leads its partition")
 	a.credentialsFlag(c)
 }
 
@@ -49,7 +50,7 @@ func (a *app) client(o api.ClientOptions) (*api.Client, error) {
 			return nil, fmt.Errorf("%s contains no PEM certificate", a.caFile)
 		}
 	}
-	o.Logger = logger
+	o.Logger, o.NoLeaderHints = logger, a.noLeaderHints
 	o.UserAgent = "bucketdb/" + buildVersion()
 	return api.NewClient(a.endpoints, o)
 }

@@ -16,6 +16,7 @@ type app struct {
 	// credentialsFile is that of --credentials-file.
 	credentialsFile string
 	caFile          string
+	noLeaderHints   bool
 	logLevel        string
 	logFormat       string
 }

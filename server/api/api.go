@@ -66,7 +66,14 @@ const (
 	// HeaderRecord says that the answer's body is a record as JSON, of so many bytes,
 	// and behind it the file's whole content.
 	HeaderRecord = "Bucketdb-Record"
+	// HeaderLeads is a hint: hexadecimal bytes in which bit P%8 of byte P/8 is set if the responding
+	// node leads partition P. A node sends it if the request's Prefer header is PreferLeads.
+	HeaderLeads = "Bucketdb-Leads"
 )
+
+// PreferLeads is the preference (RFC 7240) that asks for HeaderLeads. Nodes ignore preferences that
+// they do not know, but refuse unknown headers that begin with "Bucketdb-".
+const PreferLeads = "bucketdb-leads"
 
 // Headers of both.
 const (

@@ -52,6 +52,8 @@ type ClientOptions struct {
 	Logger *slog.Logger
 	// UserAgent is sent with each request.
 	UserAgent string
+	// NoLeaderHints sends every request to the current endpoint, even if another leads its partition.
+	NoLeaderHints bool
 
 	Retries        int           // attempts after the first; 0: DefaultRetries for each node, negative: none
 	RetryFor       time.Duration // no attempt starts when nothing got on for so long in all: no byte of a body was sent, no answer came
@@ -148,6 +150,9 @@ func newTransport(o ClientOptions) *http.Transport {
 // answers, and goes on with the next when it does not. A node that did not answer is
 // left alone for a while, a second at first. It is safe for concurrent use.
 //
+// A small request about a file or directory goes first to the endpoint that leads its partition, if
+// that is known; see ClientOptions.NoLeaderHints. The client contacts only the given endpoints.
+//
 // Every mutation carries a token, and only an attempt that may not have
 // happened, or whose token makes a second one harmless, is repeated: connection
 // errors and the kinds Unavailable, Overload and Timeout, with jittered
@@ -161,6 +166,7 @@ func newTransport(o ClientOptions) *http.Transport {
 type Client struct {
 	opts    ClientOptions
 	nodes   *endpoints
+	leaders *leaders // nil if hints are not followed
 	session atomic.Pointer[session]
 }
 
@@ -181,6 +187,9 @@ func NewClient(endpoints []string, opts ClientOptions) (*Client, error) {
 		}
 	}
 	c := &Client{opts: opts, nodes: newEndpoints(urls)}
+	if len(urls) > 1 && !opts.NoLeaderHints {
+		c.leaders = newLeaders(len(urls))
+	}
 	c.session.Store(newSession(opts.Session))
 	return c, nil
 }
@@ -214,6 +223,7 @@ func (c *Client) NewSession() error {
 
 // Close drops idle connections. Calls under way are not disturbed.
 func (c *Client) Close() {
+	c.leaders.cancelProbes()
 	c.opts.HTTPClient.CloseIdleConnections()
 	c.opts.quick.CloseIdleConnections()
 	c.opts.slow.CloseIdleConnections()
@@ -238,6 +248,14 @@ type call struct {
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
 	consume func(*http.Response) error
+
+	// A call is best served by the leader of target's partition or, with byKey, of its key's
+	// directory. With neither it goes to the current endpoint.
+	target    object.InodeID
+	byKey     bool
+	affinity  time.Duration // for which later mutations follow no hint
+	wantsHint bool          // it asks for HeaderLeads
+	hinted    bool          // this attempt follows a hint
 
 	node int // that answered, once do has returned
 
@@ -279,6 +297,9 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 		if p.size < 0 || p.size > expectOver {
 			req.Header.Set("Expect", "100-continue")
 		}
+	}
+	if k.wantsHint {
+		req.Header.Set("Prefer", PreferLeads)
 	}
 	k.tellWays(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)

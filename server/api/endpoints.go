@@ -81,6 +81,13 @@ func (e *endpoints) after(at int) int {
 	return (at + 1) % len(e.urls)
 }
 
+// isAlternative reports whether an endpoint is neither the current one nor resting.
+func (e *endpoints) isAlternative(at int) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return at != e.current && !e.resting(at)
+}
+
 func (e *endpoints) resting(at int) bool { return e.state[at].until.After(e.now()) }
 
 // taken notes that a call tries an endpoint: of one whose rest is over the others
@@ -120,8 +127,8 @@ func pause(failures int) time.Duration {
 	return d*3/4 + rand.N(d/4)
 }
 
-// Endpoint is the address of the node that calls begin with at present. What is kept
-// at one node only (what Hold reports) has to be told to another one anew.
+// Endpoint is the address of the node that calls begin with at present, unless they follow a leader
+// hint. What is kept at one node only (what Hold reports) has to be sent to another one again.
 func (c *Client) Endpoint() string {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()

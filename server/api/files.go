@@ -26,7 +26,7 @@ type WriteOptions struct {
 }
 
 func inodeCall(op, method string, ino object.InodeID, sub string, query url.Values) *call {
-	return &call{op: op, method: method, path: "/fs/inodes/" + ino.String() + sub, query: query, mutation: method != http.MethodGet, inodes: []object.InodeID{ino}}
+	return &call{op: op, method: method, path: "/fs/inodes/" + ino.String() + sub, query: query, mutation: method != http.MethodGet, inodes: []object.InodeID{ino}, target: ino}
 }
 
 func entryCall(op, method string, dir object.InodeID, name string, query url.Values) *call {
@@ -34,7 +34,7 @@ func entryCall(op, method string, dir object.InodeID, name string, query url.Val
 		query = url.Values{}
 	}
 	query.Set("name", name)
-	return &call{op: op, key: name, method: method, path: "/fs/dirs/" + dir.String() + "/entry", query: query, mutation: method != http.MethodGet}
+	return &call{op: op, key: name, method: method, path: "/fs/dirs/" + dir.String() + "/entry", query: query, mutation: method != http.MethodGet, target: dir}
 }
 
 func (c *Client) inode(ctx context.Context, k *call) (*object.Inode, error) {
@@ -141,7 +141,7 @@ func (c *Client) readDir(ctx context.Context, dir object.InodeID, what, cursor s
 		q.Set("limit", strconv.Itoa(limit))
 	}
 	var page DirPage
-	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/" + what, query: q}
+	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/" + what, query: q, target: dir}
 	if err := c.doJSON(ctx, k, &page); err != nil {
 		return nil, "", err
 	}
@@ -232,7 +232,7 @@ func (c *Client) Remove(ctx context.Context, dir object.InodeID, name string) (p
 
 // Rename moves an entry, over what is there unless the flags say otherwise.
 func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
-	k, err := (&call{op: "rename", key: name, method: "POST", path: "/fs/dirs/" + dir.String() + "/rename", mutation: true}).withJSON(RenameRequest{
+	k, err := (&call{op: "rename", key: name, method: "POST", path: "/fs/dirs/" + dir.String() + "/rename", mutation: true, target: dir}).withJSON(RenameRequest{
 		Name: Name(name), NewDir: ID(newDir), NewName: Name(newName), NoReplace: f.NoReplace, Exchange: f.Exchange})
 	if err != nil {
 		return err
@@ -311,6 +311,9 @@ func contentCall(ino object.InodeID, off, n int64, version uint64) *call {
 	k := inodeCall("read", "GET", ino, "/content", nil)
 	if version != 0 {
 		k.query = url.Values{"version": {strconv.FormatUint(version, 10)}}
+	}
+	if n < 0 || n > maxHinted {
+		k.target = 0
 	}
 	k.set("Range", "bytes="+rangeSpec(contentRange(off, n)))
 	return k

@@ -149,7 +149,7 @@ func (c *Client) StatFS(ctx context.Context, ino object.InodeID) (u Usage, err e
 // Reserve sets how much room in the bucket of a directory is kept for this client's writes, for 10 s: least bytes or no more than
 // before, and up to most where there is plenty. Writes use it up. It is the memory of the node that was asked.
 func (c *Client) Reserve(ctx context.Context, dir object.InodeID, least, most int64) (r Reservation, err error) {
-	k, err := (&call{op: "reserve", method: "POST", path: "/fs/dirs/" + dir.String() + "/room", mutation: true}).withJSON(ReserveRequest{least, most})
+	k, err := (&call{op: "reserve", method: "POST", path: "/fs/dirs/" + dir.String() + "/room", mutation: true, affinity: reservationAffinity}).withJSON(ReserveRequest{least, most})
 	if err != nil {
 		return r, err
 	}
@@ -167,7 +167,12 @@ func (c *Client) Health(ctx context.Context, endpoint int) error {
 
 // probe asks one endpoint, once, for a path whose answer says nothing.
 func (c *Client) probe(ctx context.Context, endpoint int, path string) error {
-	k := &call{op: "health", method: "GET", path: path, anyState: true}
+	return c.ask(ctx, endpoint, &call{path: path})
+}
+
+// ask is probe for a call that has its path set.
+func (c *Client) ask(ctx context.Context, endpoint int, k *call) error {
+	k.op, k.method, k.anyState = "health", "GET", true
 	k.consume = func(resp *http.Response) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblem))
 		return brokeOff(err)

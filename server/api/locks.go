@@ -156,6 +156,8 @@ func (l *Locking) begin() {
 	l.began = time.Now()
 }
 
+const lockWaitPath = "/locks/wait"
+
 // maxLockPoll is the longest that one request waits for a lock.
 const maxLockPoll = 10 * time.Second
 
@@ -177,7 +179,7 @@ func (l *Locking) Wait(ctx context.Context) (granted bool, err error) {
 		l.begin()
 	}
 	wait := min(maxLockPoll, l.c.opts.AnswerTimeout/2) // a node that hangs is told from one that waits
-	granted, _, err = l.ask(ctx, "/locks/wait", LockRequestOf(l.lock, wait))
+	granted, _, err = l.ask(ctx, lockWaitPath, LockRequestOf(l.lock, wait))
 	return granted, err
 }
 
@@ -185,6 +187,9 @@ func (l *Locking) ask(ctx context.Context, path string, body any) (granted bool,
 	k, err := inodeCall("lock", http.MethodPost, l.ino, path, nil).withJSON(body)
 	if err != nil {
 		return false, nil, err
+	}
+	if path == lockWaitPath {
+		k.target = 0 // it may outlast hintTimeout
 	}
 	var out LockAnswer
 	if err := l.c.doJSON(context.WithValue(ctx, keptKey{}, l.kept), k, &out); err != nil {

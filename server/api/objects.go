@@ -109,7 +109,7 @@ func objectPath(bucket, key string) string {
 
 func objectCall(op, method, bucket, key string, query url.Values) *call {
 	return &call{op: op, bucket: bucket, key: key, method: method, path: objectPath(bucket, key), query: query,
-		mutation: method != http.MethodGet && method != http.MethodHead}
+		mutation: method != http.MethodGet && method != http.MethodHead, byKey: true}
 }
 
 // Buckets lists the buckets by name.
@@ -153,7 +153,9 @@ func (c *Client) Put(ctx context.Context, bucket, key string, body io.Reader, o 
 	k := objectCall("put", "PUT", bucket, key, nil)
 	k.body, k.size = body, o.Size
 	o.stamp(k)
-	return obj, c.doJSON(ctx, k, &obj)
+	err = c.doJSON(ctx, k, &obj)
+	c.leaders.noteObject(bucket, key, object.InodeID(obj.Inode))
+	return obj, err
 }
 
 // Head describes an object; it fails with KindNotModified or KindPrecondition

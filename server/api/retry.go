@@ -37,20 +37,18 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			defer kept.Done()
 		}
 	}
+	defer c.leaders.noteAffinity(k)
+	if leader, ok := c.hintedEndpoint(k, p); ok {
+		k.node = leader
+		if resp, done, err := c.tryHinted(ctx, k, p, kept); done {
+			return resp, err
+		}
+	}
 	var spent time.Duration // in which nothing got on
 	k.node = c.nodes.first()
 	for attempt := 0; ; attempt++ {
 		start := time.Now()
-		if k.mutation {
-			if k.header == nil {
-				k.header = http.Header{}
-			}
-			kept.s.stamp(k.header, kept.seq, kept.sent.Swap(true))
-		}
-		resp, err := c.attempt(ctx, k, k.node, p)
-		if k.mutation {
-			kept.note(err)
-		}
+		resp, err := c.attemptWithToken(ctx, k, p, kept)
 		if err == nil {
 			c.nodes.answered(k.node)
 			return resp, nil
@@ -58,6 +56,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if unanswered(err) && !errors.Is(ctx.Err(), context.Canceled) {
 			// Other calls need not find out by themselves that this node is silent.
 			c.nodes.failed(k.node)
+			c.leaders.failed(k.node)
 		}
 		if ctx.Err() != nil {
 			return nil, k.fail(ended(ctx, err))
@@ -94,6 +93,20 @@ func ended(ctx context.Context, err error) error {
 	return &object.Error{Kind: object.KindOf(ctx.Err()), Err: err}
 }
 
+// attemptWithToken asks k.node once. kept is the token of a mutation, or nil.
+func (c *Client) attemptWithToken(ctx context.Context, k *call, p *payload, kept *Kept) (*http.Response, error) {
+	if kept == nil {
+		return c.attempt(ctx, k, k.node, p)
+	}
+	if k.header == nil {
+		k.header = http.Header{}
+	}
+	kept.s.stamp(k.header, kept.seq, kept.sent.Swap(true))
+	resp, err := c.attempt(ctx, k, k.node, p)
+	kept.note(err)
+	return resp, err
+}
+
 // attempt asks one node once.
 func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*http.Response, error) {
 	ctx, cancelFor := context.WithCancelCause(ctx)
@@ -115,6 +128,9 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	if k.slow && c.opts.patient && len(c.nodes.urls) > 1 {
 		defer c.watchNode(ctx, node, cancelFor)()
 	}
+	if k.hinted {
+		defer time.AfterFunc(c.leaders.timeout, func() { cancelFor(errSilent) }).Stop()
+	}
 	resp, err := c.roundTrip(req, k, p)
 	if err != nil {
 		if why := context.Cause(ctx); errors.Is(why, errSilent) {
@@ -132,7 +148,8 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		idle = 0
 	}
 	resp.Body = newAnswer(resp.Body, idle, cancel)
-	if err := checkResponse(k, resp); err != nil {
+	err = checkResponse(k, resp)
+	if c.noteHints(k, node, resp, err); err != nil {
 		resp.Body.Close()
 		return nil, err
 	}
