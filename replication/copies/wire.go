@@ -17,7 +17,7 @@ import (
 
 // What nodes say to each other, over HTTP/1.1 on the transport's connections.
 //
-//	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c, X-Sha256; answers X-Sha256
+//	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c; X-Sha256 both ways
 //	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, frames
 //	HEAD /chunks/ID?s&i&sha[&verify=1]                      answers X-Length, X-Sha256, X-Size
 //	POST /chunks/ID/repair?s&sha&len                        "your copy is missing or bad"

@@ -148,7 +148,7 @@ func (j *journal) sync(seg *segment) error {
 }
 
 // finish ends a put, and passes its file, if any, to the checkpoint. After a failed put the
-// checkpoint starts at once, so that no restart has to replay a chunk for which the disk had no room.
+// checkpoint starts at once, so that no restart replays a chunk for which the disk had no room.
 func (j *journal) finish(b *batch, f vfs.File, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -161,8 +161,8 @@ func (j *journal) finish(b *batch, f vfs.File, err error) {
 	}
 }
 
-// seal closes a batch to new records and starts its checkpoint, unless that has happened. The caller
-// holds j.mu.
+// seal closes a batch to new records and starts its checkpoint, unless that has happened. The
+// caller holds j.mu.
 func (j *journal) seal(b *batch) {
 	if b == nil || b != j.active {
 		return

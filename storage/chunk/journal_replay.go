@@ -64,8 +64,8 @@ func (d *disk) readSegment(path string) (_ []journaled, err error) {
 	return parseSegment(b)
 }
 
-// restore writes a chunk's file and returns it unsynced. It overwrites in place, which needs no free
-// space. It does so even if the file looks right: after a failed sync, the page cache can show
+// restore writes a chunk's file and returns it unsynced. It overwrites in place, which needs no
+// free space. It does so even if the file looks right: after a failed sync, the page cache can show
 // bytes that the disk lacks.
 func (d *disk) restore(r journaled) (vfs.File, error) {
 	if err := d.makeLeaf(r.id); err != nil {

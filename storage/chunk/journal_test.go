@@ -33,7 +33,7 @@ func mustPut(t testing.TB, s *Store, id object.ChunkID, data []byte) {
 	must(t, err)
 }
 
-// block holds the calls of op until the returned function is called, at the latest when the test ends.
+// block holds the calls of op until the returned function is called or the test ends.
 func block(t *testing.T, faulty *vfs.Faulty, op vfs.Op) (unblock func()) {
 	gate := make(chan struct{})
 	faulty.Set(op, vfs.Rule{Block: gate})
@@ -220,7 +220,7 @@ func TestReplayDoesNotUndoALaterPut(t *testing.T) {
 	eachCrash(t, disk, func(s *Store) { wantChunk(t, s, id(0), later) })
 }
 
-// Whichever call fails, acknowledged chunks survive a power cut, and a restart makes the disk usable.
+// Whichever call fails, acknowledged chunks survive a power cut, and a restart clears the fault.
 func TestJournalFaults(t *testing.T) {
 	t.Parallel()
 	for op, closesDisk := range map[vfs.Op]bool{
@@ -287,15 +287,17 @@ func TestPutSucceedsWithoutASegment(t *testing.T) {
 	}
 }
 
-// The process is killed, and the power fails during the next start. The last record was never synced.
+// The process is killed before it syncs its last record, and the power fails during the next start.
 func TestPowerCutInReplay(t *testing.T) {
 	t.Parallel()
 	for n, finished := 1, false; !finished; n++ {
 		disk := vfs.NewPowerCut()
 		faulty := vfs.NewFaulty(disk)
-		killed := openJournaled(t, Options{FS: faulty})
+		killed := openStore(t, Options{FS: faulty})
+		mustPut(t, killed, id(9), []byte("makes the directory of id(8) durable"))
+		killed.EnableJournal()
 		l := newLedger()
-		for _, c := range []int{0, 1, 4, 8} {
+		for _, c := range []int{0, 4, 8} {
 			l.put[c] = noise(3000, int64(c))
 			if c == 8 {
 				faulty.Fail(OpJournalSync, errors.New("killed here"))
@@ -363,7 +365,7 @@ func TestNewerJournalIsRefused(t *testing.T) {
 	wantKind(t, err, object.KindVersion)
 }
 
-// The fixture must never be regenerated: it is what builds of this format version left after a crash.
+// Never regenerate the fixture: it is what builds of this format version leave after a crash.
 func TestJournalVersion1Replays(t *testing.T) {
 	t.Parallel()
 	segment, err := os.ReadFile("testdata/journal-1")

@@ -41,8 +41,8 @@ func (s *Store) PutPieces(ctx context.Context, id object.ChunkID, pieces [][]byt
 }
 
 // PutPiecesHash is PutPieces for a caller that supplies the SHA-256. The store calls sum as late as
-// it can, and may call it several times. A wrong hash makes a chunk that fails its checks. If sum is
-// nil, the store computes the hash.
+// it can, and may call it several times. A wrong hash makes a chunk that fails its checks. If sum
+// is nil, the store computes the hash.
 func (s *Store) PutPiecesHash(ctx context.Context, id object.ChunkID, pieces [][]byte, sum func() [32]byte) (Ref, error) {
 	return s.put(ctx, id, pieces, sum)
 }
@@ -177,8 +177,8 @@ func (s *Store) createTemp(d *disk, id object.ChunkID) (vfs.File, error) {
 	return d.fs.OpenFile(OpCreate, tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 }
 
-// publish gives a temporary file its chunk's name. err is the outcome of writing it. After any error
-// publish removes the file instead.
+// publish gives a temporary file its chunk's name. err is the outcome of writing it. After any
+// error, publish removes the file instead.
 func (d *disk) publish(tmp string, id object.ChunkID, err error) error {
 	if err == nil {
 		err = d.fs.Rename(OpRename, tmp, d.path(id))

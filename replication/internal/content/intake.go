@@ -347,7 +347,8 @@ func (in *intake) awaitWriters(ctx context.Context) ([]object.Extent, error) {
 // hashPending adds the pending pieces to the body's hash. It skips an unencrypted body of one
 // chunk, whose chunk hash serves, and an Unsummed body of several.
 func (in *intake) hashPending(end bool) {
-	single := end && in.ordinal == 0
+	// Many readers report the end only after their last bytes, when the chunk is already cut.
+	single := (end || in.total == in.size) && in.ordinal == 0
 	if single && in.rc.Cipher == nil || !single && in.sum != nil {
 		return
 	}

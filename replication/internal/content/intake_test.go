@@ -31,3 +31,15 @@ func TestShortChunksStillFitOneEntry(t *testing.T) {
 		}
 	}
 }
+
+// The hash of a body's only chunk is also the body's, even if the reader has not reported the end.
+func TestBodyOfOneChunkIsHashedOnce(t *testing.T) {
+	t.Parallel()
+	for size, wantSecondHash := range map[int64]bool{pieceSize: false, pieceSize + 1: true, -1: true} {
+		in := &intake{rc: &Received{}, size: size, total: pieceSize, pending: [][]byte{make([]byte, pieceSize)}}
+		in.hashPending(false)
+		if got := in.bodyHash != nil; got != wantSecondHash {
+			t.Errorf("declared size %d: second hash %v, want %v", size, got, wantSecondHash)
+		}
+	}
+}
