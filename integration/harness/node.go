@@ -227,4 +227,4 @@ func (n *Node) Log(last int) string {
 }
 
 // ChunkBytes is the space that chunk files take.
-func (n *Node) ChunkBytes() (int64, error) { return diskUsage(n.Storage()) }
+func (n *Node) ChunkBytes() (int64, error) { return diskUsage(filepath.Join(n.Storage(), "chunks")) }

@@ -134,20 +134,21 @@ func (d *disk) filled() {
 	d.usageAt = time.Time{}
 }
 
-// writable reports why the disk takes no chunk of n bytes now, if so.
-func (d *disk) writable(n, reserve int64) error {
+// writable returns the bytes above the reserve that a chunk of n bytes would leave, or why the disk
+// does not take it.
+func (d *disk) writable(n, reserve int64) (spare uint64, err error) {
 	if err := d.failure(); err != nil {
-		return err
+		return 0, err
 	}
 	u, err := d.space()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if u.FreeBytes < uint64(n+reserve) {
-		return object.Errorf(object.KindNoSpace,
+		return 0, object.Errorf(object.KindNoSpace,
 			"%s has %d bytes free, and %d are reserved: delete data or add a disk", d.dir, u.FreeBytes, reserve)
 	}
-	return nil
+	return u.FreeBytes - uint64(n+reserve), nil
 }
 
 // failure is nil, or the error that writes to the disk get.

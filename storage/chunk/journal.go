@@ -15,6 +15,7 @@ import (
 
 const (
 	journalSegments = 8
+	journalBytes    = journalSegments * segmentSize
 	// maxBatch bounds the records in a segment, and with them the files that it keeps open.
 	maxBatch = 64
 )
@@ -236,23 +237,32 @@ func (j *journal) retire(ctx context.Context, id object.ChunkID) error {
 	}
 }
 
-// close checkpoints all records and removes the segments. One whose checkpoint failed stays.
-func (j *journal) close() {
-	j.mu.Lock()
-	j.seal(j.active)
-	j.mu.Unlock()
-	j.checkpoints.Wait()
+// release starts the checkpoint of the active segment, and removes the segments that have no live
+// records. It reports whether there were any.
+func (j *journal) release() (freed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.seal(j.active)
 	for i := range j.segments {
-		seg := &j.segments[i]
-		if seg.file == nil {
-			continue
-		}
-		// Errors lose nothing: what matters was synced, and Open removes what is left.
-		_ = seg.file.Close()
-		if seg.file = nil; !seg.busy {
+		if seg := &j.segments[i]; seg.file != nil && !seg.busy {
+			// Errors lose nothing: the records are dead, and Open removes what is left.
+			_ = seg.file.Close()
 			_ = j.disk.fs.Remove(OpJournalRemove, seg.path)
+			seg.file, freed = nil, true
+		}
+	}
+	return freed
+}
+
+// close checkpoints all records and removes the segments. One whose checkpoint failed stays.
+func (j *journal) close() {
+	j.release()
+	j.checkpoints.Wait()
+	j.release()
+	for i := range j.segments {
+		if seg := &j.segments[i]; seg.file != nil {
+			_ = seg.file.Close() // its records were synced
+			seg.file = nil
 		}
 	}
 }

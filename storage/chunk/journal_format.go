@@ -11,12 +11,13 @@ import (
 // A journal segment is a header followed by records. Each starts at a multiple of blockSize, so
 // that writing one cannot tear another. Integers are big-endian.
 //
-//	header, 32 bytes, of which the first 16 have this form in every version:
+//	header, 36 bytes, of which the first 16 have this form in every version:
 //	   0  8  magic
 //	   8  2  format version
 //	  10  2  zero
 //	  12  4  CRC32C of bytes 0..11
 //	  16 16  salt
+//	  32  4  CRC32C of the salt
 //	record:
 //	   0 16  salt
 //	  16     a whole chunk file, then zeros up to the next block
@@ -28,6 +29,7 @@ const (
 	journalVersion = 1
 	saltOffset     = 16
 	saltSize       = 16
+	segmentHead    = saltOffset + saltSize + 4
 	blockSize      = 4 << 10
 
 	// maxJournaled is the largest chunk that goes through the journal, in logical bytes.
@@ -47,7 +49,7 @@ func segmentHeader(s salt) []byte {
 	b := binary.BigEndian.AppendUint16([]byte(journalMagic), journalVersion)
 	b = append(b, 0, 0)
 	b = binary.BigEndian.AppendUint32(b, castagnoli(b))
-	return append(b, s[:]...)
+	return binary.BigEndian.AppendUint32(append(b, s[:]...), castagnoli(s[:]))
 }
 
 func roundToBlock(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
@@ -70,27 +72,34 @@ type journaled struct {
 	image []byte
 }
 
-// parseSegment returns the live records of a segment. It looks at every block, because concurrent
-// puts finish in any order and a crash leaves gaps. Records verify themselves, so only a sound
-// header of another version is an error.
-func parseSegment(b []byte) ([]journaled, error) {
-	if len(b) < saltOffset+saltSize {
-		return nil, nil
+// parseSegment returns the live records of a segment, and counts those that are torn or damaged. It
+// looks at every block, because concurrent puts finish in any order and a crash leaves gaps. It
+// fails with KindCorrupt if the salt is damaged, and with KindVersion for another version.
+func parseSegment(b []byte) (live []journaled, bad int, err error) {
+	if len(b) < segmentHead {
+		return nil, 0, object.Errorf(object.KindCorrupt, "the journal ends inside its header")
 	}
 	version := binary.BigEndian.Uint16(b[8:])
 	if version != journalVersion && binary.BigEndian.Uint32(b[12:]) == castagnoli(b[:12]) {
-		return nil, object.Errorf(object.KindVersion,
+		return nil, 0, object.Errorf(object.KindVersion,
 			"the journal has format version %d, but this program reads version %d: start a newer bucketdb", version, journalVersion)
 	}
-	var live []journaled
+	salt := b[saltOffset:][:saltSize]
+	if binary.BigEndian.Uint32(b[saltOffset+saltSize:]) != castagnoli(salt) {
+		return nil, 0, object.Errorf(object.KindCorrupt, "the journal's header fails its checksum")
+	}
 	for at := blockSize; at < len(b); at += blockSize {
-		if rest, ok := bytes.CutPrefix(b[at:], b[saltOffset:saltOffset+saltSize]); ok {
-			if r, ok := parseImage(rest); ok {
-				live = append(live, r)
-			}
+		rest, ok := bytes.CutPrefix(b[at:], salt)
+		if !ok {
+			continue
+		}
+		if r, ok := parseImage(rest); ok {
+			live = append(live, r)
+		} else {
+			bad++
 		}
 	}
-	return live, nil
+	return live, bad, nil
 }
 
 // parseImage returns the chunk file at the start of b, unless it fails a checksum.

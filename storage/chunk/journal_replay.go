@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -20,16 +21,26 @@ func (j *journal) replay() error {
 			continue
 		}
 		if err := j.disk.replaySegment(path); err != nil {
-			return fmt.Errorf("replaying %s: %w", path, err)
+			return fmt.Errorf("replaying %s, which may have the only copy of recent chunks and must not be deleted: %w", path, err)
 		}
 	}
 	return nil
 }
 
 func (d *disk) replaySegment(path string) error {
-	records, err := d.readSegment(path)
+	segment, err := d.readSegment(path)
 	if err != nil {
 		return err
+	}
+	records, bad, err := parseSegment(segment)
+	if object.IsKind(err, object.KindCorrupt) {
+		return d.quarantineSegment(path, err)
+	}
+	if err != nil {
+		return err
+	}
+	if bad > 0 {
+		d.log.Warn("skipped journal records that are damaged, or torn and never acknowledged", "file", path, "records", bad)
 	}
 	var files []vfs.File
 	var ids []object.ChunkID
@@ -46,9 +57,22 @@ func (d *disk) replaySegment(path string) error {
 	return d.fs.Remove(OpJournalRemove, path)
 }
 
-// readSegment returns a segment's live records. It syncs them first, because a killed process may
-// have left them in the page cache only.
-func (d *disk) readSegment(path string) (_ []journaled, err error) {
+// quarantineSegment keeps a segment whose live records cannot be told from its dead ones.
+func (d *disk) quarantineSegment(path string, cause error) error {
+	to, err := d.quarantineName(filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	if err := d.fs.Rename(OpQuarantine, path, to); err != nil {
+		return err
+	}
+	d.log.Error("a journal file was quarantined, and recent chunks may be missing: run 'bucketdb cluster check'", "file", to, "err", cause)
+	return d.fs.SyncDir(OpReplay, d.quarantine())
+}
+
+// readSegment returns a segment's bytes. It syncs them first, because a killed process may have
+// left them in the page cache only.
+func (d *disk) readSegment(path string) (_ []byte, err error) {
 	f, err := d.fs.OpenFile(OpReplay, path, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
@@ -57,16 +81,12 @@ func (d *disk) readSegment(path string) (_ []journaled, err error) {
 	if err := f.Sync(OpJournalSync); err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(io.LimitReader(f, segmentSize))
-	if err != nil {
-		return nil, err
-	}
-	return parseSegment(b)
+	return io.ReadAll(io.LimitReader(f, segmentSize))
 }
 
-// restore writes a chunk's file and returns it unsynced. It overwrites in place, which needs no
-// free space. It does so even if the file looks right: after a failed sync, the page cache can show
-// bytes that the disk lacks.
+// restore writes a chunk's file and returns it unsynced. It overwrites in place, to need as
+// little space as possible. It does so even if the file looks right: after a failed sync, the page
+// cache can show bytes that the disk lacks.
 func (d *disk) restore(r journaled) (vfs.File, error) {
 	if err := d.makeLeaf(r.id); err != nil {
 		return nil, err

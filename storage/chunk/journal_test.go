@@ -356,6 +356,46 @@ func TestDamagedRecordCostsOnlyItsChunk(t *testing.T) {
 	}
 }
 
+// Without a sound salt nothing tells a record from a chunk's content that imitates one.
+func TestSegmentWithDamagedSaltIsQuarantined(t *testing.T) {
+	t.Parallel()
+	sound := segmentOf(t, []byte("x"))
+	zeroed := slices.Clone(sound)
+	clear(zeroed[:blockSize+saltSize])
+	damaged := [][]byte{zeroed, sound[:segmentHead-1]}
+	for at := saltOffset; at < segmentHead; at++ {
+		segment := slices.Clone(sound)
+		segment[at] ^= 1
+		damaged = append(damaged, segment)
+	}
+	for _, segment := range damaged {
+		s, err := openSegment(t, segment)
+		must(t, err)
+		_, err = s.Stat(ctx, id(0))
+		wantKind(t, err, object.KindNotFound)
+		if kept := entries(t, s, "quarantine"); !slices.Equal(kept, []string{"journal.0.0"}) {
+			t.Fatalf("the quarantine has %v", kept)
+		}
+	}
+}
+
+func TestJournalTakesNoSpaceFromChunks(t *testing.T) {
+	t.Parallel()
+	const room, chunks = 2*journalBytes + 4<<20, 2*journalBytes>>20 + 3
+	disk := vfs.NewPowerCut()
+	u, err := disk.Usage("test", "/")
+	must(t, err)
+	s := openJournaled(t, Options{FS: disk, Reserve: int64(u.FreeBytes) - room})
+	data := noise(1<<20, 1)
+	for n := range chunks {
+		mustPut(t, s, id(n), data)
+		s.disks[0].journal.checkpoints.Wait()
+		if journaled := slices.Contains(entries(t, s, ""), "journal.0"); n == 0 && !journaled || n == chunks-1 && journaled {
+			t.Errorf("after chunk %d, the journal exists: %v", n, journaled)
+		}
+	}
+}
+
 func TestNewerJournalIsRefused(t *testing.T) {
 	t.Parallel()
 	segment := segmentOf(t, []byte("x"))
@@ -379,8 +419,8 @@ func TestJournalVersion1Replays(t *testing.T) {
 func FuzzParseSegment(f *testing.F) {
 	f.Add(segmentOf(f, []byte("plain"), text(300, 1)))
 	f.Fuzz(func(t *testing.T, segment []byte) {
-		records, err := parseSegment(segment)
-		if err != nil {
+		records, _, err := parseSegment(segment)
+		if err != nil && !object.IsKind(err, object.KindCorrupt) {
 			wantKind(t, err, object.KindVersion)
 		}
 		for _, r := range records {

@@ -130,11 +130,18 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 // putOn makes a chunk durable on one disk. named reports that its file has its name, even after an
 // error.
 func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed, sum func() [32]byte) (named bool, err error) {
-	if err := d.writable(p.fileSize(), s.opts.Reserve); err != nil {
+	spare, err := d.writable(p.fileSize(), s.opts.Reserve)
+	// Clients are promised the free space above the reserve, so the journal leaves before that runs
+	// out. It returns only with room to grow, or it would come and go with every put.
+	if spare < journalBytes && d.journal.release() {
+		d.filled()
+		spare, err = d.writable(p.fileSize(), s.opts.Reserve)
+	}
+	if err != nil {
 		return false, err
 	}
 	defer d.filled()
-	if p.length <= maxJournaled && s.journaling.Load() {
+	if p.length <= maxJournaled && spare >= 2*journalBytes && s.journaling.Load() {
 		if used, err := s.putJournaled(d, id, p, sum); used {
 			return err == nil, err
 		}

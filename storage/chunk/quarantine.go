@@ -73,6 +73,9 @@ func (s *Store) Quarantine(ctx context.Context, id object.ChunkID, reason error)
 	}
 	defer g.release()
 	for _, d := range s.disks {
+		if err := d.journal.retire(ctx, id); err != nil { // a failed put may have left a record but no file
+			return failed("chunk.quarantine", id, err)
+		}
 		has, err := d.has(id)
 		if err == nil && has {
 			err = g.moveAway(ctx, d, reason)
@@ -89,7 +92,7 @@ func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
 	if err := d.journal.retire(ctx, g.id); err != nil {
 		return err
 	}
-	to, err := d.quarantineName(g.id)
+	to, err := d.quarantineName(g.id.String())
 	if err != nil {
 		return err
 	}
@@ -108,9 +111,9 @@ func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
 }
 
 // quarantineName is a free name: one id may be found damaged more than once.
-func (d *disk) quarantineName(id object.ChunkID) (string, error) {
+func (d *disk) quarantineName(base string) (string, error) {
 	for n := 0; ; n++ {
-		name := filepath.Join(d.quarantine(), fmt.Sprintf("%s.%d", id, n))
+		name := filepath.Join(d.quarantine(), fmt.Sprintf("%s.%d", base, n))
 		_, err := d.fs.Stat(OpStat, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return name, nil
