@@ -156,7 +156,7 @@ func TestWorkOnTwoMounts(t *testing.T) {
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	_, err := anywhere(t, c, 0, api.ClientOptions{}).CreateBucket(t.Context(), "box", "")
 	check(t, err)
-	mounts := []*harness.Mount{mountAnywhere(t, c.Endpoints(1)), mountAnywhere(t, c.Endpoints(2))}
+	mounts := []*harness.Mount{mountAnywhere(t, c.Endpoints(1)), mountAnywhere(t, c.Endpoints(2), "--no-leader-hints")}
 	fstest.Locks(t, mounts[0].Dir, mounts[1].Dir)
 
 	rounds := need.Size(8, 100)

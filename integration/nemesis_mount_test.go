@@ -24,7 +24,8 @@ import (
 // close-to-open, which another mount's changes reach later.
 func (r *nemesisRun) mounted(c *harness.Cluster, first, clients, id int, seed uint64) (all []*nemesisClient) {
 	dir := filepath.Join(r.t.TempDir(), "mnt")
-	m, err := harness.StartMount(r.t.Context(), bin(r.t), strings.Join(c.Endpoints(first), ","), "", dir, "--cache-ttl", "0", "--op-timeout", "20s")
+	m, err := harness.StartMount(r.t.Context(), bin(r.t), strings.Join(c.Endpoints(first), ","), "", dir, "--cache-ttl", "0", "--op-timeout", "20s",
+		fmt.Sprint("--no-leader-hints=", first%2 == 1)) // without hints, requests pass followers and deposed leaders
 	check(r.t, err)
 	r.t.Cleanup(func() {
 		if err := m.Detach(); err != nil && !r.t.Failed() {

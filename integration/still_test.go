@@ -37,7 +37,7 @@ type still struct {
 // keepStill writes it, and waits until each chunk has its copies.
 func keepStill(t testing.TB, c *harness.Cluster) *still {
 	t.Helper()
-	cl := anywhere(t, c, 0, api.ClientOptions{})
+	cl := anywhere(t, c, 0, api.ClientOptions{NoLeaderHints: true}) // a hinted put that is given up leaves a chunk
 	rng := testrand.Reader(7)
 	_, err := cl.CreateBucket(t.Context(), stillBucket, "")
 	check(t, err)

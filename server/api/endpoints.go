@@ -106,6 +106,13 @@ func (e *endpoints) answered(at int) {
 	e.state[at], e.current = rest{}, at
 }
 
+// recovered forgets an endpoint's failures without making it the current one.
+func (e *endpoints) recovered(at int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.state[at] = rest{}
+}
+
 // failed notes that an endpoint gave no answer. Of several calls that find that out
 // together, the first counts.
 func (e *endpoints) failed(at int) {

@@ -21,7 +21,8 @@ import (
 // A hint names no address: it describes the endpoint that returned it. Credentials therefore go
 // only to endpoints that the user named, and no call waits for one that has never responded.
 // Whatever a node keeps in memory for a client (open-file references, reservations, the event
-// stream) stays with the current endpoint, which hints never change.
+// stream) stays with the current endpoint, which hints never change. So do renames: those of
+// directories queue at one node, but would have to poll for each other from several.
 
 const (
 	// hintRefresh is how often a busy client asks for hints, and hintTTL how long it follows them.
@@ -276,6 +277,7 @@ func (c *Client) tryHinted(ctx context.Context, k *call, p *payload, kept *Kept)
 	switch {
 	case err == nil:
 		c.leaders.succeeded(k.node)
+		c.nodes.recovered(k.node)
 		return resp, true, nil
 	case errors.Is(ctx.Err(), context.Canceled) || ctx.Err() == nil && !mayBeLocal(err):
 		return nil, true, k.fail(ended(ctx, err))

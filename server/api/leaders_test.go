@@ -176,6 +176,7 @@ func TestSomeCallsIgnoreLeaderHints(t *testing.T) {
 	h.expect("hold", func() error { return h.Hold(ctx, []object.InodeID{ino}) }, 0)
 	h.expect("tmpfile", func() error { _, err := h.Tmpfile(ctx, ino, NewNode{}); return err }, 0)
 	h.expect("publish", func() error { _, err := h.Publish(ctx, ino, Publish{}); return err }, 0)
+	h.expect("rename", func() error { return h.Rename(ctx, ino, "a", ino, "b", RenameFlags{}) }, 0)
 	h.expect("a wait for a lock", func() error {
 		_, err := h.Locking(ino, object.Lock{Class: object.LockFlock}).Wait(ctx)
 		return err
@@ -233,6 +234,9 @@ func TestFailedHintCostsOneAttempt(t *testing.T) {
 			h.change(func() { h.fault[1] = nil })
 			h.refresh(hintRefresh)
 			h.expect("a write after the node recovered", h.write(strings.NewReader("x")), 1)
+			if state := h.nodes.state[1]; state != (rest{}) {
+				t.Errorf("the recovered node still counts as failing: %+v", state)
+			}
 		})
 	}
 }

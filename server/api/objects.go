@@ -200,7 +200,7 @@ func (c *Client) verb(ctx context.Context, verb, bucket, key string, to Target, 
 		return err
 	}
 	cond.stamp(k)
-	k.slow = verb == "copy"
+	k.slow, k.byKey = verb == "copy", false
 	return c.doJSON(ctx, k, out)
 }
 
