@@ -134,6 +134,15 @@ func (svc *Service) moveDir(
 // fenceMove records the rename time in the moving directories, and then raises the epoch. In that
 // order, a time that is read under the new epoch is final.
 func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*namespace.Entry) error {
+	// Fencing a slow rename spends the epoch that the next record gets if that rename ends after all.
+	// Paths were resolved under it before the intents existed, so raising it would reject none.
+	current, err := svc.Paths.CurrentEpoch(ctx)
+	if err != nil {
+		return err
+	}
+	if current >= epoch {
+		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
+	}
 	for _, e := range moving {
 		if e.Type != object.TypeDirectory || !svc.Coord.Upgraded(ctx) {
 			continue
