@@ -101,11 +101,7 @@ func (h *hintedCluster) awaitProbes(nodes ...int) {
 		defer h.leaders.mu.Unlock()
 		return h.leaders.hints[node].cancel != nil
 	}
-	for deadline := time.Now().Add(2 * time.Minute); h.leaders != nil && slices.ContainsFunc(nodes, running); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			h.t.Fatal("a probe does not end")
-		}
-	}
+	eventually(h.t, "the probes to end", func() bool { return h.leaders == nil || !slices.ContainsFunc(nodes, running) })
 }
 
 // expect runs a call that must succeed, and checks which nodes it reached.
