@@ -33,6 +33,7 @@ type (
 	SetAttr       = types.SetAttr
 	Access        = types.Access
 	WriteOptions  = types.WriteOptions
+	Range         = types.Range
 	RenameFlags   = types.RenameFlags
 	Part          = types.Part
 	PartOptions   = types.PartOptions

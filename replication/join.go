@@ -70,7 +70,7 @@ func (n *Node) openTransport() (err error) {
 	n.handleCalls()
 	n.coord.Access, err = access.New(access.Config{
 		Self: n.cfg.NodeID, Transport: n.cluster.Net, Check: n.admission.AdmitProposal,
-		Leases: n.usesLeases, Logger: n.log,
+		Gate: n.delegations.Gate, Leases: n.usesLeases, Logger: n.log,
 	})
 	return err
 }

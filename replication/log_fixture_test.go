@@ -93,6 +93,10 @@ func recordFixture(t *testing.T) {
 	writeAt(t, n, createIn(t, n, root, "whole", NewNode{Type: object.TypeRegular, Mode: 0o644}), 0, randomBytes(1, 40_000))
 	must(t, n.RenameObject(ctx, "box", "whole", "box", "drop/day/whole", RenameFlags{}))
 	must(t, n.RenameObject(ctx, "box", "drop/day/", "box", "moved/", RenameFlags{}))
+	useClaims(t, n, root)
+	locked, owner := createIn(t, n, root, "locked", NewNode{Type: object.TypeRegular, Mode: 0o644}), newLocker(t, n)
+	owner.lock(locked, exclusive(1, 0, 9))
+	owner.lock(locked, marker(1, 7))
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

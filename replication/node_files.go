@@ -82,6 +82,18 @@ func (n *Node) Punch(ctx context.Context, ino object.InodeID, off, length int64,
 	return n.files.Punch(ctx, mutationOf(ctx), ino, off, length, grow)
 }
 
+// WriteRanges writes a body that holds ascending, disjoint ranges back to back. previous is the
+// version that it replaced, or 0 if that is unknown. After KindTooLarge, KindPrecondition or
+// KindConflict the ranges can still be written separately.
+func (n *Node) WriteRanges(ctx context.Context, ino object.InodeID, ranges []Range, body io.Reader, a SetAttr) (i *object.Inode, previous uint64, err error) {
+	return n.files.WriteRanges(ctx, mutationOf(ctx), ino, ranges, body, a)
+}
+
+// PunchRanges is WriteRanges for holes. It keeps the size.
+func (n *Node) PunchRanges(ctx context.Context, ino object.InodeID, ranges []Range) (i *object.Inode, previous uint64, err error) {
+	return n.files.PunchRanges(ctx, mutationOf(ctx), ino, ranges)
+}
+
 // CopyRange copies bytes by sharing chunks. Like copy_file_range(2), it may copy fewer.
 func (n *Node) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
 	return n.files.CopyRange(ctx, mutationOf(ctx), src, srcOff, dst, dstOff, length)
@@ -94,6 +106,12 @@ func (n *Node) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, er
 
 // Publish applies a draft to its file, and ends the draft.
 func (n *Node) Publish(ctx context.Context, ino, draft object.InodeID, size int64, a SetAttr) (*object.Inode, error) {
+	i, _, err := n.PublishSteps(ctx, ino, draft, size, a)
+	return i, err
+}
+
+// PublishSteps is Publish, and also returns the intermediate versions that this call made.
+func (n *Node) PublishSteps(ctx context.Context, ino, draft object.InodeID, size int64, a SetAttr) (*object.Inode, []uint64, error) {
 	return n.files.Publish(ctx, mutationOf(ctx), ino, draft, size, a)
 }
 

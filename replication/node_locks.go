@@ -27,6 +27,12 @@ func (n *Node) TestLock(ctx context.Context, ino object.InodeID, l object.Lock) 
 	return n.locks.TestLock(ctx, ino, l)
 }
 
+// LockRecalls returns the numbers of a session's markers that are recalled, waiting up to wait, and
+// at most a second, for one.
+func (n *Node) LockRecalls(ctx context.Context, s object.ClientID, wait time.Duration) ([]uint32, error) {
+	return n.locks.AwaitRecalls(ctx, s, wait)
+}
+
 // OpenLease registers a session for locking, and returns the period of its client lease.
 func (n *Node) OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
 	return n.locks.OpenLease(ctx, s)

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,6 +19,7 @@ type Status struct {
 	Started    time.Time
 	Ready      bool
 	Usage      Usage
+	Stored     Stored
 	Partitions []PartitionStatus
 
 	Chunks ChunkStatus // of this node
@@ -38,6 +40,9 @@ type Status struct {
 	Settings Settings
 }
 
+// Stored is the disk space that a node's own files take; zero if unknown.
+type Stored = types.Stored
+
 // PartitionStatus describes the local replica of one Raft group.
 type PartitionStatus struct {
 	ID      object.PartitionID
@@ -52,7 +57,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 	f := peers.Info{
 		Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil,
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
-		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(),
+		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
 	}
 	var err error
 	if f.Usage, err = n.disks.Usage(ctx); err != nil {
@@ -83,6 +88,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 		st := r.Group.Stats()
 		s.Partitions = append(s.Partitions, PartitionStatus{ID: p.ID, Leader: leader, Term: st.Term, Applied: r.Machine.Applied(), Durable: r.Machine.Durable()})
 	}
+	s.Stored = n.disks.Stored()
 	s.Chunks = n.repair.Status()
 	s.DeadChunkBytes = n.rewriter.DeadBytes.Load()
 	s.Locks = n.locks.Status()

@@ -10,13 +10,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/check"
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/clients"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/delegations"
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/events"
 	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/load"
 	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
@@ -45,38 +48,41 @@ import (
 
 // subsystems are the parts of a node. Each uses only parts that are listed before it.
 type subsystems struct {
-	background *background.Runner
-	cluster    *cluster.Member
-	coord      *coord.Coordinator
-	host       *replicas.Host
-	disks      *diskspace.Monitor
-	events     *events.Service
-	users      *users.Service
-	openFiles  *openfiles.Service
-	locks      *locks.Manager
-	peers      *peers.Tracker
-	admission  *admission.Control
-	admin      *admin.Service
-	orphans    *orphans.Auditor
-	repair     *chunks.Manager
-	checker    *check.Service
-	gc         *gc.Collector
-	content    *content.Store
-	paths      *paths.Resolver
-	listing    *listing.Service
-	quota      *quota.Enforcer
-	encryption *encryption.Policy
-	notices    *notices.Notifier
-	dentries   *dentries.Editor
-	versions   *versions.Store
-	rename     *rename.Service
-	objects    *objects.Service
-	multipart  *multipart.Service
-	history    *history.Service
-	buckets    *buckets.Service
-	files      *files.Service
-	outbox     *outbox.Dispatcher
-	rewriter   *rewrite.Rewriter
+	background  *background.Runner
+	cluster     *cluster.Member
+	coord       *coord.Coordinator
+	host        *replicas.Host
+	disks       *diskspace.Monitor
+	load        *load.Service
+	events      *events.Service
+	users       *users.Service
+	openFiles   *openfiles.Service
+	locks       *locks.Manager
+	peers       *peers.Tracker
+	admission   *admission.Control
+	admin       *admin.Service
+	orphans     *orphans.Auditor
+	repair      *chunks.Manager
+	checker     *check.Service
+	gc          *gc.Collector
+	content     *content.Store
+	paths       *paths.Resolver
+	listing     *listing.Service
+	quota       *quota.Enforcer
+	encryption  *encryption.Policy
+	notices     *notices.Notifier
+	dentries    *dentries.Editor
+	versions    *versions.Store
+	rename      *rename.Service
+	objects     *objects.Service
+	multipart   *multipart.Service
+	history     *history.Service
+	buckets     *buckets.Service
+	files       *files.Service
+	delegations *delegations.Service
+	clients     *clients.Service
+	outbox      *outbox.Dispatcher
+	rewriter    *rewrite.Rewriter
 }
 
 // wire builds the subsystems on the open stores. It starts nothing.
@@ -94,7 +100,7 @@ func (n *Node) wire() error {
 		FS:         n.cfg.FS,
 		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.opened,
 		OnMembers: func() { n.steward.Wake() },
-		Leases:    n.usesLeases,
+		Leases:    n.usesLeases, BeforeTransfer: n.delegations.RecallPartition,
 	})
 	return nil
 }
@@ -149,7 +155,9 @@ func (n *Node) wireServices() {
 	n.disks = &diskspace.Monitor{
 		Background: n.background, Log: n.log, Store: n.chunks, FS: n.cfg.FS,
 		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
+		MetadataSize: n.dir.MetadataSize,
 	}
+	n.load = &load.Service{Cluster: n.cluster, Started: n.started}
 	n.events = events.New(events.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 	})
@@ -241,6 +249,13 @@ func (n *Node) wireTree() {
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
 		ChunkSize: n.cfg.ChunkSize,
 	}
+	n.delegations = delegations.New(delegations.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
+		Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
+	})
+	n.clients = &clients.Service{
+		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
+	}
 	n.outbox = outbox.New(outbox.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 		Notices: n.notices, Versions: n.versions, Log: n.log,
@@ -260,6 +275,9 @@ func (n *Node) handleCalls() {
 	n.orphans.HandleCalls()
 	n.repair.HandleCalls()
 	n.quota.HandleCalls()
+	n.delegations.HandleCalls()
+	n.clients.HandleCalls()
+	n.load.HandleCalls()
 }
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.

@@ -55,6 +55,10 @@ type Config struct {
 	// leader may take it; any other error is the answer. It must not block.
 	Check func(ctx context.Context, id object.PartitionID, entry []byte) error
 
+	// Gate, if set, may delay an entry at the leader after Check. Unless it fails, final is called
+	// as by group.ProposeThen.
+	Gate func(ctx context.Context, r Replica, entry []byte) (final func(), err error)
+
 	// Leases, if set, reports whether leaders are expected to have leases: see group.Config.
 	Leases func() bool
 
@@ -217,7 +221,8 @@ func (p *Partitions) Leader(id object.PartitionID) (node string, ok bool) {
 			return p.cfg.Self, true
 		}
 	}
-	node = pt.leaderBut()
+	// This node may have led last, but only its replica can say that it still does.
+	node = pt.leaderBut(p.cfg.Self)
 	return node, node != ""
 }
 

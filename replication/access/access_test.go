@@ -303,3 +303,17 @@ func TestFindLeader(t *testing.T) {
 		})
 	}
 }
+
+// A node that led last and then lost its replica must not take itself for the leader.
+func TestFormerLeaderFindsItsSuccessor(t *testing.T) {
+	c := start(t)
+	away := c.all[len(c.all)-1]
+	pt, err := away.partition(part)
+	must(t, err)
+	pt.led(away.id)
+	eventually(t, "another leader to be found", func() bool {
+		err := away.FindLeader(within(t, 10*time.Second), part)
+		found, ok := away.Leader(part)
+		return err == nil && ok && found != away.id
+	})
+}

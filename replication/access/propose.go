@@ -147,7 +147,14 @@ func (p *Partitions) proposeHere(ctx context.Context, l *local, data []byte, wai
 			return outcome{state: stateFinal, err: err}
 		}
 	}
-	r, err := l.Group.Propose(ctx, data)
+	final := func() {}
+	if p.cfg.Gate != nil {
+		var err error
+		if final, err = p.cfg.Gate(ctx, l.Replica, data); err != nil {
+			return outcome{state: stateRefused, err: err}
+		}
+	}
+	r, err := l.Group.ProposeThen(ctx, data, final)
 	if err != nil {
 		o := outcome{state: judge(err), err: err}
 		o.leader, _ = group.LeaderOf(err)

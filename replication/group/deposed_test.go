@@ -1,6 +1,7 @@
 package group_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -167,5 +168,67 @@ func TestLateProbeCommitsNothing(t *testing.T) {
 		if said, _ := lead.ProbeIn(term, other.id, string(other.addr)); said != 0 {
 			t.Errorf("a request of term %d says in term %d that %d is committed", term, lead.Stats().Term, said)
 		}
+	})
+}
+
+// stickTransfer makes two transfers to a replica whose replication is blocked. The first fills a
+// queue inside raft, and the second waits for room in it.
+func stickTransfer(t *testing.T, c *cluster) (lead, hung, third *replica) {
+	lead = c.leader()
+	c.put(lead, "k")
+	c.same(c.all...)
+	others := slices.DeleteFunc(slices.Clone(c.all), func(r *replica) bool { return r == lead })
+	hung, third = others[0], others[1]
+	c.net.pause(hung.addr)
+	for range 8 { // more than the pipeline holds
+		c.put(lead, "k")
+	}
+	for range 2 {
+		err := lead.TransferLeadership(t.Context(), hung.id)
+		wantKind(t, "a transfer to a hung replica", err, object.KindUnavailable)
+		<-time.After(time.Millisecond) // raft ends a transfer just after it reports the timeout
+	}
+	if _, err := lead.Propose(t.Context(), []byte("k")); err == nil {
+		t.Fatal("the second transfer is not stuck")
+	}
+	return lead, hung, third
+}
+
+func TestStuckTransferEndsWhileItsTargetHangs(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		lead, hung, _ := stickTransfer(t, c)
+		poll(t, "the stuck leader to step down", func() bool { return !lead.BelievesItLeads() })
+		c.net.resume(hung.addr)
+		c.put(c.leader(), "k")
+		c.same(c.all...)
+	})
+}
+
+// If the leader steps down meanwhile, raft may never empty the queue. It then refuses proposals in
+// every later term in which that replica leads.
+func TestStuckTransferDoesNotBlockLaterTerms(t *testing.T) {
+	group.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		for range 60 { // raft chooses at random whether to empty the queue
+			lead, hung, third := stickTransfer(t, c)
+			stuck := lead.Raft()
+			c.net.pause(third.addr)
+			poll(t, "the leader to step down", func() bool { return !lead.BelievesItLeads() })
+			c.net.resume(hung.addr)
+			c.net.resume(third.addr)
+			poll(t, "the replica to lead again", func() bool {
+				next := c.leader()
+				if next != lead {
+					_ = next.TransferLeadership(t.Context(), lead.id)
+				}
+				return next == lead
+			})
+			c.put(lead, "k")
+			if lead.Raft() != stuck {
+				return
+			}
+		}
+		t.Fatal("no transfer stayed stuck")
 	})
 }

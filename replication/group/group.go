@@ -125,6 +125,8 @@ type Config struct {
 	// Leases, if set, reports whether this replica may serve reads under a leader lease. It must
 	// stay false while any replica may run a build without leases, and must not block.
 	Leases func() bool
+	// BeforeTransfer, if set, must return nil only once nobody relies on what LendLease returned.
+	BeforeTransfer func(ctx context.Context) error
 
 	clock       func() time.Duration // replaces the clocks of lease and promise in tests
 	leaseLength time.Duration        // replaces leaseFor in tests

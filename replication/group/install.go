@@ -213,10 +213,7 @@ func (g *Group) replace(snap snapshotRecord, m restoring) error {
 		err = g.cfg.Log.Restart(snap.index, snap.term, snap.encode(), []byte(keyRestoring), m.encode())
 	}
 	if has || object.IsKind(err, object.KindNoSpace) { // nothing was done
-		old, errOld := stored(g.cfg.Log)
-		if errOld == nil {
-			errOld = g.start(old)
-		}
+		errOld := g.resume()
 		if errOld != nil {
 			g.Fail(errOld)
 		}

@@ -20,8 +20,8 @@ const (
 	raftVersion = 3
 )
 
-// instance is one life of raft: a group gets a new one when its state was
-// replaced by a leader's.
+// instance is one run of raft. A group gets a new one after it installs a snapshot, and when a
+// leadership transfer is stuck.
 type instance struct {
 	*raft.Raft
 	fsm   *fsm
@@ -120,6 +120,33 @@ func (g *Group) halt(i *instance) error {
 	i.fsm.retire()
 	close(i.done)
 	return err
+}
+
+// restart replaces an instance with a new one on the same log, unless it was replaced already.
+func (g *Group) restart(i *instance) {
+	g.life.Lock()
+	defer g.life.Unlock()
+	g.compactMu.Lock()
+	defer g.compactMu.Unlock()
+	if g.now() != i || g.err() != nil {
+		return
+	}
+	err := g.halt(i)
+	if err == nil {
+		err = g.resume()
+	}
+	if err != nil {
+		g.Fail(err)
+	}
+}
+
+// resume starts raft from the stored snapshot record. life and compactMu are held.
+func (g *Group) resume() error {
+	snap, err := stored(g.cfg.Log)
+	if err != nil {
+		return err
+	}
+	return g.start(snap)
 }
 
 // campaign makes the instance stand for election now, as an outgoing leader would

@@ -104,14 +104,18 @@ func (g *Group) watch(i *instance, observed <-chan raft.Observation) {
 	}
 }
 
-// barrierRetry is the pause before another barrier, while raft takes none.
-const barrierRetry = 10 * time.Millisecond
+const (
+	// barrierRetry is the pause before another barrier, while raft takes none.
+	barrierRetry = 10 * time.Millisecond
+	// transferLimit exceeds the two timeouts that a working leadership transfer can take.
+	transferLimit = 3 * heartbeatTimeout
+)
 
-// barrier waits until everything of the terms before is applied, and returns the
-// term in which it is; 0 when the leadership ended first. While the leadership is
-// being handed on raft takes no barrier; it may stay here after all.
+// barrier waits until all earlier entries are applied, and returns the term; 0 if the leadership
+// ended first. Raft refuses barriers during a transfer, so barrier retries, and restarts the
+// instance if the transfer is stuck.
 func (g *Group) barrier(i *instance) uint64 {
-	term := i.CurrentTerm()
+	term, began := i.CurrentTerm(), time.Now()
 	for {
 		f := i.Barrier(0)
 		done := make(chan error, 1)
@@ -124,6 +128,11 @@ func (g *Group) barrier(i *instance) uint64 {
 			}
 			if err == nil && i.CurrentTerm() == term {
 				return term
+			}
+			if errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(began) > transferLimit {
+				g.log.Warn("a leadership transfer is stuck; restarting the replica")
+				g.restart(i)
+				return 0
 			}
 		case <-i.done:
 			return 0

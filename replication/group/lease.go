@@ -3,6 +3,7 @@ package group
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -105,6 +106,9 @@ type lease struct {
 	clock   func() time.Duration // must go on during a suspension
 	length  time.Duration
 	granted atomic.Pointer[grant] // written with mu held
+	// The lease is not lent while a transfer reclaims it, nor in the last term in which one did.
+	reclaiming atomic.Int32
+	reclaimed  atomic.Uint64
 
 	mu       sync.Mutex
 	term     uint64                          // of sent
@@ -170,6 +174,9 @@ func (g *Group) releaseForTransfer() (term uint64, ok bool) {
 	i := g.now()
 	term = i.CurrentTerm()
 	g.releaseLease(term)
+	if term > g.lease.reclaimed.Load() {
+		return term, false // the transfer began in an earlier term, and this one's lease may be lent
+	}
 	// The leader of any other term may be another replica, whose lease this one cannot release.
 	return term, i.State() == raft.Leader && i.CurrentTerm() == term
 }
@@ -178,4 +185,43 @@ func (g *Group) releaseForTransfer() (term uint64, ok bool) {
 func (g *Group) hasLease() bool {
 	l := g.lease.granted.Load()
 	return l != nil && g.lease.clock() < l.until && g.leadsIn(l.term)
+}
+
+// LendLease returns the term in which this replica leads, and a time for which no other replica
+// will lead, even if this one steps down or crashes. left is 0 if there is no such time.
+func (g *Group) LendLease() (term uint64, left time.Duration) {
+	if !hasLeaseClock || g.cfg.Leases == nil || !g.cfg.Leases() {
+		return 0, 0
+	}
+	term = g.ready.Load()
+	if l := g.lease.granted.Load(); g.alone() {
+		left = g.lease.length
+	} else if l != nil && l.term == term {
+		left = l.until - g.lease.clock()
+	}
+	if left <= 0 || g.lease.reclaiming.Load() > 0 || term <= g.lease.reclaimed.Load() || !g.leadsIn(term) {
+		return 0, 0
+	}
+	g.promise.renew() // this replica is part of the lease's majority
+	if !g.leadsIn(term) {
+		return 0, 0 // it may have voted before the promise
+	}
+	return term, left
+}
+
+// reclaimLease waits for the borrowers of the lease. Unless that fails, lending stays off for the
+// rest of the term.
+func (g *Group) reclaimLease(ctx context.Context) error {
+	g.lease.reclaiming.Add(1)
+	defer g.lease.reclaiming.Add(-1)
+	term := g.now().CurrentTerm()
+	if g.cfg.BeforeTransfer != nil {
+		if err := g.cfg.BeforeTransfer(ctx); err != nil {
+			return err
+		}
+	}
+	g.lease.mu.Lock()
+	defer g.lease.mu.Unlock()
+	g.lease.reclaimed.Store(max(term, g.lease.reclaimed.Load()))
+	return nil
 }

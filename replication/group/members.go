@@ -222,9 +222,15 @@ func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 		}
 		return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: no replica %s has responded recently", g.cfg.ID, to)
 	}
+	if err := g.reclaimLease(ctx); err != nil {
+		return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: %w", g.cfg.ID, err)
+	}
 	err := g.run(ctx, "transfer leadership", func() {}, func(r *raft.Raft) raft.Future {
 		return r.LeadershipTransferToServer(raft.ServerID(m.ID), raft.ServerAddress(m.Address))
 	})
+	if err != nil && g.mayLead() == nil {
+		go g.barrier(g.now()) // in case raft is stuck in the transfer
+	}
 	if object.IsKind(err, object.KindInvalid) {
 		err = object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: %w", g.cfg.ID, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,21 +30,30 @@ type outcome struct {
 // certainly not applied, and it never will be. KindTimeout: unknown; it may be applied now, later or never.
 // KindCanceled: ctx was cancelled before the proposal was made.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, error) {
+	return g.ProposeThen(ctx, data, func() {})
+}
+
+// ProposeThen is Propose, and calls final once the entry was applied here or can no longer commit
+// under this leader. After KindTimeout that may be later than the return.
+func (g *Group) ProposeThen(ctx context.Context, data []byte, final func()) (any, error) {
 	ctx, span := tracing.Child(ctx, tracing.Internal, "raft.commit")
 	span.Int("bucketdb.partition", int64(g.cfg.ID))
-	result, err := g.propose(ctx, data)
+	result, err := g.propose(ctx, data, final)
 	span.End(err)
 	return result, err
 }
 
-func (g *Group) propose(ctx context.Context, data []byte) (any, error) {
+func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, error) {
 	if len(data) > MaxEntry { // raft would step down, or send it in vain for ever
+		final()
 		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes is too large for the log of partition %d (at most %d): split it", len(data), g.cfg.ID, MaxEntry)
 	}
 	r := g.now()
 	if err := g.take(ctx, r); err != nil {
+		final()
 		return nil, err
 	}
+	final = sync.OnceFunc(final)
 	done, slots := make(chan outcome, 1), r.slots
 	// A goroutine of its own, because raft's futures know no context; it holds
 	// the slot until the outcome is there, whether anyone still waits or not.
@@ -54,6 +64,7 @@ func (g *Group) propose(ctx context.Context, data []byte) (any, error) {
 		if err == nil {
 			o.result = f.Response()
 		}
+		final()
 		done <- o
 		<-slots // not r's: raft may never answer once it has stopped, and this must not hold the node then
 	}()
@@ -63,6 +74,7 @@ func (g *Group) propose(ctx context.Context, data []byte) (any, error) {
 	case <-ctx.Done():
 		return nil, unknown(g, ctx.Err())
 	case <-r.done:
+		final()
 	}
 	select {
 	case o := <-done:

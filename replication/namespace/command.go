@@ -22,8 +22,11 @@ type Command struct {
 	Counts bool `cbor:"5,keyasint,omitempty"`
 	// Notices are noted if the entry changes what it is to. Since version 6 of the protocol.
 	Notices []Notice `cbor:"6,keyasint,omitempty"`
-	// Protocol is UnifiedProtocol if the entry is applied by its rules, and 0 for the earlier ones.
+	// Protocol selects the rules by which the entry is applied: DelegationProtocol, UnifiedProtocol,
+	// or 0 for the earlier ones.
 	Protocol uint64 `cbor:"7,keyasint,omitempty"`
+	// Holder is the mount whose own change this is, if it holds delegations. Since DelegationProtocol.
+	Holder HolderID `cbor:"8,keyasint,omitzero"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -61,6 +64,9 @@ type Command struct {
 	Told   *Told   `cbor:"70,keyasint,omitempty"`
 	Watch  *Watch  `cbor:"71,keyasint,omitempty"`
 	Settle *Settle `cbor:"72,keyasint,omitempty"`
+
+	Unclaim *Unclaim `cbor:"90,keyasint,omitempty"`
+	Batch   *Batch   `cbor:"91,keyasint,omitempty"`
 
 	Draft   *Draft   `cbor:"80,keyasint,omitempty"`
 	Publish *Publish `cbor:"81,keyasint,omitempty"`
@@ -175,14 +181,15 @@ func tooManyAttributes() *Result {
 func (c *Command) Repeatable() bool {
 	return c.Token != nil || c.Tmpfile != nil || c.Accessed != nil || c.RefuseTx != nil || c.Finish != nil || c.Init != nil || c.RaiseEpoch != nil || c.EndSession != nil ||
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
-		c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil
+		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil
 }
 
 // Grows reports whether the command is a client's that makes the metadata
 // grow; what ends, frees or settles something does not.
 func (c *Command) Grows() bool {
 	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
-		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows()
+		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows() ||
+		len(c.Creates()) > 0
 }
 
 func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } // a hole frees
@@ -260,6 +267,8 @@ type Put struct {
 	// which it is a copy. Both since version 8 of the protocol.
 	Ownership *Ownership `cbor:"14,keyasint,omitempty"`
 	Origin    *Origin    `cbor:"15,keyasint,omitempty"`
+	// Delegated has what only the holder of a delegation asks for. Since DelegationProtocol.
+	Delegated *DelegatedPut `cbor:"16,keyasint,omitempty"`
 }
 
 // Body is the content of a Put, Stage or PutPart.
@@ -657,7 +666,8 @@ func (r *Result) Err() error {
 func (r *Result) Kept() bool { return !r.transient() }
 
 func (r *Result) transient() bool {
-	return r.Meet != nil || r.Again || r.Elsewhere != 0 || r.Scattered || r.Fenced || r.Partial || r.Waits
+	return r.Meet != nil || r.Again || r.Elsewhere != 0 || r.Scattered || r.Fenced || r.Partial || r.Waits ||
+		r.Failed && r.Kind == object.KindUnavailable
 }
 
 // Encode is the command's bytes in the log.
@@ -681,6 +691,12 @@ func (c *Command) sizeHint() int {
 		return head + len(c.Splice.Data) + each*len(c.Splice.Extents)
 	case c.Stage != nil:
 		return head + each*len(c.Stage.Body.Extents)
+	case c.Batch != nil:
+		size := head + each*len(c.Batch.Steps)
+		for _, put := range c.Creates() {
+			size += (&Command{Put: put}).sizeHint() - each
+		}
+		return size
 	}
 	return head
 }

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -70,7 +71,7 @@ func (s *state) openDir(id object.InodeID) (*inodeRec, *Result) {
 // touchDir stamps a directory whose entries this entry changes. subdirs is the
 // change of its link count. A mount's change makes it explicit.
 func (s *state) touchDir(d *inodeRec, subdirs int, mount bool) {
-	d.I.Mtime, d.I.Ctime, d.I.Change = s.now, s.now, s.index
+	d.I.Mtime, d.I.Ctime, d.I.Change = cmp.Or(s.calledAt, s.now), s.now, s.index
 	d.I.Nlink = uint32(int64(d.I.Nlink) + int64(subdirs))
 	if mount {
 		d.I.Implicit = false

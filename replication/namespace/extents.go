@@ -356,7 +356,7 @@ func (s *state) stage(c *Stage) *Result {
 	}
 	rec := stagedRec{Owner: c.Owner}
 	if !s.load(stagedKey(b.Content), &rec) && b.Staged {
-		return failf(object.KindConflict, "the staged content was discarded: send it again")
+		return s.lostBody("the staged content was discarded")
 	}
 	rec.Size += s.addExtents(b.Content, b.Extents, 0, true)
 	s.store(stagedKey(b.Content), &rec)

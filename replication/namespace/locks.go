@@ -9,8 +9,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Locks of inodes; fs/DESIGN.md has the protocol. Who takes them is a session that the
-// control group has on record (leases.go); the proposer sees to that.
+// Locks of inodes; ../internal/locks/DESIGN.md has the protocol. Who takes them is a session that
+// the control group has on record (leases.go); the proposer sees to that.
 
 // locksRec are the locks of an inode.
 type locksRec struct {
@@ -120,8 +120,8 @@ func (s *state) lock(c *Lock) *Result {
 		return noLocks()
 	}
 	s.setLocks(c.Inode, old, out)
-	if _, some := object.WithoutLock(list, &c.Lock); some {
-		s.freed(c.Inode) // a write lock may have become a read lock
+	if _, some := object.WithoutLock(list, &c.Lock); some || c.Lock.Class == object.LockMarker {
+		s.freed(c.Inode) // a write lock may have become a read lock, or waiters must recall
 	}
 	return &Result{}
 }
@@ -241,4 +241,14 @@ func (v *View) HasLocks(session object.ClientID) (some bool, err error) {
 		return false, nil
 	})
 	return some, err
+}
+
+// LockedInodes returns on how many inodes of this partition each session has locks.
+func (v *View) LockedInodes() (map[object.ClientID]int, error) {
+	counts := map[object.ClientID]int{}
+	err := v.snap.Ascend([]byte{keyLocker}, []byte{keyLocker + 1}, func(k, _ []byte) (bool, error) {
+		counts[object.ClientID(k[1:17])]++
+		return true, nil
+	})
+	return counts, err
 }

@@ -412,7 +412,7 @@ func TestLocksAreBounded(t *testing.T) {
 	if list := a.locks(ino); len(list) != 1 || list[0] != more {
 		t.Fatalf("left: %d locks", len(list))
 	}
-	for _, bad := range []object.Lock{{}, {Class: 3}, posix(1, 1, true, -1, 5), posix(1, 1, true, 5, 4), {Class: object.LockFlock, First: 1, Last: object.LastByte}, {Class: object.LockFlock, Last: 7}} {
+	for _, bad := range []object.Lock{{}, {Class: 3}, {Class: object.LockMarker, Last: 7}, {Class: object.LockMarker, Exclusive: true, Last: object.LastByte}, posix(1, 1, true, -1, 5), posix(1, 1, true, 5, 4), {Class: object.LockFlock, First: 1, Last: object.LastByte}, {Class: object.LockFlock, Last: 7}} {
 		for _, c := range []*Command{{Lock: &Lock{Inode: ino, Lock: bad}}, {Unlock: &Unlock{Inode: ino, Lock: bad}}} {
 			if r := a.attempt(c); r.Kind != object.KindInvalid {
 				t.Fatalf("%+v: %+v", bad, r)

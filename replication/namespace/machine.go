@@ -173,8 +173,11 @@ type state struct {
 	index    uint64
 	term     uint64 // raft's
 	now      int64
-	counting bool // Command.Counts
-	unified  bool // Command.Protocol is at least UnifiedProtocol
+	counting bool   // Command.Counts
+	protocol uint64 // of the command
+	unified  bool   // Command.Protocol is at least UnifiedProtocol
+	holder   HolderID
+	calledAt int64 // Step.At, during a step
 	births   uint8
 	txs      uint8
 	trash    uint8
@@ -203,6 +206,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
+	s.holder, s.protocol = cmd.Holder, cmd.Protocol
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -312,6 +316,10 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.setLease(c.SetLease)
 	case c.EndSessions != nil:
 		return s.endSessions(c.EndSessions)
+	case c.Unclaim != nil:
+		return s.unclaim(c.Unclaim)
+	case c.Batch != nil:
+		return s.applyBatch(c.Batch)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:

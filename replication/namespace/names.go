@@ -225,7 +225,7 @@ func (v *View) File(dir object.InodeID, e *Entry, content bool) (f File, err err
 		}
 		f.Whole = f.Inode.Type != object.TypeRegular || f.Inode.Size == int64(len(f.Inline))
 	}
-	if e.Type != object.TypeDirectory {
+	if e.Type != object.TypeDirectory && !e.Marked { // a marked name needs a look at the claim
 		v.names.keepFile(v.round, spot{dir, e.Name}, f)
 	}
 	return f, nil

@@ -98,7 +98,7 @@ func (c *Command) Names() bool {
 		return d.Stage == nil
 	}
 	a := c.SetAttr // that of a directory: whether it is an object itself
-	return c.Put != nil || c.Unlink != nil || c.Move != nil || c.LinkHere != nil || a != nil && (a.Explicit || a.Unmark)
+	return c.Put != nil || c.Batch != nil || c.Unlink != nil || c.Move != nil || c.LinkHere != nil || a != nil && (a.Explicit || a.Unmark)
 }
 
 // noted files what the entry that was just applied brought.

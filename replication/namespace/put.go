@@ -26,6 +26,11 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 
 	node := c.Node
 	node.ID, node.Version, node.Change, node.Nlink = s.newID(), s.index, s.index, 1
+	if c.Delegated != nil {
+		if bad := s.putDelegated(c, dir, &node); bad != nil {
+			return bad
+		}
+	}
 	if node.Btime == 0 {
 		node.Btime = s.now
 	}
@@ -40,6 +45,9 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	}
 	if c.Parental {
 		node.Inherit(&dir.I, c.Umasked)
+	}
+	if c.Delegated != nil {
+		c.Delegated.Attr.setOnNew(&node)
 	}
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
 	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body))
@@ -133,7 +141,7 @@ func (s *state) checkBody(b *Body) *Result {
 		return failf(object.KindInvalid, "too much content in one entry")
 	}
 	if b.Staged && !s.has(stagedKey(b.Content)) {
-		return failf(object.KindConflict, "the staged content was discarded: send it again")
+		return s.lostBody("the staged content was discarded")
 	}
 	return s.checkExtents(b.Extents, b.Existing)
 }
@@ -159,16 +167,25 @@ func (s *state) checkExtents(list []object.Extent, existing bool) *Result {
 			continue
 		}
 		if s.has(chunkTail(keyRelease, e.Chunk)) {
-			return failf(object.KindConflict, "a chunk of the upload is being deleted: send it again")
+			return s.lostBody("a chunk of the upload is being deleted")
 		}
 		if e.Chunk.Upload != last {
 			last = e.Chunk.Upload
 			if s.has(refusedKey(last)) {
-				return failf(object.KindConflict, "the upload was aborted: send it again")
+				return s.lostBody("the upload was aborted")
 			}
 		}
 	}
 	return nil
+}
+
+// lostBody refuses an entry whose chunks were given up, as when its node was removed during the
+// upload. Since DelegationProtocol the refusal is not stored for the token, so a retry can succeed.
+func (s *state) lostBody(cause string) *Result {
+	if s.protocol < DelegationProtocol {
+		return failf(object.KindConflict, "%s: send it again", cause)
+	}
+	return failf(object.KindUnavailable, "%s: send it again", cause)
 }
 
 // checkRef refuses a chunk that could not be found again.

@@ -20,6 +20,9 @@ type dentryRec struct {
 	Inode object.InodeID  `cbor:"1,keyasint"`
 	Type  object.FileType `cbor:"2,keyasint"`
 	Tx    *TxRef          `cbor:"3,keyasint,omitempty"` // being moved away by it
+	// Marked means that the holder of a claim on the directory, if there is one, may have queued
+	// its removal.
+	Marked bool `cbor:"4,keyasint,omitempty"`
 }
 
 type inodeRec struct {
@@ -44,6 +47,8 @@ type inodeRec struct {
 	// Next is the later version that is charged for all its bytes except Unshared, or 0.
 	Next     object.InodeID `cbor:"10,keyasint,omitempty"`
 	Unshared unshared       `cbor:"11,keyasint,omitzero"`
+	// Claim, of a directory: a mount may have deferred a create in it.
+	Claim Claim `cbor:"12,keyasint,omitzero"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -130,6 +135,8 @@ type Birth struct {
 	// Body and Origin make it a copy of a file, as the version before that. Since version 8 of the protocol.
 	Body   *Body   `cbor:"2,keyasint,omitempty"`
 	Origin *Origin `cbor:"3,keyasint,omitempty"`
+	// ClaimFor claims a new directory for a holder. Since DelegationProtocol.
+	ClaimFor HolderID `cbor:"4,keyasint,omitzero"`
 }
 
 // Dead marks an empty directory so that it takes no entry. Committed: it goes.
@@ -221,6 +228,8 @@ type sessionRec struct {
 	Seen int64  `cbor:"2,keyasint"` // proposer's clock, ns
 	// Ended: the session lost its locks, and no entry of it does anything any more.
 	Ended bool `cbor:"3,keyasint,omitempty"`
+	// Reserved has the next unused inode ID of each range that was reserved for a holder.
+	Reserved []object.InodeID `cbor:"4,keyasint,omitempty"`
 }
 
 // UploadRec is a multipart upload under way.

@@ -97,7 +97,12 @@ func (s *state) birth(h *Birth) *Result {
 	if n.IsDir() {
 		n.Nlink = 2
 	}
-	s.chainBefore(h.Origin, s.storeNew(&n, body))
+	r := s.storeNew(&n, body)
+	if !h.ClaimFor.IsZero() {
+		r.Claim = Claim{Holder: h.ClaimFor, Index: s.index}
+		s.storeInode(r)
+	}
+	s.chainBefore(h.Origin, r)
 	h.Node, h.Body = n, nil // the record knows which inode to undo
 	return &Result{Inode: &n}
 }

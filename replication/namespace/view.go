@@ -20,6 +20,9 @@ type View struct {
 	// layouts are those that the machine knows; nil elsewhere.
 	layouts *control.Layouts
 	done    func()
+	// The directory whose record was read last.
+	lastDir    object.InodeID
+	lastRecord []byte
 }
 
 // Snapshot is what a view reads: one consistent state of a partition, here or at
@@ -105,6 +108,8 @@ func (v *View) Pinned(id object.InodeID, pin uint64) error {
 type Entry struct {
 	object.Dentry
 	Tx *TxRef // it is being moved away
+	// Marked means that the holder of the directory's claim may have queued its removal.
+	Marked bool
 }
 
 // Lookup finds a name as a file and as a directory; either may be nil. A
@@ -136,8 +141,20 @@ func (v *View) LookupOne(dir object.InodeID, name string, isDir bool) (*Entry, e
 	return e, err
 }
 
+// dirRecord returns a directory's encoded record. A missing name needs it twice: for the
+// directory's existence, and for its claim.
+func (v *View) dirRecord(dir object.InodeID) (b []byte, ok bool, err error) {
+	if v.lastRecord != nil && v.lastDir == dir {
+		return v.lastRecord, true, nil
+	}
+	if b, ok, err = v.snap.Get(inodeKey(dir)); ok && err == nil {
+		v.lastDir, v.lastRecord = dir, b
+	}
+	return b, ok, err
+}
+
 func (v *View) dirThere(dir object.InodeID) error {
-	ok, err := v.has(inodeKey(dir))
+	_, ok, err := v.dirRecord(dir)
 	if err == nil && !ok {
 		err = object.Errorf(object.KindStale, "the directory was deleted")
 	}
@@ -150,7 +167,7 @@ func (v *View) entry(dir object.InodeID, name, stored string) (*Entry, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx}, nil
+	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx, Marked: r.Marked}, nil
 }
 
 func (v *View) has(key []byte) (bool, error) {

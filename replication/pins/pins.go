@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -70,15 +69,7 @@ func (o *Options) complete() error {
 
 // Clock is a clock that goes on while the machine sleeps, which Go's own
 // monotonic clock does not: a lease must not outlive its period by a nap.
-func Clock() func() time.Duration {
-	return func() time.Duration {
-		var ts unix.Timespec
-		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-			panic("pins: CLOCK_BOOTTIME cannot be read: " + err.Error()) // in Linux since 2.6.39
-		}
-		return time.Duration(ts.Nano())
-	}
-}
+func Clock() func() time.Duration { return sinceBoot }
 
 // Table is one node's pins and holds of all partitions, and as a leader its
 // view of the other nodes'. Safe for concurrent use.

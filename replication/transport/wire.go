@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -103,9 +101,7 @@ func (w *wire) hasten() {
 		return
 	}
 	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(writeTimeout.Milliseconds()))
-		})
+		_ = raw.Control(limitUnacknowledged)
 	}
 }
 

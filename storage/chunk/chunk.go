@@ -31,6 +31,7 @@ const (
 	OpRead       vfs.Op = "chunk.read"            // opening; its reads are vfs.ReadOp(OpRead)
 	OpStat       vfs.Op = "chunk.stat"            //
 	OpList       vfs.Op = "chunk.list"            //
+	OpMeasure    vfs.Op = "chunk.measure"         // of a file's size, for Size
 	OpRemove     vfs.Op = "chunk.remove"          // of a released chunk
 	OpAbandon    vfs.Op = "chunk.abandon"         // of a temporary file whose Put failed
 	OpQuarantine vfs.Op = "chunk.quarantine.move" //
@@ -112,6 +113,7 @@ type Store struct {
 	records sync.Pool // *[maxRecord]byte
 	temps   atomic.Uint64
 	stats   counters
+	sizes   sizes
 
 	journaling atomic.Bool // see EnableJournal
 }

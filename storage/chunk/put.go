@@ -113,6 +113,9 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 			return Ref{}, err
 		}
 		named, err := s.putOn(ctx, d, id, packed, sum)
+		if named {
+			s.sizes.add(id, packed.fileSize())
+		}
 		if err == nil {
 			s.stats.puts.Add(1)
 			s.stats.putBytes.Add(data.length)

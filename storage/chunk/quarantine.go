@@ -96,9 +96,11 @@ func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
 	if err != nil {
 		return err
 	}
+	size := d.fileSize(g.id)
 	if err := d.fs.Rename(OpQuarantine, d.path(g.id), to); err != nil {
 		return err
 	}
+	g.sizes.add(g.id, -size)
 	g.files.evict(g.id)
 	g.stats.corrupt.Add(1)
 	g.findings = append(g.findings, cause)

@@ -63,8 +63,10 @@ func (s *Store) remove(ctx context.Context, id object.ChunkID) error {
 			errs = append(errs, err)
 			continue
 		}
+		size := d.fileSize(id)
 		err := d.fs.Remove(OpRemove, d.path(id))
 		if err == nil {
+			s.sizes.add(id, -size)
 			s.stats.deletes.Add(1)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)

@@ -12,6 +12,10 @@ const (
 	LockPOSIX LockClass = iota + 1
 	// LockFlock are flock(2)'s: always of the whole file, owned by an open file.
 	LockFlock
+	// LockMarker is no lock of a program. It says that a client may keep its owner's other locks
+	// after the program has released them, until it is recalled. It is shared, covers the whole
+	// file, and has a number in PID that is unique in its session.
+	LockMarker LockClass = 0x80
 )
 
 // MaxLocks is the largest number of locks on one inode.
@@ -50,6 +54,10 @@ func (l *Lock) Conflicts(o *Lock) bool {
 // Check refuses what is no lock, with KindInvalid.
 func (l *Lock) Check() error {
 	switch {
+	case l.Class == LockMarker:
+		if l.Exclusive || l.First != 0 || l.Last != LastByte {
+			return Errorf(KindInvalid, "a marker must be shared, and cover the whole file")
+		}
 	case l.Class != LockPOSIX && l.Class != LockFlock:
 		return Errorf(KindInvalid, "lock class %d is neither POSIX nor flock", l.Class)
 	case l.First < 0 || l.Last < l.First:

@@ -40,6 +40,7 @@ type NodeStatus struct {
 	Version   string
 	Started   time.Time
 	Usage     types.Usage
+	Stored    types.Stored
 	Leads     int // partitions that it leads
 	Chunks    types.ChunkStatus
 }
@@ -332,7 +333,7 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 		}
 		at.Reachable, at.Ready, at.Full = true, resp.Ready, resp.Full
 		at.Version, at.Started, at.Leads = resp.Version, resp.Started, len(resp.Leads)
-		at.Usage, at.Chunks = resp.Usage, resp.Chunks
+		at.Usage, at.Stored, at.Chunks = resp.Usage, resp.Stored, resp.Chunks
 		// A draining node gets no such note, because a note ends the wait for a drain.
 		if up := at.State == control.NodeUp.String(); resp.NearFull && hasSpace && up && at.Note == "" {
 			at.Note = "one of its disks is nearly full: it receives no new data while other nodes can take it, " +

@@ -27,6 +27,16 @@ const (
 	MethodLockWait   uint16 = 0x71 // locks: long poll for one lock
 	MethodLockQueues uint16 = 0x72 // locks: collect wait edges
 	MethodLockBatch  uint16 = 0x73 // locks: long poll for many locks
+
+	MethodDelegate    uint16 = 0x78 // delegations: list a directory at its leader, and delegate it
+	MethodDelegations uint16 = 0x79 // delegations: long poll for recalls and leases
+
+	MethodHolders uint16 = 0x88 // clients: list a node's holders of delegations
+	MethodEvict   uint16 = 0x89 // clients: end a session's delegations
+
+	MethodLockRecall uint16 = 0x8a // locks: leave a recall for a session that polls the node
+
+	MethodLoad uint16 = 0x90 // load: the last hour of a node's client traffic
 )
 
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
@@ -35,6 +45,8 @@ var MethodNames = map[uint16]string{
 	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts",
 	MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead", MethodSpace: "Room",
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
+	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
+	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

@@ -75,6 +75,20 @@ func (m *Member) GCPaused() bool {
 	return s == nil || s.Settings.Hold
 }
 
+// Others returns the members other than this node.
+func (m *Member) Others() (nodes []string) {
+	s := m.State()
+	if s == nil || m.Standalone {
+		return nil
+	}
+	for i := range s.Nodes {
+		if id := string(s.Nodes[i].ID); id != m.NodeID && s.Nodes[i].Life != control.NodeRemoved {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}
+
 // IsMember reports whether a node belongs to the cluster, or true if there is no state yet. It
 // implements copies.Options.Known.
 func (m *Member) IsMember(node string) bool {

@@ -24,6 +24,8 @@ type Mutation struct {
 	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,
 	// and no quota refuses it.
 	InVersions bool
+	// ClaimFor, if set, claims the directory that the change creates for that holder.
+	ClaimFor namespace.HolderID
 
 	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
 	pending *pendingEntries

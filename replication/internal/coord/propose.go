@@ -22,6 +22,9 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 		return nil, err
 	}
 	co.setProtocol(ctx, cmd)
+	if cmd.Token != nil { // only the entry that commits a holder's change is its own
+		cmd.Holder = co.Holder(ctx)
+	}
 	cmd.Now, cmd.Counts = co.Cluster.Now().UnixNano(), true
 	data, err := cmd.Encode()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 7 // the newest that this release supports
+	FormatNewest     = 8 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2 // would not keep versions
 	formatEncryption = 3 // would read encrypted content as plaintext
@@ -20,6 +20,7 @@ const (
 	formatDrafts     = 5 // would lose drafts when it replays the log
 	formatUnified    = 6 // would replay a log of protocol 8 to a different state
 	formatJournal    = 7 // would not replay the chunk journal
+	formatClaims     = 8 // would replay deferred creates with other inode IDs
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -87,6 +88,8 @@ func (d *Dir) AllowsJournal() bool { return d.adopted >= formatJournal }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= namespace.DelegationProtocol:
+		return formatClaims
 	case s.Floor.Version >= journalProtocol:
 		return formatJournal
 	case s.Floor.Version >= namespace.UnifiedProtocol:

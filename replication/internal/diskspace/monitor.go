@@ -1,4 +1,4 @@
-// Package diskspace measures the free space of a node's disks.
+// Package diskspace measures the free space of a node's disks, and what the node stores on them.
 package diskspace
 
 import (
@@ -31,6 +31,8 @@ type Monitor struct {
 	FS              vfs.FS
 	MetadataPath    string
 	MetadataReserve int64
+	// MetadataSize measures the node's files under MetadataPath.
+	MetadataSize func() (int64, error)
 
 	// The monitor alone sets these flags. The first three are stages of the metadata disk.
 	AtReserve     atomic.Bool // less than MetadataReserve is free
@@ -38,7 +40,8 @@ type Monitor struct {
 	Exhausted     atomic.Bool // less than MinFree: replicas refuse growth in any case
 	NearlyFull    atomic.Bool // some disk is so full that placement avoids the node
 
-	inFlight singleflight.Group
+	inFlight      singleflight.Group
+	metadataBytes atomic.Int64
 }
 
 // WatchReserve calls CheckReserve periodically. Give it its own goroutine, so that nothing slow

@@ -155,7 +155,8 @@ func edgeOf(w *waiter, list []object.Lock) waitEdge {
 	e := waitEdge{Seq: req.Token.Seq, Since: w.since.UnixNano(), Waiter: lockOwner{req.Lock.Session, req.Lock.Owner}}
 	for i := range list {
 		holder := lockOwner{list[i].Session, list[i].Owner}
-		if list[i].Conflicts(&req.Lock) && !slices.Contains(e.Holders, holder) {
+		// The program may have released a lock whose owner has a marker. That is being recalled.
+		if list[i].Conflicts(&req.Lock) && markerOf(list, &list[i]) == nil && !slices.Contains(e.Holders, holder) {
 			e.Holders = append(e.Holders, holder)
 		}
 	}

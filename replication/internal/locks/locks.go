@@ -6,6 +6,7 @@
 package locks
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -53,11 +54,12 @@ type Manager struct {
 	// RemoteWaits is a semaphore for waits at other nodes. Waiters beyond it are batched.
 	RemoteWaits chan struct{}
 	batches     *batcher
+	recalls     *recalls
 }
 
 // New returns a manager with no waiters.
 func New(d Deps) *Manager {
-	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits)}
+	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits), recalls: newRecalls()}
 	mgr.registered = types.NewCache[object.ClientID, time.Time](maxRegistered)
 	mgr.queues, mgr.batches = newQueueTable(mgr), newBatcher(mgr)
 	return mgr
@@ -69,6 +71,7 @@ func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(cluster.MethodLockWait, mgr.ServeLockWait)
 	mgr.Cluster.Net.HandleCall(cluster.MethodLockQueues, mgr.serveLockQueues)
 	mgr.Cluster.Net.HandleCall(cluster.MethodLockBatch, mgr.serveBatch)
+	mgr.Cluster.Net.HandleCall(cluster.MethodLockRecall, mgr.serveRecall)
 }
 
 // OnUnlock wakes the waiters of inodes on which locks were released. It never blocks.
@@ -99,14 +102,14 @@ func (mgr *Manager) Lock(
 		return Answer{}, err
 	}
 	l.Session = t.Session
-	if err := l.Check(); err != nil {
+	if err := cmp.Or(l.Check(), mgr.checkMarker(&l)); err != nil {
 		return Answer{}, err
 	}
 	if err := mgr.requireLease(ctx, t.Session); err != nil {
 		return Answer{}, err
 	}
 	a, err := mgr.takeLock(ctx, &lockRequest{Inode: ino, Lock: l, Token: *t}, min(wait, MaxWait))
-	if a.Granted {
+	if a.Granted && l.Class != object.LockMarker {
 		mgr.counts.granted.Add(1)
 	}
 	return a, err
@@ -115,6 +118,15 @@ func (mgr *Manager) Lock(
 func (mgr *Manager) takeLock(ctx context.Context, req *lockRequest, wait time.Duration) (Answer, error) {
 	if wait > 0 {
 		return mgr.awaitLock(ctx, req, wait)
+	}
+	list, err := mgr.locksOf(ctx, req.Inode)
+	// Two owners that cache must not wait for each other's recall. On a conflict, such an owner
+	// returns its cache and asks again.
+	if err == nil && markerOf(list, &req.Lock) == nil {
+		err = awaitAll(ctx, mgr.startRecalls(req.Inode, list, &req.Lock))
+	}
+	if err != nil {
+		return Answer{}, err
 	}
 	r, err := mgr.Coord.Propose(ctx, req.Inode.Partition(),
 		&namespace.Command{Token: &req.Token, Lock: &namespace.Lock{Inode: req.Inode, Lock: req.Lock}})
@@ -151,6 +163,9 @@ func (mgr *Manager) Unlock(ctx context.Context, mut coord.Mutation, ino object.I
 		return err
 	}
 	l.Session = t.Session
+	if err := mgr.checkMarker(&l); err != nil {
+		return err
+	}
 	r, err := mgr.Coord.Propose(ctx, ino.Partition(), &namespace.Command{Token: t, Unlock: &namespace.Unlock{Inode: ino, Lock: l}})
 	if err != nil {
 		return err
@@ -164,14 +179,25 @@ func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.L
 	if err := l.Check(); err != nil {
 		return nil, err
 	}
-	err = mgr.Coord.InView(ctx, ino.Partition(), func(v *namespace.View) error {
-		if _, err := v.Inode(ino); err != nil {
-			return err
+	var list []object.Lock
+	read := func(v *namespace.View) (err error) {
+		if _, err = v.Inode(ino); err == nil {
+			list, err = v.Locks(ino)
 		}
-		conflict, err = v.Conflict(ino, &l)
 		return err
-	})
-	return conflict, err
+	}
+	if err := mgr.Coord.InView(ctx, ino.Partition(), read); err != nil {
+		return nil, err
+	}
+	if ends := mgr.startRecalls(ino, list, &l); len(ends) > 0 {
+		if err = awaitAll(ctx, ends); err == nil {
+			err = mgr.Coord.InView(ctx, ino.Partition(), read)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return object.LockInTheWay(list, &l), nil
 }
 
 // lockToken returns mut's token, which every lock operation requires.

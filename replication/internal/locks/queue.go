@@ -209,6 +209,7 @@ func (qt *queueTable) pass(ino object.InodeID, waiters []*waiter) error {
 		qt.mu.Unlock()
 		if i := slices.IndexFunc(list, func(o object.Lock) bool { return o.Conflicts(&req.Lock) }); i >= 0 {
 			qt.blocked(w, &list[i])
+			qt.mgr.startRecalls(ino, list, &req.Lock)
 			continue
 		}
 		if slices.ContainsFunc(reserved, func(o object.Lock) bool { return o.Conflicts(&req.Lock) }) {

@@ -29,6 +29,7 @@ type Info struct {
 	Full           bool                 `json:"full"`
 	NearFull       bool                 `json:"near_full,omitempty"`
 	Usage          types.Usage          `json:"usage"`
+	Stored         types.Stored         `json:"stored,omitzero"`
 	Leads          []LedPartition       `json:"leads"`
 	Chunks         types.ChunkStatus    `json:"chunks"`
 	Keys           []string             `json:"keys,omitempty"`      // sse.File.Prints

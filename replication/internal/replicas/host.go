@@ -36,10 +36,11 @@ type Deps struct {
 	// NewMachine returns the state machine of a replica that is about to be opened.
 	NewMachine func(*coord.Partition) *access.Machine
 	// These are the callbacks of group.Config.
-	OnLeader  func(p *coord.Partition, leads bool, term uint64)
-	OnMembers func()
-	OnRestore func(p *coord.Partition, applied uint64)
-	Leases    func() bool
+	OnLeader       func(p *coord.Partition, leads bool, term uint64)
+	OnMembers      func()
+	OnRestore      func(p *coord.Partition, applied uint64)
+	Leases         func() bool
+	BeforeTransfer func(ctx context.Context, id object.PartitionID) error
 	// Opened, if set, is called with each replica that was opened.
 	Opened func(*coord.Replica)
 }
@@ -100,10 +101,11 @@ func (h *Host) TryOpen(
 		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine,
 		Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
 		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
-		OnLeader:  func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
-		Leases:    h.Leases,
-		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
-		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
+		OnLeader:       func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
+		Leases:         h.Leases,
+		BeforeTransfer: func(ctx context.Context) error { return h.BeforeTransfer(ctx, id) },
+		OnMembers:      func(uint64, []group.Member) { h.OnMembers() },
+		OnRestore:      func(applied uint64) { h.OnRestore(p, applied) },
 	}, func() error { defer func() { <-h.semaphores[p.ID] }(); return link.Close() })
 	if err != nil {
 		return nil, err

@@ -49,6 +49,9 @@ type WriteOptions struct {
 	Attr     SetAttr // set with the write; Attr.Size must be nil
 }
 
+// Range is the bytes [Offset, Offset+Length) of a file.
+type Range struct{ Offset, Length int64 }
+
 // RenameFlags are the flags of renameat2.
 type RenameFlags struct {
 	NoReplace bool

@@ -8,6 +8,13 @@ type Usage struct {
 	Quota                   bool `json:",omitempty"` // a bucket's quota, not the disks, is the limit
 }
 
+// Stored is the disk space that a node's own files take. It is zero if unknown: the node is still
+// measuring after its start, or runs an older release.
+type Stored struct {
+	ChunkBytes    int64 `json:"chunk_bytes"`    // its copies and shards
+	MetadataBytes int64 `json:"metadata_bytes"` // its metadata store and WAL, which hold small files too
+}
+
 // ChunkStatus describes the chunks that a node must store. Counters start at zero with the process.
 type ChunkStatus struct {
 	UnderReplicated int64 `json:"under_replicated"` // live chunks missing at the last comparison and not yet fetched

@@ -206,7 +206,7 @@ func (ed *Editor) MakeDir(
 	defer done()
 	var created *object.Inode
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node}}}},
+		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor}}}},
 		Decider:      dir.Partition(),
 		Epoch:        epoch,
 		FinishLazily: true,

@@ -64,7 +64,7 @@ func (svc *Service) Create(
 	for attempt := 0; ; attempt++ {
 		rec := dentries.NewInode(node.Type, node)
 		rec.SSE = c.SSE()
-		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, namespace.Body{})
+		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, namespace.Body{}, nil)
 		if err == nil {
 			return r.Inode, true, nil
 		}
@@ -100,7 +100,7 @@ func checkNode(name string, node types.NewNode) error {
 // put creates a file exclusively.
 func (svc *Service) put(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32,
-	body namespace.Body,
+	body namespace.Body, delegated *namespace.DelegatedPut,
 ) (*namespace.Result, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
@@ -117,7 +117,7 @@ func (svc *Service) put(
 		}
 		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{
 			Put: &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true, Mount: true, Parental: true,
-				Umasked: umasked}})
+				Umasked: umasked, Delegated: delegated}})
 	})
 }
 
@@ -176,7 +176,7 @@ func (svc *Service) CreateWith(
 	rec := dentries.NewInode(object.TypeRegular, node)
 	overlay(&rec, o.Attr)
 	rec.SHA256, rec.SSE = rc.SHA256, c.SSE()
-	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body)
+	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body, nil)
 	svc.Content.FinishUpload(rc, r, err)
 	if err != nil {
 		return nil, err

@@ -34,33 +34,36 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 // Publish truncates a file to a.Size if that is set, overlays the draft, extends the file to at
 // least size, sets the other attributes, and ends the draft. This is atomic if nothing of the file
 // remains or at most a few hundred extents change. Otherwise it takes several steps, which continue
-// even if ctx ends.
+// even if ctx ends, and whose intermediate versions it returns.
 //
 // It returns KindStale if the file or draft does not exist, and KindConflict if the draft changed
 // between steps.
 func (svc *Service) Publish(
 	ctx context.Context, mut coord.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr,
-) (*object.Inode, error) {
+) (file *object.Inode, steps []uint64, err error) {
 	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size,
 		Content: types.NewContentID(), Attr: *setAttr(ino, a)})
 }
 
 // Discard ends a draft and returns its unchanged file. Errors are as for Publish.
 func (svc *Service) Discard(ctx context.Context, mut coord.Mutation, ino, draft object.InodeID) (*object.Inode, error) {
-	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Discard: true})
+	file, _, err := svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Discard: true})
+	return file, err
 }
 
-func (svc *Service) endDraft(ctx context.Context, mut coord.Mutation, c *namespace.Publish) (*object.Inode, error) {
+func (svc *Service) endDraft(
+	ctx context.Context, mut coord.Mutation, c *namespace.Publish,
+) (file *object.Inode, steps []uint64, err error) {
 	if err := svc.Coord.RequireProtocol(ctx, types.DraftsProtocol); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline and makes progress
 	defer cancel()
 	defer context.AfterFunc(svc.Background.Context(), cancel)()
 	if err := svc.hashDraft(ctx, c); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	file, err := coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+	file, err = coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		for reached := int64(0); ; {
 			r, err := svc.Coord.Commit(ctx, mut, c.Inode.Partition(), &namespace.Command{Publish: c})
 			if err != nil || !r.Partial {
@@ -69,9 +72,9 @@ func (svc *Service) endDraft(ctx context.Context, mut coord.Mutation, c *namespa
 			if r.Offset <= reached {
 				return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
 			}
-			reached = r.Offset
+			reached, steps = r.Offset, append(steps, r.Inode.Version)
 		}
 	}))
 	svc.Content.MoveSmallWrites(c.Draft, file)
-	return file, err
+	return file, steps, err
 }

@@ -52,6 +52,7 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 		}
 		l := &lister{svc: svc, ctx: ctx, bucket: bucket, o: o, from: from, snap: snap}
 		if err = l.walk(b.Root, "", nil, pageEnd{}); err == nil {
+			snap.noteWalked(l.last, !l.full)
 			err = l.validate(firstAttempt)
 		}
 		if page = l.page; !firstAttempt {
@@ -136,7 +137,7 @@ func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode,
 			l.svc.Coord.BetweenReads()
 		}
 		since := l.snap.tick()
-		at, entries, stored, err := l.svc.Paths.ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
+		at, entries, stored, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
 		if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
 			if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
 				return coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
@@ -168,6 +169,16 @@ func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode,
 		before = l.end()
 	}
 	return nil
+}
+
+// resolverFor returns the resolver that reads the directory whose keys begin with base. An earlier
+// attempt has ended the claims on the keys that it walked. Creates under later claims are
+// concurrent with the listing, and recalling those could go on for ever.
+func (l *lister) resolverFor(base string) *paths.Resolver {
+	if l.snap != nil && (l.snap.walkedAll || l.snap.walked != "" && base <= l.snap.walked) {
+		return l.svc.Paths.IgnoringClaims()
+	}
+	return l.svc.Paths
 }
 
 // grouped reports whether all keys that begin with base fall under one common prefix.

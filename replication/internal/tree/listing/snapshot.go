@@ -25,6 +25,10 @@ type snapshot struct {
 	deleted  map[object.InodeID]*span // deleted inodes
 	page     []pageDir                // of this attempt, in order
 
+	// walked is the last key that an attempt has reached, and walkedAll is set if one found no more.
+	walked    string
+	walkedAll bool
+
 	// first and second are two successive sets of views of the partitions that earlier attempts
 	// read. A retry reads the page from first, and detects changes in second.
 	first, second frozen
@@ -70,6 +74,10 @@ func (snap *snapshot) tick() int {
 	}
 	snap.clock++
 	return snap.clock
+}
+
+func (snap *snapshot) noteWalked(last string, all bool) {
+	snap.walked, snap.walkedAll = max(snap.walked, last), snap.walkedAll || all
 }
 
 // begin starts an attempt: it clears the page, keeps the spans, and opens the frozen views.

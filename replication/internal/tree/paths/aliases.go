@@ -19,6 +19,14 @@ import (
 func (res *Resolver) MountEntries(
 	ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool,
 ) ([]object.DirEntry, string, error) {
+	entries, next, err := res.AliasedEntries(ctx, dir, cursor, limit, plus)
+	return slices.DeleteFunc(entries, func(e object.DirEntry) bool { return plus && e.Attr == nil }), next, err
+}
+
+// AliasedEntries is MountEntries, but keeps dangling names, without Attr.
+func (res *Resolver) AliasedEntries(
+	ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool,
+) ([]object.DirEntry, string, error) {
 	entries, next, err := res.ReadPage(ctx, dir, cursor, limit, plus, false)
 	if err != nil {
 		return nil, "", err
@@ -43,7 +51,7 @@ func (res *Resolver) MountEntries(
 			entries[i].Name = escape.Alias(e.Name, isDir)
 		}
 	}
-	return slices.DeleteFunc(entries, func(e object.DirEntry) bool { return plus && e.Attr == nil }), next, nil
+	return entries, next, nil
 }
 
 // ResolveAlias returns the entry that alias stands for, or nil.

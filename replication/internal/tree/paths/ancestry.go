@@ -28,11 +28,17 @@ func errDeletedOrMoved() error {
 // is moving between buckets. For the root directory it returns dir itself. It returns KindStale if
 // dir was deleted, is not a directory, or holds noncurrent versions.
 func (res *Resolver) DirBuckets(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error) {
+	roots, _, err = res.DirBucketsInEpoch(ctx, dir)
+	return roots, err
+}
+
+// DirBucketsInEpoch is DirBuckets, and also returns the rename epoch in which the result holds.
+func (res *Resolver) DirBucketsInEpoch(ctx context.Context, dir object.InodeID) (roots []object.InodeID, epoch uint64, err error) {
 	err = res.retryRead(ctx, func() error {
-		roots, _, err = res.owningBuckets(ctx, dir)
+		roots, epoch, err = res.owningBuckets(ctx, dir)
 		return err
 	})
-	return roots, err
+	return roots, epoch, err
 }
 
 // FileBuckets is DirBuckets for a file. It returns KindStale unless the file has a name in at.Dir,

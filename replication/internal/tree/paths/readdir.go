@@ -62,9 +62,17 @@ type FrozenViews map[object.PartitionID]*namespace.View
 func (res *Resolver) ReadEntries(
 	ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool,
 ) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
+	claims := claimCheck{coord: res.Coord, dir: dir, recalled: res.ignoresClaims}
 	for attempt, reread := 0, 0; ; attempt++ {
 		var moving *namespace.TxRef
-		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, dir, from, limit, plus, shadow)
+		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, &claims, from, limit, plus, shadow)
+		if err == nil && claims.found {
+			if err = claims.recall(ctx); err == nil && frozen[dir.Partition()] == nil {
+				continue
+			} else if err == nil {
+				err = coord.Again(object.Errorf(object.KindConflict, "a mount was creating files"))
+			}
+		}
 		if err == nil && moving != nil {
 			// Wait for an unfinished rename, so that the file appears under exactly one name.
 			if err = res.Coord.AwaitTx(ctx, *moving, dir.Partition(), attempt, nil); err == nil && frozen[dir.Partition()] == nil {
@@ -89,8 +97,9 @@ func (res *Resolver) ReadEntries(
 const maxRereads = 5
 
 func (res *Resolver) readDirOnce(
-	ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool,
+	ctx context.Context, frozen FrozenViews, claims *claimCheck, from string, limit int, plus, shadow bool,
 ) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
+	dir := claims.dir
 	if from <= VersionsDir+"/" && !res.seesVersions {
 		from = VersionsDir + "/\x00" // skip the hidden directory
 	}
@@ -100,6 +109,9 @@ func (res *Resolver) readDirOnce(
 		}
 		if !at.IsDir() {
 			return object.Errorf(object.KindNotDirectory, "it is not a directory")
+		}
+		if err := claims.look(ctx, v); err != nil || claims.found {
+			return err
 		}
 		err = v.ReadDir(dir, from, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
 			entries, stored, moving = append(entries, e), append(stored, s), tx

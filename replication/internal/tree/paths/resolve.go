@@ -28,7 +28,8 @@ type Deps struct {
 type Resolver struct {
 	Deps
 	*caches
-	seesVersions bool
+	seesVersions  bool
+	ignoresClaims bool // in listings
 }
 
 // New returns a resolver for clients: it does not see the directory of noncurrent versions.
@@ -210,14 +211,22 @@ func (res *Resolver) Subdir(ctx context.Context, dir object.InodeID, name string
 func (res *Resolver) Entry(
 	ctx context.Context, dir object.InodeID, name string, isDir bool, visit func(v *namespace.View, e *namespace.Entry) error,
 ) (e *namespace.Entry, err error) {
+	claims := claimCheck{coord: res.Coord, dir: dir, onlyBatched: isDir}
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
-			e, err = v.LookupOne(dir, name, isDir)
-			if err != nil || e == nil || e.Tx != nil || visit == nil {
+			if e, err = v.LookupOne(dir, name, isDir); err == nil && (e == nil || e.Marked) {
+				err = claims.look(ctx, v)
+			}
+			if err != nil || claims.found || e == nil || e.Tx != nil || visit == nil {
 				return err
 			}
 			return visit(v, e)
 		})
+		if err == nil && claims.found {
+			if err = claims.recall(ctx); err == nil {
+				continue
+			}
+		}
 		if err != nil || e == nil || e.Tx == nil {
 			return e, err
 		}
@@ -232,11 +241,19 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 	if res.isHidden(name) {
 		return nil, nil, nil
 	}
+	claims := claimCheck{coord: res.Coord, dir: dir}
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
-			file, sub, err = v.Lookup(dir, name)
+			if file, sub, err = v.Lookup(dir, name); err == nil && sub == nil && (file == nil || file.Marked) {
+				return claims.look(ctx, v)
+			}
 			return err
 		})
+		if err == nil && claims.found {
+			if err = claims.recall(ctx); err == nil {
+				continue
+			}
+		}
 		if err != nil {
 			return nil, nil, err
 		}

@@ -111,7 +111,7 @@ func (res *Resolver) cachedLastMove(p *Location) (last int64, ok bool) {
 }
 
 // localFile reads the file at p from a replica as it is. It reports false if there is none, if the
-// name is part of a transaction, or if the inode is in another partition.
+// name is marked or part of a transaction, or if the inode is in another partition.
 func localFile(local *access.Machine, p *Location, w want) (namespace.File, bool) {
 	if f, ok := local.File(p.Dir, p.Name); ok && (f.Whole || w == wantRecord) {
 		return f, true
@@ -122,7 +122,7 @@ func localFile(local *access.Machine, p *Location, w want) (namespace.File, bool
 	}
 	defer v.Close()
 	e, err := v.LookupOne(p.Dir, p.Name, false)
-	if err != nil || e == nil || e.Tx != nil || e.Inode.Partition() != p.Dir.Partition() {
+	if err != nil || e == nil || e.Tx != nil || e.Marked || e.Inode.Partition() != p.Dir.Partition() {
 		return namespace.File{}, false
 	}
 	f, err := v.File(p.Dir, e, w == wantContent)

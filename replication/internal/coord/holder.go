@@ -1,0 +1,36 @@
+package coord
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The holder travels in the context, not in Mutation, because reads need it too.
+type holderKey struct{}
+
+// WithHolder says that the requests made with ctx come from a holder of delegations. Its changes do
+// not recall its own delegations, and its reads do not end its own claims.
+func WithHolder(ctx context.Context, id namespace.HolderID) context.Context {
+	return context.WithValue(ctx, holderKey{}, id)
+}
+
+// Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
+func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
+	id, ok := ctx.Value(holderKey{}).(namespace.HolderID)
+	if !ok || !co.Cluster.HasFloor(namespace.DelegationProtocol) {
+		return namespace.HolderID{}
+	}
+	return id
+}
+
+// Unclaim ends the claim on a directory. When it returns, the holder has committed the creates that
+// it had deferred there, or its lease has ended.
+func (co *Coordinator) Unclaim(ctx context.Context, dir object.InodeID) error {
+	_, err := co.Apply(ctx, dir.Partition(), &namespace.Command{Unclaim: &namespace.Unclaim{Claims: []namespace.ClaimRef{{Dir: dir}}}})
+	if object.IsKind(err, object.KindTimeout) { // the caller has changed nothing
+		return object.Errorf(object.KindUnavailable, "a mount has claimed the directory, and the claim could not be ended: try again: %w", err)
+	}
+	return err
+}

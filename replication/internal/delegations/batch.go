@@ -1,0 +1,258 @@
+package delegations
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxReceiving bounds the files of one batch whose chunks are written at once.
+const maxReceiving = 8
+
+// Op is the operation of a Call.
+type Op int
+
+// The operations.
+const (
+	OpCreate  Op = iota + 1 // of Node, with the reserved ID Inode, Attr and Content
+	OpUnlink                // of Name, which must lead to Inode
+	OpRename                // of Name, which must lead to Inode, to the unused NewName in Dir
+	OpSetAttr               // of Dir itself
+	OpClaim                 // of Dir, marking Names
+)
+
+// Call is one call that a holder has queued.
+type Call struct {
+	Op            Op
+	Dir, Inode    object.InodeID
+	Name, NewName string
+	Names         []string
+	At            int64
+	Node          types.NewNode
+	Attr          types.SetAttr // mode, owner, group and times
+	Content       []byte
+}
+
+// Batch is a run of calls in one partition. Reserve asks for inode IDs there.
+type Batch struct {
+	Calls   []Call
+	Reserve bool
+}
+
+// Applied is the result of a Batch.
+type Applied struct {
+	Calls int // from the first on, and at least that one
+	// Index is the entry that applied all calls and granted the claims and IDs, or else 0.
+	Index uint64
+	// Inodes are those that the applied calls changed, as read afterwards. Some may be missing.
+	Inodes []*object.Inode
+}
+
+// ApplyBatch applies a prefix of the calls of the holder of ctx, in one entry. An error means that
+// it has applied none.
+func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch) (Applied, error) {
+	if err := b.check(); err != nil {
+		return Applied{}, err
+	}
+	if _, err := svc.requireHolder(ctx); err != nil {
+		return Applied{}, err
+	}
+	r, err := svc.Coord.StoredResult(ctx, mut)
+	if err == nil && r == nil {
+		r, err = svc.applyCalls(ctx, mut, b)
+	}
+	if err == nil {
+		err = r.Err()
+	}
+	if err != nil {
+		return Applied{}, err
+	}
+	// The result of a call that was applied alone has no length.
+	out := Applied{Calls: min(max(int(r.Length), 1), len(b.Calls))}
+	if int(r.Length) == len(b.Calls) {
+		out.Index = r.Index
+	}
+	out.Inodes = svc.readChanged(ctx, b.Calls[:out.Calls])
+	return out, nil
+}
+
+func (b Batch) check() error {
+	if len(b.Calls) == 0 || len(b.Calls) > namespace.MaxSteps {
+		return object.Errorf(object.KindInvalid, "a batch has 1 to %d calls", namespace.MaxSteps)
+	}
+	for _, c := range b.Calls {
+		names := c.Names
+		switch c.Op {
+		case OpCreate, OpUnlink:
+			names = []string{c.Name}
+		case OpRename:
+			names = []string{c.Name, c.NewName}
+		}
+		for _, name := range names {
+			if err := paths.CheckName(name); err != nil {
+				return err
+			}
+		}
+		a, isFile := c.Attr, c.Node.Type == object.TypeRegular
+		switch id := c.Dir.Partition(); {
+		case id == object.Control || id != b.Calls[0].Dir.Partition():
+			return object.Errorf(object.KindInvalid, "the directories of a batch must be in one data partition")
+		case c.Op != OpSetAttr && c.Op != OpClaim && (c.Inode == 0 || c.Inode.Partition() != id):
+			return object.Errorf(object.KindInvalid, "the call on %q needs an inode ID in its directory's partition", c.Name)
+		case a.Size != nil || a.ContentType != nil || a.Meta != nil || len(c.Node.Xattrs) > 0 || c.Node.ETag != "":
+			return object.Errorf(object.KindInvalid, "a batch can set only the mode, owner, group and times")
+		case c.Op == OpCreate && !isFile && c.Node.Type != object.TypeDirectory:
+			return object.Errorf(object.KindInvalid, "a batch creates only regular files and directories")
+		case len(c.Content) > 0 && (c.Op != OpCreate || !isFile):
+			return object.Errorf(object.KindInvalid, "only a new regular file has content")
+		}
+	}
+	return nil
+}
+
+func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch) (*namespace.Result, error) {
+	// like maps each directory to itself or, if the batch creates it, to an ancestor that exists.
+	like, calls := map[object.InodeID]object.InodeID{}, b.Calls
+	for i, c := range b.Calls {
+		if like[c.Dir] == 0 && !svc.mayDefer(ctx, c.Dir) {
+			calls = calls[:i]
+			break
+		}
+		if like[c.Dir] = cmp.Or(like[c.Dir], c.Dir); c.Op == OpCreate && like[c.Inode] == 0 {
+			like[c.Inode] = like[c.Dir]
+		}
+	}
+	if len(calls) > 0 {
+		return svc.commitCalls(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
+	}
+	err := svc.applyAlone(ctx, mut, b.Calls[0])
+	if err != nil {
+		return svc.Coord.OrStoredResult(ctx, mut, err)
+	}
+	r, err := svc.Coord.StoredResult(ctx, mut) // an earlier attempt may have applied more
+	return cmp.Or(r, &namespace.Result{}), err
+}
+
+// commitCalls stores the files' contents, and applies the calls as one entry.
+func (svc *Service) commitCalls(
+	ctx context.Context, mut coord.Mutation, calls []Call, like map[object.InodeID]object.InodeID, reserve bool,
+) (r *namespace.Result, err error) {
+	batch := &namespace.Batch{Steps: make([]namespace.Step, len(calls)), Reserve: reserve}
+	bodies := make([]*content.Received, len(calls))
+	var g errgroup.Group
+	g.SetLimit(maxReceiving)
+	for i, c := range calls {
+		batch.Steps[i] = c.step()
+		if put := batch.Steps[i].Put; put != nil && !put.Node.IsDir() {
+			g.Go(func() (err error) {
+				bodies[i], err = svc.Files.ReceiveNew(ctx, like[c.Dir], &put.Node, bytes.NewReader(c.Content), int64(len(c.Content)))
+				if err == nil {
+					put.Body = bodies[i].Body
+				}
+				return err
+			})
+		}
+	}
+	stored := g.Wait()
+	if err = stored; err == nil {
+		r, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+			return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
+		})
+	}
+	for i, body := range bodies {
+		switch {
+		case body == nil:
+		case stored != nil, err == nil && i >= int(r.Length):
+			svc.Files.Content.Discard(body)
+		default:
+			svc.Files.Content.FinishUpload(body, r, err)
+		}
+	}
+	if stored != nil {
+		return svc.Coord.OrStoredResult(ctx, mut, stored)
+	}
+	return r, err
+}
+
+// step returns the call's step, without a new file's content.
+func (c Call) step() namespace.Step {
+	step, a := namespace.Step{At: c.At}, c.Attr
+	if c.Op == OpUnlink || c.Op == OpRename {
+		step.Named = &namespace.Named{Dir: c.Dir, Name: c.Name, Inode: c.Inode}
+	}
+	switch c.Op {
+	case OpCreate:
+		step.Put = &namespace.Put{Dir: c.Dir, Name: c.Name, Node: dentries.NewInode(c.Node.Type, c.Node), Umasked: c.Node.Umasked,
+			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Batched: true,
+				Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}}
+	case OpUnlink:
+		step.Unlink = &namespace.Unlink{Dir: c.Dir, Name: c.Name, Mount: true}
+	case OpRename:
+		step.Move = &namespace.Move{Dir: c.Dir, Name: c.Name, NewDir: c.Dir, NewName: c.NewName, NoReplace: true, Mount: true}
+	case OpSetAttr:
+		step.SetAttr = &namespace.SetAttr{Inode: c.Dir, Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
+	case OpClaim:
+		step.Claim = &namespace.ClaimNames{Dir: c.Dir, Names: c.Names}
+	}
+	return step
+}
+
+// applyAlone applies a call as its own request would, in a bucket that has got a quota, versioning
+// or a webhook since the call was queued. It grants no claim.
+func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
+	step := c.step()
+	if step.Named != nil {
+		n, err := svc.Paths.Lookup(ctx, c.Dir, c.Name)
+		if err != nil {
+			return err
+		}
+		if n.ID != c.Inode {
+			return object.Errorf(object.KindConflict, "another client has replaced %q", c.Name)
+		}
+	}
+	switch {
+	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
+		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
+		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, namespace.DelegatedPut{ID: c.Inode})
+	case c.Op == OpCreate:
+		err = svc.Files.MkdirReserved(ctx, mut, step)
+	case c.Op == OpUnlink:
+		err = svc.Files.Unlink(ctx, mut, c.Dir, c.Name)
+	case c.Op == OpRename:
+		err = svc.Rename.Rename(ctx, mut, c.Dir, c.Name, c.Dir, c.NewName, types.RenameFlags{NoReplace: true})
+	case c.Op == OpSetAttr:
+		_, err = svc.Files.SetAttr(ctx, mut, c.Dir, c.Attr)
+	}
+	return err
+}
+
+// readChanged reads the inodes that calls have changed. The calls are applied whatever comes of it.
+func (svc *Service) readChanged(ctx context.Context, calls []Call) (inodes []*object.Inode) {
+	var ids []object.InodeID
+	for _, c := range calls {
+		if ids = append(ids, c.Dir); c.Op == OpCreate || c.Op == OpRename {
+			ids = append(ids, c.Inode)
+		}
+	}
+	slices.Sort(ids)
+	_ = svc.Coord.InView(ctx, ids[0].Partition(), func(v *namespace.View) error {
+		for _, id := range slices.Compact(ids) {
+			if n, err := v.Inode(id); err == nil {
+				inodes = append(inodes, n)
+			}
+		}
+		return nil
+	})
+	return inodes
+}

@@ -1,0 +1,103 @@
+package delegations
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxUnclaimed bounds the claims that one entry ends.
+const maxUnclaimed = 256
+
+// Creation is a holder's create of a regular file or a directory.
+type Creation struct {
+	Dir   object.InodeID
+	Name  string
+	Node  types.NewNode
+	Body  io.Reader // of a file
+	Write types.WriteOptions
+	// ID is a file's inode ID, if the holder has chosen it from those reserved for it.
+	ID object.InodeID
+	// Claim asks for a claim on Dir or, when a directory is created, on that one. Reserve asks for
+	// inode IDs in Dir's partition.
+	Claim, Reserve bool
+}
+
+// Create creates a file or directory for the holder of ctx. It fails with KindExists if the name is
+// taken. claimed reports that a file's entry, whose index is the inode's Change, has claimed the
+// directory as asked; its inode IDs from the second on are then reserved, if that was asked for.
+func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) (n *object.Inode, claimed bool, err error) {
+	holder, err := svc.requireHolder(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	if c.Dir == object.RootInode {
+		return nil, false, object.Errorf(object.KindInvalid, "the directory of all buckets is never delegated")
+	}
+	// A replayed result does not say what its attempt claimed.
+	claimed = (c.Claim || c.Reserve) && !mut.Token.Retry && svc.mayDefer(ctx, c.Dir)
+	switch c.Node.Type {
+	case object.TypeDirectory:
+		if claimed && c.Claim {
+			mut.ClaimFor = holder
+		}
+		n, _, err = svc.Files.Create(ctx, mut, c.Dir, c.Name, c.Node, true)
+		return n, false, err
+	case object.TypeRegular:
+		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write,
+			namespace.DelegatedPut{ID: c.ID, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve})
+		return n, claimed && err == nil, err
+	}
+	return nil, false, object.Errorf(object.KindInvalid, "only regular files and directories are created under a delegation")
+}
+
+// requireHolder returns the holder of ctx, and fails if there is none.
+func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderID, _ error) {
+	// This node may be the last to learn of the floor.
+	if err := svc.Coord.RequireProtocol(ctx, namespace.DelegationProtocol); err != nil {
+		return holder, err
+	}
+	if holder = svc.Coord.Holder(ctx); holder.IsZero() {
+		return holder, object.Errorf(object.KindInvalid, "the request names no holder of delegations")
+	}
+	return holder, nil
+}
+
+// mayDefer reports whether creates in a directory may be deferred: in a bucket with a quota,
+// versions or a webhook, they must fail or be seen at once.
+func (svc *Service) mayDefer(ctx context.Context, dir object.InodeID) bool {
+	d, err := svc.Coord.GetAttr(ctx, dir)
+	if err != nil {
+		return false
+	}
+	bucket := d.Home()
+	return svc.Cluster.Quota(bucket) == types.Quota{} && svc.Cluster.Versioning(bucket) == nil && svc.Cluster.Webhook(bucket) == nil
+}
+
+// Unclaim ends claims of the holder of ctx, and leaves its delegations.
+func (svc *Service) Unclaim(ctx context.Context, claims []namespace.ClaimRef) error {
+	holder := svc.Coord.Holder(ctx)
+	if holder.IsZero() {
+		return object.Errorf(object.KindInvalid, "the request names no holder, or the cluster has no delegations")
+	}
+	byPartition := map[object.PartitionID][]namespace.ClaimRef{}
+	for _, ref := range claims {
+		if ref.Index == 0 {
+			return object.Errorf(object.KindInvalid, "the claim on directory %s lacks its index", ref.Dir)
+		}
+		byPartition[ref.Dir.Partition()] = append(byPartition[ref.Dir.Partition()], ref)
+	}
+	for id, refs := range byPartition {
+		for some := range slices.Chunk(refs, maxUnclaimed) {
+			if _, err := svc.Coord.Apply(ctx, id, &namespace.Command{Holder: holder, Unclaim: &namespace.Unclaim{Claims: some}}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

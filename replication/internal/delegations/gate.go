@@ -1,0 +1,229 @@
+package delegations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// partition has the delegations in one partition, and the entries that have reached its gate and
+// have no final outcome yet. The latter outlive a term.
+type partition struct {
+	shares   []*share
+	windows  []*window
+	inFlight map[object.InodeID]int // by footprint
+	opaque   int                    // entries whose footprint is not known
+}
+
+// change is what the gate needs to know of an entry.
+type change struct {
+	footprint []object.InodeID
+	partial   bool // the footprint may be incomplete, but not by anything that is delegated now
+	holder    namespace.HolderID
+	creates   []*namespace.Put // the holder's, which add to its delegations
+}
+
+// Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
+func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (final func(), err error) {
+	id := r.Group.ID()
+	if id == object.Control || int(id) >= len(svc.table.partitions) {
+		return func() {}, nil
+	}
+	if err := svc.restart.await(ctx); err != nil {
+		return nil, errRecalling(id, err)
+	}
+	return svc.table.admit(ctx, id, func() change { return describe(r, entry) })
+}
+
+// describe decodes an entry. One that cannot be decoded changes nothing.
+func describe(r access.Replica, entry []byte) change {
+	cmd, err := namespace.DecodeCommand(entry)
+	if err != nil {
+		return change{}
+	}
+	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates()}
+	if cmd.Finish != nil {
+		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
+		found := false
+		if v, err := r.Machine.Local(); err == nil {
+			c.footprint, found, _ = v.FinishFootprint(cmd.Finish.Tx) // Apply reports a damaged record
+			v.Close()
+		}
+		c.partial = !found
+	}
+	return c
+}
+
+func errRecalling(id object.PartitionID, cause error) error {
+	return object.Errorf(object.KindUnavailable, "partition %d is recalling a directory from a mount: try again: %w", id, cause)
+}
+
+// admit implements Gate. It calls describe only if the partition has delegations.
+func (t *table) admit(ctx context.Context, id object.PartitionID, describe func() change) (final func(), err error) {
+	p := &t.partitions[id]
+	c := change{partial: true}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(p.shares) > 0 || len(p.windows) > 0 {
+		t.mu.Unlock()
+		c = describe()
+		t.mu.Lock()
+	}
+	p.begin(&c)
+	if err := t.awaitReturn(ctx, t.recallConflicts(p, &c)); err != nil {
+		t.finish(p, &c)
+		return nil, errRecalling(id, err)
+	}
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.finish(p, &c)
+	}, nil
+}
+
+func (p *partition) begin(c *change) {
+	if c.partial {
+		p.opaque++
+	}
+	for _, ino := range c.footprint {
+		p.inFlight[ino]++
+	}
+	for _, w := range p.windows {
+		w.note(c)
+	}
+}
+
+func (t *table) finish(p *partition, c *change) {
+	for _, ino := range c.footprint {
+		if p.inFlight[ino]--; p.inFlight[ino] == 0 {
+			delete(p.inFlight, ino)
+		}
+	}
+	if c.partial {
+		if p.opaque--; p.opaque == 0 && len(p.windows) > 0 {
+			t.notify()
+		}
+	}
+}
+
+// recallConflicts recalls the delegations that c conflicts with, and returns them.
+func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegation) {
+	var contended []object.InodeID
+	var own *share
+	for _, s := range p.shares {
+		if s.holder.id == c.holder {
+			own = s
+			continue
+		}
+		for _, ino := range c.footprint {
+			if d := s.byInode[ino]; d != nil {
+				conflicts = append(conflicts, d)
+				if t.recall(d) && !slices.Contains(contended, d.dir) {
+					contended = append(contended, d.dir)
+				}
+			}
+		}
+	}
+	if own != nil {
+		for _, put := range c.creates {
+			t.coverCreated(own, put)
+		}
+	}
+	for _, dir := range contended {
+		t.noteConflict(dir, time.Now())
+	}
+	return conflicts
+}
+
+// coverCreated extends a delegation to the file that its holder creates, or delegates the new
+// directory too. The holder relies on that, so a delegation that has grown too large is recalled
+// instead of left as it is.
+func (t *table) coverCreated(s *share, put *namespace.Put) {
+	d, created := s.byInode[put.Dir], put.Delegated.ID
+	if created == 0 || d == nil || s.byInode[created] != nil {
+		return
+	}
+	if put.Node.IsDir() {
+		d = &delegation{share: s, dir: created}
+		t.stats.Grants++
+	}
+	t.cover(d, created)
+	if s.holder.inodes > maxHolderInodes || t.inodes > maxInodes {
+		if !t.recall(d) {
+			t.end(s.holder, time.Now()) // it has ignored the recall
+		}
+	}
+}
+
+// awaitReturn waits until each recalled delegation was returned, or its lease has ended. The caller
+// holds mu, which is released meanwhile.
+func (t *table) awaitReturn(ctx context.Context, recalled []*delegation) error {
+	if len(recalled) == 0 {
+		return nil
+	}
+	start, waited := time.Now(), false
+	for _, d := range recalled {
+		for d.share.byInode[d.dir] == d {
+			left := time.Until(d.share.until)
+			if left <= 0 {
+				break
+			}
+			if err := t.sleep(ctx, left); err != nil {
+				return err
+			}
+			waited = true
+		}
+	}
+	if waited {
+		t.stats.Waits++
+		t.stats.Waited += time.Since(start)
+	}
+	return nil
+}
+
+// sleep releases mu until the next call of notify, or for d.
+func (t *table) sleep(ctx context.Context, d time.Duration) error {
+	return t.await(ctx, t.changes(), d)
+}
+
+// await releases mu until event is closed, or for d.
+func (t *table) await(ctx context.Context, event <-chan struct{}, d time.Duration) error {
+	t.mu.Unlock()
+	defer t.mu.Lock()
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-event:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// RecallPartition returns once no holder relies on this node's leadership of a partition. The group
+// must have stopped lending its lease. It implements group.Config.BeforeTransfer.
+func (svc *Service) RecallPartition(ctx context.Context, id object.PartitionID) error {
+	if err := svc.restart.await(ctx); err != nil {
+		return err
+	}
+	return svc.table.recallPartition(ctx, id)
+}
+
+func (t *table) recallPartition(ctx context.Context, id object.PartitionID) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var all []*delegation
+	for _, s := range t.partitions[id].shares {
+		for ino, d := range s.byInode {
+			if ino == d.dir {
+				t.recall(d)
+				all = append(all, d)
+			}
+		}
+	}
+	return t.awaitReturn(ctx, all)
+}

@@ -1,0 +1,225 @@
+package delegations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// opaqueWait bounds how long a grant waits for entries that passed the gate undecoded.
+	opaqueWait = 250 * time.Millisecond
+	// maxPageBytes is about the most that a page holds. It must fit one call between nodes.
+	maxPageBytes = 2 << 20
+	// maxXattrBytes bounds the extended attributes of a covered file.
+	maxXattrBytes = 1 << 10
+)
+
+// Request asks for a page of a directory, and for its delegation.
+type Request struct {
+	Holder namespace.HolderID `cbor:"1,keyasint"`
+	Client Client             `cbor:"2,keyasint"`
+	Seq    uint64             `cbor:"3,keyasint"` // numbers the holder's requests and renewals
+	Dir    object.InodeID     `cbor:"4,keyasint"`
+	Cursor []byte             `cbor:"5,keyasint,omitempty"`
+	Limit  int                `cbor:"6,keyasint"`
+	Scope  *Scope             `cbor:"7,keyasint,omitempty"` // set by DelegateWithin
+}
+
+// Page is a page of a directory as a mount sees it.
+type Page struct {
+	Dir     *object.Inode `cbor:"1,keyasint"`
+	Entries []Entry       `cbor:"2,keyasint,omitempty"`
+	Cursor  []byte        `cbor:"3,keyasint,omitempty"`
+	Grant   *Grant        `cbor:"4,keyasint,omitempty"` // nil if the directory is not delegated
+}
+
+// Entry is one name of a Page. Attr lacks user metadata and, unless Covered, extended attributes.
+type Entry struct {
+	Name    string        `cbor:"1,keyasint"`
+	Attr    *object.Inode `cbor:"2,keyasint"`
+	Covered bool          `cbor:"3,keyasint,omitempty"` // the delegation covers Attr
+	Plain   bool          `cbor:"4,keyasint,omitempty"` // it has no extended attributes
+	Keeps   bool          `cbor:"5,keyasint,omitempty"` // as Inode.Keeps, by the leader's settings
+}
+
+// Grant describes a delegation.
+type Grant struct {
+	Node  string `cbor:"1,keyasint"`
+	Epoch uint64 `cbor:"2,keyasint"`
+	Lease Lease  `cbor:"3,keyasint"` // For is 0 while the holder has recalls to acknowledge
+	// Claim is the index of the holder's claim on the directory, or 0.
+	Claim uint64 `cbor:"4,keyasint,omitempty"`
+}
+
+// window records what may have changed in a partition while a grant reads it.
+type window struct {
+	term    uint64
+	touched map[object.InodeID]bool
+	spoiled bool // anything may have changed
+}
+
+func (w *window) note(c *change) {
+	w.spoiled = w.spoiled || c.partial
+	for _, ino := range c.footprint {
+		w.touched[ino] = true
+	}
+}
+
+// grantHere reads a page, and delegates the directory if this node leads it and nothing changed.
+func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) {
+	arrived := time.Now()
+	if err := svc.Paths.RecallClaim(ctx, req.Dir); err != nil {
+		return nil, err
+	}
+	id, settings := req.Dir.Partition(), svc.settings()
+	var w *window
+	if id != object.Control && svc.Cluster.HasFloor(namespace.DelegationProtocol) {
+		w = svc.table.openWindow(ctx, req.Dir)
+	}
+	if w != nil {
+		defer svc.table.closeWindow(id, w)
+	}
+	page, claim, plain, err := svc.readPage(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if w != nil && plain && svc.restart.record() {
+		page.Grant = svc.table.grant(req, w, page.Entries, settings, arrived)
+	}
+	if page.Grant != nil {
+		page.Grant.Node = svc.Cluster.NodeID
+		if claim.Holder == req.Holder {
+			page.Grant.Claim = claim.Index
+		}
+	}
+	for i := range page.Entries {
+		e := &page.Entries[i]
+		if e.Covered = e.Covered && page.Grant != nil; !e.Covered {
+			e.Attr.Xattrs = nil
+		}
+	}
+	return page, nil
+}
+
+// readPage reads a page and marks the entries that a delegation could cover. plain is false if the
+// page has a dangling name or an alias, which a holder could not resolve as a node does.
+func (svc *Service) readPage(ctx context.Context, req *Request) (page *Page, claim namespace.Claim, plain bool, err error) {
+	page = &Page{}
+	err = svc.Coord.InView(ctx, req.Dir.Partition(), func(v *namespace.View) (err error) {
+		if page.Dir, err = v.Inode(req.Dir); err == nil {
+			claim, err = v.Claim(req.Dir)
+		}
+		return err
+	})
+	for limit := req.Limit; err == nil; limit = max(1, len(page.Entries)/4) {
+		var entries []object.DirEntry
+		var next string
+		if entries, next, err = svc.Paths.AliasedEntries(ctx, req.Dir, string(req.Cursor), limit, true); err != nil {
+			break
+		}
+		page.Entries, page.Cursor, plain = make([]Entry, 0, len(entries)), []byte(next), true
+		size := 0
+		for _, e := range entries {
+			_, _, alias := escape.AliasStem(e.Name)
+			if plain = plain && !alias && e.Attr != nil; e.Attr != nil {
+				page.Entries = append(page.Entries, svc.entryOf(req.Dir, e))
+				size += 400 + len(e.Name) + len(e.Attr.Target) + len(e.Attr.ContentType) + object.AttributeBytes(e.Attr.Xattrs, nil)
+			}
+		}
+		if size <= maxPageBytes || len(page.Entries) <= 1 {
+			return page, claim, plain, nil
+		}
+	}
+	return nil, claim, false, err
+}
+
+func (svc *Service) entryOf(dir object.InodeID, e object.DirEntry) Entry {
+	n := e.Attr
+	out := Entry{Name: e.Name, Attr: n, Plain: len(n.Xattrs) == 0, Keeps: svc.Cluster.IsVersioned(n) || svc.Cluster.HasWebhookFor(n)}
+	out.Covered = !n.IsDir() && n.Nlink == 1 && n.ID.Partition() == dir.Partition() &&
+		object.AttributeBytes(n.Xattrs, nil) <= maxXattrBytes
+	if n.Meta = nil; !out.Covered {
+		n.Xattrs = nil
+	}
+	return out
+}
+
+// openWindow begins a grant of a directory, or returns nil if none is possible now.
+func (t *table) openWindow(ctx context.Context, dir object.InodeID) *window {
+	id := dir.Partition()
+	p := &t.partitions[id]
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	term, left := t.lend(id)
+	if left <= 0 || t.isContended(dir, time.Now()) {
+		return nil
+	}
+	w := &window{term: term, touched: map[object.InodeID]bool{}}
+	p.windows = append(p.windows, w) // from now on, the gate decodes entries
+	for deadline := time.Now().Add(opaqueWait); p.opaque > 0; {
+		if left := time.Until(deadline); left <= 0 || t.sleep(ctx, left) != nil {
+			break
+		}
+	}
+	w.spoiled = p.opaque > 0
+	clear(w.touched)
+	for ino := range p.inFlight {
+		w.touched[ino] = true
+	}
+	return w
+}
+
+func (t *table) closeWindow(id object.PartitionID, w *window) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := &t.partitions[id]
+	p.windows = slices.DeleteFunc(p.windows, func(other *window) bool { return other == w })
+}
+
+// grant delegates a directory that was read in w, or returns nil. It clears Covered in the entries
+// that may have changed.
+func (t *table) grant(req *Request, w *window, entries []Entry, settings string, arrived time.Time) *Grant {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now, id := time.Now(), req.Dir.Partition()
+	term, left := t.lend(id)
+	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 {
+		return nil
+	}
+	h := t.findHolder(req, settings, now)
+	if h == nil || !t.hasRoom(h, 1+len(entries), now) {
+		return nil
+	}
+	h.seq, h.lastSeen, h.scope = max(h.seq, req.Seq), now, h.scope.with(req.Scope)
+	s := t.findShare(h, id, term, now)
+	if s == nil {
+		return nil
+	}
+	d := s.byInode[req.Dir]
+	if d != nil && d.recall != 0 {
+		return nil
+	}
+	if d == nil {
+		d = &delegation{share: s, dir: req.Dir}
+		t.cover(d, req.Dir)
+		t.stats.Grants++
+	}
+	d.seq = max(d.seq, req.Seq)
+	for i := range entries {
+		if e := &entries[i]; e.Covered && !w.touched[e.Attr.ID] {
+			t.cover(d, e.Attr.ID)
+		} else {
+			e.Covered = false
+		}
+	}
+	g := &Grant{Epoch: h.epoch, Lease: Lease{Partition: id, Term: term}}
+	if len(h.recalls) == 0 {
+		g.Lease = s.extend(now, left, arrived)
+	}
+	return g
+}

@@ -1,0 +1,165 @@
+// Package delegations lets mounts cache directories: it grants delegations at the leader of a
+// partition, and recalls them before a conflicting entry is proposed. See DESIGN.md.
+package delegations
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+const (
+	sweepEvery = 5 * time.Second
+	// callTimeout bounds a call to another node, beyond the time that it is asked to wait.
+	callTimeout = time.Second
+)
+
+// Deps is everything that a Service uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Paths      *paths.Resolver
+	Files      *files.Service
+	Rename     *rename.Service
+
+	FS           vfs.FS
+	MetadataPath string
+}
+
+// Service grants and recalls a node's delegations, and forwards requests for those of other nodes.
+// It is safe for concurrent use.
+type Service struct {
+	Deps
+	table   *table
+	restart *restartGuard
+	digest  atomic.Pointer[settingsDigest]
+}
+
+// New returns a service that has granted nothing. The caller must have locked the node's directory.
+func New(d Deps) *Service {
+	lend := func(id object.PartitionID) (uint64, time.Duration) {
+		if r := d.Coord.Partitions[id].Local(); r != nil {
+			return r.Group.LendLease()
+		}
+		return 0, 0
+	}
+	return &Service{Deps: d, table: newTable(len(d.Coord.Partitions), lend), restart: newRestartGuard(d.FS, d.MetadataPath)}
+}
+
+// HandleCalls registers the handlers for calls from other nodes.
+func (svc *Service) HandleCalls() {
+	svc.Cluster.Net.HandleCall(cluster.MethodDelegate, serve(func(ctx context.Context, req *Request) (*Page, error) {
+		if _, err := svc.Coord.Partition(req.Dir.Partition()); err != nil {
+			return nil, err
+		}
+		return svc.grantHere(coord.WithHolder(ctx, req.Holder), req)
+	}))
+	svc.Cluster.Net.HandleCall(cluster.MethodDelegations, serve(svc.renewHere))
+}
+
+// Delegate returns a page of a directory, with a grant if its leader delegates it.
+func (svc *Service) Delegate(ctx context.Context, req Request) (*Page, error) {
+	id := req.Dir.Partition()
+	if _, err := svc.Coord.Partition(id); err != nil {
+		return nil, err
+	}
+	ctx = coord.WithHolder(ctx, req.Holder)
+	if leader, ok := svc.Coord.Access.Leader(id); ok && leader != svc.Cluster.NodeID && svc.Cluster.HasFloor(namespace.DelegationProtocol) {
+		if page, err := call[Page](ctx, svc, leader, cluster.MethodDelegate, &req, 0); err == nil && page.Dir != nil {
+			return page, nil
+		}
+	}
+	return svc.grantHere(ctx, &req) // any node can read the page
+}
+
+// Renew polls the node that granted a holder's delegations. If that fails, they have ended.
+func (svc *Service) Renew(ctx context.Context, node string, req Renewal) (*Renewed, error) {
+	if node == svc.Cluster.NodeID {
+		return svc.renewHere(ctx, &req)
+	}
+	if s := svc.Cluster.State(); s != nil && s.Node(control.NodeID(node)) != nil {
+		if resp, err := call[Renewed](ctx, svc, node, cluster.MethodDelegations, &req, min(req.Wait, MaxWait)); err == nil {
+			return resp, nil
+		}
+	}
+	return &Renewed{Ended: true}, ctx.Err()
+}
+
+func (svc *Service) renewHere(ctx context.Context, req *Renewal) (*Renewed, error) {
+	return svc.table.renew(ctx, req, svc.settings)
+}
+
+// RunSweeper forgets idle holders until the node closes.
+func (svc *Service) RunSweeper() {
+	if svc.restart.await(svc.Background.Context()) == nil {
+		svc.Background.LogFailure("removing the marker of delegations", svc.restart.clear())
+	}
+	svc.Background.Every(sweepEvery, svc.table.sweep)
+}
+
+// settingsDigest describes the bucket settings of a control state.
+type settingsDigest struct {
+	of   *control.State
+	text string
+}
+
+// settings returns a text that changes with the bucket settings that a holder acts on.
+func (svc *Service) settings() string {
+	s := svc.Cluster.State()
+	d := svc.digest.Load()
+	if d == nil || d.of != s {
+		d = &settingsDigest{of: s, text: svc.Cluster.SettingsDigest()}
+		if s != nil {
+			d.text += fmt.Sprint(s.Quotas)
+		}
+		svc.digest.Store(d)
+	}
+	return d.text
+}
+
+// decoder accepts any bytes as text, as names and link targets are. Its options are valid.
+var decoder, _ = cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+
+func call[Resp, Req any](ctx context.Context, svc *Service, node string, method uint16, req *Req, wait time.Duration) (*Resp, error) {
+	ctx, cancel := context.WithTimeout(ctx, wait+callTimeout)
+	defer cancel()
+	b, err := cbor.Marshal(req)
+	if err == nil {
+		b, err = svc.Cluster.Net.Call(ctx, node, method, b)
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp := new(Resp)
+	return resp, decoder.Unmarshal(b, resp)
+}
+
+func serve[Req, Resp any](handle func(context.Context, *Req) (*Resp, error)) func(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return func(ctx context.Context, _ transport.Peer, b []byte) ([]byte, error) {
+		req := new(Req)
+		if err := decoder.Unmarshal(b, req); err != nil {
+			return nil, object.Errorf(object.KindInvalid, "cannot decode a request about delegations: %w", err)
+		}
+		resp, err := handle(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return cbor.Marshal(resp)
+	}
+}

@@ -1,0 +1,295 @@
+package delegations
+
+import (
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// maxInodes bounds the directories and files that a node has delegated, maxHolderInodes those
+	// of one holder, and maxHolders the holders.
+	maxInodes       = 1 << 20
+	maxHolderInodes = maxInodes / 4
+	maxHolders      = 1024
+	// holderIdle is how long a holder keeps its delegations without a request.
+	holderIdle = 10 * time.Minute
+
+	// A directory that is recalled twice within contentionMemory is not delegated for
+	// contentionPause.
+	contentionMemory = time.Minute
+	contentionPause  = 5 * time.Second
+	maxContended     = 1 << 14
+)
+
+// lendFunc returns the term in which this node leads a partition, and for how long no other node
+// will. See group.LendLease.
+type lendFunc func(object.PartitionID) (term uint64, left time.Duration)
+
+// table has the delegations that a node has granted. It is safe for concurrent use.
+type table struct {
+	lend lendFunc // called with mu held, so that no transfer misses a lease
+
+	mu         sync.Mutex // guards the fields below, and all that they point to
+	holders    map[namespace.HolderID]*holder
+	partitions []partition
+	inodes     int
+	recalled   *lru.Cache[object.InodeID, recallHistory]
+	changed    chan struct{} // closed when a wait at the gate or of a grant may be over; nil without waiters
+	stats      Stats
+}
+
+// holder is one mount at this node.
+type holder struct {
+	id     namespace.HolderID
+	client Client
+	epoch  uint64 // random
+	// settings are those under which the delegations were granted.
+	settings string
+	scope    *Scope // nil if its user may read all buckets
+	ended    bool   // it gets no more leases, and is dropped when the last has ended
+
+	seq      uint64 // the highest number of its requests
+	idleSeq  uint64 // the number of the request that last gave up its leases
+	lastSeen time.Time
+	shares   map[object.PartitionID]*share
+	inodes   int
+
+	recalls    []*delegation // unacknowledged, in order
+	lastRecall uint64
+	wake       chan struct{} // closed when a recall is added; nil if no renewal waits
+}
+
+// share is what one holder has in one partition, in one term.
+type share struct {
+	holder    *holder
+	partition object.PartitionID
+	term      uint64
+	until     time.Time                      // the end of its lease
+	byInode   map[object.InodeID]*delegation // directories, and the files that they cover
+}
+
+// delegation is one directory of one holder.
+type delegation struct {
+	share *share
+	dir   object.InodeID
+	files []object.InodeID
+	seq   uint64 // of the last request that was granted it
+
+	recall      uint64    // its number, once it is recalled
+	deliveredAt time.Time // when the recall was first sent
+}
+
+type recallHistory struct {
+	last     time.Time
+	repeated bool
+}
+
+func newTable(partitions int, lend lendFunc) *table {
+	t := &table{lend: lend, holders: map[namespace.HolderID]*holder{}, partitions: make([]partition, partitions),
+		recalled: types.NewCache[object.InodeID, recallHistory](maxContended)}
+	for i := range t.partitions {
+		t.partitions[i].inFlight = map[object.InodeID]int{}
+	}
+	return t
+}
+
+// changes returns a channel that is closed by the next call of notify. The caller holds mu.
+func (t *table) changes() <-chan struct{} {
+	if t.changed == nil {
+		t.changed = make(chan struct{})
+	}
+	return t.changed
+}
+
+func (t *table) notify() {
+	if t.changed != nil {
+		close(t.changed)
+		t.changed = nil
+	}
+}
+
+// findHolder returns the holder that may be granted more, creating it if needed, or nil.
+func (t *table) findHolder(req *Request, settings string, now time.Time) *holder {
+	id := req.Holder
+	if h := t.holders[id]; h != nil {
+		if h.settings != settings || !h.scope.admits(req.Scope) {
+			t.end(h, now)
+		}
+		if t.holders[id] != nil {
+			if h.ended {
+				return nil
+			}
+			return h
+		}
+	}
+	if len(t.holders) >= maxHolders && !t.dropIdlest(nil, now) {
+		return nil
+	}
+	h := &holder{id: id, client: req.Client, epoch: rand.Uint64()>>11 + 1, settings: settings, scope: req.Scope,
+		lastSeen: now, shares: map[object.PartitionID]*share{}}
+	t.holders[id] = h
+	return h
+}
+
+// hasRoom reports whether n more inodes may be delegated to h, after dropping idle holders.
+func (t *table) hasRoom(h *holder, n int, now time.Time) bool {
+	for h.inodes+n <= maxHolderInodes {
+		if t.inodes+n <= maxInodes {
+			return true
+		}
+		if !t.dropIdlest(h, now) {
+			break
+		}
+	}
+	return false
+}
+
+// dropIdlest drops the holder without a lease that was seen longest ago, if there is one.
+func (t *table) dropIdlest(except *holder, now time.Time) bool {
+	var idlest *holder
+	for _, h := range t.holders {
+		if h != except && !h.hasLease(now) && (idlest == nil || h.lastSeen.Before(idlest.lastSeen)) {
+			idlest = h
+		}
+	}
+	if idlest != nil {
+		t.end(idlest, now)
+	}
+	return idlest != nil
+}
+
+func (h *holder) hasLease(now time.Time) bool {
+	for _, s := range h.shares {
+		if s.until.After(now) {
+			return true
+		}
+	}
+	return false
+}
+
+// end takes all of a holder's delegations away. They delay writers until its leases have ended.
+func (t *table) end(h *holder, now time.Time) {
+	h.ended = true
+	h.wakeRenewal()
+	if h.hasLease(now) {
+		return
+	}
+	for _, s := range h.shares {
+		t.dropShare(s)
+	}
+	delete(t.holders, h.id)
+}
+
+func (h *holder) wakeRenewal() {
+	if h.wake != nil {
+		close(h.wake)
+		h.wake = nil
+	}
+}
+
+// findShare returns a holder's share in a term, creating it if needed. It returns nil while the
+// lease of an earlier term runs.
+func (t *table) findShare(h *holder, id object.PartitionID, term uint64, now time.Time) *share {
+	if s := h.shares[id]; s != nil {
+		if s.term == term {
+			return s
+		}
+		if s.until.After(now) {
+			return nil
+		}
+		t.dropShare(s)
+	}
+	s := &share{holder: h, partition: id, term: term, byInode: map[object.InodeID]*delegation{}}
+	h.shares[id] = s
+	t.partitions[id].shares = append(t.partitions[id].shares, s)
+	return s
+}
+
+func (t *table) dropShare(s *share) {
+	t.count(s, -len(s.byInode))
+	clear(s.byInode)
+	delete(s.holder.shares, s.partition)
+	p := &t.partitions[s.partition]
+	p.shares = slices.DeleteFunc(p.shares, func(other *share) bool { return other == s })
+}
+
+func (t *table) count(s *share, inodes int) {
+	s.holder.inodes += inodes
+	t.inodes += inodes
+}
+
+// cover makes a change of ino recall d.
+func (t *table) cover(d *delegation, ino object.InodeID) {
+	s := d.share
+	if s.byInode[ino] == d {
+		return
+	}
+	if s.byInode[ino] == nil {
+		t.count(s, 1)
+	}
+	if s.byInode[ino] = d; ino != d.dir {
+		d.files = append(d.files, ino)
+	}
+}
+
+// drop forgets a delegation that its holder no longer uses.
+func (t *table) drop(d *delegation) {
+	for _, ino := range append(d.files, d.dir) {
+		if d.share.byInode[ino] == d {
+			delete(d.share.byInode, ino)
+			t.count(d.share, -1)
+		}
+	}
+	d.files = nil
+	t.notify()
+}
+
+// recall asks the holder to return a delegation. It reports false if that was done before.
+func (t *table) recall(d *delegation) bool {
+	if d.recall != 0 {
+		return false
+	}
+	h := d.share.holder
+	h.lastRecall++
+	d.recall = h.lastRecall
+	h.recalls = append(h.recalls, d)
+	h.wakeRenewal()
+	t.stats.Recalls++
+	return true
+}
+
+func (t *table) noteConflict(dir object.InodeID, now time.Time) {
+	before, ok := t.recalled.Peek(dir)
+	t.recalled.Add(dir, recallHistory{last: now, repeated: ok && now.Sub(before.last) < contentionMemory})
+}
+
+func (t *table) isContended(dir object.InodeID, now time.Time) bool {
+	r, _ := t.recalled.Peek(dir)
+	return r.repeated && now.Sub(r.last) < contentionPause
+}
+
+// sweep drops idle and ended holders, and empty shares, whose partitions' entries the gate would
+// otherwise keep decoding.
+func (t *table) sweep() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	for _, h := range t.holders {
+		if h.ended || now.Sub(h.lastSeen) > holderIdle {
+			t.end(h, now)
+		}
+		for _, s := range h.shares {
+			if len(s.byInode) == 0 && !s.until.After(now) {
+				t.dropShare(s)
+			}
+		}
+	}
+}

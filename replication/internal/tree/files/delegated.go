@@ -1,0 +1,72 @@
+package files
+
+import (
+	"context"
+	"io"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// CreateDelegated creates a regular file for the holder of a delegation, in one entry. The file is
+// the same as after Create and one Write of body with o.Attr. It returns KindExists if the name is
+// taken.
+func (svc *Service) CreateDelegated(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
+	o types.WriteOptions, d namespace.DelegatedPut,
+) (*object.Inode, error) {
+	if err := checkNode(name, node); err != nil {
+		return nil, err
+	}
+	a := o.Attr
+	if a.Size != nil || a.ContentType != nil || a.Meta != nil {
+		return nil, object.Errorf(object.KindInvalid, "only the mode, owner, group and times can be set with a delegated create")
+	}
+	d.Attr = &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
+	rec := dentries.NewInode(object.TypeRegular, node)
+	rc, err := svc.ReceiveNew(ctx, dir, &rec, body, o.Size)
+	if err != nil {
+		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+	}
+	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body, &d)
+	svc.Content.FinishUpload(rc, r, err)
+	return coord.InodeOf(r, err)
+}
+
+// ReceiveNew stores the content of a file that is about to be created in dir or below it, and
+// describes it in rec. The caller must finish or discard the upload.
+func (svc *Service) ReceiveNew(ctx context.Context, dir object.InodeID, rec *object.Inode, body io.Reader, size int64) (*content.Received, error) {
+	c, err := svc.Encryption.ForInode(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	body, etag := svc.hashWrite(ctx, 0, body, types.WriteOptions{Size: size})
+	rc, err := svc.Content.Receive(ctx, dir.Partition(), dir, body, size, svc.ChunkSize*namespace.MaxExtents, c)
+	if err == nil {
+		rec.ETagValue, rec.SSE = etag(), c.SSE()
+	}
+	return rc, err
+}
+
+// MkdirReserved is Mkdir for a step that creates a directory with a reserved inode ID.
+func (svc *Service) MkdirReserved(ctx context.Context, mut coord.Mutation, step namespace.Step) error {
+	dir, name := step.Put.Dir, step.Put.Name
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
+			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
+		}
+		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
+	})
+	return err
+}

@@ -1,0 +1,148 @@
+package namespace
+
+import "github.com/skshohagmiah/bucketdb/storage/object"
+
+// MaxSteps bounds a Batch. Each step may leave one piece of garbage, whose ordinal is a byte.
+const MaxSteps = 128
+
+// Batch is a run of calls that the command's holder has queued, all in this partition. The steps
+// are applied in order until one is refused. If that is the first, the entry fails; otherwise
+// Result.Length counts those that were applied. Since DelegationProtocol.
+type Batch struct {
+	Steps []Step `cbor:"1,keyasint"`
+	// Reserve reserves this entry's inode IDs for the holder, if every step is applied.
+	Reserve bool `cbor:"2,keyasint,omitempty"`
+}
+
+// Step has exactly one operation.
+type Step struct {
+	// Named, if set, is a condition.
+	Named *Named `cbor:"1,keyasint,omitempty"`
+	// At is when the call was made. It becomes the mtime of a directory whose entries change.
+	At int64 `cbor:"2,keyasint,omitempty"`
+
+	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
+	Put     *Put        `cbor:"10,keyasint,omitempty"`
+	Unlink  *Unlink     `cbor:"11,keyasint,omitempty"`
+	Move    *Move       `cbor:"12,keyasint,omitempty"`
+	SetAttr *SetAttr    `cbor:"13,keyasint,omitempty"`
+	Claim   *ClaimNames `cbor:"14,keyasint,omitempty"`
+}
+
+// ClaimNames claims a directory for batches, and marks the files that the holder may unlink.
+type ClaimNames struct {
+	Dir   object.InodeID `cbor:"1,keyasint"`
+	Names []string       `cbor:"2,keyasint,omitempty"`
+}
+
+func (s *state) applyBatch(c *Batch) *Result {
+	if s.holder.IsZero() || len(c.Steps) > MaxSteps {
+		return failf(object.KindInvalid, "a batch needs an idempotency token, and has up to %d steps", MaxSteps)
+	}
+	defer func() { s.calledAt = 0 }()
+	out := &Result{}
+	for i := range c.Steps {
+		r := s.step(&c.Steps[i])
+		if r.Failed && i == 0 {
+			r.Again = false // there is no path to resolve
+			return r
+		}
+		if r.Failed {
+			return out
+		}
+		out.Length++
+	}
+	if c.Reserve {
+		s.useIDs(&DelegatedPut{Reserve: true})
+	}
+	return out
+}
+
+func (s *state) step(c *Step) *Result {
+	if bad := s.named(c.Named); bad != nil {
+		return bad
+	}
+	switch s.calledAt = c.At; {
+	case c.Put != nil && c.Put.Delegated != nil && c.Put.Node.IsDir():
+		return s.mkdir(c.Put)
+	case c.Put != nil:
+		return s.put(c.Put, nil)
+	case c.Unlink != nil:
+		return s.unlink(c.Unlink, nil)
+	case c.Move != nil:
+		return s.move(c.Move)
+	case c.SetAttr != nil:
+		return s.setAttr(c.SetAttr)
+	case c.Claim != nil:
+		return s.claimNames(c.Claim)
+	}
+	return failf(object.KindVersion, "a batch has an unknown operation: upgrade this node")
+}
+
+// mkdir creates a directory in its parent's partition, which needs no transaction.
+func (s *state) mkdir(c *Put) *Result {
+	parent, bad := s.openDir(c.Dir)
+	if bad == nil {
+		bad = s.free(c.Dir, c.Name, true)
+	}
+	if bad == nil {
+		bad = s.useIDs(c.Delegated)
+	}
+	if bad != nil {
+		return bad
+	}
+	n := c.Node
+	n.ID, n.Version, n.Change, n.Nlink, n.Parent = c.Delegated.ID, c.Delegated.ID.Born(), s.index, 2, c.Dir
+	n.Inherit(&parent.I, c.Umasked)
+	c.Delegated.Attr.setOnNew(&n)
+	n.Scheme, n.Bucket = parent.I.Scheme, s.home(parent)
+	s.describeNew(&n)
+	s.storeInode(&inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}})
+	s.putDentry(c.Dir, c.Name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
+	s.touchDir(parent, 1, true)
+	return &Result{}
+}
+
+func (s *state) claimNames(c *ClaimNames) *Result {
+	dir, bad := s.openDir(c.Dir)
+	if bad != nil {
+		return bad
+	}
+	for _, name := range c.Names {
+		if e := s.dentry(c.Dir, name); e != nil && !e.Marked {
+			e.Marked = true
+			s.store(dentryKey(c.Dir, name), e)
+		}
+	}
+	dir.Claim = Claim{Holder: s.holder, Index: s.index, Batched: true}
+	s.storeInode(dir)
+	return &Result{}
+}
+
+func (f *footprint) addBatch(c *Batch) {
+	for _, step := range c.Steps {
+		switch {
+		case step.Move != nil:
+			f.add(step.Move.Dir, step.Move.NewDir)
+		case step.Claim != nil:
+			f.add(step.Claim.Dir)
+		default:
+			f.addDecide(&Decide{Put: step.Put, Unlink: step.Unlink, SetAttr: step.SetAttr})
+		}
+	}
+}
+
+// Creates returns the holder's creates in a command, in order.
+func (c *Command) Creates() (puts []*Put) {
+	if c.Put != nil && c.Put.Delegated != nil {
+		puts = append(puts, c.Put)
+	}
+	if c.Batch != nil {
+		for _, step := range c.Batch.Steps {
+			if step.Put != nil && step.Put.Delegated != nil {
+				puts = append(puts, step.Put)
+			}
+		}
+	}
+	return puts
+}

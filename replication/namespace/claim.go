@@ -1,0 +1,157 @@
+package namespace
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has the replicated part of exclusive delegations: claims on directories, and reserved
+// inode IDs. See ../internal/delegations/DESIGN.md.
+
+// DelegationProtocol is the version of the node protocol that introduced delegations.
+const DelegationProtocol = 10
+
+// HolderID identifies a mount as the holder of delegations.
+type HolderID = object.ClientID
+
+// Claim says that a holder may defer creates in a directory. Index is the entry that made it.
+type Claim struct {
+	Holder HolderID `cbor:"1,keyasint"`
+	Index  uint64   `cbor:"2,keyasint"`
+	// Batched means that it may defer mkdirs too.
+	Batched bool `cbor:"3,keyasint,omitempty"`
+}
+
+// DelegatedPut extends a Put whose command names a holder.
+type DelegatedPut struct {
+	// ID is the new inode's, if not 0. It must be reserved for the holder.
+	ID object.InodeID `cbor:"1,keyasint,omitempty"`
+	// Attr is set on the file after it has inherited from the directory.
+	Attr *NewAttr `cbor:"2,keyasint,omitempty"`
+	// Claim claims the directory for the command's holder.
+	Claim bool `cbor:"3,keyasint,omitempty"`
+	// Reserve reserves this entry's other inode IDs for the holder.
+	Reserve bool `cbor:"4,keyasint,omitempty"`
+	// Batched means that the holder has shown the content already, as the version of the ID's birth.
+	Batched bool `cbor:"5,keyasint,omitempty"`
+}
+
+// NewAttr are attributes that were set between a file's creation and its commit.
+type NewAttr struct {
+	Mode  *uint32 `cbor:"1,keyasint,omitempty"`
+	UID   *uint32 `cbor:"2,keyasint,omitempty"`
+	GID   *uint32 `cbor:"3,keyasint,omitempty"`
+	Atime *int64  `cbor:"4,keyasint,omitempty"`
+	Mtime *int64  `cbor:"5,keyasint,omitempty"`
+}
+
+// setOnNew applies the attributes, which may be nil.
+func (a *NewAttr) setOnNew(i *object.Inode) {
+	if a == nil {
+		return
+	}
+	if a.Mode != nil {
+		i.Chmod(*a.Mode)
+	}
+	setIf(&i.UID, a.UID)
+	setIf(&i.GID, a.GID)
+	setIf(&i.Atime, a.Atime)
+	setIf(&i.Mtime, a.Mtime)
+}
+
+func setIf[T any](dst, src *T) {
+	if src != nil {
+		*dst = *src
+	}
+}
+
+// Unclaim ends claims on directories of the partition.
+type Unclaim struct {
+	Claims []ClaimRef `cbor:"1,keyasint"`
+}
+
+// ClaimRef names the claim that the entry at Index made on a directory. Index 0 is any claim.
+type ClaimRef struct {
+	Dir   object.InodeID `cbor:"1,keyasint"`
+	Index uint64         `cbor:"2,keyasint,omitempty"`
+}
+
+// maxReserved is how many ranges a holder keeps. It may still have an ID of the last but one.
+const maxReserved = 2
+
+// putDelegated applies c.Delegated to a new inode and its directory, which the caller stores. It is
+// the last step of a Put that can fail.
+func (s *state) putDelegated(c *Put, dir *inodeRec, node *object.Inode) *Result {
+	d := c.Delegated
+	if s.holder.IsZero() {
+		return failf(object.KindInvalid, "a create under a delegation needs an idempotency token")
+	}
+	if bad := s.useIDs(d); bad != nil {
+		return bad
+	}
+	if d.ID != 0 {
+		node.ID = d.ID
+		if c.Body.Size == 0 || d.Batched {
+			node.Version = d.ID.Born() // as the holder has shown it
+		}
+	}
+	if d.Claim {
+		dir.Claim = Claim{Holder: s.holder, Index: s.index}
+	}
+	return nil
+}
+
+// useIDs spends d.ID and reserves this entry's IDs, as d asks. It returns a refusal, or nil.
+func (s *state) useIDs(d *DelegatedPut) *Result {
+	// The holder has a session record of its own, which outlives the mount's sessions, and expires
+	// like any other.
+	var session sessionRec
+	s.load(sessionKey(s.holder), &session)
+	session.Seen = max(session.Seen, s.now)
+	if d.ID != 0 {
+		i := slices.IndexFunc(session.Reserved, func(next object.InodeID) bool { return next <= d.ID && sameBirth(next, d.ID) })
+		if i < 0 {
+			return failf(object.KindInvalid, "inode ID %s is used, or was not reserved for this holder", d.ID)
+		}
+		if session.Reserved[i] = d.ID + 1; !sameBirth(d.ID, d.ID+1) {
+			session.Reserved = slices.Delete(session.Reserved, i, i+1)
+		}
+	}
+	if d.Reserve {
+		kept := session.Reserved[max(0, len(session.Reserved)+1-maxReserved):]
+		session.Reserved = append(kept, object.NewInodeID(s.part, s.index, 1))
+	}
+	if d.ID != 0 || d.Reserve {
+		s.store(sessionKey(s.holder), &session)
+	}
+	return nil
+}
+
+func sameBirth(a, b object.InodeID) bool {
+	return a.Partition() == b.Partition() && a.Born() == b.Born()
+}
+
+func (s *state) unclaim(c *Unclaim) *Result {
+	for _, ref := range c.Claims {
+		if d := s.inode(ref.Dir); d != nil && d.Claim.Index != 0 && (ref.Index == 0 || ref.Index == d.Claim.Index) {
+			d.Claim = Claim{}
+			s.storeInode(d)
+		}
+	}
+	return &Result{}
+}
+
+// Claim returns the claim on a directory. It is zero if there is none, or no such directory.
+func (v *View) Claim(dir object.InodeID) (Claim, error) {
+	var r struct {
+		Claim Claim `cbor:"12,keyasint"`
+	}
+	b, ok, err := v.dirRecord(dir)
+	if err == nil && ok {
+		if err := codec.dec.Unmarshal(b, &r); err != nil {
+			return Claim{}, errUnreadable(inodeKey(dir), err)
+		}
+	}
+	return r.Claim, err
+}

@@ -1,0 +1,88 @@
+package namespace
+
+import "github.com/skshohagmiah/bucketdb/storage/object"
+
+// Footprint returns the inodes through which a command may change what a mount shows: the
+// directories whose entries or claims it changes, and the inodes that it changes by ID. A file that
+// it reaches by name counts as its directory. Access times and how content is stored do not count.
+//
+// What a Finish changes is in its transaction's record: see View.FinishFootprint.
+func (c *Command) Footprint() []object.InodeID {
+	var inos footprint
+	switch {
+	case c.Decide != nil:
+		inos.addDecide(c.Decide)
+	case c.Prepare != nil:
+		inos.addHalves(c.Prepare.Halves)
+	case c.Move != nil:
+		inos.add(c.Move.Dir, c.Move.NewDir)
+	case c.LinkHere != nil:
+		inos.add(c.LinkHere.Dir, c.LinkHere.Inode)
+	case c.Publish != nil:
+		inos.add(c.Publish.Inode)
+	case c.Batch != nil:
+		inos.addBatch(c.Batch)
+	case c.Unclaim != nil:
+		for _, ref := range c.Unclaim.Claims {
+			inos.add(ref.Dir)
+		}
+	default:
+		inos.addDecide(&Decide{Put: c.Put, Splice: c.Splice, Unlink: c.Unlink, SetAttr: c.SetAttr, SetXattr: c.SetXattr,
+			SetScheme: c.SetScheme})
+	}
+	return inos
+}
+
+// FinishFootprint is Footprint for the Finish of a transaction. found is false if this partition
+// has no record of it.
+func (v *View) FinishFootprint(id TxID) (_ []object.InodeID, found bool, err error) {
+	var rec txRec
+	found, err = v.load(txKey(keyTx, id), &rec)
+	var inos footprint
+	inos.addHalves(rec.Halves)
+	return inos, found, err
+}
+
+type footprint []object.InodeID
+
+func (f *footprint) add(inos ...object.InodeID) { *f = append(*f, inos...) }
+
+func (f *footprint) addDecide(d *Decide) {
+	switch {
+	case d.PutDentry != nil:
+		f.add(d.PutDentry.Dir)
+	case d.DropDentry != nil:
+		f.add(d.DropDentry.Dir)
+	case d.Lower != nil:
+		f.add(d.Lower.Inode)
+	case d.Put != nil:
+		f.add(d.Put.Dir)
+	case d.Splice != nil:
+		f.add(d.Splice.Inode)
+	case d.Unlink != nil:
+		f.add(d.Unlink.Dir)
+	case d.SetAttr != nil:
+		f.add(d.SetAttr.Inode)
+	case d.SetXattr != nil:
+		f.add(d.SetXattr.Inode)
+	case d.SetScheme != nil: // a mount shows whether a file's bucket is versioned
+		f.add(d.SetScheme.Inodes...)
+	}
+}
+
+func (f *footprint) addHalves(halves []Half) {
+	for _, h := range halves {
+		switch {
+		case h.Dead != nil:
+			f.add(h.Dead.Dir)
+		case h.Raise != nil:
+			f.add(h.Raise.Inode)
+		case h.Moving != nil:
+			f.add(h.Moving.Dir)
+		case h.Swap != nil:
+			f.add(h.Swap.Dir)
+		case h.Hold != nil:
+			f.add(h.Hold.Inode)
+		}
+	}
+}

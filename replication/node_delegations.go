@@ -1,0 +1,81 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/delegations"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The types of the delegation protocol, which the REST server speaks with mounts.
+type (
+	DelegationClient  = delegations.Client
+	DelegationRequest = delegations.Request
+	DelegationPage    = delegations.Page
+	DelegationLease   = delegations.Lease
+	DelegationRenewal = delegations.Renewal
+	DelegationRenewed = delegations.Renewed
+	DelegatedCreation = delegations.Creation
+	DelegationClaim   = namespace.ClaimRef
+	DelegationStats   = delegations.Stats
+	DelegatedBatch    = delegations.Batch
+	DelegatedCall     = delegations.Call
+	DelegatedOp       = delegations.Op
+	DelegatedApplied  = delegations.Applied
+)
+
+// The operations of a DelegatedCall.
+const (
+	DelegatedCreate  = delegations.OpCreate
+	DelegatedUnlink  = delegations.OpUnlink
+	DelegatedRename  = delegations.OpRename
+	DelegatedSetAttr = delegations.OpSetAttr
+	DelegatedClaim   = delegations.OpClaim
+)
+
+// WithHolder says that the requests made with ctx come from a holder of delegations.
+func WithHolder(ctx context.Context, id object.ClientID) context.Context {
+	return coord.WithHolder(ctx, id)
+}
+
+// Delegate returns a page of a directory, with a grant if its leader delegates it.
+func (n *Node) Delegate(ctx context.Context, req DelegationRequest) (*DelegationPage, error) {
+	return n.delegations.Delegate(ctx, req)
+}
+
+// RenewDelegations polls the node that granted a holder's delegations for recalls and leases.
+func (n *Node) RenewDelegations(ctx context.Context, node string, req DelegationRenewal) (*DelegationRenewed, error) {
+	return n.delegations.Renew(ctx, node, req)
+}
+
+// DelegateWithin is Delegate for a user who may read only the buckets that authorize accepts.
+func (n *Node) DelegateWithin(ctx context.Context, req DelegationRequest, authorize func(buckets []object.InodeID) error) (*DelegationPage, error) {
+	return n.delegations.DelegateWithin(ctx, req, authorize)
+}
+
+// RenewDelegationsWithin is RenewDelegations for such a user.
+func (n *Node) RenewDelegationsWithin(
+	ctx context.Context, node string, req DelegationRenewal, authorize func(buckets []object.InodeID) error,
+) (*DelegationRenewed, error) {
+	return n.delegations.RenewWithin(ctx, node, req, authorize)
+}
+
+// CreateDelegated creates a file or directory for the holder of ctx.
+func (n *Node) CreateDelegated(ctx context.Context, c DelegatedCreation) (_ *object.Inode, claimed bool, _ error) {
+	return n.delegations.Create(ctx, mutationOf(ctx), c)
+}
+
+// ApplyBatch applies a prefix of the calls that the holder of ctx has queued.
+func (n *Node) ApplyBatch(ctx context.Context, b DelegatedBatch) (DelegatedApplied, error) {
+	return n.delegations.ApplyBatch(ctx, mutationOf(ctx), b)
+}
+
+// Unclaim ends claims that the holder of ctx has on directories.
+func (n *Node) Unclaim(ctx context.Context, claims []DelegationClaim) error {
+	return n.delegations.Unclaim(ctx, claims)
+}
+
+// DelegationStats returns this node's counters of delegations.
+func (n *Node) DelegationStats() DelegationStats { return n.delegations.Stats() }
