@@ -86,7 +86,7 @@ func (s *Server) audit(c *gin.Context, id string, err error) {
 	switch {
 	case err != nil && slices.Contains([]object.Kind{object.KindUnauthenticated, object.KindPermission, object.KindInvalid, object.KindOverload}, object.KindOf(err)):
 		what = "refusal"
-	case isRead(c.Request):
+	case isRead(c.Request) || c.FullPath() == renewPath:
 		return
 	}
 	auditNamed(s, c, c.Request.URL.Query(), first)

@@ -55,6 +55,7 @@ type bucketStore interface {
 	SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (replication.Bucket, error)
 	SetVersioning(ctx context.Context, bucket string, enabled bool) error
 	SetWebhook(ctx context.Context, bucket string, h *replication.Webhook) error
+	Upgraded(ctx context.Context) bool
 	UsageAt(ctx context.Context, ino object.InodeID) (replication.Usage, error)
 	VersioningOf(root object.InodeID) (enabled, ever bool)
 	Webhook(root object.InodeID) *replication.Webhook
@@ -65,6 +66,7 @@ type lockStore interface {
 	CancelLock(ctx context.Context, ino object.InodeID) (granted bool, err error)
 	CloseLease(ctx context.Context, s object.ClientID) error
 	Lock(ctx context.Context, ino object.InodeID, l object.Lock, wait time.Duration) (replication.LockAnswer, error)
+	LockRecalls(ctx context.Context, s object.ClientID, wait time.Duration) ([]uint32, error)
 	OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error)
 	RenewLease(ctx context.Context, s object.ClientID) (time.Duration, error)
 	TestLock(ctx context.Context, ino object.InodeID, l object.Lock) (conflict *object.Lock, err error)
@@ -86,11 +88,15 @@ type userStore interface {
 type clusterAdmin interface {
 	Behind() bool
 	Check(ctx context.Context) (*replication.CheckReport, error)
+	Clients(ctx context.Context) (replication.ClientListing, error)
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	Drain(ctx context.Context, node string, undo bool) error
+	EvictClient(ctx context.Context, session object.ClientID) (replication.ClientEviction, error)
 	Happened(ctx context.Context) (bool, error)
 	LedPartitions() []object.PartitionID
+	LoadHistory(ctx context.Context) replication.LoadHistory
 	Ready() error
+	RecordRequest(r replication.ServedRequest)
 	Remove(ctx context.Context, node string) error
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
@@ -123,8 +129,9 @@ type fileStore interface {
 	MountEntries(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error)
 	OpenInode(ctx context.Context, ino object.InodeID) (*replication.Reader, error)
 	OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*replication.Reader, error)
-	Publish(ctx context.Context, ino, draft object.InodeID, size int64, a replication.SetAttr) (*object.Inode, error)
+	PublishSteps(ctx context.Context, ino, draft object.InodeID, size int64, a replication.SetAttr) (*object.Inode, []uint64, error)
 	Punch(ctx context.Context, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error)
+	PunchRanges(ctx context.Context, ino object.InodeID, ranges []replication.Range) (*object.Inode, uint64, error)
 	Release(ctx context.Context, session object.ClientID, inos []object.InodeID) error
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
 	Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f replication.RenameFlags) error
@@ -137,6 +144,19 @@ type fileStore interface {
 	Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node replication.NewNode, linkable bool) (*object.Inode, error)
 	Unlink(ctx context.Context, dir object.InodeID, name string) error
 	Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o replication.WriteOptions) (*object.Inode, int64, error)
+	WriteRanges(ctx context.Context, ino object.InodeID, ranges []replication.Range, body io.Reader, a replication.SetAttr) (*object.Inode, uint64, error)
+}
+
+// delegationStore grants and renews the delegations of mounts.
+type delegationStore interface {
+	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
+	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
+	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
+	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
+	DelegationStats() replication.DelegationStats
+	RenewDelegations(ctx context.Context, node string, req replication.DelegationRenewal) (*replication.DelegationRenewed, error)
+	RenewDelegationsWithin(ctx context.Context, node string, req replication.DelegationRenewal, authorize func([]object.InodeID) error) (*replication.DelegationRenewed, error)
+	Unclaim(ctx context.Context, claims []replication.DelegationClaim) error
 }
 
 // backend is what the handlers may use of a node, by subject.
@@ -148,6 +168,8 @@ type backend struct {
 	userStore    userStore
 	clusterAdmin clusterAdmin
 	fileStore    fileStore
+
+	delegationStore delegationStore
 }
 
-func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n} }
+func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n, n} }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -17,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -38,6 +40,8 @@ type body struct {
 	// judge is asked when all has come, before who reads the body knows: that took as long as the client liked. nil: nobody is judged.
 	judge   func() error
 	refused error
+
+	received atomic.Int64 // bytes
 }
 
 // Close leaves the rest of the body to net/http.
@@ -120,6 +124,7 @@ func (b *body) Read(p []byte) (int, error) {
 		_ = b.rc.SetReadDeadline(now.Add(b.idle)) // a handler without a connection (a test's) has no deadline to set
 	}
 	n, err := b.r.Read(p)
+	b.received.Add(int64(n))
 	if b.limit -= int64(n); b.limit < 0 {
 		err = tooLarge(b.max)
 		n = 0
@@ -214,16 +219,33 @@ func (s *Server) writeJSON(c *gin.Context, status int, v any) error {
 	return s.sendJSON(c, status, raw)
 }
 
+// writePage is writeJSON for a directory listing, which is CBOR if that comes first in Accept.
+func (s *Server) writePage(c *gin.Context, page any) error {
+	c.Writer.Header().Add("Vary", "Accept")
+	if first, _, _ := strings.Cut(c.GetHeader("Accept"), ","); first != cborpage.MediaType {
+		return s.writeJSON(c, http.StatusOK, page)
+	}
+	raw, err := cborpage.Marshal(page)
+	if err != nil {
+		return &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("cannot encode the listing: %w", err)}
+	}
+	return s.sendDocument(c, http.StatusOK, cborpage.MediaType, raw)
+}
+
 // sendJSON responds with an encoded document.
 func (s *Server) sendJSON(c *gin.Context, status int, raw []byte) error {
+	return s.sendDocument(c, status, "application/json", append(raw, '\n'))
+}
+
+func (s *Server) sendDocument(c *gin.Context, status int, mediaType string, raw []byte) error {
 	h := c.Writer.Header()
-	h["Content-Type"] = []string{"application/json"}
-	h["Content-Length"] = []string{strconv.Itoa(len(raw) + 1)}
+	h["Content-Type"] = []string{mediaType}
+	h["Content-Length"] = []string{strconv.Itoa(len(raw))}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	s.armAnswer(c)
 	c.Status(status)
 	c.Writer.WriteHeaderNow()
-	_, err := c.Writer.Write(append(raw, '\n'))
+	_, err := c.Writer.Write(raw)
 	return gone(err)
 }
 

@@ -218,6 +218,7 @@ func (s bucketAPI) listObjects(c *gin.Context) error {
 	out := api.ObjectList{Objects: make([]api.Object, len(list.Objects)), Prefixes: make([]api.Name, len(list.Prefixes))}
 	for i, o := range list.Objects {
 		out.Objects[i] = api.ObjectOf(name, o.Key, o.Inode)
+		out.Objects[i].Mode = o.Inode.Mode
 		if o.Inode.IsDir() {
 			out.Objects[i].Size = 0
 		}

@@ -1,17 +1,11 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
-	"context"
-	"encoding/json"
-	"errors"
 	"net/http"
-	"time"
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -116,91 +110,4 @@ func (s adminAPI) readyz(c *gin.Context) error {
 		return object.WithOp(err, "ready", "", "")
 	}
 	return s.writeJSON(c, http.StatusOK, api.Health{Status: "ok"})
-}
-
-// eventsApart is between two batches of a stream. Under load it saves a wake-up here and one at the client for each
-// change; and who made a change has heard of it from its answer before.
-const eventsApart = 10 * time.Millisecond
-
-// events is GET /events?since=: one JSON object a line, a heartbeat first and
-// whenever nothing else was sent for a while.
-func (s adminAPI) events(c *gin.Context) error {
-	q, err := query(c)
-	if err != nil {
-		return err
-	}
-	since, err := api.ParseSince(q.Get("since"))
-	if err != nil {
-		return err
-	}
-	sub := s.clusterAdmin.Subscribe(since)
-	defer sub.Close()
-	ctx, cancel := context.WithCancel(c.Request.Context())
-	defer cancel()
-	defer context.AfterFunc(s.closing, cancel)()
-	h := c.Writer.Header()
-	h["Content-Type"] = []string{"application/x-ndjson"}
-	h["Cache-Control"] = []string{"no-store, no-transform"} // a proxy that compresses also buffers
-	h["X-Accel-Buffering"] = []string{"no"}                 // for nginx
-	h["X-Content-Type-Options"] = []string{"nosniff"}
-	c.Status(http.StatusOK)
-	// The subscription stands: what changes from here on will be told.
-	behind := s.clusterAdmin.Behind()
-	if err := s.writeEvents(c, nil, true, behind); err != nil {
-		return err
-	}
-	for {
-		events, err := nextEvents(ctx, sub)
-		if ctx.Err() != nil {
-			return nil // the client left, or the server is stopping: a stream has no other end
-		}
-		if err != nil {
-			return object.WithOp(err, "events", "", "")
-		}
-		if err := s.stillReading(c); err != nil {
-			return err
-		}
-		was := behind
-		behind = s.clusterAdmin.Behind()
-		if err := s.writeEvents(c, events, len(events) == 0 || behind || was, behind); err != nil {
-			return err
-		}
-		if len(events) > 0 {
-			_ = wait.Sleep(ctx, eventsApart) // the next read reports the end of ctx
-		}
-	}
-}
-
-// nextEvents waits for events, or for the time of a heartbeat.
-func nextEvents(ctx context.Context, sub *replication.Subscription) ([]replication.Event, error) {
-	ctx, cancel := context.WithTimeout(ctx, api.HeartbeatEvery*4/5)
-	defer cancel()
-	events, err := sub.Next(ctx)
-	if err != nil && (errors.Is(err, context.DeadlineExceeded) || object.IsKind(err, object.KindTimeout)) {
-		return nil, nil
-	}
-	return events, err
-}
-
-// writeEvents sends a batch, after a heartbeat if that is wanted.
-func (s adminAPI) writeEvents(c *gin.Context, events []replication.Event, heartbeat, behind bool) error {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	if heartbeat {
-		if err := enc.Encode(api.Event{Kind: api.EventHeartbeat, Time: time.Now().UTC(), Behind: behind}); err != nil {
-			return object.WithOp(err, "events", "", "")
-		}
-	}
-	for _, e := range events {
-		err := enc.Encode(api.Event{Kind: string(e.Kind), Partition: e.Partition, Index: e.Index, Dir: api.ID(e.Dir), Name: api.Name(e.Name),
-			Inode: api.ID(e.Inode), Removed: api.ID(e.Removed), Unlinked: api.ID(e.Unlinked), Version: e.Version, Time: e.Time})
-		if err != nil {
-			return object.WithOp(err, "events", "", "")
-		}
-	}
-	if _, err := c.Writer.Write(b.Bytes()); err != nil {
-		return gone(err)
-	}
-	c.Writer.Flush()
-	return nil
 }

@@ -36,7 +36,7 @@ func (s fileAPI) attr(c *gin.Context, n *object.Inode, err error, op, name strin
 	if err != nil {
 		return object.WithOp(err, op, "", name)
 	}
-	return s.writeJSON(c, http.StatusOK, s.shown(c, n))
+	return s.writeJSON(c, http.StatusOK, s.shown(c, n).Record())
 }
 
 // lookup is GET /fs/dirs/:inode/entry?name=.
@@ -48,7 +48,11 @@ func (s fileAPI) lookup(c *gin.Context) error {
 	if isRestrictedRoot(c, dir) {
 		return s.lookupBucket(c, name)
 	}
-	n, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
+	ctx, err := withHolder(c)
+	if err != nil {
+		return err
+	}
+	n, err := s.fileStore.Lookup(ctx, dir, name)
 	s.markFound(c, n)
 	return s.attr(c, n, err, "lookup", name)
 }
@@ -133,15 +137,19 @@ func (s fileAPI) readDir(c *gin.Context) error {
 	if isRestrictedRoot(c, dir) {
 		return s.readRoot(c, q, int(min(limit, replication.MaxListLimit)))
 	}
+	ctx, err := withHolder(c)
+	if err != nil {
+		return err
+	}
 	var (
 		entries []object.DirEntry
 		next    string
 	)
 	err = bounded(int(min(limit, replication.MaxListLimit)), func(limit int) (count, bytes int, err error) {
 		if q.Has("all") {
-			entries, next, err = s.fileStore.AllEntries(c.Request.Context(), dir, q.Get("cursor"), limit)
+			entries, next, err = s.fileStore.AllEntries(ctx, dir, q.Get("cursor"), limit)
 		} else {
-			entries, next, err = s.fileStore.MountEntries(c.Request.Context(), dir, q.Get("cursor"), limit, q.Has("plus"))
+			entries, next, err = s.fileStore.MountEntries(ctx, dir, q.Get("cursor"), limit, q.Has("plus"))
 		}
 		return len(entries), entryBytes(entries), err
 	})
@@ -159,7 +167,7 @@ func (s fileAPI) dirPage(c *gin.Context, entries []object.DirEntry, next string)
 		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Attr: s.shown(c, listed(e.Attr)).Record(),
 			Plain: e.Attr != nil && len(e.Attr.Xattrs) == 0}
 	}
-	return s.writeJSON(c, http.StatusOK, out)
+	return s.writePage(c, out)
 }
 
 // listed is a record as directory listings show it: without extended attributes

@@ -2,11 +2,16 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"io"
+	"net/http"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -253,5 +258,23 @@ func TestClusterPages(t *testing.T) {
 	}
 	if err := f.client.Health(ctx, 0); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestListingIsCBOROnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Options{})
+	target := "/fs/dirs/" + object.RootInode.String() + "/entries?plus"
+	var want, got api.DirPage
+	plain := f.want(http.StatusOK, "GET", target, "", "Accept: application/json, application/cbor")
+	if err := json.Unmarshal([]byte(plain.body), &want); err != nil || len(want.Entries) == 0 {
+		t.Fatalf("%s: %v", plain.body, err)
+	}
+	a := f.want(http.StatusOK, "GET", target, "", "Accept: application/cbor, application/json")
+	if a.header.Get("Content-Type") != cborpage.MediaType || !slices.Contains(a.header.Values("Vary"), "Accept") {
+		t.Errorf("headers %v", a.header)
+	}
+	if err := cborpage.Unmarshal([]byte(a.body), &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v: %v", got, want, err)
 	}
 }

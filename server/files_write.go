@@ -315,7 +315,9 @@ func (s fileAPI) publish(c *gin.Context) error {
 	if in.Discard {
 		n, err = s.fileStore.Discard(ctx, ino, object.InodeID(in.Draft))
 	} else {
-		n, err = s.fileStore.Publish(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+		var steps []uint64
+		n, steps, err = s.fileStore.PublishSteps(ctx, ino, object.InodeID(in.Draft), in.MinSize, a)
+		setSteps(c, steps)
 	}
 	if err != nil {
 		return object.WithOp(err, "publish", "", "")

@@ -110,6 +110,7 @@ func (d *Door) serve(c *gin.Context) {
 	aborted := err != nil && (c.Writer.Written() || d.o.Refuse(c, err, id[0]) != nil)
 	elapsed := time.Since(start)
 	d.metrics[operation].observe(c.Writer.Status(), elapsed, c.Writer.Size())
+	d.s.recordLoad(c, start, elapsed)
 	d.s.logRequest(c, id[0], err, elapsed, span)
 	endTrace(c, span, err, aborted)
 	d.Audit(c, "operation", operation)

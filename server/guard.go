@@ -12,7 +12,7 @@ import (
 )
 
 // need is what a route asks of who calls it, where the server asks for credentials. A route
-// with a bucket in its path asks it for that bucket, any other for all of them: events, metrics and the state of the cluster tell of all. Those by
+// with a bucket in its path asks it for that bucket, any other for all of them: metrics and the state of the cluster tell of all. Those by
 // inode number that are judged let in who has it where the inode is.
 type need uint8
 
@@ -88,17 +88,6 @@ func (s *Server) allow(c *gin.Context, what auth.Action, bucket string) error {
 		return nil
 	}
 	return s.authority.Allow(c.Request.Context(), s.caller(c), what, bucket)
-}
-
-// stillReading ends a stream that goes on when its caller's key is removed, or may not read everything any more.
-func (s adminAPI) stillReading(c *gin.Context) error {
-	if !s.opts.RequireAuth {
-		return nil
-	}
-	if _, err := s.authority.Key(c.Request.Context(), s.caller(c).AccessKey); err != nil {
-		return err
-	}
-	return s.allow(c, auth.Read, auth.Everything)
 }
 
 // allowIn refuses who calls to take or replace names in the root directory, unless they own all buckets: its names are those.

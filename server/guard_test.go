@@ -254,6 +254,8 @@ func TestGrants(t *testing.T) {
 	grant("bob", api.AllBuckets, "write")
 	f.want(200, "GET", "/fs/usage", "", as(bob))
 	f.want(403, "GET", "/users", "", as(bob))
+	f.want(403, "GET", "/cluster/clients", "", as(bob))
+	f.want(403, "DELETE", "/cluster/clients/"+strings.Repeat("1", 32), "", as(bob))
 	b, err := f.client.Bucket(ctx, "assets")
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/gin-gonic/gin"
 
@@ -40,6 +41,15 @@ func scopeOf(c *gin.Context) *inodeScope {
 	v, _ := c.Get(scopeKey)
 	scope, _ := v.(*inodeScope)
 	return scope
+}
+
+// countRestricted counts a stream of a caller without a role on all buckets, and refuses it beyond a
+// quarter of everybody's streams. The handler decrements count in either case.
+func (s *Server) countRestricted(count *atomic.Int64, what string) error {
+	if most := int64(max(1, s.opts.MaxStreams/4)); count.Add(1) > most {
+		return object.Errorf(object.KindOverload, "the server has reached its limit of %d %s by users without a role on all buckets: try again later", most, what)
+	}
+	return nil
 }
 
 // maxHints allows for two inodes, each with an old and a new name.
@@ -243,6 +253,9 @@ func isMissing(err error) bool {
 	return false
 }
 
+// isForbidden reports whether err is a refusal by authorizeInode, and not a failure to decide.
+func isForbidden(err error) bool { return isMissing(err) || object.IsKind(err, object.KindPermission) }
+
 // authorizePair authorizes both ends of a link or rename, which must be in the same bucket.
 func (s fileAPI) authorizePair(c *gin.Context, a, b object.InodeID) error {
 	scope := scopeOf(c)
@@ -331,8 +344,7 @@ func redactedRoot() *object.Inode {
 // isRestrictedRoot reports whether ino is the root directory and the caller may not read all
 // buckets.
 func isRestrictedRoot(c *gin.Context, ino object.InodeID) bool {
-	scope := scopeOf(c)
-	return scope != nil && !scope.readsAll && ino == object.RootInode
+	return readsSome(c) && ino == object.RootInode
 }
 
 // lookupBucket looks up a name in the root directory. An unreadable bucket appears not to exist.

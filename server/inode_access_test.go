@@ -53,6 +53,7 @@ type inodeRoute struct {
 	changes bool
 	two     bool
 	closed  bool // requires a role on all buckets
+	noInode bool // it names no inode, and has a test of its own
 	// mixed: the second inode may be in another bucket that the user may read.
 	mixed bool
 }
@@ -67,7 +68,14 @@ func inodeRoutes() map[string]inodeRoute {
 		"GET /fs/inodes/:inode":            {},
 		"PATCH /fs/inodes/:inode":          {body: text(`{"mode":384}`), changes: true},
 		"GET /fs/inodes/:inode/content":    {},
+		"GET /fs/contents":                 {query: "?inodes=1", closed: true},
+		"GET /fs/dirs/:inode/delegation":   {},
+		"PUT /fs/dirs/:inode/delegation":   {query: "?name=new", changes: true},
+		"POST /fs/delegations/renew":       {body: text(`{"node":"n","epoch":1,"seq":1}`), noInode: true},
+		"POST /fs/delegations/batch":       {query: "?json=12", body: text(`{"calls":[]}`), changes: true, closed: true},
+		"POST /fs/delegations/unclaim":     {noInode: true},
 		"PUT /fs/inodes/:inode/content":    {query: "?offset=0", body: text("x"), changes: true},
+		"PATCH /fs/inodes/:inode/content":  {query: "?ranges=0-0,2-2", body: text("xy"), changes: true},
 		"DELETE /fs/inodes/:inode/content": {query: "?offset=0&length=1", changes: true},
 		"GET /fs/inodes/:inode/seek":       {query: "?offset=0"},
 		"PUT /fs/inodes/:inode/xattr":      {query: "?name=user.a", body: text("x"), changes: true},
@@ -102,7 +110,7 @@ func inodeRoutes() map[string]inodeRoute {
 		"POST /fs/release":             {body: func(on, _ target) string { return fmt.Sprintf(`{"session":"%s","inodes":["%s"]}`, session, on.file) }, closed: true},
 		"POST /fs/accessed":            {body: func(on, _ target) string { return fmt.Sprintf(`{"reads":[{"inode":"%s","was":1,"at":2}]}`, on.file) }, closed: true},
 		"GET /fs/resolve":              {query: "?bucket=hers&path=", closed: true},
-		"GET /events":                  {closed: true},
+		"GET /events":                  {noInode: true},
 	}
 }
 
@@ -119,6 +127,9 @@ func (f *fixture) callRoute(route string, r inodeRoute, on, with target, headers
 		body = r.body(on, with)
 	}
 	f.targets++
+	if strings.HasSuffix(path, "/delegation") {
+		headers = append(headers, fmt.Sprintf("%s: %032x", api.HeaderHolder, f.targets), api.HeaderNode+`: {"node":{"type":"file"}}`)
+	}
 	if method != "GET" {
 		headers = append(headers, api.HeaderSession+": "+strings.Repeat("5", 32), fmt.Sprintf("%s: %d", api.HeaderSeq, f.targets))
 	}
@@ -162,6 +173,9 @@ func TestInodeRoutesIsolateBuckets(t *testing.T) {
 			if strings.Contains(r.Path, ":inode") || strings.HasPrefix(r.Path, "/fs/") && !strings.HasPrefix(r.Path, "/fs/sessions/") {
 				t.Errorf("%s takes inode numbers and has no verdict: say in numberedRoutes how it is asked", route)
 			}
+			continue
+		}
+		if c.noInode {
 			continue
 		}
 		t.Run(route, func(t *testing.T) {
@@ -238,7 +252,7 @@ func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 	f.grant("ana", "hers", "write")
 	f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
 	for route, c := range inodeRoutes() {
-		if c.closed || c.body == nil {
+		if c.closed || c.noInode || c.body == nil {
 			continue
 		}
 		t.Run(route, func(t *testing.T) {

@@ -71,6 +71,9 @@ func (e *listEncoder) object(o *api.Object) {
 	if o.Target != "" {
 		e.name(`,"target":`, o.Target)
 	}
+	if o.Mode != 0 {
+		e.b = strconv.AppendUint(append(e.b, `,"mode":`...), uint64(o.Mode), 10)
+	}
 	e.raw("}")
 }
 

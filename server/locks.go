@@ -52,6 +52,33 @@ func (s lockAPI) closeLease(c *gin.Context) error {
 	return s.noContent(c)
 }
 
+// recalls is GET /fs/sessions/:session/recalls?wait_ms=.
+func (s lockAPI) recalls(c *gin.Context) error {
+	if readsSome(c) { // counted with renewals, so that these polls take no stream from a waiter
+		defer s.renewals.Add(-1)
+		if err := s.countRestricted(&s.renewals, "polls"); err != nil {
+			return err
+		}
+	}
+	session, err := object.ParseClientID(c.Param("session"))
+	if err != nil {
+		return err
+	}
+	q, err := query(c)
+	if err != nil {
+		return err
+	}
+	wait, err := httpx.IntParam(q, "wait_ms", 0, 0, time.Second.Milliseconds())
+	if err != nil {
+		return err
+	}
+	markers, err := s.lockStore.LockRecalls(c.Request.Context(), session, time.Duration(wait)*time.Millisecond)
+	if err != nil {
+		return object.WithOp(err, "await lock recalls", "", "")
+	}
+	return s.writeJSON(c, http.StatusOK, api.LockRecalls{Markers: markers})
+}
+
 // lockRequest reads what POST .../locks and .../locks/wait ask for.
 func (s lockAPI) lockRequest(c *gin.Context) (ctx context.Context, ino object.InodeID, l object.Lock, wait time.Duration, err error) {
 	if ino, err = inodeParam(c); err != nil {
@@ -90,8 +117,8 @@ func (s lockAPI) lock(c *gin.Context) error {
 func (s lockAPI) waitForLock(c *gin.Context) error {
 	if scopeOf(c) != nil { // one bucket is enough to come here, and the streams are everybody's
 		defer s.waits.Add(-1)
-		if most := int64(max(1, s.opts.MaxStreams/4)); s.waits.Add(1) > most {
-			return object.Errorf(object.KindOverload, "the server has reached its limit of %d lock waits by users without a role on all buckets: try again later", most)
+		if err := s.countRestricted(&s.waits, "lock waits"); err != nil {
+			return err
 		}
 	}
 	ctx, ino, l, wait, err := s.lockRequest(c)

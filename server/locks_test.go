@@ -399,3 +399,19 @@ func TestShutdownEndsWaits(t *testing.T) {
 		t.Fatalf("who waited was told: %v", err)
 	}
 }
+
+func TestLockRecallsOverREST(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Options{RequireAuth: true})
+	ana, eve := f.user("ana"), f.user("eve")
+	_, err := f.client.CreateBucket(t.Context(), "hers", "admin")
+	check(t, err)
+	f.grant("ana", "hers", "write")
+	session := "/fs/sessions/" + strings.Repeat("5", 32)
+	f.want(412, "GET", session+"/recalls", "", as(ana))
+	f.want(200, "POST", session, "", as(ana))
+	f.want(200, "GET", session+"/recalls?wait_ms=1", "", as(ana))
+	f.want(400, "GET", session+"/recalls?wait_ms=1001", "", as(ana))
+	f.want(400, "GET", "/fs/sessions/5/recalls", "", as(ana))
+	f.want(403, "GET", session+"/recalls", "", as(eve))
+}

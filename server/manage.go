@@ -71,7 +71,7 @@ func nodesOf(list []replication.NodeStatus) []api.ClusterNode {
 			MinProtocol: n.MinProtocol, MaxProtocol: n.MaxProtocol, Replicas: n.Replicas, PlannedReplicas: n.PlannedReplicas,
 			Groups: n.Groups, PlannedGroups: n.PlannedGroups, Empty: n.Empty, Note: n.Note, Reachable: n.Reachable, Error: n.Error,
 			Ready: n.Ready, Full: n.Full, Version: n.Version, Started: n.Started, Usage: usageOf(n.Usage), Leads: n.Leads,
-			Chunks: api.Chunks(n.Chunks)}
+			Stored: api.Stored(n.Stored), Chunks: api.Chunks(n.Chunks)}
 	}
 	return out
 }

@@ -36,7 +36,7 @@ func newMetrics(s *Server) *metrics {
 		received: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_http_received_bytes_total", Help: "Bytes of object and file data received."}),
 		inFlight: prometheus.NewGauge(prometheus.GaugeOpts{Name: "bucketdb_http_requests_in_flight", Help: "Requests being served now."}),
 	}
-	m.registry.MustRegister(m.requests, m.seconds, m.sent, m.received, m.inFlight, newEngineCollector(s),
+	m.registry.MustRegister(m.requests, m.seconds, m.sent, m.received, m.inFlight, newEngineCollector(s), newDelegationCollector(s),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -80,12 +80,13 @@ func (s *Server) metricsPage() handler {
 
 // engineCollector turns replication.Status into gauges.
 type engineCollector struct {
-	of    *Server
-	ready *prometheus.Desc
-	bytes *prometheus.Desc
-	nodes *prometheus.Desc
-	parts *prometheus.Desc
-	index *prometheus.Desc
+	of     *Server
+	ready  *prometheus.Desc
+	bytes  *prometheus.Desc
+	stored *prometheus.Desc
+	nodes  *prometheus.Desc
+	parts  *prometheus.Desc
+	index  *prometheus.Desc
 
 	epoch, members, under, short, left, lacking, corrupt, lost, repaired, failed, fetched, dropped, waiting, toGo, scrubbed *prometheus.Desc
 	dead                                                                                                                    *prometheus.Desc
@@ -98,12 +99,13 @@ func newEngineCollector(s *Server) *engineCollector {
 		return prometheus.NewDesc("bucketdb_"+name, help, labels, nil)
 	}
 	return &engineCollector{
-		of:    s,
-		ready: desc("ready", "1 when the node is serving; 0 while it starts, and from 5 s after it loses contact with the majority."),
-		bytes: desc("capacity_bytes", "Bytes of the storage paths, by state (total, free).", "state"),
-		nodes: desc("capacity_inodes", "Inodes of the storage paths, by state (total, free).", "state"),
-		parts: desc("partitions", "Raft groups on this node."),
-		index: desc("applied_index_sum", "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes."),
+		of:     s,
+		ready:  desc("ready", "1 when the node is serving; 0 while it starts, and from 5 s after it loses contact with the majority."),
+		bytes:  desc("capacity_bytes", "Bytes of the storage paths, by state (total, free).", "state"),
+		stored: desc("stored_bytes", "Bytes of this node's own files, by kind (chunks, metadata).", "kind"),
+		nodes:  desc("capacity_inodes", "Inodes of the storage paths, by state (total, free).", "state"),
+		parts:  desc("partitions", "Raft groups on this node."),
+		index:  desc("applied_index_sum", "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes."),
 
 		epoch:    desc("map_epoch", "Epoch of this node's cluster map."),
 		members:  desc("nodes", "Nodes in the cluster, by state (joining, up, draining, gone, removed).", "state"),
@@ -137,7 +139,7 @@ func newEngineCollector(s *Server) *engineCollector {
 
 // Describe implements prometheus.Collector.
 func (e *engineCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{e.ready, e.bytes, e.nodes, e.parts, e.index,
+	for _, d := range []*prometheus.Desc{e.ready, e.bytes, e.stored, e.nodes, e.parts, e.index,
 		e.epoch, e.members, e.under, e.short, e.left, e.lacking, e.corrupt, e.lost, e.repaired, e.failed, e.fetched, e.dropped, e.waiting, e.toGo, e.scrubbed, e.dead,
 		e.lockers, e.lockWaits, e.locks, e.deadlocks, e.expired, e.untold, e.told, e.refused, e.given} {
 		out <- d
@@ -170,6 +172,10 @@ func (e *engineCollector) Collect(out chan<- prometheus.Metric) {
 	gauge(e.ready, ready)
 	gauge(e.bytes, float64(st.Usage.TotalBytes), "total")
 	gauge(e.bytes, float64(st.Usage.FreeBytes), "free")
+	if st.Stored != (replication.Stored{}) {
+		gauge(e.stored, float64(st.Stored.ChunkBytes), "chunks")
+		gauge(e.stored, float64(st.Stored.MetadataBytes), "metadata")
+	}
 	gauge(e.nodes, float64(st.Usage.TotalInodes), "total")
 	gauge(e.nodes, float64(st.Usage.FreeInodes), "free")
 	gauge(e.parts, float64(len(st.Partitions)))

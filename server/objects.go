@@ -38,7 +38,10 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 	if !cond.IfModifiedSince.IsZero() {
 		return nil, cond, object.Errorf(object.KindInvalid, "If-Modified-Since applies only to reads; use If-Match or If-Unmodified-Since")
 	}
-	ctx := c.Request.Context()
+	ctx, err := withHolder(c)
+	if err != nil {
+		return nil, cond, err
+	}
 	if !t.Session.IsZero() {
 		ctx = replication.WithToken(ctx, t)
 	}
@@ -100,8 +103,12 @@ func putOptions(h http.Header, size int64, cond replication.Conditions) (o repli
 	o.UID = uint32(number(api.HeaderUID, 10, 32))
 	o.GID = uint32(number(api.HeaderGID, 10, 32))
 	o.HasMode, o.HasUID, o.HasGID = h.Get(api.HeaderMode) != "", h.Get(api.HeaderUID) != "", h.Get(api.HeaderGID) != ""
-	if h.Get(api.HeaderMtime) != "" {
-		o.Mtime = time.Unix(0, int64(number(api.HeaderMtime, 10, 63)))
+	if text := h.Get(api.HeaderMtime); text != "" && err == nil {
+		ns, bad := strconv.ParseInt(text, 10, 64) // negative before 1970
+		if bad != nil {
+			return o, object.Errorf(object.KindInvalid, "%s: %q is not a number in base 10", api.HeaderMtime, text)
+		}
+		o.Mtime = time.Unix(0, ns)
 	}
 	return o, err
 }

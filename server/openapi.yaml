@@ -257,6 +257,30 @@ paths:
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/ObjectList"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/policy:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [buckets]
+      operationId: getPolicy
+      summary: The bucket's policy, for its owners
+      responses:
+        "200": {description: The policy as it was written, content: {application/json: {schema: {type: object}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      tags: [buckets]
+      operationId: putPolicy
+      summary: Replace the bucket's policy
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "204": {description: Set}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [buckets]
+      operationId: deletePolicy
+      summary: Remove the bucket's policy
+      responses:
+        "204": {description: It has none now}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/uploads:
     parameters: [{$ref: "#/components/parameters/bucket"}]
     get:
@@ -285,6 +309,17 @@ paths:
         - {$ref: "#/components/parameters/limit"}
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/VersionList"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/zip:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [buckets]
+      operationId: getZip
+      summary: A folder of up to 100,000 objects, all readable
+      parameters:
+        - {name: prefix, in: query, schema: {type: string}}
+      responses:
+        "200": {description: A zip archive, content: {application/zip: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
 
   /fs/resolve:
@@ -345,6 +380,17 @@ paths:
         - {name: Bucketdb-Attr, in: header, schema: {type: string}, description: a SetAttr without size that is applied in the same step}
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses: {"200": {$ref: "#/components/responses/Written"}, default: {$ref: "#/components/responses/Problem"}}
+    patch:
+      tags: [files]
+      operationId: changeRanges
+      summary: Write several ranges, or punch several holes, as one change
+      description: The body holds the ranges back to back, up to 4 MiB. After 409, 412 or 413, send them separately. Concurrent requests to a draft must not interleave their ranges.
+      parameters:
+        - {name: ranges, in: query, required: true, schema: {type: string}, description: "up to 128, ascending, as in 0-4095,8192-12287"}
+        - {name: holes, in: query, allowEmptyValue: true, schema: {type: string}, description: there is no body}
+        - {name: Bucketdb-Attr, in: header, schema: {type: string}, description: as for PUT}
+      requestBody: {content: {"*/*": {schema: {type: string, format: binary}}}}
+      responses: {"200": {$ref: "#/components/responses/Written"}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [files]
       operationId: punch
@@ -376,7 +422,7 @@ paths:
       tags: [files]
       operationId: publish
       summary: Apply a draft to this file, and delete the draft
-      description: The file is first truncated to `attr.size`, if given, and is unchanged where the draft has a hole. This is atomic if the whole file is replaced or up to a few hundred extents change; otherwise it takes several steps, which continue even if the client disconnects.
+      description: The file is first truncated to `attr.size`, if given, and is unchanged where the draft has a hole. This is atomic if the whole file is replaced or up to a few hundred extents change; otherwise it takes several steps, which continue even if the client disconnects. `Bucketdb-Steps` lists their versions.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Publish"}}}}
       responses: {"200": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/dirs/{inode}/room:
@@ -439,6 +485,7 @@ paths:
       description: |
         The records omit extended attributes and user metadata; /fs/inodes/{inode} has them. A page ends before its limit at about 4 MiB; a
         cursor means that there is more. Any name can also be used as the cursor: the page then starts after it.
+        If Accept starts with application/cbor, the page is CBOR, with integers for inode numbers, types and times, and byte strings for text and digests.
       parameters:
         - {$ref: "#/components/parameters/cursor"}
         - {$ref: "#/components/parameters/limit"}
@@ -598,6 +645,17 @@ paths:
       operationId: closeLease
       summary: End a session permanently; its locks are released soon after
       responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/sessions/{session}/recalls:
+    parameters: [{name: session, in: path, required: true, schema: {type: string}}]
+    get:
+      tags: [files]
+      operationId: lockRecalls
+      x-mount-only: true
+      summary: Wait for recalls of cached locks
+      parameters: [{name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 1000}}]
+      responses:
+        "200": {description: Recalled markers, content: {application/json: {schema: {$ref: "#/components/schemas/LockRecalls"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/hold:
     post:
       tags: [files]
@@ -620,6 +678,78 @@ paths:
       description: Only the atime changes, and only if it still has the value that the client saw.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AccessedRequest"}}}}
       responses: {"204": {description: Recorded}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/contents:
+    get:
+      tags: [files]
+      operationId: smallFiles
+      summary: Read several small files
+      description: The body is a JSON list of inode, version and size, whose length is in Bucketdb-Record, followed by the contents. Files that are too large or unreadable are omitted.
+      parameters:
+        - {name: inodes, in: query, required: true, schema: {type: string}, description: "up to 64 inode IDs, separated by commas"}
+        - {name: most, in: query, schema: {type: integer, minimum: 1, maximum: 1048576}, description: the largest file to include}
+      responses:
+        "200": {description: The list and the contents, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /fs/dirs/{inode}/delegation:
+    parameters: [{$ref: "#/components/parameters/inode"}, {$ref: "#/components/parameters/holder"}]
+    get:
+      tags: [files]
+      operationId: delegate
+      x-mount-only: true
+      summary: List a directory and ask for its delegation
+      description: If Accept starts with application/cbor, the page is CBOR, as for entries.
+      parameters:
+        - {name: seq, in: query, schema: {type: integer}, description: numbers the holder's requests and renewals}
+        - {name: cursor, in: query, schema: {type: string}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
+      responses:
+        "200": {description: "A page, with a grant or without", content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedPage"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      tags: [files]
+      operationId: createDelegated
+      x-mount-only: true
+      summary: Create a file or directory as a holder of delegations
+      parameters:
+        - {$ref: "#/components/parameters/name"}
+        - {name: Bucketdb-Node, in: header, required: true, schema: {type: string}, description: a DelegatedCreate}
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedCreated"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/renew:
+    post:
+      tags: [files]
+      operationId: renewDelegations
+      x-mount-only: true
+      summary: Wait for recalls, and renew the leases of delegations
+      parameters: [{$ref: "#/components/parameters/holder"}]
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DelegationRenewal"}}}}
+      responses:
+        "200": {description: Recalls and leases, content: {application/json: {schema: {$ref: "#/components/schemas/DelegationsRenewed"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/batch:
+    post:
+      tags: [files]
+      operationId: applyBatch
+      x-mount-only: true
+      summary: Commit an `api.Batch`, followed by its files' contents
+      parameters:
+        - {$ref: "#/components/parameters/holder"}
+        - {name: json, in: query, required: true, schema: {type: integer}, description: its length}
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/unclaim:
+    post:
+      tags: [files]
+      operationId: unclaim
+      x-mount-only: true
+      summary: End a holder's claims on directories
+      parameters: [{$ref: "#/components/parameters/holder"}]
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UnclaimRequest"}}}}
+      responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
   /fs/usage:
     get:
       tags: [files]
@@ -640,7 +770,8 @@ paths:
       description: |
         The first line is a heartbeat; every later change is reported. A line is sent at least every 500 ms. An event of kind `gap` means
         that its partition's events before its index were lost. A heartbeat with `"behind": true` means that changes may be reported late
-        until a heartbeat without it arrives: the node has lost contact with a partition's leader, and may be cut off.
+        until a heartbeat without it arrives: the node has lost contact with a partition's leader, and may be cut off. A user with
+        only some buckets gets their `entry` events, and cannot use `since`.
       parameters:
         - {name: since, in: query, schema: {type: string}, description: "PARTITION:INDEX,PARTITION:INDEX; a partition that is absent starts now"}
       responses:
@@ -717,6 +848,55 @@ paths:
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LeadershipTransfer"}}}}
       responses:
         "200": {description: The new leader, content: {application/json: {schema: {$ref: "#/components/schemas/Leadership"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/clients:
+    get:
+      tags: [cluster]
+      operationId: listClients
+      summary: List the mounts that hold delegations or a client lease
+      responses:
+        "200": {description: The clients, content: {application/json: {schema: {$ref: "#/components/schemas/ClusterClients"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/clients/{session}:
+    parameters: [{name: session, in: path, required: true, schema: {type: string}, description: the client's `id`}]
+    delete:
+      tags: [cluster]
+      operationId: evictClient
+      summary: End a client's delegations, client lease and locks
+      responses:
+        "200": {description: What it had, content: {application/json: {schema: {$ref: "#/components/schemas/Eviction"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/load:
+    get:
+      tags: [cluster]
+      operationId: loadHistory
+      summary: The last hour of client traffic, summed over the nodes
+      responses:
+        "200":
+          description: A point every ten seconds
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [points]
+                additionalProperties: false
+                properties:
+                  points:
+                    type: array
+                    description: oldest first; a node's share is lost when it restarts
+                    items:
+                      type: object
+                      required: [time, requests, failed, sent, received]
+                      additionalProperties: false
+                      properties:
+                        time: {type: string, format: date-time, description: the end of the interval}
+                        requests: {type: number, description: per second}
+                        failed: {type: number, description: responses with a 5xx status per second}
+                        sent: {type: number, description: bytes per second}
+                        received: {type: number, description: bytes per second}
+                        p50: {type: number, description: latency in seconds; absent without requests}
+                        p99: {type: number}
+                  problems: {type: array, items: {type: string}, description: nodes whose traffic is missing}
         default: {$ref: "#/components/responses/Problem"}
   /cluster/settings:
     get:
@@ -879,12 +1059,13 @@ paths:
 
 components:
   parameters:
+    holder: {name: Bucketdb-Holder, in: header, required: true, schema: {type: string}, description: "32 random hexadecimal digits; other requests with it do not recall the holder's own delegations"}
     bucket: {name: bucket, in: path, required: true, schema: {type: string}}
     key: {name: key, in: path, required: true, schema: {type: string}, description: "the rest of the path, slashes included"}
     user: {name: user, in: path, required: true, schema: {type: string}, description: a user's name}
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
     inode: {name: inode, in: path, required: true, schema: {$ref: "#/components/schemas/ID"}}
-    lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock]}}
+    lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock, marker]}}
     lockOwner: {name: owner, in: query, required: true, schema: {type: string}, description: a 64-bit number}
     lockFirst: {name: first, in: query, schema: {type: integer, format: int64}, description: first byte; default 0}
     lockLast: {name: last, in: query, schema: {type: integer, format: int64}, description: last byte; default the end of the file}
@@ -981,6 +1162,7 @@ components:
         last_modified: {type: string, format: date-time, description: "when the content under the key last changed, as in Last-Modified"}
         type: {type: string, enum: [symlink, fifo, socket, char, block], description: "absent for files and directories; GET and HEAD send it as Bucketdb-Type"}
         target: {$ref: "#/components/schemas/Name"}
+        mode: {type: integer, description: "the permission bits, in listings of objects"}
         content_type: {type: string, description: "the stored type, or else one derived from the key's extension"}
         meta: {$ref: "#/components/schemas/Meta"}
         inode: {$ref: "#/components/schemas/ID"}
@@ -1266,6 +1448,7 @@ components:
         attr: {$ref: "#/components/schemas/Inode"}
         offset: {type: integer, format: int64}
         length: {type: integer, format: int64}
+        previous_version: {type: integer, format: int64, description: "the version replaced, if known"}
     CopyRange:
       type: object
       required: [source, source_offset, offset, length]
@@ -1319,7 +1502,7 @@ components:
       required: [class, owner, first, last]
       additionalProperties: false
       properties:
-        class: {type: string, enum: [posix, flock]}
+        class: {type: string, enum: [posix, flock, marker]}
         session: {type: string, description: "in responses, the lock's session if it is the caller's"}
         owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
@@ -1331,7 +1514,7 @@ components:
       required: [class, owner]
       additionalProperties: false
       properties:
-        class: {type: string, enum: [posix, flock]}
+        class: {type: string, enum: [posix, flock, marker]}
         owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
         first: {type: integer, format: int64, description: first byte; default 0}
@@ -1348,6 +1531,10 @@ components:
       required: [lease_ms]
       additionalProperties: false
       properties: {lease_ms: {type: integer}}
+    LockRecalls:
+      type: object
+      additionalProperties: false
+      properties: {markers: {type: array, items: {type: integer}, description: the `pid` of each}}
     AccessedRequest:
       type: object
       required: [reads]
@@ -1359,6 +1546,83 @@ components:
             type: object
             required: [inode, was, at]
             properties: {inode: {$ref: "#/components/schemas/ID"}, was: {type: integer}, at: {type: integer}}
+    DelegatedPage:
+      x-mount-only: true
+      type: object
+      required: [dir, entries]
+      properties:
+        dir: {$ref: "#/components/schemas/Inode"}
+        entries:
+          type: array
+          items:
+            type: object
+            required: [name, attr]
+            properties:
+              name: {$ref: "#/components/schemas/Name"}
+              attr: {$ref: "#/components/schemas/Inode"}
+              covered: {type: boolean, description: the delegation covers attr}
+              plain: {type: boolean, description: it has no extended attributes}
+        cursor: {$ref: "#/components/schemas/Name"}
+        grant:
+          type: object
+          required: [node, epoch, lease]
+          properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}}
+    DelegationLease:
+      x-mount-only: true
+      type: object
+      required: [partition, term, ms]
+      properties: {partition: {type: integer}, term: {type: integer}, ms: {type: integer, description: from the arrival of the request}}
+    DelegationRenewal:
+      x-mount-only: true
+      type: object
+      required: [node, epoch, seq]
+      properties:
+        node: {type: string}
+        epoch: {type: integer}
+        seq: {type: integer}
+        acked: {type: integer, description: the last recall that the holder has acted on}
+        returned: {type: array, maxItems: 4096, items: {$ref: "#/components/schemas/ID"}}
+        wait_ms: {type: integer}
+        idle: {type: boolean, description: gives up the leases}
+        end: {type: boolean, description: gives up the delegations}
+    DelegationsRenewed:
+      x-mount-only: true
+      type: object
+      properties:
+        ended: {type: boolean}
+        recalls: {type: array, items: {$ref: "#/components/schemas/ID"}}
+        last: {type: integer}
+        leases: {type: array, items: {$ref: "#/components/schemas/DelegationLease"}}
+    DelegatedCreate:
+      x-mount-only: true
+      type: object
+      required: [node]
+      properties:
+        node: {$ref: "#/components/schemas/NewNode"}
+        attr: {$ref: "#/components/schemas/SetAttr"}
+        inode: {$ref: "#/components/schemas/ID"}
+        claim: {type: boolean}
+        reserve: {type: boolean}
+        seq: {type: integer}
+    DelegatedCreated:
+      x-mount-only: true
+      type: object
+      required: [attr]
+      properties: {attr: {$ref: "#/components/schemas/Inode"}, parent: {$ref: "#/components/schemas/Inode"}, claimed: {type: boolean}, page: {$ref: "#/components/schemas/DelegatedPage"}}
+    BatchApplied:
+      x-mount-only: true
+      type: object
+      required: [calls]
+      properties: {calls: {type: integer}, index: {type: integer}, attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}}
+    UnclaimRequest:
+      x-mount-only: true
+      type: object
+      required: [claims]
+      properties:
+        claims:
+          type: array
+          maxItems: 4096
+          items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
     HoldRequest:
       type: object
       required: [session]
@@ -1442,6 +1706,14 @@ components:
         version: {type: string}
         started: {type: string, format: date-time}
         usage: {$ref: "#/components/schemas/Usage"}
+        stored:
+          type: object
+          description: "its own `chunk_bytes` and `metadata_bytes`, if known; `usage` covers whole disks"
+          required: [chunk_bytes, metadata_bytes]
+          additionalProperties: false
+          properties:
+            chunk_bytes: {type: integer}
+            metadata_bytes: {type: integer}
         leads: {type: integer, description: partitions that it leads}
         chunks: {$ref: "#/components/schemas/Chunks"}
     Chunks:
@@ -1553,6 +1825,34 @@ components:
       properties:
         partition: {type: integer}
         leader: {type: string, description: the node that leads it}
+    ClusterClients:
+      type: object
+      required: [clients]
+      additionalProperties: false
+      properties:
+        clients:
+          type: array
+          items:
+            type: object
+            required: [id, directories, active, lease, locked_files]
+            additionalProperties: false
+            properties:
+              id: {type: string}
+              user: {type: string}
+              address: {type: string}
+              directories: {type: integer, description: delegated to it}
+              active: {type: boolean, description: it may be using its delegations}
+              lease: {type: string, enum: [none, active, ending]}
+              locked_files: {type: integer}
+        problems: {type: array, items: {type: string}, description: nodes and partitions that did not respond}
+    Eviction:
+      type: object
+      required: [delegations, lease]
+      additionalProperties: false
+      properties:
+        delegations: {type: boolean}
+        lease: {type: boolean}
+        problems: {type: array, items: {type: string}, description: nodes that did not respond}
     CheckResult:
       type: object
       required: [node, ok, inodes, dentries, extents, chunks, open, garbage, findings]

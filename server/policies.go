@@ -61,7 +61,7 @@ func (s *Server) hide(c *gin.Context, bucket string, list []api.Object) error {
 	refused, err := s.authority.PermitEach(c.Request.Context(), s.caller(c), auth.Read, policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}, keys)
 	for i := range refused {
 		if refused[i] != nil {
-			list[i].SHA256, list[i].ContentType, list[i].Meta, list[i].Target = nil, "", nil, ""
+			list[i].SHA256, list[i].ContentType, list[i].Meta, list[i].Target, list[i].Mode = nil, "", nil, "", 0
 		}
 	}
 	return err
@@ -93,12 +93,14 @@ const objectRoute = "/objects/:bucket/*key"
 func actionOf(method, path string, q url.Values) (action string, plain bool) {
 	reads := method == http.MethodGet || method == http.MethodHead
 	switch {
-	case path == "/buckets/:bucket/objects":
+	case path == "/buckets/:bucket/objects", path == zipRoute: // whose handler authorizes each object
 		return "s3:ListBucket", true
 	case path == "/buckets/:bucket/uploads":
 		return "s3:ListBucketMultipartUploads", false
 	case path == "/buckets/:bucket/versions":
 		return "s3:ListBucketVersions", false
+	case path == policyRoute:
+		return policyActions[method], false
 	case path != objectRoute && reads:
 		return "s3:ListBucket", false
 	case path != objectRoute: // nothing that S3 knows

@@ -67,11 +67,14 @@ func (b *lateBody) Read(p []byte) (int, error) {
 	return b.ReadCloser.Read(p)
 }
 
-func newFixture(t *testing.T, opts Options) *fixture {
+func newFixture(t *testing.T, opts Options, configure ...func(*replication.Config)) *fixture {
 	t.Helper()
 	chunks := t.TempDir()
-	node, err := replication.Open(context.Background(), replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{chunks},
-		Partitions: 4, ChunkSize: testChunk, BufferMemory: 8 << 20})
+	config := replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{chunks}, Partitions: 4, ChunkSize: testChunk, BufferMemory: 8 << 20}
+	for _, change := range configure {
+		change(&config)
+	}
+	node, err := replication.Open(context.Background(), config)
 	if err != nil {
 		t.Fatal(err)
 	}

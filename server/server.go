@@ -130,8 +130,11 @@ type Server struct {
 	connections atomic.Int64
 	inFlight    atomic.Int64
 	strangers   atomic.Int64 // those of inFlight whose credentials are still to come
+	zips        atomic.Int64 // those of inFlight that send a zip
 	streams     atomic.Int64
 	waits       atomic.Int64 // those streams that are waits for locks by users with a role in some buckets only
+	renewals    atomic.Int64 // those that are such users' renewals of delegations, or polls for recalls
+	filtered    atomic.Int64 // those that are such users' event streams
 
 	closing context.Context // ends when Shutdown begins
 	close   context.CancelFunc

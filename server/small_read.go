@@ -2,11 +2,13 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"math"
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -48,11 +50,63 @@ func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 		// The inode is still valid. The client gets the error when it reads the content.
 		return s.writeJSON(c, http.StatusOK, s.shown(c, n))
 	}
+	return s.writeRecordAnd(c, len(record), body.Bytes())
+}
+
+// writeRecordAnd responds with a body that begins with so many bytes of JSON.
+func (s fileAPI) writeRecordAnd(c *gin.Context, record int, body []byte) error {
 	h := c.Writer.Header()
-	h[api.HeaderRecord] = []string{strconv.Itoa(len(record))}
+	h[api.HeaderRecord] = []string{strconv.Itoa(record)}
 	h["Content-Type"] = []string{"application/octet-stream"}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
-	s.begin(c, http.StatusOK, int64(body.Len()))
-	_, err = responseWriter{c.Writer}.Write(body.Bytes())
+	s.begin(c, http.StatusOK, int64(len(body)))
+	_, err := responseWriter{c.Writer}.Write(body)
 	return err
+}
+
+// smallFiles is GET /fs/contents?inodes=&most=. It responds with a JSON list of files, followed by
+// their contents. A client that misses a file gets the error when it reads that file alone.
+func (s fileAPI) smallFiles(c *gin.Context) error {
+	q, err := query(c)
+	if err != nil {
+		return err
+	}
+	most, err := httpx.IntParam(q, "most", maxSmallRead, 1, maxSmallRead)
+	if err != nil {
+		return err
+	}
+	ids := strings.Split(q.Get("inodes"), ",")
+	if len(ids) > api.MaxSmallFiles {
+		return object.Errorf(object.KindInvalid, "the request names %d files; up to %d are allowed", len(ids), api.MaxSmallFiles)
+	}
+	files, contents := []api.SmallFile{}, bytes.Buffer{}
+	for _, id := range ids {
+		ino, err := object.ParseInodeID(id)
+		if err != nil {
+			return err
+		}
+		if file, ok := s.appendSmall(c.Request.Context(), &contents, ino, min(most, int64(2*maxSmallRead-contents.Len()))); ok {
+			files = append(files, file)
+		}
+	}
+	list, err := json.Marshal(files)
+	if err != nil {
+		return object.WithOp(err, "read", "", "")
+	}
+	return s.writeRecordAnd(c, len(list), append(list, contents.Bytes()...))
+}
+
+// appendSmall appends the content of a regular file of up to most bytes.
+func (s fileAPI) appendSmall(ctx context.Context, to *bytes.Buffer, ino object.InodeID, most int64) (_ api.SmallFile, ok bool) {
+	r, err := s.fileStore.OpenInode(ctx, ino)
+	if err != nil {
+		return api.SmallFile{}, false
+	}
+	defer r.Close()
+	n, before := r.Inode(), to.Len()
+	if n.Type != object.TypeRegular || n.Size > most || r.WriteRange(ctx, to, 0, n.Size) != nil {
+		to.Truncate(before)
+		return api.SmallFile{}, false
+	}
+	return api.SmallFile{Inode: api.ID(ino), Version: n.Version, Size: int(n.Size)}, true
 }

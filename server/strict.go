@@ -141,14 +141,16 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 	switch name {
 	case api.HeaderSession, api.HeaderCSRF, api.HeaderWay, api.HeaderCluster, api.HeaderPath:
 		return ""
+	case api.HeaderHolder:
+		return unless(strings.HasPrefix(route, "/fs/"), "it applies only to requests by inode number")
 	case api.HeaderSeq, api.HeaderAck, api.HeaderRetry:
 		return unless(r.Header.Get(api.HeaderSession) != "", "it needs "+api.HeaderSession)
 	case api.HeaderMode, api.HeaderUID, api.HeaderGID, api.HeaderMtime:
 		return unless(describesObject, onlyNewObjects)
 	case api.HeaderNode:
-		return unless(describesObject || createsEntry, onlyNewObjects)
+		return unless(describesObject || createsEntry || put && route == "/fs/dirs/:inode/delegation", onlyNewObjects)
 	case api.HeaderAttr:
-		return unless(createsEntry || put && content, "it applies only to writes by inode number")
+		return unless(createsEntry || content && r.Method != http.MethodDelete, "it applies only to writes by inode number")
 	case "Range", "If-Range":
 		return "it is for GET; PATCH with Content-Range writes a range"
 	case "Content-Range":

@@ -301,6 +301,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	if k.wantsHint {
 		req.Header.Set("Prefer", PreferLeads)
 	}
+	setHolder(ctx, req.Header)
 	k.tellWays(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)
 	if c.opts.Authorize != nil {

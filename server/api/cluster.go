@@ -61,8 +61,16 @@ type ClusterNode struct {
 	Version   string    `json:"version,omitempty"`
 	Started   time.Time `json:"started,omitzero"`
 	Usage     Usage     `json:"usage"`
+	Stored    Stored    `json:"stored,omitzero"`
 	Leads     int       `json:"leads"` // partitions
 	Chunks    Chunks    `json:"chunks"`
+}
+
+// Stored is the disk space that a node's own files take, whereas Usage describes its whole disks.
+// It is zero if unknown: the node is still measuring after its start, or runs an older release.
+type Stored struct {
+	ChunkBytes    int64 `json:"chunk_bytes"`    // its copies and shards
+	MetadataBytes int64 `json:"metadata_bytes"` // its metadata store and WAL, which hold small files too
 }
 
 // Chunks is what a node knows of the chunks that it has to hold; counts are since it

@@ -37,12 +37,23 @@ func entryCall(op, method string, dir object.InodeID, name string, query url.Val
 	return &call{op: op, key: name, method: method, path: "/fs/dirs/" + dir.String() + "/entry", query: query, mutation: method != http.MethodGet, target: dir}
 }
 
+// changeResponse decodes Created, Removed and Written. Their Inode fields would be parsed three
+// times.
+type changeResponse struct {
+	Attr    *Record `json:"attr"`
+	Parent  *Record `json:"parent"`
+	Created bool    `json:"created"`
+	Offset  int64   `json:"offset"`
+	Length  int64   `json:"length"`
+}
+
 func (c *Client) inode(ctx context.Context, k *call) (*object.Inode, error) {
-	var out Inode
+	var out *Record
 	if err := c.doJSON(ctx, k, &out); err != nil {
 		return nil, err
 	}
-	return out.Inode, k.whole(nil, out.Inode)
+	n := out.Inode()
+	return n, k.whole(nil, n)
 }
 
 // Lookup returns the inode behind a name of a directory.
@@ -97,14 +108,14 @@ func splitRecord(length string, raw []byte) (n *object.Inode, content []byte, er
 		}
 		content = raw[record:]
 	}
-	var out Inode
+	var out *Record
 	if err := decodeAnswer(raw[:record], &out); err != nil {
 		return nil, nil, err
 	}
-	if out.Inode == nil || content != nil && int64(len(content)) != out.Size {
+	if out == nil || content != nil && int64(len(content)) != out.Size {
 		return nil, nil, object.Errorf(object.KindInternal, "the server's response has no record, or its length differs from the file's; is a proxy changing it?")
 	}
-	return out.Inode, content, nil
+	return out.Inode(), content, nil
 }
 
 // SetAttr changes attributes, the size among them, and returns the new record.
@@ -142,7 +153,7 @@ func (c *Client) readDir(ctx context.Context, dir object.InodeID, what, cursor s
 	}
 	var page DirPage
 	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/" + what, query: q, target: dir}
-	if err := c.doJSON(ctx, k, &page); err != nil {
+	if err := c.doPage(ctx, k, &page); err != nil {
 		return nil, "", err
 	}
 	out := make([]object.DirEntry, len(page.Entries))
@@ -159,9 +170,9 @@ func (c *Client) Create(ctx context.Context, dir object.InodeID, name string, no
 	if err != nil {
 		return nil, false, err
 	}
-	var out Created
+	var out changeResponse
 	err = c.doJSON(ctx, k, &out)
-	return out.Inode.Inode, out.Created, err
+	return out.Attr.Inode(), out.Created, err
 }
 
 // Make is an exclusive Create that also returns the directory's record after it, without
@@ -172,9 +183,9 @@ func (c *Client) Make(ctx context.Context, dir object.InodeID, name string, node
 	if err != nil {
 		return nil, nil, err
 	}
-	var out Created
+	var out changeResponse
 	err = c.doJSON(ctx, k, &out)
-	return out.Inode.Inode, out.Parent.Inode, err
+	return out.Attr.Inode(), out.Parent.Inode(), err
 }
 
 // CreateWith makes a regular file with its whole content and attributes in one
@@ -225,9 +236,9 @@ func (c *Client) Rmdir(ctx context.Context, dir object.InodeID, name string) err
 
 // Remove is an Unlink that also returns the directory's record after it, as Make does.
 func (c *Client) Remove(ctx context.Context, dir object.InodeID, name string) (parent *object.Inode, err error) {
-	var out Removed
+	var out changeResponse
 	err = c.doJSON(ctx, entryCall("unlink", "DELETE", dir, name, url.Values{"parent": {""}}), &out)
-	return out.Parent.Inode, err
+	return out.Parent.Inode(), err
 }
 
 // Rename moves an entry, over what is there unless the flags say otherwise.

@@ -24,9 +24,10 @@ func (c *Client) Write(ctx context.Context, ino object.InodeID, off int64, body 
 	if err := o.stamp(k, body); err != nil {
 		return nil, 0, err
 	}
-	var out Written
+	var out changeResponse
 	err := c.doJSON(ctx, k, &out)
-	return out.Inode.Inode, out.Offset, k.whole(err, out.Inode.Inode)
+	n := out.Attr.Inode()
+	return n, out.Offset, k.whole(err, n)
 }
 
 // Append writes at the end of the file.
@@ -55,9 +56,10 @@ func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64
 	}
 	k.slow = true
 	k.inodes = append(k.inodes, src)
-	var out Written
+	var out changeResponse
 	err = c.doJSON(ctx, k, &out)
-	return out.Inode.Inode, out.Length, k.whole(err, out.Inode.Inode)
+	n := out.Attr.Inode()
+	return n, out.Length, k.whole(err, n)
 }
 
 // Draft makes a draft of a regular file: an empty file without a name, to be written and read by its number, of which the file
@@ -74,7 +76,17 @@ func (c *Client) Publish(ctx context.Context, ino object.InodeID, p Publish) (*o
 		return nil, err
 	}
 	k.slow = true
-	return c.inode(ctx, k)
+	var out Inode
+	k.consume = func(resp *http.Response) error {
+		reportSteps(ctx, resp.Header)
+		raw, err := readAnswer(resp)
+		if err != nil {
+			return err
+		}
+		return decodeAnswer(raw, &out)
+	}
+	_, err = c.do(ctx, k)
+	return out.Inode, k.whole(err, out.Inode)
 }
 
 // whole is err, or that of an answer that says success and has no record: its caller counts on one.

@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// LockClass is the class of a lock on the wire: "posix" or "flock".
+// LockClass is the class of a lock on the wire: "posix", "flock" or "marker".
 type LockClass object.LockClass
 
 // MarshalText writes the word.
@@ -20,6 +20,8 @@ func (l LockClass) MarshalText() ([]byte, error) {
 		return []byte("posix"), nil
 	case object.LockFlock:
 		return []byte("flock"), nil
+	case object.LockMarker:
+		return []byte("marker"), nil
 	}
 	return nil, object.Errorf(object.KindInternal, "lock class %d has no name", l)
 }
@@ -31,6 +33,8 @@ func (l *LockClass) UnmarshalText(b []byte) error {
 		*l = LockClass(object.LockPOSIX)
 	case "flock":
 		*l = LockClass(object.LockFlock)
+	case "marker":
+		*l = LockClass(object.LockMarker)
 	default:
 		return object.Errorf(object.KindInvalid, `%q is not a lock class (posix or flock)`, b)
 	}
@@ -127,6 +131,20 @@ func (c *Client) lease(ctx context.Context, op, method string) (time.Duration, e
 	var out Lease
 	err := c.doJSON(ctx, &call{op: op, method: method, path: "/fs/sessions/" + c.session.Load().id}, &out)
 	return time.Duration(out.LeaseMS) * time.Millisecond, err
+}
+
+// LockRecalls is the response to GET /fs/sessions/SESSION/recalls.
+type LockRecalls struct {
+	Markers []uint32 `json:"markers,omitempty"` // the PID of each
+}
+
+// LockRecalls returns the numbers of this session's markers whose cached locks another owner wants.
+// It waits up to wait, which may be a second at most, for one. See object.LockMarker.
+func (c *Client) LockRecalls(ctx context.Context, wait time.Duration) ([]uint32, error) {
+	var out LockRecalls
+	err := c.doJSON(ctx, &call{op: "await lock recalls", method: http.MethodGet, path: "/fs/sessions/" + c.session.Load().id + "/recalls",
+		query: url.Values{"wait_ms": {strconv.FormatInt(wait.Milliseconds(), 10)}}}, &out)
+	return out.Markers, err
 }
 
 // Locking is one request for a lock, which may be asked more than once: the cluster has

@@ -34,7 +34,9 @@ func (n *Name) UnmarshalJSON(b []byte) error {
 		s   string
 		err error
 	)
-	if len(b) > 0 && b[0] == '{' {
+	if text, ok := unescapedString(b); ok {
+		s = text
+	} else if len(b) > 0 && b[0] == '{' {
 		err = strictjson.Unmarshal(b, &r)
 		s = string(r.Base64)
 	} else {
@@ -45,6 +47,20 @@ func (n *Name) UnmarshalJSON(b []byte) error {
 	}
 	*n = Name(s)
 	return nil
+}
+
+// unescapedString returns the text of a JSON string that needs no decoding, as most names do.
+func unescapedString(b []byte) (string, bool) {
+	if len(b) < 2 || b[0] != '"' || b[len(b)-1] != '"' {
+		return "", false
+	}
+	text := b[1 : len(b)-1]
+	for _, c := range text {
+		if c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf {
+			return "", false
+		}
+	}
+	return string(text), true
 }
 
 // EscapeKey percent-encodes a key as the rest of a URL path, so that it arrives

@@ -211,6 +211,24 @@ func (c *Client) Attributes(ctx context.Context, bucket, key string) (*object.In
 	return out.Inode, err
 }
 
+// SetAttributes changes the attributes of the file or directory behind a key.
+func (c *Client) SetAttributes(ctx context.Context, bucket, key string, a SetAttr) (obj Object, err error) {
+	k, err := objectCall("setattr", "PATCH", bucket, key, url.Values{"attributes": {""}}).withJSON(a)
+	if err == nil {
+		err = c.doJSON(ctx, k, &obj)
+	}
+	return obj, err
+}
+
+// Share returns a link with which anyone can read an object, for whole seconds up to seven days.
+// The link is signed for the node that answered, which Endpoint then returns.
+func (c *Client) Share(ctx context.Context, bucket, key string, life time.Duration) (s Share, err error) {
+	k := objectCall("share", "POST", bucket, key, url.Values{"share": {strconv.FormatInt(int64(life/time.Second), 10)}})
+	k.mutation, k.byKey = false, false
+	err = c.doJSON(ctx, k, &s)
+	return s, err
+}
+
 // ListOptions select a page of a bucket's keys.
 type ListOptions struct {
 	Prefix    string

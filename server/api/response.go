@@ -59,6 +59,10 @@ func foreignError(resp *http.Response) error {
 		Hint:      "check the endpoint, and that a proxy in front of the node has a route to it and passes its Bucketdb-* headers",
 		RequestID: resp.Header.Get(HeaderRequestID),
 	}
+	if resp.Header.Get("X-Amz-Request-Id") != "" {
+		p.Message += "; the endpoint is an S3 port"
+		p.Hint = "use the node's REST address instead: that of its --api flag, by default port 9080"
+	}
 	if to := resp.Header.Get("Location"); resp.StatusCode/100 == 3 && to != "" {
 		p.Message += fmt.Sprintf("; it redirects to %q", to)
 		p.Hint = "redirects are not followed: use the redirect's target as the endpoint"

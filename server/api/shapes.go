@@ -110,6 +110,8 @@ type Object struct {
 	LastModified time.Time `json:"last_modified,omitzero"`
 	Type         Type      `json:"type,omitempty"`   // of what is neither a file nor a directory
 	Target       Name      `json:"target,omitempty"` // of a symlink, which is also its content
+	// Mode has the permission bits, in List only. 0 may also mean that the node does not send them.
+	Mode uint32 `json:"mode,omitempty"`
 }
 
 // ObjectOf describes an inode as the object that it is under a path.
@@ -233,6 +235,8 @@ type Written struct {
 	Inode  Inode `json:"attr"`
 	Offset int64 `json:"offset"`
 	Length int64 `json:"length,omitempty"`
+	// Previous is the version that a change of ranges replaced, if the node knows it.
+	Previous uint64 `json:"previous_version,omitempty"`
 }
 
 // Place is the answer to a seek.

@@ -27,13 +27,19 @@ func FuzzName(f *testing.F) {
 }
 
 func FuzzNameJSON(f *testing.F) {
-	for _, s := range []string{`"a"`, `{"base64":"/w=="}`, `{"base64":1}`, `{}`, `[`, `null`, `7`} {
+	for _, s := range []string{`"a"`, `{"base64":"/w=="}`, `{"base64":1}`, `{}`, `[`, `null`, `7`, `"`, `"a"b"`, `"\u0041"`, "\"\xff\"", "\"\n\""} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		var n Name
 		if err := n.UnmarshalJSON([]byte(s)); err != nil && !object.IsKind(err, object.KindInvalid) {
 			t.Fatalf("%q: %v", s, err)
+		}
+		if text, ok := unescapedString([]byte(s)); ok {
+			var want string
+			if err := json.Unmarshal([]byte(s), &want); err != nil || text != want {
+				t.Fatalf("%q was read as %q, want %q (%v)", s, text, want, err)
+			}
 		}
 	})
 }

@@ -37,6 +37,7 @@ func TestEcosystemAccessible(t *testing.T) {
 	if _, err := p.client.Put(t.Context(), "photos", "note.txt", strings.NewReader("hello"), api.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	p.connect()
 	check := func(what string) {
 		t.Helper()
 		p.do(until(`(window.found = null, axe.run().then((r) => { window.found = r.violations.map((v) => v.id + " at " + v.nodes.map((n) => n.html).join(", ")); }), true)`),
@@ -59,7 +60,7 @@ func TestEcosystemAccessible(t *testing.T) {
 	look[bool](p, source+"\n;true")
 	for _, scheme := range []string{"light", "dark"} {
 		p.do(prefer(scheme))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "mounts": ".mounts table", "admin": "table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			check(view + ", " + scheme)
 		}
@@ -83,4 +84,6 @@ func TestEcosystemAccessible(t *testing.T) {
 		check("refusal, " + scheme)
 		p.do(press("Cancel"))
 	}
+	p.do(press("Actions for photos"), press("Policy…"), press("Anyone may read public/"))
+	check("policy")
 }

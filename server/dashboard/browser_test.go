@@ -22,7 +22,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -105,7 +104,8 @@ func (p *page) said() []string {
 // serve starts the node and its server.
 func (p *page) serve(keys string) {
 	t := p.t
-	node, err := replication.Open(t.Context(), replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys})
+	node, err := replication.Open(t.Context(), replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys,
+		LeasePeriod: time.Hour}) // no test renews a client lease
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,6 +252,8 @@ func TestEcosystemInABrowser(t *testing.T) {
 	p.onlyWhatIsSeen()
 	p.firstPaint()
 	p.looks()
+	// No request may be in flight, or it would be refused.
+	p.do(show("files/photos/"), says(".below", "The bucket holds"), says(".below", "items"))
 	p.do(press("Log out"), chromedp.WaitVisible(chromedp.CSS("#field-secret_key")))
 	if said := p.said(); len(said) > 0 {
 		t.Errorf("the browser's console says: %q", said)
@@ -303,10 +305,7 @@ func (p *page) files() {
 	p.forgive(before, "status of 412") // browsers note each refusal
 
 	p.do(press("a note.txt"), until(`document.querySelector("pre")?.innerText === "hello, browser"`), press("Close"),
-		chromedp.Func(func(ctx context.Context, _ *chromedp.Target) error {
-			_, err := chromedp.CallBrowser(ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: browser.SetDownloadBehaviorBehaviorAllow, DownloadPath: downloads})
-			return err
-		}), press("Actions for film.bin"), press("Download"))
+		saveDownloads(downloads), press("Actions for film.bin"), press("Download"))
 	deadline := time.Now().Add(patience)
 	for {
 		got, err := os.ReadFile(filepath.Join(downloads, "film.bin"))
@@ -618,13 +617,14 @@ func prefer(scheme string) step {
 
 // looks checks every view on a phone and on a desk, in the dark.
 func (p *page) looks() {
+	p.connect()
 	p.do(prefer("dark"))
 	if background := look[string](p, "getComputedStyle(document.body).backgroundColor"); background != "rgb(19, 21, 26)" {
 		p.t.Errorf("in the dark the page is %s", background)
 	}
 	for _, width := range []int64{320, 768, 1280} {
 		p.do(chromedp.EmulateViewport(width, 700))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "events": ".bar button", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "mounts": ".mounts table", "events": ".bar button", "admin": "table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			p.fits(fmt.Sprintf("%s at %d pixels", view, width))
 			p.picture(fmt.Sprintf("%s-%d", strings.ReplaceAll(view, "/", "-"), width))

@@ -87,7 +87,7 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 	}
 	p.do(show("cluster"), until(well))
 	kill(c.Nodes[2])
-	p.do(card("n3", "not responding"), until(`!`+well))
+	p.do(card("n3", "not responding"), until(`!`+well), says(".facts", "not counting n3"), says(".missing", "node n3 does not respond"))
 	p.picture("killed")
 	for i := range 20 { // n3 is a holder of three in four; shards of 2+1 are not written without one of theirs
 		if _, err := p.client.Put(ctx, "copies", fmt.Sprint(i), strings.NewReader(strings.Repeat("x", 1<<16)), api.PutOptions{}); err != nil {
@@ -96,7 +96,7 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 	}
 	again(c.Nodes[2])
 	p.do(card("n3", "up"), until(well), until(`/Repair\s+done: \d+ cop.*\s+Scrub\s+due within a week/.test(document.querySelector(".facts").innerText)`),
-		until(`fetch("/objects/copies/0").then((a) => a.blob()), [...document.querySelectorAll(".chart .top-value")].filter((v) => /[1-9]/.test(v.innerText)).length === 3`))
+		graphsShowTraffic())
 
 	p.do(press("Actions for n4"), press("Drain…"), press("Drain"), card("n4", "can be removed"), press("Actions for n4"), press("Remove…"), press("Remove"),
 		until(`[...document.querySelectorAll(".card h3")].map((n) => n.innerText).join() === "n1,n2,n3"`), until(well))

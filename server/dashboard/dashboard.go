@@ -22,7 +22,8 @@ const Index = "index.html"
 var static embed.FS
 
 // types are the kinds of files there are. The machine's own table may lack them, or say something else.
-var types = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+var types = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml",
+	".txt": "text/plain; charset=utf-8"}
 
 // policy lets the page load what is of this server, and run the files that are here: no inline script, no
 // markup made of text (trusted types), no other page around it.

@@ -1,6 +1,8 @@
 package dashboard
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http/httptest"
 	"path"
 	"regexp"
@@ -37,6 +39,21 @@ func TestFiles(t *testing.T) {
 	}
 	if Serve(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil), "nothing") {
 		t.Error("a file that is not there was served")
+	}
+}
+
+// TestVendoredFilesAreUnmodified pins the files of the npm package uplot 1.6.32. A new version also
+// changes DESIGN.md and the SBOM entry in scripts/release.sh.
+func TestVendoredFilesAreUnmodified(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{
+		"uPlot.LICENSE.txt": "8f989229699b4fe2f1a0432d0e9edc338a8a911e250e2d1b01ecd770a5f5b1bd",
+		"uPlot.iife.min.js": "19c8d4c6ad88929a79f4ae49d6f7161566dfd0ba3d15cc495e974f787eb78f1f",
+		"uPlot.min.css":     "df630c6a8d6f8eeaff264b50f73ce5b114f646ffd9a0bb74f049b0a00135fa04",
+	} {
+		if got := fmt.Sprintf("%x", sha256.Sum256(files[name].content)); got != want {
+			t.Errorf("%s has the SHA-256 %s", name, got)
+		}
 	}
 }
 

@@ -29,7 +29,7 @@ func (p *page) onlyWhatIsSeen() {
 	}
 	p.do(chromedp.Navigate(p.url+"/?seen#files/plenty/"), loaded) // the query has it loaded anew
 	is("the first sight of a large bucket", "/buckets/plenty", "/buckets/plenty/objects?delimiter=%2F&limit=1000&prefix=")
-	p.do(show("cluster"), until(`performance.getEntriesByType("resource").filter((e) => e.name.endsWith("/metrics")).length > 1`), until(forget), show("files/plenty/"), loaded, until(forget),
+	p.do(show("cluster"), until(`performance.getEntriesByType("resource").filter((e) => e.name.endsWith("/cluster/load")).length > 1`), until(forget), show("files/plenty/"), loaded, until(forget),
 		until(`(window.since ??= performance.now()) + 4000 < performance.now()`)) // longer than the cluster's view rests between its looks
 	is("a list that lies still")
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func policyDocument() document {
@@ -15,19 +16,15 @@ func policyDocument() document {
 
 // checkPolicy takes a policy as it is written, where all of it is understood.
 func (x *call) checkPolicy(raw []byte) ([]byte, error) {
-	p, err := policy.Parse(raw, x.bucket)
-	if err != nil {
-		return nil, fail(codeMalformedPolicy, "%v", err)
-	}
-	if p.Extended() && !x.node.Upgraded(x.ctx) {
-		return nil, fail(codeMalformedPolicy, "the policy has variables or conditions that a node in this cluster does not support: upgrade all nodes first")
-	}
 	b, err := x.node.Bucket(x.ctx, x.bucket)
 	if err != nil {
 		return nil, err
 	}
-	if p.Public() && policy.KeptBlock(b.Xattrs[policy.BlockAttribute]).BlockPublicPolicy {
-		return nil, fail(codeAccessDenied, "the policy is public, which the bucket's public access block forbids: change that first")
+	switch err := policy.CheckNew(raw, x.bucket, b.Xattrs, func() bool { return x.node.Upgraded(x.ctx) }); {
+	case object.IsKind(err, object.KindPermission):
+		return nil, fail(codeAccessDenied, "%v", err)
+	case err != nil:
+		return nil, fail(codeMalformedPolicy, "%v", err)
 	}
 	return raw, nil
 }

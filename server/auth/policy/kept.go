@@ -3,6 +3,8 @@ package policy
 import (
 	"encoding/xml"
 	"strings"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Where a bucket's root directory keeps its policy, as it was written, and its Block.
@@ -21,6 +23,22 @@ func Kept(raw []byte) *Policy {
 		return &Policy{statements: []statement{{everyone: true, actions: patterns{except: true}, resources: patterns{except: true}}}}
 	}
 	return p
+}
+
+// CheckNew returns why a bucket with these extended attributes cannot take a policy: KindPermission
+// if its public access block forbids it, and otherwise KindInvalid. upgraded reports whether every
+// node understands variables and the newer conditions.
+func CheckNew(raw []byte, bucket string, xattrs map[string][]byte, upgraded func() bool) error {
+	p, err := Parse(raw, bucket)
+	switch {
+	case err != nil:
+		return err
+	case p.Extended() && !upgraded():
+		return invalid("the policy has variables or conditions that a node in this cluster does not support: upgrade all nodes first")
+	case p.Public() && KeptBlock(xattrs[BlockAttribute]).BlockPublicPolicy:
+		return object.Errorf(object.KindPermission, "the policy is public, which the bucket's public access block forbids: change that first")
+	}
+	return nil
 }
 
 // Block is what a bucket's owner rules out whatever policy and access lists say.

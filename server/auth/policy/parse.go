@@ -2,7 +2,9 @@ package policy
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,6 +85,10 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 		return nil, invalid("the policy has %d bytes; up to %d are allowed", len(raw), MaxSize)
 	}
 	if err := strictjson.Unique(raw); err != nil {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			before := raw[:min(max(int(syntax.Offset)-1, 0), len(raw))]
+			return nil, invalid("the policy is not valid JSON: line %d: %w", 1+bytes.Count(before, []byte("\n")), err)
+		}
 		return nil, invalid("the policy is not valid JSON: %w", err)
 	}
 	var w written
@@ -120,6 +126,9 @@ func strictly(raw []byte, out any) error {
 	err := strictjson.Unmarshal(raw, out)
 	if err == nil || object.IsKind(err, object.KindInvalid) {
 		return err
+	}
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return invalid("the policy is malformed: %s cannot be a JSON %s", cmp.Or(wrong.Field, "a policy or statement"), wrong.Value)
 	}
 	return invalid("the policy is malformed: %w", err)
 }

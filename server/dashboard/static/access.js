@@ -1,28 +1,30 @@
 // Buckets, users and their keys, and what they may do.
 import { get, send } from "./api.js";
-import { changeCompression, changeEncryption, changeQuota, changeStorage, changeVersioning, createBucket, deleteBucket, storageOf } from "./buckets.js";
-import { ask, complain, field, h, menu, say } from "./dom.js";
+import { changeCompression, changeEncryption, changeQuota, changeStorage, changeVersioning, createBucket, deleteBucket, storageOf, usageLabels } from "./buckets.js";
+import { ask, complain, field, h, menu, say, table } from "./dom.js";
 import { address } from "./files.js";
 import { bytes, count, when } from "./format.js";
 import { changeLifecycle } from "./lifecycle.js";
+import { editPolicy } from "./policy.js";
 
 export function accessView() {
   const buckets = h("div", {}), users = h("div", {});
-  const load = () => Promise.all([showBuckets(buckets, load), showUsers(users, load)]).catch(complain);
+  const usage = usageLabels();
+  const load = () => Promise.all([showBuckets(buckets, usage, load), showUsers(users, load)]).catch(complain);
   load();
   const element = h("div", {}, h("h1", {}, "Administration"),
     h("div", { class: "bar head" }, h("h2", {}, "Buckets"), h("button", { onclick: () => createBucket(load) }, "New bucket")), buckets,
     h("div", { class: "bar head" }, h("h2", {}, "Users"), h("button", { onclick: () => addUser(load) }, "New user")), users);
-  return { element, close: () => {} };
+  return { element, close: usage.close };
 }
 
-async function showBuckets(place, load) {
+async function showBuckets(place, usage, load) {
   const { buckets } = await get("/buckets");
-  place.replaceChildren(buckets.length ? table(["Name", "Owner", "Storage", "Quota", "Created", ""], buckets.map((b) => [
-    h("a", { href: address(b.name) }, b.name), b.owner || "–", keptText(b), quotaText(b.quota), when(b.created),
+  place.replaceChildren(buckets.length ? table(["Name", "Owner", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
+    h("a", { href: address(b.name) }, b.name), b.owner || "–", usage.label(b.name), keptText(b), quotaText(b.quota), when(b.created),
     menu(`Actions for ${b.name}`, () => [["Change storage…", () => changeStorage(b, load)], ["Compression…", () => changeCompression(b, load)], ["Quota…", () => changeQuota(b.name, load).catch(complain)],
       ["Versions…", () => changeVersioning(b, load)], ["Encryption…", () => changeEncryption(b, load)], ["Lifecycle…", () => changeLifecycle(b.name, load).catch(complain)],
-      ["Delete…", () => deleteBucket(b.name, load), true]]),
+      ["Policy…", () => editPolicy(b.name).catch(complain)], ["Delete…", () => deleteBucket(b.name, load), true]]),
   ])) : h("p", { class: "note" }, "No buckets yet. Create one to begin."));
 }
 
@@ -100,9 +102,4 @@ async function grant(user, load) {
     field("Role", { name: "role", options: [["read", "Read"], ["write", "Read and write"], ["owner", "Owner: everything"]] }),
   ], submit: (values) => send("PUT", `/users/${encodeURIComponent(user)}/grants`, values) });
   if (done) load();
-}
-
-function table(heads, rows) {
-  return h("div", { class: "wide" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((text) => (text ? h("th", { scope: "col" }, text) : h("td", {}))))),
-    h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell, i) => h("td", { "data-head": heads[i] }, cell)))))));
 }

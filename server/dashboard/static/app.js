@@ -8,11 +8,13 @@ import { filesView } from "./files.js";
 import { offerInterrupted } from "./interrupted.js";
 import { forgetAll } from "./kept.js";
 import { decodeKey } from "./keys.js";
+import { mountsView } from "./mounts.js";
 
 // views: each function gets the rest of the address and who is logged in, and returns { element, close }.
 const views = [
   { name: "files", title: "Files", open: filesView, needs: () => true },
   { name: "cluster", title: "Cluster", open: clusterView, needs: (login) => login.role },
+  { name: "mounts", title: "Mounts", open: mountsView, needs: (login) => login.role === "owner" },
   { name: "events", title: "Events", open: eventsView, needs: (login) => login.role },
   { name: "admin", title: "Admin", open: accessView, needs: (login) => login.role === "owner" },
 ];

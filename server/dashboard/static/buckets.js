@@ -1,7 +1,7 @@
 // How buckets keep their data.
 import { get, send } from "./api.js";
 import { ask, field, h } from "./dom.js";
-import { bytes, number } from "./format.js";
+import { bytes, count, number } from "./format.js";
 
 // storageOf says it in words.
 export function storageOf({ type, copies, data, parity }) {
@@ -12,6 +12,29 @@ export function storageOf({ type, copies, data, parity }) {
 export function held({ bytes: size, files }, quota = {}) {
   const of = (now, most) => (most ? `${now} of ${most}` : now);
   return `${of(bytes(size), quota.bytes && bytes(quota.bytes))} in ${of(number(files), quota.files && number(quota.files))} files and folders`;
+}
+
+/**
+ * usageLabels makes elements that show a bucket's size and number of objects. Each sum involves every
+ * partition, so a label requests it only when it scrolls into view.
+ * @returns {{label: (bucket: string) => HTMLElement, close: () => void}}
+ */
+export function usageLabels() {
+  const ending = new AbortController();
+  const visible = new IntersectionObserver((entries) => {
+    for (const { target } of entries.filter((entry) => entry.isIntersecting)) {
+      visible.unobserve(target);
+      get(`/buckets/${encodeURIComponent(target.dataset.bucket)}`, ending).catch(() => ({})).then(({ usage }) => {
+        target.textContent = usage ? `${bytes(usage.bytes)} · ${count(usage.files, "object", "objects and folders")}` : "size unknown";
+      });
+    }
+  });
+  function label(bucket) {
+    const element = h("span", { class: "usage", "data-bucket": bucket, title: "Including old versions, before copies and compression" }, "…");
+    visible.observe(element);
+    return element;
+  }
+  return { label, close: () => { visible.disconnect(); ending.abort(); } };
 }
 
 const schemes = [

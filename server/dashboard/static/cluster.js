@@ -1,10 +1,9 @@
 // The cluster: what state it is in, its nodes, where the partitions are, and what it is doing.
-import { get, request, send } from "./api.js";
-import { chart } from "./charts.js";
+import { get, send } from "./api.js";
 import { sure } from "./access.js";
 import { complain, h, menu, setText } from "./dom.js";
-import { bytes, count, duration, latency } from "./format.js";
-import { parseMetrics, rates } from "./metrics.js";
+import { bytes, count, duration } from "./format.js";
+import { loadSection } from "./load.js";
 
 const every = 3000; // milliseconds between looks
 const maxCells = 20000; // of the map; with more only the counts are shown
@@ -15,28 +14,22 @@ export function clusterView(_, login) {
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
-  const charts = {
-    bytes: chart("Throughput", [{ name: "read", kind: "first" }, { name: "written", kind: "second" }], (v) => `${bytes(v)}/s`),
-    requests: chart("Requests", [{ name: "total", kind: "first" }, { name: "failed", kind: "bad" }], (v) => `${v < 10 ? Number(v.toFixed(1)) : Math.round(v)}/s`),
-    latency: chart("Latency", [{ name: "p50", kind: "first" }, { name: "p99", kind: "second" }], latency),
-  };
-  const loadTitle = h("h2", {}, "Load");
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, h("h2", {}, "Nodes and their partitions"), legend, nodes,
-    loadTitle, h("div", { class: "charts" }, Object.values(charts).map((c) => c.element)));
+  const load = loadSection();
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
 
   const cards = new Map();
   const ending = new AbortController();
-  let timer = 0, before = null;
+  let timer = 0, members = [];
 
   async function look() {
     if (!document.hidden) {
-      await Promise.all([lookAtCluster(), lookAtLoad()]).catch((error) => {
+      await Promise.all([lookAtCluster(), load.update(ending.signal, () => members)]).catch((error) => {
         if (error.name === "AbortError") return;
         state.className = "state bad";
         setText(state, `${error.message}. ${error.hint}.`);
       });
     }
-    if (!ending.signal.aborted) timer = setTimeout(look, charts.bytes.drawn() ? every : 1000);
+    if (!ending.signal.aborted) timer = setTimeout(look, every);
   }
 
   async function lookAtCluster() {
@@ -44,9 +37,9 @@ export function clusterView(_, login) {
     const [kind, text] = judge(cluster);
     state.className = `state ${kind}`;
     setText(state, text);
-    setText(loadTitle, `Load of ${cluster.node}`);
     showFacts(facts, cluster);
     const there = cluster.nodes.filter((n) => n.state !== "removed");
+    members = there;
     for (const node of there) {
       let card = cards.get(node.id);
       if (!card) cards.set(node.id, (card = nodeCard(node.id, login.role === "owner")));
@@ -57,18 +50,8 @@ export function clusterView(_, login) {
     if (elements.length !== nodes.children.length || elements.some((e, i) => e !== nodes.children[i])) nodes.replaceChildren(...elements);
   }
 
-  async function lookAtLoad() {
-    const now = parseMetrics(await (await request("GET", "/metrics", ending)).text());
-    const r = before && rates(before, now);
-    before = now;
-    if (!r) return;
-    charts.bytes.add([r.sent, r.received]);
-    charts.requests.add([r.requests, r.errors]);
-    charts.latency.add([r.median, r.slow]);
-  }
-
   look();
-  return { element, close: () => { ending.abort(); clearTimeout(timer); } };
+  return { element, close: () => { ending.abort(); clearTimeout(timer); load.close(); } };
 }
 
 // judge says in one sentence how the cluster is, the worst first.
@@ -96,10 +79,25 @@ function scrubOf(nodes) {
   return done.length < nodes.length ? `done at ${done.length} of ${nodes.length} nodes` : `completed ${duration(Date.now() / 1000 - Math.min(...done))} ago`;
 }
 
-function showFacts(list, { usage, nodes, progress: p, settings }) {
+/** @typedef {{id: string, state: string, stored?: {chunk_bytes: number, metadata_bytes: number}}} ClusterNode */
+
+/** @param {ClusterNode} node @returns {number} the bytes of its own files, or 0 if it does not report them */
+function storedBy({ stored }) {
+  return stored ? stored.chunk_bytes + stored.metadata_bytes : 0;
+}
+
+/** @param {ClusterNode[]} nodes @returns {string} the space that they take together */
+function usedText(nodes) {
+  const sum = nodes.reduce((total, n) => total + storedBy(n), 0);
+  const unknown = nodes.filter((n) => !n.stored && n.state !== "removed").map((n) => n.id);
+  if (!sum) return "not measured yet";
+  return unknown.length ? `${bytes(sum)}, not counting ${unknown.join(", ")}` : `${bytes(sum)} on ${count(nodes.filter((n) => n.stored).length, "node")}`;
+}
+
+function showFacts(list, { nodes, progress: p, settings }) {
   const repaired = nodes.reduce((sum, n) => sum + n.chunks.repaired, 0);
   const all = {
-    Used: `${bytes(usage.total_bytes - usage.free_bytes)} of ${bytes(usage.total_bytes)}`,
+    Used: usedText(nodes),
     Partitions: p.partitions_left ? `${p.partitions - p.partitions_left} of ${p.partitions} in place` : `all ${p.partitions} in place`,
     Data: p.groups_left ? `${Math.floor((1 - p.groups_left / p.groups) * 100)}% in place` : "all in place",
     Repair: p.bytes_to_go ? `${bytes(p.bytes_to_go)} to go` : repaired ? `done: ${count(repaired, "copy", "copies")}` : "nothing to do",
@@ -114,12 +112,12 @@ function showFacts(list, { usage, nodes, progress: p, settings }) {
 function nodeCard(id, mayChange) {
   const badge = h("span", { class: "badge" });
   const about = h("p", { class: "note" });
-  const level = h("i", {});
-  const used = h("div", { class: "used", role: "meter", "aria-valuemin": 0, "aria-valuemax": 100 }, level);
-  const room = h("p", { class: "room" });
+  const own = h("i", {}), other = h("i", { class: "other" });
+  const used = h("div", { class: "used", role: "meter", "aria-valuemin": 0, "aria-valuemax": 100 }, own, other);
+  const room = h("p", { class: "room" }), disk = h("p", { class: "note disk" });
   const map = h("div", { class: "map", role: "img" });
   const note = h("p", { class: "note" });
-  const element = h("li", { class: "card" }, h("div", { class: "title" }, h("h3", {}, id), badge, mayChange && menu(`Actions for ${id}`, () => actions(latest))), about, used, room, map, note);
+  const element = h("li", { class: "card" }, h("div", { class: "title" }, h("h3", {}, id), badge, mayChange && menu(`Actions for ${id}`, () => actions(latest))), about, used, room, disk, map, note);
   let shown = "", latest = null;
 
   function update(n, partitions, drawn) {
@@ -129,14 +127,18 @@ function nodeCard(id, mayChange) {
     setText(badge, text);
     const facts = [n.version, n.zone && `zone ${n.zone}`, n.reachable && `up for ${duration((Date.now() - new Date(n.started)) / 1000)}`, n.api];
     setText(about, facts.filter(Boolean).join(" · "));
-    const taken = n.usage.total_bytes - n.usage.free_bytes;
-    const share = n.usage.total_bytes ? Math.round((taken / n.usage.total_bytes) * 100) : 0;
-    level.style.width = `${share}%`;
-    used.classList.toggle("much", share >= 90);
-    used.setAttribute("aria-valuenow", share);
-    used.hidden = room.hidden = !n.usage.total_bytes;
-    setText(room, `${bytes(taken)} of ${bytes(n.usage.total_bytes)} used`);
-    used.setAttribute("aria-label", room.textContent);
+    const { total_bytes: total, free_bytes: free } = n.usage;
+    const percent = (part) => (total ? (part / total) * 100 : 0);
+    const rest = Math.max(0, total - free - storedBy(n)); // of other programs, and the filesystem's reserve
+    own.style.width = `${percent(storedBy(n))}%`;
+    own.hidden = !n.stored;
+    other.style.width = `${percent(rest)}%`;
+    used.classList.toggle("much", percent(total - free) >= 90);
+    used.setAttribute("aria-valuenow", Math.round(percent(total - free)));
+    used.hidden = room.hidden = disk.hidden = !total;
+    setText(room, n.stored ? `${bytes(storedBy(n))} used, of which ${bytes(n.stored.metadata_bytes)} metadata` : "Use unknown: still measuring, or an older release");
+    setText(disk, `Disk: ${bytes(free)} free of ${bytes(total)}${n.stored ? `, ${bytes(rest)} other` : ""}`);
+    used.setAttribute("aria-label", disk.textContent);
     setText(note, [n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} quarantined`]
       .filter(Boolean).join(" · "));
     const label = `leads ${count(n.leads, "partition")} and has replicas of ${n.replicas - n.leads} others`;

@@ -68,14 +68,6 @@ export async function versions(bucket, row, done) {
   if (back) done();
 }
 
-// undelete brings back what was deleted a moment ago: it takes back the deletion itself.
-export async function undelete(bucket, key) {
-  const { versions } = await get(`/buckets/${encodeURIComponent(bucket)}/versions?prefix=${encodeKey(key)}&limit=1`);
-  const [last] = versions;
-  if (!last || fromWire(last.object.key) !== key || !last.marker) throw new Error(`${key} already exists, or has no earlier version`);
-  await send("DELETE", `${objectPath(bucket, key)}?version=${encodeURIComponent(last.id)}`);
-}
-
 const linesOf = (text) => text.split("\n").map((l) => l.trim()).filter(Boolean);
 
 function parse(text) {

@@ -34,6 +34,7 @@ const shapes = {
   more: "M5.500 12h.01M12 12h.01M18.500 12h.01",
   close: "M6 6l12 12M18 6L6 18",
   up: "M12 19V5.500M6 11l6-6 6 6",
+  down: "M12 5v13.500M6 13l6 6 6-6",
   pause: "M9 6v12M15 6v12",
   play: "M8 5.500l10 6.500-10 6.500z",
 };
@@ -141,4 +142,15 @@ function openMenu(button, actions) {
   const at = button.getBoundingClientRect(), size = list.getBoundingClientRect();
   list.style.left = `${Math.max(8, Math.min(at.right - size.width, innerWidth - size.width - 8))}px`;
   list.style.top = `${Math.max(8, Math.min(at.bottom + 4, innerHeight - size.height - 8))}px`;
+}
+
+/**
+ * table has a row for each list of cells. A column with an empty heading holds the rows' menus.
+ * @param {string[]} heads
+ * @param {(string | Node)[][]} rows
+ * @returns {HTMLElement}
+ */
+export function table(heads, rows) {
+  return h("div", { class: "wide" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((text) => (text ? h("th", { scope: "col" }, text) : h("td", {}))))),
+    h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell, i) => h("td", { "data-head": heads[i] }, cell)))))));
 }

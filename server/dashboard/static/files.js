@@ -1,15 +1,20 @@
 // Buckets, and what is in them.
-import { get, objectPath, Problem, send } from "./api.js";
-import { createBucket, held, storageOf } from "./buckets.js";
-import { describe, share, undelete, versions } from "./details.js";
+import { get, objectPath, Problem, request, send } from "./api.js";
+import { createBucket, held, storageOf, usageLabels } from "./buckets.js";
+import { deletedSource, undelete } from "./deleted.js";
+import { describe, share, versions } from "./details.js";
 import { ask, complain, field, h, icon, menu, say, sentence } from "./dom.js";
-import { bytes, count, when } from "./format.js";
-import { forEach } from "./jobs.js";
+import { bytes, count, number, when } from "./format.js";
+import { forEach, job } from "./jobs.js";
 import { encodeKey, fromField, toWire } from "./keys.js";
-import { Listing, walk } from "./listing.js";
+import { folderSource, pagesOf, walk } from "./listing.js";
+import { editPolicy } from "./policy.js";
 import { kindOf, preview } from "./preview.js";
 import { scroller } from "./scroller.js";
+import { openListing } from "./sorted.js";
 import { chosen, dropped, upload } from "./upload.js";
+
+const maxSelected = 100_000;
 
 // address is where a folder is shown.
 export function address(bucket, folder = "") {
@@ -22,14 +27,15 @@ export function filesView([bucket, ...path], login) {
 
 function bucketsView() {
   const list = h("div", {}, h("p", { class: "note" }, "…"));
+  const usage = usageLabels();
   const create = () => createBucket((name) => { location.hash = address(name); });
   const element = h("div", {}, h("div", { class: "bar" }, h("h1", {}, "Files"), h("button", { class: "primary", onclick: create }, "New bucket")), list);
   get("/buckets").then(({ buckets }) => list.replaceChildren(buckets.length
-    ? h("ul", { class: "buckets" }, buckets.map((b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name),
+    ? h("ul", { class: "buckets" }, buckets.map((b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name), usage.label(b.name),
         h("span", { class: "note" }, [b.owner && `of ${b.owner}`, storageOf(b.storage)].filter(Boolean).join(" · "))))))
     : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"), h("p", {}, "Objects and files live in buckets. Create one to begin."),
         h("button", { class: "primary", onclick: create }, "Create a bucket")))).catch(complain);
-  return { element, close: () => {} };
+  return { element, close: usage.close };
 }
 
 function folderView(bucket, folder, login) {
@@ -43,6 +49,16 @@ function folderView(bucket, folder, login) {
     return [input, h("button", { class: kind, onclick: () => input.click() }, label)];
   };
   let listing = null, timer = 0, keeps = ""; // whether the bucket keeps versions, or did
+  let deleted = false; // the deleted files are shown, not the existing ones
+  /** @type {import("./sorted.js").Order} */
+  let order = { by: "name", descending: false };
+  /** @type {AbortController | null} */
+  let selecting = null; // set while all pages are read for a selection
+
+  const all = h("input", { type: "checkbox", "aria-label": "Select all", onchange: () => (all.checked ? selectAll().catch(complain) : clear()) });
+  const columns = [["name", "name"], ["size", "size"], ["modified", "date"]].map(([by, kind]) => h("button", { class: `plain ${kind}`, "data-by": by, onclick: () => sortBy(by) }));
+  const heading = h("div", { class: "columns", hidden: true }, all, columns);
+  const trash = h("button", { "aria-pressed": "false", onclick: toggleDeleted }, "Deleted files");
 
   const list = scroller(`In ${folder || bucket}`, () => listing, (i) => {
     const row = listing.row(i);
@@ -50,21 +66,26 @@ function folderView(bucket, folder, login) {
   });
   list.element.hidden = true; // until something is known
 
+  const source = () => (deleted ? deletedSource : folderSource)(bucket, folder, search.value);
+
   // load shows the folder as it is now; changes that come close together are shown together.
   function load() {
     listing?.close();
     get(`/buckets/${encodeURIComponent(bucket)}`).then(({ usage, quota, versioning = "" }) => {
       keeps = versioning;
+      if (listing.done && !empty.hidden) showEmpty();
       if (!folder) holds.textContent = `The bucket holds ${held(usage, quota)}`;
     }, () => {}); // the listing complains
-    listing = new Listing(bucket, folder, search.value, { failed: (error) => (listing.length ? complain(error) : showFailed(error)), changed: () => {
-      total.textContent = `${count(listing.length, "item")}${listing.done ? "" : " and more"}`;
+    listing = openListing(source(), order, { failed: (error) => (listing.length ? complain(error) : showFailed(error)), changed: () => {
+      total.textContent = totalText(listing);
       empty.hidden = listing.length > 0 || !listing.done;
       list.element.hidden = listing.length === 0;
+      heading.hidden = !empty.hidden;
       if (!empty.hidden) showEmpty();
       if (listing.fresh) list.refresh();
       else list.redraw();
       listing.fresh = true;
+      heading.style.setProperty("--scrollbar", `${list.element.offsetWidth - list.element.clientWidth}px`);
     } });
   }
   function changed() {
@@ -72,8 +93,55 @@ function folderView(bucket, folder, login) {
     timer = setTimeout(load, 300);
   }
 
+  /** @param {import("./sorted.js").Order["by"]} by sorts by a column, or reverses its order */
+  function sortBy(by) {
+    order = { by, descending: order.by === by ? !order.descending : by !== "name" };
+    showColumns();
+    list.element.scrollTop = 0;
+    load();
+  }
+  function showColumns() {
+    for (const button of columns) {
+      const { by } = button.dataset, title = { name: "Name", size: "Size", modified: "Modified" }[by];
+      const direction = order.descending ? "descending" : "ascending";
+      button.replaceChildren(title, order.by === by ? icon(order.descending ? "down" : "up") : "");
+      button.setAttribute("aria-label", order.by === by ? `${title}, sorted ${direction}` : `Sort by ${title.toLowerCase()}`);
+    }
+  }
+
+  function toggleDeleted() {
+    deleted = !deleted;
+    trash.setAttribute("aria-pressed", deleted);
+    list.element.hidden = heading.hidden = empty.hidden = true;
+    total.textContent = "Loading…";
+    load();
+    clear();
+  }
+
+  // selectAll selects every row of the listing, including those that were never in sight.
+  async function selectAll() {
+    if (listing.source.path !== source().path) load(); // the filter was typed a moment ago
+    const own = (selecting = new AbortController()), rows = [], whole = listing.whole();
+    showTools();
+    try {
+      for await (const page of whole ? [whole] : pagesOf(listing.source, own.signal)) {
+        for (const row of page) rows.push(row);
+        if (rows.length > maxSelected) throw new Problem(0, { message: `up to ${number(maxSelected)} items can be selected`, hint: "filter them by name, or select their folder" });
+      }
+      if (own.signal.aborted) return;
+      picked.clear();
+      for (const row of rows) picked.set(row.key, row);
+    } finally {
+      if (selecting === own) {
+        selecting = null;
+        showTools(picked.size === rows.length);
+        list.redraw();
+      }
+    }
+  }
+
   function showFailed(error) {
-    list.element.hidden = true;
+    list.element.hidden = heading.hidden = true;
     empty.hidden = false;
     total.textContent = "";
     empty.replaceChildren(h("h2", {}, sentence(error.message)), h("p", {}, sentence(error.hint ?? "")), h("button", { onclick: load }, "Try again"));
@@ -81,6 +149,7 @@ function folderView(bucket, folder, login) {
   function showEmpty() {
     empty.replaceChildren(...(search.value
       ? [h("h2", {}, "No matching names"), h("p", {}, "The filter is case-sensitive and does not search subfolders.")]
+      : deleted ? [h("h2", {}, "No deleted files"), h("p", {}, keeps ? "Nothing in this folder or below it can be restored." : "This bucket does not keep versions, so deletions are final.")]
       : [h("h2", {}, "Nothing here yet"), h("p", {}, "Drop files or folders on this page, or choose them above.")]));
   }
 
@@ -101,13 +170,18 @@ function folderView(bucket, folder, login) {
       else picked.delete(row.key);
       showTools();
     } });
+    const facts = [h("span", { class: "size", title: row.target ? `Link to ${row.target}` : null }, row.folder ? "" : row.type ?? bytes(row.size)), h("span", { class: "date" }, row.folder ? "" : when(row.modified))];
+    if (row.lastVersion) {
+      const href = `${objectPath(bucket, row.key)}?version=${encodeURIComponent(row.lastVersion)}`;
+      const link = h("a", { class: "name", href, download: row.name.split("/").at(-1) }, row.name);
+      return [box, icon(kindOf(row)), link, facts, menu(`Actions for ${row.name}`, () => [["Restore", () => restore([row.key])], ["Download", () => link.click()]])];
+    }
     const at = listing; // there is another one as soon as something changes
     const open = (event) => { event.preventDefault(); look(at, row, i); };
     return [box, icon(row.folder ? "folder" : kindOf(row)),
       row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name) : h("a", { class: "name", href: objectPath(bucket, row.key), onclick: open }, row.name),
-      h("span", { class: "size", title: row.target ? `Link to ${row.target}` : null }, row.folder ? "" : row.type ?? bytes(row.size)), h("span", { class: "date" }, row.folder ? "" : when(row.modified)),
-      menu(`Actions for ${row.name}`, () => [
-        !row.folder && ["Download", () => download(bucket, row)],
+      facts, menu(`Actions for ${row.name}`, () => [
+        row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)],
         !row.folder && ["Share…", () => share(bucket, row, login.required).catch(complain)],
         ["Rename…", () => rename(row)],
         ["Move…", () => relocate([row], "move")],
@@ -119,14 +193,23 @@ function folderView(bucket, folder, login) {
   }
 
   // showTools offers what can be done: with the folder, or with what is selected in it.
-  function showTools() {
+  function showTools(everything = listing?.done && picked.size === (listing.read ?? listing.length)) {
     const rows = [...picked.values()];
-    tools.replaceChildren(...(rows.length
-      ? [h("strong", {}, `${rows.length} selected`), h("button", { onclick: () => relocate(rows, "move") }, "Move…"), h("button", { onclick: () => relocate(rows, "copy") }, "Copy…"),
-        h("button", { class: "danger-text", onclick: () => remove(rows) }, "Delete…"), h("button", { class: "plain", onclick: clear }, "Clear the selection")]
-      : [search, ...pick("Upload files", "primary"), ...pick("Upload a folder", "wide-only", { webkitdirectory: true }), h("button", { onclick: newFolder }, "New folder")]));
+    all.checked = Boolean(selecting || (rows.length && everything));
+    all.indeterminate = rows.length > 0 && !all.checked;
+    const cancel = h("button", { class: "plain", onclick: clear }, "Clear the selection");
+    if (selecting) return tools.replaceChildren(h("strong", {}, "Selecting…"), cancel);
+    if (!rows.length) {
+      return tools.replaceChildren(search, ...(deleted ? []
+        : [...pick("Upload files", "primary"), ...pick("Upload a folder", "wide-only", { webkitdirectory: true }), h("button", { onclick: newFolder }, "New folder")]));
+    }
+    const actions = deleted ? [h("button", { class: "primary", onclick: () => restore([...picked.keys()]) }, "Restore")]
+      : [h("button", { onclick: () => relocate(rows, "move") }, "Move…"), h("button", { onclick: () => relocate(rows, "copy") }, "Copy…"), h("button", { class: "danger-text", onclick: () => remove(rows) }, "Delete…")];
+    tools.replaceChildren(h("strong", {}, `${number(rows.length)} selected`), ...actions, cancel);
   }
   function clear() {
+    selecting?.abort();
+    selecting = null;
     picked.clear();
     showTools();
     list.redraw();
@@ -219,14 +302,24 @@ function folderView(bucket, folder, login) {
     showTools();
     changed();
     if (keeps === "enabled" && gone.length) {
-      say(`${count(gone.length, "file")} deleted.`, false, () => forEach(`Restore ${what}`, "restored", async function* () { yield* gone; }, (key) => undelete(bucket, key)).then(changed));
+      say(`${count(gone.length, "file")} deleted.`, false, () => restore(gone));
     }
+  }
+
+  /** @param {string[]} keys of deleted files */
+  async function restore(keys) {
+    await forEach(`Restore ${keys.length === 1 ? keys[0].slice(folder.length) : count(keys.length, "file")}`, "restored", async function* () { yield* keys; }, (key) => undelete(bucket, key));
+    clear();
+    changed();
   }
 
   const parts = folder.split("/").slice(0, -1);
   const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"),
     [bucket, ...parts].map((name, i) => h("a", { href: address(bucket, parts.slice(0, i).map((p) => p + "/").join("")), "aria-current": i === parts.length && "location" }, name)));
-  const element = h("div", { class: "folder" }, h("h1", { class: "unseen" }, parts.at(-1) ?? bucket), crumbs, tools, list.element, empty,
+  const element = h("div", { class: "folder" }, h("h1", { class: "unseen" }, parts.at(-1) ?? bucket),
+    h("div", { class: "bar place" }, crumbs, h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"), trash,
+      !folder && h("button", { onclick: () => editPolicy(bucket).catch(complain) }, "Policy…")),
+    tools, heading, list.element, empty,
     h("div", { class: "below note" }, total, holds, h("p", { class: "wide-only" }, "Drop files or folders anywhere to upload them")));
   search.addEventListener("input", changed);
 
@@ -239,9 +332,11 @@ function folderView(bucket, folder, login) {
   for (const type of ["dragover", "dragleave", "drop"]) addEventListener(type, over);
   document.addEventListener("files-changed", changed);
   showTools();
+  showColumns();
   load();
   return { element, close: () => {
     listing.close();
+    selecting?.abort();
     list.close();
     clearTimeout(timer);
     for (const type of ["dragover", "dragleave", "drop"]) removeEventListener(type, over);
@@ -251,4 +346,31 @@ function folderView(bucket, folder, login) {
 
 export function download(bucket, row) {
   h("a", { href: objectPath(bucket, row.key), download: row.name }).click();
+}
+
+/**
+ * downloadZip has the browser save a folder as the server streams it. It first requests the response's
+ * header, because a browser does not show why a download was refused.
+ * @param {string} bucket
+ * @param {string} folder
+ * @returns {Promise<void>}
+ */
+async function downloadZip(bucket, folder) {
+  const href = `/buckets/${encodeURIComponent(bucket)}/zip?prefix=${encodeKey(folder)}`;
+  const ending = new AbortController(), view = job(`Zip ${folder || bucket}`, { cancel: () => ending.abort() });
+  view.show(null, "Listing the folder…");
+  try {
+    await (await request("GET", href, ending)).body.cancel();
+  } finally {
+    view.finish("");
+    view.close();
+  }
+  h("a", { href, download: "" }).click();
+}
+
+/** @param {{length: number, done: boolean, read?: number}} listing @returns {string} how many rows it has */
+function totalText({ length, done, read }) {
+  if (read === undefined) return `${count(length, "item")}${done ? "" : " and more"}`;
+  if (!done) return `Sorting: ${count(read, "item")} read…`;
+  return read > length ? `The first ${number(length)} of ${count(read, "item")}` : count(length, "item");
 }

@@ -31,8 +31,8 @@ export function duration(seconds) {
 
 // latency is a time of up to some seconds.
 export function latency(seconds) {
-  if (seconds < 0.001) return `${(seconds * 1e6).toPrecision(2)} µs`;
-  return seconds < 1 ? `${Number((seconds * 1000).toPrecision(2))} ms` : `${seconds.toPrecision(2)} s`;
+  if (seconds < 0.001) return `${Number((seconds * 1e6).toPrecision(2))} µs`;
+  return seconds < 1 ? `${Number((seconds * 1000).toPrecision(2))} ms` : `${Number(seconds.toPrecision(2))} s`;
 }
 
 const dates = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });

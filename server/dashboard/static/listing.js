@@ -2,14 +2,64 @@
 import { get } from "./api.js";
 import { encodeKey, fromWire } from "./keys.js";
 
-const pageSize = 1000;
+export const pageSize = 1000;
 const keepPages = 12; // with their rows; of the others only where they begin is known
 
+/**
+ * @typedef {object} Row A folder or a file.
+ * @property {string} key
+ * @property {string} name
+ * @property {boolean} [folder]
+ * @property {number} [size]
+ * @property {string} [modified]
+ * @property {string} [lastVersion] for a deleted file, the ID of its last content
+ */
+
+/**
+ * @typedef {object} Source A paged route.
+ * @property {string} path its URL, with a query but no cursor
+ * @property {(page: object, signal: AbortSignal) => Row[] | Promise<Row[]>} rows
+ */
+
+/**
+ * @typedef {object} Callbacks
+ * @property {() => void} changed there is more to show
+ * @property {(error: Error) => void} failed
+ */
+
+/**
+ * folderSource lists the entries of a folder.
+ * @param {string} bucket
+ * @param {string} folder
+ * @param {string} start what the names begin with
+ * @returns {Source}
+ */
+export function folderSource(bucket, folder, start) {
+  return { path: `/buckets/${encodeURIComponent(bucket)}/objects?delimiter=%2F&limit=${pageSize}&prefix=${encodeKey(folder + start)}`, rows: (page) => rowsOf(page, folder) };
+}
+
+/** @param {Source} source @param {string} cursor @param {AbortSignal} signal @returns {Promise<{rows: Row[], cursor?: string}>} */
+async function fetchPage(source, cursor, signal) {
+  const page = await get(source.path + (cursor && `&cursor=${encodeURIComponent(cursor)}`), { signal });
+  const rows = await source.rows(page, signal);
+  signal.throwIfAborted();
+  return { rows, cursor: page.cursor };
+}
+
+/** @param {Source} source @param {AbortSignal} signal @returns {AsyncGenerator<Row[]>} all its pages */
+export async function* pagesOf(source, signal) {
+  let cursor = "";
+  do {
+    const page = await fetchPage(source, cursor, signal);
+    yield page.rows;
+    cursor = page.cursor;
+  } while (cursor);
+}
+
 export class Listing {
-  // changed is called when there is more to show, failed with what went wrong.
-  constructor(bucket, folder, start, { changed, failed }) {
-    Object.assign(this, { folder, changed, failed, done: false, ending: new AbortController() });
-    this.path = `/buckets/${encodeURIComponent(bucket)}/objects?delimiter=%2F&limit=${pageSize}&prefix=${encodeKey(folder + start)}`;
+  /** @param {Source} source @param {Callbacks} callbacks */
+  constructor(source, { changed, failed }) {
+    Object.assign(this, { source, changed, failed, done: false, ending: new AbortController() });
     this.pages = [{ cursor: "", first: 0, length: 0, rows: null, used: 0, loading: false }];
     this.clock = 0;
     this.load(0);
@@ -28,6 +78,11 @@ export class Listing {
     page.used = ++this.clock;
     if (!page.rows) this.load(at);
     return page.rows?.[i - page.first] ?? null;
+  }
+
+  /** @returns {Row[] | null} all rows, if they are in memory */
+  whole() {
+    return this.done && this.pages.every((p) => p.rows) ? this.pages.flatMap((p) => p.rows) : null;
   }
 
   // more fetches what follows the last known row.
@@ -54,8 +109,8 @@ export class Listing {
     if (page.loading || page.rows) return;
     page.loading = true;
     try {
-      const answer = await get(this.path + (page.cursor && `&cursor=${encodeURIComponent(page.cursor)}`), this.ending);
-      page.rows = rowsOf(answer, this.folder);
+      const answer = await fetchPage(this.source, page.cursor, this.ending.signal);
+      page.rows = answer.rows;
       page.length = page.rows.length;
       if (at === this.pages.length - 1) {
         if (answer.cursor) this.pages.push({ cursor: answer.cursor, first: 0, length: 0, rows: null, used: this.clock, loading: false });
@@ -72,7 +127,7 @@ export class Listing {
   }
 
   forget(newest) {
-    const full = this.pages.filter((p) => p.rows && p !== newest).sort((a, b) => a.used - b.used);
+    const full = this.pages.filter((p) => p.rows?.length && p !== newest).sort((a, b) => a.used - b.used);
     for (const page of full.slice(0, Math.max(0, full.length + 1 - keepPages))) page.rows = null;
   }
 }
@@ -102,10 +157,6 @@ function decoded(object) {
 
 // walk goes through every object below a folder, in the order of keys.
 export async function* walk(bucket, folder, signal) {
-  let cursor = "";
-  do {
-    const answer = await get(`/buckets/${encodeURIComponent(bucket)}/objects?limit=${pageSize}&prefix=${encodeKey(folder)}${cursor && `&cursor=${encodeURIComponent(cursor)}`}`, { signal });
-    yield* answer.objects.map(decoded);
-    cursor = answer.cursor ?? "";
-  } while (cursor);
+  const path = `/buckets/${encodeURIComponent(bucket)}/objects?limit=${pageSize}&prefix=${encodeKey(folder)}`;
+  for await (const page of pagesOf({ path, rows: ({ objects }) => objects.map(decoded) }, signal)) yield* page;
 }

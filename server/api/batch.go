@@ -1,0 +1,86 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Limits of one Batch.
+const (
+	MaxBatchCalls = 128
+	MaxBatchBytes = 1 << 20 // of its body: the JSON and the contents
+	MaxBatchNames = 1024    // that its claims mark
+)
+
+// The operations of a BatchCall.
+const (
+	BatchCreate  = "create"  // Node under Name, with the reserved ID Inode, Attr and Content
+	BatchUnlink  = "unlink"  // Name, if it leads to Inode
+	BatchRename  = "rename"  // Name, if it leads to Inode, to the unused NewName in Dir
+	BatchSetAttr = "setattr" // Attr of Dir itself
+	BatchClaim   = "claim"   // Dir for batches, and the files Names for unlinking
+)
+
+// Batch is a run of a holder's calls in directories of one partition.
+type Batch struct {
+	Calls   []BatchCall `json:"calls"`
+	Reserve bool        `json:"reserve,omitempty"` // asks for inode IDs in that partition
+}
+
+// BatchCall is one call of a Batch.
+type BatchCall struct {
+	Op      string   `json:"op"`
+	Dir     ID       `json:"dir"`
+	Name    Name     `json:"name,omitempty"`
+	NewName Name     `json:"new_name,omitempty"`
+	Names   []Name   `json:"names,omitempty"`
+	Inode   ID       `json:"inode,omitzero"`
+	At      int64    `json:"at,string,omitempty"` // Dir's new mtime, if its entries change
+	Node    *NewNode `json:"node,omitempty"`
+	Attr    SetAttr  `json:"attr,omitzero"`
+	Size    int      `json:"size,omitempty"` // of Content
+	Content []byte   `json:"-"`
+}
+
+// BatchApplied is the response to a Batch.
+type BatchApplied struct {
+	Calls int `json:"calls"` // applied from the first on; at least 1
+	// Index, if not 0, is the entry that applied all calls. It has made the claims, and its inode
+	// IDs from the second on are reserved if that was asked for.
+	Index uint64 `json:"index,omitempty"`
+	// Attrs are the inodes that the calls changed, as read afterwards. Some may be missing.
+	Attrs []*Record `json:"attrs,omitempty"`
+}
+
+// ApplyBatch applies a prefix of the calls atomically. If the first is refused, that is the error.
+func (c *Client) ApplyBatch(ctx context.Context, b Batch) (*BatchApplied, error) {
+	k := &call{op: "batch", method: "POST", path: "/fs/delegations/batch", mutation: true}
+	body, err := json.Marshal(b)
+	if err != nil {
+		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})
+	}
+	k.query = url.Values{"json": {strconv.Itoa(len(body))}}
+	size := 0
+	for _, call := range b.Calls {
+		k.target, size = object.InodeID(call.Dir), size+len(call.Content)
+	}
+	body = slices.Grow(body, size)
+	for _, call := range b.Calls {
+		body = append(body, call.Content...)
+	}
+	k.body, k.size = bytes.NewReader(body), int64(len(body))
+	out := new(BatchApplied)
+	if err := c.doJSON(ctx, k, out); err != nil {
+		return nil, err
+	}
+	if out.Calls < 1 || out.Calls > len(b.Calls) || slices.Contains(out.Attrs, nil) {
+		return nil, k.fail(errNoRecord())
+	}
+	return out, nil
+}

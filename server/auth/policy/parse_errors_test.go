@@ -1,0 +1,19 @@
+package policy
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestParseErrorsLocateTheMistake(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"{\n\"Statement\": [\n{},]\n}":   "line 3",
+		"":                               "line 1",
+		`{"Statement": [{"Effect": 1}]}`: "Effect cannot be a JSON number",
+	} {
+		if _, err := Parse([]byte(text), ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}

@@ -1,0 +1,215 @@
+package server
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	machine "github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// restrictedHolder holds delegations for a user who may read two of three buckets.
+type restrictedHolder struct {
+	*fixture
+	user  *api.Client
+	roots map[string]object.InodeID
+	seq   uint64
+}
+
+func newRestrictedHolder(t *testing.T) *restrictedHolder {
+	h := &restrictedHolder{fixture: newFixture(t, Options{RequireAuth: true}), roots: map[string]object.InodeID{}}
+	ana := h.fixture.user("ana")
+	for bucket, role := range map[string]string{"hers": "read", "also": "read", "secret": "none"} {
+		b, err := h.client.CreateBucket(t.Context(), bucket, "admin")
+		check(t, err)
+		h.roots[bucket] = object.InodeID(b.Root)
+		h.grant("ana", bucket, role)
+	}
+	var err error
+	h.user, err = api.NewClient([]string{h.addr}, api.ClientOptions{Authorize: ana.Authorize()})
+	check(t, err)
+	t.Cleanup(h.user.Close)
+	return h
+}
+
+var testHolder = &api.Holder{ID: strings.Repeat("7", 32)}
+
+// acquire asks for a directory until it is delegated.
+func (h *restrictedHolder) acquire(dir object.InodeID) (page *api.DelegatedPage) {
+	h.t.Helper()
+	check(h.t, harness.Poll(h.t.Context(), time.Minute, func() (err error) {
+		h.seq++
+		if page, err = h.user.Delegate(api.WithHolder(h.t.Context(), testHolder), dir, h.seq, "", 100); err == nil && page.Grant == nil {
+			err = fmt.Errorf("directory %s is not delegated", dir)
+		}
+		return err
+	}))
+	return page
+}
+
+func (h *restrictedHolder) renews(g *api.Delegation) bool {
+	h.t.Helper()
+	h.seq++
+	resp, err := h.user.RenewDelegations(api.WithHolder(h.t.Context(), testHolder), h.roots["hers"],
+		api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: h.seq})
+	check(h.t, err)
+	return !resp.Ended
+}
+
+func TestDelegationEndsWithTheUsersAccess(t *testing.T) {
+	t.Parallel()
+	for name, revoke := range map[string]func(h *restrictedHolder){
+		"the grant is removed": func(h *restrictedHolder) { h.grant("ana", "hers", "none") },
+		"an ancestor moves to another bucket": func(h *restrictedHolder) {
+			check(h.t, h.client.Rename(h.t.Context(), h.roots["hers"], "a", h.roots["secret"], "a", api.RenameFlags{}))
+		},
+		"a policy denies something": func(h *restrictedHolder) {
+			const deny = `{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::hers/a/*"}]}`
+			check(h.t, h.client.SetXattr(h.t.Context(), h.roots["hers"], policy.Attribute, []byte(deny), false, false))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := newRestrictedHolder(t)
+			_, err := h.client.Put(t.Context(), "hers", "a/b/file", strings.NewReader("text"), api.PutOptions{})
+			check(t, err)
+			dir, err := h.client.Resolve(t.Context(), "hers", "a/b")
+			check(t, err)
+			grant := h.acquire(dir.ID).Grant
+			if other := h.acquire(h.roots["also"]).Grant; other.Epoch != grant.Epoch || !h.renews(grant) {
+				t.Fatal("the delegations ended while the user had access")
+			}
+			revoke(h)
+			check(t, harness.Poll(t.Context(), time.Minute, func() error {
+				if h.renews(grant) {
+					return fmt.Errorf("the delegation is still renewed")
+				}
+				return nil
+			}))
+			if page, err := h.user.Delegate(api.WithHolder(t.Context(), testHolder), dir.ID, h.seq+1, "", 100); err == nil {
+				t.Errorf("the user still lists the directory: %+v", page)
+			}
+			if !h.renews(h.acquire(h.roots["also"]).Grant) {
+				t.Error("the user gets no lasting delegation in the other bucket")
+			}
+		})
+	}
+}
+
+func TestDelegatedPageHidesInternalAttributes(t *testing.T) {
+	t.Parallel()
+	h := newRestrictedHolder(t)
+	o, err := h.client.Put(t.Context(), "hers", "file", strings.NewReader("text"), api.PutOptions{})
+	check(t, err)
+	for _, ino := range []object.InodeID{h.roots["hers"], object.InodeID(o.Inode)} {
+		for _, name := range []string{"trusted.bucketdb.private", "user.shown"} {
+			check(t, h.client.SetXattr(t.Context(), ino, name, []byte("x"), false, false))
+		}
+	}
+	page := h.acquire(h.roots["hers"])
+	for _, n := range []*object.Inode{page.Dir.Inode(), page.Entries[0].Attr.Inode()} {
+		if len(n.Xattrs) != 1 || n.Xattrs["user.shown"] == nil || n.Meta != nil {
+			t.Errorf("the page shows attributes %q and metadata %q", n.Xattrs, n.Meta)
+		}
+	}
+}
+
+func TestRestrictedMountUsesDelegations(t *testing.T) {
+	t.Parallel()
+	machine.FUSE(t)
+	h := newRestrictedHolder(t)
+	put := func(text string) {
+		_, err := h.client.Put(t.Context(), "hers", "dir/file", strings.NewReader(text), api.PutOptions{})
+		check(t, err)
+	}
+	put("first")
+	dir := h.mountHers(0)
+	reads := func(want string) error {
+		if _, err := os.ReadDir(filepath.Join(dir, "dir")); err != nil {
+			return err
+		}
+		got, err := os.ReadFile(filepath.Join(dir, "dir", "file"))
+		if err == nil && string(got) != want {
+			err = fmt.Errorf("the file has %q, want %q", got, want)
+		}
+		return err
+	}
+	check(t, harness.Poll(t.Context(), time.Minute, func() error {
+		if err := reads("first"); err != nil || h.node.DelegationStats().Grants > 0 {
+			return err
+		}
+		return fmt.Errorf("nothing is delegated")
+	}))
+	put("second")
+	if h.node.DelegationStats().Recalls == 0 {
+		t.Error("the PUT recalled nothing")
+	}
+	check(t, harness.Poll(t.Context(), time.Minute, func() error { return reads("second") }))
+}
+
+// Ending a claim recalls its directory, so a user must not be able to name another's.
+func TestUnclaimIgnoresForbiddenDirectories(t *testing.T) {
+	t.Parallel()
+	h := newRestrictedHolder(t)
+	h.grant("ana", "also", "write")
+	other := api.WithHolder(t.Context(), &api.Holder{ID: strings.Repeat("8", 32)})
+	for _, bucket := range []string{"secret", "hers", "also"} {
+		check(t, harness.Poll(t.Context(), time.Minute, func() error {
+			h.seq++
+			page, err := h.client.Delegate(other, h.roots[bucket], h.seq, "", 1)
+			if err == nil && page.Grant == nil {
+				err = fmt.Errorf("bucket %s is not delegated", bucket)
+			}
+			return err
+		}))
+		before := h.node.DelegationStats().Recalls
+		claims := []api.DirectoryClaim{{Dir: api.ID(h.roots[bucket]), Index: 1}}
+		check(t, h.user.Unclaim(api.WithHolder(t.Context(), testHolder), claims))
+		if recalled := h.node.DelegationStats().Recalls > before; recalled != (bucket == "also") {
+			t.Errorf("bucket %s: recalled is %v", bucket, recalled)
+		}
+	}
+}
+
+func TestRestrictedMountDefersCreates(t *testing.T) {
+	t.Parallel()
+	machine.FUSE(t)
+	h := newRestrictedHolder(t)
+	h.grant("ana", "hers", "write")
+	dir := h.mountHers(time.Second)
+	// A stall can end a claim, or outlast the delay of a create. Then try another directory.
+	check(t, harness.Poll(t.Context(), time.Minute, func() error {
+		h.seq++
+		sub := fmt.Sprint(h.seq)
+		check(t, os.Mkdir(filepath.Join(dir, sub), 0o755))
+		for _, name := range []string{"first", "second", "third"} {
+			check(t, os.WriteFile(filepath.Join(dir, sub, name), []byte(name), 0o644))
+		}
+		n, err := h.client.Resolve(t.Context(), "hers", sub+"/third")
+		check(t, err)
+		if n.Size != int64(len("third")) {
+			t.Fatalf("the closed file has %d bytes", n.Size)
+		}
+		if n.ID == object.NewInodeID(n.ID.Partition(), n.ID.Born(), 0) {
+			return fmt.Errorf("inode %s was not chosen by the mount", n.ID)
+		}
+		return nil
+	}))
+}
+
+// mountHers mounts the bucket "hers" for the restricted user.
+func (h *restrictedHolder) mountHers(ttl time.Duration) (dir string) {
+	dir = h.t.TempDir()
+	m, err := fs.Mount(h.t.Context(), fs.Options{Backend: fs.NewBackend(h.user), Bucket: "hers", Dir: dir, CacheTTL: ttl})
+	check(h.t, err)
+	h.t.Cleanup(func() { check(h.t, m.Unmount()) })
+	return dir
+}

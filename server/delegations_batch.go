@@ -1,0 +1,121 @@
+package server
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+var batchOps = map[string]replication.DelegatedOp{
+	api.BatchCreate: replication.DelegatedCreate, api.BatchUnlink: replication.DelegatedUnlink,
+	api.BatchRename: replication.DelegatedRename, api.BatchSetAttr: replication.DelegatedSetAttr,
+	api.BatchClaim: replication.DelegatedClaim,
+}
+
+// batch is POST /fs/delegations/batch?json=. The route needs the write role on all buckets, which
+// allows each of the calls; none of them can reach the directory of all buckets.
+func (s delegationAPI) batch(c *gin.Context) error {
+	if _, err := requireHolder(c); err != nil {
+		return err
+	}
+	q, err := query(c)
+	if err != nil {
+		return err
+	}
+	length, err := httpx.IntParam(q, "json", 0, 1, api.MaxBatchBytes)
+	if err != nil {
+		return err
+	}
+	ctx, err := unconditional(c)
+	if err != nil {
+		return err
+	}
+	body, err := s.readBatch(c)
+	if err != nil {
+		return err
+	}
+	batch, err := parseBatch(body, int(length))
+	if err != nil {
+		return err
+	}
+	applied, err := s.delegationStore.ApplyBatch(ctx, batch)
+	if err != nil {
+		return err
+	}
+	for _, call := range batch.Calls[:applied.Calls] {
+		s.metrics.received.Add(float64(len(call.Content)))
+	}
+	out := api.BatchApplied{Calls: applied.Calls, Index: applied.Index}
+	for _, n := range applied.Inodes {
+		out.Attrs = append(out.Attrs, s.withRoom(c, n).Record())
+	}
+	return s.writeJSON(c, http.StatusOK, out)
+}
+
+func (s delegationAPI) readBatch(c *gin.Context) ([]byte, error) {
+	body, size, err := s.openWhole(c)
+	if err != nil {
+		return nil, err
+	}
+	buf := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), api.MaxBatchBytes)+bytes.MinRead))
+	if _, err = buf.ReadFrom(io.LimitReader(body, api.MaxBatchBytes+1)); err == nil && buf.Len() > api.MaxBatchBytes {
+		err = tooLarge(api.MaxBatchBytes)
+	}
+	return buf.Bytes(), err
+}
+
+// parseBatch parses an api.Batch of the given length, followed by the contents of its files.
+func parseBatch(body []byte, length int) (out replication.DelegatedBatch, err error) {
+	errLengths := object.Errorf(object.KindInvalid, "the length of the JSON and the sizes in it do not add up to the body's %d bytes", len(body))
+	if length < 0 || length > len(body) {
+		return out, errLengths
+	}
+	var in api.Batch
+	if err := decodeJSON("batch", body[:length], &in); err != nil {
+		return out, err
+	}
+	rest, names := body[length:], 0
+	for _, call := range in.Calls {
+		if call.Size < 0 || call.Size > len(rest) {
+			return out, errLengths
+		}
+		if names += len(call.Names); names > api.MaxBatchNames || len(out.Calls) == api.MaxBatchCalls {
+			return out, object.Errorf(object.KindInvalid, "a batch has up to %d calls, and claims up to %d names", api.MaxBatchCalls, api.MaxBatchNames)
+		}
+		call.Content, rest = rest[:call.Size], rest[call.Size:]
+		parsed, err := callOf(call)
+		if err != nil {
+			return out, err
+		}
+		out.Calls = append(out.Calls, parsed)
+	}
+	if out.Reserve = in.Reserve; len(rest) > 0 {
+		return out, errLengths
+	}
+	return out, nil
+}
+
+func callOf(in api.BatchCall) (out replication.DelegatedCall, err error) {
+	out = replication.DelegatedCall{Op: batchOps[in.Op], Dir: object.InodeID(in.Dir), Inode: object.InodeID(in.Inode),
+		Name: string(in.Name), NewName: string(in.NewName), At: in.At, Content: in.Content}
+	if out.Op == 0 {
+		return out, object.Errorf(object.KindInvalid, "%q is not an operation of a batch: use create, unlink, rename, setattr or claim", in.Op)
+	}
+	for _, name := range in.Names {
+		out.Names = append(out.Names, string(name))
+	}
+	if in.Node != nil {
+		if out.Node, err = nodeOf(*in.Node); err != nil {
+			return out, err
+		}
+	}
+	out.Attr, err = setAttrOf(in.Attr)
+	return out, err
+}

@@ -1,0 +1,166 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// batcher sends batches as a holder that has reserved inode IDs in the bucket "assets".
+type batcher struct {
+	*fixture
+	ctx       context.Context
+	dir, next api.ID
+}
+
+func newBatcher(f *fixture) *batcher {
+	f.putBytes("old", []byte("old"))
+	dir, err := f.client.Resolve(f.t.Context(), "assets", "")
+	check(f.t, err)
+	b := &batcher{fixture: f, dir: api.ID(dir.ID), ctx: api.WithHolder(f.t.Context(), &api.Holder{ID: strings.Repeat("a", 32)})}
+	resp, err := f.client.ApplyBatch(b.ctx, api.Batch{Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: b.dir}}})
+	check(f.t, err)
+	b.next = api.ID(object.NewInodeID(dir.ID.Partition(), resp.Index, 1))
+	return b
+}
+
+func (b *batcher) create(dir api.ID, name string, typ object.FileType, content []byte) api.BatchCall {
+	b.next++
+	return api.BatchCall{Op: api.BatchCreate, Dir: dir, Name: api.Name(name), Inode: b.next,
+		Node: &api.NewNode{Type: api.Type(typ), Mode: 0o755}, Size: len(content), Content: content}
+}
+
+func (b *batcher) file(name string) api.BatchCall {
+	return b.create(b.dir, name, object.TypeRegular, []byte(name))
+}
+
+func (b *batcher) wantApplied(want int, calls ...api.BatchCall) *api.BatchApplied {
+	b.t.Helper()
+	resp, err := b.client.ApplyBatch(b.ctx, api.Batch{Calls: calls})
+	if check(b.t, err); resp.Calls != want {
+		b.t.Fatalf("%d calls were applied, want %d", resp.Calls, want)
+	}
+	return resp
+}
+
+func (b *batcher) wantRefused(kind object.Kind, calls ...api.BatchCall) {
+	b.t.Helper()
+	if _, err := b.client.ApplyBatch(b.ctx, api.Batch{Calls: calls}); !object.IsKind(err, kind) {
+		b.t.Errorf("got %v, want kind %s", err, kind)
+	}
+}
+
+func TestBatchAppliesAPrefixInOneEntry(t *testing.T) {
+	t.Parallel()
+	keys := filepath.Join(t.TempDir(), "keys")
+	check(t, os.WriteFile(keys, []byte("one:"+strings.Repeat("A", 43)+"=\n"), 0o600))
+	b := newBatcher(newFixture(t, Options{}, func(c *replication.Config) { c.EncryptionKeyFile = keys }))
+	_, err := b.client.SetEncryption(t.Context(), "assets", true)
+	check(t, err)
+	content := noise(rand.New(rand.NewPCG(1, 2)), 100<<10)
+	sub := b.create(b.dir, "sub", object.TypeDirectory, nil)
+	large, small := b.create(sub.Inode, "large", object.TypeRegular, content), b.file("small")
+	resp := b.wantApplied(3, sub, large, small)
+	for _, r := range resp.Attrs {
+		n, err := b.node.GetAttr(t.Context(), r.Inode().ID)
+		if check(t, err); n.Change != resp.Index || n.IsDir() == (n.SSE != nil) {
+			t.Errorf("the entry %d has left %+v", resp.Index, n)
+		}
+	}
+	if len(resp.Attrs) != 4 {
+		t.Errorf("the response has %d inodes", len(resp.Attrs))
+	}
+	b.wantContent(object.InodeID(large.Inode), content)
+
+	t.Log("a refusal ends the batch, and calls by name apply only to their own file")
+	first, taken, last := b.file("first"), b.file("old"), b.file("last")
+	b.wantApplied(1, first, taken, last)
+	b.wantRefused(object.KindExists, taken, last)
+	b.wantRefused(object.KindConflict, api.BatchCall{Op: api.BatchUnlink, Dir: b.dir, Name: "old", Inode: taken.Inode})
+	b.wantRefused(object.KindConflict, api.BatchCall{Op: api.BatchRename, Dir: b.dir, Name: "old", NewName: "new", Inode: taken.Inode})
+	b.wantRefused(object.KindExists, api.BatchCall{Op: api.BatchRename, Dir: b.dir, Name: "first", NewName: "old", Inode: first.Inode})
+
+	t.Log("a repeated request returns its first result")
+	ctx, token := b.client.Keep(b.ctx)
+	defer token.Done()
+	b.ctx = ctx
+	more := b.create(b.dir, "more", object.TypeRegular, content)
+	b.wantApplied(2, last, more)
+	b.wantApplied(2, last, more)
+	b.wantContent(object.InodeID(more.Inode), content)
+}
+
+func TestBatchKeepsVersionsAndQuotas(t *testing.T) {
+	t.Parallel()
+	b := newBatcher(newFixture(t, Options{}))
+	f := b.file("f")
+	b.wantApplied(1, f)
+	_, err := b.client.SetVersioning(t.Context(), "assets", true)
+	check(t, err)
+	sub := b.create(b.dir, "sub", object.TypeDirectory, nil)
+	b.wantApplied(1, api.BatchCall{Op: api.BatchUnlink, Dir: b.dir, Name: "f", Inode: f.Inode}, sub)
+	b.wantApplied(1, sub)
+	if versions, _, err := b.client.EarlierVersions(t.Context(), object.InodeID(b.dir), "f", "", 10); err != nil || len(versions) != 1 {
+		t.Errorf("the unlink has kept %d versions, %v", len(versions), err)
+	}
+	if resp := b.wantApplied(1, api.BatchCall{Op: api.BatchClaim, Dir: b.dir}); resp.Index != 0 {
+		t.Error("a claim was granted in a versioned bucket")
+	}
+	_, err = b.client.SetQuota(t.Context(), "assets", api.Quota{Bytes: 1000})
+	check(t, err)
+	b.wantRefused(object.KindQuota, b.create(sub.Inode, "large", object.TypeRegular, make([]byte, 2000)))
+}
+
+func TestBatchRefusesBadInput(t *testing.T) {
+	t.Parallel()
+	b := newBatcher(newFixture(t, Options{}))
+	for _, spoil := range []func(*api.BatchCall){
+		func(c *api.BatchCall) { c.Op = "chmod" },
+		func(c *api.BatchCall) { c.Name = "a/b" },
+		func(c *api.BatchCall) { c.Dir = api.ID(object.RootInode) },
+		func(c *api.BatchCall) { c.Inode = 0 },
+		func(c *api.BatchCall) { c.Inode += 1000 },
+		func(c *api.BatchCall) { c.Node = nil },
+		func(c *api.BatchCall) { c.Node.Type = api.Type(object.TypeDirectory) },
+		func(c *api.BatchCall) { c.Size++ },
+		func(c *api.BatchCall) { c.Size-- },
+		func(c *api.BatchCall) { c.Attr.Meta = map[string]string{"owner": "me"} },
+	} {
+		call := b.file("f")
+		spoil(&call)
+		b.wantRefused(object.KindInvalid, call)
+	}
+	b.wantRefused(object.KindInvalid)
+	b.wantRefused(object.KindTooLarge, b.create(b.dir, "f", object.TypeRegular, make([]byte, api.MaxBatchBytes)))
+}
+
+func FuzzParseBatch(f *testing.F) {
+	list, err := json.Marshal(api.Batch{Calls: []api.BatchCall{{Op: api.BatchCreate, Dir: 1, Size: 4}, {Op: api.BatchClaim, Dir: 1}}})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(append(list, "text"...), len(list))
+	f.Add(list, len(list))
+	f.Fuzz(func(t *testing.T, body []byte, length int) {
+		batch, err := parseBatch(body, length)
+		if err != nil {
+			return
+		}
+		var contents []byte
+		for _, call := range batch.Calls {
+			contents = append(contents, call.Content...)
+		}
+		if !bytes.Equal(contents, body[length:]) {
+			t.Errorf("the contents are %q", contents)
+		}
+	})
+}
