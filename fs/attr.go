@@ -72,6 +72,7 @@ func (am *attrManager) fillAttr(a *fuse.Attr, n *object.Inode) {
 
 // fillStat is fillAttr for the replies that programs see through stat(2).
 func (am *attrManager) fillStat(a *fuse.Attr, n *object.Inode) {
+	am.reader.noteSmallFile(n)
 	am.inval.beforeSize(n)
 	am.nodes.NoteStat(n)
 	am.fillAttr(a, n)
@@ -310,7 +311,7 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 	fl := am.files.get(ino)
 	if fl != nil {
 		fl.mu.Lock()
-		unflushed := fl.isDirty()
+		unflushed := fl.isDirty() || fl.keepsOwner(a)
 		if a.Mode != nil {
 			fl.suidKiller.active = false // this mode supersedes the writer's change
 		}
@@ -346,6 +347,14 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 		am.nodes.AdvancePages(ino, 0, 0)
 	}
 	return am.files.overlay(n), nil
+}
+
+// keepsOwner reports whether a gives an empty file that is open for writing the owner that it has.
+// SQLite does that to each journal, and it can wait for the first flush. The caller holds fl.mu.
+func (fl *file) keepsOwner(a api.SetAttr) bool {
+	uid, gid := a.UID, a.GID
+	a.UID, a.GID = nil, nil
+	return a.IsZero() && fl.unclosed > 0 && fl.base.Size == 0 && uid != nil && *uid == fl.base.UID && gid != nil && *gid == fl.base.GID
 }
 
 // setattrLocally applies a to the dirty layer. It returns nil if the file was closed meanwhile.

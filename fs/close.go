@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"context"
 	"syscall"
 
@@ -20,7 +21,8 @@ func (h *handle) noteClose() {
 	}
 }
 
-// Flush implements close(2) of one descriptor. Earlier writes are durable when it succeeds.
+// Flush implements close(2) of one descriptor. Earlier writes are durable when it succeeds, or
+// with Options.Writeback at least queued.
 func (f *filesystem) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	h := f.handles.file(in.Fh)
 	if h == nil {
@@ -47,7 +49,7 @@ func (wb *writeback) flushHandle(by caller, h *handle) fuse.Status {
 	h.file.mu.Lock()
 	seen := h.lossesSeen
 	h.file.mu.Unlock()
-	return wb.flushFor(by, h.file, &seen)
+	return wb.flushAndCommit(by, h.file, &seen, true)
 }
 
 // Fsync makes the file's content and attributes durable.
@@ -64,9 +66,20 @@ func (f *filesystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status
 }
 
 func (wb *writeback) flushFor(by caller, fl *file, seen *uint64) fuse.Status {
+	return wb.flushAndCommit(by, fl, seen, false)
+}
+
+func (wb *writeback) flushAndCommit(by caller, fl *file, seen *uint64, closing bool) fuse.Status {
 	ctx, stop := wb.beginWait(by)
 	defer stop()
 	err := wb.flushAndReport(ctx, fl, seen)
+	if err == nil { // a file without content has yet to be created
+		err = wb.commitFile(ctx, fl.ino, closing)
+		// Its queued create may have failed meanwhile, and another fsync may have taken that report.
+		if wb.opts.Writeback && !closing {
+			err = cmp.Or(fl.takeLoss(seen), err)
+		}
+	}
 	if err != nil && ctx.Err() == nil {
 		fl.noteReported(by)
 	}
@@ -115,6 +128,7 @@ func (ft *fileTable) release(h *handle, leave func()) {
 		err = ft.writeback.flush(context.Background(), h.file)
 		lost, closed = ft.closeFile(h.file, h.write, err)
 	}
+	ft.afterClose(h.file.ino)
 	if lost != nil {
 		ft.log.Error("unflushed changes to a closed file were lost; write them again", "inode", h.file.ino,
 			"bytes", lost.Bytes, "attributes", !lost.Attr.IsZero(), "error", err)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -20,7 +21,19 @@ type dirLister struct {
 	*core
 	memory *membuf.Limiter // for cached pages
 	hidden atomic.Int64    // entries dropped by filterVisible
+
+	lookups [64]atomic.Uint32 // see lookupsIn
 }
+
+// lookupsIn returns the counter of lookups in a directory. Directories share counters, which at
+// worst fetches attributes that nobody uses.
+func (dl *dirLister) lookupsIn(dir object.InodeID) *atomic.Uint32 {
+	return &dl.lookups[uint64(dir)%uint64(len(dl.lookups))]
+}
+
+// usesAttrs reports whether the program seems to stat the entries while it lists them. The caller
+// holds d.mu.
+func (dl *dirLister) usesAttrs(d *dirHandle) bool { return dl.lookupsIn(d.ino).Load() != d.lookups }
 
 // pageSize is how many entries one request lists.
 const pageSize = 1000
@@ -60,13 +73,15 @@ type dirHandle struct {
 	short   []bool     // short[p] fixes page p's length, so that positions are stable
 	last    int        // the last page, or -1 if not known yet
 	pages   map[int]*dirPage
+	lookups uint32 // lookupsIn at the last rewind
 }
 
 // dirPage is one page of a listing, without the entries that no path can name.
 type dirPage struct {
 	entries []object.DirEntry
 	stamp   icache.Stamp
-	memory  int64 // bytes charged to dirLister.memory
+	memory  int64            // bytes charged to dirLister.memory
+	probe   *object.DirEntry // the entry, if any, that is left to a lookup; see ReadDirPlus
 }
 
 // rewind discards the cached pages. The caller holds d.mu or is the only user of d.
@@ -75,6 +90,7 @@ func (dl *dirLister) rewind(d *dirHandle) {
 		dl.memory.Release(p.memory)
 	}
 	d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{}
+	d.lookups = dl.lookupsIn(d.ino).Load()
 }
 
 // OpenDir opens a listing without sending a request.
@@ -102,6 +118,11 @@ func (f *filesystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.
 }
 
 // ReadDirPlus lists names with attributes, so that find and ls -l need no lookup per file.
+//
+// The first page always has attributes. The kernel's own choice (READDIRPLUS_AUTO) would stop after
+// one reply for programs that list first and stat later, as find and tar do. Later pages have them
+// only after a lookup in the directory, so that listing a large one for its names stays cheap. To
+// provoke that lookup, the first entry of a directory with several pages has no attributes.
 func (f *filesystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	return f.dirs.list(cancel, in, true, func(e fuse.DirEntry, d *object.DirEntry, p *dirPage) bool {
 		entry := out.AddDirLookupEntry(e)
@@ -110,8 +131,11 @@ func (f *filesystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *f
 		}
 		// Listings omit extended attributes, including ACLs, so entries that have any are left to a
 		// lookup.
-		if d != nil && d.Attr != nil && d.Plain && f.cache.Fresh(p.stamp) {
+		if d != nil && d != p.probe && d.Attr != nil && d.Plain && f.cache.Fresh(p.stamp) {
 			f.attrs.fillEntry(entry, d.Attr, p.stamp.Gen, f.inodeID(in.NodeId), d.Name)
+			left := max(0, f.cache.TTL()-time.Since(p.stamp.At))
+			entry.SetEntryTimeout(min(left, entry.EntryTimeout()))
+			entry.SetAttrTimeout(min(left, entry.AttrTimeout()))
 		}
 		return true
 	})
@@ -153,7 +177,7 @@ func (dl *dirLister) list(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, ad
 		number, i = int((pos-firstEntry)/pageSize), int((pos-firstEntry)%pageSize)+1
 	}
 	for added, first := false, number; ; number, i = number+1, 0 {
-		page, err := dl.page(ctx, d, number, plus)
+		page, err := dl.page(ctx, d, number, plus && (number == 0 || dl.usesAttrs(d)))
 		switch {
 		case err != nil && added:
 			return fuse.OK // the next call returns the error
@@ -228,6 +252,9 @@ func (dl *dirLister) page(ctx context.Context, d *dirHandle, number int, plus bo
 	}
 	if err != nil {
 		return nil, err
+	}
+	if number == 0 && next != "" && len(p.entries) > 0 {
+		p.probe = &p.entries[0]
 	}
 	if next == "" {
 		d.last = number

@@ -5,10 +5,12 @@ import (
 	"io"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 )
 
 // Under memory pressure listing pages are short, but names and positions stay correct.
@@ -54,4 +56,47 @@ func TestShortListingPagesKeepPositions(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%d of %d names were listed while they were removed", len(got), len(want))
 	}
+}
+
+func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
+	// list fills a directory before it is mounted, and lists it, calling each for every name.
+	list := func(files int, each func(dir, name string)) (*fstest.Fake, *fs.Server) {
+		dir, fake, s := mount(t, func(o *fs.Options) {
+			o.CacheTTL = time.Hour // however slow the machine is
+			fake := o.Backend.(*fstest.Fake)
+			for i := range files {
+				fake.PutRaw(root(t, fake), fmt.Sprintf("%04d", i), nil)
+			}
+		})
+		fake.Calls()
+		fd, buf, listed := openBare(t, dir, unix.O_RDONLY), make([]byte, 4096), 0
+		for n := 1; n > 0; {
+			var err error
+			n, err = unix.Getdents(fd, buf)
+			ok(t, err)
+			_, _, names := unix.ParseDirent(buf[:n], -1, nil)
+			for _, name := range names {
+				listed++
+				each(dir, name)
+			}
+		}
+		if listed != files {
+			t.Fatalf("%d of %d names were listed", listed, files)
+		}
+		return fake, s
+	}
+	skip := func(_, _ string) {}
+	// A stall of the event stream invalidates listings, and then the case is repeated.
+	eventually(t, "the kernel has the root and every file of a single page", func() bool {
+		_, s := list(900, skip)
+		return fs.Inodes(s) == 1+900
+	})
+	if _, s := list(2100, skip); fs.Inodes(s) > 1000 {
+		t.Errorf("a listing of names left %d inodes in the kernel, want only the first page", fs.Inodes(s))
+	}
+	eventually(t, "listing with stat costs one listing and one lookup for each page", func() bool {
+		fake, _ := list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
+		calls := fake.Calls()
+		return calls["readdir"] == 3 && calls["lookup"] == 3 // the probe, and the last name of two pages
+	})
 }

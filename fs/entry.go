@@ -30,16 +30,14 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
 	dir := f.inodeID(in.NodeId)
+	f.dirs.lookupsIn(dir).Add(1)
 	dots := name == "." || name == ".."
-	if !dots && f.cache.Absent(dir, name) > 0 && f.cache.StreamOpen.Load() {
-		return fuse.ENOENT
-	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	if dots {
 		return f.lookupByHandle(ctx, dir, name, out)
 	}
-	n, gen, until, err := f.cache.Lookahead.Lookup(ctx, dir, name)
+	n, gen, until, err := f.resolve(ctx, dir, name)
 	f.retries.noteLookup(in.Pid, n)
 	switch {
 	case err == nil:
@@ -56,22 +54,41 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	return status(err)
 }
 
-// create creates an inode under a new name. It is never deferred, because O_EXCL and lock files
-// depend on the name existing when it returns.
-func (f *filesystem) create(ctx context.Context, dir object.InodeID, name string, node api.NewNode) (*object.Inode, fuse.Status) {
+// resolve looks a name up, from a delegation or else from what was cached within the TTL. It also
+// returns the generation at which the result was requested, and when it expires.
+func (f *filesystem) resolve(ctx context.Context, dir object.InodeID, name string) (n *object.Inode, gen uint64, until time.Time, err error) {
+	gen, until = f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	n, known := f.lookupDelegated(ctx, dir, name)
+	switch {
+	case n != nil:
+		return n, gen, until, nil
+	case known, f.cache.Absent(dir, name) > 0 && f.cache.StreamOpen.Load():
+		return nil, gen, until, errNoEntry
+	}
+	return f.cache.Lookahead.Lookup(ctx, dir, name)
+}
+
+// create creates an inode under a new name. Every client finds the name once it returns: O_EXCL and
+// lock files depend on that. mayDefer is as for makeEntry.
+func (f *filesystem) create(ctx context.Context, dir object.InodeID, name string, node api.NewNode, mayDefer bool) (*object.Inode, fuse.Status) {
 	if len(name) > object.MaxName {
 		return nil, fuse.Status(syscall.ENAMETOOLONG)
 	}
 	undo := f.inval.announce(dir, name, false)
 	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
-	n, parent, err := f.backend.Make(ctx, dir, name, node)
-	f.cacheParent(parent, gen, until)
-	if err != nil {
+	made, err := f.makeEntry(ctx, object.Spot{Dir: dir, Name: name}, node, mayDefer)
+	switch {
+	case err != nil:
+		f.cacheParent(nil, gen, until)
 		undo()
 		return nil, status(err)
+	case made.Provisional:
+		f.cache.InvalidateDir(dir)
+	default:
+		f.cacheParent(made.Parent, gen, until)
 	}
-	f.inval.noteOwn(n)
-	return n, fuse.OK
+	f.inval.noteOwn(made.Inode)
+	return made.Inode, fuse.OK
 }
 
 // makeNode is create for inodes that are not opened at once.
@@ -87,7 +104,7 @@ func (f *filesystem) makeNode(cancel <-chan struct{}, in *fuse.InHeader, name st
 		more(&node)
 	}
 	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
-	n, st := f.create(ctx, f.inodeID(in.NodeId), name, node)
+	n, st := f.create(ctx, f.inodeID(in.NodeId), name, node, false)
 	if st == fuse.OK {
 		f.attrs.fillEntry(out, n, gen, f.inodeID(in.NodeId), name)
 		if n.IsDir() {

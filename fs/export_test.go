@@ -96,3 +96,6 @@ func (wb *writeback) change(fl *file, do func(l *dirty.Layer, now int64)) *objec
 
 // ShortExitTimeout releases exiting processes after one second.
 func ShortExitTimeout(o *Options) { o.exitTimeout = time.Second }
+
+// AwaitResponsesForever lets events wait for the responses of local writes, however slow the test.
+func AwaitResponsesForever(s *Server) { s.fs.inval.responseWait.Store(int64(time.Hour)) }

@@ -30,8 +30,13 @@ type file struct {
 	grownSize atomic.Int64
 	appenders atomic.Int32    // handles that write with direct I/O
 	cached    icache.OpenFile // shared with the inode table
+	exclusive atomic.Bool     // it was created with O_EXCL
 	stuck     atomic.Bool     // a page invalidation has timed out and is still running
 	pages     pageTracker
+	// drops counts the times that the pages were dropped without a newer base. checked is its value
+	// when base was last fetched for that reason.
+	drops, checked atomic.Uint64
+	polled         atomic.Uint64 // the latest version for which a poll dropped the pages
 
 	waitingSince atomic.Pointer[time.Time] // since when flushAfterClose has had no success
 
@@ -196,7 +201,8 @@ func (ft *fileTable) closeFile(fl *file, write bool, flushErr error) (lost *dirt
 
 // update adopts n as the base unless that is already as new. The caller holds fl.mu.
 func (fl *file) update(n *object.Inode) {
-	if fl.base != nil && n.Change <= fl.base.Change {
+	// The provisional states of a queued file share a Change.
+	if fl.base != nil && cmp.Or(cmp.Compare(n.Change, fl.base.Change), cmp.Compare(n.Ctime, fl.base.Ctime)) <= 0 {
 		return // an equal one may come from a listing, without extended attributes
 	}
 	if fl.base != nil {

@@ -6,23 +6,19 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/delegation"
 	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/lease"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 var errStopped = &object.Error{Kind: object.KindUnavailable, Err: errors.New("the mount is shutting down")}
@@ -46,6 +42,13 @@ type core struct {
 	log        *slog.Logger
 	root       object.InodeID
 	mapsDirect bool // direct I/O files can be mapped (Linux 6.6); set before the first request
+
+	// Both are nil if the mount uses no delegations. Otherwise backend leads to delegated.
+	delegations  *delegation.Cache
+	delegated    *delegatedBackend
+	lostCreates  lostCreates
+	callsFailed  atomic.Bool   // a queued call has failed since the last fsync
+	callFailures atomic.Uint64 // all that have failed
 
 	nodes     *icache.Table
 	cache     *icache.Cache
@@ -75,6 +78,7 @@ func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
 	c.ctx, c.quit = context.WithCancel(context.Background())
 	c.nodes.Remember(root) // the kernel references it without a lookup, and never forgets it
 	f := &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), core: c}
+	c.useDelegations(user)
 	f.restrict(user)
 
 	c.cache = icache.NewCache(c.nodes, c.backend, o.CacheTTL)
@@ -84,8 +88,8 @@ func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
 	c.reader = &fileReader{core: c, budget: readahead.NewBudget(o.MemoryBytes / 2)}
 	c.writeback = newWriteback(c)
 	c.space = &spaceReserver{core: c, lastSpace: make(chan struct{}, 1)}
-	c.locks = &lockManager{core: c}
-	c.inval = newInvalidator(c)
+	c.locks = newLockManager(c)
+	c.inval = newInvalidator(c, user)
 	c.holds = lease.NewHolds(c.backend, c.log)
 	c.leases = lease.NewSession(c.backend, c.log, c.locks.revokeAll, c.locks.afterRevoke)
 	c.atimes = newAtimeBatcher(c)
@@ -101,8 +105,8 @@ func (c *core) runHolds() {
 // start launches the background goroutines.
 func (f *filesystem) start() {
 	for _, run := range []func(){
-		f.runHolds, f.inval.run, f.inval.listen, f.inval.runRecalls, f.writeback.run, f.atimes.run,
-		func() { f.leases.Run(f.ctx) }, f.space.run, f.sweepSillyNames,
+		f.runHolds, f.inval.run, f.inval.listen, f.inval.runRecalls, f.inval.runPolls, f.writeback.run, f.atimes.run,
+		func() { f.leases.Run(f.ctx) }, f.space.run, f.sweepSillyNames, f.locks.runRecalls,
 	} {
 		f.wg.Go(run)
 	}
@@ -113,6 +117,9 @@ func (f *filesystem) stop() {
 	f.atimes.flush(atimeShutdownWait)
 	f.holds.ReleaseAll(f.beginShutdown)
 	f.removeSillyNames()
+	if f.delegations != nil {
+		f.delegations.Close()
+	}
 	f.leases.Close(f.beginShutdown)
 	f.quit()
 	f.wg.Wait()
@@ -142,53 +149,8 @@ func (c *core) inodeID(id uint64) object.InodeID {
 	return object.InodeID(id)
 }
 
-// begin returns the context of one operation, and the function that ends it. The context expires at
-// OpTimeout (EIO), or soon after an interrupt (EINTR).
-func (c *core) begin(by caller) (context.Context, func()) {
-	start := time.Now()
-	c.leases.Current() // expire a stale lease first, for example after the machine was suspended
-	ctx, span := traceOp(c.ctx)
-	ctx, stop := context.WithCancelCause(ctx)
-	ctx, done := context.WithTimeout(ctx, c.opts.OpTimeout)
-	if by.interrupted == nil {
-		return ctx, func() { c.metrics.observe(ctx, start); span.End(context.Cause(ctx)); done(); stop(nil) }
-	}
-	// Most operations end before signalAfter, and a goroutine for each would cost more than some of
-	// them.
-	watch := time.AfterFunc(signalAfter, func() { interruptible(ctx, by, stop) })
-	return ctx, func() { c.metrics.observe(ctx, start); span.End(context.Cause(ctx)); watch.Stop(); done(); stop(nil) }
-}
-
-// traceOp starts a span named after the function that called begin: a FUSE handler such as Lookup,
-// or an internal step.
-func traceOp(ctx context.Context) (context.Context, tracing.Span) {
-	if !tracing.On() {
-		return ctx, tracing.Span{}
-	}
-	name := "operation"
-	if pc, _, _, ok := runtime.Caller(2); ok {
-		// package.(*type).name, and .func1 in a closure.
-		_, name, _ = strings.Cut(runtime.FuncForPC(pc).Name(), ").")
-		name, _, _ = strings.Cut(name, ".")
-	}
-	return tracing.Root(ctx, tracing.Internal, "mount."+name)
-}
-
-// beginShutdown returns the context for cleanup requests at unmount. It has a deadline even if
-// OpTimeout is Forever, because the cluster cleans up by itself eventually.
-func (c *core) beginShutdown() (context.Context, func()) {
-	ctx, done := c.begin(caller{})
-	short, stop := context.WithTimeout(ctx, DefaultOpTimeout)
-	return short, func() { stop(); done() }
-}
-
 // Access is left to the kernel (default_permissions).
 func (f *filesystem) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.ENOSYS }
-
-// Ioctl supports nothing. cp --reflink=auto expects ENOTTY for FICLONE.
-func (f *filesystem) Ioctl(<-chan struct{}, *fuse.IoctlIn, []byte, *fuse.IoctlOut, []byte) fuse.Status {
-	return fuse.Status(syscall.ENOTTY)
-}
 
 // Forget drops kernel references to an inode.
 func (f *filesystem) Forget(nodeid, nlookup uint64) { f.nodes.Forget(f.inodeID(nodeid), nlookup) }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -27,6 +28,8 @@ const (
 	maxUnlinked = 64
 	// reconnectDelay is the delay between attempts to open the event stream.
 	reconnectDelay = 500 * time.Millisecond
+	// refusedDelay replaces it after a node, which may be older, refused a stream of names.
+	refusedDelay = 30 * time.Second
 )
 
 // invalidation tells the kernel to drop a name in directory ino or, if name is empty, the
@@ -67,9 +70,14 @@ type nameChange struct {
 type invalidator struct {
 	*core
 	kernel       *fuse.Server
+	namesOnly    bool                // the user's stream reports only changes to names
+	listening    atomic.Bool         // the stream is open, of either kind
 	begun        atomic.Bool         // the stream has been open at some time
 	wake         wait.Signal         // the queue has work
 	recallNeeded wait.Signal         // events were lost
+	stalled      wait.Signal         // events are late
+	tracksPages  bool                // see tracksPages
+	responseWait atomic.Int64        // a time.Duration; only tests change it
 	linkChecks   *semaphore.Weighted // bounds the checks in dropEntry
 
 	mu         sync.Mutex              // guards the fields below
@@ -82,10 +90,13 @@ type invalidator struct {
 	announced map[nameChange]int
 }
 
-func newInvalidator(c *core) *invalidator {
+func newInvalidator(c *core, user api.Login) *invalidator {
 	own, _ := simplelru.NewLRU[logEntry, struct{}](maxOwnChanges, nil) // the size is valid
-	return &invalidator{core: c, wake: wait.NewSignal(), recallNeeded: wait.NewSignal(), queue: map[invalidation]uint64{}, ownChanges: own,
-		announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked)}
+	iv := &invalidator{core: c, wake: wait.NewSignal(), recallNeeded: wait.NewSignal(), queue: map[invalidation]uint64{}, ownChanges: own,
+		announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked), stalled: wait.NewSignal(),
+		tracksPages: tracksPages(c.opts, user), namesOnly: readsSome(user)}
+	iv.responseWait.Store(int64(responseWait))
+	return iv
 }
 
 // noteOwn records a local change by the inode that it returned.
@@ -109,7 +120,7 @@ func (iv *invalidator) isOwn(c logEntry) bool {
 // event never arrives can hide one remote change of that name, for one TTL.
 func (iv *invalidator) announce(dir object.InodeID, name string, removed bool) (undo func()) {
 	iv.cache.NoteName(dir, name)
-	if !iv.cache.StreamOpen.Load() {
+	if !iv.listening.Load() {
 		return func() {}
 	}
 	k := nameChange{dir, name, removed}
@@ -154,7 +165,7 @@ func (iv *invalidator) refreshForOpen(ctx context.Context, fl *file, n *object.I
 // event must not void that reply.
 func (iv *invalidator) beforeKernelDrop(ctx context.Context, n *object.Inode) {
 	err := iv.supersede(ctx, n)
-	if v := iv.nodes.PageVersion(n.ID); err == nil && v != 0 && v != n.Version {
+	if v := iv.nodes.PageVersion(n.ID); err == nil && v != n.Version && (v != 0 || iv.files.get(n.ID) != nil) {
 		iv.dropPages(n.ID) // supersede has suppressed the event of a remote write
 	}
 }
@@ -183,9 +194,11 @@ func (iv *invalidator) supersede(ctx context.Context, n *object.Inode) error {
 
 // enqueue queues an invalidation for the change at a log index.
 func (iv *invalidator) enqueue(n invalidation, index uint64) {
+	// Nothing else drops the pages of an open file, and those files are few.
+	needed := n.pages && iv.files.get(n.ino) != nil
 	iv.mu.Lock()
 	_, fits := iv.queue[n]
-	if fits = fits || len(iv.queue) < maxQueued; fits {
+	if fits = fits || needed || len(iv.queue) < maxQueued; fits {
 		iv.queue[n] = max(iv.queue[n], index)
 	}
 	iv.mu.Unlock()
@@ -245,6 +258,9 @@ func (iv *invalidator) sendNext() bool {
 	}
 	iv.busy = now
 	iv.mu.Unlock()
+	if fl := iv.files.get(n.ino); fl != nil && n.pages {
+		fl.drops.Add(1)
+	}
 	iv.send(n)
 	iv.mu.Lock()
 	iv.busy = nil

@@ -14,10 +14,14 @@ import (
 // listen follows the event stream, and reconnects when it breaks.
 func (iv *invalidator) listen() {
 	for iv.ctx.Err() == nil {
-		if err := iv.follow(); err != nil && iv.ctx.Err() == nil {
+		err, delay := iv.follow(), reconnectDelay
+		if err != nil && iv.ctx.Err() == nil {
 			iv.log.Debug("the event stream broke; names and attributes expire by TTL until it reconnects", "error", err)
 		}
-		_ = wait.Sleep(iv.ctx, reconnectDelay) // the loop checks ctx
+		if iv.namesOnly && object.IsKind(err, object.KindPermission) {
+			delay = refusedDelay
+		}
+		_ = wait.Sleep(iv.ctx, delay) // the loop checks ctx
 	}
 }
 
@@ -27,6 +31,11 @@ func (iv *invalidator) follow() error {
 		return err
 	}
 	defer stream.Close()
+	iv.listening.Store(true)
+	defer iv.listening.Store(false)
+	if iv.namesOnly {
+		return iv.followNames(stream)
+	}
 	iv.cache.StreamOpen.Store(true)
 	defer iv.cache.StreamOpen.Store(false)
 	silent := time.AfterFunc(icache.ShortTTL, iv.streamStalled)
@@ -51,17 +60,38 @@ func (iv *invalidator) follow() error {
 	}
 }
 
+// followNames drops the names that other clients change. Such a stream omits other changes, so the
+// mount relies on its TTL as if it had none.
+func (iv *invalidator) followNames(stream EventStream) error {
+	iv.forgetAnnounced()
+	for {
+		switch e, err := stream.Next(); {
+		case err != nil:
+			return err
+		case e.Kind == api.EventEntry:
+			iv.handleEvent(e)
+		case e.Kind == api.EventGap:
+			iv.forgetAnnounced()
+		}
+	}
+}
+
+// forgetAnnounced stops expecting the events of local changes, which may be lost.
+func (iv *invalidator) forgetAnnounced() {
+	iv.mu.Lock()
+	defer iv.mu.Unlock()
+	clear(iv.announced)
+}
+
 // handleGap invalidates the pages and attributes of open files after events were lost. Other
 // content is revalidated at open; other names and attributes expire within a second, or are
 // recalled.
 func (iv *invalidator) handleGap() {
 	iv.invalidateAll()
-	iv.mu.Lock()
-	clear(iv.announced)
-	iv.mu.Unlock()
+	iv.forgetAnnounced()
+	iv.nodes.NoteGap()
 	for _, fl := range iv.files.all() {
-		iv.nodes.AdvancePages(fl.ino, 0, 0)
-		iv.dropPages(fl.ino)
+		iv.distrustPages(fl.ino)
 	}
 }
 
@@ -74,6 +104,7 @@ func (iv *invalidator) handleEvent(e api.Event) {
 		found = ino != 0 && iv.nodes.HasDentry(ino, dir, string(e.Name))
 		own = iv.consume(nameChange{dir, string(e.Name), ino == 0}) || own
 	}
+	survive := e.Kind == api.EventInode && iv.pagesSurvive(e) // local events count too
 	switch {
 	case e.Kind == api.EventGap:
 		iv.handleGap()
@@ -96,7 +127,7 @@ func (iv *invalidator) handleEvent(e api.Event) {
 			return
 		}
 		iv.cache.AdvanceEpoch()
-		if e.Version == 0 || e.Version == iv.nodes.PageVersion(ino) {
+		if survive {
 			iv.enqueue(invalidation{ino: ino}, e.Index) // attributes only
 			return
 		}

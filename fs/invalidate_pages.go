@@ -55,6 +55,7 @@ type pageTracker struct {
 	fetches   map[*pageRead]struct{} // the reads that the kernel has not received yet
 	readers   map[uint32]pageReader  // by thread
 	writing   dirty.Span             // the write in progress, which pages may lack
+	empty     bool                   // the pages were dropped, and none has been read or written since
 	wroteLast bool                   // its last page has been written back since
 	// tails counts how often the kernel obtained the last page. quiet is its value when no reader
 	// was last known to hold that page.
@@ -110,13 +111,27 @@ func (pt *pageTracker) beginRead(s dirty.Span, thread uint32) *pageRead {
 	if pt.fetches == nil {
 		pt.fetches = map[*pageRead]struct{}{}
 	}
-	pt.fetches[r] = struct{}{}
+	pt.fetches[r], pt.empty = struct{}{}, false
 	pt.fetched = pt.fetched.Hull(s)
 	if s.To-s.From > memoryPage() {
 		s = dirty.Span{} // readahead, which the reply itself completes
 	}
 	pt.addReaderLocked(thread, s)
 	return r
+}
+
+// mayDrop reports whether the kernel may have pages, and no read holds the lock of one.
+func (pt *pageTracker) mayDrop() bool {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	return !pt.empty && len(pt.fetches) == 0
+}
+
+// noteDropped precedes an invalidation of all pages.
+func (pt *pageTracker) noteDropped() {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	pt.empty = true
 }
 
 // addReader records a thread that may read cached pages without any request.
@@ -154,8 +169,8 @@ func (pt *pageTracker) tail() (mark uint64, held bool) {
 	return pt.tails, pt.tails != pt.quiet || len(pt.fetches) > 0
 }
 
-// awaitReaders waits for the threads that may have held the last page when it was dropped. An
-// active reader sends a request at least once per ttl.
+// awaitReaders waits for the threads that may have held the last page when it was dropped. A
+// thread that reads past the end sends a request at least once per ttl.
 func (pt *pageTracker) awaitReaders(mark uint64, ttl time.Duration) {
 	pt.mu.Lock()
 	maps.DeleteFunc(pt.readers, func(_ uint32, r pageReader) bool { return time.Since(r.seen) > readerMemory+ttl })
@@ -184,6 +199,7 @@ func (pt *pageTracker) beginWrite(s dirty.Span, size int64) *racingWrite {
 	mark, held := pt.tail()
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
+	pt.empty = false
 	var behind dirty.Span
 	if held {
 		behind = dirty.Span{From: size, To: dirty.RoundUp(size, memoryPage())}.Intersect(s)

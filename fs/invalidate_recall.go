@@ -15,7 +15,11 @@ const maxRecallDelay = 8 * time.Second
 
 // streamStalled is called when events stop arriving on time.
 func (iv *invalidator) streamStalled() {
-	if iv.cache.StreamCurrent.Swap(false) && iv.cache.LongTTL() {
+	if !iv.cache.StreamCurrent.Swap(false) {
+		return
+	}
+	iv.stalled.Notify()
+	if iv.cache.LongTTL() {
 		iv.invalidateAll()
 	}
 }

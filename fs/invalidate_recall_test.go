@@ -73,13 +73,9 @@ func TestOutdatedListingGetsShortTTL(t *testing.T) {
 		var err error
 		n, err = unix.Getdents(fd, buf)
 		ok(t, err)
-		_, _, names := unix.ParseDirent(buf[:n], -1, nil)
 		if first {
 			appendElsewhere(t, fake, last, "new")
 			eventually(t, "it is heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
-		}
-		if len(names) > 0 { // who looks at them has the kernel go on with readdirplus
-			ok(t, unix.Stat(dir+"/"+names[0], new(unix.Stat_t)))
 		}
 	}
 	eventually(t, "the size shows", func() bool { info, err := os.Stat(dir + "/899"); return err == nil && info.Size() == 3 })

@@ -35,7 +35,9 @@ func (iv *invalidator) beforeSize(n *object.Inode) {
 	if at := fl.cached.PermsChangedAt.Load(); at != nil && time.Since(*at) < icache.SizeWait {
 		return // an event may have voided that reply, and this is the kernel's retry
 	}
-	iv.beforeSet(n)
+	if !iv.beforeVersion(fl, n) {
+		iv.beforeSet(n)
+	}
 }
 
 // beforeSet is beforeSize for a SETATTR reply, which the kernel never discards.

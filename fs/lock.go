@@ -13,7 +13,25 @@ import (
 )
 
 // lockManager takes and releases file locks at the cluster.
-type lockManager struct{ *core }
+type lockManager struct {
+	*core
+	recalls *lease.Recalls // nil if the mount caches no locks
+}
+
+func newLockManager(c *core) *lockManager {
+	lm := &lockManager{core: c}
+	if b, ok := c.opts.Backend.(lease.RecallBackend); ok && c.delegations != nil {
+		lm.recalls = lease.NewRecalls(b)
+	}
+	return lm
+}
+
+// runRecalls polls for recalls of cached locks until the mount ends.
+func (lm *lockManager) runRecalls() {
+	if lm.recalls != nil {
+		lm.recalls.Run(lm.ctx)
+	}
+}
 
 // The cluster grants flock, fcntl and OFD locks. See "Locks" in DESIGN.md. No handler here may
 // return ENOSYS: the kernel would silently fall back to local locks.
@@ -143,12 +161,16 @@ func (c *core) untilSignal(by caller) (context.Context, func()) {
 
 // lock takes a lock. granted is false if the request does not block and another lock conflicts.
 func (lm *lockManager) lock(ctx context.Context, h *handle, l object.Lock, block bool) (granted bool, err error) {
+	h.locks.asked.Store(true)
+	defer lm.beginLockCall(h.file, l)()
 	for range lockTries {
 		if err := h.file.awaitLockOps(ctx, l.Owner); err != nil {
 			return false, err
 		}
 		var conflict *object.Lock
-		granted, conflict, err = lm.requestLock(ctx, h, l, block)
+		if granted, err = lm.lockCached(ctx, h, l); !granted && err == nil {
+			granted, conflict, err = lm.requestLock(ctx, h, l, block)
+		}
 		switch {
 		case object.IsKind(err, object.KindSessionEnded):
 			if lost := lm.checkHandle(h); lost != nil {
@@ -202,7 +224,7 @@ func (lm *lockManager) requestLock(ctx context.Context, h *handle, l object.Lock
 	if err != nil {
 		return false, nil, err
 	}
-	request := lm.beginLocking(ls, h.file.ino, l)
+	request := lm.beginLocking(ls, lm.backend, h.file.ino, l)
 	if request == nil {
 		return false, nil, errLocksLost
 	}
@@ -229,6 +251,9 @@ func (lm *lockManager) requestLock(ctx context.Context, h *handle, l object.Lock
 		}
 	}
 	request.Done()
+	if conflict != nil {
+		h.file.pauseCaching()
+	}
 	switch {
 	case object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindPrecondition):
 		lm.leases.Expire(ls)
@@ -292,6 +317,7 @@ func (lm *lockManager) revalidate(by caller, fl *file) error {
 	lm.cache.AdvanceEpoch() // names must be looked up again too
 	lm.cache.NoteLock()
 	lm.retries.noteLookup(by.thread, nil)
+	gen, until := lm.cache.Generation(), time.Now().Add(lm.cache.TTL())
 	n, err := lm.backend.GetAttr(ctx, fl.ino)
 	if err != nil {
 		return err
@@ -299,6 +325,8 @@ func (lm *lockManager) revalidate(by caller, fl *file) error {
 	fl.mu.Lock()
 	fl.update(n)
 	fl.mu.Unlock()
+	lm.cache.Put(n, gen, until) // databases stat the file next
+	lm.inval.awaitProof(ctx, n)
 	if lm.nodes.HasSize(n) && lm.nodes.PageVersion(fl.ino) == n.Version {
 		return nil
 	}
@@ -311,7 +339,7 @@ func (lm *lockManager) revalidate(by caller, fl *file) error {
 }
 
 // beginLocking starts a lock request under l. It returns nil if l has ended.
-func (lm *lockManager) beginLocking(l *lease.Lease, ino object.InodeID, lock object.Lock) (request Locking) {
-	lm.leases.While(l, func() { request = lm.backend.Locking(ino, lock) })
+func (lm *lockManager) beginLocking(l *lease.Lease, b Locker, ino object.InodeID, lock object.Lock) (request Locking) {
+	lm.leases.While(l, func() { request = b.Locking(ino, lock) })
 	return request
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/lease"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -21,6 +22,9 @@ func (lm *lockManager) unlock(by caller, fl *file, l object.Lock) error {
 	}
 	ctx, done = lm.begin(by)
 	defer done()
+	if cached, _ := lm.unlockCached(ctx, fl, l); cached { // otherwise release goes on trying
+		return nil
+	}
 	return awaitUnlock(ctx, releaseAsync(fl, l, lm.release))
 }
 
@@ -49,6 +53,7 @@ func releaseAsync(fl *file, l object.Lock, release func(*file, object.Lock) erro
 // release releases the owner's locks in a range, retrying until that succeeds or the session ends.
 // It fails with KindNoLocks if it would split a lock on a file that is at the limit.
 func (lm *lockManager) release(fl *file, l object.Lock) error {
+	fl.returnCache(l.Owner)
 	if !fl.forgetLock(l) {
 		return nil
 	}
@@ -56,26 +61,45 @@ func (lm *lockManager) release(fl *file, l object.Lock) error {
 	if ls == nil {
 		return nil
 	}
+	err := lm.send(ls, lm.backend, fl.ino, l, sendUnlock)
+	if err != nil {
+		fl.restoreLock(l)
+	}
+	return err
+}
+
+// lockSender sends a request that cannot conflict.
+type lockSender func(context.Context, Locking) error
+
+func sendUnlock(ctx context.Context, request Locking) error { return request.Unlock(ctx) }
+
+// send repeats a request until it takes effect, the cluster refuses it, or the session, the file or
+// the mount is gone. Only a refusal is an error.
+func (lm *lockManager) send(ls *lease.Lease, b Locker, ino object.InodeID, l object.Lock, do lockSender) error {
 	for {
-		request := lm.beginLocking(ls, fl.ino, l)
-		if request == nil || lm.ctx.Err() != nil {
-			return nil
-		}
-		ctx, done := lm.begin(caller{})
-		err := request.Unlock(ctx)
-		done()
-		if err != nil && !isRefusal(err) && lm.resolve(ls, request) {
-			err = nil
-		}
-		request.Done()
-		switch {
-		case err == nil, object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindStale):
+		switch happened, err := lm.sendOnce(ls, b, ino, l, do); {
+		case happened, object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindStale):
 			return nil
 		case isRefusal(err):
-			fl.restoreLock(l)
 			return err
 		}
 	}
+}
+
+// sendOnce sends a request and resolves its outcome. If it has not happened, it never will.
+func (lm *lockManager) sendOnce(ls *lease.Lease, b Locker, ino object.InodeID, l object.Lock, do lockSender) (happened bool, err error) {
+	request := lm.beginLocking(ls, b, ino, l)
+	if request == nil {
+		return false, errLocksLost
+	}
+	defer request.Done()
+	if lm.ctx.Err() != nil {
+		return false, errLocksLost
+	}
+	ctx, done := lm.begin(caller{})
+	err = do(ctx, request)
+	done()
+	return err == nil || !isRefusal(err) && lm.resolve(ls, request), err
 }
 
 // releaseAtClose is release for a close, which cannot keep the lock. It flushes first, even if the
@@ -118,7 +142,7 @@ func (lm *lockManager) releasePOSIX(by caller, h *handle, owner uint64) error {
 // local requests see the locks as being released.
 func (lm *lockManager) beginRelease(h *handle) (leave func()) {
 	if !h.locks.used.Load() {
-		return func() {}
+		return func() { lm.closeCache(h) }
 	}
 	defer close(h.locks.released)
 	owners := h.lockOwners()
@@ -127,6 +151,7 @@ func (lm *lockManager) beginRelease(h *handle) (leave func()) {
 		waits[i], dones[i] = h.file.enqueueLockOp(o)
 	}
 	return func() {
+		defer lm.closeCache(h)
 		for i, o := range owners {
 			waits[i]()
 			for _, class := range []object.LockClass{object.LockFlock, object.LockPOSIX} {

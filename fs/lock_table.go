@@ -10,16 +10,20 @@ import (
 
 // lockTable lists the locks that this mount's programs hold on one file; close(2) releases what it
 // lists. It may list a lock that the cluster no longer has, but never the reverse: a lock is added
-// after the grant and removed before the unlock. It is guarded by file.mu.
+// after the grant and removed before the unlock. Only an owner with a cache has more locks at the
+// cluster. It is guarded by file.mu.
 type lockTable struct {
 	held []object.Lock // with Session unset
 	// pending has, per owner, a channel that is closed when the owner's last background lock
 	// operation ends.
 	pending map[uint64]chan struct{}
+	cache   *lockCache // nil if there is none
+	use     lockUse
 }
 
 // handleLocks tracks the locks taken through one handle.
 type handleLocks struct {
+	asked  atomic.Bool         // a lock was requested at some time
 	used   atomic.Bool         // a lock was taken at some time
 	lost   atomic.Bool         // a lock or written data was lost, so every further operation fails
 	owners map[uint64]struct{} // that took locks; guarded by file.mu
@@ -177,10 +181,17 @@ func (lm *lockManager) revokeAll() (locks int, changed []object.InodeID) {
 	for _, fl := range files {
 		fl.mu.Lock()
 		locks += len(fl.locks.held) + len(fl.locks.pending)
+		if c := fl.locks.cache; c != nil { // no program relies on it
+			fl.locks.cache = nil
+			c.end()
+		}
 		fl.mu.Unlock()
 	}
 	if locks == 0 {
 		return 0, nil
+	}
+	if lm.delegations != nil {
+		lm.delegations.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
 	}
 	for _, h := range lm.handles.files() {
 		h.file.mu.Lock()

@@ -18,9 +18,9 @@ const (
 )
 
 // MemoryNeed returns the Go memory that the mount currently needs, for debug.SetMemoryLimit. That
-// is twice MemoryBytes: beyond the buffers, a quarter for inodes, an eighth for listings, and the
-// rest for requests in flight and garbage. Before Linux 6.18 the kernel cannot be asked to evict
-// inodes, so the result grows with their number.
+// is twice MemoryBytes: beyond the buffers, a quarter for inodes, a quarter for delegations, an
+// eighth for listings, and the rest for requests in flight and garbage. Before Linux 6.18 the
+// kernel cannot be asked to evict inodes, so the result grows with their number.
 func (s *Server) MemoryNeed() int64 {
 	memory := s.fs.opts.MemoryBytes
 	if s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) {

@@ -78,6 +78,14 @@ type Options struct {
 	// ENODEV.
 	DirectIO bool
 
+	// NoDelegations makes the mount ask the cluster about everything that CacheTTL does not cover.
+	// SyncCreate commits each create before it returns, also under a delegation.
+	NoDelegations, SyncCreate bool
+	// Writeback lets calls in exclusively delegated directories, close among them, return before
+	// their commit. They are sent in order within a second, a crash loses a suffix of them, and the
+	// next fsync and the unmount report a failure. It excludes Sync and the two options above.
+	Writeback bool
+
 	// Versions adds an unlisted, read-only .versions to every directory, with the noncurrent
 	// versions of its files.
 	Versions bool
@@ -144,6 +152,8 @@ func (o Options) complete() (Options, error) {
 		return o, object.Errorf(object.KindInvalid, "prefix %q needs a bucket; use BUCKET/%s", o.Prefix, o.Prefix)
 	case (o.AllowSuid || o.AllowDev) && os.Geteuid() != 0:
 		return o, object.Errorf(object.KindPermission, "only root can allow setuid programs and devices; mount as root or omit the option")
+	case o.Writeback && (o.Sync || o.SyncCreate || o.NoDelegations):
+		return o, object.Errorf(object.KindInvalid, "writeback cannot be combined with sync, sync-create or no-delegations; omit one of them")
 	case o.MemoryBytes < minMemoryBytes:
 		return o, object.Errorf(object.KindInvalid, "a memory limit of %d bytes is too small; the minimum is %d", o.MemoryBytes, minMemoryBytes)
 	case o.OverwriteDelay > maxOverwriteDelay:
@@ -191,7 +201,11 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	if u, err := o.Backend.StatFS(ctx, root.ID); err == nil { // a fallback for the first df
 		raw.lastUsage.Store(&u)
 	}
-	srv, err := fuse.NewServer(withVersions(raw), o.Dir, mountOptions(o))
+	options := mountOptions(o)
+	if raw.inval.tracksPages {
+		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
+	}
+	srv, err := fuse.NewServer(withVersions(raw), o.Dir, options)
 	if err != nil {
 		raw.stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
@@ -214,7 +228,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 
 func (s *Server) serve() {
 	s.fuse.Serve()
-	s.err = s.fs.writeback.flushAll(context.Background())
+	s.err = s.fs.flushEverything(context.Background())
 	s.fs.stop()
 	close(s.done)
 }
@@ -227,7 +241,7 @@ func (s *Server) Wait() error {
 
 // Sync makes everything written so far durable, and reports changes that were lost since the last
 // call.
-func (s *Server) Sync(ctx context.Context) error { return s.fs.writeback.flushAll(ctx) }
+func (s *Server) Sync(ctx context.Context) error { return s.fs.flushEverything(ctx) }
 
 // Unmount flushes everything, unmounts, and reports what could not be flushed. If the mount is in
 // use it fails with KindBusy and stays mounted.
@@ -322,7 +336,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		DisableSplice: true,
 		Debug:         o.Debug,
 		Logger:        slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
-		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
+		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
 			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT | fuse.CAP_EXPORT_SUPPORT,
 	}
 	m.PanicHandler = func(p any) fuse.Status {

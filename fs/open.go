@@ -76,6 +76,9 @@ func (ft *fileTable) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		h.file.pages.noteTail()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
+	if ft.cache.Outdated(n, gen) { // its event came before the file was open
+		ft.inval.distrustPages(ino)
+	}
 	if !h.write && ft.opts.LocalLocks { // otherwise closing any descriptor must release locks
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH
 	}
@@ -91,7 +94,7 @@ func (ft *fileTable) isUnlinked(n *object.Inode) bool {
 }
 
 // revalidate fetches the inode of a file being opened. The same response carries the content if the
-// file is small, opened for reading, and not in the page cache.
+// file is small, opened for reading, and in neither the page cache nor the disk cache.
 func (ft *fileTable) revalidate(ctx context.Context, ino object.InodeID, flags uint32) (*object.Inode, []byte, error) {
 	if flags&syscall.O_ACCMODE != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0 {
 		n, err := ft.backend.GetRoom(ctx, ino)
@@ -101,7 +104,11 @@ func (ft *fileTable) revalidate(ctx context.Context, ino object.InodeID, flags u
 		n, err := ft.backend.GetAttr(ctx, ino)
 		return n, nil, err
 	}
-	return ft.backend.Open(ctx, ino, readahead.SmallFile, ft.nodes.FullyCachedVersion(ino))
+	known := ft.nodes.FullyCachedVersion(ino)
+	if known == 0 {
+		known = ft.reader.versionOnDisk(ino)
+	}
+	return ft.backend.Open(ctx, ino, readahead.SmallFile, known)
 }
 
 // useDirectIO reports whether a handle bypasses the page cache.
@@ -175,7 +182,7 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 	f.retries.noteLookup(in.Pid, nil)
 	for range createTries {
 		gen := f.cache.Generation()
-		n, st := f.create(ctx, f.inodeID(in.NodeId), name, node)
+		n, st := f.create(ctx, f.inodeID(in.NodeId), name, node, in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY)
 		if st == fuse.OK {
 			f.files.openNew(in, name, n, gen, out)
 		}
@@ -193,10 +200,14 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 func (ft *fileTable) openNew(in *fuse.CreateIn, name string, n *object.Inode, gen uint64, out *fuse.CreateOut) {
 	h := ft.newHandle(n, in.Flags)
 	h.opener = in.Pid
+	h.file.exclusive.Store(in.Flags&syscall.O_EXCL != 0)
 	ft.nodes.KeepPages(n.ID, n.Version)
 	out.OpenFlags |= h.openFlags()
 	ft.attrs.fillEntry(&out.EntryOut, n, gen, ft.inodeID(in.NodeId), name)
 	out.Fh = ft.handles.add(h)
+	if ft.lostCreates.last.Load() == uint64(n.ID) { // before it had a handle
+		h.locks.lost.Store(true)
+	}
 }
 
 // newNode describes an inode that a program creates. The kernel leaves the umask to the mount

@@ -79,6 +79,9 @@ func (rd *fileReader) readHandle(cancel <-chan struct{}, h *handle, in *fuse.Rea
 		// In place of the GETATTR that direct I/O skips; errors belong to the writer.
 		_ = rd.writeback.flush(ctx, h.file)
 	}
+	if err := rd.catchUp(ctx, h.file); err != nil {
+		return nil, statusOfInode(err)
+	}
 	if h.direct {
 		if n := h.file.lockedView(); int64(in.Offset)+int64(in.Size) > n.Size && !rd.isCurrent(ctx, h.file, n) {
 			if err := rd.refresh(ctx, h.file, n.Version); err != nil {
@@ -103,6 +106,25 @@ func (rd *fileReader) readHandle(cancel <-chan struct{}, h *handle, in *fuse.Rea
 		rd.atimes.noteRead(h.file.lockedView())
 	}
 	return buf[:n], fuse.OK
+}
+
+// catchUp fetches a file's inode if its pages were dropped, so that they are not filled again from
+// prefetched data of the old version. Unlike refresh it sends no invalidation, which would make the
+// kernel ignore the size that a short read implies.
+func (rd *fileReader) catchUp(ctx context.Context, fl *file) error {
+	drops := fl.drops.Load()
+	if !rd.inval.tracksPages || drops == fl.checked.Load() {
+		return nil
+	}
+	n, err := rd.backend.GetAttr(ctx, fl.ino)
+	if err != nil {
+		return err
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.update(n)
+	fl.checked.Store(max(drops, fl.checked.Load()))
+	return nil
 }
 
 // hasAppendsBefore reports whether unsent appends start before the offset.
@@ -243,8 +265,7 @@ func (rd *fileReader) refresh(ctx context.Context, fl *file, version uint64) err
 	fl.mu.Lock()
 	fl.update(n)
 	fl.mu.Unlock()
-	rd.nodes.AdvancePages(fl.ino, 0, 0)
-	rd.inval.dropPages(fl.ino)
+	rd.inval.distrustPages(fl.ino)
 	return nil
 }
 

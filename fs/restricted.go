@@ -14,7 +14,7 @@ import (
 
 // An inode ID does not identify its bucket. So a user without the write role on all buckets may use
 // an ID only together with a path hint: a name that leads to it. Without any role on all buckets
-// the user also gets no events and no open-file references.
+// the user also gets no open-file references, and events only of names.
 
 const (
 	// sillyPrefix, followed by the inode ID, names an open file that was removed or replaced.
@@ -37,16 +37,25 @@ func whoAmI(ctx context.Context, b Backend) (l api.Login, err error) {
 	return l, err
 }
 
+// isRestricted reports whether a user lacks the write role on all buckets.
+func isRestricted(l api.Login) bool { return l.Required && l.Role != "write" && l.Role != "owner" }
+
+// readsSome reports whether a user has no role on all buckets.
+func readsSome(l api.Login) bool { return l.Required && l.Role == "" }
+
 // restrict adapts the mount to a user without the write role on all buckets. It replaces the
 // backend and the context, so it runs before any component captures them.
 func (f *filesystem) restrict(l api.Login) {
-	if !l.Required || l.Role == "write" || l.Role == "owner" {
+	if !isRestricted(l) {
 		return
 	}
 	f.nodes.PathHints = true
 	f.ctx = api.WithWays(f.ctx, f.nodes.Hints)
-	f.backend = &restrictedBackend{Backend: f.backend, f: f, noEvents: l.Role == "", silly: map[object.InodeID]icache.Dentry{}}
-	f.log.Info("the user lacks the write role on all buckets: remote changes appear after the cache TTL, and unlinked open files keep a temporary name", "user", l.User)
+	f.backend = &restrictedBackend{Backend: f.backend, f: f, noHolds: readsSome(l), silly: map[object.InodeID]icache.Dentry{}}
+	f.log.Info("the user lacks the write role on all buckets: remote writes may appear only after the cache TTL, and unlinked open files keep a temporary name", "user", l.User)
+	if f.opts.Writeback {
+		f.log.Warn("writeback needs the write role on all buckets, so every call waits for its commit", "user", l.User)
+	}
 }
 
 // restrictedBackend is the Backend of such a user. A file is usable only while it has a name, so an
@@ -54,8 +63,8 @@ func (f *filesystem) restrict(l api.Login) {
 // link, so that a rename over the file stays atomic. It is safe for concurrent use.
 type restrictedBackend struct {
 	Backend
-	f        *filesystem
-	noEvents bool // events and open-file references need a role on all buckets
+	f       *filesystem
+	noHolds bool // open-file references need a role on all buckets
 
 	mu       sync.Mutex // guards the fields below
 	silly    map[object.InodeID]icache.Dentry
@@ -224,24 +233,15 @@ func (rb *restrictedBackend) Tmpfile(context.Context, object.InodeID, api.NewNod
 func (rb *restrictedBackend) Accessed(context.Context, []api.Access) error { return nil }
 
 func (rb *restrictedBackend) Hold(ctx context.Context, inos []object.InodeID) error {
-	if rb.noEvents {
+	if rb.noHolds {
 		return nil
 	}
 	return rb.Backend.Hold(ctx, inos)
 }
 
 func (rb *restrictedBackend) Release(ctx context.Context, inos []object.InodeID) error {
-	if rb.noEvents {
+	if rb.noHolds {
 		return nil
 	}
 	return rb.Backend.Release(ctx, inos)
-}
-
-// Events blocks until the mount ends if the user may not read all buckets.
-func (rb *restrictedBackend) Events(ctx context.Context) (EventStream, error) {
-	if !rb.noEvents {
-		return rb.Backend.Events(ctx)
-	}
-	<-ctx.Done()
-	return nil, context.Cause(ctx)
 }

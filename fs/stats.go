@@ -54,6 +54,12 @@ func newMetrics(f *filesystem) *metrics {
 		gauge("memory_limit_bytes", "Limit on unflushed plus prefetched bytes: a share of --memory.", func() float64 { return float64(f.opts.MemoryBytes) }),
 		gauge("known_inodes", "Inodes that the kernel may have cached.", func() float64 { return float64(f.nodes.Len()) }),
 		gauge("open_files", "Files that are open, or have bytes that are not in the cluster yet.", func() float64 { return float64(len(f.files.all())) }),
+		gauge("delegated_directories", "Directories that the mount has cached under a delegation.", func() float64 {
+			if f.delegations == nil {
+				return 0
+			}
+			return float64(f.delegations.Directories())
+		}),
 		gauge("events_live", "1 while the event stream is open.", func() float64 {
 			if f.cache.StreamOpen.Load() {
 				return 1

@@ -95,11 +95,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	}
 	f.nodes.RaiseSize(h.file.ino, int64(in.Offset)+int64(len(data)))
 	f.metrics.written.Add(float64(len(data)))
-	if off != int64(in.Offset) {
-		// The kernel assumed a different end of file. Reset the page version too, in case the
-		// invalidation queue is full.
-		f.nodes.AdvancePages(h.file.ino, 0, 0)
-		f.inval.dropPages(h.file.ino)
+	// The kernel assumed a different end of file, or is too old to drop what a direct write covers.
+	if off != int64(in.Offset) || f.inval.tracksPages && h.direct && !appended && !f.mapsDirect {
+		f.inval.distrustPages(h.file.ino)
 	}
 	if afterClose {
 		return uint32(len(data)), f.writeback.flushAfterClose(h.file)
@@ -141,7 +139,7 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st
 		}
 	}()
 	f.attrs.killSuidUnlessRoot(h.file, in.Caller)
-	if f.writeback.allocateLocally(h.file, off, length, in.Mode&keep == 0) {
+	if f.writeback.allocateLocally(h.file, off, length, in.Mode&keep == 0) || f.writeback.punchLocally(h.file, off, length) {
 		return fuse.OK
 	}
 	if err := f.writeback.flushInode(caller{cancel, in.Pid}, h.file.ino); err != nil {
@@ -152,6 +150,7 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) (st
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	defer f.inval.beginWrite(h.file.ino)()
 	n, err := f.backend.Punch(ctx, h.file.ino, off, length, in.Mode&keep == 0)
 	if err != nil {
 		return statusOfInode(err)
@@ -202,8 +201,9 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	defer f.inval.beginWrite(dst.file.ino)()
 	n, copied, err := f.backend.CopyRange(ctx, src.file.ino, int64(in.OffIn), dst.file.ino, int64(in.OffOut), length)
-	if err != nil {
+	if err != nil || copied == 0 {
 		return 0, statusOfInode(err)
 	}
 	f.files.applyOwnChange(dst.file, n)
@@ -212,11 +212,10 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	return uint32(copied), fuse.OK
 }
 
-// applyOwnChange records the inode after a change that bypassed the page cache, so the next open
-// drops the pages.
+// applyOwnChange records the inode after a hole or a copy. The kernel drops the pages in its range
+// by itself.
 func (ft *fileTable) applyOwnChange(fl *file, n *object.Inode) {
-	ft.inval.noteOwn(n)
-	ft.nodes.AdvancePages(n.ID, 0, 0)
+	ft.inval.noteWritten(n, 0)
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	fl.update(n)

@@ -23,6 +23,7 @@ type writeback struct {
 	sentAt    atomic.Pointer[time.Time] // when the cluster last accepted data
 	bodyLimit atomic.Int64              // the most bytes per write request
 	failures  atomic.Uint64             // failed flushes
+	ranges    rangeRoute
 	exits     exits
 	dropped   droppedFiles
 }
@@ -31,6 +32,9 @@ func newWriteback(c *core) *writeback {
 	wb := &writeback{core: c, memory: membuf.NewLimiter(c.opts.MemoryBytes / 2), pieces: membuf.Pool{Size: dirty.PieceSize},
 		sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
 	wb.bodyLimit.Store(dirty.PieceSize)
+	if wb.ranges.backend, _ = c.opts.Backend.(rangeBackend); wb.ranges.backend != nil && c.delegated != nil {
+		wb.ranges.backend = delegatedRanges{c.delegated, wb.ranges.backend}
+	}
 	return wb
 }
 
@@ -100,13 +104,21 @@ func (fl *file) dirtyBytes() int64 {
 // guarded by fl.mu; as with the kernel's errseq_t, every handle sees every loss.
 func (wb *writeback) flushAndReport(ctx context.Context, fl *file, seen *uint64) error {
 	err := wb.flush(ctx, fl)
+	if lost := fl.takeLoss(seen); lost != nil {
+		return lost
+	}
+	return err
+}
+
+// takeLoss returns a loss that seen does not count yet, and counts it.
+func (fl *file) takeLoss(seen *uint64) error {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	if fl.losses > *seen {
 		*seen, fl.lossesAtOpen = fl.losses, fl.losses
 		return fl.lost
 	}
-	return err
+	return nil
 }
 
 // launchAll starts a flush of the whole dirty layer or, if a request is indeterminate, a job that
@@ -116,7 +128,9 @@ func (wb *writeback) launchAll(fl *file) *flushJob {
 		job := &flushJob{done: make(chan struct{}), resolve: true}
 		fl.inFlight = job
 		go func() {
+			end := wb.inval.beginWrite(fl.ino)
 			job.err = s.resolve()
+			end()
 			wb.finish(fl, s, job)
 		}()
 		return job
@@ -133,7 +147,9 @@ func (wb *writeback) launch(fl *file, l *dirty.Layer, job *flushJob) *flushJob {
 	base := fl.base
 	go func() {
 		s := &sender{core: wb.core, fl: fl, layer: l, job: job, base: base, sent: make([]bool, len(l.Extents))}
+		end := wb.inval.beginWrite(fl.ino)
 		job.err = s.run()
+		end()
 		if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
 			// The draft is gone, and the rest of the change is meaningless without it.
 			wb.dropChanges(fl, job.err, func(h *handle) bool { return h.write })
@@ -186,8 +202,7 @@ func (wb *writeback) finish(fl *file, s *sender, job *flushJob) {
 		wb.inval.enqueue(invalidation{ino: fl.ino}, always)
 	}
 	if s.lost != nil {
-		wb.nodes.AdvancePages(fl.ino, 0, 0)
-		wb.inval.dropPages(fl.ino) // the page cache may hold bytes that the file lacks
+		wb.inval.distrustPages(fl.ino) // the page cache may hold bytes that the file lacks
 		wb.log.Error("an append may not have reached the file and will not be retried; check the end of the file",
 			"inode", fl.ino, "error", s.lost)
 	}
@@ -217,6 +232,9 @@ func (fl *file) requeue(s *sender) (freed int64) {
 	}
 	if s.cutDone {
 		l.Cut = -1 // repeating the cut would destroy later writes by other clients
+	}
+	if s.punched {
+		l.Holes = nil
 	}
 	if s.grown {
 		l.Grow = 0
@@ -261,8 +279,7 @@ func (wb *writeback) dropChanges(fl *file, why error, counted func(*handle) bool
 	wb.memory.Release(fl.discard(why))
 	fl.mu.Unlock()
 	wb.leases.Fence.Unlock()
-	wb.nodes.AdvancePages(fl.ino, 0, 0)
-	wb.inval.dropPages(fl.ino)
+	wb.inval.distrustPages(fl.ino)
 	wb.log.Error("changes since the last flush could not be stored and were dropped; reopen the file and write them again", "inode", fl.ino, "error", why)
 }
 

@@ -17,15 +17,15 @@ import (
 const maxDraftSpans = 1 << 14
 
 // unpublished returns the first offset that unpublished changes touch, and their cut; math.MaxInt64
-// stands for none. It reports neither if there are appends, which are never held back because they
-// need their offsets. The caller holds fl.mu.
+// stands for none. It reports neither if there are appends or holes, which are never held back
+// because only the cluster knows their offsets and blocks. The caller holds fl.mu.
 func (fl *file) unpublished() (first, cut int64) {
 	first, cut = math.MaxInt64, math.MaxInt64
 	for _, l := range []*dirty.Layer{fl.flushing, fl.dirty} {
 		switch {
 		case l == nil:
 			continue
-		case l.HasAppends():
+		case l.HasAppends() || len(l.Holes) > 0:
 			return math.MaxInt64, math.MaxInt64
 		case len(l.Extents) > 0:
 			first = min(first, l.Extents[0].Off)
@@ -123,9 +123,18 @@ func (wb *writeback) copyIntoDraft(ctx context.Context, fl *file, c *draftCopy) 
 	}
 }
 
-// run sends the layer through the draft, or directly if a draft is unnecessary or unavailable.
+// run sends the layer's holes, and then the rest: through the draft, or directly if a draft is
+// unnecessary or unavailable.
 func (s *sender) run() error {
+	if err := s.punchHoles(); err != nil {
+		return err
+	}
 	s.split = s.layer.Bytes > s.writeback.bodyLimit.Load()
+	if s.fitsOneBatch() {
+		if err := s.writeBatch(); !s.writeback.ranges.declined(err) {
+			return err
+		}
+	}
 	err := s.send()
 	if object.IsKind(err, object.KindTooLarge) && s.oneRequest() && s.pending == nil && s.layer.Bytes > dirty.MinRequest {
 		s.split = true
@@ -186,15 +195,11 @@ func (s *sender) toDraft() error {
 	if err != nil {
 		return err
 	}
-	err = inParallel(s.layer.Extents, func(e dirty.Extent) error {
+	err = inParallel(s.batches(d), func(batch []dirty.Extent) error {
 		return s.withSlot(func() error {
-			_, err := s.writeback.sendInParts(e, func(part dirty.Extent, _ bool) (bool, error) {
-				return true, s.changeDraft(func(ctx context.Context) (*object.Inode, error) {
-					n, _, err := s.backend.Write(ctx, d.ID, part.Off, bytes.NewReader(part.Data), api.WriteOptions{Size: int64(len(part.Data))})
-					return n, err
-				})
-			})
-			return err
+			return sendBatch(&s.writeback.ranges, batch,
+				func(extents []dirty.Extent) error { return s.batchToDraft(d.ID, extents) },
+				func(e dirty.Extent) error { return s.extentToDraft(d.ID, e) })
 		})
 	})
 	var shared dirty.Span
@@ -214,6 +219,17 @@ func (s *sender) toDraft() error {
 	}
 	s.cutDone, s.grown = true, true
 	return nil
+}
+
+// extentToDraft writes one extent to a draft.
+func (s *sender) extentToDraft(draft object.InodeID, e dirty.Extent) error {
+	_, err := s.writeback.sendInParts(e, func(part dirty.Extent, _ bool) (bool, error) {
+		return true, s.changeDraft(func(ctx context.Context) (*object.Inode, error) {
+			n, _, err := s.backend.Write(ctx, draft, part.Off, bytes.NewReader(part.Data), api.WriteOptions{Size: int64(len(part.Data))})
+			return n, err
+		})
+	})
+	return err
 }
 
 // changeDraft sends a request that modifies the draft. The free space in its response applies to
@@ -248,7 +264,9 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 	}
 	p := api.Publish{Draft: api.ID(d.ID), MinSize: d.Shape.End, Attr: a}
 	p.Discard = d.Shape.Empty() && !s.cutDone // it holds only fragments of a layer that failed
+	s.discarding.Store(p.Discard)
 	return s.sendOnce(done, func(ctx context.Context) error {
+		ctx = api.WithSteps(ctx, func(version uint64) { s.nodes.NoteLocalVersion(s.fl.ino, 0, version) })
 		n, err := s.backend.Publish(ctx, s.fl.ino, p)
 		if err == nil {
 			s.applyResult(n, 0)

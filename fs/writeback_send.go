@@ -3,11 +3,14 @@ package fs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/bits"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/delegation"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,12 +26,15 @@ type sender struct {
 	sent  []bool
 	// how much of a split append was stored before a part was refused
 	partial struct{ extent, bytes int }
+	punched bool  // the cluster has made the layer's holes
 	cutDone bool  // the cluster has made the layer's cut
 	grown   bool  // the cluster has extended the file to the layer's Grow
 	all     bool  // the cluster has everything
 	split   bool  // the layer is one extent, but too large for one request
 	lost    error // the error of an append with an unknown outcome
 	pending *indeterminate
+	// The latest publication only ends the draft. Parallel requests clear this.
+	discarding atomic.Bool
 }
 
 // indeterminate is a request that sets the size and may or may not have happened. Repeating it
@@ -226,7 +232,7 @@ func (s *sender) writeAppends(extents []int) error {
 }
 
 // write sends one extent. alone says that it is the layer's only request. Only then can If-Match
-// prove that no other client wrote, so that the page cache stays valid.
+// prove that no other client wrote, without waiting for events.
 func (s *sender) write(i int, o api.WriteOptions, alone bool) error {
 	return s.withSlot(func() error { return s.writeNow(i, o, alone) })
 }
@@ -254,8 +260,7 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	}
 	s.applyResult(n, from)
 	if at != e.Off {
-		s.nodes.AdvancePages(s.fl.ino, 0, 0) // another client appended too
-		s.inval.dropPages(s.fl.ino)
+		s.inval.distrustPages(s.fl.ino) // another client appended too
 	}
 	return err
 }
@@ -328,6 +333,9 @@ func (s *sender) putPart(e dirty.Extent, o api.WriteOptions) (n *object.Inode, a
 // outcomeUnknown reports whether a failed request may have been applied. One that the cluster
 // explicitly refused was not.
 func outcomeUnknown(err error) bool {
+	if errors.Is(err, delegation.ErrNotSent) {
+		return false
+	}
 	switch object.KindOf(err) {
 	case object.KindNoSpace, object.KindQuota, object.KindOverload, object.KindTooLarge, object.KindInvalid,
 		object.KindPermission, object.KindUnauthenticated, object.KindReadOnly, object.KindNotSupported,
@@ -340,9 +348,11 @@ func outcomeUnknown(err error) bool {
 // applyResult records the inode returned by one of the sender's requests. from is the previous
 // version if that is certain, and otherwise 0.
 func (s *sender) applyResult(n *object.Inode, from uint64) {
-	s.inval.noteOwn(n)
+	if !s.discarding.Swap(false) { // or n shows the latest change, by any client
+		s.inval.noteWritten(n, from)
+	}
 	// Otherwise a remote change in between would go unnoticed.
-	if from != 0 || s.cache.StreamOpen.Load() {
+	if from != 0 && from == s.baseVersion() || s.cache.StreamOpen.Load() {
 		s.nodes.NoteFlush(n, s.layer.Ctime)
 	}
 	s.fl.mu.Lock()
@@ -356,9 +366,13 @@ func (s *sender) applyResult(n *object.Inode, from uint64) {
 		s.base = n
 	}
 	s.fl.mu.Unlock()
-	if n.Version != before {
-		s.nodes.AdvancePages(s.fl.ino, from, n.Version)
-	}
+}
+
+// baseVersion returns the version of base, which parallel requests update.
+func (s *sender) baseVersion() uint64 {
+	s.fl.mu.Lock()
+	defer s.fl.mu.Unlock()
+	return s.base.Version
 }
 
 // sendInParts sends an extent in as many requests as the body limit requires, in order. A proxy or

@@ -27,14 +27,17 @@ const OpenToUnmount = syscall.O_SYNC | syscall.O_APPEND
 const fsyncDataOnly = 1
 
 // FsyncDir flushes the whole mount on an fsync of the root, since sync(2) and syncfs(2) do not
-// reach FUSE. Other directories, and fdatasync, need nothing: names are durable when their
-// operation returns.
+// reach FUSE. Other directories, and fdatasync, need only the deferred or queued calls: all other
+// names are durable when their operation returns.
 func (f *filesystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	if in.NodeId != fuse.FUSE_ROOT_ID || in.FsyncFlags&fsyncDataOnly != 0 {
-		return fuse.OK
-	}
 	ctx, stop := f.writeback.beginWait(caller{cancel, in.Pid})
 	defer stop()
+	if err := f.commitDir(ctx, f.inodeID(in.NodeId)); err != nil {
+		return status(err)
+	}
+	if in.NodeId != fuse.FUSE_ROOT_ID || in.FsyncFlags&fsyncDataOnly != 0 {
+		return status(f.syncQueue(ctx))
+	}
 	d, _ := f.handles.get(in.Fh).(*dirHandle)
 	unmounting := d != nil && d.unmounting
 	handles := f.handles.files()
@@ -66,7 +69,7 @@ func (wb *writeback) syncRoot(ctx context.Context, own map[*file]bool) error {
 		}
 		return err
 	})
-	if own != nil {
+	if err = errors.Join(err, wb.syncQueue(ctx)); own != nil { // a flush may only queue its data
 		return err
 	}
 	return errors.Join(err, wb.dropped.report(false))
@@ -108,6 +111,9 @@ func (wb *writeback) collectMappedPages(ctx context.Context, handles []*handle) 
 // without any program getting an error.
 func (wb *writeback) flushAll(ctx context.Context) error {
 	err := wb.eachFile(func(fl *file) error { return wb.flushAndReport(ctx, fl, &fl.lossesSeen) })
+	if queued := wb.syncQueue(ctx); queued != errCallFailed { // dropped has those, with their cause
+		err = errors.Join(err, queued)
+	}
 	if ctx.Err() != nil {
 		return err // the caller has left, so the next one gets the report
 	}

@@ -190,13 +190,21 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 	return statusOfInode(err)
 }
 
-// aclAsMode returns the mode equivalent to an access ACL, if there is one and the file is open and
-// has no ACL to replace. cp -a sets such an ACL on every file; as a chmod it travels with the
-// flush.
+// aclAsMode returns the mode equivalent to an access ACL, if there is one and the inode is an open
+// file or a cached directory with no ACL to replace. cp -a sets such an ACL on everything; as a
+// chmod it travels with a file's flush, and keeps a directory cached.
 func (am *attrManager) aclAsMode(ino object.InodeID, name string, value []byte) (mode uint32, ok bool) {
 	fl := am.files.get(ino)
 	list, err := object.ParseACL(value)
-	if fl == nil || err != nil || name != object.XattrACL || !am.cache.HasNoXattrs(ino) {
+	if err != nil || name != object.XattrACL {
+		return 0, false
+	}
+	if fl == nil && am.delegations != nil {
+		if dir := am.delegations.DirAttr(ino); dir != nil && len(dir.Xattrs) == 0 {
+			return list.Mode(dir.Mode)
+		}
+	}
+	if fl == nil || !am.cache.HasNoXattrs(ino) {
 		return 0, false
 	}
 	fl.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -174,6 +175,18 @@ func (b block) places(off int64) (data, sum int64) {
 // Read fills dst, whose first byte is at off in the content and whose last one is in it, as far as the cache has it
 // without a gap, and returns how far. What is behind that in dst is undefined.
 func (c *Cache) Read(of Content, off int64, dst []byte) int {
+	got := c.readPrefix(of, off, dst)
+	c.hitBytes.Add(int64(got))
+	if got == len(dst) {
+		c.hits.Add(1)
+	} else {
+		c.misses.Add(1)
+	}
+	return got
+}
+
+// readPrefix is Read without its counts.
+func (c *Cache) readPrefix(of Content, off int64, dst []byte) int {
 	got := 0
 	for got < len(dst) {
 		b := of.block(off + int64(got))
@@ -183,12 +196,6 @@ func (c *Cache) Read(of Content, off int64, dst []byte) int {
 		if n < len(part) {
 			break
 		}
-	}
-	c.hitBytes.Add(int64(got))
-	if got == len(dst) {
-		c.hits.Add(1)
-	} else {
-		c.misses.Add(1)
 	}
 	return got
 }

@@ -59,3 +59,29 @@ func (d *Draft) Split(off int64, buf []byte, want []Span) (has, missing []Span) 
 	}
 	return has, missing
 }
+
+// BatchLimit bounds a batch of several extents.
+type BatchLimit struct {
+	Extents int
+	Spans   int // the extents plus the draft's spans between them
+	Bytes   int
+	Large   int // an extent of this size is a batch by itself
+}
+
+// Batches splits sorted extents into consecutive batches, to be written to the draft.
+func (d *Draft) Batches(extents []Extent, limit BatchLimit) (batches [][]Extent) {
+	spansBefore := func(off int64) int {
+		return sort.Search(len(d.Spans), func(i int) bool { return d.Spans[i].From >= off })
+	}
+	for len(extents) > 0 {
+		n, bytes, skipped := 1, len(extents[0].Data), spansBefore(extents[0].Off)
+		for ; n < min(len(extents), limit.Extents) && len(extents[0].Data) < limit.Large; n++ {
+			e := extents[n]
+			if bytes += len(e.Data); len(e.Data) >= limit.Large || bytes > limit.Bytes || n+1+spansBefore(e.Off)-skipped > limit.Spans {
+				break
+			}
+		}
+		batches, extents = append(batches, extents[:n]), extents[n:]
+	}
+	return batches
+}

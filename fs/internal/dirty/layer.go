@@ -17,13 +17,14 @@ import (
 const PieceSize = 4 << 20
 
 // Layer is a set of changes to a file that the cluster does not have yet. They apply in this order:
-// the cut, positional extents, the size, appended extents, attributes.
+// holes, the cut, positional extents, the size, appended extents, attributes.
 //
 // Appended extents also come last in the file, and their offsets are unknown until they are sent.
 // The caller must therefore flush them before any positional change at or past AppendOffset. A
 // Layer is not safe for concurrent use. Create one with NewLayer.
 type Layer struct {
 	Extents []Extent     // sorted and disjoint
+	Holes   []Span       // sorted, neither overlapping nor adjacent
 	Bytes   int64        // total length of Extents
 	Memory  int64        // memory used by Extents
 	Pool    *membuf.Pool // optional source of whole-piece buffers
@@ -38,7 +39,7 @@ type Layer struct {
 func NewLayer() *Layer { return &Layer{Cut: -1} }
 
 func (l *Layer) Empty() bool {
-	return len(l.Extents) == 0 && l.Cut < 0 && l.End == 0 && l.mtime == 0 && l.Attr.IsZero()
+	return len(l.Extents)+len(l.Holes) == 0 && l.Cut < 0 && l.End == 0 && l.mtime == 0 && l.Attr.IsZero()
 }
 
 // Size returns the file's size, given the size beneath this layer.
@@ -287,23 +288,20 @@ func (l *Layer) Fill(off int64, buf []byte, want []Span) []Span {
 	return missing
 }
 
-// splitAtCut handles a span that no extent covers: it zeroes the part past the cut and adds the
-// rest to missing.
+// splitAtCut handles a span that no extent covers: it zeroes holes and the part past the cut, and
+// adds the rest to missing.
 func (l *Layer) splitAtCut(off int64, buf []byte, s Span, missing []Span) []Span {
 	to := s.To
 	if l.Cut >= 0 {
 		to = min(to, max(s.From, l.Cut))
 	}
 	clear(buf[to-off : s.To-off])
-	if s.From < to {
-		missing = append(missing, Span{s.From, to})
-	}
-	return missing
+	return l.splitAtHoles(off, buf, Span{s.From, to}, missing)
 }
 
 // Merge returns l with the newer layer top applied, omitting extents that were sent. The caller
 // must first clear a cut that the cluster has made: repeating it would destroy what other clients
-// wrote since.
+// wrote since. top must have no holes.
 func (l *Layer) Merge(top *Layer) *Layer {
 	m := NewLayer()
 	*m = *l
@@ -336,15 +334,15 @@ func (l *Layer) Merge(top *Layer) *Layer {
 	return m
 }
 
-// Take moves the cut and extents into a new layer. It takes all extents, or only whole pieces if
-// all is false and those hold most of the bytes. There must be no appended extents. Attributes stay
-// for the final flush; the mode is also copied, because it may clear setuid.
+// Take moves the holes, cut and extents into a new layer. It takes all extents, or only whole
+// pieces if all is false and those hold most of the bytes. There must be no appended extents.
+// Attributes stay for the final flush; the mode is also copied, because it may clear setuid.
 func (l *Layer) Take(all bool) *Layer {
 	whole := int64(0)
 	for _, e := range l.Extents {
 		whole += int64(len(e.Data)) / PieceSize * PieceSize
 	}
-	taken := &Layer{Cut: l.Cut, Grow: l.Grow, End: max(l.Cut, l.Grow), Attr: api.SetAttr{Mode: l.Attr.Mode}}
+	taken := &Layer{Holes: l.Holes, Cut: l.Cut, Grow: l.Grow, End: max(l.Cut, l.Grow), Attr: api.SetAttr{Mode: l.Attr.Mode}}
 	var rest []Extent
 	for _, e := range l.Extents {
 		if all || 2*whole < l.Bytes || len(e.Data) == PieceSize {
@@ -355,6 +353,7 @@ func (l *Layer) Take(all bool) *Layer {
 		}
 	}
 	l.Extents, l.Bytes, l.Memory, l.Cut, l.Grow = rest, l.Bytes-taken.Bytes, l.Memory-taken.Memory, -1, 0
+	l.Holes = nil
 	return taken
 }
 
@@ -378,7 +377,7 @@ func (l *Layer) TruncatesByWrite() bool {
 	return len(l.Extents) == 1 && l.Extents[0].Off <= l.Cut && l.Extents[0].End() == l.End
 }
 
-// SingleRequest reports whether one request can make all of the layer's changes.
+// SingleRequest reports whether one request can make all of the layer's changes but its holes.
 func (l *Layer) SingleRequest() bool {
 	if len(l.Extents) == 0 {
 		return l.Cut < 0 || l.End == l.Cut

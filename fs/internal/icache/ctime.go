@@ -49,3 +49,17 @@ func (c *reportedCtime) of(n *object.Inode) int64 {
 	}
 	return c.at
 }
+
+// KeepCtime records that n replaces a provisional inode that had the given ctime, unless that is 0.
+func (t *Table) KeepCtime(n *object.Inode, shown int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	nd := t.m[n.ID]
+	switch {
+	case nd == nil || shown == 0 || nd.ctime != nil && nd.ctime.at > shown: // stat has shown a later change
+		return
+	case nd.ctime != nil && nd.ctime.stored == shown:
+		shown = nd.ctime.at
+	}
+	nd.ctime = &reportedCtime{at: shown, base: n.Change, flush: n.Change, stored: n.Ctime}
+}

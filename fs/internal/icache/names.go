@@ -169,3 +169,17 @@ func (t *Table) VersionedName(ino object.InodeID) *Dentry {
 	}
 	return nil
 }
+
+// Path returns a directory's path below root, or below the highest ancestor whose name is unknown.
+func (t *Table) Path(dir, root object.InodeID) (from object.InodeID, below string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for dir != root && len(below) < object.MaxPath { // outdated names could form a loop
+		n := t.m[dir]
+		if n == nil || n.dentry.Dir == 0 {
+			break
+		}
+		dir, below = n.dentry.Dir, n.dentry.Name+"/"+below
+	}
+	return dir, below
+}

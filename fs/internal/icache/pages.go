@@ -55,12 +55,16 @@ func (t *Table) AdvancePages(ino object.InodeID, from, to uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		if from == 0 || n.pageVersion != from {
-			to = 0
-		}
-		if n.pageVersion = to; n.sizeVersion == from || to == 0 {
-			n.sizeVersion = to
-		}
+		n.advancePages(from, to)
+	}
+}
+
+func (n *node) advancePages(from, to uint64) {
+	if from == 0 || n.pageVersion != from {
+		to = 0
+	}
+	if n.pageVersion = to; n.sizeVersion == from || to == 0 {
+		n.sizeVersion = to
 	}
 }
 

@@ -26,6 +26,7 @@ type node struct {
 	maxSize     int64     // the largest
 	perms       [3]uint32 // the mode, owner and group last sent to the kernel
 	eofVersion  uint64    // the version read to its end; a write leaves the last page incomplete
+	versions    versionLog
 	open        *OpenFile // set while it is open or has unflushed changes
 	// noXattrsUntil caches that the inode has no extended attributes. The kernel requests the ACL
 	// on every access by anyone but the owner.
@@ -45,9 +46,10 @@ type node struct {
 	parent   object.InodeID // of a directory; valid while parentAt equals state.renames
 	parentAt uint64
 
-	attr   *cachedAttr // of an open file, or a directory that this mount changed
-	ctime  *reportedCtime
-	newDir *newDir // of a directory that this mount created
+	attr    *cachedAttr // of an open file, or a directory that this mount changed
+	ctime   *reportedCtime
+	content *content // of a small file, if the mount has a disk cache
+	newDir  *newDir  // of a directory that this mount created
 }
 
 // maxMissed bounds state.missed.

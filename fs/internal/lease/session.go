@@ -18,18 +18,18 @@ import (
 // Lease is the client lease of one session. The session's file locks last as long as it does.
 type Lease struct {
 	period    time.Duration // after this long without a renewal, the cluster frees the locks
-	renewedAt atomic.Int64  // when the last successful renewal was sent, by sinceBoot
+	renewedAt atomic.Int64  // when the last successful renewal was sent, by SinceBoot
 	over      atomic.Bool   // the locks are lost or released
 }
 
 // valid reports whether the locks can be relied on. The last third of the period is the margin for
 // clock drift and for invalidating the kernel's pages.
 func (l *Lease) valid() bool {
-	return !l.over.Load() && sinceBoot()-l.renewedAt.Load() < int64(l.period*2/3)
+	return !l.over.Load() && SinceBoot()-l.renewedAt.Load() < int64(l.period*2/3)
 }
 
-// sinceBoot returns nanoseconds on a clock that counts suspension.
-func sinceBoot() int64 {
+// SinceBoot returns nanoseconds on a clock that counts suspension.
+func SinceBoot() int64 {
 	var ts unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) // cannot fail for a valid clock
 	return ts.Nano()
@@ -102,7 +102,7 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 			return l, nil
 		}
 		l := &Lease{}
-		l.renewedAt.Store(sinceBoot())
+		l.renewedAt.Store(SinceBoot())
 		var err error
 		if l.period, err = s.backend.OpenLease(ctx); object.IsKind(err, object.KindSessionEnded) {
 			err = s.backend.NewSession()
@@ -153,7 +153,7 @@ func (s *Session) keepAlive(ctx context.Context, l *Lease) {
 			return
 		case <-tick.C:
 		}
-		if sinceBoot()-l.renewedAt.Load() < int64(l.period/6) {
+		if SinceBoot()-l.renewedAt.Load() < int64(l.period/6) {
 			continue
 		}
 		select {
@@ -171,7 +171,7 @@ func (s *Session) keepAlive(ctx context.Context, l *Lease) {
 func (s *Session) renew(ctx context.Context, l *Lease) {
 	ctx, done := context.WithTimeout(ctx, l.period/3)
 	defer done()
-	sent := sinceBoot()
+	sent := SinceBoot()
 	_, err := s.backend.RenewLease(ctx)
 	switch {
 	case err == nil:

@@ -14,10 +14,25 @@ import (
 // set, and reports whether it could read the file. It ignores the device: a match on another
 // filesystem only costs cached pages.
 func ReadSharedMappings(path string, into map[object.InodeID]bool) bool {
+	return readMappings(path, "s", into)
+}
+
+// MappedInodes returns the inode numbers that any visible process maps, on any filesystem.
+func MappedInodes() map[object.InodeID]bool {
+	mapped := map[object.InodeID]bool{}
+	paths, _ := filepath.Glob("/proc/[0-9]*/maps")
+	for _, path := range paths {
+		readMappings(path, "", mapped)
+	}
+	return mapped
+}
+
+// readMappings reads the mappings whose permissions end in suffix.
+func readMappings(path, suffix string, into map[object.InodeID]bool) bool {
 	const permissionsAt, inodeAt = 1, 4
 	text, err := os.ReadFile(path)
 	for line := range strings.Lines(string(text)) {
-		if fields := strings.Fields(line); len(fields) > inodeAt && strings.HasSuffix(fields[permissionsAt], "s") {
+		if fields := strings.Fields(line); len(fields) > inodeAt && strings.HasSuffix(fields[permissionsAt], suffix) {
 			ino, _ := strconv.ParseUint(fields[inodeAt], 10, 64)
 			into[object.InodeID(ino)] = true
 		}

@@ -1,0 +1,214 @@
+package delegation
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// flux describes this mount's changes to an inode that are in flight. Meanwhile its attributes are
+// not served.
+type flux struct {
+	changes int
+	unknown bool // one has ended without returning the inode, so the others' results may be old
+}
+
+// Change is one of this mount's own changes, from BeginChange until End. It recalls no delegation of
+// this holder, so it must name everything that it may change.
+type Change struct {
+	cache  *Cache
+	holder *api.Holder
+	inodes []object.InodeID
+	names  []changedName
+	// Set these from the response, before End.
+	results []*object.Inode
+	parent  *object.Inode
+}
+
+type changedName struct {
+	dir    *dir // nil if it is not delegated
+	name   string
+	before *entry
+	known  bool // before is certain
+
+	resolved bool // the result is certain: after, or no entry
+	after    *object.Inode
+	covered  bool
+}
+
+// BeginChange commits what is deferred or queued, and begins a change to some inodes and names.
+// Send its one request with the returned context.
+func (c *Cache) BeginChange(ctx context.Context, inodes []object.InodeID, names ...object.Spot) (context.Context, *Change, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.awaitTurn(ctx); err != nil {
+		return nil, nil, err
+	}
+	for c.isPending(inodes, names) { // other programs have queued more meanwhile
+		if err := c.drain(ctx); err != nil {
+			return nil, nil, notSent(err)
+		}
+	}
+	ch := c.beginChange(c.holder, inodes, names...)
+	// Through an alias it changes another name, so it must recall the directory.
+	if !c.supported || slices.ContainsFunc(names, func(at object.Spot) bool { return isAlias(at.Name) }) {
+		return ctx, ch, nil
+	}
+	return api.WithHolder(ctx, ch.holder), ch, nil
+}
+
+// isPending reports whether a queued call changes one of the inodes, or the directory of a name.
+func (c *Cache) isPending(inodes []object.InodeID, names []object.Spot) bool {
+	return slices.ContainsFunc(inodes, func(id object.InodeID) bool { return c.pending[id] > 0 }) ||
+		slices.ContainsFunc(names, func(at object.Spot) bool { return c.pending[at.Dir] > 0 })
+}
+
+func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...object.Spot) *Change {
+	ch := &Change{cache: c, holder: &api.Holder{ID: holder}, inodes: inodes}
+	for _, at := range names {
+		if !slices.Contains(ch.inodes, at.Dir) {
+			ch.inodes = append(ch.inodes, at.Dir)
+		}
+		n := changedName{dir: c.dirs[at.Dir], name: at.Name}
+		if d := n.dir; d != nil {
+			changes, unknown := d.unknown[at.Name]
+			n.before = d.entries[at.Name]
+			n.known = !unknown && (n.before != nil || d.complete)
+			c.forget(d, at.Name)
+			if d.unknown[at.Name] = changes + 1; !unknown {
+				c.charge(d, entryBytes)
+			}
+		}
+		ch.names = append(ch.names, n)
+	}
+	for _, id := range ch.inodes {
+		if c.changing[id] == nil {
+			c.changing[id] = &flux{}
+		}
+		c.changing[id].changes++
+		c.touch(id)
+	}
+	return ch
+}
+
+func (c *Cache) markKnown(d *dir, name string) {
+	if _, unknown := d.unknown[name]; unknown {
+		delete(d.unknown, name)
+		c.charge(d, -entryBytes)
+	}
+}
+
+// Returned records an inode as the change left it. n may be nil.
+func (ch *Change) Returned(n *object.Inode) {
+	if n != nil {
+		ch.results = append(ch.results, n)
+	}
+}
+
+// Linked records that the change's name leads to n now, or to nothing if n is nil. parent is its
+// directory afterwards, without extended attributes, or nil.
+func (ch *Change) Linked(n, parent *object.Inode) {
+	ch.names[0].resolved, ch.names[0].after, ch.parent = true, n, parent
+}
+
+// Moved records that the change has renamed its first name to its second.
+func (ch *Change) Moved() {
+	// A rename between two links of a file does nothing. In a versioned bucket the target may be a
+	// copy, so it stays unknown.
+	from, to := &ch.names[0], &ch.names[1]
+	from.resolved = from.before != nil && to.known && (to.before == nil || to.before.id != from.before.id)
+}
+
+// End applies what was recorded, unless the request failed with err.
+func (ch *Change) End(err error) {
+	c := ch.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch.end(err)
+}
+
+func (ch *Change) end(err error) {
+	c := ch.cache
+	if err != nil {
+		ch.results, ch.parent = nil, nil
+	}
+	for _, n := range ch.names {
+		if n.dir != nil && c.holds(n.dir) {
+			c.endName(n, err == nil)
+		}
+	}
+	for _, id := range ch.inodes {
+		c.endFlux(id, ch.resultFor(id))
+	}
+	if ch.indeterminate(err) && ch.holder.ID == c.holder {
+		c.reset()
+	}
+	c.trim()
+}
+
+// indeterminate reports whether a change that failed with err may still be applied.
+func (ch *Change) indeterminate(err error) bool {
+	switch object.KindOf(err) {
+	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled:
+		return err != nil
+	}
+	return err != nil && ch.holder.Retried.Load()
+}
+
+func (c *Cache) endName(n changedName, succeeded bool) {
+	d := n.dir
+	if d.unknown[n.name]--; !succeeded || !n.resolved || c.changedMeanwhile(d, n.name) {
+		return
+	}
+	c.markKnown(d, n.name)
+	if n.after == nil {
+		return
+	}
+	var attr *object.Inode
+	if n.covered {
+		attr = n.after
+	}
+	c.put(d, n.name, n.after.ID, n.after.Type, attr).coverable = true
+}
+
+// changedMeanwhile reports whether changes to a name overlap, which the kernel's lock on the
+// directory all but rules out. Their order is then unknown, so the directory is given up.
+func (c *Cache) changedMeanwhile(d *dir, name string) bool {
+	overlap := d.unknown[name] > 0
+	if overlap {
+		c.giveUp(d)
+	}
+	return overlap
+}
+
+// resultFor returns the whole state in which the change left an inode, or nil if that is unknown.
+func (ch *Change) resultFor(id object.InodeID) *object.Inode {
+	for _, n := range ch.results {
+		if n.ID == id {
+			return n
+		}
+	}
+	d := ch.cache.dirs[id]
+	if ch.parent == nil || ch.parent.ID != id || d == nil || d.attr == nil ||
+		len(d.attr.Xattrs) > 0 && ch.cache.changing[id].changes > 1 { // a chmod changes the ACL
+		return nil
+	}
+	n := *ch.parent
+	n.Xattrs = d.attr.Xattrs
+	return &n
+}
+
+func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {
+	f := c.changing[id]
+	if f.unknown = f.unknown || result == nil; !f.unknown {
+		c.lowSpace = c.lowSpace || result.Room != nil
+		c.setAttr(result)
+	} else {
+		c.forgetAttr(id)
+	}
+	if f.changes--; f.changes == 0 {
+		delete(c.changing, id)
+	}
+}

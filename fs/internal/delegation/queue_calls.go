@@ -1,0 +1,313 @@
+package delegation
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The functions here apply a call to the cache and queue it. Each returns nil, or false, without an
+// error if the caller must send the call itself.
+
+const (
+	// maxQueuedContent is the most content that a queued create carries.
+	maxQueuedContent = api.MaxBatchBytes * 3 / 4
+	// Queued directories share their parent's partition. One mkdir in spreadEvery is sent instead,
+	// so that a tree is spread over the cluster.
+	spreadEvery = 32
+	// A claim marks names in a directory with minMarked to maxMarked entries. With fewer it saves
+	// nothing, and with more, choosing the names costs too much.
+	minMarked, maxMarked = 3, 16 << 10
+)
+
+// writable returns a directory in which calls could be queued under a claim, or nil. Its attributes
+// may be unknown, as they are after an rmdir in it. It may release mu.
+func (c *Cache) writable(ctx context.Context, id object.InodeID) (*dir, error) {
+	if !c.Queue || c.dirs[id] == nil {
+		return nil, nil
+	}
+	if err := c.awaitRoom(ctx); err != nil {
+		return nil, err
+	}
+	if d := c.use(ctx, id); d != nil && c.changing[id] == nil && d.complete && !d.claim.refused && !c.lowSpace {
+		return d, nil
+	}
+	return nil, nil
+}
+
+func (d *dir) lacks(name string) bool {
+	_, unknown := d.unknown[name]
+	return !unknown && d.entries[name] == nil && !isAlias(name)
+}
+
+// bornNow returns the create of an inode if that is in the open batch. Nobody else can know such an
+// inode before the batch commits, so calls on it that join the batch need no claim.
+func (c *Cache) bornNow(id object.InodeID) *call {
+	if b := c.openBatch(); b != nil {
+		return b.born[id]
+	}
+	return nil
+}
+
+// joins reports whether the open batch has room for one more call without content.
+func (c *Cache) joins() bool {
+	b := c.openBatch()
+	return b != nil && b.fits(1, callBytes+2*nameBytes*object.MaxName)
+}
+
+// stamp returns a time after an inode's ctime, which orders its provisional states.
+func stamp(n *object.Inode) int64 { return max(time.Now().UnixNano(), n.Ctime+1) }
+
+// queueIn queues a call that changes the entries of d.
+func (c *Cache) queueIn(d *dir, k api.BatchCall) {
+	k.Dir, k.At = api.ID(d.id), cmp.Or(k.At, time.Now().UnixNano())
+	if d.attr != nil { // callers only ever get copies
+		d.attr.Mtime, d.attr.Ctime, d.attr.Implicit = k.At, stamp(d.attr), false
+	}
+	d.claim.createdAt = now()
+	if claim, ok := c.claims[d.id]; ok {
+		claim.usedAt = now()
+		c.claims[d.id] = claim
+	}
+	c.push(&call{BatchCall: k})
+}
+
+// queueCreate creates a provisional file or directory.
+func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
+	isDir, partition := node.Type == api.Type(object.TypeDirectory), at.Dir.Partition()
+	if isDir {
+		if c.mkdirs++; c.mkdirs%spreadEvery == 0 {
+			return nil, nil
+		}
+	}
+	if r := c.ranges[partition]; r != nil && r.left == 0 && r.requested {
+		if err := c.drain(ctx); err != nil {
+			return nil, notSent(err)
+		}
+	}
+	d, err := c.writable(ctx, at.Dir)
+	if d != nil && isDir && d.claim.held && !d.claim.batched && c.idsLeft(partition) > 0 {
+		c.claimNames(ctx, d, nil)
+		d, err = c.writable(ctx, at.Dir)
+	}
+	if d == nil || d.attr == nil || !d.claim.held || isDir && !d.claim.batched || !d.lacks(at.Name) || c.idsLeft(partition) == 0 {
+		return nil, err
+	}
+	n := c.provisional(d, node)
+	c.queueIn(d, api.BatchCall{Op: api.BatchCreate, Name: api.Name(at.Name), Inode: api.ID(n.ID), At: n.Mtime, Node: &node,
+		Attr: api.SetAttr{Atime: new(n.Atime), Mtime: new(n.Mtime)}})
+	if r := c.ranges[partition]; !r.requested {
+		r.requested, c.openBatch().reserve = true, r
+	}
+	if isDir {
+		n.Nlink, n.Parent = 2, d.id
+		d.attr.Nlink++
+		c.put(d, at.Name, n.ID, n.Type, nil)
+		born := c.addDir(n.ID, d.channel, d.term)
+		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true}
+	} else {
+		c.put(d, at.Name, n.ID, n.Type, n).coverable = true
+	}
+	out := &Created{Inode: n, Parent: new(*d.attr)}
+	c.trim()
+	return out, nil
+}
+
+// QueueWrite adds a file's first write, which starts at offset 0, to its queued create. If it
+// returns nil it has not read body.
+func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, body io.Reader, o api.WriteOptions) (*object.Inode, error) {
+	if !c.Queue || !canMerge(o) || o.Size > maxQueuedContent {
+		return nil, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b := c.openBatch(); c.bornNow(ino) != nil && !b.fits(0, int(o.Size)) {
+		if err := c.awaitRoom(ctx); err != nil {
+			return nil, err
+		}
+	}
+	b, k, n := c.openBatch(), c.bornNow(ino), c.cachedAttr(ino)
+	if k == nil || n == nil || n.IsDir() || n.Size > 0 {
+		return nil, nil
+	}
+	fits := b.fits(0, int(o.Size))
+	if !fits && b.calls[len(b.calls)-1] != k {
+		return nil, nil
+	}
+	content := make([]byte, o.Size)
+	if _, err := io.ReadFull(body, content); err != nil { // it is in memory
+		return nil, err
+	}
+	k.Content, k.Size = content, len(content)
+	if c.grow(b, len(content)); !fits { // it is the last call, so it can move to the next batch
+		c.forgetCall(b, k)
+		b.calls = b.calls[:len(b.calls)-1]
+		c.seal()
+		c.push(k)
+	}
+	n.Size, n.Blocks, n.ETagValue = o.Size, o.Size, ""
+	o.Attr.Mtime = cmp.Or(o.Attr.Mtime, new(time.Now().UnixNano()))
+	setProvisional(n, &k.Attr, o.Attr)
+	out := new(*n)
+	c.trim()
+	return out, nil
+}
+
+// QueueSetAttr changes the attributes of an inode that is born in the open batch.
+func (c *Cache) QueueSetAttr(ino object.InodeID, a api.SetAttr) *object.Inode {
+	if !c.Queue || a.Size != nil || a.ContentType != nil || a.Meta != nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	k, n := c.bornNow(ino), c.cachedAttr(ino)
+	if k == nil || n == nil || n.IsDir() && !c.joins() {
+		return nil
+	}
+	if n.IsDir() { // the calls in it depend on its mode, and change its times
+		k = &call{BatchCall: api.BatchCall{Op: api.BatchSetAttr, Dir: api.ID(ino)}}
+		c.push(k)
+	}
+	setProvisional(n, &k.Attr, a)
+	return new(*n)
+}
+
+// setProvisional applies a to a cached inode, and adds it to the attributes of its call.
+func setProvisional(n *object.Inode, queued *api.SetAttr, a api.SetAttr) {
+	if a.Mode != nil {
+		n.Xattrs = maps.Clone(n.Xattrs) // copies of the inode share them
+		n.Chmod(*a.Mode)
+	}
+	setIf(&n.Mode, &queued.Mode, a.Mode)
+	setIf(&n.UID, &queued.UID, a.UID)
+	setIf(&n.GID, &queued.GID, a.GID)
+	setIf(&n.Atime, &queued.Atime, a.Atime)
+	setIf(&n.Mtime, &queued.Mtime, a.Mtime)
+	n.Ctime = stamp(n)
+}
+
+func setIf[T uint32 | int64](field *T, queued **T, value *T) {
+	if value != nil {
+		*field, *queued = *value, new(*value)
+	}
+}
+
+// QueueUnlink removes a file that is born in the open batch, or whose name is marked. parent is the
+// directory afterwards, or nil.
+func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object.Inode, queued bool, err error) {
+	if !c.Queue {
+		return nil, false, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	inSeries := now()-c.unlinked < claimIdle
+	c.unlinked = now()
+	d, err := c.writable(ctx, at.Dir)
+	if d != nil && inSeries && c.coveredFile(d, at.Name) != nil && !c.mayUnlink(d, at.Name) {
+		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || d.entries[at.Name].marked {
+			c.claimNames(ctx, d, names)
+			d, err = c.writable(ctx, at.Dir)
+		}
+	}
+	if d == nil || !c.mayUnlink(d, at.Name) {
+		return nil, false, err
+	}
+	if c.queueUnlink(d, d.entries[at.Name]); d.attr != nil {
+		parent = new(*d.attr)
+	}
+	return parent, true, nil
+}
+
+// coveredFile returns the entry of a file whose attributes are cached, or nil.
+func (c *Cache) coveredFile(d *dir, name string) *entry {
+	if e := d.entries[name]; e != nil && c.fileAttr(e) != nil && !e.attr.Keeps {
+		return e
+	}
+	return nil
+}
+
+func (c *Cache) mayUnlink(d *dir, name string) bool {
+	e := c.coveredFile(d, name)
+	return e != nil && d.claim.held && (e.marked || c.bornNow(e.id) != nil && c.joins())
+}
+
+func (c *Cache) queueUnlink(d *dir, e *entry) {
+	c.queueIn(d, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id)})
+	c.forget(d, e.name)
+}
+
+// namesToMark returns a file's name and those that a program that empties d may remove next.
+func (c *Cache) namesToMark(d *dir, first string) []api.Name {
+	if len(d.entries) > maxMarked || d.walk.listedAt == 0 && !d.claim.held {
+		return nil
+	}
+	names, bytes, l := []api.Name{api.Name(first)}, 0, d.sorted()
+	rest := l.after(first)
+	for _, e := range slices.Concat(rest, l.entries[:len(l.entries)-len(rest)]) {
+		if e.marked || e.name == first || c.coveredFile(d, e.name) == nil {
+			continue
+		}
+		if bytes += nameBytes * len(e.name); len(names) == api.MaxBatchNames || bytes > api.MaxBatchBytes/2 {
+			break
+		}
+		names = append(names, api.Name(e.name))
+	}
+	return names
+}
+
+// claimNames claims d for batches and marks names in it, releasing mu meanwhile. That changes
+// nothing that programs see, so it may overtake calls elsewhere, and a failure only costs speed.
+func (c *Cache) claimNames(ctx context.Context, d *dir, names []api.Name) {
+	if c.drainFor(ctx, d.id) != nil || !c.holds(d) { // the cluster must know the names
+		return
+	}
+	entries := make([]*entry, len(names))
+	for i, name := range names {
+		entries[i] = d.entries[string(name)]
+	}
+	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
+	c.mu.Unlock()
+	resp, err := c.Client.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.id), Names: names}}})
+	c.mu.Lock()
+	if err != nil || resp.Index == 0 {
+		d.claim.refused = true
+		return
+	}
+	c.noteClaim(d.id, resp.Index)
+	d.claim.held, d.claim.batched = true, true
+	for _, e := range entries {
+		if e != nil {
+			e.marked = true
+		}
+	}
+}
+
+// QueueRename renames a file that is born in the open batch within its directory, if the new name
+// is unused. A replacement would take two calls, which a batch may send apart.
+func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (bool, error) {
+	if !c.Queue || from.Dir != to.Dir || from == to || f.Exchange {
+		return false, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d, err := c.writable(ctx, from.Dir)
+	if d == nil || !d.claim.held || !c.joins() {
+		return false, err
+	}
+	e := c.coveredFile(d, from.Name)
+	if e == nil || c.bornNow(e.id) == nil || !d.lacks(to.Name) {
+		return false, nil
+	}
+	c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id)})
+	n := e.attr
+	n.Ctime = stamp(n)
+	c.forget(d, from.Name)
+	c.put(d, to.Name, n.ID, n.Type, n).coverable = true
+	return true, nil
+}
