@@ -8,7 +8,7 @@ BUDGET  ?= 45m
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 
-.PHONY: run go build test test-ecosystem slowest full full-nemesis full-rest full-exercise check bench bench-full docker release setup setup-ecosystem clean
+.PHONY: run go build test test-ecosystem slowest full full-nemesis full-rest full-exercise cross check bench bench-full docker release setup setup-ecosystem clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -52,15 +52,22 @@ full-nemesis full-exercise: go setup
 full-rest: go setup-ecosystem
 	@$(SOAK) -part rest
 
-## check: formatting, vet, staticcheck, layering, and compatibility with the release
-check: go
+## cross: compile and vet what runs on macOS and Windows, for one architecture each
+cross: go
+	@GOOS=darwin GOARCH=arm64 $(STATIC) vet . ./storage/vfs ./backup ./server/api ./cmd/bucketdb
+	@GOOS=darwin GOARCH=arm64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
+	@GOOS=windows GOARCH=amd64 $(STATIC) vet ./server/api ./cmd/bucketdb
+	@GOOS=windows GOARCH=amd64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
+
+## check: cross, formatting, vet, staticcheck, layering, and compatibility with the release
+check: go cross
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 	@$(STATIC) vet ./...
 	@$(STATIC) tool staticcheck ./...
 	@$(STATIC) test -count=1 ./integration/layers ./integration/internal/apigate
 
-## bench: this build beside the release, on one node and on three, in under five minutes; ARGS are flags
+## bench: this build beside the release, on one node and on three, in about five minutes; ARGS are flags
 bench: go setup
 	@$(STATIC) run ./integration/bench -quick $(ARGS)
 
@@ -72,7 +79,7 @@ bench-full: go setup
 docker: build
 	@docker build -t bucketdb .
 
-## release: dist/ with tarballs for linux/amd64 and arm64, what is in them (SBOM), and SHA256SUMS; the same bytes for everybody
+## release: dist/ with tarballs for Linux, macOS and Windows, what is in them (SBOM), and SHA256SUMS; the same bytes for everybody
 release:
 	@scripts/release.sh
 

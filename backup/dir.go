@@ -14,8 +14,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -67,9 +65,9 @@ func Create(path string) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, lock: f}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := d.lockForWriting(); err != nil {
 		f.Close()
-		return nil, object.Errorf(object.KindBusy, "another backup is writing to %s: wait for it to finish (%w)", path, err)
+		return nil, err
 	}
 	if err := d.prepare(); err != nil {
 		f.Close()
@@ -98,14 +96,6 @@ func (d *Dir) prepare() error {
 
 // Close ends the use of the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
-
-// sync makes everything durable that was written.
-func (d *Dir) sync() error {
-	if err := unix.Syncfs(int(d.lock.Fd())); err != nil {
-		return fmt.Errorf("sync %s: %w", d.path, err)
-	}
-	return nil
-}
 
 func (d *Dir) piecePath(sum []byte) string {
 	name := hex.EncodeToString(sum)
@@ -146,7 +136,7 @@ func (d *Dir) keep(r io.Reader, size int64) (sum api.Digest, err error) {
 	sum = h.Sum(nil)
 	path := d.piecePath(sum)
 	if d.check(path, size) == nil {
-		return sum, os.Remove(f.Name())
+		return sum, errors.Join(os.Remove(f.Name()), syncPiece(path))
 	}
 	// There is none, or one that a power cut left in pieces.
 	err = os.Rename(f.Name(), path)
@@ -155,7 +145,10 @@ func (d *Dir) keep(r io.Reader, size int64) (sum api.Digest, err error) {
 			err = os.Rename(f.Name(), path)
 		}
 	}
-	return sum, err
+	if err != nil {
+		return nil, err
+	}
+	return sum, syncPiece(path)
 }
 
 // check reads a piece and compares it with its name, and with its size where that is not negative.

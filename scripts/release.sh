@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make release: for each architecture a tarball with the binary, its manual, completions and units, and a list of all that is in
+# make release: for each platform a tarball with the binary, its manual, completions and units, and a list of all that is in
 # the binary (CycloneDX); and SHA256SUMS. The same commit and the same version of Go make the same bytes, wherever they are.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -25,15 +25,26 @@ out=$(cd "$out" && pwd)
 "$here" completion zsh >"$tmp/completions/_bucketdb"
 "$here" completion fish >"$tmp/completions/bucketdb.fish"
 
-for arch in ${BUCKETDB_RELEASE_ARCH:-amd64 arm64}; do
-  name=bucketdb-$version-linux-$arch
+# The dashboard embeds uPlot, which is not a Go module.
+uplot='{"type": "library", "name": "uplot", "version": "1.6.32", "purl": "pkg:npm/uplot@1.6.32", "licenses": [{"license": {"id": "MIT"}}]}'
+targets="darwin-amd64 darwin-arm64 windows-amd64 linux-amd64 linux-arm64"
+if [ -n "${BUCKETDB_RELEASE_ARCH:-}" ]; then # only Linux, for these architectures
+  targets=$(printf 'linux-%s ' $BUCKETDB_RELEASE_ARCH)
+fi
+for target in $targets; do
+  name=bucketdb-$version-$target
+  binary=$tmp/$name/bucketdb
+  [[ $target != windows-* ]] || binary+=.exe
   mkdir "$tmp/$name"
-  build linux "$arch"
-  cp "$tmp/linux-$arch" "$tmp/$name/bucketdb"
-  cp -r "$tmp/man" "$tmp/completions" scripts/systemd LICENSE README.md CHANGELOG.md "$tmp/$name/"
+  build "${target%-*}" "${target#*-}"
+  cp "$tmp/$target" "$binary"
+  cp -r "$tmp/man" "$tmp/completions" LICENSE server/dashboard/static/uPlot.LICENSE.txt "$tmp/$name/"
+  git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
+  [[ $target != linux-* ]] || cp -r scripts/systemd "$tmp/$name/"
   tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="$(git log -1 --format=@%ct)" -c "$name" | gzip -n >"$out/$name.tar.gz"
-  go run -trimpath github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "$version" -output "$out/$name.cdx.json" "$tmp/$name/bucketdb" 2>"$tmp/log" ||
+  go run -trimpath github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
     { cat "$tmp/log" >&2; exit 1; }
+  awk -v more="$uplot" '{ print } /^  "components": \[$/ { print "    " more ","; found = 1 } END { exit !found }' "$tmp/sbom" >"$out/$name.cdx.json"
 done
 cd "$out"
 sha256sum -- * >"$tmp/sums"

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,19 +22,29 @@ const (
 
 // endpointFlag gives a command the flag that names the nodes.
 func (a *app) endpointFlag(c *cobra.Command) {
-	c.Flags().StringSliceVar(&a.endpoints, "endpoint", []string{defaultEndpoint}, "`URL` of a node, or a comma-separated list for failover")
-	c.Flags().StringVar(&a.caFile, "ca-file", "", "`FILE` with the CA certificates to trust for https, instead of the system's")
+	a.clusterFlags(c)
 	c.Flags().BoolVar(&a.noLeaderHints, "no-leader-hints", false, "send all requests to one endpoint, instead of each to the endpoint that leads its partition")
 	a.credentialsFlag(c)
 }
 
+// clusterFlags adds the flags that say where the cluster is.
+func (a *app) clusterFlags(c *cobra.Command) {
+	c.Flags().StringSliceVar(&a.endpoints, "endpoint", []string{defaultEndpoint}, "`URL` of a node, or a comma-separated list for failover")
+	c.Flags().StringVar(&a.caFile, "ca-file", "", "`FILE` with the CA certificates to trust for https, instead of the system's")
+}
+
 // client speaks to the nodes that --endpoint names.
 func (a *app) client(o api.ClientOptions) (*api.Client, error) {
-	logger, err := a.logger(a.io.err)
+	given, err := a.credentials()
 	if err != nil {
 		return nil, err
 	}
-	given, err := a.credentials()
+	return a.clientAs(given, o)
+}
+
+// clientAs is client with other credentials than the user's; nil means none.
+func (a *app) clientAs(given *api.Credentials, o api.ClientOptions) (*api.Client, error) {
+	logger, err := a.logger(a.io.err)
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +64,13 @@ func (a *app) client(o api.ClientOptions) (*api.Client, error) {
 	o.Logger, o.NoLeaderHints = logger, a.noLeaderHints
 	o.UserAgent = "bucketdb/" + buildVersion()
 	return api.NewClient(a.endpoints, o)
+}
+
+// clientAt returns a client of one node, which retries once.
+func (a *app) clientAt(endpoint string, timeout time.Duration) (*api.Client, error) {
+	one := *a
+	one.endpoints = []string{endpoint}
+	return one.client(api.ClientOptions{Retries: 1, AnswerTimeout: timeout})
 }
 
 // listing walks all keys under a prefix, a page at a time. With a delimiter,

@@ -23,7 +23,7 @@ func (a *app) clusterCommand() *cobra.Command {
 
 These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
-	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
+	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
 		a.rebalanceCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.checkCommand(), a.recoverCommand(), a.secretCommand())
 	return c
 }
@@ -86,6 +86,7 @@ func (a *app) printStatus(s api.Cluster) error {
 	p := s.Progress
 	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes))
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
+	fmt.Fprintf(w, "used\t%s\n", storedText(s.Nodes...))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
 	fmt.Fprintf(w, "version\t%s\n", s.Version)
 	fmt.Fprintf(w, "started\t%s\n", s.Started.Local().Format(time.DateTime))
@@ -96,6 +97,25 @@ func (a *app) printStatus(s api.Cluster) error {
 		return err
 	}
 	return a.printNotes(s.Nodes)
+}
+
+// storedText is the disk space that the nodes' own files take together.
+func storedText(nodes ...api.ClusterNode) string {
+	var bytes int64
+	var unknown []string
+	for _, n := range nodes {
+		bytes += n.Stored.ChunkBytes + n.Stored.MetadataBytes
+		if n.Stored == (api.Stored{}) && n.State != "removed" {
+			unknown = append(unknown, n.ID)
+		}
+	}
+	switch {
+	case bytes <= 0:
+		return "-"
+	case len(unknown) > 0:
+		return bytesText(uint64(bytes)) + ", not counting " + strings.Join(unknown, ", ")
+	}
+	return bytesText(uint64(bytes))
 }
 
 // stateText is a node's state in a few words.
@@ -177,14 +197,14 @@ func (a *app) nodesCommand() *cobra.Command {
 		Short: "List the nodes with their addresses, state and data",
 	}, func(ctx context.Context, c *api.Client) (api.Nodes, error) { return c.ClusterNodes(ctx) }, func(list api.Nodes) error {
 		w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
-		fmt.Fprintln(w, "NODE\tSTATE\tAPI\tPEER\tZONE\tWEIGHT\tREPLICAS\tLEADS\tCHUNK GROUPS\tFREE\tVERSION")
+		fmt.Fprintln(w, "NODE\tSTATE\tAPI\tPEER\tZONE\tWEIGHT\tREPLICAS\tLEADS\tCHUNK GROUPS\tFREE\tVERSION\tUSED")
 		for _, n := range list.Nodes {
 			free, version := "-", "-"
 			if n.Reachable {
 				free, version = bytesText(n.Usage.FreeBytes), n.Version
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(quoteName(n.Zone)), n.Weight,
-				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(quoteName(n.Zone)), n.Weight,
+				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version, storedText(n))
 		}
 		if err := w.Flush(); err != nil {
 			return err

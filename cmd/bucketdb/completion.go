@@ -18,6 +18,7 @@ const completeTime = 2 * time.Second
 func (a *app) completeArguments(root *cobra.Command) {
 	for line, names := range map[string]func(context.Context, *api.Client, string) ([]string, error){
 		"ls": places, "cat": places, "stat": places, "mv": places, "rm": places, "cp": places,
+		"sync": places, "du": places, "find": places, "tree": places, "share": places,
 		"versions": places, "restore": places, "rb": buckets, "storage": buckets, "bucket quota": buckets, "bucket versioning": buckets, "bucket encryption": buckets, "bucket webhook": buckets,
 		"bucket lifecycle": buckets,
 		"cluster drain":    nodeNames, "cluster remove": nodeNames, "cluster weight": nodeNames, "cluster zone": nodeNames,
@@ -27,7 +28,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 			panic("unknown command " + line) // a mistake in the table above, which every run of the program would meet
 		}
 		c.ValidArgsFunction = func(c *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			if c.Name() == "cp" && !isRemote(typed) {
+			if (c.Name() == "cp" || c.Name() == "sync") && !isRemote(typed) {
 				return nil, cobra.ShellCompDirectiveDefault // a file of this machine
 			}
 			found, err := a.complete(c, names, typed)
@@ -77,7 +78,7 @@ func nodeNames(ctx context.Context, client *api.Client, _ string) (names []strin
 
 // places are the buckets, and in a bucket the next components of the keys that begin as typed.
 func places(ctx context.Context, client *api.Client, typed string) ([]string, error) {
-	bucket, prefix, inside := strings.Cut(strings.TrimPrefix(typed, scheme), "/")
+	bucket, prefix, inside := strings.Cut(trimScheme(typed), "/")
 	if !inside {
 		names, err := buckets(ctx, client, "")
 		for i := range names {

@@ -23,6 +23,11 @@ type copier struct {
 	recursive bool
 	preserve  bool
 	verbose   bool
+	// replace makes a download replace a device or FIFO, instead of writing to it.
+	replace bool
+	// checkpoints is the directory that lets large transfers resume; "" if they do not.
+	checkpoints string
+	partSize    int64 // overrides the default, for tests
 	// claimed maps targets to their sources. It is nil for a single source, which cannot collide.
 	claimed map[string]string
 }
@@ -105,7 +110,7 @@ func (cp *copier) isDirTarget(target string) bool {
 		return err == nil && l.isDir()
 	}
 	info, err := os.Stat(target)
-	return strings.HasSuffix(target, "/") || err == nil && info.IsDir()
+	return strings.HasSuffix(filepath.ToSlash(target), "/") || err == nil && info.IsDir()
 }
 
 // one copies one source argument.
@@ -145,7 +150,7 @@ func (cp *copier) in(ctx context.Context, source, target string) error {
 	if !cp.recursive {
 		return usagef("bucketdb cp", "%s is a directory; copy it with -r", source)
 	}
-	if name := filepath.Base(source); name != "." && name != ".." && name != "/" {
+	if name := filepath.Base(source); name != "." && name != ".." && name != string(filepath.Separator) {
 		to = to.into(name)
 	}
 	root, err := filepath.EvalSymlinks(source)
@@ -274,18 +279,6 @@ func (cp *copier) out(ctx context.Context, source, target string) error {
 		}
 		return cp.start(at.String(), path, func() error { return cp.download(ctx, at, path, size) })
 	})
-}
-
-// localPath is rel below dir, unless it would lead elsewhere.
-func localPath(dir, rel string, of location) (string, error) {
-	if rel == "" {
-		return dir, nil
-	}
-	local, err := filepath.Localize(rel)
-	if err != nil || rel == "." {
-		return "", advise(fmt.Errorf("the key %q is not a valid local path", of.key), "Copy this object separately, to a name of your choice.")
-	}
-	return filepath.Join(dir, local), nil
 }
 
 // within copies inside the store: the server shares the data and moves none.

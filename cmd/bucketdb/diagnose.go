@@ -120,9 +120,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing
 func (a *app) diagnoseNode(ctx context.Context, endpoint string, asked map[string]bool, w *tar.Writer) (c api.Cluster, err error) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
 	defer cancel()
-	one := *a
-	one.endpoints = []string{endpoint}
-	client, err := one.client(api.ClientOptions{Retries: 1, AnswerTimeout: diagnoseTime / 3})
+	client, err := a.clientAt(endpoint, diagnoseTime/3)
 	if err != nil {
 		return c, err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -116,7 +115,7 @@ func adviceFor(err error) string {
 		return advice
 	case errors.As(err, &unknown) && unknown.IsNotFound:
 		return "Check the host name in --endpoint (BUCKETDB_ENDPOINT): cannot resolve " + unknown.Name + "."
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, errConnectionRefused):
 		return "Nothing is listening there: start a node with 'bucketdb server', or name one with --endpoint URL."
 	case errors.Is(err, context.Canceled):
 		return ""

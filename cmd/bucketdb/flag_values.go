@@ -119,7 +119,7 @@ func expandHome(path string, env lookupEnv) (string, error) {
 	if !ok {
 		return path, nil
 	}
-	name, rest, _ := strings.Cut(after, "/")
+	name, rest, _ := strings.Cut(filepath.ToSlash(after), "/")
 	if name != "" {
 		u, err := user.Lookup(name)
 		if err != nil {
@@ -127,9 +127,9 @@ func expandHome(path string, env lookupEnv) (string, error) {
 		}
 		return filepath.Join(u.HomeDir, rest), nil
 	}
-	home, _ := env("HOME")
+	home, _ := env(homeVariable)
 	if home == "" {
-		return "", errors.New(path + ": HOME is not set; write the path in full")
+		return "", errors.New(path + ": " + homeVariable + " is not set; write the path in full")
 	}
 	return filepath.Join(home, rest), nil
 }

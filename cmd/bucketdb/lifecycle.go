@@ -5,16 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -56,7 +53,7 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 		}
 		rules, err := []api.LifecycleRule{r}, error(nil)
 		if !one {
-			rules, err = rulesIn(file, a.io.in)
+			rules, err = a.rulesIn(file)
 		}
 		b := api.Bucket{}
 		switch {
@@ -84,23 +81,15 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 }
 
 // rulesIn reads a list of rules; none without a file.
-func rulesIn(file string, in io.Reader) (rules api.LifecycleRules, err error) {
+func (a *app) rulesIn(file string) (rules api.LifecycleRules, err error) {
 	if file == "" {
 		return nil, nil
 	}
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		in = f
-	}
-	raw, err := io.ReadAll(in)
+	raw, err := a.readText(file)
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(textfile.Decode(raw), &rules); err != nil {
+	if err := json.Unmarshal(raw, &rules); err != nil {
 		return nil, usagef("bucketdb bucket lifecycle", `%s is not a list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
 	}
 	return rules, nil

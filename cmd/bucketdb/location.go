@@ -16,7 +16,7 @@ type location struct {
 
 // parseRemote reads BUCKET[/KEY] or bd://BUCKET[/KEY].
 func parseRemote(command, s string) (location, error) {
-	bucket, key, _ := strings.Cut(strings.TrimPrefix(s, scheme), "/")
+	bucket, key, _ := strings.Cut(trimScheme(s), "/")
 	if bucket == "" {
 		return location{}, usagef(command, "%q names no bucket; write BUCKET/KEY or %sBUCKET/KEY", s, scheme)
 	}
@@ -32,7 +32,15 @@ func parseObject(command, s string) (location, error) {
 	return l, err
 }
 
-func isRemote(s string) bool { return strings.HasPrefix(s, scheme) }
+func isRemote(s string) bool { return trimScheme(s) != s }
+
+// trimScheme removes scheme, or its synonym s3://.
+func trimScheme(s string) string {
+	if rest, ok := strings.CutPrefix(s, "s3://"); ok {
+		return rest
+	}
+	return strings.TrimPrefix(s, scheme)
+}
 
 func (l location) String() string { return scheme + l.bucket + "/" + l.key }
 

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -12,6 +14,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -23,18 +26,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Of --memory, the program's own pages and what Go's collector does not count take programMemory; the rest is twice fs.Options.MemoryBytes.
+// Of --memory, programMemory is for what Go's collector does not count: above all the program's
+// code and constants, about 55 MiB, all of which the kernel may map. The rest is twice
+// fs.Options.MemoryBytes.
 const (
 	defaultMountMemory = 512 << 20
 	leastMountMemory   = 128 << 20
-	programMemory      = 48 << 20
+	programMemory      = 64 << 20
 )
 
 // mountFlags are the settings of a mount.
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, allowOther, allowSuid, allowDev, noSuid, noDev                                 bool
-	sync, strictAtime, noSymfollow                                                          bool
+	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback                    bool
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
@@ -115,9 +120,12 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.StringSliceVar(&m.uids, "uid-map", nil, "map user IDs: `LOCAL:STORED[:COUNT]`; unmapped IDs appear as nobody")
 	f.StringSliceVar(&m.gids, "gid-map", nil, "map group IDs: `LOCAL:STORED[:COUNT]`")
 	f.BoolVar(&m.localLocks, "local-locks", false, "keep flock and fcntl locks local to this machine")
+	f.BoolVar(&m.noDelegations, "no-delegations", false, "do not cache locks, or directories beyond --cache-ttl, and do not defer creates")
+	f.BoolVar(&m.syncCreate, "sync-create", false, "commit each create before it returns, not when the new file is closed")
+	f.BoolVar(&m.writeback, "writeback", false, "let close and other calls return before they are durable, as on a local disk; only fsync and unmount wait")
 	f.BoolVar(&m.directIO, "direct-io", false, "bypass the kernel's page cache")
 	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read-only, under the unlisted DIR/.versions/NAME/TIME-ID")
-	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` to cache names and attributes; 0 disables caching")
+	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` to cache names and attributes without a delegation, and in the kernel; 0 disables that")
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation with no response fails with EIO")
 	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` after which overwritten data is flushed without fsync or close")
 	f.BoolVar(&m.hard, "hard", false, "wait for the cluster indefinitely, until a signal arrives")
@@ -131,6 +139,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
+		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
@@ -196,6 +205,7 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if err != nil {
 		return err
 	}
+	addReaderProcs(a.env, server.MemoryNeed())
 	mounted()
 	if l != nil {
 		pages := http.NewServeMux()
@@ -220,6 +230,19 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 			return unmountWhenFree(server, ended, o.Logger)
 		case <-time.After(time.Second):
 		}
+	}
+}
+
+// addReaderProcs raises GOMAXPROCS by the number of threads that may wait for FUSE requests. Each
+// keeps its P while it is blocked in read(2). With no P idle, the runtime's monitor takes them back
+// every 20 µs, which is a fifth of the CPU time of an operation served from memory. Call it after
+// mounting, because go-fuse derives its number of readers from GOMAXPROCS.
+//
+// More Ps let handlers allocate further ahead of the collector, so a small heap does without.
+func addReaderProcs(env lookupEnv, heap int64) {
+	if _, set := env("GOMAXPROCS"); !set && heap >= defaultMountMemory/2 {
+		procs := runtime.GOMAXPROCS(0)
+		runtime.GOMAXPROCS(procs + min(max(procs, 2), 16) + 1)
 	}
 }
 

@@ -22,11 +22,12 @@ const defaultJobs = 8
 
 // objectCommands are the verbs on buckets and objects.
 func (a *app) objectCommands() []*cobra.Command {
-	commands := []*cobra.Command{a.lsCommand(), a.cpCommand(), a.mvCommand(), a.rmCommand(), a.mbCommand(), a.rbCommand(), a.storageCommand(), a.statCommand(), a.catCommand(), a.versionsCommand(), a.restoreCommand()}
+	commands := []*cobra.Command{a.lsCommand(), a.cpCommand(), a.mvCommand(), a.rmCommand(), a.mbCommand(), a.rbCommand(), a.storageCommand(), a.statCommand(), a.catCommand(), a.versionsCommand(), a.restoreCommand(),
+		a.syncCommand(), a.duCommand(), a.findCommand(), a.treeCommand(), a.shareCommand()}
 	for _, c := range commands {
 		a.endpointFlag(c)
 	}
-	return append(commands, a.bucketCommand(), a.backupCommand(), a.importCommand())
+	return append(commands, a.bucketCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand())
 }
 
 // withClient runs a command that needs a client.
@@ -42,7 +43,7 @@ func (a *app) withClient(run func(ctx context.Context, client *api.Client, args 
 }
 
 func (a *app) lsCommand() *cobra.Command {
-	var recursive, asJSON bool
+	var recursive, asJSON, human bool
 	c := &cobra.Command{
 		Use:   "ls [BUCKET[/PREFIX]]",
 		Short: "List buckets, or the objects in a bucket",
@@ -59,10 +60,18 @@ func (a *app) lsCommand() *cobra.Command {
 			if recursive {
 				delimiter = ""
 			}
-			return a.listObjects(ctx, client, at, delimiter, asJSON)
+			return a.listObjects(ctx, client, at, delimiter, asJSON, human)
 		}),
 	}
 	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "list recursively")
+	humanFlag(c, &human)
+	list := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if human && len(args) == 0 { // buckets are listed without sizes, so -h still asks for help
+			return c.Help()
+		}
+		return list(c, args)
+	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
@@ -85,7 +94,7 @@ func (a *app) listBuckets(ctx context.Context, client *api.Client, asJSON bool) 
 	return nil
 }
 
-func (a *app) listObjects(ctx context.Context, client *api.Client, at location, delimiter string, asJSON bool) error {
+func (a *app) listObjects(ctx context.Context, client *api.Client, at location, delimiter string, asJSON, human bool) error {
 	found := at.key == "" // an empty bucket is no error
 	for obj, err := range listing(ctx, client, at, delimiter) {
 		if err != nil {
@@ -98,7 +107,7 @@ func (a *app) listObjects(ctx context.Context, client *api.Client, at location, 
 		case obj.ETag == "":
 			_, err = fmt.Fprintf(a.io.out, "%19s  %14s  %s\n", "", "DIR", quoteName(obj.Key))
 		default:
-			_, err = fmt.Fprintf(a.io.out, "%s  %14s  %s\n", obj.Modified.Local().Format(time.DateTime), sizeOrType(obj), quoteName(obj.Key))
+			_, err = fmt.Fprintf(a.io.out, "%s  %14s  %s\n", obj.Modified.Local().Format(time.DateTime), sizeOrType(obj, human), quoteName(obj.Key))
 		}
 		if err != nil {
 			return err
@@ -111,9 +120,9 @@ func (a *app) listObjects(ctx context.Context, client *api.Client, at location, 
 }
 
 // sizeOrType is the size column of a listing: for what is not a file, its type, such as SYMLINK.
-func sizeOrType(obj api.Object) string {
+func sizeOrType(obj api.Object, human bool) string {
 	if obj.Type == 0 {
-		return fmt.Sprint(obj.Size)
+		return sizeText(obj.Size, human)
 	}
 	name, _ := obj.Type.MarshalText() // it was decoded from this
 	return strings.ToUpper(string(name))
@@ -297,17 +306,10 @@ func (a *app) rbCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
-				name := bucketName(arg)
+				name, err := bucketName(arg), error(nil)
 				if force {
-					if _, err := removeBelow(ctx, client, location{bucket: name}); err != nil {
-						return err
-					}
-				}
-				err := client.DeleteBucket(ctx, name)
-				if force && object.IsKind(err, object.KindNotEmpty) {
-					if err := removeVersions(ctx, client, name); err != nil {
-						return err
-					}
+					err = forceRemoveBucket(ctx, client, name)
+				} else {
 					err = client.DeleteBucket(ctx, name)
 				}
 				if err != nil {
@@ -322,6 +324,20 @@ func (a *app) rbCommand() *cobra.Command {
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first")
 	return c
+}
+
+// forceRemoveBucket deletes a bucket with its objects and their versions.
+func forceRemoveBucket(ctx context.Context, client *api.Client, name string) error {
+	if _, err := removeBelow(ctx, client, location{bucket: name}); err != nil {
+		return err
+	}
+	if err := client.DeleteBucket(ctx, name); !object.IsKind(err, object.KindNotEmpty) {
+		return err
+	}
+	if err := removeVersions(ctx, client, name); err != nil {
+		return err
+	}
+	return client.DeleteBucket(ctx, name)
 }
 
 func (a *app) statCommand() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 
 func (a *app) bucketCommand() *cobra.Command {
 	c := &cobra.Command{Use: "bucket", Short: "Show or change bucket settings"}
-	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand()} {
+	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand(), a.policyCommand()} {
 		a.endpointFlag(sub)
 		c.AddCommand(sub)
 	}

@@ -8,19 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 )
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	addr, err := harness.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addr
-}
 
 // pair is a cluster of two whose partitions all are on both, and both are stopped.
 func pair(t *testing.T) (metadata []string) {

@@ -38,15 +38,16 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       buildVersion(),
-
-		SuggestionsMinimumDistance: 2,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
 			}
 			hint := ""
-			if near := c.SuggestionsFor(args[0]); len(near) > 0 {
-				hint = "; did you mean " + strings.Join(near, " or ") + "?"
+			for edits := 1; edits <= 2 && hint == ""; edits++ { // only the closest
+				c.SuggestionsMinimumDistance = edits
+				if near := c.SuggestionsFor(args[0]); len(near) > 0 {
+					hint = "; did you mean " + strings.Join(near, " or ") + "?"
+				}
 			}
 			return usagef("bucketdb", "unknown command %q%s", args[0], hint)
 		},
@@ -69,7 +70,7 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 	f.String("config", "", "read settings from this `FILE` (.yaml, .toml, .json)")
 	f.StringVar(&a.logLevel, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
 	f.StringVar(&a.logFormat, "log-format", "text", "log format: text or json")
-	root.AddCommand(a.serverCommand(), a.mountCommand(), a.umountCommand(), a.healthCommand(), a.clusterCommand(), a.versionCommand(), a.certCommand(), a.encryptionKeyCommand(), a.diagnoseCommand(), manCommand())
+	root.AddCommand(a.serverCommand(), a.mountCommand(), a.umountCommand(), a.csiCommand(), a.healthCommand(), a.clusterCommand(), a.versionCommand(), a.certCommand(), a.encryptionKeyCommand(), a.diagnoseCommand(), manCommand())
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
 	a.completeArguments(root)

@@ -197,10 +197,6 @@ func TestNamesAreEscapedInOutput(t *testing.T) {
 			t.Errorf("%q is printed as %s, want %s", plain, got, want)
 		}
 	}
-	const ofChild = "bucketdb: a\nb\n  Advice.\n"
-	if got := complaint(failedInBackground(nil, ofChild)); got != ofChild {
-		t.Errorf("the error of a mount in the background became %q", got)
-	}
 	joined := fmt.Errorf("both: %w", errors.Join(errors.New("a\nb"), errors.New("c")))
 	if got, want := complaint(joined), "bucketdb: both: a\\nb\nc\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)

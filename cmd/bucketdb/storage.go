@@ -14,7 +14,7 @@ import (
 
 // bucketName is the bucket that an argument names, written as a place or not.
 func bucketName(arg string) string {
-	return strings.TrimSuffix(strings.TrimPrefix(arg, scheme), "/")
+	return strings.TrimSuffix(trimScheme(arg), "/")
 }
 
 // parseStorage reads how data is to be kept: replicated:3, rs:4+2.

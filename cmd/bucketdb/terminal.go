@@ -3,9 +3,12 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/mattn/go-isatty"
 )
 
 // Names come from users and may hold anything. Two layers keep them from acting on a terminal:
@@ -73,4 +76,12 @@ func unescaped(w io.Writer) io.Writer {
 		return e.raw
 	}
 	return w
+}
+
+// exactUnlessTerminal is unescaped if a program reads the stream, and otherwise w.
+func exactUnlessTerminal(w io.Writer) io.Writer {
+	if f, ok := unescaped(w).(*os.File); ok && isatty.IsTerminal(f.Fd()) {
+		return w
+	}
+	return unescaped(w)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -28,6 +29,11 @@ const (
 	answerTime    = time.Minute // for another store to send its next byte
 )
 
+// temporaryPrefix begins the name of a download until it is whole.
+const temporaryPrefix = ".bucketdb-"
+
+func (cp *copier) isLarge(size int64) bool { return size > cmp.Or(partJobs*cp.partSize, multipartFrom) }
+
 // upload stores a local file.
 func (cp *copier) upload(ctx context.Context, path string, to location) error {
 	f, err := os.Open(path)
@@ -41,7 +47,7 @@ func (cp *copier) upload(ctx context.Context, path string, to location) error {
 	}
 	o := api.PutOptions{ContentType: mime.TypeByExtension(filepath.Ext(path))}
 	if cp.preserve {
-		o.Mode, o.Mtime = uint32(info.Mode().Perm()), info.ModTime()
+		o.Mode, o.Mtime = uint32(permissionsOf(info)), info.ModTime()
 	}
 	if !info.Mode().IsRegular() { // a pipe: its size is not known
 		_, err = cp.client.Put(ctx, to.bucket, to.key, f, o)
@@ -49,8 +55,8 @@ func (cp *copier) upload(ctx context.Context, path string, to location) error {
 	}
 	size := info.Size()
 	cp.progress.expect(size)
-	if size > multipartFrom {
-		return cp.uploadParts(ctx, f, size, to, o)
+	if cp.isLarge(size) {
+		return cp.uploadParts(ctx, cp.loadCheckpoint("upload", path, to), f, size, to, o)
 	}
 	o.Size = size
 	_, err = cp.client.Put(ctx, to.bucket, to.key, &counted{ReadSeeker: io.NewSectionReader(f, 0, size), p: cp.progress}, o)
@@ -66,21 +72,23 @@ func partSizeFor(size int64) int64 {
 	return n
 }
 
-// uploadParts stores a large file; where it fails, what was sent is dropped.
-func (cp *copier) uploadParts(ctx context.Context, f io.ReaderAt, size int64, to location, o api.PutOptions) (err error) {
-	up, err := cp.client.CreateUpload(ctx, to.bucket, to.key, o)
+// uploadParts stores a large file. If it fails, what was sent is dropped, unless the checkpoint
+// lets another attempt continue.
+func (cp *copier) uploadParts(ctx context.Context, c *checkpoint, f io.ReaderAt, size int64, to location, o api.PutOptions) (err error) {
+	id, stored, err := cp.beginUpload(ctx, c, size, to, o)
 	if err != nil {
 		return err
 	}
+	resumable := c.save()
 	defer func() {
-		if err == nil {
+		if err != nil && resumable && isInterruption(ctx, err) {
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
-		defer cancel()
-		_ = cp.client.AbortUpload(ctx, to.bucket, to.key, up.ID) // the first error is the one to tell
+		if c.remove(); err != nil {
+			cp.abortUpload(ctx, to, id)
+		}
 	}()
-	each := partSizeFor(size)
+	each := cmp.Or(cp.partSize, partSizeFor(size))
 	parts := make([]api.Part, (size+each-1)/each)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(partJobs)
@@ -88,8 +96,13 @@ func (cp *copier) uploadParts(ctx context.Context, f io.ReaderAt, size int64, to
 		g.Go(func() error {
 			off := int64(i) * each
 			n := min(each, size-off)
+			if gctx.Err() == nil && isStored(stored[i+1], io.NewSectionReader(f, off, n)) {
+				parts[i] = stored[i+1]
+				cp.progress.moved(n)
+				return nil
+			}
 			body := &counted{ReadSeeker: io.NewSectionReader(f, off, n), p: cp.progress}
-			p, err := cp.client.PutPart(gctx, to.bucket, to.key, up.ID, i+1, body, n)
+			p, err := cp.client.PutPart(gctx, to.bucket, to.key, id, i+1, body, n)
 			parts[i] = p
 			return err
 		})
@@ -97,16 +110,28 @@ func (cp *copier) uploadParts(ctx context.Context, f io.ReaderAt, size int64, to
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	made, err := cp.client.CompleteUpload(ctx, to.bucket, to.key, up.ID, parts, api.Conditions{})
+	made, err := cp.client.CompleteUpload(ctx, to.bucket, to.key, id, parts, api.Conditions{})
 	if err == nil && !o.Mtime.IsZero() && !made.Modified.Equal(o.Mtime) { // an older node sets it to now
 		_, err = cp.client.SetAttr(ctx, object.InodeID(made.Inode), api.SetAttr{Mtime: new(o.Mtime.UnixNano())})
 	}
 	return err
 }
 
+// abortUpload returns no error, because that of the transfer is the one to report.
+func (cp *copier) abortUpload(ctx context.Context, to location, id string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
+	defer cancel()
+	_ = cp.client.AbortUpload(ctx, to.bucket, to.key, id)
+}
+
 // download writes an object to a local file, which appears whole or not at all.
 // size is what the progress bar expects; -1: the answer tells.
 func (cp *copier) download(ctx context.Context, from location, path string, size int64) (err error) {
+	if cp.isLarge(size) {
+		if c := cp.loadCheckpoint("download", path, from); c != nil {
+			return cp.downloadResumably(ctx, c, from, path)
+		}
+	}
 	if size >= 0 {
 		cp.progress.expect(size)
 	}
@@ -124,11 +149,11 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 		return err
 	}
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+	if info, err := os.Stat(path); err == nil && !cp.replace && !info.Mode().IsRegular() && !info.IsDir() {
 		return writeInto(path, io.TeeReader(r, cp.progress)) // a device or pipe is written to, not replaced
 	}
 	// Not os.CreateTemp: the file is to have the mode that the umask leaves.
-	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), ".bucketdb-"+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), temporaryPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
 	}
@@ -169,7 +194,7 @@ func requireRegular(ctx context.Context, client *api.Client, at location, obj ap
 }
 
 func errNotRegular(name, kind string) error {
-	return advise(fmt.Errorf("%s is not a regular file (%s)", name, kind), "'bucketdb cp' copies only objects; copy trees with links and devices through a mount, with cp -a.")
+	return advise(fmt.Errorf("%s is not a regular file (%s)", name, kind), "'bucketdb cp' copies only objects; 'bucketdb sync' keeps symlinks, and cp -a through a mount devices too.")
 }
 
 func writeInto(path string, r io.Reader) error {

@@ -212,7 +212,7 @@ func (a *app) ownCredentials() string {
 	if dir, _ := a.env("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "bucketdb", "credentials")
 	}
-	if home, _ := a.env("HOME"); home != "" {
+	if home, _ := a.env(homeVariable); home != "" {
 		return filepath.Join(home, ".config", "bucketdb", "credentials")
 	}
 	return ""

@@ -88,7 +88,7 @@ func (a *app) printVersion(v api.Version, asJSON bool) error {
 	if asJSON {
 		return a.printJSON(v)
 	}
-	size, latest := sizeOrType(v.Object), ""
+	size, latest := sizeOrType(v.Object, false), ""
 	if v.Marker {
 		size = "DELETED"
 	}

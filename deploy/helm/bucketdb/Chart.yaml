@@ -2,5 +2,5 @@ apiVersion: v2
 name: bucketdb
 description: A distributed object store that is also a filesystem
 type: application
-version: 0.2.0
+version: 0.3.0
 home: https://github.com/skshohagmiah/bucketdb

@@ -38,3 +38,33 @@ args: []
 
 resources:
   requests: {cpu: 500m, memory: 1Gi}
+
+# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/packaging.md.
+csi:
+  enabled: false
+  driverName: csi.bucketdb # each release in one Kubernetes cluster needs its own
+  # A secret with access_key and secret_key of a user who has the owner role on all buckets.
+  secret: bucketdb-csi
+  # Another such secret, which the machines get in its place. The write role is enough for it.
+  mountSecret: ""
+  # URLs of the nodes. Default: this release's service, as NAME.NAMESPACE.svc.
+  endpoints: []
+  # A secret with the key ca.crt, if a private authority signed the certificate in tlsSecret.
+  caSecret: ""
+  kubeletDir: /var/lib/kubelet
+  storageClass:
+    name: bucketdb # "" creates none
+    reclaimPolicy: Delete
+    parameters: {} # storage: "rs:4+2", compression: zstd
+    mountOptions: [] # noatime, cache-ttl=1h
+  # The machines that can mount volumes.
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: [{operator: Exists}]
+  # Set no memory limit: at the limit the kernel kills all mounts of the machine. The mount option
+  # memory bounds each, at 512M by default.
+  mounterResources:
+    requests: {cpu: 100m, memory: 512Mi}
+  images:
+    provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.2.0
+    resizer: registry.k8s.io/sig-storage/csi-resizer:v1.13.2
+    registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.13.0

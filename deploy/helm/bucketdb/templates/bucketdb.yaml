@@ -1,6 +1,6 @@
 {{- $name := .Release.Name -}}
 {{- $nodes := printf "%s-nodes" $name -}}
-{{- $tls := or .Values.tlsSecret (regexMatch "-tls-cert|BUCKETDB_TLS_CERT" (toJson (list .Values.args .Values.extraEnv))) -}}
+{{- $tls := include "tls" . -}}
 # For clients, of nodes that are ready.
 apiVersion: v1
 kind: Service

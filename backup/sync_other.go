@@ -1,0 +1,36 @@
+//go:build !linux
+
+package backup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+// syncPiece makes a piece and its name durable. Only Linux can sync a whole filesystem later.
+func syncPiece(path string) error { return syncEach(path, filepath.Dir(path)) }
+
+// sync makes the directories durable that lead to pieces and snapshots.
+func (d *Dir) sync() error {
+	snapshots := filepath.Join(d.path, snapshotsDir)
+	paths := []string{filepath.Dir(filepath.Clean(d.path)), d.path, filepath.Join(d.path, extractor), filepath.Join(d.path, dataDir), snapshots}
+	buckets, err := os.ReadDir(snapshots)
+	for _, b := range buckets {
+		paths = append(paths, filepath.Join(snapshots, b.Name()))
+	}
+	return errors.Join(err, syncEach(paths...))
+}
+
+func syncEach(paths ...string) error {
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+//go:build !linux
+
+package main
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+)
+
+func (a *app) mountCommand() *cobra.Command  { return linuxOnly("mount") }
+func (a *app) umountCommand() *cobra.Command { return linuxOnly("umount") }
+func (a *app) warmupCommand() *cobra.Command { return linuxOnly("warmup") }
+
+func linuxOnly(name string) *cobra.Command {
+	return &cobra.Command{
+		Use:                name,
+		Short:              "Available only on Linux",
+		DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return advise(errors.New("the mount is available only on Linux"), "'bucketdb sync' and 'bucketdb cp' copy files here.")
+		},
+	}
+}
+
+// Only Linux runs this program as a mount helper.
+
+func fromMount(_ *cobra.Command, args []string) []string { return args }
+func fromUmount(argv []string) []string                  { return argv[1:] }

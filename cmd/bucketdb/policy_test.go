@@ -1,0 +1,27 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestBucketPolicy(t *testing.T) {
+	s, file := newSession(t), filepath.Join(t.TempDir(), "policy.json")
+	const document = `{"Version": "2012-10-17",
+"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}]}`
+	if err := os.WriteFile(file, []byte("\ufeff"+strings.ReplaceAll(document, "\n", "\r\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.fails(exitFailure, "has no policy", "bucket", "policy", "box")
+	s.ok("bucket", "policy", "s3://box", file)
+	s.fails(exitFailure, "box", "bucket", "policy", "other", file) // its resource is in another bucket
+	s.fails(exitFailure, "JSON", "bucket", "policy", "box", os.DevNull)
+	s.fails(exitUsage, "not both", "bucket", "policy", "box", file, "--none")
+	if got := s.ok("bucket", "policy", "box"); got != document+"\n" {
+		t.Errorf("the policy is %q", got)
+	}
+	s.ok("bucket", "policy", "box", "--none")
+	s.fails(exitFailure, "has no policy", "bucket", "policy", "box")
+}

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"github.com/bmatcuk/doublestar/v4"
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// syncJobs is more than defaultJobs because small files wait for commits, which they share.
+const syncJobs = 32
+
+func (a *app) syncCommand() *cobra.Command {
+	var s syncer
+	var quiet bool
+	c := &cobra.Command{
+		Use:   "sync SOURCE TARGET",
+		Short: "Make a directory like another, copying only what differs",
+		Long: `Make the directory TARGET like the directory SOURCE. Either or both are in the store, written
+bd://BUCKET[/DIRECTORY]. A trailing / makes no difference.
+
+A file is copied if its size or modification time differs, or with --checksum its content. Modes,
+modification times, symlinks and empty directories are kept; owners, hard links and extended
+attributes are not. Between buckets no data moves.
+
+Each file appears whole. Running an interrupted sync again continues it, also within files above
+256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes
+space: as a multipart upload ('bucketdb bucket lifecycle --upload-days' expires those), or as a
+local file named .bucketdb-*.
+
+--delete removes what SOURCE lacks, once all copies have succeeded. But a name whose type has
+changed is removed before its replacement is made; to or from a directory, only with --delete.
+
+What --exclude matches is neither copied nor removed. A pattern without / matches a name at any
+depth ('*.tmp'), one with / a path from the top ('/build', 'docs/**/*.pdf'), and one that ends in /
+only directories.
+
+Devices, FIFOs, sockets and names that TARGET cannot hold are reported and skipped, and the exit
+status is then 1.`,
+		Args: cobra.ExactArgs(2),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+			if s.jobLimit < 1 {
+				return usagef("bucketdb sync", "--jobs is %d; it must be at least 1", s.jobLimit)
+			}
+			source, target, err := s.openTrees(ctx, client, args[0], args[1])
+			if err != nil {
+				return err
+			}
+			s.verbose = s.verbose || s.dryRun || s.asJSON
+			s.copier = a.syncCopier(client, quiet || s.verbose)
+			err = s.run(ctx, source, target)
+			s.copier.progress.done(err != nil)
+			return err
+		}),
+	}
+	f := c.Flags()
+	f.BoolVar(&s.delete, "delete", false, "remove from TARGET what SOURCE lacks")
+	f.BoolVarP(&s.dryRun, "dry-run", "n", false, "print the changes without making them")
+	f.Var(&s.excluded, "exclude", "ignore what matches this pattern; may be repeated")
+	f.BoolVarP(&s.checksum, "checksum", "c", false, "compare files by SHA-256 instead of modification time")
+	f.BoolVarP(&s.verbose, "verbose", "v", false, "print each change")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
+	f.BoolVar(&s.asJSON, "json", false, "print one line of JSON for each change")
+	f.IntVarP(&s.jobLimit, "jobs", "j", syncJobs, "number of parallel transfers")
+	return c
+}
+
+func (a *app) syncCopier(client *api.Client, quiet bool) *copier {
+	return &copier{app: a, client: client, preserve: true, replace: true, checkpoints: checkpointDir(a.env),
+		progress: newProgress(a.io.err, "sync", quiet)}
+}
+
+// openTrees sets the two sides, and returns their roots. A root is nil if it is a whole bucket,
+// whose own attributes are neither copied nor changed. A missing target has no kind.
+func (s *syncer) openTrees(ctx context.Context, client *api.Client, sourceArg, targetArg string) (source, target *treeEntry, err error) {
+	if !isRemote(sourceArg) && !isRemote(targetArg) {
+		return nil, nil, usagef("bucketdb sync", "neither %q nor %q is in the store; write %sBUCKET/DIRECTORY for the one that is", sourceArg, targetArg, scheme)
+	}
+	if s.source, source, err = openTree(ctx, client, sourceArg); err != nil {
+		return nil, nil, err
+	}
+	if source != nil && source.kind == "" {
+		return nil, nil, fmt.Errorf("%s: no such directory", sourceArg)
+	}
+	if s.target, target, err = openTree(ctx, client, targetArg); err != nil {
+		return nil, nil, err
+	}
+	s.foldsNames = !isRemote(targetArg) && (runtime.GOOS == "darwin" || runtime.GOOS == "windows")
+	from, to := s.source.describe(""), s.target.describe("")
+	if isRemote(from) && isRemote(to) && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)) {
+		return nil, nil, usagef("bucketdb sync", "%s and %s overlap", from, to)
+	}
+	return source, target, nil
+}
+
+func openTree(ctx context.Context, client *api.Client, arg string) (syncTree, *treeEntry, error) {
+	if !isRemote(arg) {
+		return openLocalTree(arg)
+	}
+	at, err := parseRemote("bucketdb sync", arg)
+	if err != nil {
+		return nil, nil, err
+	}
+	at, err = requireDirectory(ctx, client, at)
+	t := bucketTree{client, at.under("")}
+	switch {
+	case object.IsKind(err, object.KindNotFound):
+		return t, &treeEntry{}, nil
+	case err != nil || at.key == "":
+		return t, nil, err
+	}
+	return t, &treeEntry{kind: kindDirectory, partial: true}, nil
+}
+
+func openLocalTree(arg string) (syncTree, *treeEntry, error) {
+	if arg == "" { // a shell variable that is not set, perhaps
+		return nil, nil, usagef("bucketdb sync", "a directory's name is empty; write . for the current one")
+	}
+	root, err := filepath.EvalSymlinks(arg)
+	if errors.Is(err, fs.ErrNotExist) {
+		return localTree{arg}, &treeEntry{}, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	info, err := os.Stat(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !info.IsDir() {
+		return nil, nil, advise(fmt.Errorf("%s is not a directory", arg), "Copy a single file with 'bucketdb cp'.")
+	}
+	return localTree{root}, new(entryOfFile(info)), nil
+}
+
+// exclusions is the flag --exclude. It is not a list flag, whose items would be split at spaces.
+type exclusions []string
+
+// Set implements pflag.Value.
+func (x *exclusions) Set(pattern string) error {
+	if strings.Trim(pattern, "/") == "" || !doublestar.ValidatePattern(pattern) {
+		return fmt.Errorf("%q is not a valid pattern", pattern)
+	}
+	if after, ok := strings.CutPrefix(pattern, "./"); ok {
+		pattern = "/" + after
+	}
+	*x = append(*x, pattern)
+	return nil
+}
+
+// Type implements pflag.Value.
+func (x *exclusions) Type() string { return "PATTERN" }
+
+// String implements pflag.Value.
+func (x *exclusions) String() string { return strings.Join(*x, " ") }
+
+// match reports whether a path of a syncTree is excluded.
+func (x exclusions) match(rel string) bool {
+	rel, isDir := strings.CutSuffix(rel, "/")
+	for _, pattern := range x {
+		pattern, onlyDirs := strings.CutSuffix(pattern, "/")
+		subject := rel
+		if !strings.Contains(pattern, "/") {
+			_, subject = path.Split(rel)
+		}
+		if (isDir || !onlyDirs) && doublestar.MatchUnvalidated(strings.TrimPrefix(pattern, "/"), subject) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,222 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/internal/warmup"
+)
+
+// warmupRange is how much of a file one job caches.
+const warmupRange = 8 * warmup.MaxLength
+
+func (a *app) warmupCommand() *cobra.Command {
+	var quiet, asJSON bool
+	var jobs int
+	c := &cobra.Command{
+		Use:   "warmup PATH...",
+		Short: "Fill a mount's cache directory with files",
+		Long: `Put the content of the given files, and of all files below the given directories, into the
+--cache-dir of their mount. Reading them then fetches no content from the nodes, until they change
+or are evicted. What is cached already is verified and not fetched again.
+
+All paths must be on one mount. Symlinks and other mounts below them are not followed. Nothing is
+cached unless all files fit into three quarters of --cache-size, which is what an eviction leaves.`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if jobs < 1 {
+				return usagef(c.CommandPath(), "--jobs is %d; it must be at least 1", jobs)
+			}
+			plan, err := planWarmup(c.Context(), args)
+			if err != nil {
+				return err
+			}
+			bar := newProgress(a.io.err, "warmup", quiet || asJSON)
+			result, err := plan.run(c.Context(), jobs, bar)
+			bar.done(err != nil)
+			switch {
+			case err != nil:
+				return warmupAdvice(err)
+			case asJSON:
+				return a.printJSON(result)
+			case !quiet:
+				_, err = fmt.Fprintf(a.io.out, "Cached files: %d, with %s. Fetched: %s.\n",
+					result.Files, bytesText(uint64(result.Bytes)), bytesText(uint64(result.Fetched)))
+			}
+			return err
+		},
+	}
+	f := c.Flags()
+	f.IntVarP(&jobs, "jobs", "j", 2*defaultJobs, "number of parallel transfers")
+	f.BoolVarP(&quiet, "quiet", "q", false, "show neither progress nor the result")
+	f.BoolVar(&asJSON, "json", false, "print the result as JSON")
+	return c
+}
+
+// warmupResult is what warmup prints with --json.
+type warmupResult struct {
+	Files   int   `json:"files"`
+	Bytes   int64 `json:"bytes"`
+	Fetched int64 `json:"fetched_bytes"` // those that were not cached before
+}
+
+// warmupPlan lists the files to cache, which are all on one mount.
+type warmupPlan struct {
+	device           uint64
+	capacity         int64
+	seen             map[uint64]bool // inodes
+	files            []warmupFile
+	bytes, footprint int64
+}
+
+type warmupFile struct {
+	path string
+	size int64
+}
+
+// planWarmup finds the files, and checks that they fit.
+func planWarmup(ctx context.Context, paths []string) (*warmupPlan, error) {
+	p := &warmupPlan{seen: map[uint64]bool{}}
+	for i, path := range paths {
+		device, capacity, err := cacheOf(path)
+		if err != nil {
+			return nil, err
+		}
+		if i > 0 && device != p.device {
+			return nil, usagef("bucketdb warmup", "%s and %s are on different mounts; warm up one at a time", paths[0], path)
+		}
+		p.device, p.capacity = device, capacity
+	}
+	for _, path := range paths {
+		if err := p.add(ctx, path); err != nil {
+			return nil, err
+		}
+	}
+	if p.footprint > p.capacity {
+		return nil, advise(fmt.Errorf("the files do not fit: they need %s, and the cache directory keeps %s", bytesText(uint64(p.footprint)), bytesText(uint64(p.capacity))),
+			"It keeps three quarters of --cache-size, or less on a full disk. Raise that, or name fewer files.")
+	}
+	return p, nil
+}
+
+// cacheOf returns the device number of a path's mount, and the capacity of its cache directory.
+func cacheOf(path string) (device uint64, capacity int64, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0, 0, err
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		return 0, 0, fmt.Errorf("%s is neither a regular file nor a directory", path)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer f.Close()
+	var where unix.Statfs_t
+	if err := unix.Fstatfs(int(f.Fd()), &where); err != nil {
+		return 0, 0, &fs.PathError{Op: "statfs", Path: path, Err: err}
+	}
+	if where.Type != unix.FUSE_SUPER_MAGIC {
+		return 0, 0, advise(fmt.Errorf("%s is not on a BucketDB mount", path), "Name a path below the directory of 'bucketdb mount --cache-dir'.")
+	}
+	reply, err := warmup.Call(f, 0, 0)
+	switch {
+	case errors.Is(err, warmup.ErrNoCache):
+		err = advise(fmt.Errorf("the mount of %s has no cache directory", path), "Mount it with --cache-dir DIR.")
+	case errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.ENOSYS):
+		err = advise(fmt.Errorf("%s is not on a BucketDB mount that supports warmup", path), "If an older release mounted it, mount it again.")
+	}
+	return info.Sys().(*syscall.Stat_t).Dev, reply.Capacity, err
+}
+
+// add lists the regular files at and below a path, each inode once.
+func (p *warmupPlan) add(ctx context.Context, root string) error {
+	root, err := filepath.EvalSymlinks(root)
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err = cmp.Or(ctx.Err(), err); err == nil {
+			info, err = e.Info()
+		}
+		if err != nil {
+			return ignoreMissing(err)
+		}
+		stat := info.Sys().(*syscall.Stat_t)
+		switch {
+		case stat.Dev != p.device && e.IsDir():
+			return fs.SkipDir
+		case stat.Dev == p.device && info.Mode().IsRegular() && !p.seen[stat.Ino]:
+			p.seen[stat.Ino] = true
+			p.files = append(p.files, warmupFile{path, info.Size()})
+			p.bytes += info.Size()
+			if p.footprint += diskcache.Footprint(info.Size()); p.footprint < 0 {
+				return errors.New("the files do not fit: they need more than 8 EiB")
+			}
+		}
+		return nil
+	})
+}
+
+func (p *warmupPlan) run(ctx context.Context, jobs int, bar *progress) (warmupResult, error) {
+	bar.expect(p.bytes)
+	var fetched atomic.Int64
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(jobs)
+	for _, file := range p.files {
+		for from := int64(0); from < file.size && gctx.Err() == nil; from += warmupRange {
+			g.Go(func() error {
+				n, err := file.cache(gctx, from, bar)
+				fetched.Add(n)
+				return ignoreMissing(err) // removed since it was listed
+			})
+		}
+	}
+	err := cmp.Or(g.Wait(), ctx.Err())
+	return warmupResult{len(p.files), p.bytes, fetched.Load()}, err
+}
+
+// cache caches one warmupRange.
+func (w warmupFile) cache(ctx context.Context, from int64, bar *progress) (fetched int64, err error) {
+	// The flags protect against a symlink or FIFO that has taken the file's name.
+	f, err := os.OpenFile(w.path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	for end := min(from+warmupRange, w.size); from < end; from += warmup.MaxLength {
+		reply, err := warmup.Call(f, from, warmup.MaxLength)
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return fetched, err
+		}
+		fetched += reply.Fetched
+		bar.moved(min(warmup.MaxLength, end-from))
+	}
+	return fetched, nil
+}
+
+func warmupAdvice(err error) error {
+	var failed *fs.PathError
+	switch {
+	case !errors.As(err, &failed):
+	case errors.Is(err, warmup.ErrFull):
+		return advise(fmt.Errorf("the cache directory did not accept %s", failed.Path), "Check its disk and the mount's log. Another run continues where this one ended.")
+	case errors.Is(err, warmup.ErrChanged):
+		return advise(fmt.Errorf("%s has changed during the warmup", failed.Path), "Another run continues where this one ended.")
+	}
+	return err
+}

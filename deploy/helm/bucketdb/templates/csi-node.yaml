@@ -1,0 +1,65 @@
+{{- if (.Values.csi).enabled }}
+{{- $csi := .Values.csi -}}
+{{- $labels := include "csi.labels" (list . "node") -}}
+# The driver answers the kubelet. It can restart at any time.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: {{ .Release.Name }}-csi-node
+  labels: {{ $labels }}
+spec:
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      {{- include "csi.machinePod" . | nindent 6 }}
+        - {name: registry, hostPath: {path: {{ $csi.kubeletDir }}/plugins_registry, type: Directory}}
+      containers:
+        - name: driver
+          args:
+            - csi
+            - --socket=/csi/csi.sock
+            - --driver-name={{ $csi.driverName }}
+            - --node-id=$(NODE_NAME)
+            - --mounter-socket=/csi/mounter.sock
+            {{- include "csi.cluster" . | nindent 12 }}
+          env: [{name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+          {{- include "csi.machineContainer" . | nindent 10 }}
+        - name: registrar
+          image: {{ $csi.images.registrar | quote }}
+          args:
+            - --csi-address=/csi/csi.sock
+            - --kubelet-registration-path={{ $csi.kubeletDir }}/plugins/{{ $csi.driverName }}/csi.sock
+          securityContext: {privileged: true} # SELinux would keep it from the driver's socket
+          volumeMounts: [{name: sockets, mountPath: /csi}, {name: registry, mountPath: /registration}]
+---
+{{- $labels = include "csi.labels" (list . "mounter") }}
+# The mounter runs the mounts, which end with it. To upgrade: drain the machine, delete the pod.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: {{ .Release.Name }}-csi-mounter
+  labels: {{ $labels }}
+spec:
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      hostPID: true # a mount reads its callers' signals and groups from /proc
+      terminationGracePeriodSeconds: 120 # to store what was written
+      {{- include "csi.machinePod" . | nindent 6 }}
+      containers:
+        - name: mounter
+          args:
+            - csi
+            - mounter
+            - --socket=/csi/mounter.sock
+            {{- include "csi.cluster" . | nindent 12 }}
+          resources: {{ toJson $csi.mounterResources }}
+          {{- include "csi.machineContainer" . | nindent 10 }}
+{{- end }}

@@ -1,0 +1,130 @@
+//go:build linux
+
+package csidriver
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	mountedMessage = "mounted" // what a mount logs once it is usable
+	exitUsage      = 2         // its exit status for a bad option
+)
+
+// mountProcess is a running "bucketdb mount". It exits when its directory is unmounted.
+type mountProcess struct {
+	publication
+	cmd    *exec.Cmd
+	exited chan struct{}
+}
+
+// startMount returns once the mount is usable or has failed. The end of ctx kills it.
+func startMount(ctx context.Context, command []string, want publication, secrets map[string]string, log *slog.Logger) (*mountProcess, error) {
+	id := want.volume.id()
+	log = log.With("volume", id, "dir", want.dir)
+	level := "info" // at least, for mountedMessage
+	if log.Enabled(ctx, slog.LevelDebug) {
+		level = "debug"
+	}
+	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{
+		"--log-format=json", "--log-level=" + level, "--allow-other", "--options=" + want.options, "--", id, want.dir})...)
+	var err error
+	if cmd.Env, err = mountEnvironment(secrets); err != nil {
+		return nil, err
+	}
+	output, err := cmd.StderrPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	p, mounted := &mountProcess{want, cmd, make(chan struct{})}, make(chan struct{})
+	var complaint string // valid once it has exited
+	go func() {
+		defer close(p.exited)
+		complaint = relayLog(ctx, output, log, sync.OnceFunc(func() { close(mounted) }))
+		if err := cmd.Wait(); err != nil {
+			log.Error("the mount has exited", "error", err)
+		}
+	}()
+	select {
+	case <-mounted:
+		return p, nil
+	case <-p.exited:
+	}
+	if cmd.ProcessState.ExitCode() == exitUsage {
+		return nil, invalid("%s", complaint)
+	}
+	return nil, status.Errorf(codes.Internal, "the mount ended with %v: %s", cmd.ProcessState, complaint)
+}
+
+// mountEnvironment is this process's environment without its settings and credentials, and with
+// those of the Secret. Unlike a command line, an environment is hidden from other users.
+func mountEnvironment(secrets map[string]string) ([]string, error) {
+	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return strings.HasPrefix(name, "BUCKETDB_") || name == "HOME" || name == "XDG_CONFIG_HOME"
+	})
+	c, err := credentials(secrets)
+	if c != nil {
+		env = append(env, "BUCKETDB_ACCESS_KEY="+c.AccessKey, "BUCKETDB_SECRET_KEY="+c.SecretKey)
+	}
+	return env, err
+}
+
+// relayLog copies a mount's JSON log until it ends, and calls mounted when the log says so. It
+// returns the first line of another form, which is the error that the mount exited with.
+func relayLog(ctx context.Context, output io.Reader, log *slog.Logger, mounted func()) (complaint string) {
+	for lines := bufio.NewReader(output); ; {
+		line, err := lines.ReadBytes('\n')
+		if err != nil {
+			return complaint
+		}
+		var record struct {
+			Level slog.Level
+			Msg   string
+		}
+		var fields map[string]json.RawMessage
+		if json.Unmarshal(line, &record) != nil || json.Unmarshal(line, &fields) != nil {
+			record.Level, record.Msg = slog.LevelError, strings.TrimSpace(string(line))
+			if complaint == "" {
+				complaint = record.Msg
+			}
+		}
+		var attrs []slog.Attr
+		for _, key := range slices.Sorted(maps.Keys(fields)) {
+			if !slices.Contains([]string{slog.TimeKey, slog.LevelKey, slog.MessageKey, "dir"}, key) {
+				value := string(fields[key])
+				_ = json.Unmarshal(fields[key], &value) // unquotes a string, and leaves the rest
+				attrs = append(attrs, slog.String(key, value))
+			}
+		}
+		log.LogAttrs(ctx, record.Level, record.Msg, attrs...)
+		if record.Msg == mountedMessage {
+			mounted()
+		}
+	}
+}
+
+// kill does not wait: on older kernels a killed mount may not exit until the next one replaces it.
+func (p *mountProcess) kill() error {
+	if err := p.cmd.Process.Kill(); !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	return nil
+}
