@@ -11,6 +11,9 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
+// mountOnly marks the operations and types whose details the reference leaves out.
+const mountOnly = "x-mount-only"
+
 // TestReference checks that rest-reference.md matches the OpenAPI document that nodes serve.
 // BUCKETDB_WRITE_DOCS=1 regenerates it.
 func TestReference(t *testing.T) {
@@ -33,7 +36,8 @@ func TestReference(t *testing.T) {
 func reference(doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# REST reference\n\nGenerated from the OpenAPI document that every node serves at " +
-		"`/openapi.json`. [REST](rest.md) is the guide.\n\n## Common parameters\n\n")
+		"`/openapi.json`. [REST](rest.md) is the guide. Only that document " +
+		"has the details of the routes for delegations, which are of use to mounts alone.\n\n## Common parameters\n\n")
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Parameters)) {
 		if p := doc.Components.Parameters[name].Value; p.Description != "" {
 			listItem(&b, "`"+p.Name+"`", p.Description)
@@ -53,7 +57,7 @@ func reference(doc *openapi3.T) string {
 	b.WriteString("\n## Types\n")
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Schemas)) {
 		s := doc.Components.Schemas[name].Value
-		if len(s.Properties) == 0 {
+		if len(s.Properties) == 0 || s.Extensions[mountOnly] == true {
 			continue
 		}
 		fmt.Fprintf(&b, "\n### %s\n\n", name)
@@ -92,6 +96,9 @@ func wrap(page string) string {
 // operationText describes an operation, its parameters and its responses. Common parameters and
 // those without a description are only named.
 func operationText(op *openapi3.Operation) string {
+	if op.Extensions[mountOnly] == true {
+		return op.Summary + ".\n"
+	}
 	var b strings.Builder
 	description := strings.Join(strings.Fields(op.Description), " ")
 	fmt.Fprintf(&b, "%s\n\n", strings.TrimSpace(op.Summary+". "+description))

@@ -129,7 +129,8 @@ func TestExerciseFollowers(t *testing.T) {
 		dir := mountBy(t, harness.StartMountApart, n, "box").Dir
 		posix.Exercise{Dirs: []string{dir}, Ops: lines / 4, Limit: limit}.Followers(t, os.O_APPEND|os.O_CREATE)
 		// That race is too rare for the above to show it. So: they have no pages of a file that may grow, and have them of one that rests.
-		sh(t, dir, `head -c 100000 /dev/zero | tee new >old; touch -d yesterday old; cat new old >/dev/null`)
+		sh(t, there, `head -c 100000 /dev/zero | tee new >old; touch -d yesterday old`) // a writer's mount keeps its pages
+		sh(t, dir, `cat new old >/dev/null`)
 		for name, want := range map[string]bool{"/new": false, "/old": true} {
 			if pages := cachedPages(t, dir+name); pages > 0 != want {
 				t.Errorf("the kernel has %d pages of %s", pages, name)

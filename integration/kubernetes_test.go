@@ -24,7 +24,9 @@ type container struct {
 	Args         []string
 	Env          []struct{ Name string }
 	VolumeMounts []struct {
-		MountPath string `yaml:"mountPath"`
+		Name             string
+		MountPath        string `yaml:"mountPath"`
+		MountPropagation string `yaml:"mountPropagation"`
 	} `yaml:"volumeMounts"`
 	LivenessProbe  probe `yaml:"livenessProbe"`
 	ReadinessProbe probe `yaml:"readinessProbe"`
@@ -61,6 +63,20 @@ func statefulSet(t *testing.T, path string) (replicas int, c container) {
 	}
 }
 
+// checkMounted checks that each file in a container's arguments is on one of its volumes.
+func checkMounted(t *testing.T, what string, c container) {
+	t.Helper()
+	mounted := map[string]bool{}
+	for _, m := range c.VolumeMounts {
+		mounted[m.MountPath] = true
+	}
+	for _, arg := range c.Args {
+		if _, path, _ := strings.Cut(arg, "="); filepath.IsAbs(path) && !mounted[filepath.Dir(path)] {
+			t.Errorf("%s: nothing is mounted for %s", what, arg)
+		}
+	}
+}
+
 // TestEcosystemKubernetes: the manifests are what the chart makes, and the nodes that they describe found a cluster and join it: their command lines are
 // run here, with addresses of loopback in the place of the names that Kubernetes gives them.
 func TestEcosystemKubernetes(t *testing.T) {
@@ -79,15 +95,7 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 		if c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.ReadinessProbe.HTTPGet.Scheme != "HTTPS" {
 			t.Errorf("%s: the probes are %+v and %+v", values, c.LivenessProbe, c.ReadinessProbe)
 		}
-		mounted := map[string]bool{}
-		for _, m := range c.VolumeMounts {
-			mounted[m.MountPath] = true
-		}
-		for _, arg := range c.Args {
-			if _, path, _ := strings.Cut(arg, "="); filepath.IsAbs(path) && !mounted[filepath.Dir(path)] {
-				t.Errorf("%s: nothing is mounted for %s", values, arg)
-			}
-		}
+		checkMounted(t, values, c)
 	}
 
 	secret := filepath.Join(dir, "secret")

@@ -80,15 +80,24 @@ func body(value string, size int) []byte {
 
 // value makes a new value and its body, whose digest names it in a listing.
 func (c *nemesisClient) value() (string, []byte) {
-	v := fmt.Sprintf("v%d", c.next.Add(1))
-	size := c.rng.IntN(2000)
-	if c.rng.IntN(4) == 0 { // in a chunk
-		size = 20_000 + c.rng.IntN(40_000)
+	return c.newValue(randomSize(c.rng))
+}
+
+// randomSize is the size of inline content, or sometimes of a chunk.
+func randomSize(rng *rand.Rand) int {
+	if rng.IntN(4) == 0 {
+		return 20_000 + rng.IntN(40_000)
 	}
+	return rng.IntN(2000)
+}
+
+// newValue returns a unique value, and content of the given size that stands for it.
+func (r *nemesisRun) newValue(size int) (string, []byte) {
+	v := fmt.Sprintf("v%d", r.next.Add(1))
 	b := body(v, size)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.values[sha256.Sum256(b)] = v
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.values[sha256.Sum256(b)] = v
 	return v, b
 }
 
@@ -215,10 +224,10 @@ func (c *nemesisClient) get(ctx context.Context, key string, in linear.Input) li
 }
 
 // named is the value whose body has this digest.
-func (c *nemesisClient) named(digest [32]byte) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if v, ok := c.values[digest]; ok {
+func (r *nemesisRun) named(digest [32]byte) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if v, ok := r.values[digest]; ok {
 		return v
 	}
 	return fmt.Sprintf("what nobody wrote (%x)", digest[:6])

@@ -17,8 +17,8 @@ func TestEcosystemRelease(t *testing.T) {
 	if _, err := os.Stat(root + "/.git"); err != nil {
 		need.Skip(t, "this is no clone of the repository: %v", err)
 	}
-	// arm64 compiles everything anew.
-	t.Setenv("BUCKETDB_RELEASE_ARCH", need.Size("amd64", "amd64 arm64"))
+	// Each further platform compiles everything again.
+	t.Setenv("BUCKETDB_RELEASE_ARCH", need.Size("amd64", ""))
 	var sums []string
 	var dir string
 	for range 2 {
@@ -30,14 +30,15 @@ export GIT_AUTHOR_DATE=2026-01-02T03:04:05Z GIT_COMMITTER_DATE=2026-01-02T03:04:
 git init -q && git add -A && git commit -qm release
 scripts/release.sh`, root))
 	}
-	if sums[0] != sums[1] || strings.Count(sums[0], "\n") != need.Size(2, 4) {
+	if sums[0] != sums[1] || strings.Count(sums[0], "\n") != need.Size(2, 10) {
 		t.Fatalf("one build:\n%s\nthe other:\n%s", sums[0], sums[1])
 	}
 	said := sh(t, dir, `
 (cd dist && sha256sum --quiet -c SHA256SUMS)
-grep -q 'pkg:golang/github.com/hashicorp/raft@' dist/*amd64.cdx.json
-tar xzf dist/*amd64.tar.gz && cd bucketdb-*
-ls LICENSE completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb.service >/dev/null
+grep -q 'pkg:golang/github.com/hashicorp/raft@' dist/*linux-amd64.cdx.json
+grep -q 'pkg:npm/uplot@' dist/*linux-amd64.cdx.json
+tar xzf dist/*linux-amd64.tar.gz && cd bucketdb-*
+ls LICENSE uPlot.LICENSE.txt README.md docs/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb.service >/dev/null
 for page in man/*.1; do groff -man -Tutf8 -ww "$page" >/dev/null; done 2>&1 | head
 grep -q '"Jan 2026"' man/bucketdb-cp.1
 ./bucketdb version; git rev-parse HEAD`)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,6 +33,8 @@ type still struct {
 	sums   map[string][32]byte // of its chunk files, by name
 	bodies map[string][32]byte // of its objects, by key
 	bytes  int64               // of one copy of all
+	// arrived has the size of every chunk that watch saw at its last node. Some are deleted since.
+	arrived map[string]int64
 }
 
 // keepStill writes it, and waits until each chunk has its copies.
@@ -86,11 +89,17 @@ func (s *still) watch(nodes []*harness.Node) (done func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wg sync.WaitGroup
 	rounds, compared := 0, map[string]bool{}
+	s.arrived = map[string]int64{}
 	look := func() error {
 		at, err := holders(nodes)
 		if err != nil {
 			return err
 		}
+		sizes, err := chunkSizes(nodes[len(nodes)-1])
+		if err != nil {
+			return err
+		}
+		maps.Copy(s.arrived, sizes)
 		for name, sum := range s.sums {
 			if len(at[name]) < 3 {
 				return fmt.Errorf("only %d nodes have chunk %s", len(at[name]), name)
@@ -182,15 +191,17 @@ func chunkSizes(n *harness.Node) (map[string]int64, error) {
 }
 
 // share judges what moved when a node joined, by what that takes at the least: the newcomer's
-// share of three copies of all that lies still, and what it has of the load.
+// share of three copies of all that lies still, and what it got of the load. That includes the
+// chunks that were overwritten and collected after they had moved.
 func (s *still) share(n *harness.Node, nodes int, moved int64) {
 	s.t.Helper()
 	chunks, err := chunkSizes(n)
 	check(s.t, err)
+	maps.Copy(s.arrived, chunks)
 	var mine, load int64
-	for name, size := range chunks {
+	for name, size := range s.arrived {
 		if _, ok := s.sums[name]; ok {
-			mine += size
+			mine += chunks[name]
 		} else {
 			load += size
 		}

@@ -28,13 +28,14 @@ func main() {
 		return
 	}
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, "compare this build with the released one, in under five minutes")
+	flag.BoolVar(&o.quick, "quick", false, "compare this build with the released one, in about five minutes")
 	flag.StringVar(&o.parent, "dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
 	flag.StringVar(&o.only, "only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster;\nwith -quick, the lines that match this regular expression, optional ones included")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount;\nwith -quick, in place of the released build")
 	flag.BoolVar(&o.short, "short", false, "measure each rate for a moment only: to see that all of it works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
 	flag.IntVar(&o.nodes, "nodes", 0, "with -quick, measure only this `NUMBER` of nodes, 1 or 3")
+	flag.BoolVar(&o.noDelay, "no-delay", false, "with -quick, omit the column with added round-trip time")
 	flag.IntVar(&o.repeat, "repeat", 1, "with -quick, take `N` times as many samples of each line")
 	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
 	flag.Parse()
@@ -46,6 +47,7 @@ func main() {
 // options are the command line's flags.
 type options struct {
 	quick, full, short bool
+	noDelay            bool
 	parent, only       string
 	before             string // an older build; "": none
 	nodes, repeat      int

@@ -37,15 +37,15 @@ type line struct {
 	row
 	samples  int                            // of each target
 	optional bool                           // too slow for a default run; -only selects it
-	cluster  bool                           // it needs nodes, so the loopback is left out
+	cluster  bool                           // it needs nodes, so only the two builds run it
 	prepare  func(*target) error            // runs before each sample; may be nil
 	measure  func(*target) (float64, error) // takes one sample
 }
 
-// target is a system under test: a deployment of one build, or the loopback.
+// target is a system under test: a deployment of one build, the loopback or SeaweedFS.
 type target struct {
 	role  role
-	nodes *deployment // nil for the loopback
+	nodes *deployment // nil unless it is a build
 	other *deployment // that of the other build
 	*mounted
 	apis map[string]*frontend // by name, created on first use
@@ -78,7 +78,13 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	c := &comparison{bench: b, sizes: b.sizes(), table: table{baseline: "before"}, started: started, lastPhase: started}
 	skip := func(l line) bool { return !only.MatchString(l.name) || l.optional && b.only == "" }
 	c.mountLines, c.objectLines = slices.DeleteFunc(c.allMountLines(), skip), slices.DeleteFunc(c.allObjectLines(), skip)
-	if len(c.mountLines)+len(c.objectLines) == 0 {
+	hasOthers := len(c.mountLines)+len(c.objectLines) > 0
+	if !skip(line{row: row{name: syncLine}, optional: true}) {
+		if err := c.measureSync(); err != nil || !hasOthers {
+			return err
+		}
+	}
+	if !hasOthers {
 		return fmt.Errorf("-only %q matches no line", b.only)
 	}
 	if b.before == "" {
@@ -96,6 +102,9 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 		if err == nil && (b.nodes == 0 || b.nodes == nodes) {
 			err = c.measureNodes(nodes)
 		}
+	}
+	if err == nil {
+		err = c.measureWeedMount()
 	}
 	err = errors.Join(err, c.table.print(os.Stdout))
 	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", c.subtree, c.fileMiB)
@@ -145,7 +154,7 @@ func (c *comparison) measureNodes(nodes int) (err error) {
 	if err := c.measureMounts(column, builds, nodes == 1 || c.nodes != 0); err != nil {
 		return err
 	}
-	if nodes > 1 {
+	if nodes > 1 && !c.noDelay {
 		if err := c.measureDelayedMounts(builds); err != nil {
 			return err
 		}
@@ -180,12 +189,12 @@ func (c *comparison) measureLines(column string, lines []line, targets []*target
 				slices.Reverse(order)
 			}
 			for _, t := range order {
-				if l.cluster && t.role == loopback {
+				if l.cluster && t.nodes == nil {
 					continue
 				}
 				value, err := c.sample(l, t, targets)
 				if err != nil {
-					return fmt.Errorf("%s, %s, %s: %w", l.name, column, []string{"this build", c.table.baseline, "loopback"}[t.role], err)
+					return fmt.Errorf("%s, %s, %s: %w", l.name, column, []string{"this build", c.table.baseline, "loopback", seaweedFS.name}[t.role], err)
 				}
 				c.table.add(l.row, column, t.role, value)
 			}

@@ -39,14 +39,16 @@ func (u unit) factor(current, baseline float64) float64 {
 type role int
 
 const (
-	current  role = iota // the working tree's build
-	baseline             // the build it is compared with
-	loopback             // go-fuse's loopback
+	current   role = iota // the working tree's build
+	baseline              // the build it is compared with
+	loopback              // go-fuse's loopback
+	weedMount             // SeaweedFS's mount
 )
 
 // table collects samples, and prints their medians with rows and columns in order of appearance.
 type table struct {
 	baseline string // the name of that build
+	hasWeed  bool   // SeaweedFS has samples, and so a column
 	columns  []string
 	rows     []row
 	samples  map[cell][]float64
@@ -59,12 +61,12 @@ type row struct {
 
 type cell struct {
 	row    row
-	column string // "" for the loopback
+	column string // "" for the loopback and for SeaweedFS
 	role   role
 }
 
 func (t *table) add(r row, column string, who role, sample float64) {
-	if who == loopback {
+	if who == loopback || who == weedMount {
 		column = ""
 	} else if !slices.Contains(t.columns, column) {
 		t.columns = append(t.columns, column)
@@ -75,6 +77,7 @@ func (t *table) add(r row, column string, who role, sample float64) {
 	if t.samples == nil {
 		t.samples = map[cell][]float64{}
 	}
+	t.hasWeed = t.hasWeed || who == weedMount
 	c := cell{r, column, who}
 	t.samples[c] = append(t.samples[c], sample)
 }
@@ -82,6 +85,9 @@ func (t *table) add(r row, column string, who role, sample float64) {
 func (t *table) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	titles, heads := "\t\t", "\t\tloopback"
+	if t.hasWeed {
+		titles, heads = titles+"\t", heads+"\tweed mount"
+	}
 	for _, column := range t.columns {
 		titles += "\t| " + column + "\t\t"
 		heads += "\t| this build\t" + t.baseline + "\tfactor"
@@ -89,6 +95,9 @@ func (t *table) print(out io.Writer) error {
 	fmt.Fprintf(w, "%s\n%s\n", titles, heads)
 	for _, r := range t.rows {
 		cells := []string{r.name, r.unit.name, number(median(t.samples[cell{r, "", loopback}]))}
+		if t.hasWeed {
+			cells = append(cells, number(median(t.samples[cell{r, "", weedMount}])))
+		}
 		for _, column := range t.columns {
 			ours, theirs := median(t.samples[cell{r, column, current}]), median(t.samples[cell{r, column, baseline}])
 			cells = append(cells, "| "+number(ours), number(theirs), number(r.unit.factor(ours, theirs)))

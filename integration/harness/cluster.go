@@ -32,6 +32,7 @@ type ClusterOptions struct {
 	Copies int      // of each partition; 0: 3
 	Args   []string // further flags of every node
 	Env    []string // added to the environment of every node
+	S3     bool     // every node serves S3, on loopback
 	// Spaces gives each node a network namespace, so that Cut works; it takes root,
 	// ip and iptables. Otherwise all are on loopback.
 	Spaces bool
@@ -92,6 +93,11 @@ func (c *Cluster) Add(ctx context.Context) (*Node, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if c.opts.S3 {
+		if n.S3, err = FreeAddress(); err != nil {
+			return nil, err
+		}
 	}
 	for _, other := range c.Nodes {
 		n.Join = append(n.Join, other.Peer)

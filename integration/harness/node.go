@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -22,6 +26,7 @@ type Node struct {
 	ID     string
 	Dir    string   // chunks, metadata and log
 	API    string   // host:port
+	S3     string   // where it serves S3, host:port; "": nowhere
 	Peer   string   // where it listens for other nodes, host:port; "": nowhere
 	Join   []string // peers whose cluster it joins; none: it founds one
 	Secret string   // file of the cluster's secret; "": none is given
@@ -61,6 +66,9 @@ func (n *Node) Command() *exec.Cmd {
 	} // else it is alone and opens no port for others
 	if n.Peer != "" {
 		args = append(args, "-http", n.Peer)
+	}
+	if n.S3 != "" {
+		args = append(args, "-s3", n.S3)
 	}
 	if n.Secret != "" {
 		args = append(args, "-cluster-secret-file", n.Secret)
@@ -119,6 +127,32 @@ func (n *Node) Ready(ctx context.Context) error {
 // Client is a client of the node.
 func (n *Node) Client(o api.ClientOptions) (*api.Client, error) {
 	return api.NewClient([]string{n.URL()}, o)
+}
+
+// Counter returns one of the node's counters, summed over its labels.
+func (n *Node) Counter(ctx context.Context, name string) (sum float64, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+"/metrics", nil)
+	if err != nil {
+		return 0, err
+	}
+	request.Close = true // the node may restart before the next call
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(response.Body)
+	if err != nil {
+		return 0, err
+	}
+	if families[name] == nil {
+		return 0, fmt.Errorf("harness: node %s has no metric %s", n.ID, name)
+	}
+	for _, m := range families[name].GetMetric() {
+		sum += m.GetCounter().GetValue()
+	}
+	return sum, nil
 }
 
 // Stop asks the node to end (SIGTERM) and waits for it; an exit code other than

@@ -13,6 +13,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
+// maxPruned is the length up to which a group's search is pruned, which takes quadratic time.
+const maxPruned = 2000
+
 // Check judges every group, each for at most limit. A group that is not
 // linearizable, or could not be judged in time, is an error; then the whole
 // history is written below dir, and for each such group a page that shows it.
@@ -24,6 +27,8 @@ func (h *History) Check(dir string, limit time.Duration) error {
 		model := ofNames()
 		if ops[0].Input.(Input).Verb == Append || ops[0].Input.(Input).Verb == Read {
 			model = ofLog()
+		} else if len(ops) <= maxPruned {
+			model, ops = pruned(ops)
 		}
 		result, info := porcupine.CheckOperationsVerbose(model, ops, limit)
 		if result == porcupine.Ok {

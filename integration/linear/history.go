@@ -29,6 +29,9 @@ const (
 	Read   Verb = "read"   // → Value: the digest of all that was appended, Offset: its length
 )
 
+// Present stands for any value in a listing that shows only names.
+const Present = "present"
+
 // Names is how many names a group has.
 const Names = 4
 
@@ -101,7 +104,12 @@ func (h *History) Now() int64 { return int64(time.Since(h.start)) }
 // Do records do, which a client performs. A read of an unknown outcome is left
 // out: it says nothing.
 func (h *History) Do(client int, in Input, do func() Output) Output {
-	call := h.Now()
+	return h.DoSince(h.Now(), client, in, do)
+}
+
+// DoSince is Do for an operation that may take effect as early as call, because a cache may serve
+// it.
+func (h *History) DoSince(call int64, client int, in Input, do func() Output) Output {
 	out := do()
 	op := Operation{Client: client, In: in, Call: call, Out: out, Return: h.Now()}
 	if out.Result == Unknown {

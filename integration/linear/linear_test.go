@@ -1,11 +1,15 @@
 package linear
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/anishathalye/porcupine"
 )
 
 // at is an operation from one second to another; a return of 0 is never.
@@ -56,6 +60,8 @@ func TestVerdicts(t *testing.T) {
 		"a deletion":               {true, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 4, del, Output{}), at(1, 5, 6, del, answer(Missing))}},
 		"a resurrection":           {false, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 4, del, Output{}), at(1, 5, 6, get, got("a"))}},
 		"a rename, listed":         {true, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 9, move, Output{}), at(1, 4, 5, all, list("a")), at(1, 6, 7, all, list("", "a"))}},
+		"a name, listed":           {true, []Operation{at(0, 1, 2, put("a"), Output{}), at(1, 4, 5, all, list(Present))}},
+		"a deleted name, listed":   {false, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 4, del, Output{}), at(1, 5, 6, all, list(Present))}},
 		"a rename, seen twice":     {false, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 9, move, Output{}), at(1, 4, 5, all, list("a", "a"))}},
 		"a rename, seen nowhere":   {false, []Operation{at(0, 1, 2, put("a"), Output{}), at(0, 3, 9, move, Output{}), at(1, 4, 5, all, list())}},
 		"a page of the list":       {true, []Operation{at(0, 1, 2, put("a"), Output{}), at(1, 4, 5, Input{Verb: List, From: 2, End: 4}, list())}},
@@ -100,5 +106,45 @@ func TestGroupsAreApart(t *testing.T) {
 	err := h.Check(t.TempDir(), time.Minute)
 	if err == nil || !strings.Contains(err.Error(), "group h") || strings.Contains(err.Error(), "group g") {
 		t.Errorf("%v", err)
+	}
+}
+
+// Without pruning, the search would try all 2^60 subsets of the reads before it reordered the writes.
+func TestOverlappingReadsAreCheap(t *testing.T) {
+	t.Parallel()
+	for last, want := range map[string]string{"a": "<nil>", "b": "<nil>", "c": "is not linearizable"} {
+		h := NewHistory()
+		h.ops = []Operation{at(0, 1, 9, put("a"), Output{}), at(1, 2, 9, put("b"), Output{})}
+		for client := range 60 {
+			h.ops = append(h.ops, at(2+client, 3, 9, Input{Verb: Get, Name: 1}, answer(Missing)))
+		}
+		h.ops = append(h.ops, at(0, 10, 11, Input{Verb: Get}, got(last)))
+		if err := h.Check(t.TempDir(), time.Minute); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("the last read returns %q: %v, want %s", last, err, want)
+		}
+	}
+}
+
+func TestPruningKeepsVerdicts(t *testing.T) {
+	t.Parallel()
+	rng, verdicts := rand.New(rand.NewPCG(1, 2)), map[bool]int{}
+	for range 3000 {
+		h, state := NewHistory(), names{}
+		for i := range int64(10) {
+			in := Input{Verb: []Verb{Put, Get, Get, Delete, Rename}[rng.IntN(5)], Name: rng.IntN(2)}
+			in.To, in.Value, in.Absent = 1-in.Name, fmt.Sprint(i), in.Verb == Put && rng.IntN(2) == 0
+			out := got(state[in.Name])
+			out.Result, state = judge(state, in)
+			call := 1 + i + rng.Int64N(5) // which may contradict the order
+			h.ops = append(h.ops, at(0, call, call+rng.Int64N(4), in, out))
+		}
+		ops := h.Groups()["g"]
+		want := porcupine.CheckOperations(ofNames(), ops)
+		if verdicts[want]++; porcupine.CheckOperations(pruned(ops)) != want {
+			t.Fatalf("want linearizable=%t for %+v", want, h.ops)
+		}
+	}
+	if verdicts[true] < 100 || verdicts[false] < 100 {
+		t.Errorf("the histories are one-sided: %v", verdicts)
 	}
 }

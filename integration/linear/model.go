@@ -46,7 +46,7 @@ func ofLog() porcupine.Model {
 func stepNames(s names, in Input, out Output) (bool, names) {
 	if in.Verb == List {
 		for i := in.From; i < in.End; i++ {
-			if out.Values[i] != s[i] {
+			if got := out.Values[i]; got != s[i] && (got != Present || s[i] == "") {
 				return false, s
 			}
 		}

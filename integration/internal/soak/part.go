@@ -35,7 +35,7 @@ type part struct {
 }
 
 func parts() []part {
-	isNemesis := func(test string) bool { return test == "TestLinearizable" }
+	isNemesis := func(test string) bool { return strings.HasPrefix(test, "TestLinearizable") }
 	isExercise := func(test string) bool { return strings.HasPrefix(test, "TestExercise") }
 	return []part{
 		{"nemesis", 3, isNemesis, func(each time.Duration) string {
