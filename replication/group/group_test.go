@@ -455,6 +455,24 @@ func TestLeadershipIsTold(t *testing.T) {
 	}
 }
 
+func TestExpiredDeadlineIsNoOverload(t *testing.T) {
+	n := openNode(t, t.TempDir(), 1, small)
+	waitReady(t, n)
+	g := n.groups[0]
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if _, err := g.Propose(expired, nil); !object.IsKind(err, object.KindUnavailable) {
+		t.Errorf("a proposal: %v", err)
+	}
+	for range 64 { // select chooses at random between the turn and the deadline
+		if err := g.turnTo(expired); err == nil {
+			g.changing.give()
+		} else if !object.IsKind(err, object.KindUnavailable) {
+			t.Fatalf("a membership change: %v", err)
+		}
+	}
+}
+
 func TestProposalsInFlightAreBounded(t *testing.T) {
 	n := openNode(t, t.TempDir(), 1, small)
 	waitReady(t, n)

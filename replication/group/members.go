@@ -301,6 +301,9 @@ func (g *Group) turnTo(ctx context.Context) error {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 		}
+		if len(g.changing.token) == 0 {
+			return g.tooLate(ctx)
+		}
 		return object.Errorf(object.KindOverload, "another membership change of partition %d is in progress; try again: %w", g.cfg.ID, ctx.Err())
 	}
 }

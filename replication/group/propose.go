@@ -25,8 +25,8 @@ type outcome struct {
 // Propose commits data and returns what the machine's Apply gave for it. data
 // belongs to the group from then on: do not change it.
 //
-// What an error means: KindUnavailable (this node does not lead, or stopped) and
-// KindOverload (no free slot before ctx ended) and KindTooLarge (see MaxEntry):
+// What an error means: KindUnavailable (this node does not lead or has stopped, or the deadline
+// had passed), KindOverload (no free slot before ctx ended) and KindTooLarge (see MaxEntry):
 // certainly not applied, and it never will be. KindTimeout: unknown; it may be applied now, later or never.
 // KindCanceled: ctx was cancelled before the proposal was made.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, error) {
@@ -103,7 +103,15 @@ func (g *Group) take(ctx context.Context, r *instance) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 	}
+	if len(r.slots) < cap(r.slots) {
+		return g.tooLate(ctx)
+	}
 	return object.Errorf(object.KindOverload, "partition %d: more than %d changes are in progress; try again", g.cfg.ID, cap(r.slots))
+}
+
+// tooLate is the error for a change whose deadline passed although the group was not busy.
+func (g *Group) tooLate(ctx context.Context) error {
+	return object.Errorf(object.KindUnavailable, "partition %d: the deadline passed before the change was proposed; try again: %w", g.cfg.ID, ctx.Err())
 }
 
 // mayLead is nil when this node leads, as far as it knows.

@@ -81,6 +81,9 @@ func (n *Node) callNode(ctx context.Context, node string, m uint16, request []by
 		if err := canceled(ctx); err != nil {
 			return nil, err
 		}
+		if len(p.slots) < cap(p.slots) {
+			return nil, unavailable("the deadline passed before the call to node %s was sent: %w", node, ctx.Err())
+		}
 		return nil, object.Errorf(object.KindOverload, "%d calls to node %s are in progress; try again", cap(p.slots), node)
 	}
 	for {

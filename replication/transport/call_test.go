@@ -94,6 +94,21 @@ func TestCallIsCancelledOverThere(t *testing.T) {
 	wantKind(t, err, object.KindCanceled)
 }
 
+func TestExpiredDeadlineIsNoOverload(t *testing.T) {
+	t.Parallel()
+	s, bk := NewSecret(), &book{}
+	a := open(t, bk, Options{Node: "a", Secrets: []Secret{s}})
+	open(t, bk, Options{Node: "b", Secrets: []Secret{s}})
+	must(t, echo(t, a, "b", "x"))
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	for range 64 { // select chooses at random between a slot and the deadline
+		if _, err := a.Call(expired, "b", testMethod, nil); object.IsKind(err, object.KindOverload) {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestTooManyCalls(t *testing.T) {
 	t.Parallel()
 	s, bk := NewSecret(), &book{}
