@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -60,14 +62,7 @@ its listing. Neither counts replicas, parity or compression.`,
 // bytesBelow returns the size of a bucket, or of the object and the directory with a name.
 func bytesBelow(ctx context.Context, client *api.Client, at location) (bytes int64, err error) {
 	if at.key == "" {
-		b, err := client.Bucket(ctx, at.bucket)
-		if err != nil {
-			return 0, err
-		}
-		if b.Usage == nil {
-			return 0, object.Errorf(object.KindUnavailable, "the size of bucket %s is unknown: part of the cluster is not responding", at.bucket)
-		}
-		return b.Usage.Bytes, nil
+		return bucketBytes(ctx, client, at.bucket, api.DefaultRetryFor)
 	}
 	found := false
 	if !strings.HasSuffix(at.key, "/") {
@@ -87,6 +82,25 @@ func bytesBelow(ctx context.Context, client *api.Client, at location) (bytes int
 		return 0, errNoMatch(at)
 	}
 	return bytes, nil
+}
+
+// bucketBytes returns the size of a bucket. A node omits it while a partition is slow or elects a
+// leader. The client does not retry that response, so bucketBytes does, for up to retryFor.
+func bucketBytes(ctx context.Context, client *api.Client, bucket string, retryFor time.Duration) (int64, error) {
+	for start := time.Now(); ; {
+		b, err := client.Bucket(ctx, bucket)
+		switch {
+		case err != nil:
+			return 0, err
+		case b.Usage != nil:
+			return b.Usage.Bytes, nil
+		case time.Since(start) >= retryFor:
+			return 0, object.Errorf(object.KindUnavailable, "the size of bucket %s is unknown: part of the cluster is not responding", bucket)
+		}
+		if err := wait.Sleep(ctx, progressInterval); err != nil {
+			return 0, err
+		}
+	}
 }
 
 // humanFlag adds -h as in ls and du, which leaves the command only --help for its help.

@@ -1,13 +1,16 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestBrowsingCommands(t *testing.T) {
@@ -50,6 +53,25 @@ func TestBrowsingCommands(t *testing.T) {
 	s.fails(exitUsage, "f, d or l", "find", "box", "--type", "x")
 	s.fails(exitUsage, "pattern", "find", "box", "--name", "")
 	s.fails(exitUsage, "duration", "find", "box", "--older-than", "7")
+}
+
+func TestDuWaitsForTheSizeOfABucket(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		b := api.Bucket{Name: "box"}
+		if requests.Add(1) > 2 {
+			b.Usage = &api.BucketUsage{Bytes: 7}
+		}
+		_ = json.NewEncoder(w).Encode(b)
+	}))
+	defer srv.Close()
+	if _, err := bucketBytes(t.Context(), clientOf(t, srv.URL), "box", 0); !object.IsKind(err, object.KindUnavailable) {
+		t.Errorf("with no time to retry: %v", err)
+	}
+	if code, out, errs := command(t, srv.URL, "du", "box"); code != exitOK || out != "7\tbd://box/\n" {
+		t.Errorf("exit code %d: %s%s", code, out, errs)
+	}
 }
 
 func TestShare(t *testing.T) {
