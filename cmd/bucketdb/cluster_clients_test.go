@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -21,8 +22,20 @@ func TestClientsCommands(t *testing.T) {
 	if _, err := mount.OpenLease(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	// A listing omits the partitions that are slow to respond, and says so.
+	clients := func(args string) (code int, out, errs string) {
+		for deadline := time.Now().Add(time.Minute); ; {
+			code, out, errs = command(t, at, strings.Fields("cluster clients "+args)...)
+			if !strings.Contains(out, "partition 0: ") || time.Now().After(deadline) {
+				return code, out, errs
+			}
+			if _, err := mount.RenewLease(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 	var list api.ClusterClients
-	_, out, errs := command(t, at, "cluster", "clients", "--json")
+	_, out, errs := clients("--json")
 	if err := json.Unmarshal([]byte(out), &list); err != nil || len(list.Clients) != 1 {
 		t.Fatalf("%v: %s%s", err, out, errs)
 	}
@@ -39,7 +52,7 @@ func TestClientsCommands(t *testing.T) {
 		{"evict " + strings.Repeat("1", 32), 1, "has no delegations and no client lease"},
 		{"evict " + id, 0, "Ended the client lease of client " + id},
 	} {
-		code, out, errs := command(t, at, strings.Fields("cluster clients "+tc.args)...)
+		code, out, errs := clients(tc.args)
 		if code != tc.code || !strings.Contains(out+errs, tc.says) {
 			t.Errorf("%q: want exit code %d and %q, got %d:\n%s%s", tc.args, tc.code, tc.says, code, out, errs)
 		}
