@@ -30,6 +30,9 @@ type copier struct {
 	partSize    int64 // overrides the default, for tests
 	// claimed maps targets to their sources. It is nil for a single source, which cannot collide.
 	claimed map[string]string
+	// spellings maps the foldName of each local target to its path. It is nil if the system tells
+	// all names apart.
+	spellings map[string]string
 }
 
 func (a *app) cpCommand() *cobra.Command {
@@ -65,6 +68,9 @@ files would get the same name.`,
 				return usagef("bucketdb cp", "--jobs is %d; it must be at least 1", jobs)
 			}
 			cp.app, cp.client = a, client
+			if localFoldsNames {
+				cp.spellings = map[string]string{}
+			}
 			cp.progress = newProgress(a.io.err, "cp", quiet || cp.verbose)
 			err = cp.run(c.Context(), args[:len(args)-1], args[len(args)-1], jobs)
 			cp.progress.done(err != nil)
@@ -262,7 +268,7 @@ func (cp *copier) out(ctx context.Context, source, target string) error {
 		}
 	}
 	if !tree {
-		return cp.start(from.String(), target, func() error {
+		return cp.startDownload(from, target, func() error {
 			return orDirectory(ctx, cp.client, from, cp.download(ctx, from, target, -1), adviceRecursive)
 		})
 	}
@@ -277,7 +283,7 @@ func (cp *copier) out(ctx context.Context, source, target string) error {
 		case at.isDir():
 			return os.MkdirAll(path, 0o777)
 		}
-		return cp.start(at.String(), path, func() error { return cp.download(ctx, at, path, size) })
+		return cp.startDownload(at, path, func() error { return cp.download(ctx, at, path, size) })
 	})
 }
 
@@ -356,6 +362,20 @@ func (cp *copier) below(ctx context.Context, dir location, do func(at location, 
 		}
 	}
 	return nil
+}
+
+// startDownload is start, unless the file may overwrite another download that is spelled
+// differently.
+func (cp *copier) startDownload(from location, path string, transfer func() error) error {
+	if cp.spellings != nil {
+		folded := foldName(path)
+		if first, taken := cp.spellings[folded]; taken && first != path {
+			return advise(fmt.Errorf("cannot copy %s: %w", from, errOtherSpelling(first)),
+				"Copy this object separately, to a name of your choice. 'bucketdb sync' skips it and copies the rest.")
+		}
+		cp.spellings[folded] = path
+	}
+	return cp.start(from.String(), path, transfer)
 }
 
 // start runs a transfer when there is a place for it. Its error ends the others.

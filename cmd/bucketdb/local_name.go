@@ -29,6 +29,14 @@ func isWindowsName(name string) bool {
 		!strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || strings.ContainsRune(`\:<>"|?*`, r) })
 }
 
+// localFoldsNames is whether a local filesystem may take names with one foldName for the same.
+const localFoldsNames = runtime.GOOS == "darwin" || runtime.GOOS == "windows"
+
+// errOtherSpelling is why a name is not written beside another with the same foldName.
+func errOtherSpelling(other string) error {
+	return fmt.Errorf("this system may not tell its name from %q", other)
+}
+
 // foldName is equal for names that differ only in case, in Unicode normalization or in a final
 // "/". The usual filesystems of macOS take those for one name, and those of Windows ignore case.
 func foldName(name string) string {

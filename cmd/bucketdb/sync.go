@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
@@ -96,7 +95,7 @@ func (s *syncer) openTrees(ctx context.Context, client *api.Client, sourceArg, t
 	if s.target, target, err = openTree(ctx, client, targetArg); err != nil {
 		return nil, nil, err
 	}
-	s.foldsNames = !isRemote(targetArg) && (runtime.GOOS == "darwin" || runtime.GOOS == "windows")
+	s.foldsNames = !isRemote(targetArg) && localFoldsNames
 	from, to := s.source.describe(""), s.target.describe("")
 	if isRemote(from) && isRemote(to) && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)) {
 		return nil, nil, usagef("bucketdb sync", "%s and %s overlap", from, to)

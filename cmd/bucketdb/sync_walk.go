@@ -134,7 +134,7 @@ func (s *syncer) syncDir(ctx context.Context, path string, want, have *treeEntry
 			return err
 		}
 		if first := spellings[foldName(name)]; s.foldsNames && first != "" && first != name {
-			err = s.skip(path+name, fmt.Errorf("this system may not tell its name from %q", first))
+			err = s.skip(path+name, errOtherSpelling(first))
 		} else {
 			err = s.syncEntry(ctx, dir, wanted[name], wanted, present)
 		}
