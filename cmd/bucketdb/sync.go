@@ -36,7 +36,7 @@ attributes are not. Between buckets no data moves.
 Each file appears whole. Running an interrupted sync again continues it, also within files above
 256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes
 space: as a multipart upload ('bucketdb bucket lifecycle --upload-days' expires those), or as a
-local file named .bucketdb-*.
+local file named .bucketdb- plus 26 random characters, which sync never uploads.
 
 --delete removes what SOURCE lacks, once all copies have succeeded. But a name whose type has
 changed is removed before its replacement is made; to or from a directory, only with --delete.

@@ -124,6 +124,11 @@ func (s *syncer) syncDir(ctx context.Context, path string, want, have *treeEntry
 	if err != nil {
 		return err
 	}
+	if _, local := s.source.(localTree); local {
+		maps.DeleteFunc(wanted, func(name string, e treeEntry) bool { // unfinished downloads
+			return e.kind == kindFile && temporaryPattern.MatchString(name)
+		})
+	}
 	present, err := s.prepareDir(ctx, dir)
 	if err != nil {
 		return err

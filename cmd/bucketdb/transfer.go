@@ -10,6 +10,7 @@ import (
 	"mime"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -31,6 +32,11 @@ const (
 
 // temporaryPrefix begins the name of a download until it is whole.
 const temporaryPrefix = ".bucketdb-"
+
+// temporaryPattern matches only what temporaryName returns: the prefix and 26 digits of base32.
+var temporaryPattern = regexp.MustCompile("^" + regexp.QuoteMeta(temporaryPrefix) + "[A-Z2-7]{26}$")
+
+func temporaryName() string { return temporaryPrefix + rand.Text()[:26] }
 
 func (cp *copier) isLarge(size int64) bool { return size > cmp.Or(partJobs*cp.partSize, multipartFrom) }
 
@@ -153,7 +159,7 @@ func (cp *copier) download(ctx context.Context, from location, path string, size
 		return writeInto(path, io.TeeReader(r, cp.progress)) // a device or pipe is written to, not replaced
 	}
 	// Not os.CreateTemp: the file is to have the mode that the umask leaves.
-	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), temporaryPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), temporaryName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -182,7 +181,7 @@ func (c *checkpoint) openPartial(dir, version string) (*os.File, error) {
 			return nil, err
 		}
 	}
-	c.Version, c.Partial, c.Synced = version, temporaryPrefix+rand.Text(), 0
+	c.Version, c.Partial, c.Synced = version, temporaryName(), 0
 	// It may stay for long, so it is private until it gets the object's mode.
 	return os.OpenFile(filepath.Join(dir, c.Partial), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }

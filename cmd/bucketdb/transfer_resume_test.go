@@ -201,3 +201,27 @@ func TestSyncFailsIfAFileChangesDuringItsUpload(t *testing.T) {
 	}
 	s.changes("copy busy", dir, "bd://box")
 }
+
+func TestSyncDoesNotUploadUnfinishedDownloads(t *testing.T) {
+	s := newResumeSession(t)
+	_, err := s.client.Put(t.Context(), "box", "big", bytes.NewReader(testrand.Bytes(1, testFileSize)), api.PutOptions{})
+	s.check(err)
+	s.sync(true, "bd://box", s.dir)
+	partial := leavesOf(t, s.dir)
+	if !strings.HasPrefix(partial, temporaryPrefix) {
+		t.Fatalf("the interrupted download left %q", partial)
+	}
+	s.changes("", s.dir, "bd://other")
+
+	own := []string{".bucketdb-notes", temporaryPrefix + strings.Repeat("a", 26), partial + "A", partial[:len(partial)-1], "x" + partial, temporaryName() + "/f"}
+	for _, name := range own {
+		writeTree(t, s.dir, map[string]string{name: "mine"})
+	}
+	s.ok("sync", s.dir, "bd://other")
+	got := strings.Fields(strings.ReplaceAll(s.ok("find", "other", "--type", "f"), "bd://other/", ""))
+	slices.Sort(got)
+	if slices.Sort(own); !slices.Equal(got, own) {
+		t.Errorf("uploaded %q, want %q", got, own)
+	}
+	s.changes("delete "+partial, "--delete", "bd://other", s.dir)
+}
