@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -71,6 +72,18 @@ func (a *app) clientAt(endpoint string, timeout time.Duration) (*api.Client, err
 	one := *a
 	one.endpoints = []string{endpoint}
 	return one.client(api.ClientOptions{Retries: 1, AnswerTimeout: timeout})
+}
+
+// advertisedURL returns the URL of a node that the endpoint via has listed, or "" if the node
+// advertises no address. Nodes advertise no scheme, so it is that of via.
+func advertisedURL(n api.ClusterNode, via string) string {
+	if n.API == "" {
+		return ""
+	}
+	if scheme, _, given := strings.Cut(via, "://"); given {
+		return scheme + "://" + n.API
+	}
+	return "http://" + n.API
 }
 
 // listing walks all keys under a prefix, a page at a time. With a delimiter,

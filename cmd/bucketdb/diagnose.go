@@ -96,10 +96,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing
 			if n.State == "removed" || members[n.ID] != "" && n.API == "" {
 				continue
 			}
-			url := ""
-			if n.API != "" {
-				url = scheme + "://" + n.API
-			}
+			url := advertisedURL(n, at)
 			members[n.ID] = url
 			if url != "" && !asked[n.ID] && !slices.Contains(a.endpoints, url) {
 				a.endpoints = append(a.endpoints, url)

@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -87,16 +86,10 @@ func (a *app) nodeSources(ctx context.Context) (sources []*topSource, closeAll f
 	if first < 0 {
 		return nil, nil, cmp.Or(errors.Join(errs...), usagef("bucketdb top", "--endpoint names no node"))
 	}
-	scheme := "http://"
-	if strings.HasPrefix(a.endpoints[first], "https://") {
-		scheme = "https://"
-	}
 	endpoints := map[string]string{} // by node ID; "" if it advertises no address
 	for _, n := range views[first].Nodes {
 		if n.State != "removed" {
-			if endpoints[n.ID] = ""; n.API != "" {
-				endpoints[n.ID] = scheme + n.API
-			}
+			endpoints[n.ID] = advertisedURL(n, a.endpoints[first])
 		}
 	}
 	for i, view := range views {

@@ -109,3 +109,12 @@ func TestTopReachesAdvertisedNodes(t *testing.T) {
 		t.Errorf("%v: %s%s", err, out, errs)
 	}
 }
+
+func TestAdvertisedURLKeepsTheScheme(t *testing.T) {
+	t.Parallel()
+	for via, want := range map[string]string{"a:1": "http://b:2", "https://a:1/": "https://b:2", "HTTPS://a:1": "HTTPS://b:2"} {
+		if got := advertisedURL(api.ClusterNode{API: "b:2"}, via); got != want {
+			t.Errorf("through %s: %s, want %s", via, got, want)
+		}
+	}
+}
