@@ -112,3 +112,13 @@ func TestBackgroundErrorKeepsItsLines(t *testing.T) {
 		t.Errorf("the error of a mount in the background became %q", got)
 	}
 }
+
+func TestWarmupDoesNotCountFilesThatAreGone(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	plan := warmupPlan{files: []warmupFile{{dir + "/empty", 0}, {dir + "/gone", 2 * warmupRange}}, bytes: 2 * warmupRange}
+	got, err := plan.run(t.Context(), 2, newProgress(io.Discard, "warmup", true))
+	if err != nil || got != (warmupResult{Files: 1}) {
+		t.Errorf("%+v, %v", got, err)
+	}
+}

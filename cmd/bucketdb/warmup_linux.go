@@ -175,19 +175,31 @@ func (p *warmupPlan) add(ctx context.Context, root string) error {
 func (p *warmupPlan) run(ctx context.Context, jobs int, bar *progress) (warmupResult, error) {
 	bar.expect(p.bytes)
 	var fetched atomic.Int64
+	gone := make([]atomic.Bool, len(p.files)) // removed or renamed since they were listed
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(jobs)
-	for _, file := range p.files {
+	for i, file := range p.files {
 		for from := int64(0); from < file.size && gctx.Err() == nil; from += warmupRange {
 			g.Go(func() error {
 				n, err := file.cache(gctx, from, bar)
 				fetched.Add(n)
-				return ignoreMissing(err) // removed since it was listed
+				if errors.Is(err, fs.ErrNotExist) {
+					gone[i].Store(true)
+					return nil
+				}
+				return err
 			})
 		}
 	}
 	err := cmp.Or(g.Wait(), ctx.Err())
-	return warmupResult{len(p.files), p.bytes, fetched.Load()}, err
+	result := warmupResult{Fetched: fetched.Load()}
+	for i, file := range p.files {
+		if !gone[i].Load() {
+			result.Files++
+			result.Bytes += file.size
+		}
+	}
+	return result, err
 }
 
 // cache caches one warmupRange.
