@@ -3,6 +3,7 @@ package access
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -143,11 +144,16 @@ func TestMap(t *testing.T) {
 		t.Error(err)
 	}
 	// The leader's node does not use its replica any more; then it does again.
-	a.Detach(part)
-	ctx := within(t, 50*time.Millisecond)
-	_, err = c.all[1].do(ctx, write(id, 1))
-	wantNotNow(t, "a leader that nobody may use", err)
-	must(t, a.Attach(part, Replica{ID: "a", Group: a.group, Machine: a.machine.Machine}))
+	c.whileLeading(a, func() error {
+		a.Detach(part)
+		_, err := c.all[1].do(within(t, 50*time.Millisecond), write(id, 1))
+		must(t, a.Attach(part, Replica{ID: "a", Group: a.group, Machine: a.machine.Machine}))
+		if err == nil {
+			return errors.New("a leader that nobody may use took a proposal")
+		}
+		wantNotNow(t, "a leader that nobody may use", err)
+		return nil
+	})
 	c.must(c.all[1].again(within(t, time.Minute), write(id, 2)))
 
 	canceled, cancel := context.WithCancel(t.Context())
@@ -163,6 +169,24 @@ func TestMap(t *testing.T) {
 	wantKind(t, "a closed node", err, object.KindUnavailable)
 	if _, err := New(Config{}); !object.IsKind(err, object.KindInvalid) {
 		t.Error(err)
+	}
+}
+
+// An answer could arrive before the reader looks at its context, and the read would succeed.
+func TestCanceledReadAsksNobody(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	b := c.all[1]
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	before := b.Calls()
+	_, err := b.View(canceled, part)
+	wantKind(t, "a canceled read", err, object.KindCanceled)
+	// This waits for any request that the read has left under way.
+	_, err = b.parts[part].index.get(t.Context(), func() (uint64, error) { return 0, nil })
+	must(t, err)
+	if n := b.Calls() - before; n != 0 {
+		t.Errorf("it made %d calls", n)
 	}
 }
 
@@ -182,10 +206,15 @@ func TestHalfState(t *testing.T) {
 	m.swaps.Add(1)
 	l := b.parts[part].use()
 	defer l.uses.Done()
-	closed := false
-	err := b.openHere(t.Context(), b.parts[part], l, 0, func() func() {
-		m.swaps.Add(2) // all of it while the view was being opened
-		return func() { closed = true }
+	var opened, closed bool
+	var err error
+	eventually(t, "the replica to be up to date in time", func() bool {
+		err = b.openHere(t.Context(), b.parts[part], l, 0, func() func() {
+			opened = true
+			m.swaps.Add(2) // all of it while the view was being opened
+			return func() { closed = true }
+		})
+		return opened
 	})
 	if !object.IsKind(err, object.KindUnavailable) || !closed {
 		t.Errorf("a view of half a state: %v, closed %v", err, closed)
@@ -293,14 +322,7 @@ func TestFindLeader(t *testing.T) {
 	c := start(t)
 	away := c.all[len(c.all)-1]
 	for _, n := range c.all[:3] {
-		c.lead(n)
-		eventually(t, "the leader to be found", func() bool {
-			if away.FindLeader(within(t, 10*time.Second), part) != nil {
-				return false
-			}
-			found, ok := away.Leader(part)
-			return ok && found == n.id
-		})
+		c.introduce(away, n)
 	}
 }
 

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"context"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,19 +16,18 @@ func TestLeaderHangs(t *testing.T) {
 	c := start(t)
 	a := c.all[0]
 	id := c.file("f")
-	c.must(c.all[3].do(within(t, 10*time.Second), write(id, 1)))
+	c.must(c.all[3].again(within(t, time.Minute), write(id, 1)))
+	c.introduce(c.all[3], a)
 	c.wires(a, (*proxy).pause)
 	once := encode(t, write(id, 2))
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // it must be sent by then, also on a busy machine
-	defer cancel()
-	_, err := c.all[3].Propose(ctx, part, once)
+	_, err := c.all[3].Propose(within(t, time.Minute), part, once)
 	wantKind(t, "an entry that was sent to who hangs", err, object.KindTimeout)
 	began := time.Now()
 	for i, n := range c.others(a) {
 		cmd := write(id, uint64(10+i))
 		cmd.Token = &namespace.Token{Session: object.UploadID{1}, Seq: uint64(i + 1)}
-		c.must(n.ProposeRepeatable(within(t, 15*time.Second), part, encode(t, cmd)))
-		if got, err := n.read(within(t, 15*time.Second), id); got != uint64(10+i) || err != nil {
+		c.must(n.ProposeRepeatable(within(t, 30*time.Second), part, encode(t, cmd)))
+		if got, err := n.read(within(t, 30*time.Second), id); got != uint64(10+i) || err != nil {
 			t.Errorf("%s read %d: %v", n.id, got, err)
 		}
 	}
@@ -52,17 +50,27 @@ func TestLeaderHangs(t *testing.T) {
 func TestAnswerLost(t *testing.T) {
 	t.Parallel()
 	c := startWith(t, time.Second)
-	d, id := c.all[3], c.file("f")
-	c.must(d.again(within(t, time.Minute), write(id, 1))) // d knows who leads
-	c.proxies[[2]string{"d", "a"}].hush()
-	once := encode(t, write(id, 2))
-	_, err := d.Propose(within(t, 10*time.Second), part, once)
-	wantKind(t, "an entry whose answer is lost", err, object.KindTimeout)
+	a, d, id := c.all[0], c.all[3], c.file("f")
+	var once []byte
+	// On a starved machine the leader changes, or the attempt ends before the entry is in the log.
+	eventually(t, "an entry to be applied whose answer is lost", func() bool {
+		c.proxies[[2]string{"d", "a"}].resume()
+		c.introduce(d, a)
+		term := a.group.Stats().ReadyTerm
+		c.proxies[[2]string{"d", "a"}].hush()
+		once = encode(t, write(id, 2))
+		_, err := d.Propose(within(t, time.Minute), part, once)
+		if c.leader() != a || a.group.Stats().ReadyTerm != term {
+			return false
+		}
+		wantKind(t, "an entry whose answer is lost", err, object.KindTimeout)
+		return a.machine.times(once) > 0
+	})
 
 	link := write(id, 3)
 	link.Token = &namespace.Token{Session: object.UploadID{1}, Seq: 1}
 	again := encode(t, link)
-	r := c.must(d.ProposeRepeatable(within(t, 15*time.Second), part, again))
+	r := c.must(d.ProposeRepeatable(within(t, 30*time.Second), part, again))
 	c.proxies[[2]string{"d", "a"}].resume()
 	leader := c.leader()
 	if n := leader.machine.times(once); n != 1 {

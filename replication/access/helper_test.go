@@ -358,6 +358,17 @@ func (c *cluster) lead(n *node) {
 	})
 }
 
+// introduce makes leader lead, and n, which has no replica, ask it first from here on.
+func (c *cluster) introduce(n, leader *node) {
+	c.t.Helper()
+	eventually(c.t, n.id+" to find "+leader.id+" as the leader", func() bool {
+		c.lead(leader)
+		err := n.FindLeader(within(c.t, 10*time.Second), part)
+		found, ok := n.Leader(part)
+		return err == nil && ok && found == leader.id
+	})
+}
+
 // others are the nodes besides n, with d.
 func (c *cluster) others(n *node) (list []*node) {
 	for _, m := range c.all {

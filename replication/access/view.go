@@ -152,6 +152,9 @@ func (p *Partitions) openHere(ctx context.Context, pt *partition, l *local, roun
 		var cancel context.CancelFunc
 		ctx, cancel = l.within(ctx, p.cfg.ReadWait<<min(round, 4))
 		defer cancel()
+		if err := ctx.Err(); err != nil { // else the outcome is a race between ctx and the response
+			return object.Errorf(object.KindOf(err), "partition %d was not read: %w", pt.id, err)
+		}
 	} // else there is nobody else to ask: ctx is the limit, and timers cost
 	if !ok {
 		return errSwapped(pt)
