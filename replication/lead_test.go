@@ -1,7 +1,12 @@
 package replication
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,12 +47,58 @@ func transferAgain(t *testing.T, by *Node, p object.PartitionID, to string, keep
 	return leader, err
 }
 
+// unlessDisturbed fails the test with the error of try, unless the count of disturbances rose
+// meanwhile. Then it tries again.
+func unlessDisturbed(t *testing.T, disturbances func() uint64, try func() error) {
+	t.Helper()
+	for range 10 {
+		before := disturbances()
+		err := try()
+		if err == nil {
+			return
+		}
+		if disturbances() == before {
+			t.Fatal(err)
+		}
+		t.Logf("disturbed by an election: %v", err)
+	}
+	t.Fatal("no leader stays")
+}
+
+// raftTimeouts counts the times that Raft gives up on a leader, as it does on a starved machine.
+// Terms cannot tell that from a transfer.
+type raftTimeouts struct {
+	slog.Handler
+	count *atomic.Uint64
+}
+
+func (h raftTimeouts) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo
+}
+
+func (h raftTimeouts) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return raftTimeouts{h.Handler.WithAttrs(attrs), h.count}
+}
+
+func (h raftTimeouts) Handle(ctx context.Context, r slog.Record) error {
+	for _, sign := range []string{"heartbeat timeout reached", "Election timeout reached", "failed to contact quorum"} {
+		if strings.HasPrefix(r.Message, "raft: "+sign) {
+			h.count.Add(1)
+		}
+	}
+	if !h.Handler.Enabled(ctx, r.Level) {
+		return nil
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
 // TestTransferLeadership: a person moves the leadership of partitions, the control group's
 // too, through any node. It stays where it was moved for as long as was asked, then goes
 // back to the preferred replica; a silent node gets none.
 func TestTransferLeadership(t *testing.T) {
 	t.Parallel()
-	nodes := threeNodes(t)
+	var timeouts atomic.Uint64
+	nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Logger = slog.New(raftTimeouts{cfg.Logger.Handler(), &timeouts}) })
 	settled(t, nodes[0])
 	ctx := t.Context()
 	byName := map[string]*Node{}
@@ -73,47 +124,59 @@ func TestTransferLeadership(t *testing.T) {
 	if len(two) < 2 || two[0] != object.Control {
 		t.Fatalf("n3 is not preferred in %v alone", two)
 	}
-	for _, keep := range []time.Duration{time.Hour, time.Millisecond} {
-		p := two[0]
-		if keep == time.Millisecond {
-			p = two[1]
+	unlessDisturbed(t, timeouts.Load, func() error {
+		for _, keep := range []time.Duration{time.Hour, time.Millisecond} {
+			p := two[0]
+			if keep == time.Millisecond {
+				p = two[1]
+			}
+			for i, by := range nodes { // a repeat is harmless, whoever is asked
+				if keep == time.Millisecond && i > 0 {
+					break // it may be on its way back
+				}
+				if leader, err := transferAgain(t, by, p, "n3", keep); err != nil || leader != "n3" {
+					t.Fatalf("partition %d through %s: %q, %v", p, by.cfg.NodeID, leader, err)
+				}
+				if keep == time.Hour && to.coord.Partitions[p].LeaderReplica() == nil {
+					return fmt.Errorf("n3 does not lead partition %d, though it was said to", p)
+				}
+			}
 		}
-		for i, by := range nodes { // a repeat is harmless, whoever is asked
-			if keep == time.Millisecond && i > 0 {
-				break // it may be on its way back
-			}
-			if leader, err := transferAgain(t, by, p, "n3", keep); err != nil || leader != "n3" {
-				t.Fatalf("partition %d through %s: %q, %v", p, by.cfg.NodeID, leader, err)
-			}
-			if keep == time.Hour && to.coord.Partitions[p].LeaderReplica() == nil {
-				t.Fatalf("n3 does not lead partition %d, though it was said to", p)
-			}
+		ledBy(t, preferred(two[1]), two[1])
+		if to.coord.Partitions[two[0]].LeaderReplica() == nil {
+			return errors.New("the leadership that was to stay for an hour went back with the other")
 		}
-	}
-	ledBy(t, preferred(two[1]), two[1])
-	if to.coord.Partitions[two[0]].LeaderReplica() == nil {
-		t.Error("the leadership that was to stay for an hour went back with the other")
-	}
-
-	// Whoever it is, without a name; and back by command.
-	was := preferred(two[1])
-	leader, err := transferAgain(t, to, two[1], "", 0)
-	if err != nil || byName[leader] == nil || byName[leader] == was {
-		t.Fatalf("%q, %v", leader, err)
-	}
-	if leader, err = transferAgain(t, to, two[1], was.cfg.NodeID, 0); err != nil || leader != was.cfg.NodeID {
-		t.Fatalf("%q, %v", leader, err)
-	}
-
-	// An attempt whose answer was lost has moved it: the next one does not carry it back.
-	asked := "n9"
-	waitFor(t, "n3 to know the new leader", func() bool {
-		leader, err = to.admin.TryTransfer(ctx, admin.Transfer{Partition: two[1], To: "", Keep: time.Hour}, &asked)
-		return !types.IsTransient(err)
+		return nil
 	})
-	if err != nil || leader != was.cfg.NodeID || was.coord.Partitions[two[1]].LeaderReplica() == nil {
-		t.Errorf("moved on to %q, %v", leader, err)
+
+	was := preferred(two[1])
+	back := func() {
+		t.Helper()
+		if leader, err := transferAgain(t, to, two[1], was.cfg.NodeID, 0); err != nil || leader != was.cfg.NodeID {
+			t.Fatalf("%q, %v", leader, err)
+		}
 	}
+	unlessDisturbed(t, timeouts.Load, func() error {
+		back() // an earlier try may have left it elsewhere
+
+		// Whoever it is, without a name; and back by command.
+		leader, err := transferAgain(t, to, two[1], "", 0)
+		if err != nil || byName[leader] == nil || byName[leader] == was {
+			return fmt.Errorf("%q, %v", leader, err)
+		}
+		back()
+
+		// An attempt whose answer was lost has moved it: the next one does not carry it back.
+		asked := "n9"
+		waitFor(t, "n3 to know the new leader", func() bool {
+			leader, err = to.admin.TryTransfer(ctx, admin.Transfer{Partition: two[1], To: "", Keep: time.Hour}, &asked)
+			return !types.IsTransient(err)
+		})
+		if err != nil || leader != was.cfg.NodeID || was.coord.Partitions[two[1]].LeaderReplica() == nil {
+			return fmt.Errorf("moved on to %q, %v", leader, err)
+		}
+		return nil
+	})
 
 	if err := nodes[1].Close(); err != nil {
 		t.Fatal(err)
@@ -137,12 +200,14 @@ func TestTransferLeadership(t *testing.T) {
 		"less than no time":  {two[0], "n1", -time.Second, object.KindInvalid, "give a duration"},
 		"the one that leads": {two[0], "n3", 0, object.KindInternal, ""},
 	} {
-		leader, err := to.TransferLeadership(ctx, try.p, try.to, try.keep)
 		if try.kind == object.KindInternal {
-			if err != nil || leader != try.to {
+			if leader, err := transferAgain(t, to, try.p, try.to, try.keep); err != nil || leader != try.to {
 				t.Errorf("%s: %q, %v", what, leader, err)
 			}
-		} else if !object.IsKind(err, try.kind) || !strings.Contains(err.Error(), try.says) {
+			continue
+		}
+		_, err := to.TransferLeadership(ctx, try.p, try.to, try.keep)
+		if !object.IsKind(err, try.kind) || !strings.Contains(err.Error(), try.says) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

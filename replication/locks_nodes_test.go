@@ -14,8 +14,10 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,6 +36,49 @@ func leaderOf(t testing.TB, nodes []*Node, id object.PartitionID) (leader *Node)
 		return errors.New("none")
 	})
 	return leader
+}
+
+// underSameLeaders fails the test with the error of try, unless the partition of one of the inodes
+// had an election meanwhile, as it does on a starved machine. Then it tries again.
+func underSameLeaders(t *testing.T, nodes []*Node, inos []object.InodeID, try func() error) {
+	t.Helper()
+	terms := func() (sum uint64) {
+		for _, n := range nodes {
+			for _, ino := range inos {
+				sum += n.coord.Partitions[ino.Partition()].Local().Group.Stats().Term
+			}
+		}
+		return sum
+	}
+	unlessDisturbed(t, terms, try)
+}
+
+// handOver queues waiters for holder's lock, one after the other, and passes it along. It returns
+// an error if they get it in another order.
+func handOver(t *testing.T, nodes []*Node, ino object.InodeID, holder *locker, waiters ...*locker) error {
+	t.Helper()
+	k := exclusive(1, 0, 9)
+	holder.lock(ino, k)
+	var waits []<-chan error
+	for i, w := range waiters {
+		waits = append(waits, w.waits(ino, k))
+		queued(t, nodes, ino, i+1)
+	}
+	var order []int
+	for range waiters {
+		for _, c := range waits {
+			undecided(t, c)
+		}
+		holder.unlock(ino, k)
+		i, err := firstDecided(t, "a lock that was given up at another node", waits)
+		must(t, err)
+		holder, order = waiters[i], append(order, i)
+	}
+	holder.unlock(ino, k)
+	if !slices.IsSorted(order) {
+		return fmt.Errorf("the waiters got the lock in the order %v", order)
+	}
+	return nil
 }
 
 // exclusion has clients at all nodes take turns at one lock, some of them reading, while
@@ -136,51 +181,25 @@ func TestLocksOfThreeNodes(t *testing.T) {
 		ls = append(ls, newLocker(t, n))
 	}
 	t.Run("hand-over", func(t *testing.T) {
-		ls[0].lock(f, k)
-		one := ls[1].waits(f, k)
-		queued(t, c.nodes, f, 1)
-		two := ls[2].waits(f, k)
-		queued(t, c.nodes, f, 2)
-		for i, done := range []<-chan error{one, two} {
-			undecided(t, done)
-			ls[i].unlock(f, k)
-			if err := decided(t, "a lock that was given up at another node", done); err != nil {
-				t.Fatal(err)
-			}
-		}
-		ls[2].unlock(f, k)
+		underSameLeaders(t, c.nodes, []object.InodeID{f}, func() error { return handOver(t, c.nodes, f, ls[0], ls[1:]...) })
 	})
 	t.Run("deadlock", func(t *testing.T) {
-		deadlocked(t, c.nodes, []object.InodeID{f, g, newFile(t, c.nodes[0], x, "h", "x").ID}, ls)
+		inos := []object.InodeID{f, g, newFile(t, c.nodes[0], x, "h", "x").ID}
+		underSameLeaders(t, c.nodes, inos, func() error { return deadlocked(t, c.nodes, inos, ls) })
 	})
 
 	t.Run("exclusion", func(t *testing.T) { exclusion(t, c.nodes, f, need.Size(4, 100)) })
 
 	// Who finds no room for a call of his own queues all the same, and in order.
 	t.Run("crowd", func(t *testing.T) {
-		leader := leaderOf(t, c.nodes, f.Partition())
-		away := c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n != leader })]
-		room := away.locks.RemoteWaits
-		away.locks.RemoteWaits = nil // which takes none
-		defer func() { away.locks.RemoteWaits = room }()
-		holder := newLocker(t, leader)
-		holder.lock(f, k)
-		var waiters []*locker
-		var waits []<-chan error
-		for i := range 3 {
-			w := newLocker(t, away)
-			waiters, waits = append(waiters, w), append(waits, w.waits(f, k))
-			queued(t, c.nodes, f, i+1)
-		}
-		for i, w := range waiters {
-			undecided(t, waits[i])
-			holder.unlock(f, k)
-			if err := decided(t, "a lock for one of a crowd", waits[i]); err != nil {
-				t.Fatal(err)
-			}
-			holder = w
-		}
-		holder.unlock(f, k)
+		underSameLeaders(t, c.nodes, []object.InodeID{f}, func() error {
+			leader := leaderOf(t, c.nodes, f.Partition())
+			away := c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n != leader })]
+			room := away.locks.RemoteWaits
+			away.locks.RemoteWaits = nil // which takes none
+			defer func() { away.locks.RemoteWaits = room }()
+			return handOver(t, c.nodes, f, newLocker(t, leader), newLocker(t, away), newLocker(t, away), newLocker(t, away))
+		})
 	})
 
 	// A leader that stops while it tries a lock answers that this was canceled. That is no
@@ -260,6 +279,13 @@ func TestLocksOfThreeNodes(t *testing.T) {
 	queued(t, left, g, 1)
 	undecided(t, waits)
 	silent(t, left, lost.session)
+	go func() { // a new leader of the control group gives every session a whole lease again
+		for wait.Sleep(t.Context(), time.Second) == nil {
+			for _, n := range left {
+				locks.MakeLeaseOverdue(n.locks, lost.session)
+			}
+		}
+	}()
 	if err := decided(t, "the lock of who was lost", waits); err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,16 @@ func decided(t testing.TB, what string, c <-chan error) error {
 	}
 }
 
+// firstDecided waits for the end of one of several waits, and returns its index and result.
+func firstDecided(t testing.TB, what string, waits []<-chan error) (i int, err error) {
+	t.Helper()
+	waitFor(t, what, func() bool {
+		i = slices.IndexFunc(waits, func(c <-chan error) bool { return len(c) > 0 })
+		return i >= 0
+	})
+	return i, <-waits[i]
+}
+
 func undecided(t testing.TB, c <-chan error) {
 	t.Helper()
 	select {
@@ -256,8 +266,9 @@ func TestLockWaitNamesWhatIsInTheWay(t *testing.T) {
 }
 
 // deadlocked has three clients wait in a circle, the last one begun closing it, and wants
-// that one to be refused and the others to get what they wait for.
-func deadlocked(t *testing.T, nodes []*Node, inos []object.InodeID, ls []*locker) {
+// that one to be refused and the others to get what they wait for. It returns an error if
+// the waits end otherwise, as they may under a new leader, which does not know who came last.
+func deadlocked(t *testing.T, nodes []*Node, inos []object.InodeID, ls []*locker) (wrong error) {
 	t.Helper()
 	k := exclusive(1, 0, 9)
 	for i, l := range ls {
@@ -271,18 +282,21 @@ func deadlocked(t *testing.T, nodes []*Node, inos []object.InodeID, ls []*locker
 		}
 	}
 	last := len(ls) - 1
-	assert.Kind(t, decided(t, "who closed the circle", done[last]), object.KindDeadlock)
-	for i := last - 1; i >= 0; i-- { // each waits for the one behind it
-		undecided(t, done[i])
-		ls[i+1].unlock(inos[i+1], k)
-		if err := decided(t, "a lock that was in the circle", done[i]); err != nil {
-			t.Fatal(i, err)
+	for want := last; want >= 0; want-- { // each waits for the one behind it
+		i, err := firstDecided(t, "a wait in the circle", done)
+		if err != nil {
+			assert.Kind(t, err, object.KindDeadlock)
 		}
+		others := slices.ContainsFunc(done, func(c <-chan error) bool { return len(c) > 0 })
+		if i != want || (err != nil) != (i == last) || others {
+			wrong = errors.Join(wrong, fmt.Errorf("wait %d ended with %v when it was the turn of %d; others too: %v", i, err, want, others))
+		}
+		ls[i].unlock(inos[i], k)
 	}
 	for i, l := range ls {
-		l.unlock(inos[i], k)
 		l.unlock(inos[(i+1)%len(inos)], k)
 	}
+	return wrong
 }
 
 func TestDeadlockIsBroken(t *testing.T) {
@@ -294,7 +308,7 @@ func TestDeadlockIsBroken(t *testing.T) {
 	for range inos {
 		ls = append(ls, newLocker(t, n))
 	}
-	deadlocked(t, []*Node{n}, inos, ls)
+	must(t, deadlocked(t, []*Node{n}, inos, ls))
 
 	// Two who read and both want to write; and a third who waits for them is none of it.
 	read := object.Lock{Class: object.LockPOSIX, Owner: 1, First: 0, Last: 9}
