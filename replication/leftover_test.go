@@ -129,17 +129,30 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 	if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
 		t.Fatal(err)
 	}
-	f := newFile(t, n, mkdirs(t, n), "f", "x")
+	root := mkdirs(t, n)
+	f := newFile(t, n, root, "f", "x")
 	n.coord.Hooks.Timeout.Store(int64(100 * time.Millisecond))
 	back := make(chan struct{})
 	faulty.Set("wal.append.sync", vfs.Rule{Block: back})
 	ended := make(chan error)
+	// On a starved machine the time may end before the change is proposed.
+	proposed := func(change func() error) error {
+		err := change()
+		for i := 0; i < 10 && object.IsKind(err, object.KindUnavailable); i++ {
+			err = change()
+		}
+		return err
+	}
 	go func() {
-		_, err := n.Put(context.Background(), "box", "k", strings.NewReader("x"), PutOptions{Size: 1})
-		ended <- err
-		_, err = n.SetAttr(context.Background(), f.ID, SetAttr{Meta: map[string]string{"a": "b"}})
-		ended <- err
-		ended <- n.Rename(context.Background(), mkdirs(t, n), "f", mkdirs(t, n), "g", RenameFlags{})
+		ended <- proposed(func() error {
+			_, err := n.Put(context.Background(), "box", "k", strings.NewReader("x"), PutOptions{Size: 1})
+			return err
+		})
+		ended <- proposed(func() error {
+			_, err := n.SetAttr(context.Background(), f.ID, SetAttr{Meta: map[string]string{"a": "b"}})
+			return err
+		})
+		ended <- proposed(func() error { return n.Rename(context.Background(), root, "f", root, "g", RenameFlags{}) })
 	}()
 	for range 3 {
 		select {

@@ -171,8 +171,10 @@ func TestOneOpeningAtATime(t *testing.T) {
 		_, err := n.host.TryOpen(ctx, p.ID, id, steward.Resume)
 		return err
 	}
-	try("the disk hangs", open)
-	waitFor(t, "the opening to reach the disk", func() bool { return faulty.Count("group.id") > before })
+	waitFor(t, "the opening to reach the disk", func() bool {
+		try("the disk hangs", open) // on a starved machine its time may end before it begins
+		return faulty.Count("group.id") > before
+	})
 	try("a second opening", open)
 	try("dropping what is being opened", func(ctx context.Context) error { return n.host.Drop(ctx, p.ID, id) })
 	if got := faulty.Count("group.id") - before; got != 1 {
