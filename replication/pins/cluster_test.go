@@ -12,9 +12,22 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// lasts is the lease period of the nodes that talk over real connections. A lease outlives a
-// stall of two thirds of it.
+// lasts is the lease period of the nodes that talk over real connections.
 const lasts = 3 * time.Second
+
+// awakeClock returns a clock that counts little of a stall of the process, in which no lease could
+// be renewed. It keeps up with real time as long as it is read often, as the reclaimers do.
+func awakeClock() func() time.Duration {
+	var mu sync.Mutex
+	last, now := time.Now(), time.Hour
+	return func() time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		step := time.Since(last)
+		last, now = last.Add(step), now+min(step, lasts/30)
+		return now
+	}
+}
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -100,6 +113,7 @@ func startCluster(t *testing.T) *cluster {
 	ctx, cancel := context.WithCancel(t.Context())
 	secret := transport.NewSecret()
 	nodes := make([]*transport.Node, len(c.names))
+	clock := awakeClock()
 	var book sync.Map // [from, to] → address
 	for i, self := range c.names {
 		n, err := transport.Open(transport.Options{Cluster: "c1", Node: self, Secrets: []transport.Secret{secret},
@@ -112,7 +126,7 @@ func startCluster(t *testing.T) *cluster {
 			}})
 		must(t, err)
 		nodes[i] = n
-		table, err := New(Options{Node: self, Period: lasts, Partitions: 1, Call: n.Call,
+		table, err := New(Options{Node: self, Period: lasts, Partitions: 1, Call: n.Call, Clock: clock,
 			Leader: func(object.PartitionID) (string, bool) { return c.names[c.leader.Load()], true },
 			Leads: func(context.Context, object.PartitionID) (uint64, error) {
 				if int(c.leader.Load()) != i {
