@@ -47,8 +47,17 @@ func (s *served) stop() {
 // lease is short, so that what is not renewed is lost while a test looks.
 const lease = 3 * time.Second
 
+// failoverLease outlasts the 5 s for which a client waits for a node that hangs, and a stall.
+const failoverLease = 9 * time.Second
+
 // threeServed are three nodes of one cluster; every partition has three replicas.
 func threeServed(t *testing.T) []*served {
+	t.Helper()
+	return threeServedWith(t, lease)
+}
+
+// threeServedWith is threeServed with another lease period.
+func threeServedWith(t *testing.T, lease time.Duration) []*served {
 	t.Helper()
 	var list []*served
 	founder := ""
@@ -104,7 +113,7 @@ func clientOf(t *testing.T, list []*served) *api.Client {
 // middle of their work. No call fails, nothing happens twice, no byte is wrong, and a
 // file that is open without a name lives on.
 func TestFailover(t *testing.T) {
-	nodes := threeServed(t)
+	nodes := threeServedWith(t, failoverLease)
 	for _, round := range []struct {
 		name       string
 		fail, mend func(*served)
@@ -260,7 +269,7 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 	need.FUSE(t)
 	dir := t.TempDir()
 	c := clientOf(t, nodes)
-	m, err := fs.Mount(t.Context(), fs.Options{Backend: fs.NewBackend(c), Bucket: w.bucket, Dir: dir, HoldRenew: lease / 4})
+	m, err := fs.Mount(t.Context(), fs.Options{Backend: fs.NewBackend(c), Bucket: w.bucket, Dir: dir, HoldRenew: 500 * time.Millisecond})
 	check(t, err)
 	t.Cleanup(func() {
 		if err := m.Unmount(); err != nil {
@@ -278,13 +287,14 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 		check(t, err)
 		check(t, f.Sync())
 	}
-	time.Sleep(time.Second) // not a wait for something: files open for less may be gone, as the mount's DESIGN says
+	check(t, os.Mkdir(filepath.Join(dir, "a"), 0o700))
+	check(t, os.Rename(filepath.Join(dir, "a"), filepath.Join(dir, "b"))) // it has reported its open files now
 	other, err := api.NewClient([]string{nodes[0].proxy.Addr()}, api.ClientOptions{})
 	check(t, err)
 	defer other.Close()
 	check(t, other.Delete(t.Context(), w.bucket, "nameless", api.Conditions{}))
 	return func(failed time.Time) {
-		for i := 0; time.Since(failed) < 3*lease; i++ {
+		for i := 0; time.Since(failed) < 3*failoverLease; i++ {
 			for _, f := range []*os.File{named, nameless} {
 				if _, err := f.WriteAt(fmt.Appendf(nil, "after %03d", i), 7); err != nil {
 					t.Fatalf("%s: %v", f.Name(), err)
@@ -297,7 +307,7 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 					t.Fatalf("%s: %q, %v", f.Name(), b, err)
 				}
 			}
-			time.Sleep(lease / 10) // not a wait for something: leases must have had the time to run out
+			time.Sleep(failoverLease / 10) // not a wait for something: leases must have had the time to run out
 		}
 		// The stream of changes goes on at another node: what others write is seen.
 		seen := clientOf(t, nodes[:2])
