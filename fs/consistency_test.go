@@ -85,11 +85,11 @@ func TestLostAppendIsReported(t *testing.T) {
 	}
 }
 
-// A file that is open here lives on after its last name is gone, for many
-// leases.
+// A file that is open here lives on after its last name is gone, for more
+// than a lease.
 func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	fake := fstest.NewFake("b")
-	fake.SetLease(3 * time.Second) // longer than a busy machine delays a renewal
+	fake.SetLease(5 * time.Second) // longer than a busy machine delays a renewal
 	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.HoldRenew = 200 * time.Millisecond })
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_CREATE|os.O_RDWR, 0o600)
 	ok(t, err)
@@ -100,7 +100,7 @@ func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 	ok(t, os.Remove(f.Name()))
 	for range 10 {
 		// Not a wait for something: leases must have had the time to run out.
-		time.Sleep(750 * time.Millisecond)
+		time.Sleep(time.Second)
 		_, err := f.WriteAt([]byte("K"), 0)
 		ok(t, err)
 		ok(t, f.Sync())

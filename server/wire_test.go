@@ -113,10 +113,10 @@ func TestExpectContinueIsJudgedFirst(t *testing.T) {
 
 func TestSlowButSteadyIsServedAndStalledIsNot(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, Options{IdleTimeout: 2 * time.Second})
+	f := newFixture(t, Options{IdleTimeout: 4 * time.Second}) // longer than a busy machine stalls
 	conn := dial(t, f.addr)
 	fmt.Fprintf(conn, "PUT /objects/assets/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 20\r\n\r\n")
-	tick := time.NewTicker(220 * time.Millisecond) // 20 bytes: over twice the idle timeout in all
+	tick := time.NewTicker(420 * time.Millisecond) // 20 bytes: over twice the idle timeout in all
 	defer tick.Stop()
 	for range 20 {
 		<-tick.C

@@ -333,12 +333,12 @@ func TestAdoptedWhileWritten(t *testing.T) {
 func TestOverload(t *testing.T) {
 	c := startHung(t, 2, 2)
 	b := c.nodes[1].store
-	if err := b.served.acquire(t.Context(), "n0", chunk.MaxLength-1000, time.Second); err != nil {
+	if err := b.served.acquire(t.Context(), "n0", chunk.MaxLength-1000, calmStall); err != nil {
 		t.Fatal(err)
 	}
 	_, _, err := putIn(t.Context(), c.nodes[0], someID(), Copies(2), someData(200_000))
 	wantKind(t, err, object.KindUnavailable)
-	if err := b.served.acquire(t.Context(), "n7", chunk.MaxLength, time.Second); err != nil {
+	if err := b.served.acquire(t.Context(), "n7", chunk.MaxLength, calmStall); err != nil {
 		t.Errorf("another node has its own share: %v", err)
 	}
 	b.served.release("n0", chunk.MaxLength-1000)
@@ -347,8 +347,7 @@ func TestOverload(t *testing.T) {
 
 // TestBusyDisk: a holder whose disks are slow, but move, is waited for.
 func TestBusyDisk(t *testing.T) {
-	const stall = 3 * time.Second
-	c := startOn(&cluster{t: t, stall: stall}, 2, 2)
+	c := startOn(&cluster{t: t, stall: hungStall}, 2, 2)
 	gate := make(chan struct{})
 	c.nodes[0].disk.Set(chunk.OpSync, vfs.Rule{Block: gate})
 	c.nodes[1].disk.Set(chunk.OpSync, vfs.Rule{Block: gate})
@@ -357,7 +356,7 @@ func TestBusyDisk(t *testing.T) {
 		_, _, err := putIn(t.Context(), c.nodes[0], someID(), Copies(2), someData(1000))
 		done <- err
 	}()
-	for began := time.Now(); time.Since(began) < 2*stall; time.Sleep(10 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < 2*hungStall; time.Sleep(10 * time.Millisecond) {
 		for _, n := range c.nodes { // other chunks are done
 			n.store.lastPut.Store(time.Now().UnixMilli())
 		}

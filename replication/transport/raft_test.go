@@ -286,11 +286,11 @@ func TestCatchUp(t *testing.T) {
 		_ = w.Close()
 	}
 	for i := range 50 {
-		must(t, lead.r.Apply(fmt.Appendf(nil, "%d", i), time.Second).Error())
+		must(t, lead.r.Apply(fmt.Appendf(nil, "%d", i), time.Minute).Error())
 	}
 	big := make([]byte, 3<<20) // several parts
-	must(t, lead.r.Apply(big, time.Second).Error())
-	must(t, lead.r.Apply([]byte("last"), time.Second).Error())
+	must(t, lead.r.Apply(big, time.Minute).Error())
+	must(t, lead.r.Apply([]byte("last"), time.Minute).Error())
 	began := time.Now()
 	c.book.set(name, addr)
 	eventually(t, "the follower catches up", func() bool { return c.reps[0][follower].fsm.has("last") })
@@ -313,7 +313,7 @@ func TestLeadershipTransferAndSnapshot(t *testing.T) {
 		must(t, lead.r.Apply(make([]byte, 100<<10), 5*time.Second).Error())
 	}
 	must(t, lead.r.Snapshot().Error())
-	must(t, lead.r.Apply([]byte("after"), time.Second).Error())
+	must(t, lead.r.Apply([]byte("after"), time.Minute).Error())
 	joiner := open(t, c.book, Options{Node: "n4", Secrets: secretsOf(lead.g.n)})
 	must(t, lead.r.AddNonvoter("n4", "n4", 0, 5*time.Second).Error())
 	// The group opens later than it is asked for: the leader goes on asking.

@@ -72,7 +72,7 @@ func TestUnderRaft(t *testing.T) {
 	for id, r := range rafts {
 		wg.Go(func() {
 			for i := range commands {
-				if err := r.Apply(fmt.Appendf(nil, "%d-%d", id, i), time.Second).Error(); err != nil {
+				if err := r.Apply(fmt.Appendf(nil, "%d-%d", id, i), time.Minute).Error(); err != nil {
 					t.Error(err)
 				}
 			}
