@@ -64,6 +64,26 @@ func TestSubdirectoryStatTimesOut(t *testing.T) {
 	}
 }
 
+// strictStatFS refuses unknown inodes in StatFS, as a cluster does.
+type strictStatFS struct{ *fstest.Fake }
+
+func (b strictStatFS) StatFS(ctx context.Context, ino object.InodeID) (api.Usage, error) {
+	if _, err := b.GetAttr(ctx, ino); err != nil {
+		return api.Usage{}, err
+	}
+	return b.Fake.StatFS(ctx, ino)
+}
+
+func TestStatfsOfStatsFile(t *testing.T) {
+	dir, _ := mountOn(t, strictStatFS{fstest.NewFake("b")}, nil)
+	var root, stats syscall.Statfs_t
+	ok(t, syscall.Statfs(dir, &root))
+	ok(t, syscall.Statfs(dir+"/.stats", &stats))
+	if stats.Blocks != root.Blocks {
+		t.Errorf(".stats has %d blocks, and the root %d", stats.Blocks, root.Blocks)
+	}
+}
+
 func TestStatsFileServesMetrics(t *testing.T) {
 	dir, fake, s := mount(t, nil)
 	ok(t, os.WriteFile(dir+"/f", make([]byte, 12345), 0o644))

@@ -42,8 +42,12 @@ func (am *attrManager) rootAttr(ctx context.Context, ino object.InodeID) (*objec
 func (f *filesystem) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
+	ino := f.inodeID(in.NodeId)
+	if in.NodeId == statsNode { // the cluster does not know it
+		ino = f.root
+	}
 	u, fresh, err := lastKnown(ctx, f.lastUsage.Load(), func(ctx context.Context) (*api.Usage, error) {
-		u, err := f.backend.StatFS(ctx, f.inodeID(in.NodeId))
+		u, err := f.backend.StatFS(ctx, ino)
 		return &u, err
 	})
 	if err != nil {
