@@ -29,14 +29,35 @@ func TestEventsOfSomeBuckets(t *testing.T) {
 	h.put("hers", "moved/first")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	stream, err := h.user.Events(ctx, nil)
-	check(t, err)
-	defer stream.Close()
+	var stream *api.EventStream
+	var asked time.Time // for the latest event
+	var stalled bool
+	connect := func() {
+		asked, stalled = time.Now(), false
+		s, err := h.user.Events(ctx, nil)
+		check(t, err)
+		t.Cleanup(func() { s.Close() })
+		stream = s
+	}
+	connect()
+	// The client ends a stream after six heartbeats without a read, even if the reader is the slow
+	// one. next reports that, and no other end, as a gap.
+	next := func() (api.Event, error) {
+		before := asked
+		asked = time.Now()
+		e, err := stream.Next()
+		stalled = stalled || time.Since(before) >= 6*api.HeartbeatEvery
+		if err == nil || !stalled {
+			return e, err
+		}
+		connect()
+		return api.Event{Kind: api.EventGap}, nil
+	}
 	// namesUntil puts a last key, and returns the names in the events up to its own. One node
 	// publishes events in the order of their commits. A stall may turn an event into a gap.
 	namesUntil := func(last string) (names []string) {
 		for h.put("also", last); !slices.Contains(names, last); {
-			switch e, err := stream.Next(); {
+			switch e, err := next(); {
 			case err != nil:
 				t.Fatalf("after %q: %v", names, err)
 			case e.Kind == api.EventEntry:
