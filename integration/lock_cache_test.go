@@ -63,6 +63,24 @@ func awaitNoLocks(t *testing.T, c *api.Client) {
 	}))
 }
 
+// recallSilence is how long a node waits for a mount that does not poll for recalls.
+const recallSilence = 2 * time.Second
+
+// recaller makes calls that may recall the cached locks of one file. After a recall has given up on
+// a stalled mount, those locks conflict until that mount has returned them.
+type recaller struct{ mayHaveGivenUp bool }
+
+// do makes a call, and repeats it on failure only if some call has lasted long enough for that.
+func (r *recaller) do(ctx context.Context, call func() error) error {
+	start := time.Now()
+	err := call()
+	r.mayHaveGivenUp = r.mayHaveGivenUp || time.Since(start) >= recallSilence
+	if err != nil && r.mayHaveGivenUp {
+		return harness.Poll(ctx, time.Minute, call)
+	}
+	return err
+}
+
 func TestCachedLocks(t *testing.T) {
 	t.Parallel()
 	n, a := mounted(t)
@@ -84,7 +102,7 @@ func TestCachedLocks(t *testing.T) {
 				holder, other := opened(t, a.Dir+"/"+name+where), opened(t, m.Dir+"/"+name+where)
 				cacheLock(t, n, func() error { return cycleLock(holder, 0) })
 				done := make(chan error, 1)
-				go func() { done <- want(other) }()
+				go func() { done <- new(recaller).do(t.Context(), func() error { return want(other) }) }()
 				for limit := time.Now().Add(time.Minute); len(done) == 0; { // the cache must not become idle
 					if check(t, cycleLock(holder, 5)); time.Now().After(limit) {
 						t.Error("the lock was not recalled")
@@ -105,7 +123,8 @@ func TestCachedLocks(t *testing.T) {
 			t.Errorf("under a cached lock the file has %q: %v", got, err)
 		}
 		_, err = holder.WriteString(", locked")
-		check(t, errors.Join(err, flock(holder, unix.LOCK_SH), flock(other, unix.LOCK_SH)))
+		check(t, errors.Join(err, flock(holder, unix.LOCK_SH)))
+		check(t, new(recaller).do(t.Context(), func() error { return flock(other, unix.LOCK_SH) }))
 		if got, err := io.ReadAll(other); string(got) != "unlocked, locked" {
 			t.Errorf("after a downgrade the other mount reads %q: %v", got, err)
 		}
@@ -164,22 +183,29 @@ func TestCachedLocksMatchLocalOnes(t *testing.T) {
 		for i, dir := range []string{a.Dir, b.Dir, a.Dir} {
 			owners[i] = [2]*os.File{opened(t, fmt.Sprint(dir, "/", round)), opened(t, fmt.Sprint(local, "/", round))}
 		}
+		var calls recaller
 		for burst, steps := range []int{60, 3, 3, 30, 3} {
 			owner := owners[(round+burst)%len(owners)]
 			for range steps {
 				typ, start := []int16{unix.F_RDLCK, unix.F_WRLCK, unix.F_UNLCK}[rng.IntN(3)], rng.Int64N(size)
 				length := rng.Int64N(3)
-				got := fstest.SetLock(owner[0], unix.F_OFD_SETLK, typ, start, length)
-				if want := fstest.SetLock(owner[1], unix.F_OFD_SETLK, typ, start, length); !errors.Is(got, want) {
-					t.Fatalf("round %d: lock type %d of %d bytes at %d: %v, want %v", round, typ, length, start, got, want)
-				}
+				want := fstest.SetLock(owner[1], unix.F_OFD_SETLK, typ, start, length)
+				check(t, calls.do(t.Context(), func() error {
+					if got := fstest.SetLock(owner[0], unix.F_OFD_SETLK, typ, start, length); !errors.Is(got, want) {
+						return fmt.Errorf("round %d: lock type %d of %d bytes at %d: %v, want %v", round, typ, length, start, got, want)
+					}
+					return nil
+				}))
 			}
 			other := owners[(round+burst+1)%len(owners)]
 			for at := range int64(size + 2) {
-				got, want := conflictOf(t, other[0], unix.F_WRLCK, at, 1), conflictOf(t, other[1], unix.F_WRLCK, at, 1)
-				if got.Type != want.Type {
-					t.Fatalf("round %d: byte %d has %+v, want %+v", round, at, got, want)
-				}
+				want := conflictOf(t, other[1], unix.F_WRLCK, at, 1)
+				check(t, calls.do(t.Context(), func() error {
+					if got := conflictOf(t, other[0], unix.F_WRLCK, at, 1); got.Type != want.Type {
+						return fmt.Errorf("round %d: byte %d has %+v, want %+v", round, at, got, want)
+					}
+					return nil
+				}))
 			}
 		}
 		for _, owner := range owners {
