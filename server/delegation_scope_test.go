@@ -130,7 +130,8 @@ func TestRestrictedMountUsesDelegations(t *testing.T) {
 		_, err := h.client.Put(t.Context(), "hers", "dir/file", strings.NewReader(text), api.PutOptions{})
 		check(t, err)
 	}
-	put("first")
+	text := "version 0"
+	put(text)
 	dir := h.mountHers(0)
 	reads := func(want string) error {
 		if _, err := os.ReadDir(filepath.Join(dir, "dir")); err != nil {
@@ -142,17 +143,19 @@ func TestRestrictedMountUsesDelegations(t *testing.T) {
 		}
 		return err
 	}
+	// While a slow entry is in flight, the node may grant the bucket's root but not the directory.
 	check(t, harness.Poll(t.Context(), time.Minute, func() error {
-		if err := reads("first"); err != nil || h.node.DelegationStats().Grants > 0 {
+		if err := reads(text); err != nil {
 			return err
 		}
-		return fmt.Errorf("nothing is delegated")
+		h.seq++
+		text = fmt.Sprint("version ", h.seq)
+		if put(text); h.node.DelegationStats().Recalls == 0 {
+			return fmt.Errorf("the PUT recalled nothing")
+		}
+		return nil
 	}))
-	put("second")
-	if h.node.DelegationStats().Recalls == 0 {
-		t.Error("the PUT recalled nothing")
-	}
-	check(t, harness.Poll(t.Context(), time.Minute, func() error { return reads("second") }))
+	check(t, harness.Poll(t.Context(), time.Minute, func() error { return reads(text) }))
 }
 
 // Ending a claim recalls its directory, so a user must not be able to name another's.
