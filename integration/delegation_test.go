@@ -130,6 +130,9 @@ func TestDelegatedMountSeesEveryChangeAtOnce(t *testing.T) {
 	}
 }
 
+// commitDelay is how long a mount defers a create.
+const commitDelay = 500 * time.Millisecond
+
 // deferCreate opens a new file whose create the mount has deferred, and returns its directory. The
 // mount is frozen if freeze is set.
 func deferCreate(t *testing.T, n *harness.Node, m *harness.Mount, freeze bool) (f *os.File, dir string) {
@@ -142,6 +145,7 @@ func deferCreate(t *testing.T, n *harness.Node, m *harness.Mount, freeze bool) (
 		}
 		check(t, os.Mkdir(filepath.Join(m.Dir, dir), 0o755))
 		check(t, os.WriteFile(filepath.Join(m.Dir, dir, "first"), nil, 0o644))
+		start := time.Now()
 		fd, err := syscall.Open(filepath.Join(m.Dir, dir, "lock"), syscall.O_WRONLY|syscall.O_CREAT|syscall.O_EXCL|syscall.O_CLOEXEC, 0o644)
 		check(t, err)
 		var st syscall.Stat_t
@@ -149,13 +153,14 @@ func deferCreate(t *testing.T, n *harness.Node, m *harness.Mount, freeze bool) (
 		if f = os.NewFile(uintptr(fd), "lock"); freeze {
 			check(t, m.Pause())
 		}
-		if _, err := c.GetAttr(t.Context(), object.InodeID(st.Ino)); object.IsKind(err, object.KindStale) {
+		due := freeze && time.Since(start) >= commitDelay // so the create may be in flight
+		if _, err := c.GetAttr(t.Context(), object.InodeID(st.Ino)); object.IsKind(err, object.KindStale) && !due {
 			return nil
 		}
 		if freeze {
 			check(t, m.Resume())
 		}
-		return errors.Join(errors.New("the create was committed"), f.Close())
+		return errors.Join(errors.New("the create was committed or fell due"), f.Close())
 	}))
 	return f, dir
 }
