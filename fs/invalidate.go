@@ -165,8 +165,18 @@ func (iv *invalidator) refreshForOpen(ctx context.Context, fl *file, n *object.I
 // event must not void that reply.
 func (iv *invalidator) beforeKernelDrop(ctx context.Context, n *object.Inode) {
 	err := iv.supersede(ctx, n)
-	if v := iv.nodes.PageVersion(n.ID); err == nil && v != n.Version && (v != 0 || iv.files.get(n.ID) != nil) {
-		iv.dropPages(n.ID) // supersede has suppressed the event of a remote write
+	v := iv.nodes.PageVersion(n.ID)
+	if err != nil || v == n.Version {
+		return
+	}
+	// supersede has suppressed the event of a remote write. In the queue, an open file's
+	// invalidation could void that reply just as the event would.
+	switch fl := iv.files.get(n.ID); {
+	case fl != nil && !fl.stuck.Load():
+		fl.drops.Add(1)
+		iv.beforeReply(fl, func() { iv.send(invalidation{ino: n.ID, pages: true}) })
+	case fl != nil || v != 0:
+		iv.dropPages(n.ID)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -69,16 +70,18 @@ func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	awaitEventStream(t, fake)
 	fake.HoldEvents(true)
-	ino := fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
-	openBare(t, dir+"/log", unix.O_RDONLY)
-	size := int64(2)
-	_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Size: &size})
-	ok(t, err)
-	fd, from, to := openBare(t, dir+"/log", unix.O_RDWR), int64(0), int64(4)
-	_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
-	ok(t, err)
-	if got := content(t, fake, "log"); got != "01\x00\x0001" {
-		t.Errorf("the file has %q", got)
+	for i := range 200 { // an invalidation that races with the reply rarely hits it
+		name := "log" + strconv.Itoa(i)
+		ino := fake.PutRaw(root(t, fake), name, []byte("0123456789"))
+		openBare(t, dir+"/"+name, unix.O_RDONLY)
+		_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Size: new(int64(2))})
+		ok(t, err)
+		fd, from, to := openBare(t, dir+"/"+name, unix.O_RDWR), int64(0), int64(4)
+		_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
+		ok(t, err)
+		if got := content(t, fake, name); got != "01\x00\x0001" {
+			t.Fatalf("%s has %q", name, got)
+		}
 	}
 }
 
