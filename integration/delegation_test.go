@@ -130,6 +130,47 @@ func TestDelegatedMountSeesEveryChangeAtOnce(t *testing.T) {
 	}
 }
 
+// The smallest --memory has room for about 11,000 entries.
+func TestCreatesStayDeferredInADirectoryBeyondMemory(t *testing.T) {
+	t.Parallel()
+	const files, more = 12_000, 100
+	for _, c := range []struct {
+		flag string
+		most int
+	}{{"--writeback=false", more}, {"--writeback", more / 4}} {
+		t.Run(c.flag, func(t *testing.T) {
+			n := nodeIn(t, memoryDir(t))
+			check(t, n.Start(t.Context()))
+			cli(t, n, "mb", "box")
+			m := mount(t, n, "box", "--memory", "128MiB", c.flag)
+			var dir string
+			write := func(from, to int) {
+				for i := from; i < to; i++ {
+					check(t, os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), []byte(strconv.Itoa(i)), 0o644))
+				}
+			}
+			// A stall can end the claim, and then the delegation.
+			check(t, harness.Poll(t.Context(), 3*time.Minute, func() error {
+				dir = filepath.Join(m.Dir, rand.Text())
+				check(t, os.Mkdir(dir, 0o755))
+				write(0, files)
+				counts, total := requestsOf(t, n, func() { write(files, files+more) }), 0
+				for _, count := range counts {
+					total += count
+				}
+				if total > c.most+1 { // one may reserve inode IDs
+					return fmt.Errorf("%d files took %v", more, counts)
+				}
+				return nil
+			}))
+			// The first names are known only by their hashes.
+			sh(t, dir, `[ "$(cat 1)" = 1 ]; if (set -C; : > 2) 2>/dev/null; then exit 1; fi
+				rm 3; [ ! -e 3 ]; echo new > 3; mv 4 5; [ ! -e 4 ]; [ "$(cat 5 3)" = 4new ]
+				[ $(ls | wc -l) = $1 ]`, strconv.Itoa(files+more-1))
+		})
+	}
+}
+
 // commitDelay is how long a mount defers a create.
 const commitDelay = 500 * time.Millisecond
 

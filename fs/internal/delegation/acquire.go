@@ -199,6 +199,10 @@ func (c *Cache) merge(d *dir, page *api.DelegatedPage, cursor string, w *watch) 
 		c.markKnown(d, name)
 		c.put(d, name, n.ID, n.Type, covered).coverable = e.Covered
 	}
+	if cursor == "" && end == "" { // the page is the whole directory
+		c.charge(d, -hashBytes*int64(len(d.evicted)))
+		d.evicted = nil
+	}
 	if !d.complete && cursor <= d.filled {
 		d.filled, d.complete = max(d.filled, end), end == ""
 	}
@@ -218,7 +222,7 @@ func (c *Cache) noteMiss(ctx context.Context, id object.InodeID) bool {
 		if demand.misses++; demand.misses < 2 {
 			return false
 		}
-	case d.complete && len(d.entries) > pageSize, !d.complete && c.isFull(d):
+	case d.complete && len(d.entries) > pageSize, d.evicted != nil, !d.complete && c.isFull(d):
 		return false
 	default:
 		if d.misses++; d.misses < 2+len(d.entries)/16 {

@@ -11,6 +11,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"hash/maphash"
 	"log/slog"
 	"sync"
 	"time"
@@ -101,10 +102,12 @@ type dir struct {
 	attr      *object.Inode // nil if unknown
 	attrBytes int64
 	entries   map[string]*entry
+	// evicted has the hashes of the names that were dropped from entries to save memory.
+	evicted map[uint64]struct{}
 	// unknown has the names that this mount has changed with an unknown result, and counts the
 	// changes in flight.
 	unknown map[string]int
-	// The entries are known up to the cursor filled, and all of them if complete.
+	// Every name up to the cursor filled, or every name if complete, is in one of those three.
 	filled   string
 	complete bool
 	misses   int // requests that a refresh would have saved
@@ -113,6 +116,20 @@ type dir struct {
 	claim   claimState
 	walk    walkState
 }
+
+// isUnlisted reports whether d has no record of a name, which then does not exist if d is complete.
+func (d *dir) isUnlisted(name string) bool {
+	_, unknown := d.unknown[name]
+	return !unknown && d.entries[name] == nil && !d.wasEvicted(name)
+}
+
+// wasEvicted may also report a name that was never in d, or that has been cached again.
+func (d *dir) wasEvicted(name string) bool {
+	_, evicted := d.evicted[maphash.String(nameSeed, name)]
+	return evicted
+}
+
+var nameSeed = maphash.MakeSeed()
 
 // entry is a name in a dir.
 type entry struct {
@@ -127,8 +144,9 @@ type entry struct {
 	attrBytes int64
 }
 
-// entryBytes is the approximate size of an entry with attributes, without its texts.
-const entryBytes = 640
+// entryBytes is the approximate size of an entry with attributes, without its texts, and hashBytes
+// that of an evicted one.
+const entryBytes, hashBytes = 640, 32
 
 // New returns an empty cache.
 func New(o Options) *Cache {
@@ -238,11 +256,30 @@ func (c *Cache) giveUp(d *dir) {
 	c.drop(d)
 }
 
-// trim gives up the least recently used directories beyond the memory limit.
+// trim gives up the least recently used directories beyond the memory limit. A large one that a
+// program is filling loses only its entries.
 func (c *Cache) trim() {
 	for c.bytes > c.MemoryBytes-c.contentLimit() && c.recent.Len() > 0 {
-		c.giveUp(c.recent.Back().Value.(*dir))
+		if d := c.recent.Back().Value.(*dir); d.complete && d.claim.held && len(d.entries) > pageSize {
+			c.evictEntries(d)
+		} else {
+			c.giveUp(d)
+		}
 	}
+}
+
+// evictEntries replaces a directory's entries by the hashes of their names. Those still show that
+// a new name is free, which is all that a deferred or queued create needs.
+func (c *Cache) evictEntries(d *dir) {
+	if d.evicted == nil {
+		d.evicted = map[uint64]struct{}{}
+	}
+	before := len(d.evicted)
+	for name := range d.entries {
+		d.evicted[maphash.String(nameSeed, name)] = struct{}{}
+		c.forget(d, name)
+	}
+	c.charge(d, hashBytes*int64(len(d.evicted)-before))
 }
 
 func (c *Cache) charge(d *dir, bytes int64) {

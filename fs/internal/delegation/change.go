@@ -75,7 +75,7 @@ func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...obj
 		if d := n.dir; d != nil {
 			changes, unknown := d.unknown[at.Name]
 			n.before = d.entries[at.Name]
-			n.known = !unknown && (n.before != nil || d.complete)
+			n.known = !unknown && n.before != nil || d.complete && d.isUnlisted(at.Name)
 			c.forget(d, at.Name)
 			if d.unknown[at.Name] = changes + 1; !unknown {
 				c.charge(d, entryBytes)

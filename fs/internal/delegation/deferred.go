@@ -58,9 +58,8 @@ type attempt struct {
 
 // deferCreate creates a provisional file, if d is delegated exclusively and has no such name.
 func (c *Cache) deferCreate(d *dir, name string, node api.NewNode) *object.Inode {
-	_, unknown := d.unknown[name]
 	claim, claimed := c.claims[d.id]
-	if c.Queue || !d.claim.held || !claimed || c.deferred != nil || c.lowSpace || unknown || d.entries[name] != nil ||
+	if c.Queue || !d.claim.held || !claimed || c.deferred != nil || c.lowSpace || !d.isUnlisted(name) ||
 		c.dirAttr(d) == nil || c.idsLeft(d.id.Partition()) == 0 {
 		return nil
 	}

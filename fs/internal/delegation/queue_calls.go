@@ -41,10 +41,7 @@ func (c *Cache) writable(ctx context.Context, id object.InodeID) (*dir, error) {
 	return nil, nil
 }
 
-func (d *dir) lacks(name string) bool {
-	_, unknown := d.unknown[name]
-	return !unknown && d.entries[name] == nil && !isAlias(name)
-}
+func (d *dir) lacks(name string) bool { return d.isUnlisted(name) && !isAlias(name) }
 
 // bornNow returns the create of an inode if that is in the open batch. Nobody else can know such an
 // inode before the batch commits, so calls on it that join the batch need no claim.

@@ -40,7 +40,7 @@ func (c *Cache) open(ctx context.Context, id object.InodeID) *dir {
 	return c.use(ctx, id)
 }
 
-// Holds reports whether all names of a directory are cached.
+// Holds reports whether all names of a directory are cached, or at least their hashes.
 func (c *Cache) Holds(ctx context.Context, id object.InodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,10 +63,9 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 		if d == nil {
 			return nil, false
 		}
-		_, unknown := d.unknown[name]
 		e := d.entries[name]
 		switch {
-		case e == nil && !unknown:
+		case e == nil && d.isUnlisted(name):
 			return nil, d.complete
 		case e != nil && e.typ == object.TypeDirectory:
 			// As at a node, the attributes are read after the name.
@@ -274,7 +273,7 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 		}
 		d = c.dirs[id]
 	}
-	adds := d != nil && (d.complete || cursor <= d.filled && !c.isFull(d))
+	adds := d != nil && d.evicted == nil && (d.complete || cursor <= d.filled && !c.isFull(d))
 	if cursor != "" && !adds || !c.mayAcquire(id) || c.deferred != nil && c.deferred.dir.id == id {
 		return nil, nil
 	}
@@ -295,7 +294,7 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 
 // cachedPage returns a page of d, which may be nil, if the cache has it.
 func (c *Cache) cachedPage(d *dir, cursor string, limit int, plus bool) *Page {
-	if d == nil || !d.complete || len(d.unknown) > 0 || c.deferred != nil && c.deferred.dir == d {
+	if d == nil || !d.complete || len(d.unknown) > 0 || d.evicted != nil || c.deferred != nil && c.deferred.dir == d {
 		return nil
 	}
 	entries, page := d.sorted().after(cursor), &Page{}
