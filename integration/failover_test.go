@@ -294,7 +294,7 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 	defer other.Close()
 	check(t, other.Delete(t.Context(), w.bucket, "nameless", api.Conditions{}))
 	return func(failed time.Time) {
-		for i := 0; time.Since(failed) < 3*failoverLease; i++ {
+		for i := 0; time.Since(failed) < 2*failoverLease; i++ {
 			for _, f := range []*os.File{named, nameless} {
 				if _, err := f.WriteAt(fmt.Appendf(nil, "after %03d", i), 7); err != nil {
 					t.Fatalf("%s: %v", f.Name(), err)

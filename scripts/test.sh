@@ -5,7 +5,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 mkdir -p bin
-export GORACE=${GORACE:-atexit_sleep_ms=0} AWS_EC2_METADATA_DISABLED=true
+# By default the race detector remaps the shadow of each large buffer, which interrupts every core.
+export GORACE=${GORACE:-atexit_sleep_ms=0 clear_shadow_mmap_threshold=33554432}
+export AWS_EC2_METADATA_DISABLED=true
 
 # run NAME ARGUMENTS...: go test, with a line for each package and the failures at the end.
 run() {
@@ -35,9 +37,20 @@ in_check=(./integration/layers ./integration/internal/apigate)
 named=$("$go" list "${mounts[@]}" "${sequential[@]}" "${in_check[@]}")
 unnamed=$("$go" list ./... | grep -vxF "$named")
 mapfile -t others <<<"$unnamed"
+# These start first, or they would end the run by themselves.
+longest=(./replication ./storage/meta ./replication/{pins,steward,access,transport} ./server/api)
+
+# A slow fsync deposes the leaders of a cluster inside one process, so those tests keep their files
+# in memory if there is room. The tests with mounts use the disk.
+scratch=${TMPDIR:-/tmp}
+read -r shm_free shm_options < <(findmnt -nb -o AVAIL,OPTIONS /dev/shm | tail -1) || shm_free=0
+if [ -z "${TMPDIR:-}" ] && ((shm_free > 8 << 30)) && [[ $shm_options != *noexec* ]]; then
+  scratch=$(mktemp -d -p /dev/shm)
+  trap 'rm -rf "$scratch"' EXIT
+fi
 
 status=0
 run test-mounts -race -skip='^TestEcosystem' -p=1 -parallel=$((2 * cores)) "${mounts[@]}" || status=$?
-run test-others -race -skip='^TestEcosystem' -p="$cores" -parallel=3 ./replication "${others[@]}" || status=$? # the longest first
+TMPDIR=$scratch run test-others -race -skip='^TestEcosystem' -p="$cores" -parallel=3 "${longest[@]}" "${others[@]}" || status=$?
 CGO_ENABLED=0 run test-sequential "${sequential[@]}" || status=$?
 exit $status
