@@ -28,8 +28,9 @@ if [ "${1:-}" = ecosystem ]; then
   exit
 fi
 
-# These start many processes, beside which a cluster inside one process would get too little time.
-mounts=(./integration ./fs)
+# These need a real disk, or start many processes, beside which a cluster inside one process would
+# get too little time.
+mounts=(./integration ./fs ./integration/posix)
 # These packages and their tests start no goroutines. The race detector has nothing to find in
 # their simulations, and would make them many times slower.
 sequential=(./replication/control ./replication/placement)
@@ -40,12 +41,13 @@ mapfile -t others <<<"$unnamed"
 # These start first, or they would end the run by themselves.
 longest=(./replication ./storage/meta ./replication/{pins,steward,access,transport} ./server/api)
 
-# A slow fsync deposes the leaders of a cluster inside one process, so those tests keep their files
-# in memory if there is room. The tests with mounts use the disk.
+# A slow fsync deposes the leaders of a cluster inside one process, so the other tests keep their
+# files in memory if there is room.
 scratch=${TMPDIR:-/tmp}
 read -r shm_free shm_options < <(findmnt -nb -o AVAIL,OPTIONS /dev/shm | tail -1) || shm_free=0
 if [ -z "${TMPDIR:-}" ] && ((shm_free > 8 << 30)) && [[ $shm_options != *noexec* ]]; then
   scratch=$(mktemp -d -p /dev/shm)
+  chmod 1777 "$scratch" # some tests act as other users
   trap 'rm -rf "$scratch"' EXIT
 fi
 
