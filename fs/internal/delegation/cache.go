@@ -279,6 +279,7 @@ func (c *Cache) evictEntries(d *dir) {
 		d.evicted[maphash.String(nameSeed, name)] = struct{}{}
 		c.forget(d, name)
 	}
+	d.entries = map[string]*entry{} // an emptied map keeps its table
 	c.charge(d, hashBytes*int64(len(d.evicted)-before))
 }
 

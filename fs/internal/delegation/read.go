@@ -264,6 +264,10 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 		defer c.noteListing(id)
 	}
 	d := c.open(ctx, id)
+	if d != nil && d.evicted != nil && !d.claim.held && cursor == "" { // it is no longer being filled
+		c.giveUp(d)
+		d = nil
+	}
 	if page := c.cachedPage(d, cursor, limit, plus); page != nil {
 		return page, nil
 	}
