@@ -191,20 +191,30 @@ func TestCachedLocksMatchLocalOnes(t *testing.T) {
 				length := rng.Int64N(3)
 				want := fstest.SetLock(owner[1], unix.F_OFD_SETLK, typ, start, length)
 				check(t, calls.do(t.Context(), func() error {
-					if got := fstest.SetLock(owner[0], unix.F_OFD_SETLK, typ, start, length); !errors.Is(got, want) {
-						return fmt.Errorf("round %d: lock type %d of %d bytes at %d: %v, want %v", round, typ, length, start, got, want)
+					got := fstest.SetLock(owner[0], unix.F_OFD_SETLK, typ, start, length)
+					if errors.Is(got, want) {
+						return nil
 					}
-					return nil
+					err := fmt.Errorf("round %d: lock type %d of %d bytes at %d: %v, want %v", round, typ, length, start, got, want)
+					if !errors.Is(got, unix.EAGAIN) { // a stall explains only extra conflicts
+						t.Fatal(err)
+					}
+					return err
 				}))
 			}
 			other := owners[(round+burst+1)%len(owners)]
 			for at := range int64(size + 2) {
 				want := conflictOf(t, other[1], unix.F_WRLCK, at, 1)
 				check(t, calls.do(t.Context(), func() error {
-					if got := conflictOf(t, other[0], unix.F_WRLCK, at, 1); got.Type != want.Type {
-						return fmt.Errorf("round %d: byte %d has %+v, want %+v", round, at, got, want)
+					got := conflictOf(t, other[0], unix.F_WRLCK, at, 1)
+					if got.Type == want.Type {
+						return nil
 					}
-					return nil
+					err := fmt.Errorf("round %d: byte %d has %+v, want %+v", round, at, got, want)
+					if got.Type == unix.F_UNLCK {
+						t.Fatal(err)
+					}
+					return err
 				}))
 			}
 		}
