@@ -28,9 +28,8 @@ if [ "${1:-}" = ecosystem ]; then
   exit
 fi
 
-# These need a real disk, or start many processes, beside which a cluster inside one process would
-# get too little time.
-mounts=(./integration ./fs ./integration/posix)
+# These start many processes, beside which a cluster inside one process would get too little time.
+mounts=(./integration ./fs)
 # These packages and their tests start no goroutines. The race detector has nothing to find in
 # their simulations, and would make them many times slower.
 sequential=(./replication/control ./replication/placement)
@@ -41,18 +40,8 @@ mapfile -t others <<<"$unnamed"
 # These start first, or they would end the run by themselves.
 longest=(./replication ./storage/meta ./replication/{pins,steward,access,transport} ./server/api)
 
-# A slow fsync deposes the leaders of a cluster inside one process, so the other tests keep their
-# files in memory if there is room.
-scratch=${TMPDIR:-/tmp}
-read -r shm_free shm_options < <(findmnt -nb -o AVAIL,OPTIONS /dev/shm | tail -1) || shm_free=0
-if [ -z "${TMPDIR:-}" ] && ((shm_free > 8 << 30)) && [[ $shm_options != *noexec* ]]; then
-  scratch=$(mktemp -d -p /dev/shm)
-  chmod 1777 "$scratch" # some tests act as other users
-  trap 'rm -rf "$scratch"' EXIT
-fi
-
 status=0
 run test-mounts -race -skip='^TestEcosystem' -p=1 -parallel=$((2 * cores)) "${mounts[@]}" || status=$?
-TMPDIR=$scratch run test-others -race -skip='^TestEcosystem' -p="$cores" -parallel=3 "${longest[@]}" "${others[@]}" || status=$?
+run test-others -race -skip='^TestEcosystem' -p="$cores" -parallel=3 "${longest[@]}" "${others[@]}" || status=$?
 CGO_ENABLED=0 run test-sequential "${sequential[@]}" || status=$?
 exit $status
