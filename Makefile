@@ -67,7 +67,7 @@ check: go cross
 	@$(STATIC) tool staticcheck ./...
 	@$(STATIC) test -count=1 ./integration/layers ./integration/internal/apigate
 
-## bench: this build beside the release, on one node and on three, in about five minutes; ARGS are flags
+## bench: this build beside the release, on one node and on three, in under five minutes; ARGS are flags
 bench: go setup
 	@$(STATIC) run ./integration/bench -quick $(ARGS)
 
