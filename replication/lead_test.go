@@ -130,7 +130,7 @@ func TestTransferLeadership(t *testing.T) {
 			if keep == time.Millisecond {
 				p = two[1]
 			}
-			for i, by := range nodes { // a repeat is harmless, whoever is asked
+			for i, by := range nodes { // a repeat through any node is harmless
 				if keep == time.Millisecond && i > 0 {
 					break // it may be on its way back
 				}
@@ -159,7 +159,7 @@ func TestTransferLeadership(t *testing.T) {
 	unlessDisturbed(t, timeouts.Load, func() error {
 		back() // an earlier try may have left it elsewhere
 
-		// Whoever it is, without a name; and back by command.
+		// Transfer it without naming a target, then back by name.
 		leader, err := transferAgain(t, to, two[1], "", 0)
 		if err != nil || byName[leader] == nil || byName[leader] == was {
 			return fmt.Errorf("%q, %v", leader, err)

@@ -308,7 +308,7 @@ func TestHolesOfOneFlushTakeFewRequests(t *testing.T) {
 	f := newFixture(t, Options{RequireAuth: true})
 	m := f.mountFile(f.root, 2<<20, false)
 	if n, err := f.client.GetRoom(t.Context(), m.ino); err == nil && n.RoomIn != 0 {
-		t.Skip("the mount sends each hole at once while the disk is nearly full")
+		machine.Skip(t, "the mount sends each hole at once while the disk is nearly full")
 	}
 	m.punch(0, 8192, 200, 4096)
 	m.scatter(8192+100, 0, 1, 100)
