@@ -97,6 +97,7 @@ const (
 	ProblemUnchecked  = check.ProblemUnchecked
 	ProblemLocks      = check.ProblemLocks
 	ProblemUsage      = check.ProblemUsage
+	ProblemSnapshots  = check.ProblemSnapshots
 	MaxProblems       = check.MaxProblems
 
 	DefaultCompression = content.DefaultCompression

@@ -24,7 +24,7 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 		OnStray: p.WakeRewriter, OnUnlock: n.locks.OnUnlock, OnNotice: p.NoticeAdded.Notify}
 	p.WakeRewriter() // work may be left from the last run
 	if p.ID == object.Control {
-		o.OnControl = n.cluster.NotifyChanged
+		o.OnControl, o.OnCatalog = n.cluster.NotifyChanged, n.snapshots.Wake
 	}
 	return access.NewMachine(o)
 }
@@ -34,6 +34,7 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
 	if leads {
 		p.Pins.Lead(term)
+		n.snapshots.Wake(0)
 	}
 	p.WakeGC()
 	p.NoticeAdded.Notify()

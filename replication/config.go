@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -150,7 +151,7 @@ func (c *Config) complete() error {
 		return object.Errorf(object.KindInvalid, "StoragePaths is empty: give at least one directory for the data")
 	case c.Partitions < 1 || c.Partitions >= object.MaxPartitions:
 		return object.Errorf(object.KindInvalid, "Partitions is %d: give 1 to %d", c.Partitions, object.MaxPartitions-1)
-	case c.ChunkSize < 64<<10 || c.ChunkSize > 64<<20:
+	case c.ChunkSize < 64<<10 || c.ChunkSize > namespace.MaxExtentLength:
 		return object.Errorf(object.KindInvalid, "ChunkSize is %d: give 64 KiB to 64 MiB", c.ChunkSize)
 	case c.RepairRate < 1<<10:
 		return object.Errorf(object.KindInvalid, "RepairRate is %d: give at least 1024 bytes per second, or repairs take too long", c.RepairRate)

@@ -31,6 +31,8 @@ func (n *Node) startLoops() {
 	n.background.Go(n.rewriter.RunWalks)
 	n.background.Go(n.rewriter.RunReencoding)
 	n.background.Go(n.rewriter.RunCleaner)
+	n.background.Go(n.snapshots.RunCatalogs)
+	n.background.Go(n.snapshots.RunReconciler)
 	n.background.Go(n.gc.RunMetadataGC)
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)

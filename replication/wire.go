@@ -28,6 +28,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/replicas"
 	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
@@ -79,6 +80,7 @@ type subsystems struct {
 	history     *history.Service
 	buckets     *buckets.Service
 	files       *files.Service
+	snapshots   *snapshots.Service
 	delegations *delegations.Service
 	clients     *clients.Service
 	outbox      *outbox.Dispatcher
@@ -249,6 +251,10 @@ func (n *Node) wireTree() {
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
 		ChunkSize: n.cfg.ChunkSize,
 	}
+	n.snapshots = snapshots.New(snapshots.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
+		Dentries: n.dentries, Objects: n.objects, Buckets: n.buckets, Interval: janitorEvery,
+	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
 		Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,

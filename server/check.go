@@ -121,6 +121,9 @@ func finding(kind replication.ProblemKind) api.Finding {
 	case replication.ProblemUsage:
 		f.Meaning = "A bucket's recorded usage differs from the sum of its files and directories. Its quota, if it has one, is enforced too early or too late; no data is affected."
 		f.Advice = "Raise the quota if it blocks writes. This is a bug in BucketDB: report it with this output."
+	case replication.ProblemSnapshots:
+		f.Meaning = "What a partition keeps for snapshots is inconsistent. A snapshot may lack files or show a wrong size, or space is never freed; the buckets themselves are not affected."
+		f.Advice = "Take a new snapshot, and do not rely on the older ones. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemReferences:
 		f.Meaning = "A chunk's reference count is wrong. If it is too high, the space is never reclaimed. If it is too low, deleting one file could delete data that another needs."
 		f.Advice = "Make a backup before you delete anything that was copied or linked. This is a bug in BucketDB: report it with this output."

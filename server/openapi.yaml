@@ -1886,5 +1886,5 @@ components:
         `references`: a chunk's reference count is wrong. `names`: names, inodes, types and link counts are inconsistent. `stray-data`: a
         chunk file is on disk but not recorded. `not-checked`: a node did not respond, so its data was not checked. `locks`: the locks on a
         file are inconsistent.
-      enum: [missing-data, references, names, stray-data, not-checked, locks, usage]
+      enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots]
     Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}}}

@@ -88,6 +88,7 @@ var floors = map[string]int{
 	"replication/internal/tree/objects":   70,
 	"replication/internal/tree/rename":    70,
 	"replication/internal/delegations":    71,
+	"replication/internal/snapshots":      71,
 	"replication/internal/tree/history":   71,
 	"replication/internal/tree/multipart": 71,
 	"replication/internal/clients":        75,

@@ -98,7 +98,7 @@ func (s *state) mkdir(c *Put) *Result {
 	n.Scheme, n.Bucket = parent.I.Scheme, s.home(parent)
 	s.describeNew(&n)
 	s.storeInode(&inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}})
-	s.putDentry(c.Dir, c.Name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
+	s.putDentry(parent, c.Name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
 	s.touchDir(parent, 1, true)
 	return &Result{}
 }

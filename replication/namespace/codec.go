@@ -3,6 +3,7 @@ package namespace
 import (
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,3 +23,27 @@ var codec = func() (c struct {
 	}
 	return c
 }()
+
+// eachRecord decodes the records whose keys start with prefix, until fn returns false.
+func eachRecord[T any](r meta.Reader, prefix []byte, fn func(key []byte, rec *T) bool) error {
+	return eachRecordIn(r, prefix, after(prefix), fn)
+}
+
+// eachRecordIn is eachRecord for the keys in [start, end).
+func eachRecordIn[T any](r meta.Reader, start, end []byte, fn func(key []byte, rec *T) bool) error {
+	return r.Ascend(start, end, func(k, b []byte) (bool, error) {
+		rec := new(T)
+		if err := codec.dec.Unmarshal(b, rec); err != nil {
+			return false, errUnreadable(k, err)
+		}
+		return fn(k, rec), nil
+	})
+}
+
+// wrapUnreadable is errUnreadable for an error that may be nil.
+func wrapUnreadable(key []byte, err error) error {
+	if err != nil {
+		return errUnreadable(key, err)
+	}
+	return nil
+}

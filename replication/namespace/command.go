@@ -68,6 +68,9 @@ type Command struct {
 	Unclaim *Unclaim `cbor:"90,keyasint,omitempty"`
 	Batch   *Batch   `cbor:"91,keyasint,omitempty"`
 
+	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
+	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
+
 	Draft   *Draft   `cbor:"80,keyasint,omitempty"`
 	Publish *Publish `cbor:"81,keyasint,omitempty"`
 
@@ -181,7 +184,8 @@ func tooManyAttributes() *Result {
 func (c *Command) Repeatable() bool {
 	return c.Token != nil || c.Tmpfile != nil || c.Accessed != nil || c.RefuseTx != nil || c.Finish != nil || c.Init != nil || c.RaiseEpoch != nil || c.EndSession != nil ||
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
-		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil
+		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
+		c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
 }
 
 // Grows reports whether the command is a client's that makes the metadata
@@ -189,7 +193,7 @@ func (c *Command) Repeatable() bool {
 func (c *Command) Grows() bool {
 	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
 		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows() ||
-		len(c.Creates()) > 0
+		len(c.Creates()) > 0 || c.Catalog != nil && c.Catalog.Begin != nil
 }
 
 func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } // a hole frees
@@ -290,6 +294,9 @@ type Body struct {
 
 // MaxExtents is the largest number of extents in one entry.
 const MaxExtents = 256
+
+// MaxExtentLength is the length of the largest chunk, and so of the longest extent.
+const MaxExtentLength = 64 << 20
 
 // Unlink drops a name that leads to something else than a directory.
 type Unlink struct {
@@ -527,6 +534,8 @@ type PutDentry struct {
 	// WasIn goes with Was: the bucket in which it counted. Home, of a new directory, is the one that it was made for.
 	WasIn object.InodeID  `cbor:"12,keyasint,omitempty"`
 	Home  *object.InodeID `cbor:"13,keyasint,omitempty"`
+	// From is the bucket of the inode or of its old name; 0 if that is not known.
+	From object.InodeID `cbor:"14,keyasint,omitempty"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.
@@ -622,6 +631,14 @@ type Result struct {
 	// Scheme, of a Moving half of a file, is how both it and its directory are kept, where that is known and the same.
 	Scheme *object.Scheme `cbor:"28,keyasint,omitempty"`
 	Bucket object.InodeID `cbor:"29,keyasint,omitempty"` // with Scheme: the one that the file counts in
+
+	// From, of a Moving half, is the bucket of the directory.
+	From object.InodeID `cbor:"70,keyasint,omitempty"`
+
+	Snapshot *SnapshotRec  `cbor:"71,keyasint,omitempty"` // of a CatalogOp
+	Freeze   *FreezeResult `cbor:"72,keyasint,omitempty"`
+	// Frozen is the freeze that refused the entry. That result is never stored.
+	Frozen *Frozen `cbor:"73,keyasint,omitempty"`
 
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`

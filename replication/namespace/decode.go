@@ -41,6 +41,8 @@ func commonDentry(b []byte) (r dentryRec, ok bool) {
 			r.Inode = object.InodeID(d.uint64())
 		case 2:
 			r.Type = object.FileType(d.uint(math.MaxUint8))
+		case 5:
+			r.Since = d.uint64()
 		default:
 			d.failed = true
 		}
@@ -56,7 +58,7 @@ func commonInode(b []byte) (n *object.Inode, ok bool) {
 			d.inode(n)
 		case 4, 7, 8:
 			d.bool()
-		case 5, 6, 10:
+		case 5, 6, 10, 13, 14:
 			d.uint64()
 		default:
 			d.failed = true

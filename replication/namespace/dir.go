@@ -17,15 +17,19 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 	if r.Counted {
 		r.was = r.charge()
 	}
+	r.home = r.I.Home()
 	return r
 }
 
 func (s *state) storeInode(r *inodeRec) {
+	s.preserveInode(r)
+	s.trackBuckets(r)
 	s.counted(r)
 	s.store(inodeKey(r.I.ID), r)
 }
 
 func (s *state) dropInode(r *inodeRec) {
+	s.preserveInode(r)
 	s.count(r.was, -1)
 	s.drop(inodeKey(r.I.ID))
 }
@@ -106,20 +110,23 @@ func (s *state) empty(dir object.InodeID) bool {
 	return !found
 }
 
-func (s *state) putDentry(dir object.InodeID, name string, e dentryRec, old *dentryRec) {
-	s.store(dentryKey(dir, storedName(name, e.Type)), &e)
+// putDentry stores an entry. old is the one that it replaces, or nil.
+func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRec) {
+	s.preserveDentry(dir, storedName(name, e.Type), old)
+	s.storeNewDentry(dir, storedName(name, e.Type), e)
 	event := Event{}
 	if old != nil {
 		event = s.unnamed(old.Inode)
 	}
-	event.Dir, event.Name, event.Inode = dir, name, e.Inode
+	event.Dir, event.Name, event.Inode = dir.I.ID, name, e.Inode
 	s.event(event)
 }
 
 // dropDentry drops an entry; event tells what becomes of the inode that it led to.
-func (s *state) dropDentry(dir object.InodeID, name string, t object.FileType, event Event) {
-	s.drop(dentryKey(dir, storedName(name, t)))
-	event.Dir, event.Name = dir, name
+func (s *state) dropDentry(dir *inodeRec, name string, e *dentryRec, event Event) {
+	s.preserveDentry(dir, storedName(name, e.Type), e)
+	s.drop(dentryKey(dir.I.ID, storedName(name, e.Type)))
+	event.Dir, event.Name = dir.I.ID, name
 	s.event(event)
 }
 
@@ -209,7 +216,7 @@ func (s *state) lower(id object.InodeID) {
 	r.I.Nlink--
 	s.changed(r)
 	if r.I.Nlink == 0 {
-		s.trashed(garbageRec{Inode: id, Content: r.I.Content, What: garbageInode})
+		s.retire(r, garbageInode)
 	}
 }
 

@@ -121,7 +121,7 @@ func (s *state) endDraft(d *inodeRec) {
 func (s *state) takeOver(r, d *inodeRec) {
 	s.unshare(r, everything(), everything()...)
 	if !r.I.Content.IsZero() {
-		s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: garbageContent})
+		s.retire(r, garbageContent)
 	}
 	s.setInline(r, nil)
 	r.I.Content, r.I.Blocks, d.I.Content = d.I.Content, d.I.Blocks, object.ContentID{}
@@ -140,8 +140,7 @@ func (s *state) layOver(r, d *inodeRec, cut int64) (done bool) {
 	old, to := s.stretch(r.I.Content, replacedBy(fresh, cut, from, to), to)
 	if len(old) > 0 {
 		s.unshare(r, Covered(old, 0), replacedBy(fresh, cut, from, to)...)
-		r.I.Blocks -= s.cut(r.I.Content, old, replacedBy(fresh, cut, from, to)...)
-		s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: garbageSplice})
+		r.I.Blocks -= s.cut(r, old, replacedBy(fresh, cut, from, to)...)
 	}
 	fresh = within(fresh, from, to)
 	r.I.Blocks += s.addExtents(r.I.Content, fresh, 0, false)

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,7 +15,7 @@ func (s *state) addExtents(c object.ContentID, list []object.Extent, off int64, 
 	seen := map[object.ChunkID]bool{}
 	for _, e := range list {
 		e.Offset += off
-		e.Born = s.index
+		e.Born, e.Written = s.index, 0
 		s.store(extentKey(c, e.Offset), &e)
 		s.refExtent(&e, taken && !seen[e.Chunk])
 		if e.Data == nil && e.Chunk.Owner != s.part {
@@ -157,14 +158,18 @@ func tooScattered(list []object.Extent) *Result {
 		Scattered: true, Pieces: len(Covered(list, 0)) > maxReplaced/2}
 }
 
-// cut takes ranges, which are in order, out of a content: the extents that touch them
+// cut takes ranges, which are in order, out of a file's content: the extents that touch them
 // are retired under this entry's index, for readers that pinned an earlier one, and
 // what sticks out of the ranges is filed anew. It returns the bytes that are gone.
-func (s *state) cut(c object.ContentID, list []object.Extent, ranges ...Piece) (gone int64) {
+func (s *state) cut(r *inodeRec, list []object.Extent, ranges ...Piece) (gone int64) {
+	c, preserved := r.I.Content, len(s.covers.preserving(r)) > 0
 	for _, e := range list {
 		s.drop(extentKey(c, e.Offset))
-		s.store(retiredKey(c, s.index, e.Offset), &e)
-		at := e.Offset
+		retired := retiredRec{Extent: e}
+		if preserved {
+			e.Written = writtenAt(&e)
+		}
+		at, lost := e.Offset, int64(0)
 		for _, p := range ranges {
 			if p.To <= e.Offset || p.From >= e.End() {
 				continue
@@ -173,12 +178,17 @@ func (s *state) cut(c object.ContentID, list []object.Extent, ranges ...Piece) (
 				s.refile(c, e.Piece(at, p.From))
 			}
 			at = min(e.End(), p.To)
-			gone += at - max(e.Offset, p.From)
+			lost += at - max(e.Offset, p.From)
 		}
 		if at < e.End() {
 			s.refile(c, e.Piece(at, e.End()))
 		}
+		if gone += lost; preserved {
+			retired.Remaining = e.Length - lost
+		}
+		s.store(retiredKey(c, s.index, e.Offset), &retired)
 	}
+	s.retire(r, garbageSplice)
 	return gone
 }
 
@@ -195,8 +205,17 @@ func (s *state) trashed(g garbageRec) {
 	s.trash++
 }
 
-// reclaimStep bounds the extents that one Reclaim entry drops.
-const reclaimStep = 512
+// retire files an inode, its content or the extents that this entry has replaced as garbage.
+func (s *state) retire(r *inodeRec, what garbageKind) {
+	s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: what, Buckets: s.covers.preserving(r)})
+}
+
+// reclaimStep bounds the extents that one Reclaim entry drops, and reclaimPreserved the bytes that
+// it moves to the history of snapshots.
+const (
+	reclaimStep      = 512
+	reclaimPreserved = 256 << 10
+)
 
 // maxOwed bounds the partitions that one entry comes to owe something.
 const maxOwed = 200
@@ -211,7 +230,8 @@ func (s *state) reclaim(c *Reclaim) *Result {
 			spared = true
 			continue
 		}
-		if left = s.reclaimOne(item, left, owed); left == 0 {
+		if left = s.reclaimOne(item, left, owed); left == 0 || s.preserved > reclaimPreserved {
+			left = 0
 			break
 		}
 	}
@@ -255,12 +275,12 @@ func (s *state) reclaimOne(item Garbage, left int, owed map[object.PartitionID][
 		s.storeInode(r)
 	}
 	if !g.Content.IsZero() {
-		p := be64(retiredPrefix(g.Content), item.At)
+		g.Until = max(g.Until, item.At)
 		if g.What == garbageSplice {
-			left = s.dropExtents(p, left, owed)
+			left = s.dropExtents(&g, be64(retiredPrefix(g.Content), item.At), left, owed)
 		} else {
-			left = s.dropExtents(append([]byte{keyExtent}, g.Content[:]...), left, owed)
-			left = s.dropExtents(retiredPrefix(g.Content), left, owed)
+			left = s.dropExtents(&g, append([]byte{keyExtent}, g.Content[:]...), left, owed)
+			left = s.dropExtents(&g, retiredPrefix(g.Content), left, owed)
 		}
 	}
 	if left == 0 {
@@ -282,30 +302,40 @@ func (s *state) reclaimInode(key []byte, g *garbageRec) {
 		g.Content = object.ContentID{}
 		return
 	}
-	g.Content = r.I.Content
+	if g.Content, g.Buckets = r.I.Content, s.covers.preserving(r); len(g.Buckets) > 0 {
+		g.Until = r.I.Change // a file that was made without a name may have had one since
+	}
 	s.store(key, g)
+	if r.I.Inline {
+		s.preserveInline(r, r.I.Change)
+	}
 	s.dropInode(r)
 	s.drop(inlineKey(g.Inode))
 	s.forgetLocks(g.Inode)
 }
 
-// dropExtents drops up to left extents whose keys start with prefix.
-func (s *state) dropExtents(prefix []byte, left int, owed map[object.PartitionID][]object.ChunkID) int {
+// dropExtents drops up to left extents of g whose keys start with prefix.
+func (s *state) dropExtents(g *garbageRec, prefix []byte, left int, owed map[object.PartitionID][]object.ChunkID) int {
 	var keys [][]byte
 	if left == 0 {
 		return 0
 	}
 	s.scan(prefix, after(prefix), func(k, v []byte) bool {
-		var e object.Extent
-		if err := codec.dec.Unmarshal(v, &e); err != nil {
-			s.fail(err)
+		var e retiredRec
+		if !s.decode(k, v, &e) {
 			return false
 		}
+		until := g.Until
+		if k[0] == keyRetired {
+			until = binary.BigEndian.Uint64(k[len(k)-16:])
+		}
 		keys = append(keys, append([]byte(nil), k...))
-		s.unref(&e, owed)
-		return len(keys) < left && len(owed) < maxOwed
+		if !s.preserveExtent(g, &e, until) {
+			s.unref(&e.Extent, owed)
+		}
+		return len(keys) < left && len(owed) < maxOwed && s.preserved <= reclaimPreserved
 	})
-	if len(owed) == maxOwed {
+	if len(owed) == maxOwed || s.preserved > reclaimPreserved {
 		left = len(keys) // the rest with the next entry: debts of one entry are numbered in a byte
 	}
 	for _, k := range keys {

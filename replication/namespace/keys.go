@@ -41,6 +41,14 @@ const (
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec
 	keyNotice    = 'p' // bucket's root directory(8) index(8) ordinal(2) → Notice
 	keyUnsettled = 'v' // inode(8) → unsettledRec
+
+	keyCatalog  = 'B' // control group only: bucket(8) → Catalog
+	keySnapshot = 'T' // control group only: bucket(8) name → SnapshotRec
+	keyCover    = 'K' // bucket(8) → coverRec
+	keyCut      = 'G' // bucket(8) snapshot(8) → cutRec
+	keyDropped  = 'D' // bucket(8) snapshot(8) → where Prune continues
+	keyHistory  = 'h' // bucket(8) key version(8) → historyRec
+	keyKept     = 'z' // bucket(8) snapshot(8) key version(8) → keptRec
 )
 
 func be64(b []byte, v uint64) []byte { return binary.BigEndian.AppendUint64(b, v) }
@@ -58,6 +66,9 @@ func rewriteKey(i object.InodeID) []byte { return be64([]byte{keyRewrite}, uint6
 func dirPrefix(dir object.InodeID) []byte {
 	return append(be64([]byte{keyDentry}, uint64(dir)), 0, 0)
 }
+
+// dirPrefixSize is the length of a dirPrefix.
+const dirPrefixSize = 1 + 8 + 2
 
 func dentryKey(dir object.InodeID, stored string) []byte {
 	return append(dirPrefix(dir), stored...)

@@ -47,6 +47,9 @@ type Options struct {
 	OnUnlock func([]object.InodeID)
 	// OnNotice hears that something is to be told, now or when a file is quiet. Called from Apply; must not block.
 	OnNotice func()
+	// OnCatalog is called with a bucket whose snapshots need work in the background. Called from
+	// Apply; must not block.
+	OnCatalog func(bucket object.InodeID)
 	// MaxKeys and MaxBytes bound one batch of the store.
 	MaxKeys, MaxBytes int
 	Logger            *slog.Logger
@@ -63,6 +66,8 @@ type Machine struct {
 	txLow   atomic.Uint64
 	names   names
 	layouts control.Layouts // of partition 0
+	// covers is nil until a batch has read it from the store.
+	covers atomic.Pointer[coverage]
 }
 
 // New makes a machine.
@@ -93,7 +98,10 @@ func (m *Machine) Apply(entries []group.Entry) ([]any, error) {
 func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 	txn := m.o.Store.Begin()
 	defer txn.Discard()
-	s := &state{txn: txn, part: m.o.Partition, txLow: m.txLow.Load()}
+	s := &state{txn: txn, part: m.o.Partition, txLow: m.txLow.Load(), covers: m.covers.Load()}
+	if s.covers == nil {
+		s.covers = s.loadCoverage()
+	}
 	n := 0
 	for _, e := range entries {
 		results[n] = s.apply(e)
@@ -130,6 +138,13 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 		return 0, err
 	}
 	m.txLow.Store(s.txLow)
+	m.covers.Store(s.covers)
+	m.notify(s)
+	return n, nil
+}
+
+// notify calls the callbacks for a committed batch.
+func (m *Machine) notify(s *state) {
 	if m.o.OnApply != nil {
 		m.o.OnApply(s.events, s.garbage)
 	}
@@ -145,7 +160,11 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 	if s.posted && m.o.OnNotice != nil {
 		m.o.OnNotice()
 	}
-	return n, nil
+	if m.o.OnCatalog != nil {
+		for _, bucket := range s.catalogs {
+			m.o.OnCatalog(bucket)
+		}
+	}
 }
 
 // withoutLast applies entries whose last one does not fit a transaction of the
@@ -184,6 +203,8 @@ type state struct {
 	drive    []TxRef
 	posts    uint16 // notices
 	idle     bool   // it changed nothing that a notice is of, and succeeded
+	// preserved is the bytes that it has copied to the history of snapshots.
+	preserved int
 
 	// of the whole batch
 	txLow   uint64
@@ -196,6 +217,8 @@ type state struct {
 	posted     bool                     // a notice was, or an unsettled file
 	usage      map[object.InodeID]Usage // by which that of buckets changed
 	unlocks    []object.InodeID
+	covers     *coverage
+	catalogs   []object.InodeID // for OnCatalog
 }
 
 func (s *state) apply(e group.Entry) *Result {
@@ -206,7 +229,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
-	s.holder, s.protocol = cmd.Holder, cmd.Protocol
+	s.holder, s.protocol, s.preserved = cmd.Holder, cmd.Protocol, 0
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -218,6 +241,9 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	if cmd.Epoch != 0 && cmd.Epoch < s.epoch() {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "a directory was renamed concurrently", Index: e.Index, Again: true}
+	}
+	if r := s.refuseFrozen(cmd); r != nil {
+		return r
 	}
 	r := s.named(cmd.Named)
 	if r == nil {
@@ -320,6 +346,10 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.unclaim(c.Unclaim)
 	case c.Batch != nil:
 		return s.applyBatch(c.Batch)
+	case c.Catalog != nil:
+		return s.changeCatalog(c.Catalog)
+	case c.Cut != nil:
+		return s.changeCut(c.Cut)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:
@@ -348,14 +378,13 @@ func (s *state) fail(err error) {
 
 func (s *state) load(key []byte, v any) bool {
 	b, ok := s.loadRaw(key)
-	if !ok {
-		return false
-	}
-	if err := codec.dec.Unmarshal(b, v); err != nil {
-		s.fail(object.Errorf(object.KindCorrupt, "metadata record %x cannot be read: %w", key, err))
-		return false
-	}
-	return true
+	return ok && s.decode(key, b, v)
+}
+
+func (s *state) decode(key, value []byte, v any) bool {
+	err := wrapUnreadable(key, codec.dec.Unmarshal(value, v))
+	s.fail(err)
+	return err == nil
 }
 
 func (s *state) loadRaw(key []byte) ([]byte, bool) {

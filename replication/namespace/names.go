@@ -233,14 +233,13 @@ func (v *View) File(dir object.InodeID, e *Entry, content bool) (f File, err err
 
 // note takes down that a key is written or dropped.
 func (c *touched) note(key []byte) {
-	const head = 1 + 8 + 2 // as in dirPrefix
 	switch {
 	case key[0] == keyEpoch:
 		c.epoch = true
 	case key[0] == keyInode, key[0] == keyInline:
 		c.files = append(c.files, object.InodeID(binary.BigEndian.Uint64(key[1:9])))
 	case key[0] == keyDentry:
-		at := spot{object.InodeID(binary.BigEndian.Uint64(key[1:9])), string(key[head:])}
+		at := spot{object.InodeID(binary.BigEndian.Uint64(key[1:9])), string(key[dirPrefixSize:])}
 		if plain, isDir := plainName(at.name); isDir {
 			at.name = plain
 			c.dirs = append(c.dirs, at)

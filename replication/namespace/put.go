@@ -54,7 +54,7 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
 	}
-	s.putDentry(c.Dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type}, old)
+	s.putDentry(dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type}, old)
 	s.touchDir(dir, 0, c.Mount)
 	if old != nil && c.Inode == 0 { // else the transaction's hold takes the link off
 		s.unlinked(old.Inode)
@@ -260,7 +260,7 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 			return bad
 		}
 	}
-	s.dropDentry(c.Dir, c.Name, e.Type, s.unnamed(e.Inode))
+	s.dropDentry(dir, c.Name, e, s.unnamed(e.Inode))
 	s.touchDir(dir, 0, c.Mount)
 	if ref == nil { // else the transaction's hold takes the link off
 		s.unlinked(e.Inode)
@@ -321,8 +321,8 @@ func (s *state) move(c *Move) *Result {
 			return bad
 		}
 	}
-	s.dropDentry(c.Dir, c.Name, e.Type, Event{})
-	s.putDentry(c.NewDir, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, old)
+	s.dropDentry(from, c.Name, e, Event{})
+	s.putDentry(to, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, old)
 	if old != nil {
 		s.unlinked(old.Inode)
 	}
@@ -337,6 +337,7 @@ func (s *state) move(c *Move) *Result {
 		}
 		s.changed(r)
 	} else {
+		s.arrive(from.I.Home(), to)
 		s.follow(e.Inode, to, &from.I.Scheme, from.I.Home())
 	}
 	s.cascade(from, c.Cascade)
@@ -347,8 +348,12 @@ func (s *state) exchange(c *Move, from, to *inodeRec, e, old *dentryRec) *Result
 	if old == nil {
 		return failf(object.KindNotFound, "no such name to exchange with")
 	}
-	s.putDentry(c.NewDir, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, nil)
-	s.putDentry(c.Dir, c.Name, dentryRec{Inode: old.Inode, Type: old.Type}, nil)
+	s.preserveDentry(to, c.NewName, old)
+	s.preserveDentry(from, c.Name, e)
+	s.putDentry(to, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, nil)
+	s.putDentry(from, c.Name, dentryRec{Inode: old.Inode, Type: old.Type}, nil)
+	s.arrive(from.I.Home(), to)
+	s.arrive(to.I.Home(), from)
 	s.follow(e.Inode, to, &from.I.Scheme, from.I.Home())
 	s.follow(old.Inode, from, &to.I.Scheme, to.I.Home())
 	s.touchDir(from, 0, c.Mount)
@@ -373,7 +378,8 @@ func (s *state) linkHere(c *LinkHere) *Result {
 	r.I.Nlink++
 	r.Linkable = false
 	s.changed(r)
-	s.putDentry(c.Dir, c.Name, dentryRec{Inode: c.Inode, Type: r.I.Type}, nil)
+	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: r.I.Type}, nil)
+	s.arrive(r.I.Home(), dir)
 	s.touchDir(dir, 0, c.Mount)
 	return &Result{Inode: &r.I}
 }

@@ -23,6 +23,8 @@ type dentryRec struct {
 	// Marked means that the holder of a claim on the directory, if there is one, may have queued
 	// its removal.
 	Marked bool `cbor:"4,keyasint,omitempty"`
+	// Since is the entry that created it, if a cut was preserving the directory.
+	Since uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 type inodeRec struct {
@@ -49,6 +51,12 @@ type inodeRec struct {
 	Unshared unshared       `cbor:"11,keyasint,omitzero"`
 	// Claim, of a directory: a mount may have deferred a create in it.
 	Claim Claim `cbor:"12,keyasint,omitzero"`
+	// Since and InlineSince are the first changes of the record and of the inline content after a cut.
+	Since       uint64 `cbor:"13,keyasint,omitempty"`
+	InlineSince uint64 `cbor:"14,keyasint,omitempty"`
+	// Also lists the buckets besides its own whose cuts preserve it. home is its own as it was loaded.
+	Also []object.InodeID `cbor:"15,keyasint,omitempty"`
+	home object.InodeID
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -83,6 +91,10 @@ type garbageRec struct {
 	// extents of a content that were retired at the record's own index.
 	What  garbageKind `cbor:"3,keyasint"`
 	Draft bool        `cbor:"4,keyasint,omitempty"` // the inode is one
+	// Buckets are those whose cuts may have its extents. Until, if later than the record's index, is
+	// when the inode last changed.
+	Buckets []object.InodeID `cbor:"5,keyasint,omitempty"`
+	Until   uint64           `cbor:"6,keyasint,omitempty"`
 }
 
 type garbageKind uint8

@@ -19,8 +19,13 @@ func (s *state) markSwap(h *Swap, ref *TxRef) *Result {
 	if bad := s.markMoving(&Moving{Dir: h.Dir, Name: h.Name, Type: h.Type, Inode: h.Inode}, ref); bad.Failed {
 		return bad
 	}
+	dir := s.inode(h.Dir)
+	if dir == nil { // the store has failed
+		return &Result{}
+	}
+	s.arrive(0, dir)
 	if from != to {
-		s.store(dentryKey(h.Dir, to), &dentryRec{Inode: h.To, Type: h.ToType, Tx: ref})
+		s.storeNewDentry(dir, to, dentryRec{Inode: h.To, Type: h.ToType, Tx: ref})
 	}
 	return &Result{}
 }
@@ -39,11 +44,12 @@ func (s *state) finishSwap(h *Swap, c *Finish) {
 		}
 		return
 	}
-	if from != to {
-		s.drop(dentryKey(h.Dir, from))
-	}
-	s.putDentry(h.Dir, h.Name, dentryRec{Inode: h.To, Type: h.ToType}, nil)
-	if d := s.inode(h.Dir); d != nil {
+	if d := s.inode(h.Dir); d != nil { // a directory with an entry cannot have been removed
+		s.preserveDentry(d, from, e)
+		if from != to {
+			s.drop(dentryKey(h.Dir, from))
+		}
+		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType}, nil)
 		s.touchDir(d, subdirs(h.ToType)-subdirs(h.Type), h.Explicit)
 		if s.counting && h.ToType != object.TypeDirectory {
 			s.follow(h.To, d, nil, 0)

@@ -152,7 +152,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	s.store(dentryKey(h.Dir, storedName(h.Name, h.Type)), e)
 	dir.I.Change = s.index // the name may be elsewhere from now on: a listing that has read it must see that
 	s.storeInode(dir)
-	r := &Result{}
+	r := &Result{From: dir.I.Home()}
 	if f := s.inode(e.Inode); f != nil && f.I.Scheme == dir.I.Scheme {
 		r.Scheme, r.Bucket = &f.I.Scheme, f.I.Bucket
 	}
@@ -369,7 +369,10 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 	if isDir && old == nil {
 		subdirs = 1
 	}
-	s.putDentry(c.Dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type}, old)
+	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type}, old)
+	if c.Home == nil {
+		s.arrive(c.From, dir)
+	}
 	s.touchDir(dir, subdirs, c.Mount)
 	if c.Moved {
 		s.follow(c.Inode, dir, c.Was, c.WasIn)
@@ -389,7 +392,12 @@ func (s *state) decideDropDentry(c *DropDentry, tx *TxID) *Result {
 	case e.Tx != nil && e.Tx.ID != *tx:
 		return meet(e.Tx)
 	}
-	s.dropDentry(c.Dir, c.Name, object.TypeDirectory, Event{Removed: c.Inode})
+	if c.Dir == object.RootInode {
+		if bad := s.dropCatalog(c.Inode); bad != nil {
+			return bad
+		}
+	}
+	s.dropDentry(dir, c.Name, e, Event{Removed: c.Inode})
 	s.touchDir(dir, -1, c.Mount)
 	s.cascade(dir, c.Cascade)
 	return &Result{}
@@ -476,8 +484,8 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		s.store(dentryKey(h.Dir, stored), e)
 		return
 	}
-	s.dropDentry(h.Dir, h.Name, h.Type, Event{})
-	if d := s.inode(h.Dir); d != nil {
+	if d := s.inode(h.Dir); d != nil { // a directory with an entry cannot have been removed
+		s.dropDentry(d, h.Name, e, Event{})
 		subdirs := 0
 		if h.Type == object.TypeDirectory {
 			subdirs = -1

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 
@@ -8,11 +9,11 @@ import (
 )
 
 // Visitor gets every record of a partition that an invariant is about. All
-// functions must be set.
+// functions but SnapshotFault must be set.
 type Visitor struct {
 	Inode     func(i object.Inode, marked bool)
 	Dentry    func(dir object.InodeID, e object.Dentry, marked bool)
-	Extent    func(e object.Extent) // in force or retired
+	Extent    func(e object.Extent) // in force, retired, or kept for snapshots
 	Chunk     func(c ChunkRef, refs int)
 	Foreign   func(id object.ChunkID, refs, held int)
 	Releasing func(id object.ChunkID)
@@ -24,6 +25,8 @@ type Visitor struct {
 	// Usage is called for each inode that counts in a bucket, with what it counts for, and (recorded) for
 	// each record of a bucket's usage.
 	Usage func(bucket object.InodeID, u Usage, recorded bool)
+	// SnapshotFault is called for each inconsistency in what the partition keeps for snapshots.
+	SnapshotFault func(fault string)
 }
 
 // walkBreath is how many records Walk shows between two looks at its context.
@@ -32,8 +35,8 @@ const walkBreath = 1024
 // Walk shows the whole partition to a visitor, in the order of the keys: its
 // chunks come in the order of their ids. It ends with ctx.
 func (v *View) Walk(ctx context.Context, to Visitor) error {
-	n := 0
-	return v.snap.Ascend(nil, nil, func(k, b []byte) (bool, error) {
+	n, cuts := 0, newCutAudit()
+	err := v.snap.Ascend(nil, nil, func(k, b []byte) (bool, error) {
 		if n++; n%walkBreath == 1 {
 			if err := ctx.Err(); err != nil {
 				return false, err
@@ -42,8 +45,12 @@ func (v *View) Walk(ctx context.Context, to Visitor) error {
 		if len(k) == 0 {
 			return true, nil
 		}
-		return true, v.visit(to, k, b)
+		return true, cmp.Or(v.visit(to, k, b), cuts.visit(to, k, b))
 	})
+	if err == nil {
+		cuts.report(to)
+	}
+	return err
 }
 
 func (v *View) visit(to Visitor, k, b []byte) error {

@@ -140,6 +140,7 @@ func (s *state) spliceInline(r *inodeRec, c *Splice, off, end int64) bool {
 }
 
 func (s *state) setInline(r *inodeRec, b []byte) {
+	s.preserveInline(r, s.index)
 	r.I.Inline, r.I.Blocks = len(b) > 0, int64(len(b))
 	if r.I.Inline {
 		s.storeRaw(inlineKey(r.I.ID), b)
@@ -158,7 +159,7 @@ func (s *state) spliceExtents(r *inodeRec, c *Splice, off, end int64) *Result {
 	content, to := r.I.Content, c.replaced(off, end).To
 	if c.Truncate && off == 0 && c.Length == 0 {
 		s.unshare(r, everything(), everything()...)
-		s.trashed(garbageRec{Inode: r.I.ID, Content: content, What: garbageContent})
+		s.retire(r, garbageContent)
 		r.I.Content, r.I.Blocks = object.ContentID{}, 0
 		return nil
 	}
@@ -175,8 +176,7 @@ func (s *state) spliceExtents(r *inodeRec, c *Splice, off, end int64) *Result {
 	}
 	if len(list) > 0 {
 		s.unshare(r, Covered(list, 0), Piece{off, to})
-		r.I.Blocks -= s.cut(content, list, Piece{off, to})
-		s.trashed(garbageRec{Inode: r.I.ID, Content: content, What: garbageSplice})
+		r.I.Blocks -= s.cut(r, list, Piece{off, to})
 	}
 	if len(c.Data) > 0 {
 		r.I.Blocks += s.addExtents(content, []object.Extent{{Length: c.Length, Data: c.Data}}, off, false)
@@ -204,7 +204,7 @@ func (s *state) exchangeContent(r *inodeRec, o *Restaged) {
 	var rec stagedRec
 	s.load(stagedKey(o.Content), &rec)
 	s.drop(stagedKey(o.Content))
-	s.trashed(garbageRec{Inode: r.I.ID, Content: r.I.Content, What: garbageContent})
+	s.retire(r, garbageContent)
 	r.I.Content, r.I.Blocks = o.Content, rec.Size
 }
 
@@ -212,8 +212,8 @@ func (s *state) exchangeContent(r *inodeRec, o *Restaged) {
 func (s *state) outgrow(r *inodeRec, id object.ContentID) {
 	old, _ := s.loadRaw(inlineKey(r.I.ID))
 	old = append([]byte(nil), old...)
-	r.I.Content, r.I.Inline, r.I.Blocks = id, false, 0
-	s.drop(inlineKey(r.I.ID))
+	s.setInline(r, nil)
+	r.I.Content = id
 	if len(old) > 0 {
 		r.I.Blocks = s.addExtents(id, []object.Extent{{Length: int64(len(old)), Data: old}}, 0, false)
 	}
@@ -271,8 +271,7 @@ func (s *state) compact(c *CompactExtents) *Result {
 	if !slices.Equal(Covered(list, 0), Covered(c.Extents, c.Offset)) {
 		return failf(object.KindPrecondition, "the content was changed concurrently")
 	}
-	r.I.Blocks -= s.cut(c.Content, list, Piece{c.Offset, c.Offset + c.Length})
-	s.trashed(garbageRec{Inode: r.I.ID, Content: c.Content, What: garbageSplice})
+	r.I.Blocks -= s.cut(r, list, Piece{c.Offset, c.Offset + c.Length})
 	r.I.Blocks += s.addExtents(c.Content, c.Extents, c.Offset, false)
 	r.I.Change = s.index
 	s.storeInode(r)

@@ -47,7 +47,7 @@ const (
 // 10: delegations.
 const (
 	MinVersion = 3
-	MaxVersion = 10
+	MaxVersion = 11
 )
 
 // Peer is the other end of a connection, as authenticated.

@@ -46,6 +46,7 @@ const (
 	FindingUnchecked  FindingKind = "not-checked"  // a node did not answer: what it has is not known
 	FindingLocks      FindingKind = "locks"        // the locks of a file do not fit together
 	FindingUsage      FindingKind = "usage"        // a bucket's usage is not what its files add up to
+	FindingSnapshots  FindingKind = "snapshots"    // what a partition keeps for snapshots is inconsistent
 )
 
 // Problems is the number of problems that the findings list.

@@ -219,6 +219,9 @@ type Extent struct {
 	Scheme Scheme `cbor:"9,keyasint,omitempty"`
 	// Cipher is how the bytes are encrypted, those of the chunk or of Data; nil: they are not.
 	Cipher *Cipher `cbor:"10,keyasint,omitempty"`
+	// Written, if not 0, is the Born of the extent of which this one is the rest. It is set only
+	// while snapshots have to account for the bytes.
+	Written uint64 `cbor:"11,keyasint,omitempty"`
 }
 
 // End is the first offset behind the extent.

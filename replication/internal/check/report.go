@@ -16,6 +16,7 @@ const (
 	ProblemUnchecked                     // a node did not respond, so its chunks were not checked
 	ProblemLocks                         // a file's locks are inconsistent
 	ProblemUsage                         // a bucket's recorded usage differs from the sum of its inodes
+	ProblemSnapshots                     // what a partition keeps for snapshots is inconsistent
 
 	problemKinds
 )
@@ -37,6 +38,8 @@ func (k ProblemKind) String() string {
 		return "locks"
 	case ProblemUsage:
 		return "usage"
+	case ProblemSnapshots:
+		return "snapshots"
 	}
 	return fmt.Sprintf("ProblemKind(%d)", uint8(k))
 }

@@ -180,7 +180,8 @@ func (c *checker) surveyor(part object.PartitionID, j *fileJoin, used usageDiff)
 				c.addProblem(ProblemLocks, "inode %s: %s", id, fault)
 			}
 		},
-		Usage: used.add,
+		Usage:         used.add,
+		SnapshotFault: func(fault string) { c.addProblem(ProblemSnapshots, "partition %d: %s", part, fault) },
 	}
 }
 

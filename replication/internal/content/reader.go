@@ -28,8 +28,9 @@ type Reader struct {
 	hasPin     bool // false if Inline is the whole content
 	pin        pins.Pin
 	once       sync.Once
-	key        *sse.Key // the SSE-C key; see Unlock
-	prefetched struct { // the extents of [from, to), fetched with the inode
+	snapshot   *namespace.SnapshotRef // nil for a live file
+	key        *sse.Key               // the SSE-C key; see Unlock
+	prefetched struct {               // the extents of [from, to), fetched with the inode
 		from, to int64
 		list     []object.Extent
 	}
@@ -104,7 +105,7 @@ func (store *Store) InlineReader(inode *object.Inode, data []byte) *Reader {
 // the pin was lost meanwhile.
 func (r *Reader) inPinnedView(ctx context.Context, fn func(v *namespace.View) error) error {
 	err := r.store.Coord.InView(ctx, r.part.ID, func(v *namespace.View) error {
-		if err := v.Pinned(r.inode.ID, r.inode.Change); err != nil {
+		if err := r.checkVersion(v); err != nil {
 			return err // never serve a partly reclaimed version
 		}
 		return fn(v)
@@ -144,7 +145,7 @@ func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.E
 		return list, next, err
 	}
 	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
-		list, next, err = v.Extents(r.inode.Content, r.inode.Change, off, end, pageExtents)
+		list, next, err = r.extentsAt(v, off, end, pageExtents)
 		return err
 	})
 	return list, next, err
@@ -240,7 +241,7 @@ func ExtentPage(ctx context.Context, r *Reader, off, end int64) (list []object.E
 	}
 	next := int64(-1)
 	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
-		list, next, err = v.Extents(r.Inode().Content, r.Inode().Change, off, end, namespace.MaxExtents/2)
+		list, next, err = r.extentsAt(v, off, end, namespace.MaxExtents/2)
 		return err
 	})
 	if err != nil {

@@ -39,7 +39,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if f := co.Hooks.Propose.Load(); f != nil {
 		send = *f
 	}
-	r, err := send(ctx, id, data)
+	r, err := co.sendThawed(ctx, send, id, data)
 	if err != nil && cmd.Unstage != nil {
 		co.DeferUnstage(id, cmd.Unstage.Content)
 	}

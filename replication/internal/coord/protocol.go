@@ -48,7 +48,7 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 	if floor == 0 {
 		return co.Cluster.Unified()
 	}
-	if co.Cluster.Unified() { // later versions only add speed, so no write waits for them
+	if co.Cluster.Unified() { // no write needs a later version, so none waits for it
 		if co.floor.mu.TryLock() {
 			co.Background.Go(func() { co.raiseFloorAndUnlock(co.Background.Context(), floor) })
 		}
@@ -76,7 +76,7 @@ func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
 
 // nextFloor returns the highest version above the floor that all members support, or 0.
 func nextFloor(s *control.State) uint64 {
-	for _, version := range [...]uint64{namespace.DelegationProtocol, cluster.LeaseProtocol, namespace.UnifiedProtocol} {
+	for _, version := range [...]uint64{namespace.SnapshotProtocol, namespace.DelegationProtocol, cluster.LeaseProtocol, namespace.UnifiedProtocol} {
 		if s != nil && s.Floor.Version < version && s.AllSpeak(version) {
 			return version
 		}

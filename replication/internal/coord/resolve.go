@@ -59,6 +59,19 @@ func older(a, b namespace.TxID) bool {
 // permanently, and then the participants are finished. at is the partition where its intent was
 // found.
 func (co *Coordinator) ResolveTx(ctx context.Context, ref namespace.TxRef, at object.PartitionID) error {
+	return co.resolve(ctx, ref, at, co.resolveStarted)
+}
+
+// ResolveWhileFrozen is ResolveTx for the creator of a snapshot. It does not wait for the
+// transactions that finishing starts, because the freeze holds them up.
+func (co *Coordinator) ResolveWhileFrozen(ctx context.Context, ref namespace.TxRef, at object.PartitionID) error {
+	return co.resolve(ctx, ref, at, func(started []namespace.TxRef) {
+		co.Background.Go(func() { co.resolveStarted(started) })
+	})
+}
+
+// resolve implements ResolveTx, and passes the transactions that finishing starts to drive.
+func (co *Coordinator) resolve(ctx context.Context, ref namespace.TxRef, at object.PartitionID, drive func([]namespace.TxRef)) error {
 	var rec *namespace.Transaction
 	err := co.InView(ctx, ref.ID.First, func(v *namespace.View) (err error) {
 		rec, err = v.Tx(ref.ID)
@@ -81,7 +94,7 @@ func (co *Coordinator) ResolveTx(ctx context.Context, ref namespace.TxRef, at ob
 		_, err := co.Propose(ctx, at, &namespace.Command{Finish: &namespace.Finish{Tx: ref.ID, Committed: r.Outcome}})
 		return err
 	}
-	return co.finish(ctx, ref.ID, rec.Others, r.Outcome)
+	return co.finish(ctx, ref.ID, rec.Others, r.Outcome, drive)
 }
 
 // sendDeferred sends the deciding step stored in a transaction record. It reports whether the
@@ -99,7 +112,7 @@ func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transact
 	if err != nil {
 		return false, nil
 	}
-	return true, co.finish(ctx, rec.Ref.ID, rec.Others, true)
+	return true, co.finish(ctx, rec.Ref.ID, rec.Others, true, co.resolveStarted)
 }
 
 // resolveStarted completes the transactions that an entry started, before the client gets its

@@ -82,7 +82,7 @@ func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transactio
 	}
 	finish := func() {
 		defer cancel()
-		co.finish(ctx, ref.ID, others, true)
+		co.finish(ctx, ref.ID, others, true, co.resolveStarted)
 	}
 	if tx.FinishLazily {
 		co.Background.Go(finish)
@@ -145,12 +145,14 @@ func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, c
 		co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
 		return
 	}
-	co.finish(ctx, ref.ID, others, r.Outcome)
+	co.finish(ctx, ref.ID, others, r.Outcome, co.resolveStarted)
 }
 
 // finish completes or undoes every participant. The first goes last, because it holds the
-// transaction record.
-func (co *Coordinator) finish(ctx context.Context, id namespace.TxID, others []object.PartitionID, committed bool) error {
+// transaction record. drive gets the transactions that this starts.
+func (co *Coordinator) finish(
+	ctx context.Context, id namespace.TxID, others []object.PartitionID, committed bool, drive func([]namespace.TxRef),
+) error {
 	defer co.active.end(id)
 	for _, part := range append(others[:len(others):len(others)], id.First) {
 		r, err := co.Propose(ctx, part, &namespace.Command{Finish: &namespace.Finish{Tx: id, Committed: committed}})
@@ -158,7 +160,7 @@ func (co *Coordinator) finish(ctx context.Context, id namespace.TxID, others []o
 			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", id, "err", err)
 			return err
 		}
-		co.resolveStarted(r.Drive)
+		drive(r.Drive)
 	}
 	return nil
 }

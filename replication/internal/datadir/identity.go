@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 8 // the newest that this release supports
+	FormatNewest     = 9 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2 // would not keep versions
 	formatEncryption = 3 // would read encrypted content as plaintext
@@ -21,6 +21,7 @@ const (
 	formatUnified    = 6 // would replay a log of protocol 8 to a different state
 	formatJournal    = 7 // would not replay the chunk journal
 	formatClaims     = 8 // would replay deferred creates with other inode IDs
+	formatSnapshots  = 9 // would reclaim what snapshots keep
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -88,6 +89,8 @@ func (d *Dir) AllowsJournal() bool { return d.adopted >= formatJournal }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= namespace.SnapshotProtocol:
+		return formatSnapshots
 	case s.Floor.Version >= namespace.DelegationProtocol:
 		return formatClaims
 	case s.Floor.Version >= journalProtocol:

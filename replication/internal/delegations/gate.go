@@ -36,11 +36,11 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 	if err := svc.restart.await(ctx); err != nil {
 		return nil, errRecalling(id, err)
 	}
-	return svc.table.admit(ctx, id, func() change { return describe(r, entry) })
+	return svc.table.admit(ctx, id, func() change { return svc.describe(r, entry) })
 }
 
 // describe decodes an entry. One that cannot be decoded changes nothing.
-func describe(r access.Replica, entry []byte) change {
+func (svc *Service) describe(r access.Replica, entry []byte) change {
 	cmd, err := namespace.DecodeCommand(entry)
 	if err != nil {
 		return change{}
@@ -55,7 +55,39 @@ func describe(r access.Replica, entry []byte) change {
 		}
 		c.partial = !found
 	}
+	if cmd.Cut != nil && cmd.Cut.Recall {
+		c.footprint = claimedFor(r, cmd.Cut, svc.table.delegatedDirs(r.Group.ID()))
+	}
 	return c
+}
+
+// claimedFor returns the directories in which a mount may have deferred calls that a snapshot has to
+// include. One that cannot be read counts.
+func claimedFor(r access.Replica, op *namespace.CutOp, dirs []object.InodeID) []object.InodeID {
+	v, err := r.Machine.Local()
+	if err != nil {
+		return dirs
+	}
+	defer v.Close()
+	return slices.DeleteFunc(dirs, func(dir object.InodeID) bool {
+		claimed, err := v.ClaimedFor(op, dir)
+		return !claimed && err == nil
+	})
+}
+
+// delegatedDirs returns the delegated directories of a partition, once each.
+func (t *table) delegatedDirs(id object.PartitionID) (dirs []object.InodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.partitions[id].shares {
+		for ino, d := range s.byInode {
+			if ino == d.dir {
+				dirs = append(dirs, ino)
+			}
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }
 
 func errRecalling(id object.PartitionID, cause error) error {

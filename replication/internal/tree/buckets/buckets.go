@@ -3,6 +3,7 @@ package buckets
 
 import (
 	"context"
+	"maps"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -69,6 +70,7 @@ func (svc *Service) CreateRoot(
 	rec.Meta = map[string]string{paths.MetaOwner: o.Owner}
 	if compression != nil {
 		rec.Xattrs = map[string][]byte{content.AttrCompression: compression}
+		maps.Copy(rec.Xattrs, node.Xattrs)
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (r *namespace.Result, err error) {
 		ino, err = svc.Dentries.MakeDir(ctx, mut, object.RootInode, name, rec, svc.Coord.RandomPartition(), 0, true)

@@ -28,7 +28,7 @@ func (ed *Editor) Link(
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			rec = prepared[0].Inode
 			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: dir, Name: name, Inode: ino,
-				Type: rec.Type, Mount: mount}}
+				Type: rec.Type, Mount: mount, From: rec.Home()}}
 		},
 	})
 	if err == nil && !r.Recalled {

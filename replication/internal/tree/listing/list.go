@@ -28,20 +28,9 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 	if err != nil {
 		return types.ListPage{}, err
 	}
-	if o.Limit <= 0 {
-		o.Limit = types.DefaultListLimit
-	}
-	o.Limit = min(o.Limit, types.MaxListLimit)
-	from := o.Prefix
-	if o.After != "" && o.After >= o.Prefix {
-		from = o.After + "\x00"
-		if o.Delimiter != "" && strings.HasPrefix(o.After, o.Prefix) && strings.HasSuffix(o.After, o.Delimiter) &&
-			len(o.After) >= len(o.Prefix)+len(o.Delimiter) &&
-			strings.Index(o.After[len(o.Prefix):], o.Delimiter) == len(o.After)-len(o.Prefix)-len(o.Delimiter) {
-			if from = successor(o.After); from == "" { // skip everything under the common prefix
-				return types.ListPage{}, nil
-			}
-		}
+	from, ok := beginPage(&o)
+	if !ok {
+		return types.ListPage{}, nil
 	}
 	var page types.ListPage
 	snap, firstAttempt := newSnapshot(svc), true
@@ -70,8 +59,51 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 	return page, nil
 }
 
+// beginPage completes the options, and returns the first key that the page may have, if there is one.
+func beginPage(o *types.ListOptions) (from string, ok bool) {
+	if o.Limit <= 0 {
+		o.Limit = types.DefaultListLimit
+	}
+	o.Limit = min(o.Limit, types.MaxListLimit)
+	if o.After == "" || o.After < o.Prefix {
+		return o.Prefix, true
+	}
+	if o.Delimiter != "" && strings.HasPrefix(o.After, o.Prefix) && strings.HasSuffix(o.After, o.Delimiter) &&
+		len(o.After) >= len(o.Prefix)+len(o.Delimiter) &&
+		strings.Index(o.After[len(o.Prefix):], o.Delimiter) == len(o.After)-len(o.Prefix)-len(o.Delimiter) {
+		from = successor(o.After) // skip everything under the common prefix
+		return from, from != ""
+	}
+	return o.After + "\x00", true
+}
+
+// DirReader returns up to limit entries of a directory whose stored names are >= from, with Attr.
+type DirReader func(ctx context.Context, dir object.InodeID, from string, limit int) ([]object.DirEntry, error)
+
+// ListImmutable is List for a tree that does not change.
+func ListImmutable(ctx context.Context, bucket string, root object.InodeID, o types.ListOptions, read DirReader) (types.ListPage, error) {
+	from, ok := beginPage(&o)
+	if !ok {
+		return types.ListPage{}, nil
+	}
+	l := &lister{immutable: read, ctx: ctx, bucket: bucket, o: o, from: from}
+	err := l.walk(root, "", nil, pageEnd{})
+	return l.page, err
+}
+
+// StoredName returns the name by which an entry sorts: a directory's ends in "/".
+func StoredName(e object.DirEntry) string {
+	if e.Type == object.TypeDirectory {
+		return e.Name + "/"
+	}
+	return e.Name
+}
+
 type lister struct {
-	svc    *Service
+	// Either svc or immutable reads the directories.
+	svc       *Service
+	immutable DirReader
+
 	ctx    context.Context
 	bucket string
 	o      types.ListOptions
@@ -119,7 +151,7 @@ func (l *lister) validate(firstAttempt bool) error {
 // walk lists a directory whose keys all begin with base. fromParent is its inode as read with its
 // parent's entries, or nil at the top. before is the end of the page without this directory.
 func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode, before pageEnd) error {
-	start, ok := l.startIn(base)
+	start, ok := StartIn(base, l.from)
 	if ok && start == "" && l.grouped(base) {
 		last, i := l.last, l.snap.numDirs()
 		defer func() {
@@ -133,42 +165,56 @@ func (l *lister) walk(dir object.InodeID, base string, fromParent *object.Inode,
 		// a rename could move a name across the cursor. Pages above DefaultListLimit take several
 		// reads, because each level of the walk holds one batch in memory.
 		batch := min(max(l.o.Limit-len(l.page.Objects)-len(l.page.Prefixes)+1, minBatch), types.DefaultListLimit+1)
-		if l.snap != nil && fromParent != nil {
-			l.svc.Coord.BetweenReads()
-		}
-		since := l.snap.tick()
-		at, entries, stored, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
-		if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
-			if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
-				return coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
-			}
-		}
-		if object.IsKind(err, object.KindStale) {
-			l.snap.addDeleted(dir, before)
-			return nil
-		}
+		entries, err := l.read(dir, base, start, batch, fromParent, before)
 		if err != nil {
 			return err
 		}
-		l.snap.addDir(at, fromParent, since, before)
 		if l.page.Objects == nil && len(entries) > minBatch {
 			l.page.Objects = make([]types.Object, 0, len(entries))
 		}
-		for i, e := range entries {
-			if more, err := l.entry(base+stored[i], e); err != nil || !more || l.full {
+		for _, e := range entries {
+			if more, err := l.entry(base+StoredName(e), e); err != nil || !more || l.full {
 				return err
 			}
 		}
 		if len(entries) < batch {
 			return nil
 		}
-		next := stored[len(stored)-1] + "\x00"
-		if start, ok = l.startIn(base); start < next {
+		next := StoredName(entries[len(entries)-1]) + "\x00"
+		if start, ok = StartIn(base, l.from); start < next {
 			start = next
 		}
 		before = l.end()
 	}
 	return nil
+}
+
+// read returns a batch of a directory's entries, or none if it was deleted. See walk.
+func (l *lister) read(
+	dir object.InodeID, base, start string, batch int, fromParent *object.Inode, before pageEnd,
+) ([]object.DirEntry, error) {
+	if l.immutable != nil {
+		return l.immutable(l.ctx, dir, start, batch)
+	}
+	if l.snap != nil && fromParent != nil {
+		l.svc.Coord.BetweenReads()
+	}
+	since := l.snap.tick()
+	at, entries, _, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
+	if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
+		if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
+			return nil, coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
+		}
+	}
+	if object.IsKind(err, object.KindStale) {
+		l.snap.addDeleted(dir, before)
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.snap.addDir(at, fromParent, since, before)
+	return entries, nil
 }
 
 // resolverFor returns the resolver that reads the directory whose keys begin with base. An earlier
@@ -187,13 +233,13 @@ func (l *lister) grouped(base string) bool {
 	return ok && l.o.Delimiter != "" && strings.Contains(rest, l.o.Delimiter)
 }
 
-// startIn returns the stored name at which to start in a directory, or false if the cursor is past
-// all of it.
-func (l *lister) startIn(base string) (string, bool) {
-	if l.from <= base {
+// StartIn returns the stored name at which a walk from a key starts in the directory whose keys begin
+// with base, or false if that key is past all of it.
+func StartIn(base, from string) (string, bool) {
+	if from <= base {
 		return "", true
 	}
-	rel, below := strings.CutPrefix(l.from, base)
+	rel, below := strings.CutPrefix(from, base)
 	if !below {
 		return "", false
 	}

@@ -22,15 +22,29 @@ import (
 func (svc *Service) Copy(
 	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
 ) (types.Object, error) {
-	ino, err := svc.copyObject(ctx, mut, bucket, key, newBucket, newKey, o)
+	open := func() (*content.Reader, error) { return svc.Versions.OpenVersion(ctx, bucket, key, o.Version) }
+	ino, err := svc.copyObject(ctx, mut, open, key, newBucket, newKey, bucket == newBucket && key == newKey, o)
 	if err != nil {
 		return types.Object{}, object.WithOp(err, "copy", bucket, key)
 	}
 	return types.Object{Bucket: newBucket, Key: newKey, Inode: ino}, nil
 }
 
+// CopyFrom is Copy for a source outside the live tree, which open returns.
+func (svc *Service) CopyFrom(
+	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, o types.CopyOptions,
+) (types.Object, error) {
+	ino, err := svc.copyObject(ctx, mut, open, key, newBucket, newKey, false, o)
+	if err != nil {
+		return types.Object{}, object.WithOp(err, "copy", newBucket, newKey)
+	}
+	return types.Object{Bucket: newBucket, Key: newKey, Inode: ino}, nil
+}
+
+// copyObject implements Copy. sameKey means that the source is at the destination.
 func (svc *Service) copyObject(
-	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
+	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, sameKey bool,
+	o types.CopyOptions,
 ) (_ *object.Inode, failed error) {
 	mut.Event = notices.EventCopy
 	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, o.RawKey); err != nil {
@@ -42,7 +56,7 @@ func (svc *Service) copyObject(
 		}
 		return coord.InodeOf(r, err) // the source may have been deleted since
 	}
-	r, err := svc.Versions.OpenVersion(ctx, bucket, key, o.Version)
+	r, err := open()
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
@@ -51,7 +65,6 @@ func (svc *Service) copyObject(
 	if err := checkConditions(o.SourceCond, src); err != nil {
 		return nil, err
 	}
-	sameKey := bucket == newBucket && key == newKey
 	if sameKey && o.Version == "" && o.Cond.Version == 0 { // do not overwrite a concurrent write
 		o.Cond.Version = src.Version
 		defer func() {

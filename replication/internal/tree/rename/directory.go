@@ -114,7 +114,10 @@ func (svc *Service) moveDir(
 		Epoch:        rec.Epoch,
 		BeforeDecide: func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e) },
 		KeepsRecord:  true,
-		Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} },
+		Decide: func(prepared []*namespace.Result) *namespace.Decide {
+			put.From = prepared[0].From
+			return &namespace.Decide{PutDentry: put}
+		},
 	})
 	// A replayed move is finished by the earlier attempt, or by the record's next owner. The name
 	// may refer to another directory by now.

@@ -200,7 +200,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		Decider:    dstPart,
 		Epoch:      rn.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
-			put.Was, put.WasIn = prepared[0].Scheme, prepared[0].Bucket
+			put.Was, put.WasIn, put.From = prepared[0].Scheme, prepared[0].Bucket, prepared[0].From
 			return &namespace.Decide{PutDentry: put}
 		},
 	})

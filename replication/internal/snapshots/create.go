@@ -1,0 +1,225 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// freezeTimeout is the longest pause of a writer in the first attempt. It doubles with each
+	// attempt that a writer ends, up to maxAttempts.
+	freezeTimeout = 750 * time.Millisecond
+	maxAttempts   = 4
+	// pendingGrace is how long another creation may run before it is presumed dead.
+	pendingGrace = 10 * time.Second
+)
+
+// errCrossed ends an attempt that has to be repeated as a wide one.
+var errCrossed = errors.New("files of another bucket may have entered this one")
+
+// Create takes a snapshot. An empty name stands for the time.
+func (svc *Service) Create(ctx context.Context, mut coord.Mutation, bucket, name string) (types.Snapshot, error) {
+	s, err := svc.createNamed(ctx, mut, bucket, name)
+	return s, object.WithOp(err, "create snapshot", bucket, "")
+}
+
+func (svc *Service) createNamed(ctx context.Context, mut coord.Mutation, bucket, name string) (types.Snapshot, error) {
+	if err := checkName(name); err != nil && name != "" {
+		return types.Snapshot{}, err
+	}
+	_, root, err := svc.Paths.Root(ctx, bucket)
+	if err != nil {
+		return types.Snapshot{}, err
+	}
+	if err := svc.Coord.RequireProtocol(ctx, namespace.SnapshotProtocol); err != nil {
+		return types.Snapshot{}, err
+	}
+	c := &creation{Service: svc, bucket: bucket, root: root, name: name}
+	rec, err := c.run(ctx, mut)
+	return describe(bucket, root, rec), err
+}
+
+// creation is the state of one Create across its attempts.
+type creation struct {
+	*Service
+	bucket    string
+	root      object.InodeID
+	name      string
+	scheduled bool
+
+	pending uint64 // the ID of the latest attempt
+	wide    bool
+}
+
+func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.SnapshotRec, error) {
+	r, err := c.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		rec, err := c.cutWithRetries(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return c.Coord.Commit(ctx, mut, object.Control, &namespace.Command{Catalog: &namespace.CatalogOp{Bucket: c.root, Commit: &rec}})
+	})
+	if c.pending != 0 && (err != nil || r.Snapshot == nil || r.Snapshot.ID != c.pending) {
+		c.abort(c.root, c.pending)
+	}
+	if err != nil {
+		return namespace.SnapshotRec{}, err
+	}
+	if r.Snapshot == nil {
+		return namespace.SnapshotRec{}, object.Errorf(object.KindInvalid, "the idempotency token was used for another request")
+	}
+	return *r.Snapshot, nil
+}
+
+// abort gives up a pending snapshot, unless it was committed.
+func (svc *Service) abort(root object.InodeID, id uint64) {
+	ctx, cancel := svc.Background.Detached()
+	defer cancel()
+	_, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{Catalog: &namespace.CatalogOp{Bucket: root, Abort: id}})
+	svc.Background.LogFailure("aborting a snapshot", err)
+}
+
+func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRec, err error) {
+	for attempt := 0; ; {
+		if err := c.begin(ctx); err != nil {
+			return rec, notCreated(err)
+		}
+		rec, err = c.cut(ctx, freezeTimeout<<attempt)
+		switch {
+		case errors.Is(err, errCrossed):
+			c.wide = true
+		case object.IsKind(err, object.KindConflict) && attempt+1 < maxAttempts:
+			attempt++
+		default:
+			return rec, notCreated(err)
+		}
+	}
+}
+
+// notCreated makes the failure of a step before the commit a certain one.
+func notCreated(err error) error {
+	if object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindConflict) {
+		return object.Errorf(object.KindUnavailable, "no snapshot was created, because a partition did not respond in time: try again: %w", err)
+	}
+	return err
+}
+
+// begin allocates the attempt's ID, once no other creation in the bucket is running.
+func (c *creation) begin(ctx context.Context) error {
+	begin := &namespace.BeginSnapshot{Nonce: types.RandomID(), Name: c.name, Supersedes: c.pending}
+	var other uint64
+	var since time.Time
+	for {
+		r, err := c.Coord.Apply(ctx, object.Control, &namespace.Command{Named: bucketNamed(c.bucket, c.root),
+			Catalog: &namespace.CatalogOp{Bucket: c.root, Begin: begin}})
+		if err == nil {
+			c.pending = r.Snapshot.ID
+			return nil
+		}
+		if !object.IsKind(err, object.KindBusy) || r == nil || r.Snapshot == nil {
+			return err
+		}
+		if other != r.Snapshot.ID {
+			other, since = r.Snapshot.ID, time.Now()
+		} else if time.Since(since) > pendingGrace {
+			begin.Supersedes = other
+		}
+		if err := background.Backoff(ctx, 6); err != nil {
+			return err
+		}
+	}
+}
+
+// cut makes the attempt's cut in every partition, and returns the record to commit.
+func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespace.SnapshotRec, err error) {
+	earlier, _, err := c.records(ctx, c.root)
+	if err != nil {
+		return rec, err
+	}
+	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
+	wide := c.wide || base == 0
+	err = c.eachPartition(func(id object.PartitionID) error {
+		_, err := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
+		return err
+	})
+	if err != nil {
+		return rec, err
+	}
+
+	// Writers are waiting from here on, so the caller cannot interrupt the thaw.
+	ctx, cancel := c.Background.Detached()
+	defer cancel()
+	frozen := make([]namespace.FreezeResult, len(c.Coord.Partitions))
+	err = c.eachPartition(func(id object.PartitionID) error {
+		return c.freeze(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Freeze: &namespace.Freeze{Base: base, Timeout: timeout}}, &frozen[id])
+	})
+	now := c.Cluster.Now()
+	walking := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Walking })
+	crossed := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Crossed })
+	if err == nil && !wide && (walking || crossed) {
+		err = errCrossed
+	}
+	thawErr := c.eachPartition(func(id object.PartitionID) error {
+		if frozen[id].Index == 0 {
+			return nil
+		}
+		_, thawErr := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{Index: frozen[id].Index, Cut: err == nil}})
+		return thawErr
+	})
+	if err == nil {
+		err = thawErr
+	}
+	rec = namespace.SnapshotRec{ID: ref.ID, Name: c.name, Created: now.UnixNano(), Scheduled: c.scheduled, Wide: wide, Mixed: walking}
+	if rec.Name == "" {
+		rec.Name = freeName(earlier, now)
+	}
+	return rec, err
+}
+
+// freeze freezes a partition, and resolves the renames that have intents there.
+func (c *creation) freeze(ctx context.Context, id object.PartitionID, op namespace.CutOp, result *namespace.FreezeResult) error {
+	for {
+		r, err := c.changeCut(ctx, id, op)
+		if err != nil {
+			return err
+		}
+		if *result = *r.Freeze; len(result.Renames) == 0 {
+			return nil
+		}
+		for _, tx := range result.Renames {
+			if err := c.Coord.ResolveWhileFrozen(ctx, tx, id); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// baseOf returns the latest snapshot that a narrow one can build on, or 0.
+func baseOf(list []namespace.SnapshotRec) uint64 {
+	for _, rec := range slices.Backward(list) {
+		if !rec.Wide && !rec.Mixed {
+			return rec.ID
+		}
+	}
+	return 0
+}
+
+// freeName returns an unused name for a snapshot of that time.
+func freeName(list []namespace.SnapshotRec, at time.Time) string {
+	stem := at.UTC().Format("20060102T150405Z")
+	for n, name := 2, stem; ; n++ {
+		if !slices.ContainsFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Name == name }) {
+			return name
+		}
+		name = fmt.Sprintf("%s-%d", stem, n)
+	}
+}

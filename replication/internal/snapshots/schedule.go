@@ -1,0 +1,110 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxScheduled bounds a schedule. It leaves some of namespace.MaxSnapshots for other snapshots.
+const maxScheduled = 1000
+
+// Schedule returns a bucket's schedule.
+func (svc *Service) Schedule(ctx context.Context, bucket string) (s types.SnapshotSchedule, err error) {
+	err = svc.inCatalog(ctx, bucket, func(v *namespace.View, root object.InodeID) error {
+		cat, err := v.Catalog(root)
+		s = cat.Schedule
+		return err
+	})
+	return s, object.WithOp(err, "get snapshot schedule", bucket, "")
+}
+
+// SetSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
+func (svc *Service) SetSchedule(ctx context.Context, mut coord.Mutation, bucket string, s types.SnapshotSchedule) error {
+	if min(s.Hourly, s.Daily, s.Weekly) < 0 || max(s.Hourly, s.Daily, s.Weekly, s.Hourly+s.Daily+s.Weekly) > maxScheduled {
+		return object.Errorf(object.KindInvalid, "a schedule keeps from 0 to %d hourly, daily and weekly snapshots in total", maxScheduled)
+	}
+	_, root, err := svc.Paths.Root(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.RequireProtocol(ctx, namespace.SnapshotProtocol)
+	}
+	if err == nil {
+		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+			return svc.Coord.Commit(ctx, mut, object.Control, &namespace.Command{Named: bucketNamed(bucket, root),
+				Catalog: &namespace.CatalogOp{Bucket: root, Schedule: &s}})
+		})
+	}
+	return object.WithOp(err, "set snapshot schedule", bucket, "")
+}
+
+// tier is one line of a schedule: it keeps the first snapshot of each of the last periods that have
+// one. Truncating a time gives periods that begin on the hour, at midnight and on Monday, in UTC.
+type tier struct {
+	period time.Duration
+	keep   int
+}
+
+// tiersOf returns the tiers that keep anything, the shortest period first.
+func tiersOf(s namespace.Schedule) []tier {
+	all := []tier{{time.Hour, s.Hourly}, {24 * time.Hour, s.Daily}, {7 * 24 * time.Hour, s.Weekly}}
+	return slices.DeleteFunc(all, func(t tier) bool { return t.keep == 0 })
+}
+
+func (t tier) periodOf(unixNano int64) int64 { return time.Unix(0, unixNano).Truncate(t.period).Unix() }
+
+// isDue reports whether the schedule lacks a snapshot of the current period.
+func isDue(s namespace.Schedule, list []namespace.SnapshotRec, now time.Time) bool {
+	tiers := tiersOf(s)
+	return len(tiers) > 0 && !slices.ContainsFunc(list, func(rec namespace.SnapshotRec) bool {
+		return rec.Scheduled && tiers[0].periodOf(rec.Created) == tiers[0].periodOf(now.UnixNano())
+	})
+}
+
+// expired returns the scheduled snapshots that no tier keeps. The list is oldest first. Only newer
+// snapshots displace older ones, so a clock that jumps or a long outage expires none.
+func expired(s namespace.Schedule, list []namespace.SnapshotRec) []namespace.SnapshotRec {
+	tiers := tiersOf(s)
+	if len(tiers) == 0 {
+		return nil
+	}
+	list = slices.DeleteFunc(slices.Clone(list), func(rec namespace.SnapshotRec) bool { return !rec.Scheduled })
+	kept := map[uint64]bool{}
+	for _, t := range tiers {
+		for i, rec := range slices.Backward(list) {
+			if t.keep > 0 && (i == 0 || t.periodOf(list[i-1].Created) != t.periodOf(rec.Created)) {
+				kept[rec.ID] = true
+				t.keep--
+			}
+		}
+	}
+	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return kept[rec.ID] })
+}
+
+// followSchedule creates the snapshot that is due, and deletes those that have expired.
+func (svc *Service) followSchedule(ctx context.Context, cat namespace.Catalog, list []namespace.SnapshotRec) error {
+	var failed error
+	if now := svc.Cluster.Now(); isDue(cat.Schedule, list, now) {
+		bucket, err := svc.Paths.BucketAt(ctx, cat.Bucket)
+		if err != nil {
+			return types.IgnoreStale(err)
+		}
+		// The name keeps a second leader from taking another.
+		c := &creation{Service: svc, bucket: bucket, root: cat.Bucket, name: now.UTC().Format("auto-20060102T15Z"), scheduled: true}
+		rec, err := c.run(ctx, coord.Mutation{})
+		if failed = object.WithOp(err, "create snapshot", bucket, ""); err == nil {
+			list = append(list, rec)
+		}
+	}
+	for _, rec := range expired(cat.Schedule, list) {
+		err := svc.changeCatalog(ctx, coord.Mutation{}, &namespace.CatalogOp{Bucket: cat.Bucket, Delete: &rec})
+		if err := types.IgnoreNotFound(err); err != nil {
+			return err
+		}
+	}
+	return failed
+}

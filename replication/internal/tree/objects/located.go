@@ -1,0 +1,48 @@
+package objects
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// These operations serve a caller that walks directories itself. They observe the bucket's quota,
+// versioning and webhook, but create and remove no directory.
+
+// PutShared stores a new inode with exactly the attributes of node, which shares the content of r.
+func (svc *Service) PutShared(ctx context.Context, p *paths.Location, node object.Inode, r *content.Reader) (*object.Inode, error) {
+	return coord.InodeOf(svc.Coord.Idempotent(ctx, coord.Mutation{Event: notices.EventCopy}, func(mut coord.Mutation) (_ *namespace.Result, err error) {
+		var body namespace.Body
+		if node.Type == object.TypeRegular {
+			if body, err = svc.Content.Share(ctx, []*content.Reader{r}, p.Dir.Partition()); err != nil {
+				return nil, err
+			}
+		}
+		return svc.PutStaged(ctx, mut, p, PutAt(namespace.Put{Node: node}, p, body))
+	}))
+}
+
+// LinkAt gives an inode a free name.
+func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.InodeID) error {
+	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
+		mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, ino, object.TypeRegular)
+		return svc.Dentries.Link(ctx, mut, ino, p.Dir, p.Name, 0, false)
+	})
+	return err
+}
+
+// DeleteAt removes a file, or the empty directory dir if that is not 0.
+func (svc *Service) DeleteAt(ctx context.Context, p *paths.Location, dir object.InodeID) error {
+	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
+		if dir == 0 {
+			return svc.deleteFile(ctx, mut, p, namespace.Cond{})
+		}
+		return svc.Dentries.RemoveDir(ctx, svc.Notices.ForRemoval(mut, p.Bucket, p.Key), p.Dir, p.Name, dir, 0, nil, false)
+	})
+	return err
+}

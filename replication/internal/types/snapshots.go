@@ -1,0 +1,73 @@
+package types
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Snapshot describes a read-only state of a whole bucket.
+type Snapshot struct {
+	Bucket, Name string
+	// ID is never reused, and rises with each snapshot.
+	ID        uint64
+	Root      object.InodeID // the bucket's root directory
+	Created   time.Time
+	Scheduled bool // the schedule created it, and will delete it
+}
+
+// SnapshotSchedule says how many hourly, daily and weekly snapshots a bucket keeps.
+type SnapshotSchedule = namespace.Schedule
+
+// ChangeKind says how a key differs between two states of a bucket.
+type ChangeKind string
+
+// The kinds of changes.
+const (
+	ChangeAdded    ChangeKind = "added"
+	ChangeRemoved  ChangeKind = "removed"
+	ChangeModified ChangeKind = "modified" // in content or attributes
+)
+
+// Change is one difference between two states of a bucket. A directory's key ends in "/".
+type Change struct {
+	Key      string
+	Kind     ChangeKind
+	Old, New *object.Inode // nil on the side that lacks the key
+}
+
+// DiffOptions select a page of changes.
+type DiffOptions struct {
+	Prefix string
+	After  string // the Next of the previous page
+	Limit  int    // 1..MaxListLimit; 0: DefaultListLimit
+}
+
+// DiffPage is a page of changes in key order. It may be empty although more follow: check Next.
+type DiffPage struct {
+	Changes []Change
+	Next    string // "" on the last page
+}
+
+// RestoreOptions are the options of restoring from a snapshot.
+type RestoreOptions struct {
+	// Path is the file or directory to restore; "" is the whole bucket.
+	Path string
+	// As names a new bucket to restore into, and Owner its owner. "" restores in place.
+	As, Owner string
+	// KeepNew spares the files that the snapshot lacks, which are otherwise deleted.
+	KeepNew bool
+	// Allow, if set, is called before a key is written or deleted. An error skips that key, which
+	// counts as failed. Calls may be concurrent.
+	Allow func(key string, deletes bool) error
+	// Edit, if set, changes the snapshot's attributes before they are compared and restored.
+	Edit func(*object.Inode)
+	// Progress, if set, is called after each key. Calls do not overlap.
+	Progress func(RestoreProgress)
+}
+
+// RestoreProgress counts the files and directories that a restore has handled.
+type RestoreProgress struct {
+	Restored, Deleted, Unchanged, Failed int64
+}

@@ -1,0 +1,214 @@
+package namespace
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The catalog, in the control group, says which snapshots exist. Their data is in the cuts of the
+// other partitions. See ../internal/snapshots/DESIGN.md.
+
+// SnapshotProtocol is the version of the node protocol that introduced snapshots.
+const SnapshotProtocol = 11
+
+// MaxSnapshots is the most snapshots that one bucket can have.
+const MaxSnapshots = 1024
+
+// SnapshotRec is a snapshot's entry in the catalog.
+type SnapshotRec struct {
+	ID        uint64 `cbor:"1,keyasint"` // the index of the entry that began it
+	Name      string `cbor:"2,keyasint"`
+	Created   int64  `cbor:"3,keyasint"`
+	Scheduled bool   `cbor:"4,keyasint,omitempty"`
+	// Wide means that its cuts preserve every bucket, because its tree has not been surveyed.
+	Wide bool `cbor:"5,keyasint,omitempty"`
+	// Mixed means that its directories may have belonged to other buckets, so it cannot be the base
+	// of another snapshot.
+	Mixed bool `cbor:"6,keyasint,omitempty"`
+}
+
+// Schedule says how many scheduled snapshots a bucket keeps. Zero is no schedule.
+type Schedule struct {
+	Hourly int `cbor:"1,keyasint,omitempty"`
+	Daily  int `cbor:"2,keyasint,omitempty"`
+	Weekly int `cbor:"3,keyasint,omitempty"`
+}
+
+// Catalog is the header of a bucket's snapshots.
+type Catalog struct {
+	Bucket   object.InodeID `cbor:"-"`
+	Count    int            `cbor:"1,keyasint,omitempty"`
+	Schedule Schedule       `cbor:"2,keyasint,omitzero"`
+	// Pending is the ID of the snapshot that is being created, and Nonce identifies its Begin.
+	Pending uint64      `cbor:"3,keyasint,omitempty"`
+	Nonce   object.TxID `cbor:"4,keyasint,omitzero"`
+}
+
+// CatalogOp changes one bucket's catalog. Exactly one operation is set. Since SnapshotProtocol.
+type CatalogOp struct {
+	Bucket object.InodeID `cbor:"1,keyasint"`
+
+	Begin  *BeginSnapshot `cbor:"10,keyasint,omitempty"`
+	Commit *SnapshotRec   `cbor:"11,keyasint,omitempty"`
+	Abort  uint64         `cbor:"12,keyasint,omitempty"` // the pending snapshot, if it has this ID
+	// Delete names a snapshot. An ID other than 0 is a condition.
+	Delete *SnapshotRec `cbor:"13,keyasint,omitempty"`
+	// Surveyed clears Wide in the snapshot of that name and ID, and may set Mixed.
+	Surveyed *SnapshotRec `cbor:"14,keyasint,omitempty"`
+	Schedule *Schedule    `cbor:"15,keyasint,omitempty"`
+}
+
+// BeginSnapshot allocates a snapshot's ID. While another is pending it fails with KindBusy and that
+// one's ID, unless it supersedes it.
+type BeginSnapshot struct {
+	Nonce      object.TxID `cbor:"1,keyasint"`
+	Name       string      `cbor:"2,keyasint,omitempty"` // checked early, if it is known
+	Supersedes uint64      `cbor:"3,keyasint,omitempty"`
+}
+
+func catalogKey(bucket object.InodeID) []byte { return be64([]byte{keyCatalog}, uint64(bucket)) }
+
+func snapshotKey(bucket object.InodeID, name string) []byte {
+	return append(be64([]byte{keySnapshot}, uint64(bucket)), name...)
+}
+
+func (s *state) changeCatalog(c *CatalogOp) *Result {
+	if s.part != object.Control {
+		return failf(object.KindInvalid, "partition %d has no catalog of snapshots", s.part)
+	}
+	var cat Catalog
+	s.load(catalogKey(c.Bucket), &cat)
+	r := &Result{}
+	switch {
+	case c.Begin != nil:
+		r = s.beginSnapshot(c.Bucket, &cat, c.Begin)
+	case c.Commit != nil:
+		r = s.commitSnapshot(c.Bucket, &cat, c.Commit)
+	case c.Abort != 0 && c.Abort == cat.Pending:
+		cat.Pending, cat.Nonce = 0, object.TxID{}
+		s.catalogs = append(s.catalogs, c.Bucket)
+	case c.Delete != nil:
+		r = s.deleteSnapshot(c.Bucket, &cat, c.Delete)
+	case c.Surveyed != nil:
+		s.surveyed(c.Bucket, c.Surveyed)
+	case c.Schedule != nil:
+		cat.Schedule = *c.Schedule
+		s.catalogs = append(s.catalogs, c.Bucket)
+	}
+	if cat == (Catalog{}) {
+		s.drop(catalogKey(c.Bucket))
+	} else {
+		s.store(catalogKey(c.Bucket), &cat)
+	}
+	return r
+}
+
+func (s *state) beginSnapshot(bucket object.InodeID, cat *Catalog, c *BeginSnapshot) *Result {
+	switch {
+	case cat.Pending != 0 && cat.Nonce == c.Nonce:
+		return &Result{Snapshot: &SnapshotRec{ID: cat.Pending}}
+	case cat.Pending != 0 && cat.Pending != c.Supersedes:
+		r := failf(object.KindBusy, "another snapshot of the bucket is being created: try again")
+		r.Snapshot = &SnapshotRec{ID: cat.Pending}
+		return r
+	case cat.Count >= MaxSnapshots:
+		return failf(object.KindQuota, "the bucket has reached its limit of %d snapshots: delete one first", MaxSnapshots)
+	case s.has(snapshotKey(bucket, c.Name)):
+		return snapshotExists(c.Name)
+	case cat.Pending != 0:
+		s.catalogs = append(s.catalogs, bucket)
+	}
+	cat.Pending, cat.Nonce = s.index, c.Nonce
+	return &Result{Snapshot: &SnapshotRec{ID: s.index}}
+}
+
+func snapshotExists(name string) *Result {
+	return failf(object.KindExists, "the bucket already has a snapshot named %s", name)
+}
+
+func (s *state) commitSnapshot(bucket object.InodeID, cat *Catalog, rec *SnapshotRec) *Result {
+	switch {
+	case cat.Pending != rec.ID:
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the snapshot took too long, and was aborted", Again: true}
+	case s.has(snapshotKey(bucket, rec.Name)):
+		return snapshotExists(rec.Name)
+	case rec.Wide:
+		s.catalogs = append(s.catalogs, bucket)
+	}
+	cat.Count, cat.Pending, cat.Nonce = cat.Count+1, 0, object.TxID{}
+	s.store(snapshotKey(bucket, rec.Name), rec)
+	return &Result{Snapshot: rec}
+}
+
+func (s *state) deleteSnapshot(bucket object.InodeID, cat *Catalog, c *SnapshotRec) *Result {
+	var rec SnapshotRec
+	if !s.load(snapshotKey(bucket, c.Name), &rec) || c.ID != 0 && c.ID != rec.ID {
+		return failf(object.KindNotFound, "the bucket has no snapshot named %s", c.Name)
+	}
+	cat.Count--
+	s.drop(snapshotKey(bucket, c.Name))
+	s.catalogs = append(s.catalogs, bucket)
+	return &Result{}
+}
+
+func (s *state) surveyed(bucket object.InodeID, c *SnapshotRec) {
+	var rec SnapshotRec
+	if s.load(snapshotKey(bucket, c.Name), &rec) && rec.ID == c.ID {
+		rec.Wide, rec.Mixed = false, rec.Mixed || c.Mixed
+		s.store(snapshotKey(bucket, c.Name), &rec)
+		s.catalogs = append(s.catalogs, bucket)
+	}
+}
+
+// dropCatalog ends the schedule of a bucket that is being deleted, or refuses the deletion.
+func (s *state) dropCatalog(bucket object.InodeID) *Result {
+	var cat Catalog
+	switch {
+	case !s.load(catalogKey(bucket), &cat):
+	case cat.Count > 0:
+		return failf(object.KindNotEmpty, "the bucket has snapshots: delete them first, with \"bucketdb snapshot rm\"")
+	default:
+		s.drop(catalogKey(bucket))
+		s.catalogs = append(s.catalogs, bucket)
+	}
+	return nil
+}
+
+// Catalog returns the header of a bucket's snapshots. It is zero if there is none.
+func (v *View) Catalog(bucket object.InodeID) (cat Catalog, err error) {
+	_, err = v.load(catalogKey(bucket), &cat)
+	cat.Bucket = bucket
+	return cat, err
+}
+
+// Catalogs returns the headers of all buckets that have one.
+func (v *View) Catalogs() (list []Catalog, err error) {
+	err = eachRecord(v.snap, []byte{keyCatalog}, func(key []byte, cat *Catalog) bool {
+		cat.Bucket = object.InodeID(binary.BigEndian.Uint64(key[1:]))
+		list = append(list, *cat)
+		return true
+	})
+	return list, err
+}
+
+// SnapshotNamed returns a snapshot's record, or KindNotFound.
+func (v *View) SnapshotNamed(bucket object.InodeID, name string) (rec SnapshotRec, err error) {
+	found, err := v.load(snapshotKey(bucket, name), &rec)
+	if err == nil && !found {
+		err = object.Errorf(object.KindNotFound, "the bucket has no snapshot named %s", name)
+	}
+	return rec, err
+}
+
+// Snapshots returns a bucket's snapshots, oldest first.
+func (v *View) Snapshots(bucket object.InodeID) (list []SnapshotRec, err error) {
+	err = eachRecord(v.snap, snapshotKey(bucket, ""), func(_ []byte, rec *SnapshotRec) bool {
+		list = append(list, *rec)
+		return true
+	})
+	slices.SortFunc(list, func(a, b SnapshotRec) int { return cmp.Compare(a.ID, b.ID) })
+	return list, err
+}

@@ -1,0 +1,110 @@
+package namespace
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file decides which buckets' cuts preserve an inode.
+
+// coverRec is what every change needs to know of a bucket's cuts. It exists while the bucket has a
+// cut or a freeze in the partition.
+type coverRec struct {
+	Latest cutRef `cbor:"1,keyasint,omitzero"`
+	Wide   int    `cbor:"2,keyasint,omitempty"` // the number of wide cuts
+	Frozen Frozen `cbor:"3,keyasint,omitzero"`
+	// Crossed is the last entry that may have given an inode of another bucket a name in this one.
+	Crossed uint64 `cbor:"4,keyasint,omitempty"`
+}
+
+// coverage has all coverRecs of a partition. It is immutable, so a discarded batch leaves no trace.
+type coverage struct {
+	of     map[object.InodeID]coverRec
+	wide   []object.InodeID // the buckets with wide cuts, in order
+	frozen []Frozen         // by bucket
+}
+
+func newCoverage(of map[object.InodeID]coverRec) *coverage {
+	c := &coverage{of: of}
+	for _, bucket := range slices.Sorted(maps.Keys(of)) {
+		if of[bucket].Wide > 0 {
+			c.wide = append(c.wide, bucket)
+		}
+		if f := of[bucket].Frozen; f.Index != 0 {
+			c.frozen = append(c.frozen, f)
+		}
+	}
+	return c
+}
+
+func (s *state) loadCoverage() *coverage {
+	of := map[object.InodeID]coverRec{}
+	s.fail(eachRecord(s.txn, []byte{keyCover}, func(k []byte, rec *coverRec) bool {
+		of[object.InodeID(binary.BigEndian.Uint64(k[1:]))] = *rec
+		return true
+	}))
+	return newCoverage(of)
+}
+
+func (s *state) setCover(bucket object.InodeID, rec coverRec) {
+	of := maps.Clone(s.covers.of)
+	if rec.Latest.ID == 0 && rec.Frozen.Index == 0 {
+		delete(of, bucket)
+		s.drop(bucketPrefix(keyCover, bucket))
+	} else {
+		of[bucket] = rec
+		s.store(bucketPrefix(keyCover, bucket), &rec)
+	}
+	s.covers = newCoverage(of)
+}
+
+func (r *inodeRec) belongsTo(bucket object.InodeID) bool {
+	return r.I.Home() == bucket || slices.Contains(r.Also, bucket)
+}
+
+// preserving returns the buckets that have a cut which may contain an inode.
+func (c *coverage) preserving(r *inodeRec) (buckets []object.InodeID) {
+	if len(c.of) == 0 || r == nil || r.I.DraftOf != 0 {
+		return nil
+	}
+	for _, candidates := range [...][]object.InodeID{{r.I.Home(), r.home}, r.Also, c.wide} {
+		for _, bucket := range candidates {
+			if c.of[bucket].Latest.ID != 0 && !slices.Contains(buckets, bucket) {
+				buckets = append(buckets, bucket)
+			}
+		}
+	}
+	return buckets
+}
+
+// trackBuckets keeps an inode that has left a bucket preserved for it, as long as that has cuts.
+func (s *state) trackBuckets(r *inodeRec) {
+	covered := func(bucket object.InodeID) bool { _, ok := s.covers.of[bucket]; return ok }
+	if left := r.home; !r.belongsTo(left) && covered(left) {
+		r.Also = append(r.Also, left)
+	}
+	if r.home != r.I.Home() && r.I.IsDir() {
+		s.cross(r.home) // if it has a name there after all, its new entries will not say so
+	}
+	r.home = r.I.Home()
+	r.Also = slices.DeleteFunc(r.Also, func(bucket object.InodeID) bool { return !covered(bucket) })
+}
+
+// arrive notes that an inode whose record or old name is in the bucket from gets a name in dir.
+// from is 0 if that is not known.
+func (s *state) arrive(from object.InodeID, dir *inodeRec) {
+	if from != dir.I.Home() {
+		s.cross(dir.I.Home())
+	}
+}
+
+// cross makes the bucket's next snapshot a wide one.
+func (s *state) cross(bucket object.InodeID) {
+	if cover, ok := s.covers.of[bucket]; ok && cover.Crossed <= cover.Latest.Index {
+		cover.Crossed = s.index
+		s.setCover(bucket, cover)
+	}
+}

@@ -1,0 +1,92 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+)
+
+// The types of snapshots are documented in packages types and snapshots.
+type (
+	Snapshot         = types.Snapshot
+	SnapshotSchedule = types.SnapshotSchedule
+	SnapshotTree     = snapshots.Tree
+	Change           = types.Change
+	ChangeKind       = types.ChangeKind
+	DiffOptions      = types.DiffOptions
+	DiffPage         = types.DiffPage
+	RestoreOptions   = types.RestoreOptions
+	RestoreProgress  = types.RestoreProgress
+)
+
+// The kinds of changes between snapshots.
+const (
+	ChangeAdded    = types.ChangeAdded
+	ChangeRemoved  = types.ChangeRemoved
+	ChangeModified = types.ChangeModified
+)
+
+// MaxSnapshots is the most snapshots that one bucket can have.
+const MaxSnapshots = namespace.MaxSnapshots
+
+// CreateSnapshot takes a crash-consistent snapshot of a bucket. An empty name stands for the time.
+// It fails with KindExists if the name is taken, KindQuota at MaxSnapshots, and KindVersion while a
+// node runs a release without snapshots.
+func (n *Node) CreateSnapshot(ctx context.Context, bucket, name string) (Snapshot, error) {
+	return n.snapshots.Create(ctx, mutationOf(ctx), bucket, name)
+}
+
+// Snapshots lists a bucket's snapshots, oldest first.
+func (n *Node) Snapshots(ctx context.Context, bucket string) ([]Snapshot, error) {
+	return n.snapshots.List(ctx, bucket)
+}
+
+// HasSnapshots reports whether a bucket has any snapshot.
+func (n *Node) HasSnapshots(ctx context.Context, bucket string) (bool, error) {
+	return n.snapshots.Any(ctx, bucket)
+}
+
+// SnapshotUsage returns, by snapshot ID, the bytes that each snapshot has and that neither a later
+// one nor the bucket still has. It reads every partition.
+func (n *Node) SnapshotUsage(ctx context.Context, bucket string) (map[uint64]int64, error) {
+	return n.snapshots.Usage(ctx, bucket)
+}
+
+// DeleteSnapshot deletes a snapshot. Its space is freed in the background.
+func (n *Node) DeleteSnapshot(ctx context.Context, bucket, name string) error {
+	return n.snapshots.Delete(ctx, mutationOf(ctx), bucket, name)
+}
+
+// OpenSnapshot returns a snapshot for reading, or KindNotFound.
+func (n *Node) OpenSnapshot(ctx context.Context, bucket, name string) (*SnapshotTree, error) {
+	return n.snapshots.Open(ctx, bucket, name)
+}
+
+// DiffSnapshots lists what changed from one snapshot to another. If to is "", it compares with the
+// bucket as it is.
+func (n *Node) DiffSnapshots(ctx context.Context, bucket, from, to string, o DiffOptions) (DiffPage, error) {
+	return n.snapshots.Diff(ctx, bucket, from, to, o)
+}
+
+// RestoreSnapshot makes a path or a bucket equal to a snapshot, sharing the data. It is not atomic;
+// after an interruption the same call continues. It fails if any key could not be restored.
+func (n *Node) RestoreSnapshot(ctx context.Context, bucket, name string, o RestoreOptions) (RestoreProgress, error) {
+	return n.snapshots.Restore(ctx, bucket, name, o)
+}
+
+// CopyFromSnapshot is Copy for a source in a snapshot.
+func (n *Node) CopyFromSnapshot(ctx context.Context, from *SnapshotTree, key, newBucket, newKey string, o CopyOptions) (Object, error) {
+	return n.snapshots.Copy(ctx, mutationOf(ctx), from, key, newBucket, newKey, o)
+}
+
+// SnapshotSchedule returns a bucket's schedule. It is zero if there is none.
+func (n *Node) SnapshotSchedule(ctx context.Context, bucket string) (SnapshotSchedule, error) {
+	return n.snapshots.Schedule(ctx, bucket)
+}
+
+// SetSnapshotSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
+func (n *Node) SetSnapshotSchedule(ctx context.Context, bucket string, s SnapshotSchedule) error {
+	return n.snapshots.SetSchedule(ctx, mutationOf(ctx), bucket, s)
+}
