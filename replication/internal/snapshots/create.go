@@ -20,7 +20,7 @@ const (
 	freezeTimeout = 750 * time.Millisecond
 	maxAttempts   = 4
 	// pendingGrace is how long another creation may run before it is presumed dead.
-	pendingGrace = 10 * time.Second
+	pendingGrace = 5 * time.Second
 )
 
 // errCrossed ends an attempt that has to be repeated as a wide one.
