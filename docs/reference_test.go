@@ -64,13 +64,31 @@ func reference(doc *openapi3.T) string {
 		if s.Description != "" {
 			fmt.Fprintf(&b, "%s\n\n", s.Description)
 		}
-		for _, field := range slices.Sorted(maps.Keys(s.Properties)) {
-			of := s.Properties[field]
-			listItem(&b, "`"+field+"` "+typeName(of), of.Value.Description)
-		}
+		listFields(&b, s.Properties)
 	}
 	return wrap(b.String())
 }
+
+// listFields lists the fields of a type. Those without a description of their own come first, one
+// line for each type.
+func listFields(b *strings.Builder, fields openapi3.Schemas) {
+	var described strings.Builder
+	plain := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if field := fields[name]; field.Value.Description == "" || isLinked(field) {
+			plain[typeName(field)] = append(plain[typeName(field)], "`"+name+"`")
+		} else {
+			listItem(&described, "`"+name+"` "+typeName(field), field.Value.Description)
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(plain)) {
+		listItem(b, strings.Join(plain[kind], ", ")+" "+kind, "")
+	}
+	b.WriteString(described.String())
+}
+
+// isLinked reports whether a type has a section of its own.
+func isLinked(s *openapi3.SchemaRef) bool { return s.Ref != "" && len(s.Value.Properties) > 0 }
 
 // wrap breaks the lines of a page at maxColumns, and indents the continuations of list items.
 func wrap(page string) string {
@@ -149,7 +167,7 @@ func typeName(s *openapi3.SchemaRef) string {
 	}
 	name := s.Ref[strings.LastIndex(s.Ref, "/")+1:]
 	switch {
-	case name != "" && len(s.Value.Properties) > 0:
+	case isLinked(s):
 		return "[" + name + "](#" + strings.ToLower(name) + ")"
 	case len(several) > 0:
 		return strings.Join(several, " or ")
