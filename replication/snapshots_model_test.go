@@ -163,6 +163,8 @@ type snapshotModel struct {
 	rng  *rand.Rand
 	want map[[2]string]treeState // by bucket and name
 	made int
+	// crosses allows the changes after which a snapshot has to be wide.
+	crosses bool
 }
 
 func (m *snapshotModel) pick(list ...string) string { return list[m.rng.IntN(len(list))] }
@@ -180,10 +182,10 @@ func (m *snapshotModel) data() []byte {
 // change makes one change, which the state may refuse.
 func (m *snapshotModel) change(ctx context.Context) error {
 	n, bucket, target := m.n, m.bucket(), m.bucket()
-	if m.rng.IntN(4) > 0 {
+	if !m.crosses || m.rng.IntN(2) > 0 {
 		target = bucket
 	}
-	switch data := m.data(); m.rng.IntN(16) {
+	switch data := m.data(); m.rng.IntN(20) {
 	case 0, 1, 2, 3:
 		_, err := n.Put(ctx, bucket, m.file(), bytes.NewReader(data), PutOptions{Size: int64(len(data))})
 		return err
@@ -193,9 +195,9 @@ func (m *snapshotModel) change(ctx context.Context) error {
 	case 5:
 		return n.Delete(ctx, bucket, m.pick(m.file(), m.file(), m.dir()), Conditions{})
 	case 6:
-		return n.RenameObject(ctx, bucket, m.file(), target, m.file(), RenameFlags{Exchange: m.rng.IntN(3) == 0})
+		return n.RenameObject(ctx, bucket, m.file(), target, m.file(), RenameFlags{Exchange: m.crosses && m.rng.IntN(3) == 0})
 	case 7:
-		return n.RenameObject(ctx, bucket, m.dir(), target, m.dir(), RenameFlags{Exchange: m.rng.IntN(3) == 0})
+		return n.RenameObject(ctx, bucket, m.dir(), target, m.dir(), RenameFlags{Exchange: m.crosses && m.rng.IntN(3) == 0})
 	case 8:
 		return n.LinkObject(ctx, bucket, m.file(), target, m.file())
 	case 9:
@@ -291,7 +293,8 @@ func TestSnapshotsShowWhatTheBucketHad(t *testing.T) {
 		must(t, err)
 	}
 	for round := range need.Size(25, 500) {
-		for range 16 {
+		m.crosses = m.rng.IntN(3) == 0
+		for range 24 {
 			switch err := m.change(ctx); object.KindOf(err) {
 			case object.KindNotFound, object.KindExists, object.KindNotEmpty, object.KindLoop, object.KindIsDirectory, object.KindInvalid:
 			default:

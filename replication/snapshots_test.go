@@ -119,6 +119,63 @@ func TestSnapshotPreservesFilesOfOtherBuckets(t *testing.T) {
 	}
 }
 
+// A wide snapshot pauses and preserves other buckets, so changes within a bucket must not cause one.
+func TestLaterSnapshotsAreNarrow(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	snapshotBox(t, n, "first")
+	for i := range 4 {
+		dir := fmt.Sprint(i, "/")
+		mustPut(t, n, dir+"file", nil)
+		must(t, errors.Join(n.LinkObject(ctx, "box", dir+"file", "box", "links/"+dir+"link"),
+			n.RenameObject(ctx, "box", dir+"file", "box", "files/"+dir+"file", RenameFlags{}),
+			n.RenameObject(ctx, "box", "files/"+dir, "box", "dirs/"+dir, RenameFlags{})))
+	}
+	var entries, wide atomic.Int64
+	count := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+		if cmd, err := namespace.DecodeCommand(entry); err == nil && cmd.Cut != nil && !cmd.Cut.Narrow {
+			if entries.Add(1); cmd.Cut.Wide {
+				wide.Add(1)
+			}
+		}
+		return n.coord.Access.Propose(ctx, id, entry)
+	}
+	n.coord.Hooks.Propose.Store(&count)
+	snapshotBox(t, n, "second")
+	if want := int64(3 * n.cfg.Partitions); entries.Load() != want || wide.Load() != 0 {
+		t.Errorf("the snapshot took %d entries, %d of them wide, want %d and none", entries.Load(), wide.Load(), want)
+	}
+}
+
+func TestSnapshotOutlivesANewSchemeAndKey(t *testing.T) {
+	t.Parallel()
+	n, cfg, oldKey := encryptedNode(t)
+	ctx, data := t.Context(), randomBytes(1, 100_000)
+	must(t, n.SetEncryption(ctx, "box", true))
+	mustPut(t, n, "file", data)
+	snapshotBox(t, n, "s")
+	must(t, n.Close())
+	masterKeys(t, cfg.EncryptionKeyFile, keyLine("two"), oldKey)
+	n = openNode(t, cfg)
+	scheme := mustScheme(t, "replicated:1")
+	_, err := n.SetScheme(ctx, "box", scheme)
+	must(t, err)
+	rewritten(t, n, "box")
+	copied, err := n.Copy(ctx, "box", "file", "box", "file", CopyOptions{Reencrypt: true})
+	must(t, err)
+	checkWholeAtRest(t, n)
+	if ciphersOf(t, n, copied.Inode.ID) != "two" || !bytes.Equal(readSnapshot(t, n, "s", "file"), data) {
+		t.Error("the file kept its key, or the snapshot lost its data")
+	}
+	_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "clone"})
+	must(t, err)
+	_, inodes := liveState(t, n, "clone")
+	waitFor(t, "the clone to follow its scheme", func() bool { return only(t, n, inodes["file"], scheme) })
+	if !n.Encrypts(inodes[""]) || !bytes.Equal(readInode(t, n, inodes["file"]), data) {
+		t.Error("the clone is not encrypted, or has other data")
+	}
+}
+
 // The file has more extents than a page, half of them replaced after each snapshot.
 func TestSnapshotReadsAFragmentedFile(t *testing.T) {
 	t.Parallel()
