@@ -85,7 +85,10 @@ func (c *Client) Open(ctx context.Context, ino object.InodeID, most int, known u
 	if known != 0 {
 		q.Set("known", strconv.FormatUint(known, 10))
 	}
-	k := inodeCall("open", "GET", ino, "", q)
+	return c.inodeWithContent(ctx, inodeCall("open", "GET", ino, "", q))
+}
+
+func (c *Client) inodeWithContent(ctx context.Context, k *call) (n *object.Inode, content []byte, err error) {
 	k.consume = func(resp *http.Response) error {
 		raw, err := readAnswer(resp)
 		if err != nil {
@@ -145,14 +148,17 @@ func (c *Client) AllEntries(ctx context.Context, dir object.InodeID, cursor stri
 }
 
 func (c *Client) readDir(ctx context.Context, dir object.InodeID, what, cursor string, limit int, q url.Values) ([]object.DirEntry, string, error) {
+	return c.dirPage(ctx, &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/" + what, query: q, target: dir}, cursor, limit)
+}
+
+func (c *Client) dirPage(ctx context.Context, k *call, cursor string, limit int) ([]object.DirEntry, string, error) {
 	if cursor != "" {
-		q.Set("cursor", cursor)
+		k.query.Set("cursor", cursor)
 	}
 	if limit > 0 {
-		q.Set("limit", strconv.Itoa(limit))
+		k.query.Set("limit", strconv.Itoa(limit))
 	}
 	var page DirPage
-	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/" + what, query: q, target: dir}
 	if err := c.doPage(ctx, k, &page); err != nil {
 		return nil, "", err
 	}
@@ -255,10 +261,13 @@ func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, ne
 // there were: fewer than len(dst) only where the file ends. With version != 0
 // it fails with KindPrecondition when the content is of another one.
 func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
+	return c.readRange(ctx, contentCall(ino, off, int64(len(dst)), version), off, dst)
+}
+
+func (c *Client) readRange(ctx context.Context, k *call, off int64, dst []byte) (int, error) {
 	if len(dst) == 0 {
 		return 0, nil
 	}
-	k := contentCall(ino, off, int64(len(dst)), version)
 	n := 0
 	k.consume = func(resp *http.Response) (err error) {
 		if err := checkRange(resp, contentRange(off, int64(len(dst)))); err != nil {
@@ -284,19 +293,28 @@ func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, d
 // end of the file is one. It goes by blocks of so many bytes, from 1 on: one with any
 // data is data. KindRange where off is not in the file, or no data follows.
 func (c *Client) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
-	q := url.Values{"offset": {strconv.FormatInt(off, 10)}, "block": {strconv.FormatInt(block, 10)}}
+	return c.seek(ctx, inodeCall("seek", "GET", ino, "/seek", url.Values{}), off, block, hole)
+}
+
+func (c *Client) seek(ctx context.Context, k *call, off, block int64, hole bool) (int64, error) {
+	k.query.Set("offset", strconv.FormatInt(off, 10))
+	k.query.Set("block", strconv.FormatInt(block, 10))
 	if hole {
-		q.Set("hole", "")
+		k.query.Set("hole", "")
 	}
 	var out Place
-	err := c.doJSON(ctx, inodeCall("seek", "GET", ino, "/seek", q), &out)
+	err := c.doJSON(ctx, k, &out)
 	return out.Offset, err
 }
 
 // OpenRange streams n bytes of the file from off on, or to its end with n < 0.
 // The caller closes it. A body that breaks off ends in an error.
 func (c *Client) OpenRange(ctx context.Context, ino object.InodeID, off, n int64, version uint64) (io.ReadCloser, error) {
-	resp, err := c.do(ctx, contentCall(ino, off, n, version))
+	return c.openRange(ctx, contentCall(ino, off, n, version), off, n)
+}
+
+func (c *Client) openRange(ctx context.Context, k *call, off, n int64) (io.ReadCloser, error) {
+	resp, err := c.do(ctx, k)
 	if object.IsKind(err, object.KindRange) {
 		return http.NoBody, nil
 	}

@@ -1,0 +1,200 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/url"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// SnapshotsDir is the name in a bucket's root under which its snapshots can be read.
+const SnapshotsDir = ".snapshots"
+
+// Snapshot describes a read-only state of a whole bucket.
+type Snapshot struct {
+	Name      string    `json:"name"`
+	ID        uint64    `json:"id,string"` // never reused
+	Created   time.Time `json:"created"`
+	Scheduled bool      `json:"scheduled,omitempty"` // the schedule created it, and will delete it
+	// Bytes is what it has that neither a later snapshot nor the bucket has; nil unless requested.
+	Bytes *int64 `json:"bytes,omitempty"`
+}
+
+// SnapshotSchedule says how many hourly, daily and weekly snapshots a bucket keeps.
+type SnapshotSchedule struct {
+	Hourly int `json:"hourly"`
+	Daily  int `json:"daily"`
+	Weekly int `json:"weekly"`
+}
+
+// SnapshotList is the response to GET /buckets/BUCKET/snapshots.
+type SnapshotList struct {
+	Snapshots []Snapshot       `json:"snapshots"` // oldest first
+	Schedule  SnapshotSchedule `json:"schedule"`
+}
+
+// NewSnapshot is the body of POST /buckets/BUCKET/snapshots.
+type NewSnapshot struct {
+	Name string `json:"name,omitempty"`
+}
+
+// SnapshotSettings is the body of PATCH /buckets/BUCKET/snapshots.
+type SnapshotSettings struct {
+	Schedule *SnapshotSchedule `json:"schedule"`
+}
+
+// SnapshotChange is one difference between two states of a bucket.
+type SnapshotChange struct {
+	Key  Name   `json:"key"`  // a directory's ends in "/"
+	Kind string `json:"kind"` // "added", "removed" or "modified"
+	// Old and New are nil on the side that lacks the key.
+	Old *Object `json:"old,omitempty"`
+	New *Object `json:"new,omitempty"`
+}
+
+// SnapshotDiff is a page of changes in key order. It may be empty although more follow.
+type SnapshotDiff struct {
+	Changes []SnapshotChange `json:"changes"`
+	Cursor  string           `json:"cursor,omitempty"` // asks for the next page; "" on the last
+}
+
+// RestoreOptions are the options of RestoreSnapshot.
+type RestoreOptions struct {
+	Path    string // the file or directory to restore; "" is the whole bucket
+	As      string // a new bucket to restore into; "" restores in place
+	KeepNew bool   // spares what the snapshot lacks, which is otherwise deleted
+}
+
+// RestoreRequest is the body of POST /buckets/BUCKET/snapshots/NAME/restore.
+type RestoreRequest struct {
+	Path    Name   `json:"path,omitempty"`
+	As      string `json:"as,omitempty"`
+	KeepNew bool   `json:"keep_new,omitempty"`
+}
+
+// RestoreProgress counts the files and directories that a restore has handled.
+type RestoreProgress struct {
+	Restored  int64 `json:"restored"`
+	Deleted   int64 `json:"deleted"`
+	Unchanged int64 `json:"unchanged"`
+	Failed    int64 `json:"failed"`
+}
+
+// RestoreLine is a line of a restore's response. The last one has Done or Error.
+type RestoreLine struct {
+	RestoreProgress
+	Done  bool     `json:"done,omitempty"`
+	Error *Problem `json:"error,omitempty"`
+}
+
+func snapshotsCall(op, method, bucket string) *call {
+	return &call{op: op, bucket: bucket, method: method, path: "/buckets/" + EscapeKey(bucket) + "/snapshots", mutation: method != "GET"}
+}
+
+// snapshotCall is a call about one snapshot. The name stays one component of the path.
+func snapshotCall(op, method, bucket, name, sub string) (*call, error) {
+	k := snapshotsCall(op, method, bucket)
+	if name == "" || name == "." || name == ".." {
+		return nil, k.fail(object.Errorf(object.KindInvalid, "%q is not a snapshot's name", name))
+	}
+	k.path += "/" + url.PathEscape(name) + sub
+	return k, nil
+}
+
+// CreateSnapshot takes a crash-consistent snapshot of a bucket. An empty name stands for the time.
+func (c *Client) CreateSnapshot(ctx context.Context, bucket, name string) (s Snapshot, err error) {
+	k, err := snapshotsCall("create snapshot", "POST", bucket).withJSON(NewSnapshot{name})
+	if err != nil {
+		return s, err
+	}
+	k.slow = true // mounts send their queues first
+	err = c.doJSON(ctx, k, &s)
+	return s, err
+}
+
+// Snapshots lists a bucket's snapshots, oldest first. With usage, which takes longer, each has Bytes.
+func (c *Client) Snapshots(ctx context.Context, bucket string, usage bool) ([]Snapshot, error) {
+	k := snapshotsCall("list snapshots", "GET", bucket)
+	if usage {
+		k.query, k.slow = url.Values{"usage": {""}}, true
+	}
+	var list SnapshotList
+	err := c.doJSON(ctx, k, &list)
+	return list.Snapshots, err
+}
+
+// DeleteSnapshot deletes a snapshot. Its space is freed in the background.
+func (c *Client) DeleteSnapshot(ctx context.Context, bucket, name string) error {
+	k, err := snapshotCall("delete snapshot", "DELETE", bucket, name, "")
+	if err != nil {
+		return err
+	}
+	return c.doJSON(ctx, k, nil)
+}
+
+// DiffSnapshots returns a page of what changed from one snapshot to another or, if to is "", to the
+// bucket as it is. Delimiter and After do not apply.
+func (c *Client) DiffSnapshots(ctx context.Context, bucket, from, to string, o ListOptions) (page SnapshotDiff, err error) {
+	k, err := snapshotCall("diff snapshots", "GET", bucket, from, "/diff")
+	if err != nil {
+		return page, err
+	}
+	if k.query, k.slow = o.query(), true; to != "" {
+		k.query.Set("to", to)
+	}
+	err = c.doJSON(ctx, k, &page)
+	return page, err
+}
+
+// RestoreSnapshot makes a path or a bucket equal to a snapshot, and calls progress, if set, about
+// once a second. It is not atomic: after an error, the same call continues.
+func (c *Client) RestoreSnapshot(ctx context.Context, bucket, name string, o RestoreOptions, progress func(RestoreProgress)) (last RestoreProgress, err error) {
+	k, err := snapshotCall("restore snapshot", "POST", bucket, name, "/restore")
+	if err == nil {
+		k, err = k.withJSON(RestoreRequest{Name(o.Path), o.As, o.KeepNew})
+	}
+	if err != nil {
+		return last, err
+	}
+	k.mutation = false // it is many changes, and repeating it is harmless
+	resp, err := c.do(ctx, k)
+	if err != nil {
+		return last, err
+	}
+	defer resp.Body.Close()
+	for lines := json.NewDecoder(resp.Body); ; {
+		var line RestoreLine
+		if err := lines.Decode(&line); err == io.EOF {
+			return last, k.fail(brokeOff(io.ErrUnexpectedEOF))
+		} else if err != nil {
+			return last, k.fail(ended(ctx, brokeOff(err)))
+		}
+		switch last = line.RestoreProgress; {
+		case line.Error != nil:
+			return last, k.fail(&object.Error{Kind: object.ParseKind(line.Error.Kind), Err: line.Error})
+		case line.Done:
+			return last, nil
+		case progress != nil:
+			progress(last)
+		}
+	}
+}
+
+// SnapshotSchedule returns a bucket's schedule. It is zero if there is none.
+func (c *Client) SnapshotSchedule(ctx context.Context, bucket string) (SnapshotSchedule, error) {
+	var list SnapshotList
+	err := c.doJSON(ctx, snapshotsCall("snapshot schedule", "GET", bucket), &list)
+	return list.Schedule, err
+}
+
+// SetSnapshotSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
+func (c *Client) SetSnapshotSchedule(ctx context.Context, bucket string, s SnapshotSchedule) error {
+	k, err := snapshotsCall("set snapshot schedule", "PATCH", bucket).withJSON(SnapshotSettings{&s})
+	if err != nil {
+		return err
+	}
+	return c.doJSON(ctx, k, nil)
+}
