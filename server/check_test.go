@@ -145,7 +145,7 @@ func TestOnlyWhatStaysIsAProblem(t *testing.T) {
 func TestEveryProblemHasAKindAndAdvice(t *testing.T) {
 	t.Parallel()
 	documented := loadContract(t).Components.Schemas["FindingKind"].Value.Enum
-	clients := []api.FindingKind{api.FindingMissing, api.FindingReferences, api.FindingNames, api.FindingStray, api.FindingUnchecked, api.FindingLocks, api.FindingUsage}
+	clients := []api.FindingKind{api.FindingMissing, api.FindingReferences, api.FindingNames, api.FindingStray, api.FindingUnchecked, api.FindingLocks, api.FindingUsage, api.FindingSnapshots}
 	kinds := replication.ProblemKinds()
 	if len(documented) != len(kinds) || len(clients) != len(kinds) {
 		t.Fatalf("%v, documented are %v, the client knows %v", kinds, documented, clients)
