@@ -9,10 +9,12 @@ import { offerInterrupted } from "./interrupted.js";
 import { forgetAll } from "./kept.js";
 import { decodeKey } from "./keys.js";
 import { mountsView } from "./mounts.js";
+import { snapshotsView } from "./snapshots.js";
 
 // views: each function gets the rest of the address and who is logged in, and returns { element, close }.
 const views = [
   { name: "files", title: "Files", open: filesView, needs: () => true },
+  { name: "snapshots", title: "Snapshots", open: snapshotsView, needs: () => true, within: "files" },
   { name: "cluster", title: "Cluster", open: clusterView, needs: (login) => login.role },
   { name: "mounts", title: "Mounts", open: mountsView, needs: (login) => login.role === "owner" },
   { name: "events", title: "Events", open: eventsView, needs: (login) => login.role },
@@ -32,7 +34,7 @@ function route() {
   const allowed = views.filter((v) => v.needs(login));
   const view = allowed.find((v) => v.name === name) ?? allowed[0];
   for (const link of document.querySelectorAll("nav a")) {
-    if (link.dataset.view === view?.name) link.setAttribute("aria-current", "page");
+    if (link.dataset.view === (view?.within ?? view?.name)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   open?.close();
@@ -51,7 +53,7 @@ function routeSafely() {
 }
 
 function frame() {
-  const links = views.filter((v) => v.needs(login)).map((v) => h("a", { href: `#${v.name}`, "data-view": v.name }, v.title));
+  const links = views.filter((v) => !v.within && v.needs(login)).map((v) => h("a", { href: `#${v.name}`, "data-view": v.name }, v.title));
   const who = login.required && h("div", { class: "who" }, h("span", {}, login.user), h("button", { onclick: logout }, "Log out"));
   page.replaceChildren(
     h("button", { class: "skip", onclick: () => main.focus() }, "Skip to the content"),

@@ -11,6 +11,7 @@ import { folderSource, pagesOf, walk } from "./listing.js";
 import { editPolicy } from "./policy.js";
 import { kindOf, preview } from "./preview.js";
 import { scroller } from "./scroller.js";
+import { restoreSnapshot, showsSnapshots } from "./snapshots.js";
 import { openListing } from "./sorted.js";
 import { chosen, dropped, upload } from "./upload.js";
 
@@ -20,6 +21,9 @@ const maxSelected = 100_000;
 export function address(bucket, folder = "") {
   return `#files/${[bucket, ...folder.split("/")].map(encodeKey).join("/")}`;
 }
+
+/** @param {string} key under .snapshots/NAME/ @returns {string} the key that it had in the bucket */
+const originalOf = (key) => key.split("/").slice(2).join("/");
 
 export function filesView([bucket, ...path], login) {
   return bucket ? folderView(bucket, path.join("/").replace(/([^/])$/, "$1/"), login) : bucketsView(login);
@@ -49,6 +53,7 @@ function folderView(bucket, folder, login) {
     return [input, h("button", { class: kind, onclick: () => input.click() }, label)];
   };
   let listing = null, timer = 0, keeps = ""; // whether the bucket keeps versions, or did
+  let frozen = false; // the folder shows snapshots, which are read-only
   let deleted = false; // the deleted files are shown, not the existing ones
   /** @type {import("./sorted.js").Order} */
   let order = { by: "name", descending: false };
@@ -183,12 +188,13 @@ function folderView(bucket, folder, login) {
       facts, menu(`Actions for ${row.name}`, () => [
         row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)],
         !row.folder && ["Share…", () => share(bucket, row, login.required).catch(complain)],
-        ["Rename…", () => rename(row)],
-        ["Move…", () => relocate([row], "move")],
+        !frozen && ["Rename…", () => rename(row)],
+        !frozen && ["Move…", () => relocate([row], "move")],
         ["Copy…", () => relocate([row], "copy")],
-        !row.folder && keeps && ["Versions…", () => versions(bucket, row, changed).catch(complain)],
-        !row.folder && ["Type, metadata, tags…", () => describe(bucket, row, changed).catch(complain)],
-        ["Delete…", () => remove([row]), true],
+        frozen && ["Restore…", () => restoreSnapshot(bucket, row.key.split("/")[1], originalOf(row.key))],
+        !frozen && !row.folder && keeps && ["Versions…", () => versions(bucket, row, changed).catch(complain)],
+        !frozen && !row.folder && ["Type, metadata, tags…", () => describe(bucket, row, changed).catch(complain)],
+        !frozen && ["Delete…", () => remove([row]), true],
       ])];
   }
 
@@ -200,10 +206,11 @@ function folderView(bucket, folder, login) {
     const cancel = h("button", { class: "plain", onclick: clear }, "Clear the selection");
     if (selecting) return tools.replaceChildren(h("strong", {}, "Selecting…"), cancel);
     if (!rows.length) {
-      return tools.replaceChildren(search, ...(deleted ? []
+      return tools.replaceChildren(search, ...(deleted || frozen ? []
         : [...pick("Upload files", "primary"), ...pick("Upload a folder", "wide-only", { webkitdirectory: true }), h("button", { onclick: newFolder }, "New folder")]));
     }
     const actions = deleted ? [h("button", { class: "primary", onclick: () => restore([...picked.keys()]) }, "Restore")]
+      : frozen ? [h("button", { onclick: () => relocate(rows, "copy") }, "Copy…")]
       : [h("button", { onclick: () => relocate(rows, "move") }, "Move…"), h("button", { onclick: () => relocate(rows, "copy") }, "Copy…"), h("button", { class: "danger-text", onclick: () => remove(rows) }, "Delete…")];
     tools.replaceChildren(h("strong", {}, `${number(rows.length)} selected`), ...actions, cancel);
   }
@@ -241,7 +248,7 @@ function folderView(bucket, folder, login) {
     };
     const to = await ask({ submit, title: `${how === "move" ? "Move" : "Copy"} ${what}`, action: how === "move" ? "Move" : "Copy", fields: [
       field("Bucket", { name: "bucket", value: bucket, options: buckets.map((b) => [b.name, b.name]) }),
-      field("Folder", { name: "folder", value: folder, placeholder: "the top of the bucket" }, "Such as photos/2026. It is created if needed."),
+      field("Folder", { name: "folder", value: frozen ? originalOf(folder) : folder, placeholder: "the top of the bucket" }, "Such as photos/2026. It is created if needed."),
     ] });
     if (!to) return;
     const target = targetOf(to);
@@ -313,14 +320,16 @@ function folderView(bucket, folder, login) {
     changed();
   }
 
+  const hint = h("p", { class: "wide-only" }, "Drop files or folders anywhere to upload them");
   const parts = folder.split("/").slice(0, -1);
   const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"),
     [bucket, ...parts].map((name, i) => h("a", { href: address(bucket, parts.slice(0, i).map((p) => p + "/").join("")), "aria-current": i === parts.length && "location" }, name)));
   const element = h("div", { class: "folder" }, h("h1", { class: "unseen" }, parts.at(-1) ?? bucket),
     h("div", { class: "bar place" }, crumbs, h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"), trash,
+      !folder && h("button", { onclick: () => { location.hash = `#snapshots/${encodeKey(bucket)}`; } }, "Snapshots"),
       !folder && h("button", { onclick: () => editPolicy(bucket).catch(complain) }, "Policy…")),
     tools, heading, list.element, empty,
-    h("div", { class: "below note" }, total, holds, h("p", { class: "wide-only" }, "Drop files or folders anywhere to upload them")));
+    h("div", { class: "below note" }, total, holds, hint));
   search.addEventListener("input", changed);
 
   const over = (event) => {
@@ -334,6 +343,13 @@ function folderView(bucket, folder, login) {
   showTools();
   showColumns();
   load();
+  if (folder.startsWith(".snapshots/")) {
+    showsSnapshots(bucket).then((virtual) => {
+      trash.hidden = frozen = virtual;
+      if (frozen) hint.textContent = "Snapshots are read-only";
+      showTools();
+    }, () => {}); // the listing complains
+  }
   return { element, close: () => {
     listing.close();
     selecting?.abort();

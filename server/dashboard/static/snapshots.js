@@ -1,0 +1,112 @@
+// A bucket's snapshots. The files view browses them under .snapshots/NAME/.
+import { get, Problem, request, send, unreachable } from "./api.js";
+import { ask, complain, field, h, menu, table } from "./dom.js";
+import { bytes, number, when } from "./format.js";
+import { job } from "./jobs.js";
+import { toWire } from "./keys.js";
+
+/**
+ * @typedef {{name: string, created: string, scheduled?: boolean, bytes?: number}} Snapshot
+ * @typedef {{hourly: number, daily: number, weekly: number}} Schedule
+ */
+
+const periods = ["hourly", "daily", "weekly"];
+
+/** @param {string} bucket @param {string} [name] @returns {string} */
+function pathOf(bucket, name) {
+  return `/buckets/${encodeURIComponent(bucket)}/snapshots${name ? `/${encodeURIComponent(name)}` : ""}`;
+}
+
+/**
+ * showsSnapshots reports whether a bucket's folder .snapshots is virtual: a real entry wins.
+ * @param {string} bucket
+ * @returns {Promise<boolean>}
+ */
+export async function showsSnapshots(bucket) {
+  const [{ snapshots }, { objects, prefixes = [] }] = await Promise.all([get(pathOf(bucket)), get(`/buckets/${encodeURIComponent(bucket)}/objects?prefix=.snapshots&delimiter=/`)]);
+  return snapshots.length > 0 && !prefixes.includes(".snapshots/") && !objects.some(({ key }) => key === ".snapshots");
+}
+
+/** @param {string[]} address @returns {{element: HTMLElement, close: () => void}} */
+export function snapshotsView([bucket = ""]) {
+  const files = `#files/${encodeURIComponent(bucket)}/`, ending = new AbortController();
+  const list = h("div", {}, h("p", { class: "note" }, "Loading…")), plan = h("p", { class: "note" });
+  /** @type {Schedule | null} */
+  let schedule = null;
+
+  async function load() {
+    const found = await get(`${pathOf(bucket)}?usage`, ending);
+    schedule = found.schedule;
+    const kept = periods.filter((p) => schedule[p]).map((p) => `${schedule[p]} ${p}`).join(", ");
+    plan.textContent = kept ? `The schedule keeps ${kept}.` : "There is no schedule.";
+    list.replaceChildren(found.snapshots.length ? table(["Name", "Created", "Keeps", "Origin", ""], found.snapshots.reverse().map(row))
+      : h("div", { class: "empty" }, h("h2", {}, "No snapshots"), h("p", {}, "A snapshot keeps the whole bucket as it is now, without copying data.")));
+  }
+  const change = (dialog) => ask(dialog).then((done) => done && load()).catch(complain);
+
+  /** @param {Snapshot} snapshot */
+  function row({ name, created, scheduled, bytes: size = 0 }) {
+    const remove = () => change({ title: `Delete the snapshot ${name}?`, action: "Delete", danger: true,
+      fields: [h("p", {}, "This cannot be undone. The bucket's files stay as they are.")], submit: () => send("DELETE", pathOf(bucket, name)) });
+    return [h("a", { href: `${files}.snapshots/${encodeURIComponent(name)}/` }, name), when(created), bytes(size), scheduled ? "schedule" : "manual",
+      menu(`Actions for ${name}`, () => [["Restore…", () => restoreSnapshot(bucket, name)], ["Clone…", () => clone(bucket, name)], ["Delete…", remove, true]])];
+  }
+
+  const create = () => change({ title: `New snapshot of ${bucket}`, action: "Create",
+    fields: [field("Name", { name: "name", maxlength: 128, placeholder: "the current time" }, "Letters, digits, dots, dashes and underscores.")],
+    submit: ({ name }) => send("POST", pathOf(bucket), { name }) });
+  const reschedule = () => schedule && change({ title: `Schedule of ${bucket}`, action: "Save",
+    fields: [h("p", {}, "Older scheduled snapshots are deleted. Three zeros end the schedule and keep its snapshots."),
+      ...periods.map((p) => field(`Keep ${p} snapshots`, { name: p, type: "number", min: 0, max: 1000, required: true, value: schedule[p] }))],
+    submit: (values) => send("PATCH", pathOf(bucket), { schedule: Object.fromEntries(periods.map((p) => [p, Number(values[p])])) }) });
+
+  load().catch(complain);
+  const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"), h("a", { href: files }, bucket));
+  return { close: () => ending.abort(), element: h("div", {}, crumbs,
+    h("div", { class: "bar" }, h("h1", {}, "Snapshots"), h("button", { onclick: reschedule }, "Schedule…"), h("button", { class: "primary", onclick: create }, "New snapshot")), plan, list) };
+}
+
+/** @param {string} bucket @param {string} name @param {string} [path] a file or folder; by default the whole bucket */
+export async function restoreSnapshot(bucket, name, path = "") {
+  const options = [["keep", "Keep them"], ["delete", "Delete them"]];
+  const chosen = await ask({ title: `Restore ${path || bucket} from ${name}?`, action: "Restore", danger: true, fields: [
+    h("p", {}, "Files that changed since the snapshot are replaced. To be able to undo this, take another snapshot first."),
+    field("Files that the snapshot lacks", { name: "newer", value: "keep", options })] });
+  if (chosen) await run(`Restore ${path || bucket}`, bucket, name, { path: toWire(path), keep_new: chosen.newer === "keep" });
+}
+
+/** @param {string} bucket @param {string} name */
+async function clone(bucket, name) {
+  const chosen = await ask({ title: `Clone ${name}`, action: "Clone",
+    fields: [field("New bucket", { name: "as", required: true, maxlength: 63 }, "It is writable, and shares the snapshot's data.")] });
+  if (chosen) await run(`Clone ${name}`, bucket, name, { as: chosen.as });
+}
+
+/**
+ * run shows a restore as a job. Only a last line with "done" is a success.
+ * @param {string} title @param {string} bucket @param {string} name
+ * @param {{path?: import("./keys.js").WireName, as?: string, keep_new?: boolean}} options
+ */
+async function run(title, bucket, name, options) {
+  const ending = new AbortController(), view = job(title, { cancel: () => ending.abort() });
+  let counts = "nothing restored";
+  try {
+    const response = await request("POST", `${pathOf(bucket, name)}/restore`, { body: JSON.stringify(options), signal: ending.signal });
+    const text = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let rest = ""; ;) {
+      const { value, done } = await text.read();
+      if (done) throw unreachable();
+      const lines = (rest + value).split("\n");
+      rest = lines.pop();
+      if (!lines.length) continue;
+      const last = JSON.parse(lines.at(-1));
+      counts = ["restored", "deleted", "unchanged", "failed"].map((what) => `${number(last[what])} ${what}`).join(", ");
+      if (last.error) throw new Problem(0, last.error);
+      if (last.done) return view.finish(counts);
+      view.show(null, counts);
+    }
+  } catch (error) {
+    view.finish(`Stopped; ${counts}. Repeat it to continue.`, { stay: true });
+    complain(error);
+  }
+}
