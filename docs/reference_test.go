@@ -37,7 +37,7 @@ func reference(doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# REST reference\n\nGenerated from the OpenAPI document that every node serves at " +
 		"`/openapi.json`. [REST](rest.md) is the guide. Only that document " +
-		"has the details of the routes for delegations, which are of use to mounts alone.\n\n## Common parameters\n\n")
+		"has the details of the routes for delegations and snapshot files, which are of use to mounts alone.\n\n## Common parameters\n\n")
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Parameters)) {
 		if p := doc.Components.Parameters[name].Value; p.Description != "" {
 			listItem(&b, "`"+p.Name+"`", p.Description)

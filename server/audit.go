@@ -49,7 +49,8 @@ func auditNamed[V any](s *Server, c *gin.Context, all map[string]V, text func(V)
 	others := 0
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		switch name {
-		case "name", "new_name", "new_dir", "inode", "bucket", "key", "role", "owner", "access_key", "xattr", "version", "versionId", "versioning", "encryption":
+		case "name", "new_name", "new_dir", "inode", "bucket", "key", "role", "owner", "access_key", "xattr", "version", "versionId", "versioning", "encryption",
+			"path", "as", "keep_new", "schedule":
 			s.auditDetail(c, name, text(all[name]))
 		default:
 			if others++; others <= maxFields {

@@ -61,6 +61,19 @@ type bucketStore interface {
 	Webhook(root object.InodeID) *replication.Webhook
 }
 
+// snapshotStore manages and reads snapshots.
+type snapshotStore interface {
+	CreateSnapshot(ctx context.Context, bucket, name string) (replication.Snapshot, error)
+	DeleteSnapshot(ctx context.Context, bucket, name string) error
+	DiffSnapshots(ctx context.Context, bucket, from, to string, o replication.DiffOptions) (replication.DiffPage, error)
+	OpenSnapshot(ctx context.Context, bucket, name string) (*replication.SnapshotTree, error)
+	RestoreSnapshot(ctx context.Context, bucket, name string, o replication.RestoreOptions) (replication.RestoreProgress, error)
+	SetSnapshotSchedule(ctx context.Context, bucket string, s replication.SnapshotSchedule) error
+	SnapshotSchedule(ctx context.Context, bucket string) (replication.SnapshotSchedule, error)
+	SnapshotUsage(ctx context.Context, bucket string) (map[uint64]int64, error)
+	Snapshots(ctx context.Context, bucket string) ([]replication.Snapshot, error)
+}
+
 // lockStore grants file locks and client leases.
 type lockStore interface {
 	CancelLock(ctx context.Context, ino object.InodeID) (granted bool, err error)
@@ -170,6 +183,7 @@ type backend struct {
 	fileStore    fileStore
 
 	delegationStore delegationStore
+	snapshotStore   snapshotStore
 }
 
-func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n, n} }
+func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n, n, n} }

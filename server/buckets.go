@@ -206,9 +206,13 @@ func (s bucketAPI) listObjects(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
+	store, err := s.storeOf(c, name, q.Get("prefix"))
+	if err != nil {
+		return err
+	}
 	var list replication.ListPage
 	err = bounded(limit, func(limit int) (count, bytes int, err error) {
-		list, err = s.objectStore.List(c.Request.Context(), name, replication.ListOptions{
+		list, err = store.List(c.Request.Context(), name, replication.ListOptions{
 			Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Limit: limit})
 		return len(list.Objects) + len(list.Prefixes), listBytes(list), err
 	})
@@ -217,13 +221,9 @@ func (s bucketAPI) listObjects(c *gin.Context) error {
 	}
 	out := api.ObjectList{Objects: make([]api.Object, len(list.Objects)), Prefixes: make([]api.Name, len(list.Prefixes))}
 	for i, o := range list.Objects {
-		out.Objects[i] = api.ObjectOf(name, o.Key, o.Inode)
-		out.Objects[i].Mode = o.Inode.Mode
-		if o.Inode.IsDir() {
-			out.Objects[i].Size = 0
-		}
+		out.Objects[i] = listedObject(name, o)
 	}
-	if err := s.hide(c, name, out.Objects); err != nil {
+	if err := s.hide(c, name, q.Get("prefix"), out.Objects); err != nil {
 		return object.WithOp(err, "list", name, "")
 	}
 	for i, p := range list.Prefixes {
@@ -237,6 +237,15 @@ func (s bucketAPI) listObjects(c *gin.Context) error {
 		return object.WithOp(err, "list", name, "")
 	}
 	return s.sendJSON(c, http.StatusOK, raw)
+}
+
+// listedObject is an object as listings show it.
+func listedObject(bucket string, o replication.Object) api.Object {
+	out := api.ObjectOf(bucket, o.Key, o.Inode)
+	if out.Mode = o.Inode.Mode; o.Inode.IsDir() {
+		out.Size = 0
+	}
+	return out
 }
 
 // listBytes is about what a listing takes as a page.

@@ -48,11 +48,7 @@ func (s adminAPI) events(c *gin.Context) error {
 	ctx, cancel := context.WithCancel(c.Request.Context())
 	defer cancel()
 	defer context.AfterFunc(s.closing, cancel)()
-	h := c.Writer.Header()
-	h["Content-Type"] = []string{"application/x-ndjson"}
-	h["Cache-Control"] = []string{"no-store, no-transform"} // a proxy that compresses also buffers
-	h["X-Accel-Buffering"] = []string{"no"}                 // for nginx
-	h["X-Content-Type-Options"] = []string{"nosniff"}
+	setStreamHeaders(c.Writer.Header())
 	c.Status(http.StatusOK)
 	// The subscription exists, so every later change will be reported.
 	behind := s.clusterAdmin.Behind()
@@ -79,6 +75,14 @@ func (s adminAPI) events(c *gin.Context) error {
 			_ = wait.Sleep(ctx, eventsApart) // the next read reports the end of ctx
 		}
 	}
+}
+
+// setStreamHeaders announces lines of JSON, which proxies must pass on at once.
+func setStreamHeaders(h http.Header) {
+	h["Content-Type"] = []string{"application/x-ndjson"}
+	h["Cache-Control"] = []string{"no-store, no-transform"} // a proxy that compresses also buffers
+	h["X-Accel-Buffering"] = []string{"no"}                 // for nginx
+	h["X-Content-Type-Options"] = []string{"nosniff"}
 }
 
 // reauthorizeStream fails once the caller's key is removed, or the role for an unfiltered stream.

@@ -249,11 +249,7 @@ func (s fileAPI) seek(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	offset, err := httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize)
-	if err != nil {
-		return err
-	}
-	block, err := httpx.IntParam(q, "block", 1, 1, object.MaxFileSize)
+	offset, block, err := seekParams(q)
 	if err != nil {
 		return err
 	}
@@ -262,6 +258,13 @@ func (s fileAPI) seek(c *gin.Context) error {
 		return object.WithOp(err, "seek", "", "")
 	}
 	return s.writeJSON(c, http.StatusOK, api.Place{Offset: at})
+}
+
+func seekParams(q url.Values) (offset, block int64, err error) {
+	if offset, err = httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize); err == nil {
+		block, err = httpx.IntParam(q, "block", 1, 1, object.MaxFileSize)
+	}
+	return offset, block, err
 }
 
 // hold is POST /fs/hold.

@@ -285,6 +285,11 @@ func (s fileAPI) redact(c *gin.Context, n *object.Inode) *object.Inode {
 	if scope.buckets[n.ID] == nil && !scope.found[n.ID] {
 		return nil
 	}
+	return withoutInternals(n)
+}
+
+// withoutInternals returns an inode as users with only some buckets may see it.
+func withoutInternals(n *object.Inode) *object.Inode {
 	redacted := *n // do not modify the engine's record
 	redacted.Xattrs = maps.Clone(n.Xattrs)
 	maps.DeleteFunc(redacted.Xattrs, func(name string, _ []byte) bool { return isFrontendXattr(name) })

@@ -134,7 +134,7 @@ func metaOf(h http.Header) (map[string]string, error) {
 
 // putObject is PUT /objects/:bucket/*key, and its variants ?xattr= and ?upload=&part=.
 func (s objectAPI) putObject(c *gin.Context) error {
-	bucket, key, err := bucketAndKey(c)
+	bucket, key, err := s.writeKey(c)
 	if err != nil {
 		return err
 	}
@@ -227,6 +227,9 @@ func (s objectAPI) postObject(c *gin.Context) error {
 		if err := s.permit(c, auth.Write, r); err != nil {
 			return err
 		}
+		if err := s.checkWritable(c, bucket, key); err != nil {
+			return err
+		}
 	}
 	switch verb {
 	case "rename", "copy", "link":
@@ -255,6 +258,9 @@ func (s objectAPI) verb(c *gin.Context, bucket, key, verb string) error {
 		return object.Errorf(object.KindOf(err), "the target: %w", err)
 	}
 	if err := s.permit(c, auth.Write, policy.Request{Action: "s3:PutObject", Bucket: string(to.Bucket), Key: string(to.Key)}); err != nil {
+		return err
+	}
+	if err := s.checkWritable(c, string(to.Bucket), string(to.Key)); err != nil {
 		return err
 	}
 	if to.Exchange { // what is there comes to where the other was
@@ -319,7 +325,11 @@ func (s objectAPI) copyObject(c *gin.Context, bucket, key string, to api.Target)
 	if err != nil {
 		return err
 	}
-	obj, err := s.objectStore.Copy(ctx, bucket, key, string(to.Bucket), string(to.Key), replication.CopyOptions{Version: c.Query("version"),
+	store, err := s.storeOf(c, bucket, key)
+	if err != nil {
+		return err
+	}
+	obj, err := store.Copy(ctx, bucket, key, string(to.Bucket), string(to.Key), replication.CopyOptions{Version: c.Query("version"),
 		SourceCond: replication.Conditions{IfMatch: to.SourceMatch}, Cond: cond,
 		Replace: to.Replace, ContentType: to.ContentType, Meta: meta,
 		Seal: func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) }}) // as with S3: a copy is not public because its source is
@@ -336,6 +346,9 @@ func (s objectAPI) deleteObject(c *gin.Context) error {
 		return err
 	}
 	verb, q, err := verbOf(c, "xattr", "upload", "version")
+	if err == nil && verb != "upload" { // an upload from before the first snapshot can still be aborted
+		err = s.checkWritable(c, bucket, key)
+	}
 	if err != nil {
 		return err
 	}

@@ -310,6 +310,134 @@ paths:
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/VersionList"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [buckets]
+      operationId: listSnapshots
+      summary: Snapshots, oldest first; ?usage adds their bytes
+      parameters:
+        - {name: usage, in: query, allowEmptyValue: true, schema: {type: string}}
+      responses:
+        "200": {description: The list, content: {application/json: {schema: {$ref: "#/components/schemas/SnapshotList"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [buckets]
+      operationId: createSnapshot
+      summary: Take a snapshot
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewSnapshot"}}}}
+      responses:
+        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [buckets]
+      operationId: scheduleSnapshots
+      summary: Set the schedule
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SnapshotSettings"}}}}
+      responses:
+        "204": {description: Set}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: getSnapshot
+      summary: One snapshot
+      responses:
+        "200": {description: Found, content: {application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [buckets]
+      operationId: deleteSnapshot
+      summary: Delete a snapshot
+      responses:
+        "204": {description: Deleted}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/diff:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: diffSnapshots
+      summary: Changes up to snapshot ?to, or now
+      parameters:
+        - {name: to, in: query, schema: {type: string}}
+        - {name: prefix, in: query, schema: {type: string}}
+        - {$ref: "#/components/parameters/cursor"}
+        - {$ref: "#/components/parameters/limit"}
+      responses:
+        "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/SnapshotDiff"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/restore:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    post:
+      tags: [buckets]
+      operationId: restoreSnapshot
+      summary: Roll back, deleting what the snapshot lacks unless keep_new
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RestoreRequest"}}}}
+      responses:
+        "200": {description: "Lines of progress; the last has `done` or `error`", content: {application/x-ndjson: {schema: {type: string}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/inode:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: getSnapshotInode
+      summary: A file's record
+      x-mount-only: true
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+        - {name: name, in: query, schema: {type: string}}
+        - {name: content, in: query, schema: {type: integer}}
+      responses:
+        "200": {description: "The record, then any content", content: {application/json: {schema: {$ref: "#/components/schemas/Inode"}}, application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/entries:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: readSnapshotDir
+      summary: A directory's entries
+      x-mount-only: true
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+        - {$ref: "#/components/parameters/cursor"}
+        - {$ref: "#/components/parameters/limit"}
+      responses:
+        "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/DirPage"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/content:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: readSnapshotContent
+      summary: A file's bytes
+      x-mount-only: true
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+      responses:
+        "200": {description: The whole file, content: {"*/*": {schema: {type: string, format: binary}}}}
+        "206": {description: The range, content: {"*/*": {schema: {type: string, format: binary}}}}
+        "304": {$ref: "#/components/responses/NotModified"}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/seek:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    get:
+      tags: [buckets]
+      operationId: seekInSnapshot
+      summary: A file's next data or hole
+      x-mount-only: true
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+        - {name: offset, in: query, schema: {type: integer}}
+        - {name: hole, in: query, allowEmptyValue: true, schema: {type: string}}
+        - {name: block, in: query, schema: {type: integer}}
+      responses:
+        "200": {description: Found, content: {application/json: {schema: {type: object, required: [offset], additionalProperties: false, properties: {offset: {type: integer}}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/zip:
     parameters: [{$ref: "#/components/parameters/bucket"}]
     get:
@@ -1062,6 +1190,9 @@ components:
     holder: {name: Bucketdb-Holder, in: header, required: true, schema: {type: string}, description: "32 random hexadecimal digits; other requests with it do not recall the holder's own delegations"}
     bucket: {name: bucket, in: path, required: true, schema: {type: string}}
     key: {name: key, in: path, required: true, schema: {type: string}, description: "the rest of the path, slashes included"}
+    snapshot: {name: snapshot, in: path, required: true, schema: {type: string}}
+    snapshotID: {name: id, in: query, schema: {type: string}, description: 410 unless the snapshot has this ID}
+    snapshotKey: {name: key, in: query, schema: {type: string}}
     user: {name: user, in: path, required: true, schema: {type: string}, description: a user's name}
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
     inode: {name: inode, in: path, required: true, schema: {$ref: "#/components/schemas/ID"}}
@@ -1180,6 +1311,64 @@ components:
       required: [name, inode]
       additionalProperties: false
       properties: {name: {$ref: "#/components/schemas/Name"}, inode: {$ref: "#/components/schemas/ID"}}
+    Snapshot:
+      type: object
+      required: [name, id, created]
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        id: {type: string}
+        created: {type: string, format: date-time}
+        scheduled: {type: boolean}
+        bytes: {type: integer, format: int64}
+    SnapshotSchedule:
+      type: object
+      additionalProperties: false
+      properties:
+        hourly: {type: integer}
+        daily: {type: integer}
+        weekly: {type: integer}
+    SnapshotList:
+      type: object
+      required: [snapshots, schedule]
+      additionalProperties: false
+      properties:
+        snapshots: {type: array, items: {$ref: "#/components/schemas/Snapshot"}}
+        schedule: {$ref: "#/components/schemas/SnapshotSchedule"}
+    NewSnapshot:
+      type: object
+      additionalProperties: false
+      properties:
+        name: {type: string}
+    SnapshotSettings:
+      type: object
+      required: [schedule]
+      additionalProperties: false
+      properties:
+        schedule: {$ref: "#/components/schemas/SnapshotSchedule"}
+    SnapshotChange:
+      type: object
+      required: [key, kind]
+      additionalProperties: false
+      properties:
+        key: {$ref: "#/components/schemas/Name"}
+        kind: {type: string, enum: [added, removed, modified]}
+        old: {$ref: "#/components/schemas/Object"}
+        new: {$ref: "#/components/schemas/Object"}
+    SnapshotDiff:
+      type: object
+      required: [changes]
+      additionalProperties: false
+      properties:
+        changes: {type: array, items: {$ref: "#/components/schemas/SnapshotChange"}}
+        cursor: {type: string}
+    RestoreRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        path: {$ref: "#/components/schemas/Name"}
+        as: {type: string, description: a new bucket}
+        keep_new: {type: boolean}
     VersionList:
       type: object
       required: [versions]

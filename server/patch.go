@@ -21,7 +21,7 @@ import (
 // in one of four ways: Content-Range writes a range, ?append writes at the end,
 // ?truncate=N sets the size, ?attributes changes attributes.
 func (s objectAPI) patchObject(c *gin.Context) error {
-	bucket, key, err := bucketAndKey(c)
+	bucket, key, err := s.writeKey(c)
 	if err != nil {
 		return err
 	}
@@ -162,14 +162,20 @@ func checkMeta(in map[string]string) (map[string]string, error) {
 func isToken(s string) bool { return fitID(s) }
 
 // getAttributes is GET ?attributes.
-func (s objectAPI) getAttributes(c *gin.Context, bucket, key string) error {
-	obj, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
+func (s objectAPI) getAttributes(c *gin.Context, store objectStore, bucket, key string) error {
+	obj, err := store.Stat(c.Request.Context(), bucket, key)
 	if err != nil {
 		return object.WithOp(err, "attributes", bucket, key)
 	}
 	n := *obj.Inode // the engine's record stays as it is
 	if _, tagged := n.Xattrs[tagsAttribute]; tagged {
-		err := s.permit(c, auth.Read, policy.Request{Action: "s3:GetObjectTagging", Bucket: bucket, Key: key})
+		view, err := s.viewOf(c, bucket, key)
+		if err != nil {
+			return err
+		}
+		r := policy.Request{Action: "s3:GetObjectTagging", Bucket: bucket, Key: key}
+		view.Restate(c.Request.Context(), &r)
+		err = s.permit(c, auth.Read, r)
 		if object.IsKind(err, object.KindPermission) {
 			n.Xattrs = maps.Clone(n.Xattrs)
 			delete(n.Xattrs, tagsAttribute)
@@ -181,8 +187,8 @@ func (s objectAPI) getAttributes(c *gin.Context, bucket, key string) error {
 }
 
 // getXattr is GET ?xattr=NAME: the value's bytes.
-func (s objectAPI) getXattr(c *gin.Context, bucket, key, name string) error {
-	obj, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
+func (s objectAPI) getXattr(c *gin.Context, store objectStore, bucket, key, name string) error {
+	obj, err := store.Stat(c.Request.Context(), bucket, key)
 	if err != nil {
 		return object.WithOp(err, "get xattr", bucket, key)
 	}

@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -46,11 +48,20 @@ func (s *Server) permitRoute(c *gin.Context, path string, what auth.Action) erro
 	if v, ok := r.Query["limit"]; ok {
 		r.Query["max-keys"] = v
 	}
+	if strings.HasPrefix(path, snapshotRoute) {
+		snapshotAPI{s}.restate(c, path, &r)
+	} else if path == objectRoute || plain {
+		view, err := s.viewOf(c, bucket, cmp.Or(r.Key, r.Query.Get("prefix")))
+		if err != nil {
+			return err
+		}
+		view.Restate(c.Request.Context(), &r)
+	}
 	return s.authority.Permit(c.Request.Context(), s.caller(c), what, r)
 }
 
 // hide takes out of a listing what only those may know who may read the object: it shows what S3's would.
-func (s *Server) hide(c *gin.Context, bucket string, list []api.Object) error {
+func (s *Server) hide(c *gin.Context, bucket, prefix string, list []api.Object) error {
 	if !s.opts.RequireAuth {
 		return nil
 	}
@@ -58,13 +69,30 @@ func (s *Server) hide(c *gin.Context, bucket string, list []api.Object) error {
 	for i, o := range list {
 		keys[i] = string(o.Key)
 	}
-	refused, err := s.authority.PermitEach(c.Request.Context(), s.caller(c), auth.Read, policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}, keys)
+	refused, err := s.permitGets(c, bucket, prefix, keys)
 	for i := range refused {
 		if refused[i] != nil {
-			list[i].SHA256, list[i].ContentType, list[i].Meta, list[i].Target, list[i].Mode = nil, "", nil, "", 0
+			conceal(&list[i])
 		}
 	}
 	return err
+}
+
+func conceal(o *api.Object) {
+	o.SHA256, o.ContentType, o.Meta, o.Target, o.Mode = nil, "", nil, "", 0
+}
+
+// permitGets returns, for each key from the listing of a prefix, why a GET would be refused, or nil.
+func (s *Server) permitGets(c *gin.Context, bucket, prefix string, keys []string) ([]error, error) {
+	view, err := s.viewOf(c, bucket, prefix)
+	if err != nil {
+		return nil, err
+	}
+	ctx, get := c.Request.Context(), policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}
+	return s.authority.PermitAll(ctx, s.caller(c), auth.Read, get, len(keys), func(i int, r *policy.Request) {
+		r.Key = keys[i]
+		view.Restate(ctx, r)
+	})
 }
 
 // permitTree refuses to rename a directory where a policy denies something on some objects: it would not hold for them at their new keys.

@@ -20,7 +20,7 @@ import (
 
 // getObject is GET /objects/:bucket/*key.
 func (s objectAPI) getObject(c *gin.Context) error {
-	bucket, key, err := bucketAndKey(c)
+	store, bucket, key, err := s.readKey(c)
 	if err != nil {
 		return err
 	}
@@ -30,16 +30,16 @@ func (s objectAPI) getObject(c *gin.Context) error {
 	}
 	switch verb {
 	case "attributes":
-		return s.getAttributes(c, bucket, key)
+		return s.getAttributes(c, store, bucket, key)
 	case "xattr":
-		return s.getXattr(c, bucket, key, q.Get("xattr"))
+		return s.getXattr(c, store, bucket, key, q.Get("xattr"))
 	case "upload":
 		return s.listParts(c, bucket, key, q)
 	}
 	if key[len(key)-1] == '/' {
 		return s.headObject(c) // a directory has no bytes
 	}
-	r, err := s.objectStore.OpenVersion(c.Request.Context(), bucket, key, q.Get("version"))
+	r, err := store.OpenVersion(c.Request.Context(), bucket, key, q.Get("version"))
 	if err != nil {
 		return object.WithOp(noMarker(err), "get", bucket, key)
 	}
@@ -49,7 +49,7 @@ func (s objectAPI) getObject(c *gin.Context) error {
 
 // headObject is HEAD /objects/:bucket/*key.
 func (s objectAPI) headObject(c *gin.Context) error {
-	bucket, key, err := bucketAndKey(c)
+	store, bucket, key, err := s.readKey(c)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s objectAPI) headObject(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	obj, err := s.objectStore.StatVersion(c.Request.Context(), bucket, key, q.Get("version"))
+	obj, err := store.StatVersion(c.Request.Context(), bucket, key, q.Get("version"))
 	if err != nil {
 		return object.WithOp(noMarker(err), "head", bucket, key)
 	}

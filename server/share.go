@@ -19,7 +19,11 @@ func (s objectAPI) share(c *gin.Context, bucket, key string, q url.Values) error
 	if err != nil {
 		return err
 	}
-	o, err := s.objectStore.Stat(c.Request.Context(), bucket, key)
+	store, err := s.storeOf(c, bucket, key)
+	if err != nil {
+		return err
+	}
+	o, err := store.Stat(c.Request.Context(), bucket, key)
 	if err == nil && o.Inode.Type != object.TypeRegular {
 		err = object.Errorf(object.KindInvalid, "only files can be shared")
 	}

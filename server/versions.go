@@ -36,7 +36,7 @@ func (s objectAPI) listVersions(c *gin.Context) error {
 	for i, v := range list.Versions {
 		objects[i] = api.ObjectOf(name, v.Key, v.Inode)
 	}
-	if err := s.hide(c, name, objects); err != nil {
+	if err := s.hide(c, name, "", objects); err != nil {
 		return object.WithOp(err, "list versions", name, "")
 	}
 	out := api.VersionList{Versions: make([]api.Version, len(list.Versions)), Prefixes: make([]api.Name, len(list.Prefixes))}

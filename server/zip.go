@@ -16,8 +16,6 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -48,7 +46,11 @@ func (s objectAPI) getZip(c *gin.Context) error {
 	if s.zips.Add(1) > maxZips {
 		return object.Errorf(object.KindOverload, "the server has reached its limit of %d zip downloads at a time", maxZips)
 	}
-	keys, err := s.zipKeys(c, bucket, folder)
+	store, err := s.storeOf(c, bucket, folder)
+	if err != nil {
+		return err
+	}
+	keys, err := s.zipKeys(c, store, bucket, folder)
 	if err != nil {
 		return object.WithOp(err, "zip", bucket, folder)
 	}
@@ -62,9 +64,9 @@ func (s objectAPI) getZip(c *gin.Context) error {
 	archive := zip.NewWriter(responseWriter{c.Writer})
 	for _, key := range keys {
 		// Again, because the client decides how long the download takes.
-		err := s.permitReads(c, bucket, key)
+		err := s.permitReads(c, bucket, folder, key)
 		if err == nil {
-			err = s.addToZip(c.Request.Context(), archive, bucket, key, top+"/"+zipPath(key[len(folder):]))
+			err = addToZip(c.Request.Context(), store, archive, bucket, key, top+"/"+zipPath(key[len(folder):]))
 		}
 		if object.IsKind(err, object.KindNotFound) {
 			err = object.Errorf(object.KindConflict, "it was deleted or moved during the download: try again")
@@ -78,10 +80,10 @@ func (s objectAPI) getZip(c *gin.Context) error {
 }
 
 // zipKeys returns all keys in a folder, provided that the caller may read each.
-func (s objectAPI) zipKeys(c *gin.Context, bucket, folder string) (keys []string, err error) {
+func (s objectAPI) zipKeys(c *gin.Context, store objectStore, bucket, folder string) (keys []string, err error) {
 	bytes := 0
 	for o := (replication.ListOptions{Prefix: folder}); ; {
-		page, err := s.objectStore.List(c.Request.Context(), bucket, o)
+		page, err := store.List(c.Request.Context(), bucket, o)
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +95,7 @@ func (s objectAPI) zipKeys(c *gin.Context, bucket, folder string) (keys []string
 			return nil, object.Errorf(object.KindTooLarge, "a zip holds up to %d objects with %d MiB of keys: download the subfolders, or use 'bucketdb sync'",
 				maxZipEntries, maxZipKeyBytes>>20)
 		}
-		if err := s.permitReads(c, bucket, keys[checked:]...); err != nil {
+		if err := s.permitReads(c, bucket, folder, keys[checked:]...); err != nil {
 			return nil, err
 		}
 		if o.After = page.Next; o.After == "" {
@@ -107,7 +109,7 @@ func (s objectAPI) zipKeys(c *gin.Context, bucket, folder string) (keys []string
 }
 
 // permitReads returns the error that a GET of one of the keys would get now, if any.
-func (s objectAPI) permitReads(c *gin.Context, bucket string, keys ...string) error {
+func (s objectAPI) permitReads(c *gin.Context, bucket, folder string, keys ...string) error {
 	if !s.opts.RequireAuth {
 		return nil
 	}
@@ -117,8 +119,7 @@ func (s objectAPI) permitReads(c *gin.Context, bucket string, keys ...string) er
 			return err
 		}
 	}
-	get := policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}
-	refused, err := s.authority.PermitEach(ctx, who, auth.Read, get, keys)
+	refused, err := s.permitGets(c, bucket, folder, keys)
 	for i := range refused {
 		if refused[i] == nil {
 			continue
@@ -133,15 +134,15 @@ func (s objectAPI) permitReads(c *gin.Context, bucket string, keys ...string) er
 
 // addToZip writes one entry with the bytes that a GET returns. A symlink thus becomes a file that
 // holds its target, and cannot lead an extractor out of the folder.
-func (s objectAPI) addToZip(ctx context.Context, archive *zip.Writer, bucket, key, name string) error {
+func addToZip(ctx context.Context, store objectStore, archive *zip.Writer, bucket, key, name string) error {
 	if strings.HasSuffix(key, "/") {
-		dir, err := s.objectStore.Stat(ctx, bucket, key)
+		dir, err := store.Stat(ctx, bucket, key)
 		if err == nil {
 			_, err = archive.CreateHeader(zipHeader(name, dir.Inode))
 		}
 		return err
 	}
-	r, err := s.objectStore.OpenVersion(ctx, bucket, key, "")
+	r, err := store.OpenVersion(ctx, bucket, key, "")
 	if err != nil {
 		return err
 	}

@@ -116,6 +116,7 @@ var floors = map[string]int{
 	"server/s3":          100,
 
 	"server/internal/cborpage": 0,
+	"server/internal/snapview": 80,
 
 	"docs":         20,
 	"backup":       70,

@@ -149,8 +149,8 @@ func (c *Client) DiffSnapshots(ctx context.Context, bucket, from, to string, o L
 	return page, err
 }
 
-// RestoreSnapshot makes a path or a bucket equal to a snapshot, and calls progress, if set, about
-// once a second. It is not atomic: after an error, the same call continues.
+// RestoreSnapshot makes a path or a bucket equal to a snapshot, and calls progress, if set, twice
+// a second. It is not atomic: after an error, the same call continues.
 func (c *Client) RestoreSnapshot(ctx context.Context, bucket, name string, o RestoreOptions, progress func(RestoreProgress)) (last RestoreProgress, err error) {
 	k, err := snapshotCall("restore snapshot", "POST", bucket, name, "/restore")
 	if err == nil {

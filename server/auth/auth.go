@@ -234,25 +234,32 @@ func (a *Authority) PermitEach(ctx context.Context, who Identity, what Action, r
 // PermitVersions is PermitEach with a version ID, or "", for each key. Where there is one, the action
 // is that on a version: s3:DeleteObjectVersion in place of s3:DeleteObject.
 func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Action, r policy.Request, keys, versions []string) ([]error, error) {
+	return a.PermitAll(ctx, who, what, r, len(keys), func(i int, one *policy.Request) {
+		if one.Key = keys[i]; versions != nil && versions[i] != "" {
+			one.Version, one.Action = versions[i], strings.Replace(r.Action, "Object", "ObjectVersion", 1)
+		}
+	})
+}
+
+// PermitAll is Permit for count requests in one bucket, each of which fill makes from a copy of r.
+func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r policy.Request, count int, fill func(i int, one *policy.Request)) ([]error, error) {
 	r.User = who.User
 	if r.REST && r.HTTP != nil && strings.Contains(r.Action, "ObjectVersion") {
 		r.Version = r.HTTP.URL.Query().Get("version")
 	}
-	refused := make([]error, len(keys))
+	refused := make([]error, count)
 	for _, now := range []bool{false, true} { // what is remembered may lack what was granted a moment ago
 		s, err := a.standing(ctx, who, r.Bucket, now)
 		if err != nil {
 			return nil, err
 		}
 		good := true
-		for i, key := range keys {
+		for i := range count {
 			if now && refused[i] == nil {
 				continue
 			}
 			one := r
-			if one.Key = key; versions != nil && versions[i] != "" {
-				one.Version, one.Action = versions[i], strings.Replace(r.Action, "Object", "ObjectVersion", 1)
-			}
+			fill(i, &one)
 			refused[i] = a.judgeObject(ctx, &s, what, &one)
 			good = good && refused[i] == nil
 		}

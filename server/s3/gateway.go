@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -76,6 +77,9 @@ type call struct {
 	operation   string
 	rawKey      bool   // the key arrived as UTF-8, so other bytes in it were escaped
 	source      source // of a copy, once the caller may read it
+
+	views snapview.Request
+	view  *snapview.View // that is x.node, if the call reads from snapshots
 
 	// The body, once text has read it.
 	raw     []byte
@@ -214,15 +218,24 @@ func (x *call) authorize(op operation) error {
 	case op.needs == aUser:
 		return nil
 	case op.needs != eachKey:
+		if err := x.enterSnapshots(op); err != nil {
+			return err
+		}
 		for _, action := range x.actions(op) {
 			r := x.asked(action, x.bucket, x.key)
 			r.List, r.Tags, r.Version = x.objectList, x.objectTags, x.query.Get("versionId")
+			x.view.Restate(x.ctx, &r)
 			if err := x.g.authority().Permit(x.ctx, x.who, op.needs, r); err != nil {
 				if object.IsKind(x.lookError, object.KindNotFound) && x.permit(auth.Read, "s3:ListBucket", x.bucket, "") == nil { // they could see that by themselves
 					return x.lookError
 				}
 				return err
 			}
+		}
+	}
+	if op.needs >= auth.Write && op.name != "AbortMultipartUpload" { // an upload may be older than the snapshots
+		if err := x.checkWritable(x.key); err != nil {
+			return err
 		}
 	}
 	// A client that says whose the bucket should be is afraid of writing into somebody else's.
@@ -234,7 +247,9 @@ func (x *call) authorize(op operation) error {
 
 // permit asks whether who calls may do something, which policies name action.
 func (x *call) permit(what auth.Action, action, bucket, key string) error {
-	return x.g.authority().Permit(x.ctx, x.who, what, x.asked(action, bucket, key))
+	r := x.asked(action, bucket, key)
+	x.view.Restate(x.ctx, &r)
+	return x.g.authority().Permit(x.ctx, x.who, what, r)
 }
 
 func (x *call) asked(action, bucket, key string) policy.Request {

@@ -196,8 +196,12 @@ func (x *call) copySource() (s source, err error) {
 		return s, err
 	}
 	s.version = version
+	if err := x.readFrom(s.bucket, s.key); err != nil {
+		return s, err
+	}
 	r := x.asked(ofVersion("s3:GetObject", version), s.bucket, s.key)
 	r.Version = version
+	x.view.Restate(x.ctx, &r)
 	if err := x.g.authority().Permit(x.ctx, x.who, auth.Read, r); err != nil {
 		return s, x.orNoSuchBucket(s.bucket, err)
 	}
@@ -210,7 +214,7 @@ func (x *call) copySource() (s source, err error) {
 
 // nameSource tells which version of a source is copied, also where the client named none.
 func (x *call) nameSource(from source, n *object.Inode) {
-	if from.version == "" {
+	if from.version == "" && !x.view.Serves(from.bucket, from.key) {
 		from.version = x.node.VersionOf(x.ctx, from.bucket, n)
 	}
 	x.set("X-Amz-Copy-Source-Version-Id", from.version)

@@ -386,7 +386,13 @@ func (x objectCall) permitDeletions(in *deletion) ([]error, error) {
 	for i, o := range in.Objects {
 		keys[i], versions[i] = escape.OriginalKey(o.Key), o.VersionID
 	}
-	return x.g.authority().PermitVersions(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObject", x.bucket, ""), keys, versions)
+	refused, err := x.g.authority().PermitVersions(x.ctx, x.who, auth.Write, x.asked("s3:DeleteObject", x.bucket, ""), keys, versions)
+	for i := range refused {
+		if refused[i] == nil {
+			refused[i] = x.checkWritable(keys[i])
+		}
+	}
+	return refused, err
 }
 
 // deleteObjects deletes up to 1,000 objects. Each is a change of its own.

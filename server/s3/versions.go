@@ -119,6 +119,7 @@ func (x objectCall) open() (*replication.Reader, error) {
 // found names the version that was found in the answer, or the delete marker because of which there is none.
 func (x *call) found(id string, n *object.Inode, err error) error {
 	switch {
+	case err == nil && x.view.Serves(x.bucket, x.key): // the version could not be requested
 	case err == nil && id == "":
 		x.set(headerVersion, x.node.VersionOf(x.ctx, x.bucket, n))
 	case err == nil:
