@@ -85,6 +85,7 @@ func TestExitCodes(t *testing.T) {
 		{"rm b", exitUsage, "add the object's key"},
 		{"stat /k", exitUsage, "names no bucket"},
 		{"cluster status x", exitUsage, "unknown command"},
+		{"snapshot delete box one", exitUsage, "unknown command"},
 		{"cluster check x", exitUsage, "unknown command"},
 		{"cluster check --timeout 0", exitUsage, "--timeout is 0s"},
 		{"-metadata-reserve 1,5G", exitUsage, "not a size"},

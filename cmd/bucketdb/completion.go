@@ -20,16 +20,21 @@ func (a *app) completeArguments(root *cobra.Command) {
 		"ls": places, "cat": places, "stat": places, "mv": places, "rm": places, "cp": places,
 		"sync": places, "du": places, "find": places, "tree": places, "share": places,
 		"versions": places, "restore": places, "rb": buckets, "storage": buckets, "bucket quota": buckets, "bucket versioning": buckets, "bucket encryption": buckets, "bucket webhook": buckets,
-		"bucket lifecycle": buckets,
-		"cluster drain":    nodeNames, "cluster remove": nodeNames, "cluster weight": nodeNames, "cluster zone": nodeNames,
+		"bucket lifecycle": buckets, "snapshot create": buckets, "snapshot ls": buckets, "snapshot schedule": buckets,
+		"snapshot rm": buckets, "snapshot diff": buckets, "snapshot restore": buckets,
+		"cluster drain": nodeNames, "cluster remove": nodeNames, "cluster weight": nodeNames, "cluster zone": nodeNames,
 	} {
 		c, _, err := root.Find(strings.Fields(line))
 		if err != nil || c == root {
 			panic("unknown command " + line) // a mistake in the table above, which every run of the program would meet
 		}
-		c.ValidArgsFunction = func(c *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+		c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if (c.Name() == "cp" || c.Name() == "sync") && !isRemote(typed) {
 				return nil, cobra.ShellCompDirectiveDefault // a file of this machine
+			}
+			names := names
+			if strings.HasPrefix(line, "snapshot ") && len(args) > 0 {
+				names = snapshotArguments(c.Name(), args)
 			}
 			found, err := a.complete(c, names, typed)
 			if err != nil {
@@ -66,6 +71,21 @@ func buckets(ctx context.Context, client *api.Client, _ string) (names []string,
 		names = append(names, string(b.Name))
 	}
 	return names, err
+}
+
+// snapshotArguments completes what follows the bucket in a snapshot command.
+func snapshotArguments(command string, args []string) func(context.Context, *api.Client, string) ([]string, error) {
+	return func(ctx context.Context, client *api.Client, _ string) (names []string, err error) {
+		if command != "rm" && len(args) > map[string]int{"diff": 2, "restore": 1}[command] {
+			return nil, nil
+		}
+		bucket, _, _ := strings.Cut(trimScheme(args[0]), "/")
+		list, err := client.Snapshots(ctx, bucket, false)
+		for _, s := range list {
+			names = append(names, s.Name)
+		}
+		return names, err
+	}
 }
 
 func nodeNames(ctx context.Context, client *api.Client, _ string) (names []string, err error) {

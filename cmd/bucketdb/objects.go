@@ -27,7 +27,7 @@ func (a *app) objectCommands() []*cobra.Command {
 	for _, c := range commands {
 		a.endpointFlag(c)
 	}
-	return append(commands, a.bucketCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand())
+	return append(commands, a.bucketCommand(), a.snapshotCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand())
 }
 
 // withClient runs a command that needs a client.
@@ -308,12 +308,18 @@ func (a *app) rbCommand() *cobra.Command {
 			for _, arg := range args {
 				name, err := bucketName(arg), error(nil)
 				if force {
+					if err := checkNoSnapshots(ctx, client, name); err != nil {
+						return err
+					}
 					err = forceRemoveBucket(ctx, client, name)
 				} else {
 					err = client.DeleteBucket(ctx, name)
 				}
 				if err != nil {
 					if object.IsKind(err, object.KindNotEmpty) {
+						if cause := checkNoSnapshots(ctx, client, name); !force && object.IsKind(cause, object.KindNotEmpty) {
+							return cause
+						}
 						return advise(err, "Remove its objects first, or use 'bucketdb rb --force %s' to remove them all.", name)
 					}
 					return err
@@ -322,7 +328,7 @@ func (a *app) rbCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first")
+	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first, unless it has snapshots")
 	return c
 }
 
