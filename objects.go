@@ -123,21 +123,20 @@ func (db *BucketDB) RenameObjectContext(ctx context.Context, bucket, key, newBuc
 // ListObjectsContext returns a page of a bucket's keys. A page that starts after
 // a write has returned sees it.
 func (db *BucketDB) ListObjectsContext(ctx context.Context, bucket string, opts *ListObjectsOptions) (*ListObjectsResult, error) {
-	var o ListObjectsOptions
-	if opts != nil {
-		o = *opts
-	}
-	page, err := db.node.List(ctx, bucket, replication.ListOptions{
-		Prefix: o.Prefix, Delimiter: o.Delimiter, After: o.After, Limit: o.Limit,
-	})
+	o := opts.node()
+	page, err := db.node.List(ctx, bucket, o)
 	if err != nil {
 		return nil, object.WithOp(err, "list", bucket, o.Prefix)
 	}
+	return newListResult(page), nil
+}
+
+func newListResult(page replication.ListPage) *ListObjectsResult {
 	result := &ListObjectsResult{Prefixes: page.Prefixes, NextMarker: page.Next, IsTruncated: page.Next != ""}
 	for _, obj := range page.Objects {
 		result.Objects = append(result.Objects, newObject(obj))
 	}
-	return result, nil
+	return result
 }
 
 // AllObjects walks every key with the prefix, in order, a page at a time: its

@@ -42,6 +42,11 @@ func (db *BucketDB) OpenObject(ctx context.Context, bucket, key string, opts *Ge
 	if err != nil {
 		return nil, object.WithOp(err, "get", bucket, key)
 	}
+	return newObjectReader(ctx, r, bucket, key, opts)
+}
+
+// newObjectReader takes over r, also if it fails.
+func newObjectReader(ctx context.Context, r *replication.Reader, bucket, key string, opts *GetObjectOptions) (*ObjectReader, error) {
 	info := newObject(replication.Object{Bucket: bucket, Key: key, Inode: r.Inode()})
 	if opts != nil && opts.IfMatch != "" && opts.IfMatch != "*" && opts.IfMatch != info.ETag {
 		r.Close()

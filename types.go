@@ -145,6 +145,13 @@ type ListObjectsOptions struct {
 	Limit     int    // of the page, up to 10,000; 0: 1,000
 }
 
+func (o *ListObjectsOptions) node() replication.ListOptions {
+	if o == nil {
+		return replication.ListOptions{}
+	}
+	return replication.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter, After: o.After, Limit: o.Limit}
+}
+
 // ListObjectsResult is a page of keys in byte order.
 type ListObjectsResult struct {
 	Objects     []*Object
