@@ -56,6 +56,12 @@ func typeOf(mode uint32) (object.FileType, bool) {
 
 // fillAttr converts an inode to the kernel's attributes, and records what the kernel is given.
 func (am *attrManager) fillAttr(a *fuse.Attr, n *object.Inode) {
+	am.convertAttr(a, n, am.nodes.NoteReply(n))
+	am.nodes.SetLastAttr(n.ID, a)
+}
+
+// convertAttr converts an inode to the kernel's attributes, with the given ctime.
+func (am *attrManager) convertAttr(a *fuse.Attr, n *object.Inode, ctime int64) {
 	*a = fuse.Attr{
 		Ino: uint64(n.ID), Size: uint64(n.Size), Blocks: uint64(n.Blocks+511) / 512, Blksize: blockSize,
 		Mode: typeBits(n.Type) | n.Mode&0o7777, Nlink: n.Nlink, Rdev: n.Rdev,
@@ -63,11 +69,10 @@ func (am *attrManager) fillAttr(a *fuse.Attr, n *object.Inode) {
 	}
 	a.Atime, a.Atimensec = splitTime(n.Atime)
 	a.Mtime, a.Mtimensec = splitTime(n.Mtime)
-	a.Ctime, a.Ctimensec = splitTime(am.nodes.NoteReply(n))
+	a.Ctime, a.Ctimensec = splitTime(ctime)
 	if n.Type == object.TypeSymlink {
 		a.Size = uint64(len(n.Target))
 	}
-	am.nodes.SetLastAttr(n.ID, a)
 }
 
 // fillStat is fillAttr for the replies that programs see through stat(2).

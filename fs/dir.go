@@ -66,7 +66,7 @@ type dirHandle struct {
 	// set together with fetch
 	parent object.InodeID
 	// fetches a page of a synthetic directory; nil for a real one
-	fetch func(ctx context.Context, cursor string) ([]object.DirEntry, string, error)
+	fetch func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error)
 
 	mu      sync.Mutex // guards the fields below; held during this handle's requests
 	cursors []string   // cursors[p] fetches page p
@@ -246,7 +246,7 @@ func (dl *dirLister) page(ctx context.Context, d *dirHandle, number int, plus bo
 	var next string
 	var err error
 	if d.fetch != nil {
-		p.entries, next, err = d.fetch(ctx, d.cursors[number])
+		p.entries, next, err = d.fetch(ctx, d.cursors[number], limit)
 	} else if p.entries, next, err = dl.backend.ReadDir(ctx, d.ino, d.cursors[number], limit, plus); err == nil {
 		p.entries, err = dl.filterVisible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
 	}

@@ -120,11 +120,14 @@ func (t *handleTable) file(fh uint64) *handle {
 }
 
 // files returns the handles of all open files.
-func (t *handleTable) files() (all []*handle) {
+func (t *handleTable) files() []*handle { return handlesOf[*handle](t) }
+
+// handlesOf returns all handles of one type.
+func handlesOf[H any](t *handleTable) (all []H) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, h := range t.m {
-		if h, ok := h.(*handle); ok {
+		if h, ok := h.(H); ok {
 			all = append(all, h)
 		}
 	}

@@ -67,6 +67,8 @@ type core struct {
 	retries   openRetries
 	metrics   *metrics
 
+	snapshotNodes *nodeTable[snapshotPath, *snapshotNode]
+
 	ctx  context.Context // ends with the mount
 	quit context.CancelFunc
 	wg   sync.WaitGroup
@@ -74,7 +76,8 @@ type core struct {
 
 func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
 	c := &core{backend: o.Backend, opts: o, log: o.Logger.With("component", "fs"), root: root,
-		nodes: icache.New(), handles: newHandleTable()}
+		nodes: icache.New(), handles: newHandleTable(),
+		snapshotNodes: newNodeTable[snapshotPath, *snapshotNode](firstSnapshotNode, statsNode)}
 	c.ctx, c.quit = context.WithCancel(context.Background())
 	c.nodes.Remember(root) // the kernel references it without a lookup, and never forgets it
 	f := &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), core: c}

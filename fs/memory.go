@@ -12,6 +12,8 @@ const (
 	// nodeBytes is the approximate memory per inode that the kernel caches. Inodes get an extra
 	// quarter of MemoryBytes.
 	nodeBytes = 400
+	// snapshotNodeBytes is the same inside .snapshots, whose nodes get an eighth.
+	snapshotNodeBytes = 800
 	// trimEvery is how often memory is reclaimed. pruneBatch bounds the inodes per round.
 	trimEvery  = 250 * time.Millisecond
 	pruneBatch = 1 << 15
@@ -26,7 +28,8 @@ func (s *Server) MemoryNeed() int64 {
 	if s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) {
 		return 2 * memory
 	}
-	return 2*memory + max(0, int64(s.fs.nodes.Len())*nodeBytes-memory/4)
+	return 2*memory + max(0, int64(s.fs.nodes.Len())*nodeBytes-memory/4) +
+		max(0, int64(s.fs.snapshotNodes.len())*snapshotNodeBytes-memory/8)
 }
 
 // trim drops idle prefetched data and asks the kernel to evict excess inodes, until the mount ends.
@@ -38,10 +41,14 @@ func (f *filesystem) trim(kernel *fuse.Server) {
 			for _, h := range f.handles.files() {
 				h.prefetch.DropIdle()
 			}
+			for _, h := range handlesOf[*snapshotFile](f.handles) {
+				h.prefetch.DropIdle()
+			}
 		}
 		if prunes {
 			// Inodes that stay are retried in the next round.
 			kernel.PruneNotify(f.nodes.Excess(int(f.opts.MemoryBytes/4/nodeBytes), pruneBatch))
+			kernel.PruneNotify(f.snapshotNodes.excess(int(f.opts.MemoryBytes/8/snapshotNodeBytes), pruneBatch))
 		}
 	}
 }

@@ -205,7 +205,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	if raw.inval.tracksPages {
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
-	srv, err := fuse.NewServer(withVersions(raw), o.Dir, options)
+	srv, err := fuse.NewServer(readOnlyGuard{withSnapshots(raw.core, withVersions(raw))}, o.Dir, options)
 	if err != nil {
 		raw.stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}

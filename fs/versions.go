@@ -3,8 +3,6 @@ package fs
 import (
 	"context"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -20,17 +18,10 @@ const versionsName = ".versions"
 // versionTime formats the time, in UTC, at which a version got its name, so that names sort by it.
 const versionTime = "20060102T150405.000000000Z"
 
-// firstVersionNode starts the range of node IDs used inside .versions. No inode has such an ID.
-const firstVersionNode = 1 << 63
-
-// versionsFS adds the .versions directories to a filesystem. They are read-only, even for root.
+// versionsFS adds the .versions directories to a filesystem.
 type versionsFS struct {
 	*filesystem
-
-	mu   sync.Mutex // guards the fields below
-	last uint64
-	byID map[uint64]*versionNode // referenced by the kernel
-	ids  map[versionPath]uint64
+	known *nodeTable[versionPath, versionNode]
 }
 
 // versionPath is a location inside .versions.
@@ -43,70 +34,29 @@ type versionPath struct {
 // versionNode is a versionPath that the kernel references.
 type versionNode struct {
 	versionPath
-	ino     object.InodeID // of the version, or else dir
-	lookups uint64         // the kernel's reference count
+	ino object.InodeID // of the version, or else dir
 }
 
-// withVersions returns the filesystem to serve.
+// withVersions adds .versions, if the options ask for it.
 func withVersions(f *filesystem) fuse.RawFileSystem {
 	if !f.opts.Versions {
 		return f
 	}
-	return &versionsFS{filesystem: f, last: firstVersionNode, byID: map[uint64]*versionNode{}, ids: map[versionPath]uint64{}}
-}
-
-// versionNode returns the node for an ID, and whether the ID lies inside .versions.
-func (v *versionsFS) versionNode(id uint64) (n versionNode, ok bool) {
-	if id <= firstVersionNode || id >= statsNode {
-		return n, false
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if known := v.byID[id]; known != nil {
-		n = *known
-	}
-	return n, true
-}
-
-// remember assigns a node ID to a path and counts one more kernel reference.
-func (v *versionsFS) remember(p versionPath, ino object.InodeID) uint64 {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	id := v.ids[p]
-	if id == 0 {
-		v.last++
-		id = v.last
-		v.ids[p], v.byID[id] = id, &versionNode{versionPath: p}
-	}
-	v.byID[id].ino = ino
-	v.byID[id].lookups++
-	return id
+	return &versionsFS{f, newNodeTable[versionPath, versionNode](firstVersionNode, firstSnapshotNode)}
 }
 
 // Forget drops kernel references.
 func (v *versionsFS) Forget(id, nlookup uint64) {
-	if _, ok := v.versionNode(id); !ok {
+	if !v.known.forget(id, nlookup) {
 		v.filesystem.Forget(id, nlookup)
-		return
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if n := v.byID[id]; n != nil {
-		if n.lookups -= min(nlookup, n.lookups); n.lookups == 0 {
-			delete(v.byID, id)
-			delete(v.ids, n.versionPath)
-		}
 	}
 }
 
 // Lookup resolves .versions, unless a real entry has that name, and its contents.
 func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	n, ok := v.versionNode(in.NodeId)
+	n, ok := v.known.get(in.NodeId)
 	p := versionPath{dir: n.dir, name: n.name, version: name}
 	switch {
-	case in.NodeId >= firstVersionNode && (name == "." || name == ".."):
-		// A file handle: these IDs last only while the kernel references them.
-		return fuse.Status(syscall.ESTALE)
 	case !ok:
 		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != versionsName {
 			return st
@@ -124,7 +74,7 @@ func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	if err != nil {
 		return status(err)
 	}
-	out.NodeId, out.Generation = v.remember(p, ino), 1
+	out.NodeId, out.Generation = v.known.remember(p, versionNode{p, ino}), v.known.generation
 	out.Ino = out.NodeId
 	out.SetEntryTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
 	out.SetAttrTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
@@ -182,7 +132,7 @@ func (v *versionsFS) versionAttr(ctx context.Context, p versionPath, ino object.
 
 // GetAttr implements stat(2).
 func (v *versionsFS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	n, ok := v.versionNode(in.NodeId)
+	n, ok := v.known.get(in.NodeId)
 	if !ok {
 		return v.filesystem.GetAttr(cancel, in, out)
 	}
@@ -198,17 +148,15 @@ func (v *versionsFS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 
 // OpenDir opens a listing.
 func (v *versionsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	n, ok := v.versionNode(in.NodeId)
+	n, ok := v.known.get(in.NodeId)
 	if !ok {
 		return v.filesystem.OpenDir(cancel, in, out)
 	}
-	d := &dirHandle{ino: object.InodeID(in.NodeId), fetch: func(ctx context.Context, cursor string) ([]object.DirEntry, string, error) {
-		return v.list(ctx, n.versionPath, cursor)
+	d := &dirHandle{ino: object.InodeID(in.NodeId), fetch: func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
+		return v.list(ctx, n.versionPath, cursor, limit)
 	}}
 	if d.parent = n.dir; n.name != "" {
-		v.mu.Lock()
-		d.parent = object.InodeID(v.ids[versionPath{dir: n.dir}])
-		v.mu.Unlock()
+		d.parent = object.InodeID(v.known.idOf(versionPath{dir: n.dir}))
 	}
 	v.dirs.rewind(d)
 	out.Fh = v.handles.add(d)
@@ -216,12 +164,12 @@ func (v *versionsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.
 }
 
 // list returns one page of a directory, without attributes.
-func (v *versionsFS) list(ctx context.Context, p versionPath, cursor string) (shown []object.DirEntry, next string, err error) {
+func (v *versionsFS) list(ctx context.Context, p versionPath, cursor string, limit int) (shown []object.DirEntry, next string, err error) {
 	var all []object.DirEntry
 	if p.name == "" {
-		all, next, err = v.backend.EarlierFiles(ctx, p.dir, cursor, pageSize)
+		all, next, err = v.backend.EarlierFiles(ctx, p.dir, cursor, limit)
 	} else {
-		all, next, err = v.backend.EarlierVersions(ctx, p.dir, p.name, cursor, pageSize)
+		all, next, err = v.backend.EarlierVersions(ctx, p.dir, p.name, cursor, limit)
 	}
 	for _, e := range all {
 		entry := object.DirEntry{Dentry: object.Dentry{Name: e.Name, Type: object.TypeDirectory}}
@@ -238,12 +186,9 @@ func (v *versionsFS) list(ctx context.Context, p versionPath, cursor string) (sh
 // Open opens a version for reading. The kernel drops its pages each time, because page versions are
 // tracked only under real inode IDs.
 func (v *versionsFS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	p, ok := v.versionNode(in.NodeId)
-	switch {
-	case !ok:
+	p, ok := v.known.get(in.NodeId)
+	if !ok {
 		return v.filesystem.Open(cancel, in, out)
-	case in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0:
-		return fuse.EROFS
 	}
 	ctx, done := v.begin(caller{cancel, in.Pid})
 	defer done()
@@ -263,7 +208,7 @@ func (v *versionsFS) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte
 
 // realHeader redirects a request for a version to its inode.
 func (v *versionsFS) realHeader(in *fuse.InHeader) *fuse.InHeader {
-	n, ok := v.versionNode(in.NodeId)
+	n, ok := v.known.get(in.NodeId)
 	if !ok {
 		return in
 	}
@@ -285,63 +230,4 @@ func (v *versionsFS) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, dest [
 // StatFs reports on the real directory.
 func (v *versionsFS) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	return v.filesystem.StatFs(cancel, v.realHeader(in), out)
-}
-
-// The operations below modify the filesystem, and return EROFS inside .versions.
-
-func (v *versionsFS) mutate(do func() fuse.Status, ids ...uint64) fuse.Status {
-	for _, id := range ids {
-		if _, ok := v.versionNode(id); ok {
-			return fuse.EROFS
-		}
-	}
-	return do()
-}
-
-func (v *versionsFS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.SetAttr(cancel, in, out) }, in.NodeId)
-}
-
-func (v *versionsFS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.SetXAttr(cancel, in, name, data) }, in.NodeId)
-}
-
-func (v *versionsFS) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.RemoveXAttr(cancel, in, name) }, in.NodeId)
-}
-
-func (v *versionsFS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Mknod(cancel, in, name, out) }, in.NodeId)
-}
-
-func (v *versionsFS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Mkdir(cancel, in, name, out) }, in.NodeId)
-}
-
-func (v *versionsFS) Symlink(cancel <-chan struct{}, in *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Symlink(cancel, in, target, name, out) }, in.NodeId)
-}
-
-func (v *versionsFS) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Create(cancel, in, name, out) }, in.NodeId)
-}
-
-func (v *versionsFS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Tmpfile(cancel, in, out) }, in.NodeId)
-}
-
-func (v *versionsFS) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Unlink(cancel, in, name) }, in.NodeId)
-}
-
-func (v *versionsFS) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Rmdir(cancel, in, name) }, in.NodeId)
-}
-
-func (v *versionsFS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Link(cancel, in, name, out) }, in.NodeId, in.Oldnodeid)
-}
-
-func (v *versionsFS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
-	return v.mutate(func() fuse.Status { return v.filesystem.Rename(cancel, in, name, newName) }, in.NodeId, in.Newdir)
 }

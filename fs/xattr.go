@@ -75,12 +75,17 @@ func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name st
 			return 0, statusOfInode(err)
 		}
 	}
+	return f.attrs.replyValue(all, name, dest)
+}
+
+// replyValue replies with one of an inode's extended attributes.
+func (am *attrManager) replyValue(all map[string][]byte, name string, dest []byte) (uint32, fuse.Status) {
 	value, ok := all[name]
 	if !ok {
 		return 0, fuse.ENODATA
 	}
 	if isACL(name) {
-		value = mapACL(value, f.opts.UIDs.local, f.opts.GIDs.local)
+		value = mapACL(value, am.opts.UIDs.local, am.opts.GIDs.local)
 	}
 	return replyXattr(value, dest)
 }
@@ -93,9 +98,14 @@ func (f *filesystem) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, dest [
 	if err != nil {
 		return 0, statusOfInode(err)
 	}
+	return replyNames(all, in.Uid, dest)
+}
+
+// replyNames replies with the names of the extended attributes that a user may see.
+func replyNames(all map[string][]byte, uid uint32, dest []byte) (uint32, fuse.Status) {
 	var names []string
 	for name := range all {
-		if checkXattrName(name) == fuse.OK && (in.Uid == 0 || !strings.HasPrefix(name, "trusted.")) {
+		if checkXattrName(name) == fuse.OK && (uid == 0 || !strings.HasPrefix(name, "trusted.")) {
 			names = append(names, name+"\x00")
 		}
 	}
