@@ -18,6 +18,8 @@ import (
 type Options struct {
 	Jobs  int         // files at a time
 	Moved func(int64) // is told of bytes that were moved; nil: nobody is
+	// FromSnapshot names the bucket's snapshot that a backup reads. "" takes a temporary one.
+	FromSnapshot string
 }
 
 // Report is what came of a backup or a restore.
@@ -27,6 +29,8 @@ type Report struct {
 	Missing int64 // names without what they stand for
 	// Problems say why, up to maxProblems of them.
 	Problems []Problem
+	// NoSnapshot is why a backup could not take a snapshot, and so read the bucket file by file.
+	NoSnapshot error
 }
 
 // Problem is a name that did not make it.
@@ -63,10 +67,14 @@ type job struct {
 	err      error
 }
 
+func (j *job) place() place { return place{j.id, string(j.entry.Path)} }
+
 // run is one backup of one bucket.
 type run struct {
 	dir     *Dir
 	client  *api.Client
+	source  source
+	frozen  bool // the source is a snapshot
 	bucket  string
 	o       Options
 	earlier []*earlier
@@ -90,6 +98,14 @@ func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o O
 	b.Usage, b.Rewriting, b.Webhook = nil, nil, nil // a webhook's URL may have a secret in it
 	r := &run{dir: d, client: client, bucket: bucket, o: o, links: map[object.InodeID]api.Name{}, queue: make(chan *job, ahead), work: make(chan *job), root: object.InodeID(b.Root)}
 	head := Header{Format: format, Cluster: cluster.Cluster, Bucket: b, Started: time.Now().UTC()}
+	r.source = liveBucket{client}
+	if o.FromSnapshot != "" {
+		from, err := client.OpenSnapshot(ctx, bucket, o.FromSnapshot)
+		if err != nil {
+			return Snapshot{}, Report{}, err
+		}
+		r.source, r.frozen = frozenBucket{from}, true
+	}
 	left, err := r.openEarlier(head)
 	defer r.closeEarlier()
 	if err != nil {
@@ -109,12 +125,18 @@ func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o O
 	if err := w.write(line{Header: &head}); err != nil {
 		return Snapshot{}, Report{}, err
 	}
+	if err := w.sync(); err != nil { // the header identifies the temporary snapshot
+		return Snapshot{}, Report{}, err
+	}
+	leftovers := r.deleteLeftovers(ctx)
+	release, noSnapshot := r.freeze(ctx, head.Started)
 	report, err := r.run(ctx, w)
+	report.NoSnapshot = noSnapshot
 	if err != nil {
 		_ = w.sync() // the next run can use what is done, but the first error is the one to tell
-		return Snapshot{}, report, err
+		return Snapshot{}, report, errors.Join(err, release())
 	}
-	if err := w.finish(s.path); err != nil {
+	if err := errors.Join(w.finish(s.path), release(), leftovers); err != nil {
 		return Snapshot{}, report, err
 	}
 	for _, old := range left {
@@ -213,7 +235,7 @@ const dirPage = 1000
 // walk adds what is in a directory, in the order of keys. KindStale or KindNotFound: it is gone, and nothing was added.
 func (r *run) walk(ctx context.Context, dir object.InodeID, path string) error {
 	for cursor := ""; ; {
-		list, next, err := r.client.AllEntries(ctx, dir, cursor, dirPage)
+		list, next, err := r.source.entries(ctx, place{dir, path}, cursor)
 		if gone(err) && cursor != "" {
 			return nil
 		}
@@ -231,10 +253,16 @@ func (r *run) walk(ctx context.Context, dir object.InodeID, path string) error {
 	}
 }
 
+const inodeMissing = "its inode is missing: run 'bucketdb cluster check' for details"
+
 func (r *run) name(ctx context.Context, dir object.InodeID, e object.DirEntry, path string) error {
 	isDir := e.Type == object.TypeDirectory
 	if isDir {
 		path += "/"
+	}
+	damaged := Entry{Path: api.Name(path), Missing: inodeMissing}
+	if e.Attr == nil && r.frozen {
+		return r.add(ctx, &job{entry: damaged})
 	}
 	if e.Attr == nil { // it was removed just now, unless it is damaged
 		n, err := r.client.Attributes(ctx, r.bucket, path)
@@ -242,7 +270,7 @@ func (r *run) name(ctx context.Context, dir object.InodeID, e object.DirEntry, p
 		case gone(err):
 			return nil
 		case err != nil || n.ID == e.Inode:
-			return r.add(ctx, &job{entry: Entry{Path: api.Name(path), Missing: "its inode is missing: run 'bucketdb cluster check' for details"}})
+			return r.add(ctx, &job{entry: damaged})
 		}
 		e.Inode, e.Attr, e.Type = n.ID, n, n.Type // it was replaced
 	}
@@ -315,7 +343,7 @@ func (r *run) read(ctx context.Context, j *job) error {
 		return err
 	}
 	// Is it the file, or the cluster?
-	if _, rootErr := r.client.GetAttr(ctx, r.root); rootErr != nil {
+	if _, rootErr := r.source.attr(ctx, place{id: r.root}); rootErr != nil {
 		return err
 	}
 	j.entry.Missing = err.Error()

@@ -25,7 +25,7 @@ const (
 // file is the record of a job's file, and its content: both of one version.
 func (r *run) file(ctx context.Context, j *job) (*object.Inode, []Piece, error) {
 	if j.kind != object.TypeRegular {
-		n, err := r.client.GetAttr(ctx, j.id)
+		n, err := r.source.attr(ctx, j.place())
 		return n, nil, err
 	}
 	known := uint64(0)
@@ -33,7 +33,7 @@ func (r *run) file(ctx context.Context, j *job) (*object.Inode, []Piece, error) 
 		known = j.old.Node.Version
 	}
 	for try := 1; ; try++ {
-		n, small, err := r.client.Open(ctx, j.id, smallFile, known)
+		n, small, err := r.source.open(ctx, j.place(), known)
 		switch {
 		case err != nil:
 			return nil, nil, err
@@ -64,7 +64,7 @@ func (r *run) content(ctx context.Context, j *job, n *object.Inode, small []byte
 	}
 	spans := []span{{0, n.Size}}
 	if !n.Inline && n.Blocks < n.Size && !asOne {
-		if spans, err = r.data(ctx, n); err != nil {
+		if spans, err = r.data(ctx, j.place(), n); err != nil {
 			return nil, err
 		}
 	}
@@ -103,21 +103,21 @@ func (r *run) moved(j *job, n int64) {
 }
 
 // data lists where a file with holes has data.
-func (r *run) data(ctx context.Context, n *object.Inode) (spans []span, err error) {
+func (r *run) data(ctx context.Context, file place, n *object.Inode) (spans []span, err error) {
 	for at := int64(0); at < n.Size; {
-		from, err := r.client.Seek(ctx, n.ID, at, 1, false)
+		from, err := r.source.seek(ctx, file, at, false)
 		if object.IsKind(err, object.KindRange) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		if at, err = r.client.Seek(ctx, n.ID, from, 1, true); err != nil {
+		if at, err = r.source.seek(ctx, file, from, true); err != nil {
 			return nil, err
 		}
 		spans = append(spans, span{from, min(at, n.Size)})
 	}
-	now, err := r.client.GetAttr(ctx, n.ID)
+	now, err := r.source.attr(ctx, file)
 	if err == nil && now.Version != n.Version {
 		err = object.Errorf(object.KindPrecondition, "the file was modified")
 	}
@@ -126,7 +126,7 @@ func (r *run) data(ctx context.Context, n *object.Inode) (spans []span, err erro
 
 // stream keeps a span in pieces, as far as one answer goes, and adds them to the hash of the whole.
 func (r *run) stream(ctx context.Context, j *job, n *object.Inode, s span, whole *hash.Cloner) (pieces []Piece, err error) {
-	body, err := r.client.OpenRange(ctx, n.ID, s.from, s.to-s.from, n.Version)
+	body, err := r.source.stream(ctx, j.place(), s, n.Version)
 	if err != nil {
 		return nil, err
 	}

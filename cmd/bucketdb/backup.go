@@ -34,13 +34,17 @@ func (f *transfers) add(c *cobra.Command) {
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	var f transfers
+	var from string
 	c := &cobra.Command{
 		Use:   "create DIR [BUCKET...]",
 		Short: "Back up the named buckets, or all buckets",
 		Long: `Back up the named buckets, or all buckets, to a local directory while the cluster is in use.
-Each run takes a snapshot of each bucket and reads only what changed since the last one. The
-next run resumes an interrupted one. 'bucketdb backup restore' restores buckets, and extract.py
-in the directory extracts them as files without BucketDB.
+Each run reads only what changed since the last one, and resumes an interrupted one.
+'bucketdb backup restore' restores buckets, and extract.py in the directory extracts them as
+files without BucketDB.
+
+Each bucket is read from a temporary snapshot, so its backup is one point in time. That needs
+the owner role. If no snapshot can be taken, the bucket is read file by file, with a warning.
 
 The exit code is 1 if anything is missing from the backup; the output says what and why.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
@@ -63,8 +67,15 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 			for _, arg := range names {
 				name := bucketName(arg)
 				p := newProgress(a.io.err, name, f.quiet)
-				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.both})
+				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.both, FromSnapshot: from})
 				p.done(err != nil)
+				if report.NoSnapshot != nil && ctx.Err() == nil {
+					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be taken: %s\n",
+						name, oneLine(report.NoSnapshot.Error()))
+				}
+				if from != "" && object.IsKind(err, object.KindNotFound) {
+					return advise(fmt.Errorf("backup of %s: %w", name, err), "'bucketdb snapshot ls %s' lists its snapshots.", name)
+				}
 				if err != nil {
 					return goesOn(fmt.Errorf("backup of %s: %w", name, err))
 				}
@@ -75,6 +86,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 		}),
 	}
 	f.add(c)
+	c.Flags().StringVar(&from, "from-snapshot", "", "read each bucket's existing snapshot of this `NAME`")
 	return c
 }
 
