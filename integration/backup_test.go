@@ -215,7 +215,8 @@ func TestBackupGoesOn(t *testing.T) {
 	pass := httputil.NewSingleHostReverseProxy(target)
 	var asked, limit atomic.Int64
 	door := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "/fs/inodes/") && asked.Add(1) > limit.Load() {
+		forFile := strings.HasPrefix(r.URL.Path, "/fs/inodes/") || strings.HasSuffix(r.URL.Path, "/inode")
+		if forFile && asked.Add(1) > limit.Load() {
 			<-r.Context().Done()
 			return
 		}
@@ -242,6 +243,26 @@ func TestBackupGoesOn(t *testing.T) {
 	}))
 	check(t, killed.Process.Kill())
 	_ = killed.Wait() // it was killed
+	wantSnapshots := func(when string, want int) {
+		t.Helper()
+		if list, err := c.Snapshots(t.Context(), "box", false); err != nil || len(list) != want {
+			t.Errorf("%s the bucket has the snapshots %v, want %d: %v", when, list, want, err)
+		}
+	}
+	wantSnapshots("after a kill", 1)
+	cli(t, n, "backup", "create", filepath.Join(t.TempDir(), "another"))
+	wantSnapshots("after a backup to another directory", 1)
+
+	asked.Store(0)
+	limit.Store(0)
+	interrupted := backup()
+	check(t, interrupted.Start())
+	eventually(t, "the backup to read", func() bool { return asked.Load() > 0 })
+	check(t, interrupted.Process.Signal(os.Interrupt))
+	if interrupted.Wait() == nil {
+		t.Error("an interrupted backup succeeded")
+	}
+	wantSnapshots("after an interrupt", 0)
 
 	// each says how many files were asked for
 	run := func() int64 {
@@ -261,6 +282,7 @@ func TestBackupGoesOn(t *testing.T) {
 	if n := run(); n > 10 {
 		t.Errorf("for one change %d files were asked for", n)
 	}
+	wantSnapshots("in the end", 0)
 	cli(t, n, "backup", "restore", dir, "box", "--as", "back")
 	if want, got := keys(t, c, "box"), keys(t, c, "back"); want != got {
 		t.Errorf("there were\n%s, and now there are\n%s", want, got)
