@@ -151,7 +151,7 @@ func (s *Server) visible(c *gin.Context, buckets []replication.Bucket) ([]replic
 
 // ownerOf is who owns a new bucket: where the server asks who calls, they do, unless they may do everything and
 // name somebody else.
-func (s bucketAPI) ownerOf(c *gin.Context, named string) (string, error) {
+func (s *Server) ownerOf(c *gin.Context, named string) (string, error) {
 	who := s.caller(c)
 	if !s.opts.RequireAuth || named == who.User {
 		return named, nil

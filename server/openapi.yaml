@@ -1369,6 +1369,7 @@ components:
         path: {$ref: "#/components/schemas/Name"}
         as: {type: string, description: a new bucket}
         keep_new: {type: boolean}
+        owner: {type: string}
     VersionList:
       type: object
       required: [versions]

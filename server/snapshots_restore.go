@@ -36,7 +36,9 @@ func (s snapshotAPI) restore(c *gin.Context) error {
 		o.Allow = func(key string, deletes bool) error { return s.permitRestore(c, t, in.As, key, deletes) }
 	}
 	if in.As != "" {
-		o.Owner = s.caller(c).User
+		if o.Owner, err = s.ownerOf(c, in.Owner); err != nil {
+			return err
+		}
 		o.Edit = func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) } // a clone is not public because its source is
 	}
 

@@ -66,6 +66,7 @@ type RestoreOptions struct {
 	Path    string // the file or directory to restore; "" is the whole bucket
 	As      string // a new bucket to restore into; "" restores in place
 	KeepNew bool   // spares what the snapshot lacks, which is otherwise deleted
+	Owner   string // of the new bucket, as in NewBucket
 }
 
 // RestoreRequest is the body of POST /buckets/BUCKET/snapshots/NAME/restore.
@@ -73,6 +74,7 @@ type RestoreRequest struct {
 	Path    Name   `json:"path,omitempty"`
 	As      string `json:"as,omitempty"`
 	KeepNew bool   `json:"keep_new,omitempty"`
+	Owner   string `json:"owner,omitempty"`
 }
 
 // RestoreProgress counts the files and directories that a restore has handled.
@@ -154,7 +156,7 @@ func (c *Client) DiffSnapshots(ctx context.Context, bucket, from, to string, o L
 func (c *Client) RestoreSnapshot(ctx context.Context, bucket, name string, o RestoreOptions, progress func(RestoreProgress)) (last RestoreProgress, err error) {
 	k, err := snapshotCall("restore snapshot", "POST", bucket, name, "/restore")
 	if err == nil {
-		k, err = k.withJSON(RestoreRequest{Name(o.Path), o.As, o.KeepNew})
+		k, err = k.withJSON(RestoreRequest{Name(o.Path), o.As, o.KeepNew, o.Owner})
 	}
 	if err != nil {
 		return last, err
