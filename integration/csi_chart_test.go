@@ -58,12 +58,15 @@ helm template bucketdb deploy/helm/bucketdb --namespace storage --set "$1"`, "cs
 
 func TestEcosystemCSIChart(t *testing.T) {
 	t.Parallel()
-	objects := renderCSI(t, "tlsSecret=cert,csi.caSecret=ca,csi.mountSecret=writer,csi.storageClass.parameters.compression=zstd")
+	objects := renderCSI(t, "tlsSecret=cert,csi.caSecret=ca,csi.mountSecret=writer,csi.storageClass.parameters.compression=zstd,csi.snapshotClass.name=hourly")
 	class := objects["StorageClass/bucketdb"]
 	if _, ok := objects["CSIDriver/"+class.Provisioner]; !ok || class.Parameters["compression"] != "zstd" ||
 		class.Parameters["csi.storage.k8s.io/provisioner-secret-name"] != "bucketdb-csi" ||
 		class.Parameters["csi.storage.k8s.io/node-publish-secret-name"] != "writer" {
 		t.Errorf("the StorageClass is %+v", class)
+	}
+	if class := objects["VolumeSnapshotClass/hourly"]; class.Parameters["csi.storage.k8s.io/snapshotter-secret-name"] != "bucketdb-csi" {
+		t.Errorf("the VolumeSnapshotClass is %+v", class)
 	}
 	if got := objects["DaemonSet/bucketdb-csi-mounter"].Spec.UpdateStrategy.Type; got != "OnDelete" {
 		t.Errorf("an upgrade would end all mounts: the mounter's update strategy is %q", got)
@@ -107,7 +110,8 @@ func TestEcosystemCSISanity(t *testing.T) {
 	driver, controller := run("csi", "DaemonSet/bucketdb-csi-node"), run("controller", "Deployment/bucketdb-csi-controller")
 
 	var secrets strings.Builder
-	for _, call := range []string{"CreateVolume", "DeleteVolume", "ControllerValidateVolumeCapabilities", "ControllerExpandVolume", "NodePublishVolume"} {
+	for _, call := range []string{"CreateVolume", "DeleteVolume", "ControllerValidateVolumeCapabilities", "ControllerExpandVolume", "NodePublishVolume",
+		"CreateSnapshot", "DeleteSnapshot", "ListSnapshots"} {
 		fmt.Fprintf(&secrets, "%sSecret: {access_key: %q, secret_key: %q}\n", call, m.secrets["access_key"], m.secrets["secret_key"])
 	}
 	file := filepath.Join(m.dir, "secrets.yaml")

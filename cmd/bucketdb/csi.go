@@ -24,9 +24,9 @@ func (a *app) csiCommand() *cobra.Command {
 		Use:   "csi --socket FILE [--node-id NAME --mounter-socket FILE]",
 		Short: "Serve buckets as Kubernetes volumes",
 		Long: `Run the Container Storage Interface driver, as the Helm chart does with csi.enabled=true.
-It creates, expands and deletes volumes. With --node-id it also publishes them on this machine,
-through 'bucketdb csi mounter'. Credentials come from the Secret of each request, with the keys
-access_key and secret_key.`,
+It creates, clones, expands and deletes volumes, and takes their snapshots. With --node-id it also
+publishes them on this machine, through 'bucketdb csi mounter'. Credentials come from the Secret
+of each request, with the keys access_key and secret_key.`,
 		Args: cobra.NoArgs,
 	}
 	socket := a.csiFlags(c)

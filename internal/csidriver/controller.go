@@ -21,7 +21,7 @@ const rootMode uint32 = 0o777
 type controller struct {
 	csi.UnimplementedControllerServer
 	*Driver
-	buckets inFlight
+	buckets, snapshots inFlight
 }
 
 func (*controller) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
@@ -32,6 +32,9 @@ func (*controller) ControllerGetCapabilities(context.Context, *csi.ControllerGet
 	return &csi.ControllerGetCapabilitiesResponse{Capabilities: []*csi.ControllerServiceCapability{
 		rpc(csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME),
 		rpc(csi.ControllerServiceCapability_RPC_EXPAND_VOLUME),
+		rpc(csi.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT),
+		rpc(csi.ControllerServiceCapability_RPC_LIST_SNAPSHOTS),
+		rpc(csi.ControllerServiceCapability_RPC_CLONE_VOLUME),
 	}}, nil
 }
 
@@ -54,8 +57,6 @@ func (c *controller) CreateVolume(ctx context.Context, r *csi.CreateVolumeReques
 	switch {
 	case r.Name == "":
 		return nil, missing("name")
-	case r.VolumeContentSource != nil:
-		return nil, invalid("a volume cannot be created from a snapshot or another volume")
 	case len(r.MutableParameters) > 0:
 		return nil, invalid("volumes have no mutable parameters")
 	}
@@ -63,9 +64,16 @@ func (c *controller) CreateVolume(ctx context.Context, r *csi.CreateVolumeReques
 	if err := cmp.Or(checkCapabilities(r.VolumeCapabilities), checkRange(r.CapacityRange), badParameter); err != nil {
 		return nil, err
 	}
-	v := &csi.Volume{VolumeId: string(want.Name)}
+	v := &csi.Volume{VolumeId: string(want.Name), ContentSource: r.VolumeContentSource}
 	err := c.withBucket(v.VolumeId, r.Secrets, func(client *api.Client) (err error) {
-		v.CapacityBytes, err = provision(ctx, client, want, r.CapacityRange)
+		if r.VolumeContentSource == nil {
+			v.CapacityBytes, err = provision(ctx, client, want, r.CapacityRange)
+			return err
+		}
+		cl, err := newClone(r.Name, want, r.VolumeContentSource)
+		if err == nil {
+			v.CapacityBytes, err = c.provisionClone(ctx, client, cl, r.CapacityRange)
+		}
 		return err
 	})
 	if err != nil {
@@ -107,29 +115,40 @@ func checkRange(r *csi.CapacityRange) error {
 // provision creates a bucket, or finishes the one that an earlier call created, and returns its
 // capacity: 0 if it has no limit.
 func provision(ctx context.Context, client *api.Client, want api.NewBucket, size *csi.CapacityRange) (int64, error) {
-	name, least, most := string(want.Name), size.GetRequiredBytes(), size.GetLimitBytes()
 	b, err := client.MakeBucket(ctx, want)
 	if object.IsKind(err, object.KindBucketExists) {
-		b, err = client.Bucket(ctx, name)
+		b, err = client.Bucket(ctx, string(want.Name))
 	}
-	quota := quotaOf(b)
-	switch {
-	case err != nil:
+	if err == nil && b.Owner != want.Owner {
+		err = status.Errorf(codes.AlreadyExists, "the bucket %s exists, and was not created for this volume", want.Name)
+	}
+	if err = cmp.Or(err, checkParameters(b, want)); err == nil && quotaOf(b).Bytes == 0 {
+		_, err = client.SetAttr(ctx, object.InodeID(b.Root), api.SetAttr{Mode: new(rootMode)})
+	}
+	if err != nil {
 		return 0, err
-	case b.Owner != want.Owner:
-		return 0, status.Errorf(codes.AlreadyExists, "the bucket %s exists, and was not created for this volume", name)
-	case want.Storage != nil && *want.Storage != b.Storage || want.Compression != b.Compression:
-		return 0, status.Errorf(codes.AlreadyExists, "the volume %s exists with other parameters", name)
+	}
+	return setCapacity(ctx, client, b, size)
+}
+
+func checkParameters(b api.Bucket, want api.NewBucket) error {
+	if want.Storage != nil && *want.Storage != b.Storage || want.Compression != b.Compression {
+		return status.Errorf(codes.AlreadyExists, "the volume %s exists with other parameters", want.Name)
+	}
+	return nil
+}
+
+// setCapacity gives a new volume its quota, or checks the one that it has, and returns it.
+func setCapacity(ctx context.Context, client *api.Client, b api.Bucket, size *csi.CapacityRange) (bytes int64, err error) {
+	quota, least, most := quotaOf(b), size.GetRequiredBytes(), size.GetLimitBytes()
+	switch {
 	case quota.Bytes > 0 && (quota.Bytes < least || most > 0 && quota.Bytes > most):
-		return 0, status.Errorf(codes.AlreadyExists, "the volume %s exists with a capacity of %d bytes", name, quota.Bytes)
+		return 0, status.Errorf(codes.AlreadyExists, "the volume %s exists with a capacity of %d bytes", b.Name, quota.Bytes)
 	case quota.Bytes > 0:
 		return quota.Bytes, nil
 	}
-	if _, err := client.SetAttr(ctx, object.InodeID(b.Root), api.SetAttr{Mode: new(rootMode)}); err != nil {
-		return 0, err
-	}
 	if quota.Bytes = cmp.Or(least, most); quota.Bytes > 0 {
-		_, err = client.SetQuota(ctx, name, quota)
+		_, err = client.SetQuota(ctx, string(b.Name), quota)
 	}
 	return quota.Bytes, err
 }
@@ -154,6 +173,9 @@ func (c *controller) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeReques
 			case v.prefix != "" || !isProvisioned(b):
 				return status.Errorf(codes.FailedPrecondition,
 					"the driver did not create %s and does not delete it; use the reclaim policy Retain", r.VolumeId)
+			}
+			if err := checkNoSnapshots(ctx, client, v.bucket); err != nil {
+				return err
 			}
 			c.Logger.Info("deleting a volume", "volume", r.VolumeId)
 			return c.RemoveBucket(ctx, client, v.bucket)

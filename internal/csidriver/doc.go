@@ -13,6 +13,9 @@
 //   - A bucket that the Driver creates has the owner "csi:NAME" from its first commit. The Driver
 //     adopts and deletes no other bucket. The quota is set last, so a retry after a crash finishes
 //     a bucket that has none.
+//   - A clone has the owner "csi-clone:SOURCE:NAME" instead. The cluster marks it until it is
+//     complete, so a retry resumes it and never overwrites a volume in use. The Driver deletes
+//     only the snapshots that it named: "csi-NAME", and "clone-for-BUCKET" while it clones a volume.
 //   - Only the Driver creates and removes target directories. A mount that completes after its
 //     caller gave up either finds no directory, or makes the removal fail until it is unmounted.
 //   - The Mounter never unmounts when it stops. It leaves mounts that fail with ENOTCONN, because

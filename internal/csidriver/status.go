@@ -32,7 +32,7 @@ func asStatus(err error) error {
 	case object.KindPermission:
 		return status.Errorf(codes.PermissionDenied,
 			"%v (provisioning needs the owner role on all buckets, and mounting a role on the volume's)", err)
-	case object.KindNotEmpty, object.KindBusy:
+	case object.KindNotEmpty, object.KindBusy, object.KindVersion, object.KindNotSupported:
 		code = codes.FailedPrecondition
 	case object.KindNoSpace, object.KindQuota:
 		code = codes.ResourceExhausted

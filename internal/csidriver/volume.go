@@ -21,8 +21,10 @@ import (
 const (
 	fsType = "fuse.bucketdb"
 	// ownerPrefix begins the owner of a provisioned bucket. No user's name has a colon.
-	ownerPrefix  = "csi:"
-	hashedPrefix = "csi-"
+	ownerPrefix = "csi:"
+	// cloneOwnerPrefix replaces it in a clone, followed by a hash of the source and a colon.
+	cloneOwnerPrefix = "csi-clone:"
+	hashedPrefix     = "csi-"
 )
 
 var (
@@ -61,6 +63,9 @@ func bucketFor(name string) string {
 // isProvisioned reports whether CreateVolume made the bucket, under its present name.
 func isProvisioned(b api.Bucket) bool {
 	name, ok := strings.CutPrefix(b.Owner, ownerPrefix)
+	if rest, isClone := strings.CutPrefix(b.Owner, cloneOwnerPrefix); isClone {
+		_, name, ok = strings.Cut(rest, ":")
+	}
 	return ok && bucketFor(name) == string(b.Name)
 }
 

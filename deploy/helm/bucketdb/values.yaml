@@ -57,6 +57,11 @@ csi:
     reclaimPolicy: Delete
     parameters: {} # storage: "rs:4+2", compression: zstd
     mountOptions: [] # noatime, cache-ttl=1h
+  # A name creates a VolumeSnapshotClass, and runs the snapshotter. Kubernetes must already have the
+  # snapshot CRDs and the snapshot controller. Clones need neither.
+  snapshotClass:
+    name: ""
+    deletionPolicy: Delete
   # The machines that can mount volumes.
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: [{operator: Exists}]
@@ -67,4 +72,5 @@ csi:
   images:
     provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.2.0
     resizer: registry.k8s.io/sig-storage/csi-resizer:v1.13.2
+    snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.2.0
     registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.13.0

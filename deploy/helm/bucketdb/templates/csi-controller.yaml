@@ -21,6 +21,12 @@ rules:
   - {apiGroups: [""], resources: [events], verbs: [list, watch, create, update, patch]}
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
   - {apiGroups: [storage.k8s.io], resources: [storageclasses, csinodes, volumeattributesclasses], verbs: [get, list, watch]}
+  {{- if ($csi.snapshotClass).name }}
+  - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotclasses], verbs: [get, list, watch]}
+  - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots], verbs: [get, list, watch, update]}
+  - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [get, list, watch, update, patch]}
+  - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents/status], verbs: [update, patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -82,7 +88,7 @@ spec:
             {{- include "csi.caMount" . | nindent 12 }}
         - name: provisioner
           image: {{ $csi.images.provisioner | quote }}
-          # Deleting a large volume takes several calls.
+          # Cloning or deleting a large volume takes several calls.
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=5m]
           securityContext: {{ $confined }}
           volumeMounts: [{name: sockets, mountPath: /csi}]
@@ -91,4 +97,11 @@ spec:
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=1m, --handle-volume-inuse-error=false]
           securityContext: {{ $confined }}
           volumeMounts: [{name: sockets, mountPath: /csi}]
+        {{- if ($csi.snapshotClass).name }}
+        - name: snapshotter
+          image: {{ $csi.images.snapshotter | quote }}
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=1m]
+          securityContext: {{ $confined }}
+          volumeMounts: [{name: sockets, mountPath: /csi}]
+        {{- end }}
 {{- end }}

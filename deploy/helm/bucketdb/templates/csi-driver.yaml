@@ -30,4 +30,19 @@ parameters:
   {{ $key }}: {{ quote $value }}
   {{- end }}
 {{- end }}
+{{- with ($csi.snapshotClass).name }}
+---
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshotClass
+metadata:
+  name: {{ . }}
+  labels: {{ include "csi.labels" (list $ "driver") }}
+driver: {{ $csi.driverName }}
+deletionPolicy: {{ $csi.snapshotClass.deletionPolicy }}
+parameters:
+  {{- range $use := list "snapshotter" "snapshotter-list" }}
+  csi.storage.k8s.io/{{ $use }}-secret-name: {{ quote $csi.secret }}
+  csi.storage.k8s.io/{{ $use }}-secret-namespace: {{ quote $.Release.Namespace }}
+  {{- end }}
+{{- end }}
 {{- end }}
