@@ -126,7 +126,7 @@ func TestEcosystemCSISanity(t *testing.T) {
 		t.Fatal(out)
 	}
 	t.Log(summary[0])
-	if passed, _ := strconv.Atoi(summary[1]); passed < 35 {
+	if passed, _ := strconv.Atoi(summary[1]); passed < 54 {
 		t.Errorf("the suite skipped too much: %s", summary[0])
 	}
 }
