@@ -253,7 +253,7 @@ func (n *nemesis) rage(t *testing.T, length time.Duration) {
 
 // TestLinearizable: while a nemesis kills, pauses and cuts nodes off, moves leaderships, and
 // drains and weighs nodes, what clients of all nodes and of mounts see is linearizable, and
-// nothing acknowledged is lost, of copies and of shards.
+// nothing acknowledged is lost, of copies and of shards. Every snapshot is crash-consistent.
 func TestLinearizable(t *testing.T) {
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: need.Size(4, 5), Spaces: true})
@@ -263,7 +263,7 @@ func TestLinearizable(t *testing.T) {
 	_, err = first.MakeBucket(t.Context(), api.NewBucket{Name: shardsBucket, Storage: &api.Storage{Type: "rs", Data: 2, Parity: 2}})
 	check(t, err)
 	seed := testrand.Seed(t)
-	run := newNemesisRun(t)
+	run, snapshots := newNemesisRun(t), newSnapshotLoad(t, c)
 	length := envDuration(t, "BUCKETDB_NEMESIS", need.Size(0, time.Hour)) // 0: each kind of fault once
 	working, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -279,6 +279,7 @@ func TestLinearizable(t *testing.T) {
 	for _, cl := range mounted {
 		wg.Go(func() { cl.workMounted(working, need.Size(50*time.Millisecond, 25*time.Millisecond)) })
 	}
+	snapshots.start(working, &wg)
 	wg.Go(func() {
 		tick := time.NewTicker(generation)
 		defer tick.Stop()
@@ -328,6 +329,7 @@ func TestLinearizable(t *testing.T) {
 	then("last looks at the mounts")
 	clients[0].everythingKept(t.Context())
 	then("all kept keys read")
+	snapshots.finish()
 	all, unknown := run.h.Counts()
 	t.Logf("%d operations, %d of an unknown outcome, %d keys kept, answers that were errors: %v", all, unknown, len(run.kept), run.odd)
 	check(t, run.h.Check(failures(t), time.Minute))
