@@ -37,12 +37,20 @@ func reference(doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# REST reference\n\nGenerated from the OpenAPI document that every node serves at " +
 		"`/openapi.json`. [REST](rest.md) is the guide. Only that document " +
-		"has the details of the routes for delegations and snapshot files, which are of use to mounts alone.\n\n## Common parameters\n\n")
+		"has the details of the routes for locks, drafts and delegations, and of others that only mounts use.\n\n" +
+		"## Common parameters\n\n")
+	body := routesAndTypes(doc)
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Parameters)) {
-		if p := doc.Components.Parameters[name].Value; p.Description != "" {
+		if p := doc.Components.Parameters[name].Value; p.Description != "" && strings.Contains(body, "`"+p.Name+"`") {
 			listItem(&b, "`"+p.Name+"`", p.Description)
 		}
 	}
+	return wrap(b.String() + body)
+}
+
+// routesAndTypes returns the sections that follow the common parameters.
+func routesAndTypes(doc *openapi3.T) string {
+	var b strings.Builder
 	paths := doc.Paths.Map()
 	for _, tag := range doc.Tags {
 		fmt.Fprintf(&b, "\n## %s\n", tag.Description)
@@ -55,6 +63,7 @@ func reference(doc *openapi3.T) string {
 		}
 	}
 	b.WriteString("\n## Types\n")
+	firstWith := map[string]string{} // by the list of its fields
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Schemas)) {
 		s := doc.Components.Schemas[name].Value
 		if len(s.Properties) == 0 || s.Extensions[mountOnly] == true {
@@ -64,15 +73,21 @@ func reference(doc *openapi3.T) string {
 		if s.Description != "" {
 			fmt.Fprintf(&b, "%s\n\n", s.Description)
 		}
-		listFields(&b, s.Properties)
+		fields := listFields(s.Properties)
+		if first := firstWith[fields]; first != "" && len(s.Properties) > 3 {
+			fields = fmt.Sprintf("The fields of [%s](#%s).\n", first, strings.ToLower(first))
+		} else {
+			firstWith[fields] = name
+		}
+		b.WriteString(fields)
 	}
-	return wrap(b.String())
+	return b.String()
 }
 
 // listFields lists the fields of a type. Those without a description of their own come first, one
 // line for each type.
-func listFields(b *strings.Builder, fields openapi3.Schemas) {
-	var described strings.Builder
+func listFields(fields openapi3.Schemas) string {
+	var b, described strings.Builder
 	plain := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if field := fields[name]; field.Value.Description == "" || isLinked(field) {
@@ -82,9 +97,9 @@ func listFields(b *strings.Builder, fields openapi3.Schemas) {
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(plain)) {
-		listItem(b, strings.Join(plain[kind], ", ")+" "+kind, "")
+		listItem(&b, strings.Join(plain[kind], ", ")+" "+kind, "")
 	}
-	b.WriteString(described.String())
+	return b.String() + described.String()
 }
 
 // isLinked reports whether a type has a section of its own.
@@ -136,7 +151,11 @@ func operationText(op *openapi3.Operation) string {
 	}
 	responses := op.Responses.Map()
 	for _, status := range slices.Sorted(maps.Keys(responses)) {
-		if r := responses[status].Value; status != "default" { // the default is a Problem
+		switch r := responses[status].Value; {
+		case status == "default": // a Problem
+		case len(responses) == 2 && strings.HasPrefix(bodyTypes(r.Content), "[") && len(strings.Fields(*r.Description)) <= 3:
+			listItem(&b, status, bodyTypes(r.Content)) // the description only names the type
+		default:
 			listItem(&b, status, strings.TrimSuffix(*r.Description+": "+bodyTypes(r.Content), ": "))
 		}
 	}

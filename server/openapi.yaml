@@ -541,6 +541,7 @@ paths:
     post:
       tags: [files]
       operationId: draft
+      x-mount-only: true
       summary: Create a draft of this file, to collect changes that become visible together
       description: A draft is an empty unnamed file, written and read by inode number. It counts towards the quota, and is deleted with its file or after an hour without writes.
       responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
@@ -549,6 +550,7 @@ paths:
     post:
       tags: [files]
       operationId: publish
+      x-mount-only: true
       summary: Apply a draft to this file, and delete the draft
       description: The file is first truncated to `attr.size`, if given, and is unchanged where the draft has a hole. This is atomic if the whole file is replaced or up to a few hundred extents change; otherwise it takes several steps, which continue even if the client disconnects. `Bucketdb-Steps` lists their versions.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Publish"}}}}
@@ -558,6 +560,7 @@ paths:
     post:
       tags: [files]
       operationId: reserve
+      x-mount-only: true
       summary: Reserve space in this directory's bucket for future writes
       description: Sets this node's reservation for the session of the request's token, for 10 seconds; 0 releases it. The session's writes through this node consume it, and no quota refuses them until it is used up.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
@@ -569,6 +572,7 @@ paths:
     post:
       tags: [files]
       operationId: snap
+      x-mount-only: true
       summary: Announce that a file is about to be changed in place
       description: A versioned bucket keeps the current content as a version, and a webhook is notified of the change under this name.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Snap"}}}}
@@ -627,6 +631,7 @@ paths:
     get:
       tags: [files]
       operationId: earlierVersions
+      x-mount-only: true
       summary: The files in a directory that have noncurrent versions, including deleted files; with ?name, the versions of one file
       description: |
         Each file is listed with the inode number of its newest noncurrent version. The versions of one file are listed by id, newest first,
@@ -682,6 +687,7 @@ paths:
     post:
       tags: [files]
       operationId: tmpfile
+      x-mount-only: true
       summary: Create an unnamed regular file, which exists while the session has it open
       description: A link gives it a name, unless it was created with exclusive.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TmpfileRequest"}}}}
@@ -707,6 +713,7 @@ paths:
     post:
       tags: [files]
       operationId: lock
+      x-mount-only: true
       summary: Take an advisory lock for the token's session, without waiting
       description: |
         The lock replaces the owner's existing locks in the range. The session must be registered (/fs/sessions/{session}). A request
@@ -716,6 +723,7 @@ paths:
     get:
       tags: [files]
       operationId: testLock
+      x-mount-only: true
       summary: Whether a lock would be granted
       parameters:
         - {$ref: "#/components/parameters/lockClass"}
@@ -728,6 +736,7 @@ paths:
     delete:
       tags: [files]
       operationId: unlock
+      x-mount-only: true
       summary: Release an owner's locks in a range, in the token's session
       parameters:
         - {$ref: "#/components/parameters/lockClass"}
@@ -740,6 +749,7 @@ paths:
     post:
       tags: [files]
       operationId: waitForLock
+      x-mount-only: true
       summary: Take an advisory lock, waiting for conflicting locks
       description: |
         After wait_ms the response says that the lock is not granted: cancel, or repeat the request with the same token, which keeps its
@@ -751,6 +761,7 @@ paths:
     post:
       tags: [files]
       operationId: cancelLock
+      x-mount-only: true
       summary: Cancel the lock request with this token; granted means that it was already granted, otherwise it never will be
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/sessions/{session}:
@@ -758,6 +769,7 @@ paths:
     post:
       tags: [files]
       operationId: openLease
+      x-mount-only: true
       summary: Register a session, so that it can take locks
       description: |
         The session must be renewed (PUT) within the lease in the response, counted from before the request. Otherwise it expires: mutations
@@ -766,11 +778,13 @@ paths:
     put:
       tags: [files]
       operationId: renewLease
+      x-mount-only: true
       summary: Renew a session's lease
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [files]
       operationId: closeLease
+      x-mount-only: true
       summary: End a session permanently; its locks are released soon after
       responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
   /fs/sessions/{session}/recalls:
@@ -788,6 +802,7 @@ paths:
     post:
       tags: [files]
       operationId: hold
+      x-mount-only: true
       summary: Keep unlinked files alive while a session has them open; without inodes, renew the session
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Held}, default: {$ref: "#/components/responses/Problem"}}
@@ -795,6 +810,7 @@ paths:
     post:
       tags: [files]
       operationId: release
+      x-mount-only: true
       summary: Release open-file references
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Released}, default: {$ref: "#/components/responses/Problem"}}
@@ -802,6 +818,7 @@ paths:
     post:
       tags: [files]
       operationId: accessed
+      x-mount-only: true
       summary: Report access times
       description: Only the atime changes, and only if it still has the value that the client saw.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AccessedRequest"}}}}
@@ -810,6 +827,7 @@ paths:
     get:
       tags: [files]
       operationId: smallFiles
+      x-mount-only: true
       summary: Read several small files
       description: The body is a JSON list of inode, version and size, whose length is in Bucketdb-Record, followed by the contents. Files that are too large or unreadable are omitted.
       parameters:
@@ -1307,6 +1325,7 @@ components:
         prefixes: {type: array, items: {$ref: "#/components/schemas/Name"}}
         cursor: {type: string}
     Snap:
+      x-mount-only: true
       type: object
       required: [name, inode]
       additionalProperties: false
@@ -1648,6 +1667,7 @@ components:
         offset: {type: integer, format: int64}
         length: {type: integer, format: int64}
     Publish:
+      x-mount-only: true
       type: object
       required: [draft]
       properties:
@@ -1688,6 +1708,7 @@ components:
         no_replace: {type: boolean}
         exchange: {type: boolean}
     Lock:
+      x-mount-only: true
       type: object
       required: [class, owner, first, last]
       additionalProperties: false
@@ -1700,6 +1721,7 @@ components:
         last: {type: integer, format: int64, description: "last byte; 9223372036854775807 means the end of the file, as for every flock"}
         pid: {type: integer}
     LockRequest:
+      x-mount-only: true
       type: object
       required: [class, owner]
       additionalProperties: false
@@ -1712,11 +1734,13 @@ components:
         pid: {type: integer}
         wait_ms: {type: integer, description: only for /wait}
     LockAnswer:
+      x-mount-only: true
       type: object
       required: [granted]
       additionalProperties: false
       properties: {granted: {type: boolean}, conflict: {$ref: "#/components/schemas/Lock"}}
     Lease:
+      x-mount-only: true
       type: object
       required: [lease_ms]
       additionalProperties: false
@@ -1726,6 +1750,7 @@ components:
       additionalProperties: false
       properties: {markers: {type: array, items: {type: integer}, description: the `pid` of each}}
     AccessedRequest:
+      x-mount-only: true
       type: object
       required: [reads]
       properties:
@@ -1814,15 +1839,18 @@ components:
           maxItems: 4096
           items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
     HoldRequest:
+      x-mount-only: true
       type: object
       required: [session]
       properties: {session: {type: string}, inodes: {type: array, items: {$ref: "#/components/schemas/ID"}}}
     ReserveRequest:
+      x-mount-only: true
       type: object
       properties:
         least: {type: integer, format: int64, description: "minimum total bytes, including those already reserved"}
         most: {type: integer, format: int64, description: bytes to grant if there is plenty of space}
     Reservation:
+      x-mount-only: true
       type: object
       required: [bytes]
       additionalProperties: false
