@@ -29,7 +29,7 @@ type Report struct {
 	Missing int64 // names without what they stand for
 	// Problems say why, up to maxProblems of them.
 	Problems []Problem
-	// NoSnapshot is why a backup could not take a snapshot, and so read the bucket file by file.
+	// NoSnapshot is why a backup could not use a snapshot, and so read the bucket file by file.
 	NoSnapshot error
 }
 
@@ -87,6 +87,15 @@ type run struct {
 // Backup makes a snapshot of a bucket. Content that an earlier one has, or a run that was broken off, is not read again.
 // Where it fails, the next call goes on from there; a name that is damaged in the cluster is told in the report.
 func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o Options) (Snapshot, Report, error) {
+	s, report, err := d.backup(ctx, client, bucket, o, nil)
+	if denied := (deniedError{}); errors.As(err, &denied) {
+		return d.backup(ctx, client, bucket, o, denied)
+	}
+	return s, report, err
+}
+
+// backup makes one run. If noSnapshot gives a reason, it takes no temporary snapshot.
+func (d *Dir) backup(ctx context.Context, client *api.Client, bucket string, o Options, noSnapshot error) (Snapshot, Report, error) {
 	cluster, err := client.Cluster(ctx)
 	if err != nil {
 		return Snapshot{}, Report{}, err
@@ -104,7 +113,7 @@ func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o O
 		if err != nil {
 			return Snapshot{}, Report{}, err
 		}
-		r.source, r.frozen = frozenBucket{from}, true
+		r.source, r.frozen = frozenBucket{reader: from}, true
 	}
 	left, err := r.openEarlier(head)
 	defer r.closeEarlier()
@@ -129,7 +138,10 @@ func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o O
 		return Snapshot{}, Report{}, err
 	}
 	leftovers := r.deleteLeftovers(ctx)
-	release, noSnapshot := r.freeze(ctx, head.Started)
+	release := func() error { return nil }
+	if noSnapshot == nil && !r.frozen {
+		release, noSnapshot = r.freeze(ctx, head.Started)
+	}
 	report, err := r.run(ctx, w)
 	report.NoSnapshot = noSnapshot
 	if err != nil {

@@ -50,11 +50,24 @@ func (b liveBucket) stream(ctx context.Context, p place, s span, version uint64)
 }
 
 // frozenBucket is a snapshot in the cluster.
-type frozenBucket struct{ reader *api.SnapshotReader }
+type frozenBucket struct {
+	reader    *api.SnapshotReader
+	temporary bool
+}
+
+// deniedError ends a run whose temporary snapshot has a key that the bucket's policy denies. Policies
+// do not apply to reads by inode, so the live bucket can still be saved whole.
+type deniedError struct{ key string }
+
+func (e deniedError) Error() string {
+	return fmt.Sprintf("the bucket's policy denies reading %q in a snapshot", e.key)
+}
 
 // explain replaces the errors that would pass for a removed name, which a backup omits silently.
 func (b frozenBucket) explain(p place, err error) error {
 	switch {
+	case b.temporary && object.IsKind(err, object.KindPermission):
+		return deniedError{p.key}
 	case !gone(err):
 		return err
 	case object.IsKind(err, object.KindStale): // no object.Error, so that it ends the run

@@ -18,16 +18,13 @@ const (
 	deleteTimeout = 20 * time.Second
 )
 
-// freeze takes a temporary snapshot as the source, unless the source is a snapshot. If that fails,
-// the source stays the live bucket. In each case release must be called.
+// freeze takes a temporary snapshot as the source. If that fails, the source stays the live bucket.
+// In each case release must be called.
 func (r *run) freeze(ctx context.Context, started time.Time) (release func() error, failed error) {
-	if r.frozen {
-		return func() error { return nil }, nil
-	}
 	name := started.Format(temporaryName)
 	s, failed := r.client.CreateSnapshot(ctx, r.bucket, name)
 	if failed == nil {
-		r.source, r.frozen = frozenBucket{r.client.SnapshotReader(r.bucket, s)}, true
+		r.source, r.frozen = frozenBucket{r.client.SnapshotReader(r.bucket, s), true}, true
 	}
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deleteTimeout)

@@ -146,6 +146,14 @@ func TestSnapshotsForReaders(t *testing.T) {
 	out := cli(t, n, "backup", "create", dir+"/new", "box", asAna)
 	stop()
 	wantWords(t, out, "file by file", "owner")
+
+	// A policy binds reads of a snapshot, but must not cost a backup its files.
+	check(t, c.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/dir/file"}]}`)))
+	wantWords(t, cli(t, n, "backup", "create", dir+"/denied", "box", asRoot), "file by file", "policy")
+	cli(t, n, "backup", "check", dir+"/denied")
+	check(t, c.DeletePolicy(t.Context(), "box"))
+
 	for _, name := range []string{"old", "new"} {
 		cli(t, n, "backup", "restore", dir+"/"+name, "box", "--as", name, asRoot)
 		if got := cli(t, n, "cat", name+"/dir/file", asRoot); got != name {

@@ -70,7 +70,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.both, FromSnapshot: from})
 				p.done(err != nil)
 				if report.NoSnapshot != nil && ctx.Err() == nil {
-					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be taken: %s\n",
+					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be used: %s\n",
 						name, oneLine(report.NoSnapshot.Error()))
 				}
 				if from != "" && object.IsKind(err, object.KindNotFound) {
