@@ -258,7 +258,9 @@ func TestScheduleCreatesAndExpiresSnapshots(t *testing.T) {
 	snapshotBox(t, n, "mine")
 	assert.Kind(t, n.SetSnapshotSchedule(ctx, "box", SnapshotSchedule{Hourly: 999, Daily: 2}), object.KindInvalid)
 	must(t, n.SetSnapshotSchedule(ctx, "box", SnapshotSchedule{Hourly: 1, Daily: 1}))
-	for _, want := range []string{"mine auto-20300101T00Z", "mine auto-20300101T00Z auto-20300101T01Z", "mine auto-20300101T00Z auto-20300101T02Z"} {
+	for _, want := range []string{"mine auto-20300101T00Z", "mine auto-20300101T00Z auto-20300101T01Z",
+		"mine auto-20300101T00Z auto-20300101T02Z", "mine auto-20300101T00Z auto-20300101T02Z auto-20300101T03Z",
+		"mine auto-20300101T00Z auto-20300101T02Z auto-20300101T04Z"} {
 		eventually(t, want, func() error {
 			list, err := n.Snapshots(ctx, "box")
 			var names []string
@@ -270,6 +272,10 @@ func TestScheduleCreatesAndExpiresSnapshots(t *testing.T) {
 			}
 			return nil
 		})
+		if hour.Load() == 2 { // which spares that snapshot
+			_, err := n.RestoreSnapshot(ctx, "box", "auto-20300101T02Z", RestoreOptions{})
+			must(t, err)
+		}
 		hour.Add(1)
 		n.snapshots.Wake(0)
 	}
@@ -491,6 +497,75 @@ func TestSnapshotsUnderLoadAreConsistent(t *testing.T) {
 			t.Errorf("snapshot %s has %d of at least %d files, the moving file %d times and the directory %d times",
 				name, numbered, least, names["moving-file"], names["moving-dir/"])
 		}
+	}
+}
+
+// The name's partition has made its cut when the directory is removed, and the directory's has not.
+func TestSnapshotKeepsADirectoryRemovedBetweenTwoCuts(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	root, name := boxRoot(t, n), ""
+	var dir object.InodeID
+	for i := 0; dir == 0 || dir.Partition() == root.Partition(); i++ {
+		name = fmt.Sprint(i)
+		dir = createIn(t, n, root, name, NewNode{Type: object.TypeDirectory, Mode: 0o755})
+	}
+	checkWholeAtRest(t, n)
+	want, _ := liveState(t, n, "box")
+	prepared, rootCut, finishSent := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	onPrepared, onRootCut := sync.OnceFunc(func() { close(prepared) }), sync.OnceFunc(func() { close(rootCut) })
+	onFinish := sync.OnceFunc(func() { close(finishSent) })
+	order := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+		switch cmd, _ := namespace.DecodeCommand(entry); {
+		case cmd.Decide != nil:
+			onPrepared()
+			<-rootCut
+		case cmd.Finish != nil:
+			defer onFinish()
+		case cmd.Cut != nil && cmd.Cut.Freeze != nil: // no writer is to end it, however slow the machine
+			cmd.Cut.Freeze.Timeout = time.Hour
+			entry, _ = cmd.Encode()
+		case cmd.Cut == nil || cmd.Cut.Thaw == nil:
+		case id == root.Partition():
+			defer onRootCut()
+		case id == dir.Partition():
+			<-finishSent
+		}
+		return n.coord.Access.Propose(ctx, id, entry)
+	}
+	n.coord.Hooks.Propose.Store(&order)
+	var g errgroup.Group
+	g.Go(func() error { return n.Rmdir(ctx, root, name) })
+	<-prepared
+	snapshotBox(t, n, "s")
+	must(t, g.Wait())
+	wantState(t, "the snapshot", snapshotState(t, n, "box", "s"), want)
+}
+
+func TestRestoreChangesOnlyWhatItShould(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	data, at := randomBytes(1, 100_000), time.Unix(1000, 0)
+	mustPut(t, n, "a", data)
+	for _, key := range []string{"twin1", "twin2"} {
+		putWith(t, n, key, "same", PutOptions{Mtime: at, ETag: md5Hex([]byte("same"))})
+	}
+	snapshotBox(t, n, "s")
+	mustPut(t, n, "a/unrelated", nil)
+	if done, err := n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{Path: "a"}); err != nil || done != (RestoreProgress{Unchanged: 1}) {
+		t.Errorf("restoring an object beside a prefix: %+v, %v", done, err)
+	}
+
+	must(t, errors.Join(n.Delete(ctx, "box", "twin2", Conditions{}), n.LinkObject(ctx, "box", "twin1", "box", "twin2"),
+		n.RenameObject(ctx, "box", "a", "box", "z", RenameFlags{})))
+	_, err := n.SetQuota(ctx, "box", Quota{Bytes: 150_000})
+	must(t, err)
+	eventually(t, "a restore that has to delete first", func() error {
+		_, err := n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{})
+		return err
+	})
+	if got := keys(t, n, ListOptions{}); !slices.Equal(got, []string{"a", "twin1", "twin2"}) || statKey(t, n, "twin1").ID == statKey(t, n, "twin2").ID {
+		t.Errorf("the keys are %q, or the twins are still linked", got)
 	}
 }
 

@@ -28,6 +28,8 @@ type SnapshotRec struct {
 	// Mixed means that its directories may have belonged to other buckets, so it cannot be the base
 	// of another snapshot.
 	Mixed bool `cbor:"6,keyasint,omitempty"`
+	// Restored is when a restore from a scheduled snapshot last began.
+	Restored int64 `cbor:"7,keyasint,omitempty"`
 }
 
 // Schedule says how many scheduled snapshots a bucket keeps. Zero is no schedule.
@@ -54,11 +56,13 @@ type CatalogOp struct {
 	Begin  *BeginSnapshot `cbor:"10,keyasint,omitempty"`
 	Commit *SnapshotRec   `cbor:"11,keyasint,omitempty"`
 	Abort  uint64         `cbor:"12,keyasint,omitempty"` // the pending snapshot, if it has this ID
-	// Delete names a snapshot. An ID other than 0 is a condition.
+	// Delete names a snapshot. With an ID, the record must be unchanged.
 	Delete *SnapshotRec `cbor:"13,keyasint,omitempty"`
 	// Surveyed clears Wide in the snapshot of that name and ID, and may set Mixed.
 	Surveyed *SnapshotRec `cbor:"14,keyasint,omitempty"`
 	Schedule *Schedule    `cbor:"15,keyasint,omitempty"`
+	// Restoring sets Restored in the snapshot of that name and ID.
+	Restoring *SnapshotRec `cbor:"16,keyasint,omitempty"`
 }
 
 // BeginSnapshot allocates a snapshot's ID. While another is pending it fails with KindBusy and that
@@ -93,7 +97,12 @@ func (s *state) changeCatalog(c *CatalogOp) *Result {
 	case c.Delete != nil:
 		r = s.deleteSnapshot(c.Bucket, &cat, c.Delete)
 	case c.Surveyed != nil:
-		s.surveyed(c.Bucket, c.Surveyed)
+		s.updateSnapshot(c.Bucket, c.Surveyed, func(rec *SnapshotRec) { rec.Wide, rec.Mixed = false, rec.Mixed || c.Surveyed.Mixed })
+		s.catalogs = append(s.catalogs, c.Bucket)
+	case c.Restoring != nil:
+		if !s.updateSnapshot(c.Bucket, c.Restoring, func(rec *SnapshotRec) { rec.Restored = s.now }) {
+			r = failf(object.KindNotFound, "snapshot %s was deleted", c.Restoring.Name)
+		}
 	case c.Schedule != nil:
 		cat.Schedule = *c.Schedule
 		s.catalogs = append(s.catalogs, c.Bucket)
@@ -145,7 +154,7 @@ func (s *state) commitSnapshot(bucket object.InodeID, cat *Catalog, rec *Snapsho
 
 func (s *state) deleteSnapshot(bucket object.InodeID, cat *Catalog, c *SnapshotRec) *Result {
 	var rec SnapshotRec
-	if !s.load(snapshotKey(bucket, c.Name), &rec) || c.ID != 0 && c.ID != rec.ID {
+	if !s.load(snapshotKey(bucket, c.Name), &rec) || c.ID != 0 && *c != rec {
 		return failf(object.KindNotFound, "the bucket has no snapshot named %s", c.Name)
 	}
 	cat.Count--
@@ -154,13 +163,15 @@ func (s *state) deleteSnapshot(bucket object.InodeID, cat *Catalog, c *SnapshotR
 	return &Result{}
 }
 
-func (s *state) surveyed(bucket object.InodeID, c *SnapshotRec) {
+// updateSnapshot changes the record with the name and ID of c, and reports whether there is one.
+func (s *state) updateSnapshot(bucket object.InodeID, c *SnapshotRec, change func(*SnapshotRec)) bool {
 	var rec SnapshotRec
-	if s.load(snapshotKey(bucket, c.Name), &rec) && rec.ID == c.ID {
-		rec.Wide, rec.Mixed = false, rec.Mixed || c.Mixed
-		s.store(snapshotKey(bucket, c.Name), &rec)
-		s.catalogs = append(s.catalogs, bucket)
+	if !s.load(snapshotKey(bucket, c.Name), &rec) || rec.ID != c.ID {
+		return false
 	}
+	change(&rec)
+	s.store(snapshotKey(bucket, c.Name), &rec)
+	return true
 }
 
 // dropCatalog ends the schedule of a bucket that is being deleted, or refuses the deletion.

@@ -73,3 +73,17 @@ func TestWalkReportsLostHistory(t *testing.T) {
 		t.Errorf("after the loss: %q", got)
 	}
 }
+
+func TestWideBucketsAreLimited(t *testing.T) {
+	t.Parallel()
+	a := newApplier(t)
+	for bucket := range object.InodeID(maxWideBuckets) {
+		a.cutRoot(SnapshotRef{Bucket: 10 + bucket, ID: 1}, func(*Command, uint64) {})
+	}
+	recall := &Command{Cut: &CutOp{Snapshot: SnapshotRef{Bucket: 7, ID: 2}, Wide: true, Recall: true}}
+	if r := a.attempt(recall); r.Kind != object.KindBusy {
+		t.Errorf("one more: %+v", r)
+	}
+	a.apply(&Command{Cut: &CutOp{Snapshot: SnapshotRef{Bucket: 10, ID: 1}, Narrow: true}})
+	a.apply(recall)
+}

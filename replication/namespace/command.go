@@ -566,6 +566,8 @@ type RefuseTx struct {
 type Finish struct {
 	Tx        TxID `cbor:"1,keyasint"`
 	Committed bool `cbor:"2,keyasint"`
+	// For is the snapshot whose creator resolves the transaction, and whose freeze lets it pass.
+	For SnapshotRef `cbor:"3,keyasint,omitzero"`
 }
 
 // Init makes the root directory; the control group only.

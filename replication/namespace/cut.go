@@ -98,8 +98,13 @@ func refOfKey(key []byte) SnapshotRef {
 	return SnapshotRef{object.InodeID(binary.BigEndian.Uint64(key[1:])), binary.BigEndian.Uint64(key[9:])}
 }
 
+// maxWideBuckets limits the buckets with wide cuts, because a change is preserved once for each.
+const maxWideBuckets = 8
+
 func (s *state) changeCut(c *CutOp) *Result {
 	switch {
+	case c.Wide && len(s.covers.wide) >= maxWideBuckets && s.covers.of[c.Snapshot.Bucket].Wide == 0:
+		return failf(object.KindBusy, "the snapshots of %d other buckets are still being surveyed: try again later", len(s.covers.wide))
 	case c.Recall:
 	case c.Freeze != nil:
 		return s.freeze(c.Snapshot, c.Wide, c.Freeze)
@@ -175,8 +180,8 @@ func (f *Frozen) covers(r *inodeRec) bool {
 	return r != nil && (f.Wide || r.belongsTo(f.Snapshot.Bucket))
 }
 
-// refuseFrozen refuses a command that would change a frozen bucket. A Finish passes, so that renames
-// can be resolved.
+// refuseFrozen refuses a command that would change a frozen bucket. That includes a Finish, because
+// its decider may have made its cut before it decided.
 func (s *state) refuseFrozen(c *Command) *Result {
 	if len(s.covers.frozen) == 0 || c.Unclaim != nil {
 		return nil
@@ -185,10 +190,15 @@ func (s *state) refuseFrozen(c *Command) *Result {
 	if c.Rewrite != nil {
 		inodes = append(inodes, c.Rewrite.Dir)
 	}
+	var passes SnapshotRef
+	if rec := new(txRec); c.Finish != nil && s.load(txKey(keyTx, c.Finish.Tx), rec) {
+		(*footprint)(&inodes).addHalves(rec.Halves)
+		passes = c.Finish.For
+	}
 	for _, id := range inodes {
 		r := s.inode(id)
 		for _, f := range s.covers.frozen {
-			if f.covers(r) {
+			if f.covers(r) && f.Snapshot != passes {
 				return &Result{Failed: true, Kind: object.KindUnavailable, Message: "a snapshot is being created: try again",
 					Index: s.index, Frozen: &f}
 			}

@@ -59,19 +59,11 @@ func older(a, b namespace.TxID) bool {
 // permanently, and then the participants are finished. at is the partition where its intent was
 // found.
 func (co *Coordinator) ResolveTx(ctx context.Context, ref namespace.TxRef, at object.PartitionID) error {
-	return co.resolve(ctx, ref, at, co.resolveStarted)
+	return co.ResolveFor(ctx, ref, at, namespace.SnapshotRef{})
 }
 
-// ResolveWhileFrozen is ResolveTx for the creator of a snapshot. It does not wait for the
-// transactions that finishing starts, because the freeze holds them up.
-func (co *Coordinator) ResolveWhileFrozen(ctx context.Context, ref namespace.TxRef, at object.PartitionID) error {
-	return co.resolve(ctx, ref, at, func(started []namespace.TxRef) {
-		co.Background.Go(func() { co.resolveStarted(started) })
-	})
-}
-
-// resolve implements ResolveTx, and passes the transactions that finishing starts to drive.
-func (co *Coordinator) resolve(ctx context.Context, ref namespace.TxRef, at object.PartitionID, drive func([]namespace.TxRef)) error {
+// ResolveFor is ResolveTx for the creator of a snapshot, whose freeze must not hold it up.
+func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at object.PartitionID, snapshot namespace.SnapshotRef) error {
 	var rec *namespace.Transaction
 	err := co.InView(ctx, ref.ID.First, func(v *namespace.View) (err error) {
 		rec, err = v.Tx(ref.ID)
@@ -89,12 +81,13 @@ func (co *Coordinator) resolve(ctx context.Context, ref namespace.TxRef, at obje
 	if err != nil {
 		return err
 	}
+	finish := namespace.Finish{Tx: ref.ID, Committed: r.Outcome, For: snapshot}
 	if rec == nil {
 		// The first participant has finished, so any remaining intent arrived late.
-		_, err := co.Propose(ctx, at, &namespace.Command{Finish: &namespace.Finish{Tx: ref.ID, Committed: r.Outcome}})
+		_, err := co.Propose(ctx, at, &namespace.Command{Finish: &finish})
 		return err
 	}
-	return co.finish(ctx, ref.ID, rec.Others, r.Outcome, drive)
+	return co.finish(ctx, finish, rec.Others)
 }
 
 // sendDeferred sends the deciding step stored in a transaction record. It reports whether the
@@ -112,7 +105,7 @@ func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transact
 	if err != nil {
 		return false, nil
 	}
-	return true, co.finish(ctx, rec.Ref.ID, rec.Others, true, co.resolveStarted)
+	return true, co.finish(ctx, namespace.Finish{Tx: rec.Ref.ID, Committed: true}, rec.Others)
 }
 
 // resolveStarted completes the transactions that an entry started, before the client gets its

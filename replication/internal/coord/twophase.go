@@ -82,7 +82,7 @@ func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transactio
 	}
 	finish := func() {
 		defer cancel()
-		co.finish(ctx, ref.ID, others, true, co.resolveStarted)
+		co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: true}, others)
 	}
 	if tx.FinishLazily {
 		co.Background.Go(finish)
@@ -145,22 +145,24 @@ func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, c
 		co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
 		return
 	}
-	co.finish(ctx, ref.ID, others, r.Outcome, co.resolveStarted)
+	co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: r.Outcome}, others)
 }
 
 // finish completes or undoes every participant. The first goes last, because it holds the
-// transaction record. drive gets the transactions that this starts.
-func (co *Coordinator) finish(
-	ctx context.Context, id namespace.TxID, others []object.PartitionID, committed bool, drive func([]namespace.TxRef),
-) error {
-	defer co.active.end(id)
-	for _, part := range append(others[:len(others):len(others)], id.First) {
-		r, err := co.Propose(ctx, part, &namespace.Command{Finish: &namespace.Finish{Tx: id, Committed: committed}})
+// transaction record.
+func (co *Coordinator) finish(ctx context.Context, f namespace.Finish, others []object.PartitionID) error {
+	defer co.active.end(f.Tx)
+	for _, part := range append(others[:len(others):len(others)], f.Tx.First) {
+		r, err := co.Propose(ctx, part, &namespace.Command{Finish: &f})
 		if err != nil {
-			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", id, "err", err)
+			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", f.Tx, "err", err)
 			return err
 		}
-		drive(r.Drive)
+		if f.For == (namespace.SnapshotRef{}) {
+			co.resolveStarted(r.Drive)
+		} else { // they wait for the snapshot
+			co.Background.Go(func() { co.resolveStarted(r.Drive) })
+		}
 	}
 	return nil
 }

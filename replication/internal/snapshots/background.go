@@ -3,7 +3,6 @@ package snapshots
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -56,7 +55,8 @@ func (w *worklist) run(ctx context.Context, interval time.Duration, work func(wa
 
 // Wake starts the background work on a bucket, or with 0 on all. It never blocks.
 func (svc *Service) Wake(bucket object.InodeID) {
-	svc.toTend.add(bucket)
+	svc.toSchedule.add(bucket)
+	svc.toSurvey.add(bucket)
 	svc.toReconcile.add(bucket)
 }
 
@@ -66,54 +66,48 @@ type pendingSnapshot struct {
 	since time.Time
 }
 
-// RunCatalogs follows the schedules, surveys wide snapshots and aborts abandoned ones, whenever this
-// node leads the control group.
-func (svc *Service) RunCatalogs() {
+// ledCatalogs returns the headers of all buckets if this node leads the control group.
+func (svc *Service) ledCatalogs(ctx context.Context) (list []namespace.Catalog) {
+	err := inLeaderView(ctx, svc.Coord.Partitions[object.Control], func(v *namespace.View) (err error) {
+		list, err = v.Catalogs()
+		return err
+	})
+	svc.Background.LogFailure("reading the catalogs of snapshots", err)
+	return list
+}
+
+// RunSchedules follows the schedules and aborts abandoned snapshots, whenever this node leads the
+// control group.
+func (svc *Service) RunSchedules() {
 	ctx, pending := svc.Background.Context(), map[object.InodeID]pendingSnapshot{}
-	svc.toTend.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
-		r := svc.Coord.Partitions[object.Control].LeaderReplica()
-		if r == nil {
-			clear(pending)
-			return
-		}
-		var catalogs []namespace.Catalog
-		svc.Background.LogFailure("reading the catalogs of snapshots", coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
-			catalogs, err = v.Catalogs()
-			return err
-		}))
+	svc.toSchedule.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
 		seen := pending
 		pending = map[object.InodeID]pendingSnapshot{}
-		for _, cat := range catalogs {
+		for _, cat := range svc.ledCatalogs(ctx) {
 			if p := seen[cat.Bucket]; cat.Pending != 0 && p.id != cat.Pending {
 				pending[cat.Bucket] = pendingSnapshot{cat.Pending, time.Now()}
 			} else if cat.Pending != 0 {
-				if pending[cat.Bucket] = p; time.Since(p.since) > max(svc.Interval, pendingGrace) {
+				if pending[cat.Bucket] = p; time.Since(p.since) > svc.Interval {
 					svc.abort(cat.Bucket, cat.Pending)
 				}
 			}
-			if wanted(cat.Bucket) {
-				svc.Background.LogFailure("maintaining a bucket's snapshots", svc.tend(ctx, cat.Bucket))
+			if wanted(cat.Bucket) && cat.Schedule != (namespace.Schedule{}) {
+				svc.Background.LogFailure("following a bucket's schedule of snapshots", svc.followSchedule(ctx, cat.Bucket))
 			}
 		}
 	})
 }
 
-func (svc *Service) tend(ctx context.Context, root object.InodeID) error {
-	list, cat, err := svc.records(ctx, root)
-	if err != nil {
-		return err
-	}
-	errs := []error{svc.followSchedule(ctx, cat, list)}
-	if list, _, err = svc.records(ctx, root); err != nil {
-		return err
-	}
-	// The newest goes first, because it can be the base of the next.
-	for _, rec := range slices.Backward(list) {
-		if rec.Wide {
-			errs = append(errs, svc.survey(ctx, root, rec))
+// RunSurveys surveys wide snapshots, whenever this node leads the control group.
+func (svc *Service) RunSurveys() {
+	ctx := svc.Background.Context()
+	svc.toSurvey.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
+		for _, cat := range svc.ledCatalogs(ctx) {
+			if wanted(cat.Bucket) {
+				svc.Background.LogFailure("surveying a bucket's snapshots", svc.surveyAll(ctx, cat.Bucket))
+			}
 		}
-	}
-	return errors.Join(errs...)
+	})
 }
 
 // RunReconciler makes the cuts in the partitions that this node leads follow the catalog, and frees

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -21,6 +22,8 @@ const (
 	maxAttempts   = 4
 	// pendingGrace is how long another creation may run before it is presumed dead.
 	pendingGrace = 5 * time.Second
+	// busyPause is the wait between attempts while too many buckets have wide snapshots.
+	busyPause = 250 * time.Millisecond
 )
 
 // errCrossed ends an attempt that has to be repeated as a wide one.
@@ -89,7 +92,7 @@ func (svc *Service) abort(root object.InodeID, id uint64) {
 }
 
 func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRec, err error) {
-	for attempt := 0; ; {
+	for attempt, start := 0, time.Now(); ; {
 		if err := c.begin(ctx); err != nil {
 			return rec, notCreated(err)
 		}
@@ -99,6 +102,7 @@ func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRe
 			c.wide = true
 		case object.IsKind(err, object.KindConflict) && attempt+1 < maxAttempts:
 			attempt++
+		case object.IsKind(err, object.KindBusy) && time.Since(start) < c.Coord.Timeout() && wait.Sleep(ctx, busyPause) == nil:
 		default:
 			return rec, notCreated(err)
 		}
@@ -196,7 +200,7 @@ func (c *creation) freeze(ctx context.Context, id object.PartitionID, op namespa
 			return nil
 		}
 		for _, tx := range result.Renames {
-			if err := c.Coord.ResolveWhileFrozen(ctx, tx, id); err != nil {
+			if err := c.Coord.ResolveFor(ctx, tx, id, op.Snapshot); err != nil {
 				return err
 			}
 		}

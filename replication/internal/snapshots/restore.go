@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -40,6 +42,7 @@ type restorer struct {
 	*Service
 	from   *Tree
 	o      types.RestoreOptions
+	keys   []string                      // of the path, in order
 	root   object.InodeID                // of the target
 	linked map[object.InodeID]linkedFile // by inode in the snapshot
 
@@ -55,8 +58,14 @@ type linkedFile struct {
 }
 
 func (r *restorer) run(ctx context.Context) error {
-	if err := r.checkPath(ctx); err != nil {
+	if err := r.findPath(ctx); err != nil {
 		return err
+	}
+	if s := r.from.info; s.Scheduled {
+		err := r.changeCatalog(ctx, coord.Mutation{}, &namespace.CatalogOp{Bucket: s.Root, Restoring: &namespace.SnapshotRec{ID: s.ID, Name: s.Name}})
+		if err != nil {
+			return err
+		}
 	}
 	src, err := r.from.Inode(ctx, "")
 	if err != nil {
@@ -71,7 +80,7 @@ func (r *restorer) run(ctx context.Context) error {
 		return err
 	}
 	if r.failure != nil {
-		return object.Errorf(object.KindOf(r.failure), "%d keys were not restored; the first: %w", r.progress.Failed, r.failure)
+		return object.Errorf(object.KindOf(r.failure), "%d keys were not restored, and running it again retries them; the first: %w", r.progress.Failed, r.failure)
 	}
 	if r.o.As != "" {
 		return r.finishClone(ctx)
@@ -79,25 +88,30 @@ func (r *restorer) run(ctx context.Context) error {
 	return nil
 }
 
-// checkPath fails unless the snapshot has the path, as a file or as a directory.
-func (r *restorer) checkPath(ctx context.Context) error {
+// findPath sets the keys that the path stands for in the snapshot: a file, a directory or both.
+func (r *restorer) findPath(ctx context.Context) error {
 	if r.o.Path == "" {
+		r.keys = []string{""}
 		return nil
 	}
-	_, err := r.from.Inode(ctx, r.o.Path)
-	if object.IsKind(err, object.KindNotFound) && !strings.HasSuffix(r.o.Path, "/") {
-		_, err = r.from.Inode(ctx, r.o.Path+"/")
+	for _, key := range slices.Compact([]string{r.o.Path, strings.TrimSuffix(r.o.Path, "/") + "/"}) {
+		if _, err := r.from.Inode(ctx, key); err == nil {
+			r.keys = append(r.keys, key)
+		} else if !object.IsKind(err, object.KindNotFound) {
+			return err
+		}
 	}
-	if object.IsKind(err, object.KindNotFound) {
+	if r.keys == nil {
 		return object.Errorf(object.KindNotFound, "snapshot %s has no file or directory %q", r.from.info.Name, r.o.Path)
 	}
-	return err
+	return nil
 }
 
 // selects reports whether a key is the path or below it.
 func (r *restorer) selects(key string) bool {
-	path := r.o.Path
-	return path == "" || key == path || strings.HasPrefix(key, strings.TrimSuffix(path, "/")+"/")
+	return slices.ContainsFunc(r.keys, func(k string) bool {
+		return k == "" || key == k || strings.HasSuffix(k, "/") && strings.HasPrefix(key, k)
+	})
 }
 
 // restoreDir restores the directory src, or only what leads to the path, into dst. created means
@@ -122,7 +136,7 @@ func (r *restorer) restoreDir(ctx context.Context, base string, src *object.Inod
 func (r *restorer) eachPair(ctx context.Context, base string, src dirCursor, dst object.InodeID) (err error) {
 	files, ctx := errgroup.WithContext(ctx)
 	files.SetLimit(restoreWorkers)
-	last := strings.TrimSuffix(r.o.Path, "/") + "/"
+	last := r.keys[len(r.keys)-1]
 	for p, readErr := range pairs(ctx, src, dirCursor{read: r.liveEntries, dir: dst, from: src.from}) {
 		key := base + p.stored
 		if err = readErr; err != nil || !r.selects(key) && key > last {
@@ -182,7 +196,7 @@ func (r *restorer) restoreSubdir(ctx context.Context, at *paths.Location, p pair
 // restoreFile returns the inode that is now under the key, or 0 if the key has failed.
 func (r *restorer) restoreFile(ctx context.Context, at *paths.Location, p pair) (object.InodeID, error) {
 	src := r.edited(p.a.Attr)
-	if sameFile(src, attrOf(p.b)) {
+	if sameFile(src, attrOf(p.b)) && (r.o.KeepNew || src.Nlink > 1 || p.b.Attr.Nlink == 1) { // else it was linked since
 		return p.b.Inode, r.count(at.Key, false, nil)
 	}
 	if err := r.allow(at.Key, false); err != nil {
@@ -280,6 +294,7 @@ func (r *restorer) record(key string, counter *int64, err error) error {
 		err = object.Errorf(object.KindOf(err), "%q: %w", key, err)
 		switch object.KindOf(err) {
 		case object.KindPermission, object.KindCorrupt, object.KindNotEmpty, object.KindExists:
+		case object.KindQuota: // later deletions may free the space for the next run
 		default:
 			return err
 		}

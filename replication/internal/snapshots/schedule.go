@@ -14,6 +14,9 @@ import (
 // maxScheduled bounds a schedule. It leaves some of namespace.MaxSnapshots for other snapshots.
 const maxScheduled = 1000
 
+// restoreGrace is how long the schedule spares a snapshot after a restore from it has begun.
+const restoreGrace = 24 * time.Hour
+
 // Schedule returns a bucket's schedule.
 func (svc *Service) Schedule(ctx context.Context, bucket string) (s types.SnapshotSchedule, err error) {
 	err = svc.inCatalog(ctx, bucket, func(v *namespace.View, root object.InodeID) error {
@@ -86,7 +89,11 @@ func expired(s namespace.Schedule, list []namespace.SnapshotRec) []namespace.Sna
 }
 
 // followSchedule creates the snapshot that is due, and deletes those that have expired.
-func (svc *Service) followSchedule(ctx context.Context, cat namespace.Catalog, list []namespace.SnapshotRec) error {
+func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) error {
+	list, cat, err := svc.records(ctx, root)
+	if err != nil {
+		return err
+	}
 	var failed error
 	if now := svc.Cluster.Now(); isDue(cat.Schedule, list, now) {
 		bucket, err := svc.Paths.BucketAt(ctx, cat.Bucket)
@@ -98,9 +105,14 @@ func (svc *Service) followSchedule(ctx context.Context, cat namespace.Catalog, l
 		rec, err := c.run(ctx, coord.Mutation{})
 		if failed = object.WithOp(err, "create snapshot", bucket, ""); err == nil {
 			list = append(list, rec)
+		} else if object.IsKind(err, object.KindQuota) { // make space by expiring what it would displace
+			list = append(list, namespace.SnapshotRec{Created: now.UnixNano(), Scheduled: true})
 		}
 	}
 	for _, rec := range expired(cat.Schedule, list) {
+		if rec.ID == 0 || rec.Restored != 0 && svc.Cluster.Now().Sub(time.Unix(0, rec.Restored)) < restoreGrace {
+			continue
+		}
 		err := svc.changeCatalog(ctx, coord.Mutation{}, &namespace.CatalogOp{Bucket: cat.Bucket, Delete: &rec})
 		if err := types.IgnoreNotFound(err); err != nil {
 			return err

@@ -44,12 +44,13 @@ type Service struct {
 	Deps
 	dirs *lru.Cache[dirKey, resolvedDir]
 
-	toTend, toReconcile *worklist
+	toSchedule, toSurvey, toReconcile *worklist
 }
 
-// New returns a service. Its owner runs RunCatalogs and RunReconciler.
+// New returns a service. Its owner runs RunSchedules, RunSurveys and RunReconciler.
 func New(d Deps) *Service {
-	return &Service{Deps: d, dirs: types.NewCache[dirKey, resolvedDir](4096), toTend: newWorklist(), toReconcile: newWorklist()}
+	return &Service{Deps: d, dirs: types.NewCache[dirKey, resolvedDir](4096),
+		toSchedule: newWorklist(), toSurvey: newWorklist(), toReconcile: newWorklist()}
 }
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)

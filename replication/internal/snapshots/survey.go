@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
@@ -13,6 +14,18 @@ import (
 // enrollBatch bounds the inodes of one entry, which rewrites and preserves each of them. An inode
 // may have object.MaxXattrTotal bytes of attributes.
 const enrollBatch = 4
+
+// surveyAll surveys a bucket's wide snapshots. The newest goes first, because it can be the base of
+// the next.
+func (svc *Service) surveyAll(ctx context.Context, root object.InodeID) error {
+	list, _, err := svc.records(ctx, root)
+	for _, rec := range slices.Backward(list) {
+		if rec.Wide {
+			err = errors.Join(err, svc.survey(ctx, root, rec))
+		}
+	}
+	return err
+}
 
 // survey walks a wide snapshot, and enrolls its foreign inodes. After that its cuts can be narrowed.
 func (svc *Service) survey(ctx context.Context, root object.InodeID, rec namespace.SnapshotRec) error {
