@@ -88,8 +88,8 @@ type run struct {
 // Where it fails, the next call goes on from there; a name that is damaged in the cluster is told in the report.
 func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o Options) (Snapshot, Report, error) {
 	s, report, err := d.backup(ctx, client, bucket, o, nil)
-	if denied := (deniedError{}); errors.As(err, &denied) {
-		return d.backup(ctx, client, bucket, o, denied)
+	if refused := (byKeyError{}); errors.As(err, &refused) {
+		return d.backup(ctx, client, bucket, o, refused)
 	}
 	return s, report, err
 }

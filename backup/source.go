@@ -55,19 +55,17 @@ type frozenBucket struct {
 	temporary bool
 }
 
-// deniedError ends a run whose temporary snapshot has a key that the bucket's policy denies. Policies
-// do not apply to reads by inode, so the live bucket can still be saved whole.
-type deniedError struct{ key string }
+// byKeyError ends a run whose temporary snapshot has a file that cannot be read by key, because of the
+// bucket's policy or the key's length. Read by inode, the live bucket can still be saved whole.
+type byKeyError struct{ cause string }
 
-func (e deniedError) Error() string {
-	return fmt.Sprintf("the bucket's policy denies reading %q in a snapshot", e.key)
-}
+func (e byKeyError) Error() string { return e.cause }
 
 // explain replaces the errors that would pass for a removed name, which a backup omits silently.
 func (b frozenBucket) explain(p place, err error) error {
 	switch {
-	case b.temporary && object.IsKind(err, object.KindPermission):
-		return deniedError{p.key}
+	case b.temporary && (object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindNameTooLong)):
+		return byKeyError{err.Error()}
 	case !gone(err):
 		return err
 	case object.IsKind(err, object.KindStale): // no object.Error, so that it ends the run

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -411,6 +412,19 @@ func TestRestoreAndDeletionResumeAfterACrashAtEveryStep(t *testing.T) {
 		_, err = n.RestoreSnapshot(ctx, "box", "s", o)
 		assert.Kind(t, err, object.KindBucketExists)
 	}
+
+	// Resuming a clone keeps what was written to it meanwhile.
+	_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "used", Allow: func(string, bool) error {
+		return object.Errorf(object.KindPermission, "denied")
+	}})
+	assert.Kind(t, err, object.KindPermission)
+	must(t, errors.Join(putAgain(t, n, "used", "link", []byte("edited")), putAgain(t, n, "used", "new", nil)))
+	edited, _ := liveState(t, n, "used")
+	_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "used"})
+	must(t, err)
+	maps.Copy(want, edited)
+	got, _ := liveState(t, n, "used")
+	wantState(t, "the clone in use", got, want)
 
 	must(t, errors.Join(n.Delete(ctx, "box", "link", Conditions{}), n.Delete(ctx, "box", "dir/large", Conditions{})))
 	must(t, n.Close())

@@ -139,6 +139,9 @@ func (s delegationAPI) renew(c *gin.Context) error {
 // create is PUT /fs/dirs/:inode/delegation?name=.
 func (s delegationAPI) create(c *gin.Context) error {
 	ctx, in, creation, err := s.parseCreation(c)
+	if err == nil {
+		err = s.checkNewName(c, creation.Dir, creation.Name)
+	}
 	if err != nil {
 		return err
 	}

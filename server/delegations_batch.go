@@ -45,6 +45,14 @@ func (s delegationAPI) batch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, call := range batch.Calls {
+		if call.Op == replication.DelegatedCreate {
+			call.NewName = call.Name
+		}
+		if err := s.checkNewName(c, call.Dir, call.NewName); err != nil {
+			return err
+		}
+	}
 	applied, err := s.delegationStore.ApplyBatch(ctx, batch)
 	if err != nil {
 		return err

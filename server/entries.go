@@ -50,7 +50,7 @@ func (s fileAPI) parent(c *gin.Context, dir object.InodeID) api.Inode {
 
 // link is POST /fs/dirs/:inode/link?name=.
 func (s fileAPI) link(c *gin.Context) error {
-	dir, name, _, err := dirAndName(c)
+	dir, name, _, err := s.dirAndNewName(c)
 	if err != nil {
 		return err
 	}
@@ -93,6 +93,9 @@ func (s fileAPI) rename(c *gin.Context) error {
 		return err
 	}
 	if err := s.authorizePair(c, dir, object.InodeID(in.NewDir)); err != nil {
+		return err
+	}
+	if err := s.checkNewName(c, object.InodeID(in.NewDir), string(in.NewName)); err != nil {
 		return err
 	}
 	err = s.fileStore.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName),

@@ -65,7 +65,7 @@ func xattrsOf(list []api.Xattr, out *replication.NewNode) error {
 
 // create is POST /fs/dirs/:inode/entry?name=.
 func (s fileAPI) create(c *gin.Context) error {
-	dir, name, q, err := dirAndName(c)
+	dir, name, q, err := s.dirAndNewName(c)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (s fileAPI) content(c *gin.Context) (ctx context.Context, r io.Reader, o re
 
 // createWith is PUT /fs/dirs/:inode/entry?name=: a file with its whole content.
 func (s fileAPI) createWith(c *gin.Context) error {
-	dir, name, _, err := dirAndName(c)
+	dir, name, _, err := s.dirAndNewName(c)
 	if err != nil {
 		return err
 	}

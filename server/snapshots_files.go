@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -56,7 +57,7 @@ func (s snapshotAPI) restate(c *gin.Context, path string, r *policy.Request) {
 	case "/entries":
 		r.DenyOnly, r.Query = false, url.Values{"prefix": {key}, "delimiter": {"/"}, "max-keys": r.Query["max-keys"]}
 	case "/content", "/seek":
-		r.Action, r.Key, r.DenyOnly = "s3:GetObject", key, false
+		r.Action, r.Key, r.Alias, r.DenyOnly = "s3:GetObject", key, aliasOf(c, key), false
 		r.Tags = func() ([]byte, error) {
 			t, err := s.tree(c)
 			if object.IsKind(err, object.KindStale) { // for the handler to report
@@ -67,6 +68,12 @@ func (s snapshotAPI) restate(c *gin.Context, path string, r *policy.Request) {
 			return tagsOf(t.Inode(c.Request.Context(), key))
 		}
 	}
+}
+
+// aliasOf returns the virtual key of an object in the snapshot that the request's path names.
+func aliasOf(c *gin.Context, key string) string {
+	_, name, _ := bucketAndSnapshot(c) // the handler reports a malformed name
+	return snapview.Key(name, key)
 }
 
 func tagsOf(n *object.Inode, err error) ([]byte, error) {
@@ -84,7 +91,8 @@ func (s snapshotAPI) unreadable(c *gin.Context, bucket string, objects []replica
 	}
 	get := policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}
 	return s.authority.PermitAll(c.Request.Context(), s.caller(c), auth.Read, get, len(objects), func(i int, r *policy.Request) {
-		r.Key, r.Tags = objects[i].Key, func() ([]byte, error) { return tagsOf(objects[i].Inode, nil) }
+		r.Key, r.Alias = objects[i].Key, aliasOf(c, objects[i].Key)
+		r.Tags = func() ([]byte, error) { return tagsOf(objects[i].Inode, nil) }
 	})
 }
 
@@ -114,7 +122,8 @@ func (s snapshotAPI) getInode(c *gin.Context) error {
 		key = strings.TrimSuffix(key, "/")
 		n, missing = t.Inode(ctx, key)
 	}
-	get := policy.Request{Action: "s3:GetObject", Bucket: t.Snapshot().Bucket, Key: key, Tags: func() ([]byte, error) { return tagsOf(n, nil) }}
+	get := policy.Request{Action: "s3:GetObject", Bucket: t.Snapshot().Bucket, Key: key, Alias: aliasOf(c, key),
+		Tags: func() ([]byte, error) { return tagsOf(n, nil) }}
 	if err := s.permit(c, auth.Read, get); err != nil {
 		return err
 	}

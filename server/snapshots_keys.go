@@ -1,9 +1,13 @@
 package server
 
 import (
+	"net/url"
+
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // viewsKey is where gin's context has the request's decisions about keys under .snapshots/.
@@ -41,6 +45,28 @@ func (s *Server) checkWritable(c *gin.Context, bucket, key string) error {
 		return nil
 	}
 	return viewsOf(c).CheckWritable(c.Request.Context(), s.node, bucket, key)
+}
+
+// checkNewName is checkWritable for a name that is about to be created in a directory.
+func (s *Server) checkNewName(c *gin.Context, dir object.InodeID, name string) error {
+	if name != api.SnapshotsDir {
+		return nil
+	}
+	bucket, err := s.bucketStore.BucketAt(c.Request.Context(), dir)
+	if object.IsKind(err, object.KindStale) { // it is not the root of a bucket
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return s.checkWritable(c, bucket, name)
+}
+
+// dirAndNewName is dirAndName for an entry that is about to be created.
+func (s *Server) dirAndNewName(c *gin.Context) (dir object.InodeID, name string, q url.Values, err error) {
+	if dir, name, q, err = dirAndName(c); err == nil {
+		err = s.checkNewName(c, dir, name)
+	}
+	return dir, name, q, err
 }
 
 // readKey is bucketAndKey for a read.

@@ -27,6 +27,16 @@ func (f *fixture) has(a answered, pieces ...string) {
 	}
 }
 
+// resolved returns the inode at a path in the bucket assets.
+func (f *fixture) resolved(path string) object.InodeID {
+	f.t.Helper()
+	n, err := f.node.Resolve(f.t.Context(), "assets", path)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return n.ID
+}
+
 func TestSnapshotFiles(t *testing.T) {
 	t.Parallel()
 	f, ctx := newFixture(t, Options{}), t.Context()
@@ -84,7 +94,6 @@ func TestSnapshotFiles(t *testing.T) {
 		{".snapshots/", "-", "s- s/a s/d/b s/d/c"},
 		{".snapshots/s-", "d", "s-2/a s-2/d"},
 		{".snapshots/s/", "/", "s/a s/d/"},
-		{".snapshots/none/", "", ""},
 	} {
 		for _, limit := range []int{1, 2, 100} {
 			var got []string
@@ -108,6 +117,7 @@ func TestSnapshotFiles(t *testing.T) {
 			}
 		}
 	}
+	f.has(f.want(410, "GET", "/buckets/assets/objects?prefix=.snapshots/none/", ""), "no snapshot named none")
 	const old = "/objects/assets/.snapshots/s/a"
 	f.has(f.want(200, "GET", old, ""), "old")
 	f.want(200, "HEAD", old, "")
@@ -120,6 +130,12 @@ func TestSnapshotFiles(t *testing.T) {
 		{"POST", "/objects/assets/a?copy", `{"key":".snapshots/b"}`}, {"POST", "/objects/assets/d/?rename", `{"key":".snapshots/"}`}} {
 		f.has(f.want(403, c[0], c[1], c[2]), "read-only")
 	}
+	root, file := f.resolved("").String(), f.resolved("a").String()
+	for _, c := range [][3]string{{"POST", "/entry?name=.snapshots", `{"type":"directory","mode":493}`}, {"PUT", "/entry?name=.snapshots", "x"},
+		{"POST", "/link?name=.snapshots", `{"inode":"` + file + `"}`},
+		{"POST", "/rename", `{"name":"d","new_dir":"` + root + `","new_name":".snapshots"}`}} {
+		f.has(f.want(403, c[0], "/fs/dirs/"+root+c[1], c[2]), "read-only")
+	}
 
 	// A name that is used again is another snapshot.
 	f.want(204, "DELETE", assetSnapshots+"/s", "")
@@ -129,7 +145,7 @@ func TestSnapshotFiles(t *testing.T) {
 		t.Errorf("reading a deleted snapshot: %v", err)
 	}
 
-	// A real entry, which a mount can create, wins.
+	// A real entry wins.
 	if _, err := f.node.Put(ctx, "assets", ".snapshots/s/a", strings.NewReader("real"), replication.PutOptions{Size: 4}); err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +161,7 @@ func TestSnapshotRights(t *testing.T) {
 	root, writer, owner := as(f.root), as(f.user("writer")), as(f.user("owner"))
 	f.grant("writer", "assets", "write")
 	f.grant("owner", "assets", "owner")
-	for _, key := range []string{"pub/a", "hidden", "tagged", "fixed/a", "plain"} {
+	for _, key := range []string{"pub/a", "leak", "hidden", "tagged", "fixed/a", "plain"} {
 		f.want(201, "PUT", "/objects/assets/"+key, "old", root, api.HeaderMeta+"Of: meta-"+key)
 	}
 	f.want(204, "PUT", "/objects/assets/tagged?xattr="+tagsAttribute, "secret=yes", root)
@@ -163,7 +179,7 @@ func TestSnapshotRights(t *testing.T) {
 	f.rule(`
 		{'Effect':'Allow','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/pub/*'},
 		{'Effect':'Allow','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'pub/*'}}},
-		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/hidden'},
+		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':['arn:aws:s3:::assets/hidden','arn:aws:s3:::assets/.snapshots/*/leak']},
 		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/*','Condition':{'StringEquals':{'s3:ExistingObjectTag/secret':'yes'}}},
 		{'Effect':'Deny','Principal':'*','Action':['s3:PutObject','s3:DeleteObject'],'Resource':'arn:aws:s3:::assets/fixed/*'}`)
 	for _, read := range []string{"/objects/assets/.snapshots/s/", assetSnapshots + "/s/content?key="} {
@@ -174,7 +190,7 @@ func TestSnapshotRights(t *testing.T) {
 		f.want(200, "GET", list+"pub/", "")
 		f.want(401, "GET", list, "")
 	}
-	for key, status := range map[string]int{"plain": 200, "hidden": 403, "tagged": 403} {
+	for key, status := range map[string]int{"plain": 200, "hidden": 403, "leak": 403, "tagged": 403} {
 		for _, read := range []string{"/content?key=", "/seek?key=", "/inode?content=9&key=", "/inode?name="} {
 			f.want(status, "GET", assetSnapshots+"/s"+read+key, "", writer)
 		}

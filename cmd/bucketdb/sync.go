@@ -92,6 +92,13 @@ func (s *syncer) openTrees(ctx context.Context, client *api.Client, sourceArg, t
 	if source != nil && source.kind == "" {
 		return nil, nil, fmt.Errorf("%s: no such directory", sourceArg)
 	}
+	s.checkSource = func(ctx context.Context) error {
+		_, root, err := openTree(ctx, client, sourceArg)
+		if err == nil && root != nil && root.kind == "" {
+			err = fmt.Errorf("%s disappeared during the sync, so nothing was deleted", sourceArg)
+		}
+		return err
+	}
 	if s.target, target, err = openTree(ctx, client, targetArg); err != nil {
 		return nil, nil, err
 	}

@@ -30,6 +30,8 @@ type syncer struct {
 	jobLimit                 int
 
 	source, target syncTree
+	// checkSource fails if the source's directory is gone.
+	checkSource    func(context.Context) error
 	foldsNames     bool // the target may take two spellings for one name
 	copier         *copier
 	jobs           *errgroup.Group
@@ -379,6 +381,12 @@ func (s *syncer) noteIfChanged(path string, listed treeEntry) error {
 }
 
 func (s *syncer) removeExtra(ctx context.Context) error {
+	// A source that has vanished during the walk, as a deleted snapshot does, was listed as empty.
+	if len(s.extra) > 0 {
+		if err := s.checkSource(ctx); err != nil {
+			return err
+		}
+	}
 	return s.inParallel(ctx, func(ctx context.Context) error {
 		for _, e := range s.extra {
 			s.jobs.Go(func() error {

@@ -153,9 +153,7 @@ func (s *state) frozenRenames(f *Frozen) (list []TxRef) {
 		if !s.decode(k, b, &rec) {
 			return false
 		}
-		if slices.ContainsFunc(rec.Halves, func(h Half) bool {
-			return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir))
-		}) {
+		if s.renamesIn(f, &rec) {
 			list = append(list, rec.Ref)
 		}
 		return len(list) < maxFrozenRenames
@@ -164,6 +162,13 @@ func (s *state) frozenRenames(f *Frozen) (list []TxRef) {
 	s.scan([]byte{keyTx}, txKey(keyTx, TxID{First: s.part}), visit)
 	s.scan(txKey(keyTx, TxID{First: s.part, Seq: s.txLow}), []byte{keyTx + 1}, visit)
 	return list
+}
+
+// renamesIn reports whether a transaction has an intent on a name that a freeze covers.
+func (s *state) renamesIn(f *Frozen, rec *txRec) bool {
+	return slices.ContainsFunc(rec.Halves, func(h Half) bool {
+		return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir))
+	})
 }
 
 // walking reports whether a tree walk is still bringing a moved directory to its new bucket.
@@ -190,15 +195,18 @@ func (s *state) refuseFrozen(c *Command) *Result {
 	if c.Rewrite != nil {
 		inodes = append(inodes, c.Rewrite.Dir)
 	}
-	var passes SnapshotRef
-	if rec := new(txRec); c.Finish != nil && s.load(txKey(keyTx, c.Finish.Tx), rec) {
-		(*footprint)(&inodes).addHalves(rec.Halves)
-		passes = c.Finish.For
+	var finished txRec
+	if c.Finish != nil && s.load(txKey(keyTx, c.Finish.Tx), &finished) {
+		(*footprint)(&inodes).addHalves(finished.Halves)
+	}
+	// No partition makes its cut before the creator has resolved every rename.
+	resolves := func(f *Frozen) bool {
+		return c.Finish != nil && (c.Finish.For == f.Snapshot || s.renamesIn(f, &finished))
 	}
 	for _, id := range inodes {
 		r := s.inode(id)
 		for _, f := range s.covers.frozen {
-			if f.covers(r) && f.Snapshot != passes {
+			if f.covers(r) && !resolves(&f) {
 				return &Result{Failed: true, Kind: object.KindUnavailable, Message: "a snapshot is being created: try again",
 					Index: s.index, Frozen: &f}
 			}

@@ -145,7 +145,7 @@ func (r *restorer) eachPair(ctx context.Context, base string, src dirCursor, dst
 		e := p.either()
 		at := &paths.Location{Bucket: r.root, Key: key, Dir: dst, Name: e.Name, IsDir: e.Type == object.TypeDirectory}
 		switch {
-		case !r.selects(key) && !(at.IsDir && strings.HasPrefix(last, key)), p.a == nil && r.o.KeepNew:
+		case !r.selects(key) && !(at.IsDir && strings.HasPrefix(last, key)), p.a == nil && (r.o.KeepNew || r.o.As != ""):
 		case p.a != nil && p.a.Attr == nil:
 			err = r.count(key, false, errDangling(p.a.Inode))
 		case at.IsDir:
@@ -196,7 +196,7 @@ func (r *restorer) restoreSubdir(ctx context.Context, at *paths.Location, p pair
 // restoreFile returns the inode that is now under the key, or 0 if the key has failed.
 func (r *restorer) restoreFile(ctx context.Context, at *paths.Location, p pair) (object.InodeID, error) {
 	src := r.edited(p.a.Attr)
-	if sameFile(src, attrOf(p.b)) && (r.o.KeepNew || src.Nlink > 1 || p.b.Attr.Nlink == 1) { // else it was linked since
+	if r.keeps(src, p.b) {
 		return p.b.Inode, r.count(at.Key, false, nil)
 	}
 	if err := r.allow(at.Key, false); err != nil {
@@ -214,6 +214,16 @@ func (r *restorer) restoreFile(ctx context.Context, at *paths.Location, p pair) 
 	return n.ID, r.count(at.Key, true, nil)
 }
 
+// keeps reports whether the target's file, which may be nil, stays. An unfinished clone may be in use
+// already, so nothing in it is replaced.
+func (r *restorer) keeps(src *object.Inode, have *object.DirEntry) bool {
+	if have == nil || r.o.As != "" {
+		return have != nil
+	}
+	linkedSince := have.Attr != nil && src.Nlink == 1 && have.Attr.Nlink > 1
+	return sameFile(src, have.Attr) && (r.o.KeepNew || !linkedSince)
+}
+
 // restoreLinked restores one name of a file that has several.
 func (r *restorer) restoreLinked(ctx context.Context, at *paths.Location, p pair) error {
 	first, seen := r.linked[p.a.Inode]
@@ -229,7 +239,7 @@ func (r *restorer) restoreLinked(ctx context.Context, at *paths.Location, p pair
 	} else {
 		r.linked[p.a.Inode] = first
 	}
-	if idOf(p.b) == first.id {
+	if idOf(p.b) == first.id || p.b != nil && r.o.As != "" {
 		return r.count(at.Key, false, nil)
 	}
 	err := r.allow(at.Key, false)

@@ -52,6 +52,8 @@ type Request struct {
 	Bucket string
 	Key    string // "": the bucket itself
 	User   string // "": nobody who is known
+	// Alias is another key under which the request reaches the object, or "". Only a Deny applies to it.
+	Alias string
 	// HTTP and its Query are where the values for conditions come from; there are none without.
 	HTTP  *http.Request
 	Query url.Values
@@ -76,6 +78,12 @@ type Request struct {
 func (p *Policy) Decide(r *Request) Decision {
 	if p == nil {
 		return Silent
+	}
+	if r.Alias != "" {
+		aliased := *r
+		if aliased.Key, aliased.Alias = r.Alias, ""; p.Decide(&aliased) == Denied {
+			return Denied
+		}
 	}
 	out := Silent
 	plain := *r // a version is the object, too: what is denied of that is denied of this

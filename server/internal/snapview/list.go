@@ -34,8 +34,8 @@ func (v *View) List(ctx context.Context, bucket string, o replication.ListOption
 			continue
 		}
 		part, err := v.listIn(ctx, base, o)
-		if object.IsKind(err, object.KindNotFound) { // no snapshot has this name
-			continue
+		if object.IsKind(err, object.KindNotFound) { // an empty page would make a sync delete its target
+			return page, object.Errorf(object.KindStale, "%w", err)
 		} else if err != nil {
 			return page, err
 		}

@@ -23,6 +23,9 @@ func Covers(key string) bool { return strings.HasPrefix(key, prefix) }
 // Reserves reports whether a write to a key could hide the snapshots.
 func Reserves(key string) bool { return Covers(key) || key == api.SnapshotsDir }
 
+// Key returns the virtual key of an object in a snapshot.
+func Key(snapshot, original string) string { return prefix + snapshot + "/" + original }
+
 // split returns the snapshot's name and the original key in a virtual key.
 func split(key string) (name, original string) {
 	name, original, _ = strings.Cut(key[len(prefix):], "/")
@@ -99,7 +102,7 @@ func (v *View) Restate(ctx context.Context, r *policy.Request) {
 	switch key := r.Key; {
 	case v.Serves(r.Bucket, key) && strings.HasPrefix(r.Action, "s3:GetObject"):
 		_, r.Key = split(key)
-		r.List = nil
+		r.Alias, r.List = key, nil
 		r.Tags = func() ([]byte, error) {
 			obj, err := v.Stat(ctx, v.bucket, key)
 			if err != nil {
