@@ -225,3 +225,24 @@ func TestSyncDoesNotUploadUnfinishedDownloads(t *testing.T) {
 	}
 	s.changes("delete "+partial, "--delete", "bd://other", s.dir)
 }
+
+func TestSyncDeletesNothingIfItsSourceVanishes(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.put("box", "from/file")
+	s.shell(dir, "echo kept > file")
+	a, client := &app{io: streams{err: new(bytes.Buffer)}, env: noEnv}, clientOf(t, "http://"+s.node)
+	job := syncer{delete: true, jobLimit: 2, copier: a.syncCopier(client, true)}
+	source, target, err := job.openTrees(t.Context(), client, "bd://box/from", dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := client.Delete(t.Context(), "box", "from/file", api.Conditions{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := job.run(t.Context(), source, target); err == nil {
+		t.Error("the sync succeeded")
+	}
+	if _, err := os.Stat(filepath.Join(dir, "file")); err != nil {
+		t.Error(err)
+	}
+}
