@@ -221,6 +221,7 @@ func (s fileAPI) readContent(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
+	offerUpgrade(c)
 	from, to := httpx.FirstRange(c.Request.Header.Get("Range"))
 	r, err := s.fileStore.OpenInodeAt(c.Request.Context(), ino, from, to)
 	if err != nil {

@@ -68,6 +68,7 @@ func inodeRoutes() map[string]inodeRoute {
 		"GET /fs/inodes/:inode":            {},
 		"PATCH /fs/inodes/:inode":          {body: text(`{"mode":384}`), changes: true},
 		"GET /fs/inodes/:inode/content":    {},
+		"GET /fs/reads":                    {noInode: true},
 		"GET /fs/contents":                 {query: "?inodes=1", closed: true},
 		"GET /fs/dirs/:inode/delegation":   {},
 		"PUT /fs/dirs/:inode/delegation":   {query: "?name=new", changes: true},

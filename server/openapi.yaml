@@ -823,6 +823,18 @@ paths:
       description: Only the atime changes, and only if it still has the value that the client saw.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AccessedRequest"}}}}
       responses: {"204": {description: Recorded}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/reads:
+    get:
+      tags: [files]
+      operationId: upgradeReads
+      x-mount-only: true
+      summary: Upgrade the connection to compact range reads
+      description: Offered by Bucketdb-Upgrade on a read of content. Each message is then served as such a read, with its own credentials. Refused behind a proxy.
+      parameters:
+        - {name: Upgrade, in: header, required: true, schema: {type: string, enum: [bucketdb-reads/1]}}
+      responses:
+        "101": {description: The connection speaks the encoding of server/internal/readwire}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/contents:
     get:
       tags: [files]

@@ -107,6 +107,7 @@ func (s *Server) routes() {
 	s.handle("POST", "/fs/release", counted, reading, fileAPI{s}.release)
 	s.handle("POST", "/fs/accessed", counted, reading, fileAPI{s}.accessed)
 	s.handle("POST", "/fs/dirs/:inode/room", counted, changing|judged, fileAPI{s}.reserve)
+	s.handle("GET", "/fs/reads", counted, member, fileAPI{s}.upgradeReads)
 	s.handle("GET", "/fs/contents", counted, reading, fileAPI{s}.smallFiles)
 	s.handle("GET", "/fs/dirs/:inode/delegation", counted, reading|judged, delegationAPI{fileAPI{s}}.delegate)
 	s.handle("PUT", "/fs/dirs/:inode/delegation", counted, changing|judged, delegationAPI{fileAPI{s}}.create)

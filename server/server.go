@@ -139,6 +139,8 @@ type Server struct {
 	closing context.Context // ends when Shutdown begins
 	close   context.CancelFunc
 
+	readConns readConns
+
 	mu   sync.Mutex // guards http
 	http []*http.Server
 }
@@ -233,6 +235,7 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) accept(l net.Listener, handler http.Handler) error {
 	h := &http.Server{
 		Handler:           handler,
+		BaseContext:       servedContext,
 		ConnState:         s.countConnection,
 		ReadHeaderTimeout: readHeaderTimeout,
 		IdleTimeout:       keepAliveTimeout,
@@ -278,13 +281,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.close()
 	servers := s.http
 	s.mu.Unlock()
+	s.readConns.closeIdle()
 	var errs []error
 	for _, h := range servers {
 		if err := h.Shutdown(ctx); err != nil {
 			errs = append(errs, object.WithOp(err, "shutdown", "", ""), h.Close())
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, s.readConns.wait(ctx))...)
 }
 
 // CheckListen refuses an address that is not on loopback unless that is safe, or was

@@ -117,6 +117,7 @@ var floors = map[string]int{
 
 	"server/internal/cborpage": 0,
 	"server/internal/snapview": 80,
+	"server/internal/readwire": 20,
 
 	"docs":         20,
 	"backup":       70,

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -166,7 +167,8 @@ func newTransport(o ClientOptions) *http.Transport {
 type Client struct {
 	opts    ClientOptions
 	nodes   *endpoints
-	leaders *leaders // nil if hints are not followed
+	leaders *leaders      // nil if hints are not followed
+	compact *compactReads // nil if reads always use REST
 	session atomic.Pointer[session]
 }
 
@@ -186,7 +188,7 @@ func NewClient(endpoints []string, opts ClientOptions) (*Client, error) {
 			return nil, err
 		}
 	}
-	c := &Client{opts: opts, nodes: newEndpoints(urls)}
+	c := &Client{opts: opts, nodes: newEndpoints(urls), compact: newCompactReads(opts.quick, len(urls))}
 	if len(urls) > 1 && !opts.NoLeaderHints {
 		c.leaders = newLeaders(len(urls))
 	}
@@ -248,6 +250,8 @@ type call struct {
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
 	consume func(*http.Response) error
+	// read is the call in the compact encoding, without headers; nil: it has none.
+	read *readwire.Request
 
 	// A call is best served by the leader of target's partition or, with byKey, of its key's
 	// directory. With neither it goes to the current endpoint.

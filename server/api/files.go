@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -261,7 +262,9 @@ func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, ne
 // there were: fewer than len(dst) only where the file ends. With version != 0
 // it fails with KindPrecondition when the content is of another one.
 func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
-	return c.readRange(ctx, contentCall(ino, off, int64(len(dst)), version), off, dst)
+	k := contentCall(ino, off, int64(len(dst)), version)
+	k.read = &readwire.Request{Inode: ino, Version: version, Offset: off, Length: int64(len(dst))}
+	return c.readRange(ctx, k, off, dst)
 }
 
 func (c *Client) readRange(ctx context.Context, k *call, off int64, dst []byte) (int, error) {
@@ -270,6 +273,7 @@ func (c *Client) readRange(ctx context.Context, k *call, off int64, dst []byte) 
 	}
 	n := 0
 	k.consume = func(resp *http.Response) (err error) {
+		c.compact.noteOffer(k.node, resp)
 		if err := checkRange(resp, contentRange(off, int64(len(dst)))); err != nil {
 			return err
 		}

@@ -95,13 +95,18 @@ func (c *inlineConn) exchange(req *http.Request, within time.Duration) (resp *ht
 		return nil, err
 	}
 	c.in.N = maxHead
-	for resp == nil || resp.StatusCode < http.StatusOK {
+	for resp == nil || resp.StatusCode < http.StatusOK && !isUpgrade(resp) {
 		if resp, err = http.ReadResponse(c.r, req); err != nil {
 			return nil, err
 		}
 	}
 	c.in.N = math.MaxInt64
 	return resp, c.SetDeadline(time.Time{})
+}
+
+// isUpgrade reports whether a response grants the upgrade that its request asked for.
+func isUpgrade(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusSwitchingProtocols && resp.Request.Header["Upgrade"] != nil
 }
 
 type wholeWriter struct{ *bufio.Writer }
@@ -111,18 +116,26 @@ func (t *inline) take(ctx context.Context, key string, to *url.URL) (*inlineConn
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+	if c := t.reuse(key); c != nil {
+		return c, nil
+	}
+	return t.dial(ctx, to)
+}
+
+// reuse returns an idle connection that the other side has not ended, or nil.
+func (t *inline) reuse(key string) *inlineConn {
 	for {
 		t.mu.Lock()
 		idle := t.idle[key]
 		if len(idle) == 0 {
 			t.mu.Unlock()
-			return t.dial(ctx, to)
+			return nil
 		}
 		c := idle[len(idle)-1]
 		t.idle[key] = slices.Delete(idle, len(idle)-1, len(idle))
 		t.mu.Unlock()
 		if c.quiet() {
-			return c, nil
+			return c
 		}
 		c.Close()
 	}

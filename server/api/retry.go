@@ -109,6 +109,9 @@ func (c *Client) attemptWithToken(ctx context.Context, k *call, p *payload, kept
 
 // attempt asks one node once.
 func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*http.Response, error) {
+	if resp, sent, err := c.attemptCompact(ctx, k, node, p); sent {
+		return resp, err
+	}
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
 	req, err := c.request(ctx, k, c.nodes.urls[node], p)
