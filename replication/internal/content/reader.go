@@ -118,6 +118,9 @@ func (r *Reader) inPinnedView(ctx context.Context, fn func(v *namespace.View) er
 
 // prefetchExtents caches the first extents of a range, from the view that supplied the inode.
 func (r *Reader) prefetchExtents(v *namespace.View, from, to int64) error {
+	if done, err := r.prefetchWindow(v, from, to); done || err != nil {
+		return err
+	}
 	list, next, err := v.Extents(r.inode.Content, r.inode.Change, from, to, prefetchedExtents)
 	if next >= 0 {
 		to = next

@@ -39,6 +39,7 @@ type Store struct {
 	fragmentation fragmentation
 	compacting    chan struct{} // a semaphore that bounds concurrent compactions
 	compressions  compressionCache
+	extents       *extentCache
 }
 
 // New returns a store that buffers at most bufferMemory bytes of bodies and rewrites at most
@@ -50,6 +51,7 @@ func New(d Deps, bufferMemory, rewriteRate int64) *Store {
 		bufs:          newBufferPool(bufferMemory, d.ChunkSize),
 		fragmentation: fragmentation{count: types.NewCache[object.InodeID, int](10_000)},
 		compressions:  compressionCache{byRoot: types.NewCache[object.InodeID, cachedCompression](maxCachedCompressions)},
+		extents:       types.NewCache[window, windowExtents](maxWindows),
 		compacting:    make(chan struct{}, maxCompactions),
 	}
 }
