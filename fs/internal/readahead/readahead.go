@@ -15,6 +15,7 @@ const (
 	idleTimeout = 10 * time.Second // after which an unread file loses its windows
 	maxRead     = 1 << 20          // bytes per read by the kernel
 	segmentSize = 1 << 20          // bytes per prefetch request
+	longSegment = 4 << 20          // the same in a long stream: a node reads a whole chunk more cheaply
 	maxWindow   = 16 << 20         // the furthest a stream reads ahead
 	maxStreams  = 8                // streams tracked per open file
 	SmallFile   = 64 << 10         // a file up to this size arrives with its open
@@ -70,12 +71,27 @@ type Source interface {
 // Budget is the memory that a mount's Readers share. They stop prefetching when it is used up.
 type Budget struct {
 	*membuf.Limiter
-	segments membuf.Pool
+	segments, longSegments membuf.Pool
+	limit                  int64
 }
 
 // NewBudget returns a budget of the given size.
 func NewBudget(bytes int64) *Budget {
-	return &Budget{membuf.NewLimiter(bytes), membuf.Pool{Size: segmentSize}}
+	return &Budget{membuf.NewLimiter(bytes), membuf.Pool{Size: segmentSize}, membuf.Pool{Size: longSegment}, bytes}
+}
+
+// pool returns the pool for segments of n bytes.
+func (b *Budget) pool(n int) *membuf.Pool {
+	if n > segmentSize {
+		return &b.longSegments
+	}
+	return &b.segments
+}
+
+// isAmple reports whether long segments would leave enough for other streams.
+func (b *Budget) isAmple() bool {
+	used, _ := b.Stats()
+	return used+maxWindow <= b.limit/2
 }
 
 // NewReader returns a Reader with nothing prefetched.
@@ -151,7 +167,7 @@ func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object
 // unref drops one reference to a segment. The caller holds the lock.
 func (p *Reader) unref(s *segment) {
 	if s.refs--; s.refs == 0 {
-		p.budget.segments.Put(s.data)
+		p.budget.pool(cap(s.data)).Put(s.data)
 		p.budget.Release(int64(cap(s.data)))
 	}
 }
@@ -218,6 +234,9 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 	}
 	for at := st.next; at < limit; {
 		whole := min(segmentSize-at%segmentSize, of.Size-at)
+		if at%longSegment == 0 && at+longSegment <= of.Size && st.run >= maxWindow/2 && p.budget.isAmple() {
+			whole = longSegment
+		}
 		s, until := p.find(at, at+whole, of.Version) // another stream's segment will do
 		if s != nil {
 			at = s.end()
@@ -227,7 +246,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 		if n < whole && at-st.next >= min(st.run, maxWindow/2) {
 			return // prefer a whole segment later to a small one now
 		}
-		if !p.budget.TryAcquire(int64(p.budget.segments.Capacity(int(n)))) {
+		if !p.budget.TryAcquire(int64(p.budget.pool(int(n)).Capacity(int(n)))) {
 			return
 		}
 		st.segs = append(st.segs, p.fetch(at, n, of))
@@ -237,7 +256,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 
 func (p *Reader) fetch(off, n int64, of *object.Inode) *segment {
 	ctx, done := p.src.BeginPrefetch()
-	s := &segment{off: off, version: of.Version, data: p.budget.segments.Get(int(n)), done: make(chan struct{}), cancel: done, refs: 2}
+	s := &segment{off: off, version: of.Version, data: p.budget.pool(int(n)).Get(int(n)), done: make(chan struct{}), cancel: done, refs: 2}
 	go func() {
 		defer done()
 		fresh, err := p.src.Fetch(ctx, off, s.data, of)

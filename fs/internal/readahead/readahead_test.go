@@ -63,6 +63,19 @@ func TestSequentialReadsArePrefetched(t *testing.T) {
 	}
 }
 
+// A long stream asks for whole chunks.
+func TestLongStreamsUseLongSegments(t *testing.T) {
+	const size = 256 << 20
+	requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
+		for off := int64(0); off < size; off += maxRead {
+			read(off, maxRead)
+		}
+	})
+	if requests > size/longSegment+24 || bytes != size {
+		t.Errorf("%d requests fetched %d bytes of %d", requests, bytes, size)
+	}
+}
+
 // Random reads fetch little more than they read.
 func TestRandomReadsAreNotPrefetched(t *testing.T) {
 	const size, reads, n = 64 << 20, 2000, 4 << 10
