@@ -108,6 +108,7 @@ type Store struct {
 	codec   *codec
 	locks   idLocks
 	files   *fileCache
+	direct  directBuffers
 	buffers sync.Pool // *[]byte with room for one frame, compressed or not
 	bodies  sync.Pool // *[]byte of a compressed chunk
 	records sync.Pool // *[maxRecord]byte

@@ -150,10 +150,14 @@ func (s *Store) promising(kind Compression, scratch []byte, data content) (bool,
 
 // writeTo writes the file: first the frames, so that the hash is ready by the
 // time the header needs it.
-func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte) error {
-	off := p.dataOffset()
-	begun := int64(firstPage) // the header dirties the page before it once more
-	for _, part := range p.parts {
+func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte, buffers *directBuffers) error {
+	from, to, err := p.writeDirect(f, buffers)
+	if err != nil {
+		return err
+	}
+	off := max(to, p.dataOffset())
+	begun := max(to, firstPage) // the header dirties the page before it once more
+	for _, part := range p.partsIn(off, p.fileSize()) {
 		for len(part) > 0 {
 			n, err := f.WriteAt(part[:min(len(part), writeoutStep)], off)
 			if err != nil {
@@ -167,8 +171,24 @@ func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte) err
 		}
 	}
 	p.id, p.sha = id, sum()
-	_, err := f.WriteAt(appendHeader(nil, p.header, p.frames), 0)
+	head := appendHeader(nil, p.header, p.frames)
+	for _, part := range p.partsIn(p.dataOffset(), from) {
+		head = append(head, part...)
+	}
+	_, err = f.WriteAt(head, 0)
 	return err
+}
+
+// partsIn returns the frames' bytes that lie in a range of the file.
+func (p *packed) partsIn(from, to int64) (parts [][]byte) {
+	at := p.dataOffset()
+	for _, part := range p.parts {
+		if a, b := max(from-at, 0), min(to-at, int64(len(part))); a < b {
+			parts = append(parts, part[a:b])
+		}
+		at += int64(len(part))
+	}
+	return parts
 }
 
 const (

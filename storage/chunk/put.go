@@ -153,7 +153,7 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed
 	if err != nil {
 		return false, err
 	}
-	if err = p.writeTo(f, id, sum); err == nil {
+	if err = p.writeTo(f, id, sum, &s.direct); err == nil {
 		err = f.Sync(OpSync)
 	}
 	closeWith(f, &err)

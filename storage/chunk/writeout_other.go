@@ -2,6 +2,14 @@
 
 package chunk
 
-import "github.com/skshohagmiah/bucketdb/storage/vfs"
+import (
+	"errors"
+
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
 
 func beginWriteout(vfs.File, int64, int64) {}
+
+func setDirect(vfs.File, bool) error { return errors.ErrUnsupported }
+
+func preallocate(vfs.File, int64) {}
