@@ -66,10 +66,14 @@ func routesAndTypes(doc *openapi3.T) string {
 	firstWith := map[string]string{} // by the list of its fields
 	for _, name := range slices.Sorted(maps.Keys(doc.Components.Schemas)) {
 		s := doc.Components.Schemas[name].Value
-		if len(s.Properties) == 0 || s.Extensions[mountOnly] == true {
+		if !hasSection(s) || s.Extensions[mountOnly] == true {
 			continue
 		}
 		fmt.Fprintf(&b, "\n### %s\n\n", name)
+		if len(s.Properties) == 0 {
+			fmt.Fprintf(&b, "%s: %s\n", typeName(&openapi3.SchemaRef{Value: s}), s.Description)
+			continue
+		}
 		if s.Description != "" {
 			fmt.Fprintf(&b, "%s\n\n", s.Description)
 		}
@@ -103,7 +107,9 @@ func listFields(fields openapi3.Schemas) string {
 }
 
 // isLinked reports whether a type has a section of its own.
-func isLinked(s *openapi3.SchemaRef) bool { return s.Ref != "" && len(s.Value.Properties) > 0 }
+func isLinked(s *openapi3.SchemaRef) bool { return s.Ref != "" && hasSection(s.Value) }
+
+func hasSection(s *openapi3.Schema) bool { return len(s.Properties) > 0 || s.Description != "" }
 
 // wrap breaks the lines of a page at maxColumns, and indents the continuations of list items.
 func wrap(page string) string {
