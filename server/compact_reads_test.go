@@ -120,8 +120,8 @@ func TestCompactReads(t *testing.T) {
 		refused("a new Deny", hers.file, object.KindPermission)
 		check(t, f.client.RemoveKey(ctx, "ana", ana.AccessKey))
 		refused("a removed key", hers.file, object.KindUnauthenticated)
-		if n := restReads.Load(); n != 1 {
-			t.Errorf("%d reads used REST, want only the first", n)
+		if n := restReads.Load(); n != 2 {
+			t.Errorf("%d reads used REST, want the first, and the last once it was refused", n)
 		}
 	})
 

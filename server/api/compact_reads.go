@@ -80,7 +80,7 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 	if !ok || c.opts.Authorize != nil && req.URL.RawQuery != k.query.Encode() {
 		return nil, false, nil
 	}
-	key, wait := readwire.Protocol+" "+req.URL.Scheme+"://"+req.URL.Host, c.opts.AnswerTimeout
+	key, wait := readwire.Protocol+" "+req.URL.Scheme+"://"+req.URL.Host+c.nodes.urls[node].Path, c.opts.AnswerTimeout
 	if k.hinted {
 		wait = min(wait, c.leaders.timeout)
 	}
@@ -94,13 +94,19 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 		x := &compactExchange{conn: conn, ctx: ctx, wait: wait}
 		defer x.end(c.compact.pool, key)
 		resp, err = x.roundTrip(encoded)
-		x.wait = c.opts.IdleTimeout
+		if !k.hinted { // a hinted attempt is short, because another node can serve it
+			x.wait = c.opts.IdleTimeout
+		}
 	}
 	if err != nil {
 		if !errors.Is(ctx.Err(), context.Canceled) {
 			c.compact.offers[node].pause()
 		}
 		return nil, true, connectionError(err, req.URL.Host)
+	}
+	if resp.StatusCode == http.StatusUnauthorized { // a proxy may be what adds the credentials
+		c.compact.offers[node].pause()
+		return nil, false, nil
 	}
 	err = checkResponse(k, resp)
 	if c.noteHints(k, node, resp, err); err != nil {

@@ -3,9 +3,11 @@ package chunk
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -32,6 +34,12 @@ func TestDirectWritesMakeTheSameFile(t *testing.T) {
 		if !bytes.Equal(files[0], files[1]) {
 			t.Errorf("the files of a chunk of %d bytes differ", len(data))
 		}
+	}
+	f, err := vfs.OS().OpenFile("probe", filepath.Join(t.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY, 0o600)
+	must(t, err)
+	defer f.Close()
+	if err := setDirect(f, true); err != nil {
+		need.Skip(t, "the temporary directory takes no direct writes, so none were compared: %v", err)
 	}
 	if n := direct.direct.lent.Load(); n != 0 {
 		t.Errorf("%d buffers were not returned", n)
