@@ -45,12 +45,16 @@ func (s delegationAPI) batch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, call := range batch.Calls {
+	sent := len(batch.Calls)
+	for i, call := range batch.Calls {
 		if call.Op == replication.DelegatedCreate {
 			call.NewName = call.Name
 		}
-		if err := s.checkNewName(c, call.Dir, call.NewName); err != nil {
+		if err := s.checkNewName(c, call.Dir, call.NewName); err != nil && i == 0 {
 			return err
+		} else if err != nil { // an error belongs to the first call, so the mount has to send this one again
+			batch.Calls, batch.Reserve = batch.Calls[:i], false
+			break
 		}
 	}
 	applied, err := s.delegationStore.ApplyBatch(ctx, batch)
@@ -61,6 +65,9 @@ func (s delegationAPI) batch(c *gin.Context) error {
 		s.metrics.received.Add(float64(len(call.Content)))
 	}
 	out := api.BatchApplied{Calls: applied.Calls, Index: applied.Index}
+	if applied.Calls < sent {
+		out.Index = 0 // it stands for the whole batch
+	}
 	for _, n := range applied.Inodes {
 		out.Attrs = append(out.Attrs, s.withRoom(c, n).Record())
 	}

@@ -164,3 +164,15 @@ func FuzzParseBatch(f *testing.F) {
 		}
 	})
 }
+
+func TestBatchAppliesTheCallsBeforeOneThatWouldHideSnapshots(t *testing.T) {
+	t.Parallel()
+	b := newBatcher(newFixture(t, Options{}))
+	_, err := b.client.CreateSnapshot(t.Context(), "assets", "s")
+	check(t, err)
+	first, hiding := b.file("first"), b.file(".snapshots")
+	if resp := b.wantApplied(1, first, hiding); resp.Index != 0 {
+		t.Errorf("a part of the batch has the index %d, which stands for all of it", resp.Index)
+	}
+	b.wantRefused(object.KindReadOnly, hiding)
+}
