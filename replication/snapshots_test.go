@@ -418,7 +418,7 @@ func TestRestoreAndDeletionResumeAfterACrashAtEveryStep(t *testing.T) {
 		return object.Errorf(object.KindPermission, "denied")
 	}})
 	assert.Kind(t, err, object.KindPermission)
-	must(t, errors.Join(putAgain(t, n, "used", "link", []byte("edited")), putAgain(t, n, "used", "new", nil)))
+	must(t, errors.Join(putAgain(t, n, "used", "dir/large", []byte("edited")), putAgain(t, n, "used", "new", nil)))
 	edited, _ := liveState(t, n, "used")
 	_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "used"})
 	must(t, err)

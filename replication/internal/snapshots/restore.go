@@ -125,7 +125,14 @@ func (r *restorer) restoreDir(ctx context.Context, base string, src *object.Inod
 	if err != nil || !created && !r.selects(base) {
 		return err
 	}
-	changed, err := r.restoreAttributes(ctx, base, r.edited(src), dst)
+	want := r.edited(src)
+	if r.o.As != "" && !created { // it got its attributes when it was created, and may have others by now
+		if want, err = r.Coord.GetAttr(ctx, dst); err != nil {
+			return err
+		}
+		want.Atime, want.Mtime = src.Atime, src.Mtime
+	}
+	changed, err := r.restoreAttributes(ctx, base, want, dst)
 	if base == "" && err == nil {
 		return nil
 	}
@@ -193,11 +200,14 @@ func (r *restorer) restoreSubdir(ctx context.Context, at *paths.Location, p pair
 	return r.restoreDir(ctx, at.Key, p.a.Attr, made.ID, true)
 }
 
-// restoreFile returns the inode that is now under the key, or 0 if the key has failed.
+// restoreFile returns the inode that has the snapshot's file under the key, or 0 if none does.
 func (r *restorer) restoreFile(ctx context.Context, at *paths.Location, p pair) (object.InodeID, error) {
 	src := r.edited(p.a.Attr)
 	if r.keeps(src, p.b) {
-		return p.b.Inode, r.count(at.Key, false, nil)
+		if sameFile(src, p.b.Attr) {
+			return p.b.Inode, r.count(at.Key, false, nil)
+		}
+		return 0, r.count(at.Key, false, nil)
 	}
 	if err := r.allow(at.Key, false); err != nil {
 		return 0, r.count(at.Key, false, err)
@@ -207,8 +217,10 @@ func (r *restorer) restoreFile(ctx context.Context, at *paths.Location, p pair) 
 		return 0, r.count(at.Key, false, err)
 	}
 	defer data.Close()
-	n, err := r.Objects.PutShared(ctx, at, newLike(src), data)
-	if err != nil {
+	n, err := r.Objects.PutShared(ctx, at, newLike(src), data, r.o.As == "")
+	if object.IsKind(err, object.KindPrecondition) { // a user of the clone came first
+		return 0, r.count(at.Key, false, nil)
+	} else if err != nil {
 		return 0, r.count(at.Key, false, err)
 	}
 	return n.ID, r.count(at.Key, true, nil)

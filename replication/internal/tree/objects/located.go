@@ -15,7 +15,14 @@ import (
 // versioning and webhook, but create and remove no directory.
 
 // PutShared stores a new inode with exactly the attributes of node, which shares the content of r.
-func (svc *Service) PutShared(ctx context.Context, p *paths.Location, node object.Inode, r *content.Reader) (*object.Inode, error) {
+// Without replace, it fails with KindPrecondition if the name is taken.
+func (svc *Service) PutShared(
+	ctx context.Context, p *paths.Location, node object.Inode, r *content.Reader, replace bool,
+) (*object.Inode, error) {
+	put := namespace.Put{Node: node}
+	if !replace {
+		put.Cond.NoneMatch = []string{"*"}
+	}
 	return coord.InodeOf(svc.Coord.Idempotent(ctx, coord.Mutation{Event: notices.EventCopy}, func(mut coord.Mutation) (_ *namespace.Result, err error) {
 		var body namespace.Body
 		if node.Type == object.TypeRegular {
@@ -23,7 +30,7 @@ func (svc *Service) PutShared(ctx context.Context, p *paths.Location, node objec
 				return nil, err
 			}
 		}
-		return svc.PutStaged(ctx, mut, p, PutAt(namespace.Put{Node: node}, p, body))
+		return svc.PutStaged(ctx, mut, p, PutAt(put, p, body))
 	}))
 }
 
