@@ -55,6 +55,7 @@ func (s snapshotAPI) restate(c *gin.Context, path string, r *policy.Request) {
 	case "/inode": // the handler authorizes the key that it finds
 		r.Action = ""
 	case "/entries":
+		r.Alias = aliasOf(c, key)
 		r.DenyOnly, r.Query = false, url.Values{"prefix": {key}, "delimiter": {"/"}, "max-keys": r.Query["max-keys"]}
 	case "/content", "/seek":
 		r.Action, r.Key, r.Alias, r.DenyOnly = "s3:GetObject", key, aliasOf(c, key), false

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -80,7 +81,8 @@ func (s snapshotAPI) permitRestore(c *gin.Context, from *replication.SnapshotTre
 	if deletes {
 		change.Action = "s3:DeleteObject"
 	} else if clone != "" {
-		get := policy.Request{Action: "s3:GetObject", Bucket: bucket, Key: key, Tags: func() ([]byte, error) { return tagsOf(from.Inode(ctx, key)) }}
+		get := policy.Request{Action: "s3:GetObject", Bucket: bucket, Key: key, Alias: snapview.Key(from.Snapshot().Name, key),
+			Tags: func() ([]byte, error) { return tagsOf(from.Inode(ctx, key)) }}
 		if err := s.permit(c, auth.Own, get); err != nil {
 			return err
 		}

@@ -181,6 +181,7 @@ func TestSnapshotRights(t *testing.T) {
 		{'Effect':'Allow','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'pub/*'}}},
 		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':['arn:aws:s3:::assets/hidden','arn:aws:s3:::assets/.snapshots/*/leak']},
 		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/*','Condition':{'StringEquals':{'s3:ExistingObjectTag/secret':'yes'}}},
+		{'Effect':'Deny','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'.snapshots/*/pub/old/*'}}},
 		{'Effect':'Deny','Principal':'*','Action':['s3:PutObject','s3:DeleteObject'],'Resource':'arn:aws:s3:::assets/fixed/*'}`)
 	for _, read := range []string{"/objects/assets/.snapshots/s/", assetSnapshots + "/s/content?key="} {
 		f.want(200, "GET", read+"pub/a", "")
@@ -189,6 +190,7 @@ func TestSnapshotRights(t *testing.T) {
 	for _, list := range []string{"/buckets/assets/objects?prefix=.snapshots/s/", assetSnapshots + "/s/entries?key="} {
 		f.want(200, "GET", list+"pub/", "")
 		f.want(401, "GET", list, "")
+		f.want(403, "GET", list+"pub/old/", "", writer)
 	}
 	for key, status := range map[string]int{"plain": 200, "hidden": 403, "leak": 403, "tagged": 403} {
 		for _, read := range []string{"/content?key=", "/seek?key=", "/inode?content=9&key=", "/inode?name="} {
@@ -204,7 +206,8 @@ func TestSnapshotRights(t *testing.T) {
 		f.has(f.want(200, "GET", list, "", writer), "meta-fixed/a", `hidden"`, "!meta-hidden", "!meta-tagged")
 	}
 
-	f.has(f.want(200, "POST", assetSnapshots+"/s/restore", `{"as":"clone"}`, owner), `"failed":2`, `"error"`, "!done")
+	f.has(f.want(200, "POST", assetSnapshots+"/s/restore", `{"as":"clone"}`, owner), `"failed":3`, `"error"`, "!done")
+	f.want(404, "GET", "/objects/clone/leak", "", owner)
 	f.want(404, "GET", "/objects/clone/hidden", "", owner)
 	f.want(404, "GET", "/objects/clone/tagged", "", owner)
 	f.has(f.want(200, "GET", "/objects/clone/plain?attributes", "", owner), "meta-plain", "!"+policy.ListAttribute)

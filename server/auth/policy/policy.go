@@ -5,6 +5,7 @@
 package policy
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -52,7 +53,8 @@ type Request struct {
 	Bucket string
 	Key    string // "": the bucket itself
 	User   string // "": nobody who is known
-	// Alias is another key under which the request reaches the object, or "". Only a Deny applies to it.
+	// Alias is another key under which the request reaches the object, or another prefix for a listing.
+	// Only a Deny applies to it.
 	Alias string
 	// HTTP and its Query are where the values for conditions come from; there are none without.
 	HTTP  *http.Request
@@ -74,16 +76,27 @@ type Request struct {
 	Stated func() http.Header
 }
 
+// aliased returns the request as it would be for its alias.
+func (r Request) aliased() *Request {
+	if r.Action == "s3:ListBucket" {
+		query := url.Values{}
+		maps.Copy(query, r.Query)
+		query.Set("prefix", r.Alias)
+		r.Query = query
+	} else {
+		r.Key = r.Alias
+	}
+	r.Alias = ""
+	return &r
+}
+
 // Decide judges a request. One statement that denies is stronger than all that allow.
 func (p *Policy) Decide(r *Request) Decision {
 	if p == nil {
 		return Silent
 	}
-	if r.Alias != "" {
-		aliased := *r
-		if aliased.Key, aliased.Alias = r.Alias, ""; p.Decide(&aliased) == Denied {
-			return Denied
-		}
+	if r.Alias != "" && p.Decide(r.aliased()) == Denied {
+		return Denied
 	}
 	out := Silent
 	plain := *r // a version is the object, too: what is denied of that is denied of this

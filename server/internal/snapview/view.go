@@ -111,7 +111,8 @@ func (v *View) Restate(ctx context.Context, r *policy.Request) {
 			return obj.Inode.Xattrs[object.XattrTags], nil
 		}
 	case r.Action == "s3:ListBucket" && v.Serves(r.Bucket, r.Query.Get("prefix")):
-		_, original := split(r.Query.Get("prefix"))
+		r.Alias = r.Query.Get("prefix")
+		_, original := split(r.Alias)
 		r.Query = maps.Clone(r.Query)
 		r.Query.Set("prefix", original)
 	}
