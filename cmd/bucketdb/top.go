@@ -87,6 +87,7 @@ func (a *app) top(ctx context.Context, args []string, interval time.Duration, co
 		defer closeAll()
 		sources = nodes
 	}
+	var missed error // of the first report for which no node responded
 	for round := 0; ; round++ {
 		start := time.Now()
 		var all sync.WaitGroup
@@ -95,15 +96,19 @@ func (a *app) top(ctx context.Context, args []string, interval time.Duration, co
 		}
 		all.Wait()
 		err := ctx.Err()
+		responded := slices.ContainsFunc(sources, func(s *topSource) bool { return s.last != nil })
 		switch {
 		case err != nil:
-		case (round == 0 || len(args) == 1) && !slices.ContainsFunc(sources, func(s *topSource) bool { return s.last != nil }):
+		case !responded && (round == 0 || len(args) == 1):
 			err = sources[0].err
 		case round > 0:
+			if !responded && missed == nil {
+				missed = fmt.Errorf("no node responded for report %d: %w", round, sources[0].err)
+			}
 			err = show(report(sources))
 		}
 		if err != nil || round == count && count > 0 {
-			return err
+			return cmp.Or(err, missed)
 		}
 		if err := wait.Sleep(ctx, interval-time.Since(start)); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -116,5 +117,25 @@ func TestAdvertisedURLKeepsTheScheme(t *testing.T) {
 		if got := advertisedURL(api.ClusterNode{API: "b:2"}, via); got != want {
 			t.Errorf("through %s: %s, want %s", via, got, want)
 		}
+	}
+}
+
+func TestTopFailsIfAReportHadNoNode(t *testing.T) {
+	t.Parallel()
+	var scrapes atomic.Int32
+	node := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path != "/metrics":
+			_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n1", Nodes: []api.ClusterNode{{ID: "n1"}}})
+		case scrapes.Add(1) == 2:
+			fmt.Fprint(w, "not metrics\n")
+		default:
+			fmt.Fprint(w, metricsPage(1))
+		}
+	}))
+	defer node.Close()
+	code, out, errs := command(t, node.URL, "top", "--interval", "10ms", "-n", "3")
+	if code == exitOK || strings.Count(out, "NODE") != 3 || !strings.Contains(errs, "no node responded for report 1") {
+		t.Errorf("exit code %d:\n%s%s", code, out, errs)
 	}
 }
