@@ -90,7 +90,9 @@ func (c *Client) Events(ctx context.Context, since map[object.PartitionID]uint64
 
 // Next waits for the next event, heartbeats among them. It fails with
 // KindUnavailable when the stream broke or was silent for three seconds: open
-// another one behind the last positions. Not safe for concurrent use.
+// another one behind the last positions. A caller that pauses for as long ends
+// the stream too, so that it does not take a backlog for the present.
+// Not safe for concurrent use.
 func (s *EventStream) Next() (Event, error) {
 	s.timer.Reset(streamSilence)
 	line, err := s.lines.ReadBytes('\n')
