@@ -9,8 +9,11 @@
 //
 //  1. whatever a holder would serve from its cache is the current state, so that a cached read is
 //     linearizable at the moment when it is served;
-//  2. no later reader misses a deferred create, and nobody takes its name, unless the lease ended;
-//  3. no entry waits at the gate for more than 2.8 s.
+//  2. no later reader misses a deferred create or a queued call, and nobody changes its name first,
+//     unless the lease ended or a batch was split between a file's create and its unlink;
+//  3. no entry waits at the gate for more than 2.8 s;
+//  4. a holder's calls commit at most once and in order, so that a crash leaves a prefix, and a
+//     queued unlink removes no other file than its own.
 //
 // Each rule of the protocol has a planted bug that omits it, which the same seeds must find. For a
 // longer search, run go test with -seeds.

@@ -1,5 +1,7 @@
 package model
 
+import "slices"
+
 // A holder is a mount. It makes one change at a time.
 type holder struct {
 	w           *world
@@ -14,7 +16,8 @@ type holder struct {
 	cache       [dirCount]*grant
 	changing    *entry
 	changes     int // counts the starts and ends of its own changes
-	deferred    *deferredCreate
+	deferred    *deferredCall
+	batches     []*batch // only in scenarios with queues, where it defers nothing else
 }
 
 // A peer is what a holder knows of one node in one epoch.
@@ -25,18 +28,24 @@ type peer struct {
 	leases     [2]struct{ term, end int }
 }
 
-// A deferredCreate has completed for its caller, but is not known to be committed.
-type deferredCreate struct {
+// A deferredCall has completed for its caller, but is not known to be committed.
+type deferredCall struct {
 	holder        *holder
-	dir           int
+	kind          kind
+	dir, file     int // only a queued call names its file
 	grant         *grant
-	acknowledged  int // the holder acknowledges no later recall until the create commits
+	previous      *deferredCall
+	acknowledged  int // the holder acknowledges no later recall until the call commits
 	sent, settled bool
 	lapsed        bool
+	exposed       bool // its file is visible because its batch was split
 }
 
-// protected reports whether the holder has had its lease ever since the create.
-func (c *deferredCreate) protected() bool { return !c.lapsed && c.holder.leased(c.dir, c.grant) }
+// protected reports whether the holder has had its lease ever since the call.
+func (c *deferredCall) protected() bool { return !c.lapsed && c.holder.leased(c.dir, c.grant) }
+
+// mustBeSeen reports whether a read of dir that ends now would miss the call.
+func (c *deferredCall) mustBeSeen(dir int) bool { return c.dir == dir && !c.settled && c.protected() }
 
 func newHolder(w *world) *holder {
 	h := &holder{w: w, id: w.next(), rate: []int{875, 1000, 1125}[w.pick(3)], peers: [2]*peer{{}, {}}}
@@ -98,13 +107,13 @@ func (h *holder) checkCache() {
 		if g == nil || !h.serves(dir) {
 			continue
 		}
-		if now := h.w.tree.view(dir); g.view.file != now.file || g.covered && g.view != now {
+		if now := h.queuedView(dir); g.view.file != now.file || g.covered && g.view != now {
 			h.w.violate("holder %d serves %+v for directory %d, which has %+v", h.id, g.view, dir, now)
 		}
 		for _, other := range h.w.holders {
-			c := other.deferred
-			if other != h && (other.mayDefer(dir) || c != nil && c.dir == dir && !c.settled && c.protected()) {
-				h.w.violate("holder %d would miss a deferred create in directory %d", h.id, dir)
+			missed := func(c *deferredCall) bool { return c.mustBeSeen(dir) }
+			if other != h && (other.mayDefer(dir) || slices.ContainsFunc(other.pending(), missed)) {
+				h.w.violate("holder %d would miss a deferred call in directory %d", h.id, dir)
 			}
 		}
 	}
@@ -120,8 +129,10 @@ func (h *holder) renew(n int, idle bool) {
 	w, sent := h.w, h.w.now
 	h.renewals++
 	r := renewal{h.id, h.renewals, h.peers[n].epoch, h.peers[n].lastRecall, idle}
-	if c := h.deferred; c != nil && c.grant.node == n && w.bug != acknowledgementBeforeCreate {
-		r.acknowledged = min(r.acknowledged, c.acknowledged)
+	for _, c := range h.pending() {
+		if c.grant.node == n && w.bug != acknowledgementBeforeCreate && w.bug != acknowledgementBeforeBatch {
+			r.acknowledged = min(r.acknowledged, c.acknowledged)
+		}
 	}
 	w.send(func() {
 		w.nodes[n].renew(r, func(response renewed) {
@@ -145,9 +156,11 @@ func (h *holder) renewed(n, sent int, r renewed) {
 		}
 	}
 	p := h.peers[n]
-	if c := h.deferred; c != nil && !c.protected() {
-		w.reach("deferred create without a lease")
-		c.lapsed = true
+	for _, c := range h.pending() {
+		if !c.protected() {
+			w.reach("deferred call without a lease")
+			c.lapsed = true
+		}
 	}
 	if w.bug == leaseBeforeRecalls {
 		w.after(1, func() { h.processRecalls(n, p, r.recalls) })
@@ -177,12 +190,13 @@ func (h *holder) processRecalls(n int, p *peer, recalls []recall) {
 	}
 	if p.lastRecall != before {
 		h.commitDeferred()
+		h.seal()
 		h.renew(n, false)
 	}
 }
 
 func (h *holder) goIdle() {
-	if h.deferred != nil {
+	if len(h.pending()) > 0 {
 		return
 	}
 	for _, p := range h.peers {
@@ -195,6 +209,10 @@ func (h *holder) goIdle() {
 func (h *holder) requestGrant() {
 	w, dir := h.w, h.w.pick(h.w.dirs)
 	if h.serves(dir) {
+		return
+	}
+	if len(h.batches) > 0 && w.bug != readOvertakesQueue {
+		h.seal()
 		return
 	}
 	id, peers, changes, changing := h.id, h.peers, h.changes, h.changing != nil
@@ -224,14 +242,22 @@ func (h *holder) change() {
 		return
 	}
 	w, e := h.w, h.w.randomChange(h.w.own, h.id)
-	if e.kind != create || !h.mayDefer(e.dir) {
+	if w.queues && (h.enqueue(e) || !h.worthSending(e)) {
+		return
+	}
+	if len(h.batches) > 0 && w.bug != changeOvertakesQueue {
+		h.seal()
+		return
+	}
+	if e.kind != create || w.queues || !h.mayDefer(e.dir) {
+		e.previous = h.lastPending()
 		h.begin(e)
 		h.send(e)
 		return
 	}
 	w.reach("deferred create")
 	g := h.cache[e.dir]
-	c := &deferredCreate{holder: h, dir: e.dir, grant: g, acknowledged: h.peers[g.node].lastRecall}
+	c := &deferredCall{holder: h, dir: e.dir, grant: g, acknowledged: h.peers[g.node].lastRecall}
 	h.deferred, e.deferred = c, c
 	h.begin(e)
 	w.after(w.pick(1000), func() { // the file is closed
@@ -287,6 +313,8 @@ func (h *holder) end(e *entry, r result) {
 		case g == nil || !r.ok || !h.affects(e, dir):
 		case e.kind == setMark:
 			g.exclusive = true
+		case e.kind == markName:
+			g.exclusive, g.marked = true, r.view.file
 		case e.kind == write:
 			g.view.version = r.view.version
 		case dir == e.dir: // a file from elsewhere may have another client's entry in flight

@@ -63,6 +63,11 @@ func (n *node) gate(e *entry, done func(result)) {
 	for d := range p.dirs {
 		p.dirs[d] = d == e.dir || d == e.from || w.tree.resolve(d) == e.file && w.tree.covers(d)
 	}
+	if e.kind == applyBatch {
+		for _, c := range e.request.calls {
+			p.dirs[c.dir] = true
+		}
+	}
 	if w.bug == linkWithoutRecall && e.kind == link || w.bug == prepareWithoutRecall && e.kind == prepare {
 		p.dirs = [dirCount]bool{}
 		p.dirs[e.dir] = e.kind == link
@@ -246,25 +251,27 @@ func (n *node) lend(s *session) renewed {
 }
 
 // lookup reads a directory for a holder or, with ID 0, for any other client. If the name is missing
-// and the mark is somebody else's, it clears the mark and reads again. It calls then in the instant
-// of the last read.
+// or marked, and the directory's mark is somebody else's, it clears that and reads again. It calls
+// then in the instant of the last read.
 func (w *world) lookup(dir, holder int, then func(*node)) {
-	var completed []*deferredCreate
+	var completed []*deferredCall
 	for _, h := range w.holders {
-		if c := h.deferred; c != nil && c.dir == dir && h.id != holder {
-			completed = append(completed, c)
+		if h.id != holder {
+			completed = append(completed, h.pending()...)
 		}
 	}
 	read := func() {
+		exposed := func(c *deferredCall) bool { return c.exposed && c.mustBeSeen(dir) }
 		for _, c := range completed {
-			if !c.settled && c.protected() && w.tree.resolve(dir) == 0 {
-				w.violate("a reader missed the deferred create in directory %d", dir)
+			if c.mustBeSeen(dir) && !slices.ContainsFunc(completed, exposed) && (w.queues || w.tree.resolve(dir) == 0) {
+				w.violate("a reader missed a deferred call in directory %d", dir)
 			}
 		}
 		then(w.partitions[partitionOf(dir)].leader)
 	}
-	mark := w.tree.dirs[dir].mark
-	if mark == 0 || mark == holder || w.tree.resolve(dir) != 0 || w.bug == readerIgnoresMark {
+	d, file := w.tree.dirs[dir], w.tree.resolve(dir)
+	inDoubt := file == 0 || file == d.marked && w.bug != readerIgnoresMarkedName
+	if d.mark == 0 || d.mark == holder || !inDoubt || w.bug == readerIgnoresMark {
 		read()
 		return
 	}
@@ -281,6 +288,7 @@ type grant struct {
 	node, epoch, term, lastRecall int
 	view                          view
 	covered, exclusive            bool
+	marked                        int // the file whose name the holder has marked
 }
 
 // grant reads a directory now, and delegates it when the read ends.

@@ -2,6 +2,7 @@ package model
 
 import (
 	"flag"
+	"slices"
 	"testing"
 )
 
@@ -14,6 +15,7 @@ type scenario struct {
 	own, others   []kind // the changes of holders, and of clients without delegations
 	ownPace, pace int    // the mean time between two of each
 	readers       bool
+	queues        bool // holders queue their creates and unlinks in batches
 	faults        fault
 	reaches       []string // states without which the scenario would prove nothing
 	finds         []bug
@@ -54,11 +56,22 @@ const (
 	servesDuringOwnChange       bug = "cache served during an own change"
 	movedFileCovered            bug = "own rename extends the delegation to the file"
 	readerIgnoresMark           bug = "reader ignores the mark"
+	readerIgnoresMarkedName     bug = "reader ignores a marked name"
+	unmarkedUnlinkQueued        bug = "unlink of an unmarked name is queued"
+	unlinkQueuedAfterSeal       bug = "unlink is queued after the batch of its create"
+	unlinkIgnoresInode          bug = "queued unlink does not name its inode"
+	acknowledgementBeforeBatch  bug = "acknowledgement before the queue is empty"
+	batchesSentTogether         bug = "batches sent together"
+	batchWithoutToken           bug = "batch sent again without its token"
+	changeOvertakesQueue        bug = "change does not wait for the queue"
+	readOvertakesQueue          bug = "uncached read does not wait for the queue"
+	cacheKeptAfterRefusal       bug = "cache kept after a refused call"
 )
 
 var (
-	basic    = []kind{create, unlink, write}
-	anything = []kind{create, create, unlink, write, link, rename}
+	basic     = []kind{create, unlink, write}
+	queueable = []kind{markName, create, create, create, unlink, unlink, unlink}
+	anything  = []kind{create, create, unlink, write, link, rename}
 )
 
 var scenarios = []scenario{
@@ -115,8 +128,26 @@ var scenarios = []scenario{
 	{
 		name: "deferred creates", dirs: 1, pace: 1000, ownPace: 200, readers: true, faults: freeze,
 		own: []kind{setMark, create, create, unlink}, others: []kind{unlink, unlink, create},
-		reaches: []string{"deferred create", "cleared mark", "deferred create without a lease"},
+		reaches: []string{"deferred create", "cleared mark", "deferred call without a lease"},
 		finds:   []bug{readerIgnoresMark, grantIgnoresMark, acknowledgementBeforeCreate},
+	},
+	{
+		name: "batches", dirs: 1, pace: 2000, ownPace: 15, readers: true, queues: true,
+		own: queueable, others: basic,
+		reaches: []string{"unlink of a marked name", "unlink in the batch of its create", "batch sent again", "refused call"},
+		finds: []bug{readerIgnoresMarkedName, unmarkedUnlinkQueued, unlinkQueuedAfterSeal, acknowledgementBeforeBatch,
+			batchesSentTogether, batchWithoutToken, changeOvertakesQueue, cacheKeptAfterRefusal},
+	},
+	{
+		name: "batches of a frozen holder", dirs: 1, pace: 300, ownPace: 15, queues: true, faults: freeze,
+		own: queueable, others: []kind{create, unlink},
+		reaches: []string{"deferred call without a lease", "refused call"},
+		finds:   []bug{unlinkIgnoresInode, readOvertakesQueue},
+	},
+	{
+		name: "everything with batches", dirs: 3, pace: 1000, ownPace: 15, readers: true, queues: true, faults: allFaults,
+		own: slices.Concat(queueable, anything), others: anything,
+		reaches: []string{"unlink of a marked name", "batch sent again", "failover", "transfer", "two-phase commit"},
 	},
 	{
 		name: "everything", dirs: 3, pace: 1000, ownPace: 400, readers: true, faults: allFaults,

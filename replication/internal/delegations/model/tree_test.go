@@ -14,6 +14,7 @@ type tree struct {
 type directory struct {
 	file   int
 	mark   int // the ID of the holder that may defer creates
+	marked int // the file whose unlink that holder may queue
 	intent *intent
 }
 
@@ -69,6 +70,8 @@ const (
 	clearMark
 	prepare
 	finish
+	markName
+	applyBatch
 )
 
 // An entry is a proposed change. Fields that its kind does not use are -1 for a directory and 0
@@ -79,7 +82,9 @@ type entry struct {
 	dir, from int
 	file      int
 	intent    *intent
-	deferred  *deferredCreate
+	deferred  *deferredCall
+	previous  *deferredCall // the holder's last call, if that had not ended
+	request   *request
 }
 
 // A result is a response to a change.
@@ -112,6 +117,11 @@ func (w *world) partitionFor(e *entry) int {
 // apply commits an entry.
 func (w *world) apply(e *entry) result {
 	t, failed := &w.tree, result{known: true}
+	w.checkOrder(e.previous)
+	if e.kind == applyBatch {
+		w.applyRequest(e.request)
+		return result{known: true, ok: true}
+	}
 	if e.kind == write {
 		t.files[e.file].version = w.next()
 		return result{true, true, view{file: e.file, version: t.files[e.file].version}}
@@ -147,8 +157,10 @@ func (w *world) apply(e *entry) result {
 		d.file, from.file = from.file, 0
 	case setMark:
 		d.mark = e.holder
+	case markName:
+		d.mark, d.marked = e.holder, d.file
 	case clearMark:
-		d.mark = 0
+		d.mark, d.marked = 0, 0
 	case prepare:
 		d.intent = e.intent
 	case finish:
