@@ -87,7 +87,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		version, says  string // besides the way out
 	}{
 		{"node", n.Metadata() + "/STORE.json", newer(`"version": `, `"version": 9`), "9", n.Metadata()},
-		{"storage path", n.Storage() + "/STORE.json", newer(`"version": 1`, `"version": 9`), "9", n.Storage()},
+		{"storage path", n.Storage() + "/STORE.json", newer(`"version": 1`, `"version": 999`), "999", n.Storage()},
 		{"metadata", n.Metadata() + "/badger/FORMAT", newer("1", "2"), "2", n.Metadata() + "/badger"},
 		{"log", n.Metadata() + "/wal/*.wal", checksummed(64, endian.LittleEndian, func(b []byte) { endian.LittleEndian.PutUint32(b[8:], 2) }), "2", n.Metadata() + "/wal"},
 	} {
