@@ -395,6 +395,10 @@ func TestRestoreAndDeletionResumeAfterACrashAtEveryStep(t *testing.T) {
 	mustPut(t, n, "dir/", nil)
 	mustPut(t, n, "dir/large", randomBytes(1, 100_000))
 	must(t, n.LinkObject(ctx, "box", "dir/large", "box", "link"))
+	_, source := liveState(t, n, "box")
+	must(t, n.SetXattr(ctx, source[""], "user.of", []byte("box"), false, false))
+	_, err = n.SetAttr(ctx, source["dir/"], SetAttr{Mode: new(uint32(0o750))})
+	must(t, err)
 	snapshotBox(t, n, "s")
 	want, _ := liveState(t, n, "box")
 	for entries, crashed := 0, true; crashed; entries++ {
@@ -419,12 +423,18 @@ func TestRestoreAndDeletionResumeAfterACrashAtEveryStep(t *testing.T) {
 	}})
 	assert.Kind(t, err, object.KindPermission)
 	must(t, errors.Join(putAgain(t, n, "used", "dir/large", []byte("edited")), putAgain(t, n, "used", "new", nil)))
-	edited, _ := liveState(t, n, "used")
+	edited, used := liveState(t, n, "used")
+	_, err = n.SetAttr(ctx, used[""], SetAttr{Mode: new(uint32(0o700))})
+	must(t, err)
 	_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "used"})
 	must(t, err)
+	delete(edited, "dir/") // which is implicit, and gets the snapshot's attributes
 	maps.Copy(want, edited)
 	got, _ := liveState(t, n, "used")
 	wantState(t, "the clone in use", got, want)
+	if root, err := n.GetAttr(ctx, used[""]); err != nil || root.Mode != 0o700 || string(root.Xattrs["user.of"]) != "box" {
+		t.Errorf("the root of the clone in use is %+v, %v", root, err)
+	}
 
 	must(t, errors.Join(n.Delete(ctx, "box", "link", Conditions{}), n.Delete(ctx, "box", "dir/large", Conditions{})))
 	must(t, n.Close())

@@ -126,11 +126,15 @@ func (r *restorer) restoreDir(ctx context.Context, base string, src *object.Inod
 		return err
 	}
 	want := r.edited(src)
-	if r.o.As != "" && !created { // it got its attributes when it was created, and may have others by now
-		if want, err = r.Coord.GetAttr(ctx, dst); err != nil {
+	if r.o.As != "" && (!created || base == "") { // the clone's users may have changed it
+		live, err := r.Coord.GetAttr(ctx, dst)
+		if err != nil {
 			return err
 		}
-		want.Atime, want.Mtime = src.Atime, src.Mtime
+		if !live.Implicit || src.Implicit { // or else a key below it has created it, with defaults
+			live.Atime, live.Mtime = src.Atime, src.Mtime
+			want = live
+		}
 	}
 	changed, err := r.restoreAttributes(ctx, base, want, dst)
 	if base == "" && err == nil {

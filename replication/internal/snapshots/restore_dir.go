@@ -107,9 +107,11 @@ func (r *restorer) openClone(ctx context.Context, src *object.Inode) (object.Ino
 	clone, err := r.Paths.Bucket(ctx, r.o.As)
 	if object.IsKind(err, object.KindBucketNotFound) {
 		var root *object.Inode
+		want := r.edited(src)
+		xattrs := withSettingsOf(want.Xattrs, map[string][]byte{attrCloning: marker})
 		root, err = r.Buckets.CreateRoot(ctx, coord.Mutation{}, r.o.As,
 			types.BucketOptions{Owner: r.o.Owner, Scheme: source.Scheme, Compression: source.Compression},
-			types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Xattrs: map[string][]byte{attrCloning: marker}})
+			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})
 		if err == nil {
 			clone = paths.AsBucket(r.o.As, root)
 		}
