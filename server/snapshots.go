@@ -2,12 +2,16 @@ package server
 
 import (
 	"net/http"
+	"net/url"
 
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -133,18 +137,28 @@ func (s snapshotAPI) diff(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
+	to := q.Get("to")
+	if to != "" {
+		list := policy.Request{Action: "s3:ListBucket", Bucket: bucket, Alias: snapview.Key(to, q.Get("prefix")),
+			Query: url.Values{"prefix": q["prefix"], "max-keys": q["limit"]}}
+		if err := s.permit(c, auth.Read, list); err != nil {
+			return err
+		}
+	}
 	var (
 		diff  replication.DiffPage
 		sides []replication.Object
+		in    []string // the snapshot of each side, or "" for the live bucket
 	)
 	err = bounded(limit, func(limit int) (count, bytes int, err error) {
 		o := replication.DiffOptions{Prefix: q.Get("prefix"), After: after, Limit: limit}
-		diff, err = s.snapshotStore.DiffSnapshots(c.Request.Context(), bucket, from, q.Get("to"), o)
-		sides = nil
+		diff, err = s.snapshotStore.DiffSnapshots(c.Request.Context(), bucket, from, to, o)
+		sides, in = nil, nil
 		for _, change := range diff.Changes {
-			for _, n := range []*object.Inode{change.Old, change.New} {
+			for i, n := range []*object.Inode{change.Old, change.New} {
 				if n != nil {
 					sides = append(sides, replication.Object{Key: change.Key, Inode: n})
+					in = append(in, []string{from, to}[i])
 				}
 			}
 		}
@@ -153,7 +167,12 @@ func (s snapshotAPI) diff(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	refused, err := s.unreadable(c, bucket, sides)
+	refused, err := s.unreadable(c, bucket, sides, func(i int) string {
+		if in[i] == "" {
+			return ""
+		}
+		return snapview.Key(in[i], sides[i].Key)
+	})
 	if err != nil {
 		return err
 	}

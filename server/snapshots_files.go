@@ -57,6 +57,8 @@ func (s snapshotAPI) restate(c *gin.Context, path string, r *policy.Request) {
 	case "/entries":
 		r.Alias = aliasOf(c, key)
 		r.DenyOnly, r.Query = false, url.Values{"prefix": {key}, "delimiter": {"/"}, "max-keys": r.Query["max-keys"]}
+	case "/diff": // the handler authorizes the other snapshot
+		r.Alias = aliasOf(c, r.Query.Get("prefix"))
 	case "/content", "/seek":
 		r.Action, r.Key, r.Alias, r.DenyOnly = "s3:GetObject", key, aliasOf(c, key), false
 		r.Tags = func() ([]byte, error) {
@@ -85,14 +87,14 @@ func tagsOf(n *object.Inode, err error) ([]byte, error) {
 }
 
 // unreadable returns, for each object, why the caller may not read it, or nil. Conditions see the
-// tags of these inodes, not those that their keys have now.
-func (s snapshotAPI) unreadable(c *gin.Context, bucket string, objects []replication.Object) ([]error, error) {
+// tags of these inodes, not those that their keys have now. alias returns an object's virtual key.
+func (s snapshotAPI) unreadable(c *gin.Context, bucket string, objects []replication.Object, alias func(i int) string) ([]error, error) {
 	if !s.opts.RequireAuth {
 		return make([]error, len(objects)), nil
 	}
 	get := policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}
 	return s.authority.PermitAll(c.Request.Context(), s.caller(c), auth.Read, get, len(objects), func(i int, r *policy.Request) {
-		r.Key, r.Alias = objects[i].Key, aliasOf(c, objects[i].Key)
+		r.Key, r.Alias = objects[i].Key, alias(i)
 		r.Tags = func() ([]byte, error) { return tagsOf(objects[i].Inode, nil) }
 	})
 }
@@ -185,7 +187,7 @@ func (s snapshotAPI) readDir(c *gin.Context) error {
 			objects[i].Key += "/"
 		}
 	}
-	refused, err := s.unreadable(c, t.Snapshot().Bucket, objects)
+	refused, err := s.unreadable(c, t.Snapshot().Bucket, objects, func(i int) string { return aliasOf(c, objects[i].Key) })
 	if err != nil {
 		return err
 	}

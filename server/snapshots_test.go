@@ -206,6 +206,8 @@ func TestSnapshotRights(t *testing.T) {
 		f.has(f.want(200, "GET", list, "", writer), "meta-fixed/a", `hidden"`, "!meta-hidden", "!meta-tagged")
 	}
 
+	f.want(403, "GET", assetSnapshots+"/s/diff?prefix=pub/old/", "", writer)
+
 	f.has(f.want(200, "POST", assetSnapshots+"/s/restore", `{"as":"clone"}`, owner), `"failed":3`, `"error"`, "!done")
 	f.want(404, "GET", "/objects/clone/leak", "", owner)
 	f.want(404, "GET", "/objects/clone/hidden", "", owner)
@@ -220,6 +222,24 @@ func TestSnapshotRights(t *testing.T) {
 	f.want(200, "GET", "/objects/assets/fixed/new", "", root)
 	f.want(404, "POST", assetSnapshots+"/s/restore", `{"path":"none"}`, owner)
 	f.want(204, "DELETE", assetSnapshots+"/s", "", owner)
+}
+
+func TestDiffHonorsADenyOnEitherSnapshot(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Options{RequireAuth: true})
+	root, reader := as(f.root), as(f.user("reader"))
+	f.grant("reader", "assets", "read")
+	for _, name := range []string{"open", "secret"} {
+		f.want(201, "PUT", "/objects/assets/k", name, root, api.HeaderMeta+"Of: meta-"+name)
+		f.want(201, "POST", assetSnapshots, `{"name":"`+name+`"}`, root)
+	}
+	f.rule(`
+		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/.snapshots/secret/*'},
+		{'Effect':'Deny','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'.snapshots/secret/k*'}}}`)
+	for _, diff := range []string{"/open/diff?to=secret", "/secret/diff?to=open"} {
+		f.has(f.want(200, "GET", assetSnapshots+diff, "", reader), "meta-open", "!meta-secret")
+		f.want(403, "GET", assetSnapshots+diff+"&prefix=k", "", reader)
+	}
 }
 
 func TestRestoreWithoutOutcomeFails(t *testing.T) {
