@@ -103,15 +103,16 @@ func (b *bench) takeSnapshots(c *api.Client, count int) (times []time.Duration, 
 	return times, nil
 }
 
-// writeCosts replaces every file of a bucket, on a node without snapshots and on one whose bucket
+// writeCosts replaces every file of two buckets, on a node without snapshots and on one whose bucket
 // "box" has many. A snapshot precedes each sample, so every write there has something to preserve.
+// Both nodes get the same writes, and times are means, because compactions slow only some samples.
 func (b *bench) writeCosts(plain, c *api.Client, files, snapshots int) error {
 	targets := []struct {
 		c      *api.Client
 		bucket string
-		times  []float64
-	}{{c: plain, bucket: "box"}, {c: c, bucket: "box"}, {c: c, bucket: "other"}}
-	rounds, rest := 6, 3*time.Second // for the garbage collector
+		total  time.Duration
+	}{{c: plain, bucket: "box"}, {c: c, bucket: "box"}, {c: plain, bucket: "other"}, {c: c, bucket: "other"}}
+	rounds, rest := 9, 3*time.Second // for the garbage collector
 	if b.short {
 		rounds, rest = 2, 0
 	}
@@ -123,7 +124,7 @@ func (b *bench) writeCosts(plain, c *api.Client, files, snapshots int) error {
 				return err
 			}
 			if round > 0 { // the first creates the files
-				t.times = append(t.times, took.Seconds())
+				t.total += took
 			}
 		}
 		if _, err := b.takeSnapshots(c, snapshots); err != nil {
@@ -131,8 +132,8 @@ func (b *bench) writeCosts(plain, c *api.Client, files, snapshots int) error {
 		}
 		snapshots = 1
 	}
-	medianOf := func(i int) time.Duration { return time.Duration(median(targets[i].times) * float64(time.Second)) }
-	b.times(fmt.Sprintf("replace %d files of 4 KiB, with snapshots", files), medianOf(1), medianOf(0), "a node without snapshots", "at most 1.3")
-	b.times("the same in another bucket of that node", medianOf(2), medianOf(0), "a node without snapshots", "1")
+	mean := func(i int) time.Duration { return targets[i].total / time.Duration(rounds-1) }
+	b.times(fmt.Sprintf("replace %d files of 4 KiB, with snapshots", files), mean(1), mean(0), "a node without snapshots", "at most 1.3")
+	b.times("the same in another bucket of that node", mean(3), mean(2), "a node without snapshots", "1")
 	return nil
 }
