@@ -83,10 +83,13 @@ func TestDamageOfARealStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	a, b := spread(t, n, 12)
+	snapshotBox(t, n, "s")
+	_, err := n.SetAttr(t.Context(), a, SetAttr{Mode: new(uint32(0o700))}) // which moves its record to the history
+	must(t, err)
 	if r := checkAtRest(t, n); r.Chunks != 24 || r.Extents != 32 {
 		t.Fatalf("%+v", r)
 	}
-	for _, kind := range []string{"d", "c", "e"} {
+	for _, kind := range []string{"d", "c", "e", "h"} {
 		forget(t, n, a.Partition(), kind)
 	}
 	forgetLast(t, n, a.Partition(), "i") // a file: the first one can be the bucket's root, which counts for nothing

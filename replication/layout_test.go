@@ -150,7 +150,7 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 			rewriteFile(t, cfg.MetadataPath+"/STORE.json", replace(`"version": `, `"version": 9`))
 		}, object.KindVersion, "upgrade"},
 		"newer chunks": {func(t *testing.T, cfg *Config) {
-			rewriteFile(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 9"))
+			rewriteFile(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 999"))
 		}, object.KindVersion, "upgrade"},
 		"partitions":   {func(t *testing.T, cfg *Config) { cfg.Partitions = 4 }, object.KindInvalid, "-partitions 8"},
 		"another node": {func(t *testing.T, cfg *Config) { cfg.NodeID = "other" }, object.KindInvalid, "-id node1"},

@@ -31,7 +31,7 @@ func TestList(t *testing.T) {
 	here, far := c.nodes[0], c.nodes[1]
 	sel := Selection{Of: 8, Groups: []int{1, 6}}
 	var want []object.ChunkID
-	for range 40 {
+	for stored := 0; stored < 40 || len(want) < 6; stored++ { // the IDs are random
 		id := someID()
 		c.put(here, id, Copies(3), someData(100))
 		if g := placement.Hash(id) % 8; g == 1 || g == 6 {
