@@ -97,6 +97,26 @@ func TestSnapshotsKeepAndFreeSpace(t *testing.T) {
 }
 
 // A file's record names one bucket, but it may have a name in another.
+func TestDeletedSmallFileStaysInPlace(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	content := randomBytes(1, 4000)
+	mustPut(t, n, "small", content)
+	first, second := snapshotBox(t, n, "first"), snapshotBox(t, n, "second")
+	must(t, n.Delete(ctx, "box", "small", Conditions{}))
+	for _, s := range []Snapshot{second, first} {
+		waitFor(t, "the size of "+s.Name, func() bool {
+			usage, err := n.SnapshotUsage(ctx, "box")
+			return err == nil && usage[s.ID] == int64(len(content))
+		})
+		if snapshotRecords(t, n, "n") != 1 || !bytes.Equal(readSnapshot(t, n, s.Name, "small"), content) {
+			t.Errorf("the content has moved, or %s has lost it", s.Name)
+		}
+		must(t, n.DeleteSnapshot(ctx, "box", s.Name))
+	}
+	waitFor(t, "the content to go", func() bool { return snapshotRecords(t, n, "nhz") == 0 })
+}
+
 func TestSnapshotPreservesFilesOfOtherBuckets(t *testing.T) {
 	t.Parallel()
 	n, ctx := newNode(t)

@@ -72,7 +72,7 @@ func (c *CutView) Inode(id object.InodeID) (_ *object.Inode, foreign bool, _ err
 
 // Inline is View.Inline at the cut.
 func (c *CutView) Inline(id object.InodeID) ([]byte, error) {
-	if value, found, err := c.replaced(inlineKey(id)); err != nil || found {
+	if value, found, err := c.replaced(inlineKey(id)); err != nil || found && len(value) > 0 {
 		return value, err
 	}
 	return c.v.Inline(id)

@@ -306,11 +306,8 @@ func (s *state) reclaimInode(key []byte, g *garbageRec) {
 		g.Until = r.I.Change // a file that was made without a name may have had one since
 	}
 	s.store(key, g)
-	if r.I.Inline {
-		s.preserveInline(r, r.I.Change)
-	}
+	s.dropInline(r)
 	s.dropInode(r)
-	s.drop(inlineKey(g.Inode))
 	s.forgetLocks(g.Inode)
 }
 

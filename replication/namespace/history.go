@@ -15,7 +15,7 @@ import (
 type historyRec struct {
 	From  uint64 `cbor:"1,keyasint"`
 	Until uint64 `cbor:"2,keyasint"`
-	Value []byte `cbor:"3,keyasint"`
+	Value []byte `cbor:"3,keyasint"` // empty for inline content that has stayed under its own key
 }
 
 func (h *historyRec) visibleAt(index uint64) bool { return h.From <= index && index < h.Until }
@@ -149,6 +149,20 @@ func (s *state) preserveInline(r *inodeRec, until uint64) {
 	r.InlineSince = s.index
 }
 
+// dropInline drops the inline content of a file that is being reclaimed. If one bucket alone
+// preserves it, it stays where it is and belongs to that history.
+func (s *state) dropInline(r *inodeRec) {
+	key, buckets, since := inlineKey(r.I.ID), s.covers.preserving(r), max(r.InlineSince, r.I.ID.Born())
+	switch {
+	case !r.I.Inline || !s.anySees(buckets, since):
+	case len(buckets) > 1:
+		s.preserveInline(r, r.I.Change)
+	case s.preserve(buckets, key, historyRec{From: since, Until: r.I.Change}, keptRec{Bytes: r.I.Blocks, Written: since}) > 0:
+		return
+	}
+	s.drop(key)
+}
+
 // preserveDentry preserves an entry of dir that is about to be replaced or dropped. old may be nil.
 func (s *state) preserveDentry(dir *inodeRec, stored string, old *dentryRec) {
 	if buckets := s.covers.preserving(dir); old != nil && s.anySees(buckets, old.Since) {
@@ -231,8 +245,11 @@ func (s *state) prune(ref SnapshotRef) *Result {
 func (s *state) dropHistory(key []byte, owed map[object.PartitionID][]object.ChunkID) {
 	var h historyRec
 	var e object.Extent
-	if key[bucketPrefixSize] == keyExtent && s.load(key, &h) && s.decode(key, h.Value, &e) {
+	switch own := key[bucketPrefixSize : len(key)-8]; {
+	case own[0] == keyExtent && s.load(key, &h) && s.decode(key, h.Value, &e):
 		s.unref(&e, owed)
+	case own[0] == keyInline && s.load(key, &h) && len(h.Value) == 0:
+		s.drop(bytes.Clone(own))
 	}
 	s.drop(key)
 }
