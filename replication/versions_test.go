@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -349,6 +351,46 @@ func TestVersionsOnThreeNodes(t *testing.T) {
 		if err != nil || !slices.Equal(sizes, []int64{4, 3, 2, 1}) {
 			t.Errorf("%s: versions of %v bytes, %v", bucket, sizes, err)
 		}
+	}
+}
+
+// A writer that read a file before others changed it twice must not save that state again, above
+// its successor.
+func TestOvertakenWriterSavesNoVersion(t *testing.T) {
+	t.Parallel()
+	n, ctx := versionedNode(t), t.Context()
+	o, err := n.Put(ctx, "box", "k", strings.NewReader("1"), PutOptions{Size: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := n.paths.Locate(ctx, "box", "k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Snap(ctx, o.Inode.ID, p.Dir, "k"); err != nil {
+		t.Fatal(err)
+	}
+	late, err := n.content.OpenInode(ctx, o.Inode.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer late.Close()
+	for range 2 {
+		_, _, err := n.Write(UnderKey(ctx, "box", "k"), o.Inode.ID, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := n.versions.AddCopy(ctx, &p, n.cluster.Versioning(p.Bucket), late); !errors.Is(err, coord.ErrAgain) {
+		t.Errorf("saving the outdated state: %v", err)
+	}
+	page, err := n.Versions(ctx, "box", VersionOptions{})
+	var sizes []int64
+	for _, v := range page.Versions {
+		sizes = append(sizes, v.Inode.Size)
+	}
+	if err != nil || !slices.Equal(sizes, []int64{3, 2, 1}) {
+		t.Errorf("versions of %v bytes, %v", sizes, err)
 	}
 }
 

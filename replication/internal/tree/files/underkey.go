@@ -2,10 +2,10 @@ package files
 
 import (
 	"context"
-	"maps"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -88,18 +88,16 @@ func (svc *Service) saveVersion(
 		return nil, err
 	}
 	defer done()
-	changed := coord.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
 	if err := svc.Versions.SaveCopy(ctx, p, saved, namespace.Cond{Version: saved.Version}); err != nil {
 		if object.IsKind(err, object.KindPrecondition) {
-			err = changed
+			err = versions.ErrChanged()
 		}
 		return nil, err
 	}
 	return func(ctx context.Context) error {
 		current, err := svc.Coord.GetAttr(ctx, ino)
-		if err == nil && (current.Version != saved.Version || current.ContentType != saved.ContentType ||
-			!maps.Equal(current.Meta, saved.Meta)) {
-			return changed
+		if err == nil && versions.Changed(saved, current) {
+			return versions.ErrChanged()
 		}
 		return types.IgnoreStale(err)
 	}, nil

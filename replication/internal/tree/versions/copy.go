@@ -2,6 +2,7 @@ package versions
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -72,7 +73,12 @@ func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *objec
 		current.Retain.Holds(time.Now().UnixNano(), false) {
 		return nil
 	}
-	if err := vs.saveCopy(ctx, p, v, current.ID); err != nil {
+	r, err := vs.Content.OpenInode(ctx, current.ID)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := vs.AddCopy(ctx, p, v, r); err != nil {
 		return err
 	}
 	latest, err := vs.LatestTime(ctx, p, v, current)
@@ -96,18 +102,16 @@ func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *objec
 	return &first[0], nil
 }
 
-// saveCopy adds a copy of a file to its versions unless one exists. It never replaces a version, so
-// concurrent calls are safe.
-func (vs *Store) saveCopy(ctx context.Context, p *paths.Location, v *control.Versioning, ino object.InodeID) error {
-	r, err := vs.Content.OpenInode(ctx, ino)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	// A concurrent caller saves its copy before it advances the file's version, so open the file
-	// first and look for a copy afterwards.
+// AddCopy adds a copy of an open file to its versions unless one exists. It never replaces a version,
+// so concurrent calls are safe.
+func (vs *Store) AddCopy(ctx context.Context, p *paths.Location, v *control.Versioning, r *content.Reader) error {
+	// A concurrent caller saves its copy before it advances the file's version, so the file is
+	// opened first and a copy looked for afterwards.
 	src := r.Inode()
 	if copied, err := vs.FindCopy(ctx, p, src); err != nil || copied != nil {
+		return err
+	}
+	if err := vs.checkNotOvertaken(ctx, p, v, src); err != nil {
 		return err
 	}
 	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID})
@@ -120,7 +124,7 @@ func (vs *Store) saveCopy(ctx context.Context, p *paths.Location, v *control.Ver
 		if err != nil {
 			return err
 		}
-		_, err = vs.Dentries.WithParents(ctx, coord.Mutation{InVersions: true}, &at, ino.Partition(),
+		_, err = vs.Dentries.WithParents(ctx, coord.Mutation{InVersions: true}, &at, src.ID.Partition(),
 			func() (*namespace.Result, error) {
 				return vs.putSnapshot(ctx, &at, node, r)
 			})
@@ -133,6 +137,31 @@ func (vs *Store) saveCopy(ctx context.Context, p *paths.Location, v *control.Ver
 		}
 		node.Btime++ // an unfinished replacement linked the file itself there
 	}
+}
+
+// checkNotOvertaken returns coord.ErrAgain if a later state of the file may have been saved since src
+// was read. A copy of src would then be listed as the newer of the two.
+func (vs *Store) checkNotOvertaken(ctx context.Context, p *paths.Location, v *control.Versioning, src *object.Inode) error {
+	latest, err := vs.LatestTime(ctx, p, v, nil)
+	if err != nil || latest < src.Btime {
+		return err
+	}
+	current, err := vs.Coord.GetAttr(ctx, src.ID)
+	if err == nil && Changed(src, current) {
+		return ErrChanged()
+	}
+	return err
+}
+
+// Changed reports whether two states of a file differ in what a version records.
+func Changed(before, after *object.Inode) bool {
+	return before.Version != after.Version || before.ContentType != after.ContentType ||
+		!maps.Equal(before.Meta, after.Meta)
+}
+
+// ErrChanged returns the coord.ErrAgain for a file that changed while it was being saved.
+func ErrChanged() error {
+	return coord.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
 }
 
 // putSnapshot stores a copy of a file under a free name. The copy is created in the file's
