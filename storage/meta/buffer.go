@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -20,26 +19,6 @@ const (
 // commitOverhead is what a buffered commit counts beyond its changes, about the room that an empty
 // commit takes in a memtable.
 const commitOverhead = 256
-
-// base is a version of the database that readers share.
-type base struct {
-	ranger
-	counted *atomic.Int64 // of openViews
-	refs    atomic.Int32
-}
-
-func (db *DB) newBase() *base {
-	b := &base{counted: db.views.open(), ranger: db.newest()}
-	b.refs.Store(1)
-	return b
-}
-
-func (b *base) release() {
-	if b.refs.Add(-1) == 0 {
-		b.discard()
-		b.counted.Add(-1)
-	}
-}
 
 // state is a partition at one moment: changes on top of a version of the database.
 type state struct {
@@ -75,7 +54,7 @@ func (p *Partition) current() state {
 	}
 	p.bufferMu.Unlock()
 	if b == nil {
-		return state{base: p.db.newBase()}
+		return state{base: p.db.latestBase()}
 	}
 	return b.state
 }
@@ -193,6 +172,7 @@ func (db *DB) commit(w *badger.Txn) error {
 	w.CommitWith(func(err error) { done <- err })
 	select {
 	case err := <-done:
+		db.latest.forget()
 		return err
 	case <-db.lines.stuck:
 		return db.lines.held()

@@ -220,3 +220,35 @@ func TestReadersSeeWholeCommitsWhileTimersDrain(t *testing.T) {
 		t.Errorf("Badger has %d of %d commits", got, commits)
 	}
 }
+
+// Readers share one Badger transaction, but never one from before a commit that has returned.
+func TestViewsShareABaseUntilTheNextCommit(t *testing.T) {
+	t.Parallel()
+	db := openUntimed(t, t.TempDir())
+	p := db.Partition(1)
+	first, second := p.View(), db.Partition(2).View()
+	if first.base != second.base {
+		t.Error("the second view opened a transaction")
+	}
+	must(t, errors.Join(first.Close(), second.Close()))
+
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	readers.Go(func() {
+		for ctx.Err() == nil {
+			_ = p.View().Close() // never fails
+		}
+	})
+	for i := range uint64(300) {
+		want := strconv.FormatUint(i, 10)
+		putBuffered(t, p, i+1, "k", want)
+		must(t, p.drain())
+		v := p.View()
+		got, _, err := v.Get([]byte("k"))
+		if must(t, errors.Join(err, v.Close())); string(got) != want {
+			t.Fatalf("read %q after committing %q", got, want)
+		}
+	}
+}

@@ -87,6 +87,7 @@ type DB struct {
 
 	writtenBytes, deletedKeys atomic.Int64 // see Activity
 	views                     openViews
+	latest                    sharedBase
 	flattening                sync.Mutex // held while Badger's Flatten runs
 
 	closed   atomic.Bool
@@ -291,6 +292,7 @@ func (db *DB) Close() error {
 			db.log.Warn("buffered metadata was not stored; the next start replays it from the log", "error", err)
 		}
 		db.closed.Store(true)
+		db.latest.forget()
 		if db.closeErr = db.closeBadger(); db.closeErr != nil {
 			db.closeErr = errors.Join(db.closeErr, db.dir.unlock())
 			return

@@ -31,7 +31,8 @@ func (db *DB) AwaitViews(ctx context.Context) error {
 	poll := time.NewTicker(flushPoll)
 	defer poll.Stop()
 	for range v.count {
-		for old := &v.count[(v.generation.Add(1)-1)%2]; old.Load() > 0; {
+		old := &v.count[(v.generation.Add(1)-1)%2]
+		for db.latest.forget(); old.Load() > 0; db.latest.forget() {
 			select {
 			case <-poll.C:
 			case <-ctx.Done():
