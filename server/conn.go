@@ -5,6 +5,8 @@ import (
 	"net"
 	"os"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/socket"
 )
 
 // progressListener accepts connections whose writes fail only when the peer stops reading.
@@ -18,7 +20,7 @@ func (l progressListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &progressConn{Conn: conn, idle: l.idle}, nil
+	return &progressConn{Conn: socket.Wrap(conn), idle: l.idle}, nil
 }
 
 // progressConn manages its own write deadline. It belongs below TLS, which does not survive an

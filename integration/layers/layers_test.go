@@ -20,6 +20,7 @@ var floors = map[string]int{
 	"internal/isolate":      0,
 	"internal/pace":         0,
 	"server/internal/httpx": 80,
+	"internal/socket":       0,
 	"internal/strictjson":   0,
 	"internal/testrand":     0,
 	"internal/textfile":     0,

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/socket"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -128,10 +129,10 @@ func (n *Node) logRefused(c net.Conn, err error) {
 // authenticate makes a wire of an accepted connection and tells what it speaks.
 // On plain TCP the peer's name comes with the greeting.
 func (n *Node) authenticate(c net.Conn) (*wire, *bufio.Reader, string, error) {
-	w := &wire{Conn: c, raw: c, patience: writeTimeout, n: n}
+	w := &wire{Conn: socket.Wrap(c), raw: c, patience: writeTimeout, n: n}
 	alpn := ""
 	if len(n.id.names()) > 0 {
-		state, err := n.shakeServer(c, w)
+		state, err := n.shakeServer(w)
 		if err != nil {
 			return nil, nil, "", err
 		}
@@ -160,8 +161,8 @@ func (n *Node) authenticate(c net.Conn) (*wire, *bufio.Reader, string, error) {
 	return w, br, alpn, nil
 }
 
-func (n *Node) shakeServer(c net.Conn, w *wire) (tls.ConnectionState, error) {
-	conn := tls.Server(c, n.id.serverConfig())
+func (n *Node) shakeServer(w *wire) (tls.ConnectionState, error) {
+	conn := tls.Server(w.Conn, n.id.serverConfig())
 	ctx, cancel := context.WithTimeout(n.ctx, handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {

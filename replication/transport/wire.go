@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/socket"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -140,14 +141,14 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 		return nil, unavailable("cannot reach %s: %w", addr, err)
 	}
 	tune(raw)
-	w := &wire{Conn: raw, raw: raw, patience: writeTimeout, n: n, under: name, peer: Peer{Node: node, Address: addr}, dialled: addr, bulk: alpn == alpnHTTP}
+	w := &wire{Conn: socket.Wrap(raw), raw: raw, patience: writeTimeout, n: n, under: name, peer: Peer{Node: node, Address: addr}, dialled: addr, bulk: alpn == alpnHTTP}
 	if name == "" {
 		if !loopback(raw.RemoteAddr()) {
 			_ = raw.Close()
 			return nil, object.Errorf(object.KindPermission,
 				"%s is not a loopback address, and this node has no cluster secret; give all nodes the same one (--cluster-secret-file)", addr)
 		}
-	} else if err := w.shake(ctx, raw, addr, node, alpn); err != nil {
+	} else if err := w.shake(ctx, addr, node, alpn); err != nil {
 		_ = raw.Close()
 		return nil, err
 	}
@@ -160,12 +161,12 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 }
 
 // shake makes the TLS connection of a dialled wire.
-func (w *wire) shake(ctx context.Context, raw net.Conn, addr, node, alpn string) error {
+func (w *wire) shake(ctx context.Context, addr, node, alpn string) error {
 	cfg, err := w.n.id.clientConfig(w.under, alpn)
 	if err != nil {
 		return err
 	}
-	conn := tls.Client(raw, cfg)
+	conn := tls.Client(w.Conn, cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return handshakeError(addr, err)
 	}

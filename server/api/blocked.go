@@ -9,6 +9,8 @@ import (
 	"net/http/httptrace"
 	"sync"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/socket"
 )
 
 // net/http ends a request only when its write loop has ended, and that may stand
@@ -145,6 +147,6 @@ func watchDial(dial dialFunc) dialFunc {
 		if err != nil {
 			return nil, err
 		}
-		return &watchedConn{Conn: conn, closed: make(chan struct{}), buffers: buffers}, nil
+		return &watchedConn{Conn: socket.Wrap(conn), closed: make(chan struct{}), buffers: buffers}, nil
 	}
 }
