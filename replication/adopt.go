@@ -51,6 +51,9 @@ func (n *Node) adoptState() {
 	if n.dir.AllowsJournal() {
 		n.chunks.EnableJournal()
 	}
+	if n.dir.AllowsPages() {
+		n.chunks.EnablePages()
+	}
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.repair.AdoptPlacement(n.cluster.State(), s)

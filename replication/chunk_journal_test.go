@@ -1,7 +1,10 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -30,5 +33,28 @@ func TestChunkJournalStartsWithProtocol9(t *testing.T) {
 				protocol, puts, journal, files, dirs)
 		}
 		must(t, n.Close())
+	}
+}
+
+// Chunks are paged only once older builds refuse the store.
+func TestPagedChunksStartWithProtocol12(t *testing.T) {
+	t.Parallel()
+	for protocol, want := range map[uint64]byte{11: 1, 12: 2} {
+		cfg := testConfig(t)
+		cfg.ChunkSize = 4 << 20
+		n, err := speaking(t, cfg, transport.MinVersion, protocol)
+		must(t, err)
+		_, err = n.CreateBucket(t.Context(), "box", "me")
+		must(t, errors.Join(err, n.coord.RequireProtocol(t.Context(), protocol)))
+		mustPut(t, n, "k", randomBytes(1, 1<<20))
+		files, err := filepath.Glob(filepath.Join(cfg.StoragePaths[0], "chunks", "*", "*", "*"))
+		if err != nil || len(files) != 1 {
+			t.Fatalf("the chunk files are %q, %v", files, err)
+		}
+		file, err := os.ReadFile(files[0])
+		must(t, errors.Join(err, n.Close()))
+		if version := file[9]; version != want {
+			t.Errorf("protocol %d: the chunk has format version %d", protocol, version)
+		}
 	}
 }

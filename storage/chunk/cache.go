@@ -15,9 +15,9 @@ import (
 type chunkFile struct {
 	vfs.File
 	header
-	frames []frame
-	disk   *disk
-	path   string
+	checksums
+	disk *disk
+	path string
 
 	users  int  // guarded by the cache's mu
 	cached bool // likewise

@@ -108,7 +108,6 @@ type Store struct {
 	codec   *codec
 	locks   idLocks
 	files   *fileCache
-	direct  directBuffers
 	buffers sync.Pool // *[]byte with room for one frame, compressed or not
 	bodies  sync.Pool // *[]byte of a compressed chunk
 	records sync.Pool // *[maxRecord]byte
@@ -117,6 +116,7 @@ type Store struct {
 	sizes   sizes
 
 	journaling atomic.Bool // see EnableJournal
+	paging     atomic.Bool // see EnablePages
 }
 
 // Open opens or makes the store. It replays the journal and drops the temporary files that a crash

@@ -11,37 +11,52 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// A chunk's file has the same bytes whether or not it was written past the page cache.
+// framesOf copies data into pieces as a node buffers them. That with the index misaligned starts in
+// the middle of a page of memory.
+func framesOf(data []byte, misaligned int) (pieces [][]byte) {
+	for frame := range slices.Chunk(data, FrameSize) {
+		buf := make([]byte, 2*FrameSize)
+		if len(pieces) == misaligned {
+			buf = buf[1:]
+		}
+		pieces = append(pieces, buf[:copy(buf, frame)])
+	}
+	return pieces
+}
+
+// A chunk's file has the same bytes however much of it was written past the page cache.
 func TestDirectWritesMakeTheSameFile(t *testing.T) {
 	t.Parallel()
-	open := func() *Store {
-		return openStore(t, Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, Compression: Zstd})
-	}
-	direct, cached := open(), open()
-	cached.direct.lent.Store(maxDirectPuts)
-	for i, data := range [][]byte{
-		noise(minDirect, 1), noise(2*directStep+1, 2), mixed(5<<20, 3),
-		noise(2<<20-headerSize-32*entrySize, 4), // the file ends with a whole page
+	onDisk := func() Options { return Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}} }
+	plain, journaled, inMemory := openPaged(t, onDisk()), openPaged(t, onDisk()), openPaged(t, Options{})
+	journaled.EnableJournal()
+	for i, c := range []struct{ size, misaligned, direct int }{
+		{minPaged, -1, minPaged},
+		{maxJournaled, -1, maxJournaled},
+		{2<<20 + pageSize + 1, -1, 2<<20 + pageSize},
+		{2<<20 + 1, -1, 2 << 20},
+		{minPaged, 2, 2 * FrameSize},
+		{minPaged, 0, 0},
 	} {
-		var files [2][]byte
-		for j, s := range []*Store{direct, cached} {
-			_, err := s.PutPieces(t.Context(), id(i), slices.Collect(slices.Chunk(data, FrameSize)))
+		data := noise(c.size, int64(i))
+		pieces := framesOf(data, c.misaligned)
+		for _, s := range []*Store{inMemory, plain, journaled} {
+			_, err := s.PutPieces(t.Context(), id(i), pieces)
 			must(t, err)
 			wantChunk(t, s, id(i), data)
-			files[j], err = os.ReadFile(s.disks[0].path(id(i)))
-			must(t, err)
+			if !bytes.Equal(fileOf(t, s, id(i)), fileOf(t, inMemory, id(i))) {
+				t.Errorf("%+v: the files differ", c)
+			}
 		}
-		if !bytes.Equal(files[0], files[1]) {
-			t.Errorf("the files of a chunk of %d bytes differ", len(data))
+		f, err := vfs.OS().OpenFile("probe", filepath.Join(t.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY, 0o600)
+		must(t, err)
+		defer f.Close()
+		if err := setDirect(f, true); err != nil {
+			need.Skip(t, "the temporary directory takes no direct writes: %v", err)
 		}
-	}
-	f, err := vfs.OS().OpenFile("probe", filepath.Join(t.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY, 0o600)
-	must(t, err)
-	defer f.Close()
-	if err := setDirect(f, true); err != nil {
-		need.Skip(t, "the temporary directory takes no direct writes, so none were compared: %v", err)
-	}
-	if n := direct.direct.lent.Load(); n != 0 {
-		t.Errorf("%d buffers were not returned", n)
+		p := &packed{header: header{paged: true, length: int64(c.size), stored: int64(c.size)}, parts: pieces}
+		if n, err := p.writeDirect(f); err != nil || n != int64(c.direct) {
+			t.Errorf("%+v: %d bytes were written directly, %v", c, n, err)
+		}
 	}
 }

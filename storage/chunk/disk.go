@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,7 +35,8 @@ type disk struct {
 	syncs        *syncGroup // of directories
 	journalSyncs *syncGroup
 	journal      *journal
-	weight       float64 // its part of the capacity; at least 1
+	weight       float64      // its part of the capacity; at least 1
+	puts         atomic.Int32 // in progress
 
 	mu      sync.Mutex      // guards what follows
 	settled map[string]bool // directories below chunks/ whose names are known to be durable

@@ -28,15 +28,17 @@ import (
 //	   0  4  stored length; the top bit says that the frame is compressed
 //	   4  4  CRC32C of the stored bytes
 //
-// Every frame but the last holds FrameSize logical bytes.
+// Every frame but the last holds FrameSize logical bytes. That is version 1; paged.go describes
+// version 2.
 const (
 	magic         = "BktChunk"
-	formatVersion = 1
+	framedVersion = 1
+	formatVersion = 2
 	headerSize    = 96
 	entrySize     = 8
 
-	// FrameSize is the number of logical bytes that share one checksum: the
-	// least that is read and checked for one byte.
+	// FrameSize is the number of logical bytes that are compressed together: the most that is read
+	// and checked for one byte.
 	FrameSize = 64 << 10
 	// MaxLength is the largest chunk, in bytes.
 	MaxLength = 64 << 20
@@ -50,6 +52,7 @@ func castagnoli(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc3
 // header is the parsed header of a chunk.
 type header struct {
 	id          object.ChunkID
+	paged       bool // format version 2
 	compression Compression
 	length      int64 // logical
 	stored      int64
@@ -72,14 +75,33 @@ func frameLength(length int64, i int) int {
 	return int(min(FrameSize, length-int64(i)*FrameSize))
 }
 
-func (h *header) dataOffset() int64 { return headerSize + entrySize*int64(frameCount(h.length)) }
+func (h *header) dataOffset() int64 {
+	if h.paged {
+		return pageCount(headerSize+pageSumSize*pageCount(h.length)) * pageSize
+	}
+	return headerSize + entrySize*int64(frameCount(h.length))
+}
+
+// format returns the format version, and the number of bytes that share a checksum.
+func (h *header) format() (version uint16, frameSize uint32) {
+	if h.paged {
+		return formatVersion, pageSize
+	}
+	return framedVersion, FrameSize
+}
 
 func (h *header) fileSize() int64 { return h.dataOffset() + h.stored }
 
-// appendHeader appends header and frame table.
-func appendHeader(b []byte, h header, frames []frame) []byte {
-	table := make([]byte, 0, entrySize*len(frames))
-	for _, f := range frames {
+// checksums is the table of a chunk file: pages if its header is paged, else frames.
+type checksums struct {
+	frames []frame
+	pages  pageTable
+}
+
+// appendHeader appends header and table.
+func appendHeader(b []byte, h header, sums checksums) []byte {
+	table := []byte(sums.pages)
+	for _, f := range sums.frames {
 		n := uint32(f.stored)
 		if f.compressed {
 			n |= compressedBit
@@ -89,9 +111,10 @@ func appendHeader(b []byte, h header, frames []frame) []byte {
 	}
 	start := len(b)
 	b = append(b, magic...)
-	b = binary.BigEndian.AppendUint16(b, formatVersion)
+	version, frameSize := h.format()
+	b = binary.BigEndian.AppendUint16(b, version)
 	b = append(b, byte(h.compression), 0)
-	b = binary.BigEndian.AppendUint32(b, FrameSize)
+	b = binary.BigEndian.AppendUint32(b, frameSize)
 	b = h.id.AppendBinary(b)
 	b = append(b, 0, 0)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.length))
@@ -118,17 +141,19 @@ func parseHeader(b []byte) (h header, err error) {
 	case binary.BigEndian.Uint32(b[92:]) != castagnoli(b[:92]):
 		return h, damaged("the header fails its checksum")
 	}
-	if v := binary.BigEndian.Uint16(b[8:]); v != formatVersion {
+	v := binary.BigEndian.Uint16(b[8:])
+	if v != framedVersion && v != formatVersion {
 		return h, object.Errorf(object.KindVersion,
-			"the chunk has format version %d, but this program reads version %d: start a newer bucketdb", v, formatVersion)
+			"the chunk has format version %d, but this program reads up to version %d: start a newer bucketdb", v, formatVersion)
 	}
-	h.compression = Compression(b[10])
+	h.paged, h.compression = v == formatVersion, Compression(b[10])
+	_, frameSize := h.format()
 	if h.id, err = object.ChunkIDFromBinary(b[16:38]); err != nil {
 		return h, err
 	}
 	length, stored := binary.BigEndian.Uint64(b[40:]), binary.BigEndian.Uint64(b[48:])
 	if h.compression > maxCompression || b[11] != 0 || b[38] != 0 || b[39] != 0 ||
-		binary.BigEndian.Uint32(b[12:]) != FrameSize ||
+		binary.BigEndian.Uint32(b[12:]) != frameSize || h.paged && (h.compression != None || stored != length) ||
 		length == 0 || length > MaxLength || stored == 0 || stored > length {
 		return h, damaged("the header is invalid")
 	}
@@ -138,16 +163,23 @@ func parseHeader(b []byte) (h header, err error) {
 	return h, nil
 }
 
-// parseTable reads the frame table that belongs to h.
-func parseTable(h header, b []byte) ([]frame, error) {
-	n := frameCount(h.length)
-	if len(b) != n*entrySize {
-		return nil, damaged("the frame table is cut off after %d of %d bytes", len(b), n*entrySize)
+// parseTable reads the table that belongs to h. It does not keep b.
+func parseTable(h header, b []byte) (sums checksums, err error) {
+	switch size := h.dataOffset() - headerSize; {
+	case int64(len(b)) != size:
+		err = damaged("the frame table is cut off after %d of %d bytes", len(b), size)
+	case castagnoli(b) != h.tableCRC:
+		err = damaged("the frame table fails its checksum")
+	case h.paged:
+		sums.pages = bytes.Clone(b)
+	default:
+		sums.frames, err = parseFrames(h, b)
 	}
-	if castagnoli(b) != h.tableCRC {
-		return nil, damaged("the frame table fails its checksum")
-	}
-	frames := make([]frame, n)
+	return sums, err
+}
+
+func parseFrames(h header, b []byte) ([]frame, error) {
+	frames := make([]frame, frameCount(h.length))
 	offset := h.dataOffset()
 	for i := range frames {
 		word := binary.BigEndian.Uint32(b[i*entrySize:])

@@ -17,13 +17,13 @@ func withVersion(b []byte, v uint16) []byte {
 }
 
 // parseFile parses header and table, as opening a chunk does.
-func parseFile(b []byte) (header, []frame, error) {
+func parseFile(b []byte) (header, checksums, error) {
 	h, err := parseHeader(b)
 	if err != nil {
-		return h, nil, err
+		return h, checksums{}, err
 	}
-	frames, err := parseTable(h, b[headerSize:min(len(b), int(h.dataOffset()))])
-	return h, frames, err
+	sums, err := parseTable(h, b[headerSize:min(len(b), int(h.dataOffset()))])
+	return h, sums, err
 }
 
 func sampleHeader(length int64, compression Compression) []byte {
@@ -37,7 +37,12 @@ func sampleHeader(length int64, compression Compression) []byte {
 		}
 		h.stored += int64(frames[i].stored)
 	}
-	return appendHeader(nil, h, frames)
+	return appendHeader(nil, h, checksums{frames: frames})
+}
+
+func samplePagedHeader(length int64) []byte {
+	h := header{id: id(3), paged: true, length: length, stored: length}
+	return appendHeader(nil, h, checksums{pages: make(pageTable, h.dataOffset()-headerSize)})
 }
 
 func TestFormatIsStable(t *testing.T) {
@@ -52,9 +57,12 @@ func TestFormatIsStable(t *testing.T) {
 func TestHeaderVersions(t *testing.T) {
 	for v := range uint16(4) {
 		_, err := parseHeader(withVersion(sampleHeader(100, None), v))
-		if v == formatVersion {
+		switch v {
+		case framedVersion:
 			must(t, err)
-		} else {
+		case formatVersion:
+			wantKind(t, err, object.KindCorrupt) // its frame size is that of the other version
+		default:
 			wantKind(t, err, object.KindVersion)
 		}
 	}
@@ -68,6 +76,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add(sampleHeader(3*FrameSize+50, S2))
 	f.Add(sampleHeader(100000, Zstd))
 	f.Add(withVersion(sampleHeader(1, None), 7))
+	f.Add(samplePagedHeader(minPaged + 1))
 	f.Add([]byte(magic))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -75,11 +84,12 @@ func FuzzHeader(f *testing.F) {
 		if len(b) >= headerSize {
 			b = bytes.Clone(b)
 			copy(b, magic)
-			end := min(len(b), headerSize+entrySize*frameCount(int64(binary.BigEndian.Uint64(b[40:])%(MaxLength+1))))
+			shape := header{paged: b[9] == formatVersion, length: int64(binary.BigEndian.Uint64(b[40:]) % (MaxLength + 1))}
+			end := min(len(b), int(shape.dataOffset()))
 			binary.BigEndian.PutUint32(b[88:], castagnoli(b[headerSize:end]))
 			binary.BigEndian.PutUint32(b[92:], castagnoli(b[:92]))
 		}
-		h, frames, err := parseFile(b)
+		h, sums, err := parseFile(b)
 		if err != nil {
 			if k := object.KindOf(err); k != object.KindCorrupt && k != object.KindVersion {
 				t.Fatalf("kind %v: %v", k, err)
@@ -87,13 +97,16 @@ func FuzzHeader(f *testing.F) {
 			return
 		}
 		at := h.dataOffset()
-		for i, fr := range frames {
+		if h.paged {
+			at += h.length
+		}
+		for i, fr := range sums.frames {
 			if fr.offset != at || fr.stored <= 0 || int(fr.stored) > frameLength(h.length, i) {
 				t.Fatalf("frame %d is %+v", i, fr)
 			}
 			at += int64(fr.stored)
 		}
-		if at != h.fileSize() || !bytes.Equal(appendHeader(nil, h, frames), b[:h.dataOffset()]) {
+		if at != h.fileSize() || !bytes.Equal(appendHeader(nil, h, sums), b[:h.dataOffset()]) {
 			t.Fatal("it would be written in another way")
 		}
 	})

@@ -64,6 +64,14 @@ func newJournal(d *disk) *journal {
 // ignores the journal can open the directories.
 func (s *Store) EnableJournal() { s.journaling.Store(true) }
 
+// worthJournaling reports whether a chunk should use the journal, given the number of puts in
+// progress. The journal saves a sync but writes every byte twice. For a large chunk, that is a loss
+// once puts queue for the disk.
+func worthJournaling(length int64, concurrent int32) bool {
+	const few = 2
+	return length <= maxJournaled/2 || length <= maxJournaled && concurrent <= few
+}
+
 // putJournaled stores a chunk through the disk's journal. If the journal has no room, it does
 // nothing and used is false.
 func (s *Store) putJournaled(d *disk, id object.ChunkID, p *packed, sum func() [32]byte) (used bool, err error) {
@@ -86,7 +94,12 @@ func (s *Store) putJournaled(d *disk, id object.ChunkID, p *packed, sum func() [
 	if f, err = s.createTemp(d, id); err != nil {
 		return true, err
 	}
-	if _, err = f.WriteAt(image, 0); err == nil {
+	if p.paged {
+		err = p.writeTo(f, id, sum)
+	} else {
+		_, err = f.WriteAt(image, 0)
+	}
+	if err == nil {
 		err = d.journal.sync(b.segment)
 	}
 	return true, d.publish(f.Name(), id, err)

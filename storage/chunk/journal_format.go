@@ -34,7 +34,7 @@ const (
 
 	// maxJournaled is the largest chunk that goes through the journal, in logical bytes.
 	maxJournaled = 1 << 20
-	maxRecord    = maxJournaled + blockSize
+	maxRecord    = maxJournaled + 2*blockSize // a page of header and table, and the salt
 	segmentSize  = blockSize + 4*maxRecord
 )
 
@@ -57,7 +57,7 @@ func roundToBlock(n int64) int64 { return (n + blockSize - 1) / blockSize * bloc
 // encodeRecord builds a chunk's record in buf, except for the salt. image is the part of the record
 // that is the chunk file.
 func encodeRecord(buf *[maxRecord]byte, p *packed) (record, image []byte) {
-	b := appendHeader(buf[:saltSize], p.header, p.frames)
+	b := appendHeader(buf[:saltSize], p.header, p.checksums)
 	for _, part := range p.parts {
 		b = append(b, part...)
 	}
@@ -108,11 +108,16 @@ func parseImage(b []byte) (_ journaled, ok bool) {
 	if err != nil || h.fileSize() > int64(len(b)) {
 		return journaled{}, false
 	}
-	frames, err := parseTable(h, b[headerSize:h.dataOffset()])
+	sums, err := parseTable(h, b[headerSize:h.dataOffset()])
 	if err != nil {
 		return journaled{}, false
 	}
-	for _, f := range frames {
+	if h.paged {
+		if _, err := sums.pages.check(0, b[h.dataOffset():h.fileSize()]); err != nil {
+			return journaled{}, false
+		}
+	}
+	for _, f := range sums.frames {
 		if castagnoli(b[f.offset:][:f.stored]) != f.crc {
 			return journaled{}, false
 		}

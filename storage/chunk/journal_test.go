@@ -24,6 +24,7 @@ func openJournaled(t testing.TB, o Options) *Store {
 	t.Helper()
 	s := openStore(t, o)
 	s.EnableJournal()
+	s.EnablePages()
 	return s
 }
 

@@ -66,7 +66,7 @@ func hashing(data content) func() [32]byte {
 // packed is a chunk in the form in which its frames are stored.
 type packed struct {
 	header
-	frames  []frame
+	checksums
 	parts   [][]byte // the frames' stored bytes
 	release func()   // gives parts back
 }
@@ -81,6 +81,10 @@ func (s *Store) pack(data content, kind Compression) (*packed, error) {
 	}
 	if p.compression == None {
 		p.parts, p.stored = data.pieces, data.length
+		if p.paged = p.length >= minPaged && s.paging.Load(); p.paged {
+			p.checksums = checksums{pages: newPageTable(&p.header, data)}
+			return p, nil
+		}
 		for i := range p.frames {
 			f := data.frame(i)
 			p.frames[i] = frame{stored: int32(len(f)), crc: castagnoli(f)}
@@ -150,15 +154,16 @@ func (s *Store) promising(kind Compression, scratch []byte, data content) (bool,
 
 // writeTo writes the file: first the frames, so that the hash is ready by the
 // time the header needs it.
-func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte, buffers *directBuffers) error {
-	from, to, err := p.writeDirect(f, buffers)
+func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte) error {
+	direct, err := p.writeDirect(f)
 	if err != nil {
 		return err
 	}
-	off := max(to, p.dataOffset())
-	begun := max(to, firstPage) // the header dirties the page before it once more
-	for _, part := range p.partsIn(off, p.fileSize()) {
-		for len(part) > 0 {
+	off := p.dataOffset() + direct
+	begun := max(off, firstPage) // the header dirties the page before it once more
+	for _, part := range p.parts {
+		skip := min(direct, int64(len(part)))
+		for direct, part = direct-skip, part[skip:]; len(part) > 0; {
 			n, err := f.WriteAt(part[:min(len(part), writeoutStep)], off)
 			if err != nil {
 				return err
@@ -171,24 +176,8 @@ func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte, buf
 		}
 	}
 	p.id, p.sha = id, sum()
-	head := appendHeader(nil, p.header, p.frames)
-	for _, part := range p.partsIn(p.dataOffset(), from) {
-		head = append(head, part...)
-	}
-	_, err = f.WriteAt(head, 0)
+	_, err = f.WriteAt(appendHeader(nil, p.header, p.checksums), 0)
 	return err
-}
-
-// partsIn returns the frames' bytes that lie in a range of the file.
-func (p *packed) partsIn(from, to int64) (parts [][]byte) {
-	at := p.dataOffset()
-	for _, part := range p.parts {
-		if a, b := max(from-at, 0), min(to-at, int64(len(part))); a < b {
-			parts = append(parts, part[a:b])
-		}
-		at += int64(len(part))
-	}
-	return parts
 }
 
 const (

@@ -34,6 +34,7 @@ func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
 	if journal {
 		s.EnableJournal()
 	}
+	s.EnablePages()
 	put := func(n int, data []byte) bool {
 		l.put[n] = data
 		_, err := s.Put(ctx, id(n), data)
@@ -48,7 +49,7 @@ func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
 			return l
 		}
 	}
-	if !put(2, l.put[2]) {
+	if !put(2, l.put[2]) || !put(6, noise(minPaged+1, 6)) {
 		return l
 	}
 	for _, n := range []int{1, 4} {

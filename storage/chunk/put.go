@@ -144,7 +144,9 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed
 		return false, err
 	}
 	defer d.filled()
-	if p.length <= maxJournaled && spare >= 2*journalBytes && s.journaling.Load() {
+	concurrent := d.puts.Add(1)
+	defer d.puts.Add(-1)
+	if worthJournaling(p.length, concurrent) && spare >= 2*journalBytes && s.journaling.Load() {
 		if used, err := s.putJournaled(d, id, p, sum); used {
 			return err == nil, err
 		}
@@ -153,7 +155,7 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed
 	if err != nil {
 		return false, err
 	}
-	if err = p.writeTo(f, id, sum, &s.direct); err == nil {
+	if err = p.writeTo(f, id, sum); err == nil {
 		err = f.Sync(OpSync)
 	}
 	closeWith(f, &err)

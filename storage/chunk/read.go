@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -196,7 +197,7 @@ func (s *Store) openOn(d *disk, id object.ChunkID) (_ *chunkFile, err error) {
 func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
 	buf := s.buffers.Get().(*[]byte)
 	defer s.buffers.Put(buf)
-	const usual = 4 << 10 // header and table of a chunk of up to 31 MiB
+	const usual = 8 << 10 // header and table of a chunk of up to 7 MiB
 	b := (*buf)[:usual]
 	n, err := f.ReadAt(b, 0)
 	if err != nil && err != io.EOF {
@@ -209,14 +210,15 @@ func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
 		return damaged("this chunk's file contains chunk %s", f.id)
 	}
 	end := int(f.dataOffset())
-	if b = (*buf)[:max(end, n)]; end > n {
+	if end > n {
+		b = slices.Grow(b[:n], end-n)[:end]
 		m, err := f.ReadAt(b[n:end], int64(n))
 		if err != nil && err != io.EOF {
 			return err
 		}
 		n += m
 	}
-	if f.frames, err = parseTable(f.header, b[headerSize:min(n, end)]); err != nil {
+	if f.checksums, err = parseTable(f.header, b[headerSize:min(n, end)]); err != nil {
 		return err
 	}
 	st, err := f.File.Stat()
@@ -229,6 +231,9 @@ func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
 // readFrames fills dst (within the chunk) from off on, and returns how many
 // bytes of it are checked.
 func (s *Store) readFrames(f *chunkFile, off int64, dst []byte) (n int, err error) {
+	if f.paged {
+		return s.readPages(f, off, dst)
+	}
 	for n < len(dst) {
 		i := int((off + int64(n)) / FrameSize)
 		skip := int((off + int64(n)) % FrameSize)
@@ -331,7 +336,7 @@ func (s *Store) check(ctx context.Context, d *disk, id object.ChunkID) (Info, er
 func (s *Store) hashInto(ctx context.Context, f *chunkFile, sum hash.Hash) error {
 	buf := s.buffers.Get().(*[]byte)
 	defer s.buffers.Put(buf)
-	for i := range f.frames {
+	for i := range frameCount(f.length) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

@@ -31,6 +31,16 @@ func setDirect(f vfs.File, on bool) error {
 	})
 }
 
+// writeParts writes parts with one call, and returns how many bytes it wrote.
+func writeParts(f vfs.File, parts [][]byte, off int64) (written int64) {
+	_ = control(f, func(fd uintptr) error {
+		n, err := unix.Pwritev(int(fd), parts, off)
+		written = int64(max(n, 0))
+		return err
+	})
+	return written
+}
+
 // preallocate reserves a file's blocks in one piece. If it fails, the writes allocate them.
 func preallocate(f vfs.File, size int64) {
 	_ = control(f, func(fd uintptr) error { return unix.Fallocate(int(fd), 0, 0, size) })

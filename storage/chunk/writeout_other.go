@@ -12,4 +12,6 @@ func beginWriteout(vfs.File, int64, int64) {}
 
 func setDirect(vfs.File, bool) error { return errors.ErrUnsupported }
 
+func writeParts(vfs.File, [][]byte, int64) int64 { return 0 }
+
 func preallocate(vfs.File, int64) {}

@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	FormatNewest     = 9 // the newest that this release supports
+	FormatNewest     = 10 // the newest that this release supports
 	formatFirst      = 1
-	formatVersioning = 2 // would not keep versions
-	formatEncryption = 3 // would read encrypted content as plaintext
-	formatWebhooks   = 4 // would change objects without webhook events
-	formatDrafts     = 5 // would lose drafts when it replays the log
-	formatUnified    = 6 // would replay a log of protocol 8 to a different state
-	formatJournal    = 7 // would not replay the chunk journal
-	formatClaims     = 8 // would replay deferred creates with other inode IDs
-	formatSnapshots  = 9 // would reclaim what snapshots keep
+	formatVersioning = 2  // would not keep versions
+	formatEncryption = 3  // would read encrypted content as plaintext
+	formatWebhooks   = 4  // would change objects without webhook events
+	formatDrafts     = 5  // would lose drafts when it replays the log
+	formatUnified    = 6  // would replay a log of protocol 8 to a different state
+	formatJournal    = 7  // would not replay the chunk journal
+	formatClaims     = 8  // would replay deferred creates with other inode IDs
+	formatSnapshots  = 9  // would reclaim what snapshots keep
+	formatPages      = 10 // would not read paged chunks
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -87,8 +88,13 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 // Calls must not overlap with AdoptFormat.
 func (d *Dir) AllowsJournal() bool { return d.adopted >= formatJournal }
 
+// AllowsPages is AllowsJournal for paged chunks.
+func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
+
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= types.PageProtocol:
+		return formatPages
 	case s.Floor.Version >= namespace.SnapshotProtocol:
 		return formatSnapshots
 	case s.Floor.Version >= namespace.DelegationProtocol:

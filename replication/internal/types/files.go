@@ -60,3 +60,6 @@ type RenameFlags struct {
 
 // DraftsProtocol is the protocol version that introduced drafts.
 const DraftsProtocol = 7
+
+// PageProtocol is the version of the node protocol from which nodes write paged chunks.
+const PageProtocol = 12
