@@ -43,6 +43,7 @@ type batch struct {
 	holder    string
 	partition object.PartitionID
 	calls     []*call
+	marks     int // calls that are sent with a mark
 	bytes     int
 	born      map[object.InodeID]*call // nil once it is sealed
 	timer     *time.Timer
@@ -58,12 +59,19 @@ type batch struct {
 type call struct {
 	api.BatchCall
 	dirPath string
+	// mark is the name that the call makes, if a later call of its batch removes it. The entry that
+	// makes it marks it, so that its readers wait for the rest of a batch that was split.
+	mark api.Name
 }
 
 func (k *call) dir() object.InodeID { return object.InodeID(k.Dir) }
 
 func (k *call) bytes() int {
-	return callBytes + nameBytes*(len(k.Name)+len(k.NewName)) + len(k.Content)
+	bytes := callBytes + nameBytes*(len(k.Name)+len(k.NewName)) + len(k.Content)
+	if k.mark != "" {
+		bytes += callBytes + nameBytes*len(k.mark)
+	}
+	return bytes
 }
 
 // changes returns the inodes that the call changes.
@@ -90,7 +98,7 @@ func (c *Cache) openBatch() *batch {
 }
 
 func (b *batch) fits(calls, bytes int) bool {
-	return len(b.calls)+calls <= api.MaxBatchCalls && b.bytes+bytes <= api.MaxBatchBytes-callBytes
+	return len(b.calls)+b.marks+calls <= api.MaxBatchCalls && b.bytes+bytes <= api.MaxBatchBytes-callBytes
 }
 
 // push queues a call.
@@ -281,14 +289,18 @@ func (b *batch) endRequest() {
 	}
 }
 
-// request sends a batch's request, releasing mu meanwhile.
+// request sends a batch's request, releasing mu meanwhile. The response counts no marks as calls.
 func (c *Cache) request(b *batch) (*api.BatchApplied, error) {
 	if b.token == nil { // under mu, so that a discarded batch gets none of a later session
 		b.token, b.tokenDone = c.Keep(context.Background())
 	}
 	req := api.Batch{Reserve: b.reserve != nil && len(b.calls) <= b.limit}
+	var starts []int // of each call in the request
 	for _, k := range b.calls[:min(b.limit, len(b.calls))] {
-		req.Calls = append(req.Calls, k.BatchCall)
+		starts = append(starts, len(req.Calls))
+		if req.Calls = append(req.Calls, k.BatchCall); k.mark != "" {
+			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Names: []api.Name{k.mark}})
+		}
 	}
 	ctx, cancel := context.WithCancel(api.WithHolder(b.token, &api.Holder{ID: b.holder}))
 	defer cancel()
@@ -298,7 +310,9 @@ func (c *Cache) request(b *batch) (*api.BatchApplied, error) {
 	defer done()
 	defer context.AfterFunc(limit, cancel)()
 	resp, err := c.Client.ApplyBatch(ctx, req)
-	if err != nil && ctx.Err() != nil {
+	if err == nil {
+		resp.Calls, _ = slices.BinarySearch(starts, resp.Calls)
+	} else if ctx.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	}
 	return resp, err
@@ -327,6 +341,9 @@ func (c *Cache) applied(b *batch, resp *api.BatchApplied) {
 		c.forgetCall(b, k)
 		if id := object.InodeID(k.Inode); k.Op == api.BatchCreate && k.Node.Type == api.Type(object.TypeDirectory) && resp.Index != 0 {
 			c.noteClaim(id, resp.Index)
+		}
+		if k.mark != "" && resp.Index != 0 { // it has renewed the claim
+			c.noteClaim(k.dir(), resp.Index)
 		}
 	}
 	b.calls = b.calls[resp.Calls:]

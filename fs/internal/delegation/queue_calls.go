@@ -44,7 +44,7 @@ func (c *Cache) writable(ctx context.Context, id object.InodeID) (*dir, error) {
 func (d *dir) lacks(name string) bool { return d.isUnlisted(name) && !isAlias(name) }
 
 // bornNow returns the create of an inode if that is in the open batch. Nobody else can know such an
-// inode before the batch commits, so calls on it that join the batch need no claim.
+// inode before the batch commits, so calls on it that join the batch need no earlier claim.
 func (c *Cache) bornNow(id object.InodeID) *call {
 	if b := c.openBatch(); b != nil {
 		return b.born[id]
@@ -52,10 +52,25 @@ func (c *Cache) bornNow(id object.InodeID) *call {
 	return nil
 }
 
-// joins reports whether the open batch has room for one more call without content.
+// joins reports whether the open batch has room for one more call without content, and a mark.
 func (c *Cache) joins() bool {
 	b := c.openBatch()
-	return b != nil && b.fits(1, callBytes+2*nameBytes*object.MaxName)
+	return b != nil && b.fits(2, 2*callBytes+3*nameBytes*object.MaxName)
+}
+
+// markBorn has the name of a file that is born in the open batch marked by the call that makes it.
+// It must precede a call that removes the name.
+func (c *Cache) markBorn(e *entry) {
+	b := c.openBatch()
+	for _, k := range slices.Backward(b.calls) {
+		if object.InodeID(k.Inode) == e.id {
+			unmarked := k.bytes()
+			k.mark = api.Name(e.name)
+			b.marks++
+			c.grow(b, k.bytes()-unmarked)
+			return
+		}
+	}
 }
 
 // stamp returns a time after an inode's ctime, which orders its provisional states.
@@ -235,6 +250,9 @@ func (c *Cache) mayUnlink(d *dir, name string) bool {
 }
 
 func (c *Cache) queueUnlink(d *dir, e *entry) {
+	if !e.marked {
+		c.markBorn(e)
+	}
 	c.queueIn(d, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id)})
 	c.forget(d, e.name)
 }
@@ -301,6 +319,7 @@ func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.Ren
 	if e == nil || c.bornNow(e.id) == nil || !d.lacks(to.Name) {
 		return false, nil
 	}
+	c.markBorn(e)
 	c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id)})
 	n := e.attr
 	n.Ctime = stamp(n)

@@ -38,7 +38,7 @@ type deferredCall struct {
 	acknowledged  int // the holder acknowledges no later recall until the call commits
 	sent, settled bool
 	lapsed        bool
-	exposed       bool // its file is visible because its batch was split
+	marks         bool // a create whose unlink is in its batch
 }
 
 // protected reports whether the holder has had its lease ever since the call.

@@ -261,9 +261,8 @@ func (w *world) lookup(dir, holder int, then func(*node)) {
 		}
 	}
 	read := func() {
-		exposed := func(c *deferredCall) bool { return c.exposed && c.mustBeSeen(dir) }
 		for _, c := range completed {
-			if c.mustBeSeen(dir) && !slices.ContainsFunc(completed, exposed) && (w.queues || w.tree.resolve(dir) == 0) {
+			if c.mustBeSeen(dir) && (w.queues || w.tree.resolve(dir) == 0) {
 				w.violate("a reader missed a deferred call in directory %d", dir)
 			}
 		}

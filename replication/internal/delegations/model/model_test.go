@@ -59,6 +59,7 @@ const (
 	readerIgnoresMarkedName     bug = "reader ignores a marked name"
 	unmarkedUnlinkQueued        bug = "unlink of an unmarked name is queued"
 	unlinkQueuedAfterSeal       bug = "unlink is queued after the batch of its create"
+	bornNameUnmarked            bug = "create does not mark a name that its batch removes"
 	unlinkIgnoresInode          bug = "queued unlink does not name its inode"
 	acknowledgementBeforeBatch  bug = "acknowledgement before the queue is empty"
 	batchesSentTogether         bug = "batches sent together"
@@ -134,9 +135,10 @@ var scenarios = []scenario{
 	{
 		name: "batches", dirs: 1, pace: 2000, ownPace: 15, readers: true, queues: true,
 		own: queueable, others: basic,
-		reaches: []string{"unlink of a marked name", "unlink in the batch of its create", "batch sent again", "refused call"},
+		reaches: []string{"unlink of a marked name", "unlink in the batch of its create", "batch sent again", "refused call",
+			"split between a create and its unlink"},
 		finds: []bug{readerIgnoresMarkedName, unmarkedUnlinkQueued, unlinkQueuedAfterSeal, acknowledgementBeforeBatch,
-			batchesSentTogether, batchWithoutToken, changeOvertakesQueue, cacheKeptAfterRefusal},
+			batchesSentTogether, batchWithoutToken, changeOvertakesQueue, cacheKeptAfterRefusal, bornNameUnmarked},
 	},
 	{
 		name: "batches of a frozen holder", dirs: 1, pace: 300, ownPace: 15, queues: true, faults: freeze,

@@ -107,6 +107,9 @@ func (h *holder) enqueue(e *entry) bool {
 		h.batches = append(h.batches, b)
 		w.after(batchDelay, func() { h.run(func() { b.sealed = true; h.sendBatches() }) })
 	}
+	for _, made := range b.calls {
+		made.marks = made.marks || made.file == c.file && w.bug != bornNameUnmarked
+	}
 	b.calls = append(b.calls, c)
 	g.view, g.covered = c.view(), e.kind == create
 	h.changes++
@@ -180,7 +183,7 @@ func (h *holder) endRequest(b *batch) {
 }
 
 // applyRequest commits the calls of a request up to the first that fails.
-func (w *world) applyRequest(r *request) {
+func (w *world) applyRequest(r *request, holder int) {
 	if r.done && w.bug != batchWithoutToken {
 		return
 	}
@@ -196,30 +199,32 @@ func (w *world) applyRequest(r *request) {
 		w.checkOrder(c.previous)
 		switch {
 		case w.chance(3): // the disks are full
-			r.split()
+			w.noteSplit(r)
 			return
 		case d.intent == nil && d.file == expected:
 		case c.protected():
 			w.violate("another change overtook a queued call in directory %d during the lease", c.dir)
 		case d.intent == nil && d.file != 0 && c.kind == unlink && w.bug == unlinkIgnoresInode:
 		default:
-			r.split()
+			w.noteSplit(r)
 			return
 		}
 		if c.kind == unlink && d.file != c.file {
 			w.violate("a queued unlink removed another client's file from directory %d", c.dir)
 		}
 		d.file, c.settled = c.view().file, true
-		r.applied++
+		if r.applied++; c.marks {
+			d.mark, d.marked = holder, c.file
+		}
 	}
 }
 
-// split notes the unlinks that stay behind although the creates of their files have committed. No
-// mark covers those names, so readers see the files until the rest of the batch commits.
-func (r *request) split() {
+// noteSplit counts the unlinks that stay behind although the creates of their files have committed.
+func (w *world) noteSplit(r *request) {
 	for _, c := range r.calls[r.applied:] {
-		born := func(made *deferredCall) bool { return made.file == c.file }
-		c.exposed = c.exposed || slices.ContainsFunc(r.calls[:r.applied], born)
+		if slices.ContainsFunc(r.calls[:r.applied], func(made *deferredCall) bool { return made.file == c.file }) {
+			w.reach("split between a create and its unlink")
+		}
 	}
 }
 

@@ -119,7 +119,7 @@ func (w *world) apply(e *entry) result {
 	t, failed := &w.tree, result{known: true}
 	w.checkOrder(e.previous)
 	if e.kind == applyBatch {
-		w.applyRequest(e.request)
+		w.applyRequest(e.request, e.holder)
 		return result{known: true, ok: true}
 	}
 	if e.kind == write {
