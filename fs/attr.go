@@ -106,20 +106,20 @@ func joinTime(sec uint64, nsec uint32) *int64 {
 	return &ns
 }
 
-// fillEntry replies with an inode, which gives the kernel a reference to it. gen is the cache
-// generation from before the inode was requested.
-func (am *attrManager) fillEntry(out *fuse.EntryOut, n *object.Inode, gen uint64, dir object.InodeID, name string) {
+// fillEntry replies with an inode, which gives the kernel a reference to it. stamp is from before
+// the inode was requested.
+func (am *attrManager) fillEntry(out *fuse.EntryOut, n *object.Inode, stamp icache.Stamp, dir object.InodeID, name string) {
 	am.nodes.Remember(n.ID)
-	entryTTL, ttl := am.trackName(n, icache.Dentry{Dir: dir, Name: name}), am.cache.TTL()
+	ttl := am.cache.Left(stamp)
 	// Its event has passed: nothing would correct it.
-	if am.cache.LongTTL() && am.cache.Outdated(n, gen) {
-		entryTTL, ttl = icache.ShortTTL, icache.ShortTTL
+	if am.cache.LongTTL() && am.cache.Outdated(n, stamp) {
+		ttl = min(ttl, icache.ShortTTL)
 	}
-	out.SetEntryTimeout(entryTTL)
+	out.SetEntryTimeout(min(ttl, am.trackName(n, icache.Dentry{Dir: dir, Name: name})))
 	if n.IsDir() {
 		am.nodes.SetDentry(n.ID, dir, name)
 	}
-	am.cache.PutXattrs(n, gen, am.cache.TTL())
+	am.cache.PutXattrs(n, stamp)
 	am.fillStat(&out.Attr, am.files.overlay(n))
 	out.NodeId, out.Generation = am.nodeID(n.ID), 1 // inode IDs are never reused
 	out.SetAttrTimeout(ttl)
@@ -163,7 +163,7 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		return fuse.OK
 	}
 	if isGone(err) || err == nil && f.files.isUnlinked(n) && !f.retries.found(in.Pid, ino) {
-		f.cache.AdvanceEpoch() // as in open
+		f.cache.Invalidate(icache.Listings) // as in open
 		return fuse.Status(syscall.ESTALE)
 	}
 	if err != nil {
@@ -338,14 +338,14 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 			return nil, err
 		}
 	}
-	gen, until := am.cache.Generation(), time.Now().Add(am.cache.TTL())
+	stamp := am.cache.Stamp()
 	n, err := am.backend.SetAttr(ctx, ino, a)
 	if err != nil {
-		am.cache.InvalidateFiles(true)
+		am.cache.Invalidate(icache.Listings, icache.FileAttrs, icache.DirAttrs)
 		return nil, err
 	}
 	if n.IsDir() {
-		am.cache.Put(n, gen, until)
+		am.cache.Put(n, stamp)
 	}
 	am.inval.noteOwn(n)
 	if a.Size != nil {

@@ -5,6 +5,7 @@ import (
 	"path"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/delegation"
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -40,8 +41,7 @@ func (c *core) callFailed(f delegation.Failed) {
 	if fl := c.files.get(ino); fl != nil && f.Node != nil {
 		c.failFile(fl)
 	}
-	c.cache.AdvanceEpoch()
-	c.cache.InvalidateDir(dir)
+	c.cache.InvalidateDir(dir, icache.Listings)
 	c.inval.enqueue(invalidation{ino: dir}, always)
 	for _, name := range []string{string(f.Name), string(f.NewName)} {
 		if name != "" {

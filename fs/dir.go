@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -132,10 +131,7 @@ func (f *filesystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *f
 		// Listings omit extended attributes, including ACLs, so entries that have any are left to a
 		// lookup.
 		if d != nil && d != p.probe && d.Attr != nil && d.Plain && f.cache.Fresh(p.stamp) {
-			f.attrs.fillEntry(entry, d.Attr, p.stamp.Gen, f.inodeID(in.NodeId), d.Name)
-			left := max(0, f.cache.TTL()-time.Since(p.stamp.At))
-			entry.SetEntryTimeout(min(left, entry.EntryTimeout()))
-			entry.SetAttrTimeout(min(left, entry.AttrTimeout()))
+			f.attrs.fillEntry(entry, d.Attr, p.stamp, f.inodeID(in.NodeId), d.Name)
 		}
 		return true
 	})

@@ -5,7 +5,7 @@
 //
 //	dirHandle.mu, or the mutex of a readahead.Reader
 //	  lease.Session.Fence
-//	    invalidator.mu, or the mutex of icache.Lookahead
+//	    invalidator.mu
 //	      icache.Table
 //	        file.mu
 //	          pageTracker.mu, and the mutexes of the other components

@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -37,14 +36,11 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	if dots {
 		return f.lookupByHandle(ctx, dir, name, out)
 	}
-	n, gen, until, err := f.resolve(ctx, dir, name)
+	n, stamp, err := f.resolve(ctx, dir, name)
 	f.retries.noteLookup(in.Pid, n)
 	switch {
 	case err == nil:
-		f.attrs.fillEntry(out, n, gen, dir, name)
-		left := max(0, time.Until(until))
-		out.SetEntryTimeout(min(left, out.EntryTimeout()))
-		out.SetAttrTimeout(min(left, out.AttrTimeout()))
+		f.attrs.fillEntry(out, n, stamp, dir, name)
 		return fuse.OK
 	case errnoOf(object.KindOf(err)) == syscall.ENOENT && isStats(in.NodeId, name):
 		out.NodeId, out.Generation = statsNode, 1
@@ -54,18 +50,17 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	return status(err)
 }
 
-// resolve looks a name up, from a delegation or else from what was cached within the TTL. It also
-// returns the generation at which the result was requested, and when it expires.
-func (f *filesystem) resolve(ctx context.Context, dir object.InodeID, name string) (n *object.Inode, gen uint64, until time.Time, err error) {
-	gen, until = f.cache.Generation(), time.Now().Add(f.cache.TTL())
+// resolve looks a name up, from a delegation or else from what was cached within the TTL.
+func (f *filesystem) resolve(ctx context.Context, dir object.InodeID, name string) (n *object.Inode, stamp icache.Stamp, err error) {
+	stamp = f.cache.Stamp()
 	n, known := f.lookupDelegated(ctx, dir, name)
-	switch {
-	case n != nil:
-		return n, gen, until, nil
-	case known, f.cache.Absent(dir, name) > 0 && f.cache.StreamOpen.Load():
-		return nil, gen, until, errNoEntry
+	if !known {
+		n, stamp, err = f.cache.Lookup(ctx, dir, name)
 	}
-	return f.cache.Lookahead.Lookup(ctx, dir, name)
+	if n == nil && err == nil {
+		err = errNoEntry
+	}
+	return n, stamp, err
 }
 
 // create creates an inode under a new name. Every client finds the name once it returns: O_EXCL and
@@ -75,17 +70,17 @@ func (f *filesystem) create(ctx context.Context, dir object.InodeID, name string
 		return nil, fuse.Status(syscall.ENAMETOOLONG)
 	}
 	undo := f.inval.announce(dir, name, false)
-	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	stamp := f.cache.Stamp()
 	made, err := f.makeEntry(ctx, object.Spot{Dir: dir, Name: name}, node, mayDefer)
 	switch {
 	case err != nil:
-		f.cacheParent(nil, gen, until)
+		f.cacheParent(nil, stamp)
 		undo()
 		return nil, status(err)
 	case made.Provisional:
 		f.cache.InvalidateDir(dir)
 	default:
-		f.cacheParent(made.Parent, gen, until)
+		f.cacheParent(made.Parent, stamp)
 	}
 	f.inval.noteOwn(made.Inode)
 	return made.Inode, fuse.OK
@@ -103,12 +98,12 @@ func (f *filesystem) makeNode(cancel <-chan struct{}, in *fuse.InHeader, name st
 	if more != nil {
 		more(&node)
 	}
-	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	stamp := f.cache.Stamp()
 	n, st := f.create(ctx, f.inodeID(in.NodeId), name, node, false)
 	if st == fuse.OK {
-		f.attrs.fillEntry(out, n, gen, f.inodeID(in.NodeId), name)
+		f.attrs.fillEntry(out, n, stamp, f.inodeID(in.NodeId), name)
 		if n.IsDir() {
-			f.cache.NoteNewDir(n.ID, until)
+			f.cache.NoteNewDir(n.ID, stamp)
 		}
 	}
 	return st
@@ -172,15 +167,15 @@ func (f *filesystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, 
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
 	undo := f.inval.announce(f.inodeID(in.NodeId), name, false)
-	gen := f.cache.Generation()
+	stamp := f.cache.Stamp()
 	n, err := f.backend.Link(ctx, f.inodeID(in.Oldnodeid), f.inodeID(in.NodeId), name)
-	f.cache.InvalidateFiles(true)
+	f.cache.Invalidate(icache.Listings, icache.FileAttrs, icache.DirAttrs)
 	if err != nil {
 		undo()
 		return status(err)
 	}
 	f.inval.noteOwn(n)
-	f.attrs.fillEntry(out, n, gen, f.inodeID(in.NodeId), name)
+	f.attrs.fillEntry(out, n, stamp, f.inodeID(in.NodeId), name)
 	return fuse.OK
 }
 
@@ -196,18 +191,18 @@ func (f *filesystem) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name stri
 
 // unlink removes a name at the cluster and caches the parent's new attributes.
 func (f *filesystem) unlink(ctx context.Context, dir object.InodeID, name string) error {
-	gen, until := f.cache.Generation(), time.Now().Add(f.cache.TTL())
+	stamp := f.cache.Stamp()
 	parent, err := f.backend.Remove(ctx, dir, name)
 	f.space.noteFreed()
-	f.cache.InvalidateFiles(false)
-	f.cacheParent(parent, gen, until)
+	f.cache.Invalidate(icache.Listings, icache.FileAttrs)
+	f.cacheParent(parent, stamp)
 	return err
 }
 
 // rmdir removes a directory at the cluster. The response names no inode, so all cached attributes
 // are invalidated.
 func (f *filesystem) rmdir(ctx context.Context, dir object.InodeID, name string) error {
-	defer f.cache.InvalidateFiles(true)
+	defer f.cache.Invalidate(icache.Listings, icache.FileAttrs, icache.DirAttrs)
 	return f.backend.Rmdir(ctx, dir, name)
 }
 
@@ -220,7 +215,6 @@ func (f *filesystem) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name strin
 
 // remove runs unlink or rmdir.
 func (f *filesystem) remove(ctx context.Context, verb func(context.Context, object.InodeID, string) error, dir object.InodeID, name string) fuse.Status {
-	defer f.cache.AdvanceEpoch()
 	undo := f.inval.announce(dir, name, true)
 	err := verb(ctx, dir, name)
 	if err != nil {
@@ -247,12 +241,11 @@ func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, new
 	if err := f.holds.Sync(ctx); err != nil {
 		return status(err)
 	}
-	defer f.cache.AdvanceEpoch()
 	from, to := f.inodeID(in.NodeId), f.inodeID(in.Newdir)
 	undoFrom := f.inval.announce(from, name, !flags.Exchange)
 	undoTo := f.inval.announce(to, newName, false)
 	err := f.backend.Rename(ctx, from, name, to, newName, flags)
-	f.cache.InvalidateFiles(true)
+	f.cache.Invalidate(icache.Listings, icache.FileAttrs, icache.DirAttrs)
 	if from != to {
 		f.cache.InvalidateParents()
 	}
@@ -268,12 +261,12 @@ func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, new
 	return status(err)
 }
 
-// cacheParent caches a directory after a local change to it, requested at generation gen. parent is
-// nil if no response carried it.
-func (f *filesystem) cacheParent(parent *object.Inode, gen uint64, until time.Time) {
+// cacheParent caches a directory after a local change to it. parent is nil if no response carried
+// it.
+func (f *filesystem) cacheParent(parent *object.Inode, stamp icache.Stamp) {
 	if parent == nil {
-		f.cache.InvalidateFiles(true)
+		f.cache.Invalidate(icache.Listings, icache.FileAttrs, icache.DirAttrs)
 		return
 	}
-	f.cache.Put(parent, gen, until)
+	f.cache.Put(parent, stamp)
 }

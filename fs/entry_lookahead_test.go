@@ -39,11 +39,12 @@ func (d *fakeDir) ReadDir(_ context.Context, _ object.InodeID, cursor string, _ 
 func TestLookaheadIsInvalidatedByChanges(t *testing.T) {
 	d := &fakeDir{}
 	f := unmounted(t, d)
+	f.nodes.Remember(42)
 	f.cache.StreamOpen.Store(true)
 	look := func(i int, asks string) {
 		t.Helper()
 		d.requests = ""
-		if n, _, _, err := f.cache.Lookahead.Lookup(t.Context(), 42, fmt.Sprint(i)); err != nil || n.ID != object.InodeID(100+i) || n.Change != d.change[i] {
+		if n, _, err := f.cache.Lookup(t.Context(), 42, fmt.Sprint(i)); err != nil || n.ID != object.InodeID(100+i) || n.Change != d.change[i] {
 			t.Errorf("%d: %+v, %v", i, n, err)
 		}
 		if d.requests != asks {

@@ -101,7 +101,7 @@ func newInvalidator(c *core, user api.Login) *invalidator {
 
 // noteOwn records a local change by the inode that it returned.
 func (iv *invalidator) noteOwn(n *object.Inode) {
-	iv.cache.AdvanceEpoch()
+	iv.cache.Invalidate(icache.Listings)
 	c := logEntry{n.ID.Partition(), n.Change}
 	iv.mu.Lock()
 	defer iv.mu.Unlock()

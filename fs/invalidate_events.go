@@ -110,8 +110,7 @@ func (iv *invalidator) handleEvent(e api.Event) {
 		iv.handleGap()
 	case e.Kind == api.EventHeartbeat || own:
 	case e.Kind == api.EventEntry && iv.kernelMayCache(dir):
-		iv.cache.AdvanceEpoch()
-		iv.cache.InvalidateDir(dir)
+		iv.cache.InvalidateDir(dir, icache.Listings)
 		if legalName(string(e.Name)) && !found {
 			iv.dropEntry(invalidation{ino: dir, name: string(e.Name)}, object.InodeID(e.Removed), object.InodeID(e.Unlinked))
 		}
@@ -126,7 +125,6 @@ func (iv *invalidator) handleEvent(e api.Event) {
 		if !iv.kernelMayCache(ino) {
 			return
 		}
-		iv.cache.AdvanceEpoch()
 		if survive {
 			iv.enqueue(invalidation{ino: ino}, e.Index) // attributes only
 			return

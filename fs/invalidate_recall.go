@@ -26,7 +26,6 @@ func (iv *invalidator) streamStalled() {
 
 // invalidateAll clears the mount's cache and schedules a recall of the kernel's.
 func (iv *invalidator) invalidateAll() {
-	iv.cache.AdvanceEpoch()
 	iv.cache.InvalidateAll()
 	iv.recallSoon()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/lease"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -314,10 +315,9 @@ func (lm *lockManager) resolve(ls *lease.Lease, request Locking) (happened bool)
 func (lm *lockManager) revalidate(by caller, fl *file) error {
 	ctx, done := lm.begin(by)
 	defer done()
-	lm.cache.AdvanceEpoch() // names must be looked up again too
-	lm.cache.NoteLock()
+	lm.cache.Invalidate(icache.Listings, icache.Missing) // the previous owner may have changed names
 	lm.retries.noteLookup(by.thread, nil)
-	gen, until := lm.cache.Generation(), time.Now().Add(lm.cache.TTL())
+	stamp := lm.cache.Stamp()
 	n, err := lm.backend.GetAttr(ctx, fl.ino)
 	if err != nil {
 		return err
@@ -325,7 +325,7 @@ func (lm *lockManager) revalidate(by caller, fl *file) error {
 	fl.mu.Lock()
 	fl.update(n)
 	fl.mu.Unlock()
-	lm.cache.Put(n, gen, until) // databases stat the file next
+	lm.cache.Put(n, stamp) // databases stat the file next
 	lm.inval.awaitProof(ctx, n)
 	if lm.nodes.HasSize(n) && lm.nodes.PageVersion(fl.ino) == n.Version {
 		return nil

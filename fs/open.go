@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -33,11 +34,11 @@ type openAttempt struct {
 }
 
 func (ft *fileTable) open(ctx context.Context, ino object.InodeID, in *fuse.OpenIn, try openAttempt, out *fuse.OpenOut) fuse.Status {
-	gen, until := ft.cache.Generation(), time.Now().Add(ft.cache.TTL())
+	stamp := ft.cache.Stamp()
 	n, content, err := ft.revalidate(ctx, ino, in.Flags)
 	if isGone(err) || err == nil && (ft.isUnlinked(n) && !try.linked || try.canRetry && ft.inval.needsLookup(ctx, n, in.Flags)) {
 		ft.retries.begin(in.Pid, ft.opts.CacheTTL)
-		ft.cache.AdvanceEpoch() // the repeated lookup must not be served from a cached listing
+		ft.cache.Invalidate(icache.Listings) // they must not serve the repeated lookup
 		return fuse.Status(syscall.ESTALE)
 	}
 	if err != nil {
@@ -64,7 +65,7 @@ func (ft *fileTable) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		}
 	}
 	h.file.noteSpace(n)
-	ft.cache.Put(n, gen, until)
+	ft.cache.Put(n, stamp)
 	h.prefetch.Seed(content, n.Version, ft.cache.TTL())
 	if in.Flags&syscall.O_TRUNC != 0 {
 		ft.writeback.truncate(h.file, in)
@@ -76,7 +77,7 @@ func (ft *fileTable) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		h.file.pages.noteTail()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
-	if ft.cache.Outdated(n, gen) { // its event came before the file was open
+	if ft.cache.Outdated(n, stamp) { // its event came before the file was open
 		ft.inval.distrustPages(ino)
 	}
 	if !h.write && ft.opts.LocalLocks { // otherwise closing any descriptor must release locks
@@ -181,10 +182,10 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 	}
 	f.retries.noteLookup(in.Pid, nil)
 	for range createTries {
-		gen := f.cache.Generation()
+		stamp := f.cache.Stamp()
 		n, st := f.create(ctx, f.inodeID(in.NodeId), name, node, in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY)
 		if st == fuse.OK {
-			f.files.openNew(in, name, n, gen, out)
+			f.files.openNew(in, name, n, stamp, out)
 		}
 		if st != fuse.Status(syscall.EEXIST) || in.Flags&syscall.O_EXCL != 0 {
 			return st
@@ -197,13 +198,13 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 }
 
 // openNew opens a file that was just created.
-func (ft *fileTable) openNew(in *fuse.CreateIn, name string, n *object.Inode, gen uint64, out *fuse.CreateOut) {
+func (ft *fileTable) openNew(in *fuse.CreateIn, name string, n *object.Inode, stamp icache.Stamp, out *fuse.CreateOut) {
 	h := ft.newHandle(n, in.Flags)
 	h.opener = in.Pid
 	h.file.exclusive.Store(in.Flags&syscall.O_EXCL != 0)
 	ft.nodes.KeepPages(n.ID, n.Version)
 	out.OpenFlags |= h.openFlags()
-	ft.attrs.fillEntry(&out.EntryOut, n, gen, ft.inodeID(in.NodeId), name)
+	ft.attrs.fillEntry(&out.EntryOut, n, stamp, ft.inodeID(in.NodeId), name)
 	out.Fh = ft.handles.add(h)
 	if ft.lostCreates.last.Load() == uint64(n.ID) { // before it had a handle
 		h.locks.lost.Store(true)

@@ -84,7 +84,7 @@ func (r *openRetries) found(thread uint32, ino object.InodeID) bool {
 // permissions, so it must be a plain file owned by the caller, to whom no ACL applies. Any other
 // file gets ESTALE, which makes the kernel look it up and check.
 func (ft *fileTable) openExisting(ctx context.Context, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	dir, gen := ft.inodeID(in.NodeId), ft.cache.Generation()
+	dir, stamp := ft.inodeID(in.NodeId), ft.cache.Stamp()
 	n, err := ft.backend.Lookup(ctx, dir, name)
 	if err != nil {
 		return status(err)
@@ -97,7 +97,7 @@ func (ft *fileTable) openExisting(ctx context.Context, in *fuse.CreateIn, name s
 	}
 	st := ft.open(ctx, n.ID, &fuse.OpenIn{InHeader: in.InHeader, Flags: in.Flags}, openAttempt{linked: true}, &out.OpenOut)
 	if st == fuse.OK {
-		ft.attrs.fillEntry(&out.EntryOut, n, gen, dir, name)
+		ft.attrs.fillEntry(&out.EntryOut, n, stamp, dir, name)
 	}
 	return st
 }

@@ -18,13 +18,13 @@ func (f *filesystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fus
 		return st
 	}
 	node.Exclusive = in.Flags&syscall.O_EXCL != 0
-	gen := f.cache.Generation()
+	stamp := f.cache.Stamp()
 	n, err := f.backend.Tmpfile(ctx, f.inodeID(in.NodeId), node)
 	if err != nil {
 		return status(err)
 	}
 	f.inval.noteOwn(n)
-	f.files.openNew(in, "", n, gen, out)
+	f.files.openNew(in, "", n, stamp, out)
 	f.holds.MarkHeld(n.ID)
 	return fuse.OK
 }

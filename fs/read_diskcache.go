@@ -2,7 +2,6 @@ package fs
 
 import (
 	"context"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -92,7 +91,7 @@ func (rd *fileReader) isCurrent(ctx context.Context, fl *file, of *object.Inode)
 		defer fl.mu.Unlock()
 		return fl.base.Version == of.Version
 	}
-	gen, until := rd.cache.Generation(), time.Now().Add(rd.cache.TTL())
+	stamp := rd.cache.Stamp()
 	n, err := rd.backend.GetAttr(ctx, of.ID)
 	if err != nil || n.Version != of.Version {
 		return false
@@ -100,6 +99,6 @@ func (rd *fileReader) isCurrent(ctx context.Context, fl *file, of *object.Inode)
 	fl.mu.Lock()
 	fl.update(n)
 	fl.mu.Unlock()
-	rd.cache.Put(n, gen, until)
+	rd.cache.Put(n, stamp)
 	return true
 }

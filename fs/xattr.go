@@ -38,7 +38,7 @@ func (am *attrManager) xattrs(ctx context.Context, ino object.InodeID) (map[stri
 	if ino == statsNode || am.cache.HasNoXattrs(ino) {
 		return nil, nil
 	}
-	gen := am.cache.Generation()
+	stamp := am.cache.Stamp()
 	get := am.backend.GetAttr
 	if ino == am.root {
 		get = am.rootAttr // ls -l of the parent directory requests them
@@ -47,7 +47,7 @@ func (am *attrManager) xattrs(ctx context.Context, ino object.InodeID) (map[stri
 	if err != nil {
 		return nil, err
 	}
-	am.cache.PutXattrs(n, gen, am.cache.TTL())
+	am.cache.PutXattrs(n, stamp)
 	return n.Xattrs, nil
 }
 
@@ -264,7 +264,6 @@ func (f *filesystem) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name
 // outcome, and refreshes the open file.
 func (am *attrManager) xattrsChanged(ctx context.Context, ino object.InodeID, name string, err error) {
 	am.cache.NoteChange(ino, 0)
-	am.cache.AdvanceEpoch() // listings record which entries have none
 	fl := am.files.get(ino)
 	if err != nil || fl == nil && !isACL(name) {
 		return

@@ -7,79 +7,154 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Cache holds the attributes and names that the mount can serve without a request. The kernel drops
-// a directory's attributes on every change in it, and a file's on every read; the cache answers the
-// GETATTRs that follow. An entry lasts for the TTL from when it was requested, unless an event or a
-// local change invalidates it. It shares its Table's lock, and is safe for concurrent use.
+// Cache holds the attributes and names that may be served for the TTL, without a delegation. Each
+// has the Stamp of its request, and lasts until that expires or its Kind is invalidated. It shares
+// its Table's lock, and is safe for concurrent use.
 type Cache struct {
 	*state
-	MaxTTL    time.Duration // the configured TTL
-	Lookahead *Lookahead
+	backend Backend
+	MaxTTL  time.Duration // the configured TTL
 
-	StreamOpen    atomic.Bool   // the event stream is open
-	StreamCurrent atomic.Bool   // it has delivered within ShortTTL, and its node is not behind
-	epoch         atomic.Uint64 // counts local and remote changes
+	StreamOpen    atomic.Bool // the event stream is open
+	StreamCurrent atomic.Bool // it has delivered within ShortTTL, and its node is not behind
 }
 
 // NewCache returns an empty cache for the inodes in t.
 func NewCache(t *Table, b Backend, ttl time.Duration) *Cache {
-	c := &Cache{state: t.state, MaxTTL: ttl}
-	c.Lookahead = &Lookahead{cache: c, backend: b, dirs: map[object.InodeID]*dirScan{}}
-	return c
+	return &Cache{state: t.state, backend: b, MaxTTL: ttl}
 }
 
-// Stamp records when a listing was requested.
+// Stamp records when a request was sent. The zero Stamp has expired.
 type Stamp struct {
-	At    time.Time
-	Gen   uint64
-	epoch uint64
-}
-
-// Stamp must be called before a listing is requested.
-func (c *Cache) Stamp() Stamp {
-	return Stamp{At: time.Now(), epoch: c.epoch.Load(), Gen: c.Generation()}
-}
-
-// AdvanceEpoch invalidates the attributes in all listings requested so far.
-func (c *Cache) AdvanceEpoch() { c.epoch.Add(1) }
-
-// cachedAttr is an inode as a response returned it.
-type cachedAttr struct {
-	n     *object.Inode
-	gen   uint64 // the generation at which it was requested
+	gen   uint64
 	until time.Time
 }
 
-// newDir is a directory that this mount just created. Names outside names do not exist in it.
-type newDir struct {
-	since, until time.Time
-	names        map[string]struct{} // that this mount created, or tried to
-}
-
-// maxNewDirNames bounds newDir.names.
-const maxNewDirNames = 4096
-
-// Put caches an inode requested at generation gen, until the given time. It does nothing if a newer
-// inode or a later change is known.
-func (c *Cache) Put(n *object.Inode, gen uint64, until time.Time) {
+// Stamp must be called before a request whose response will be cached.
+func (c *Cache) Stamp() Stamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	nd := c.m[n.ID]
-	if nd == nil || gen < nd.invalidGen || n.Change < nd.lastEvent || nd.attr != nil && n.Change < nd.attr.n.Change {
+	return Stamp{c.gen, time.Now().Add(c.TTL())}
+}
+
+// Left returns for how much longer the response to a request may be cached.
+func (c *Cache) Left(s Stamp) time.Duration { return max(0, min(time.Until(s.until), c.TTL())) }
+
+// Kind is a kind of cached entry.
+type Kind int
+
+// The kinds.
+const (
+	Listings  Kind = iota // entries of listings, with their attributes
+	Missing               // names that do not exist in a directory that this mount created
+	FileAttrs             // attributes of open files
+	DirAttrs              // attributes of directories that this mount changed
+	kinds
+)
+
+// valid reports whether an entry may be served. The caller holds the lock.
+func (c *Cache) valid(s Stamp, k Kind) bool { return s.gen >= c.stale[k] && c.Left(s) > 0 }
+
+// Fresh reports whether the attributes in a listing may be served. One that was fetched before an
+// unlink must not bring the name back.
+func (c *Cache) Fresh(s Stamp) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.valid(s, Listings)
+}
+
+// Invalidate invalidates all entries of some kinds, including responses in flight. It follows a
+// change whose response does not name every inode that it affects.
+func (c *Cache) Invalidate(some ...Kind) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.invalidate(some...)
+}
+
+func (c *Cache) invalidate(some ...Kind) {
+	c.gen++
+	for _, k := range some {
+		c.stale[k] = c.gen
+	}
+}
+
+// InvalidateDir drops a directory's attributes and missing names, and invalidates some kinds. It
+// follows a change to its entries whose result is unknown, or an atime update.
+func (c *Cache) InvalidateDir(dir object.InodeID, some ...Kind) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.invalidate(some...)
+	if nd := c.m[dir]; nd != nil {
+		nd.attr = nil
+	}
+	if d, ok := c.dirs.Peek(dir); ok {
+		d.created, d.made = Stamp{}, nil
+	}
+}
+
+// NoteChange invalidates an inode and the listings, including responses in flight. index is the
+// change's log index, or 0 for a local change whose response has none.
+func (c *Cache) NoteChange(ino object.InodeID, index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.m[ino]
+	if n == nil && index != 0 { // the listings of a walk survive changes elsewhere
+		c.gen++
+		c.noteMissed(ino, index)
 		return
 	}
-	nd.attr = &cachedAttr{n, gen, until}
+	if c.invalidate(Listings); n == nil {
+		c.lostGen = c.gen
+		return
+	}
+	n.noXattrs, n.attr = Stamp{}, nil
+	n.lastEvent = max(n.lastEvent, index)
+	n.ctime.noteEvent(index)
+	if index == 0 {
+		n.invalidGen = c.gen
+	}
 }
 
-// Outdated reports whether n, requested at generation gen, lacks a known change.
-func (c *Cache) Outdated(n *object.Inode, gen uint64) bool {
+// InvalidateAll invalidates everything, after events were lost.
+func (c *Cache) InvalidateAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.invalidate(Listings, Missing, FileAttrs, DirAttrs)
+	c.lostGen = c.gen
+	for _, nd := range c.m {
+		nd.invalidGen, nd.ctime, nd.dentry, nd.noXattrs = c.gen, nil, Dentry{}, Stamp{}
+	}
+}
+
+// Outdated reports whether n lacks a known change.
+func (c *Cache) Outdated(n *object.Inode, s Stamp) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outdated(n, s)
+}
+
+func (c *Cache) outdated(n *object.Inode, s Stamp) bool {
 	lastEvent, invalidGen := c.missed[n.ID], c.lostGen
 	if nd := c.m[n.ID]; nd != nil {
 		lastEvent, invalidGen = nd.lastEvent, nd.invalidGen
 	}
-	return gen < invalidGen || n.Change < lastEvent
+	return s.gen < invalidGen || n.Change < lastEvent
+}
+
+// cachedAttr is an inode as a response returned it. The kernel drops a directory's attributes on
+// every change in it, and a file's on every read; these answer the GETATTRs that follow.
+type cachedAttr struct {
+	Stamp
+	n *object.Inode
+}
+
+// Put caches an inode, unless a newer one or a later change is known.
+func (c *Cache) Put(n *object.Inode, s Stamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if nd := c.m[n.ID]; nd != nil && !c.outdated(n, s) && (nd.attr == nil || nd.attr.n.Change <= n.Change) {
+		nd.attr = &cachedAttr{s, n}
+	}
 }
 
 // Get returns the cached inode and its remaining TTL, or nil.
@@ -90,100 +165,34 @@ func (c *Cache) Get(ino object.InodeID) (*object.Inode, time.Duration) {
 	if nd == nil || nd.attr == nil {
 		return nil, 0
 	}
-	stale := c.staleFiles
+	kind := FileAttrs
 	if nd.attr.n.IsDir() {
-		stale = c.staleDirs
+		kind = DirAttrs
 	}
-	left := time.Until(nd.attr.until)
-	if left <= 0 || nd.attr.gen < stale {
+	if !c.valid(nd.attr.Stamp, kind) {
 		nd.attr = nil
 		return nil, 0
 	}
-	return nd.attr.n, left
+	return nd.attr.n, c.Left(nd.attr.Stamp)
 }
 
-// InvalidateFiles invalidates the attributes of all files, and with dirs of all directories too. It
-// follows a local change whose response does not name the inode, such as an unlink.
-func (c *Cache) InvalidateFiles(dirs bool) {
+// PutXattrs caches whether an inode has no extended attributes, unless it has changed since.
+func (c *Cache) PutXattrs(n *object.Inode, s Stamp) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.gen++
-	c.staleFiles = c.gen
-	if dirs {
-		c.staleDirs = c.gen
+	if nd := c.m[n.ID]; nd != nil && !c.outdated(n, s) {
+		if nd.noXattrs = s; len(n.Xattrs) > 0 {
+			nd.noXattrs = Stamp{}
+		}
 	}
 }
 
-// InvalidateDir invalidates a directory after a remote change to its entries, or an atime update.
-func (c *Cache) InvalidateDir(dir object.InodeID) {
+// HasNoXattrs reports whether the inode is cached as having no extended attributes.
+func (c *Cache) HasNoXattrs(ino object.InodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if nd := c.m[dir]; nd != nil {
-		nd.attr, nd.newDir = nil, nil
-	}
-}
-
-// InvalidateAll invalidates everything, after events were lost.
-func (c *Cache) InvalidateAll() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.gen++
-	c.lostGen = c.gen
-	for _, nd := range c.m {
-		nd.invalidGen = c.gen
-		nd.attr, nd.newDir, nd.ctime, nd.dentry, nd.noXattrsUntil = nil, nil, nil, Dentry{}, time.Time{}
-	}
-}
-
-// NoteNewDir records a directory that this mount created. until counts from before the request.
-func (c *Cache) NoteNewDir(dir object.InodeID, until time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if nd := c.m[dir]; nd != nil {
-		nd.newDir = &newDir{since: time.Now(), until: until, names: map[string]struct{}{}}
-	}
-}
-
-// NoteName must be called before this mount changes a name in dir.
-func (c *Cache) NoteName(dir object.InodeID, name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	nd := c.m[dir]
-	switch {
-	case nd == nil || nd.newDir == nil:
-	case len(nd.newDir.names) >= maxNewDirNames || time.Now().After(nd.newDir.until):
-		nd.newDir = nil
-	default:
-		nd.newDir.names[name] = struct{}{}
-	}
-}
-
-// NoteLock invalidates Absent after a file lock was granted: its previous owner may have created
-// names anywhere.
-func (c *Cache) NoteLock() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lockedAt = time.Now()
-}
-
-// Absent returns how long name is certain not to exist in dir, or 0 if a lookup is needed.
-func (c *Cache) Absent(dir object.InodeID, name string) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	nd := c.m[dir]
-	if nd == nil || nd.newDir == nil || nd.newDir.since.Before(c.lockedAt) {
-		return 0
-	}
-	if _, put := nd.newDir.names[name]; put {
-		return 0
-	}
-	return max(0, time.Until(nd.newDir.until))
-}
-
-// Fresh reports whether attributes fetched at s may still be served: within the TTL, and with no
-// change since. A listing fetched before an unlink must not bring the name back.
-func (c *Cache) Fresh(s Stamp) bool {
-	return time.Since(s.At) <= c.TTL() && s.epoch == c.epoch.Load()
+	n := c.m[ino]
+	return n != nil && c.Left(n.noXattrs) > 0
 }
 
 // Parent returns a directory's parent, or 0 if it may have moved, and the count to pass to
@@ -210,58 +219,6 @@ func (c *Cache) InvalidateParents() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.renames++
-}
-
-// Generation returns the value to read before a request whose response will be cached.
-func (c *Cache) Generation() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.gen
-}
-
-// PutXattrs caches whether an inode, requested at generation gen, has no extended attributes. It
-// does nothing if the inode has changed since.
-func (c *Cache) PutXattrs(i *object.Inode, gen uint64, ttl time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n := c.m[i.ID]
-	if n == nil || gen < n.invalidGen || i.Change < n.lastEvent {
-		return
-	}
-	n.noXattrsUntil = time.Time{}
-	if len(i.Xattrs) == 0 {
-		n.noXattrsUntil = time.Now().Add(ttl)
-	}
-}
-
-// NoteChange invalidates an inode, including responses in flight. index is the change's log index,
-// or 0 for a local change whose response has none.
-func (c *Cache) NoteChange(ino object.InodeID, index uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.gen++
-	n := c.m[ino]
-	switch {
-	case n == nil && index == 0:
-		c.lostGen = c.gen
-	case n == nil:
-		c.noteMissed(ino, index)
-	default:
-		n.noXattrsUntil, n.attr = time.Time{}, nil
-		n.lastEvent = max(n.lastEvent, index)
-		n.ctime.noteEvent(index)
-		if index == 0 {
-			n.invalidGen = c.gen
-		}
-	}
-}
-
-// HasNoXattrs reports whether the inode is cached as having no extended attributes.
-func (c *Cache) HasNoXattrs(ino object.InodeID) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n := c.m[ino]
-	return n != nil && time.Now().Before(n.noXattrsUntil)
 }
 
 // A TTL above one second is safe only while events arrive. When they stop, the mount recalls what

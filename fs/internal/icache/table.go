@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,15 +29,15 @@ type node struct {
 	eofVersion  uint64    // the version read to its end; a write leaves the last page incomplete
 	versions    versionLog
 	open        *OpenFile // set while it is open or has unflushed changes
-	// noXattrsUntil caches that the inode has no extended attributes. The kernel requests the ACL
-	// on every access by anyone but the owner.
-	noXattrsUntil time.Time
-	lastEvent     uint64     // log index of the last change seen in an event
-	kernelChange  uint64     // log index up to which a handler has brought the kernel up to date
-	quietUntil    time.Time  // until when a GETATTR is expected, or its reply is in flight
-	sizeAwaited   bool       // that GETATTR has not been answered
-	invalidGen    uint64     // the generation of the last change whose log index is unknown
-	last          *fuse.Attr // of a directory or FIFO: the attributes last sent to the kernel
+	// noXattrs caches that the inode has no extended attributes. The kernel requests the ACL on
+	// every access by anyone but the owner.
+	noXattrs     Stamp
+	lastEvent    uint64     // log index of the last change seen in an event
+	kernelChange uint64     // log index up to which a handler has brought the kernel up to date
+	quietUntil   time.Time  // until when a GETATTR is expected, or its reply is in flight
+	sizeAwaited  bool       // that GETATTR has not been answered
+	invalidGen   uint64     // the generation of the last change whose log index is unknown
+	last         *fuse.Attr // of a directory or FIFO: the attributes last sent to the kernel
 
 	name      *Dentry // set if the bucket is versioned, or with PathHints or a long TTL
 	altName   *Dentry // with PathHints: the previous name, or the target of a rename in flight
@@ -49,7 +50,6 @@ type node struct {
 	attr    *cachedAttr // of an open file, or a directory that this mount changed
 	ctime   *reportedCtime
 	content *content // of a small file, if the mount has a disk cache
-	newDir  *newDir  // of a directory that this mount created
 }
 
 // maxMissed bounds state.missed.
@@ -71,12 +71,12 @@ type state struct {
 	missed  map[object.InodeID]uint64 // node.lastEvent of inodes that are not in m
 	lostGen uint64                    // node.invalidGen of inodes that are in neither map
 
-	// Attributes of files and of directories requested before these generations are invalid.
-	staleFiles, staleDirs uint64
+	stale [kinds]uint64 // entries that were requested before these generations are invalid
+
+	dirs     *simplelru.LRU[object.InodeID, *dirNames] // of nodes in m
+	dirNames int                                       // how many names those have
 
 	renames uint64 // local renames; the kernel does not say which inode each one moves
-
-	lockedAt time.Time // when this mount was last granted a file lock
 }
 
 // Table tracks the inodes that the kernel references or that are open. It is safe for concurrent
@@ -85,7 +85,9 @@ type Table struct{ *state }
 
 // New returns an empty table.
 func New() *Table {
-	return &Table{&state{m: map[object.InodeID]*node{}, names: map[Dentry]object.InodeID{}, missed: map[object.InodeID]uint64{}}}
+	t := &state{m: map[object.InodeID]*node{}, names: map[Dentry]object.InodeID{}, missed: map[object.InodeID]uint64{}}
+	t.dirs, _ = simplelru.NewLRU(maxDirs, func(_ object.InodeID, d *dirNames) { t.dirNames -= d.charged }) // the size is valid
+	return &Table{t}
 }
 
 // ensure returns the node of ino, creating it if needed. The caller holds the lock.
@@ -103,6 +105,7 @@ func (t *state) ensure(ino object.InodeID) *node {
 func (t *state) dropIfUnused(ino object.InodeID, n *node) {
 	if n.lookups == 0 && n.open == nil {
 		delete(t.m, ino)
+		t.dirs.Remove(ino)
 		t.unname(ino, n.name)
 		t.unname(ino, n.altName)
 		t.lostGen = max(t.lostGen, n.invalidGen)
