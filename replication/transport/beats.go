@@ -62,14 +62,14 @@ func (b *beats) add(h *beat, now bool) {
 }
 
 // beatSoon has the heartbeats that gather for all peers sent at the next beat: at the
-// next multiple of the window on the node's clock, so that an idle process wakes once
-// for all of them.
+// next multiple of the window on the wall clock, so that an idle process wakes once
+// for all of them and, if clocks agree, for those of its peers.
 func (n *Node) beatSoon() {
 	if n.beatDue.Swap(true) {
 		return
 	}
 	window := n.opt.BeatWindow
-	time.AfterFunc(window-time.Duration(n.clock())%window, func() {
+	time.AfterFunc(window-time.Duration(time.Now().UnixNano())%window, func() {
 		n.beatDue.Store(false) // what is added from here on may come too late for this one
 		n.FlushHeartbeats()
 	})
