@@ -6,6 +6,8 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -18,6 +20,7 @@ type sizes struct {
 	subtree      string        // of GOROOT/src
 	fileMiB      int           // of the large file
 	transactions int           // of SQLite
+	objects      int           // the usual number, in the scale lines
 	window       time.Duration // of one sample of a rate
 	idle         time.Duration // for which idle nodes are watched
 }
@@ -25,11 +28,11 @@ type sizes struct {
 func (o options) sizes() sizes {
 	switch {
 	case o.short:
-		return sizes{subtree: "text", fileMiB: 4, transactions: 2, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
+		return sizes{subtree: "text", fileMiB: 4, transactions: 2, objects: listed, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
 	case o.full:
-		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, window: 2 * time.Second, idle: 10 * time.Second}
+		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, objects: 10 * listed, window: 2 * time.Second, idle: 10 * time.Second}
 	}
-	return sizes{subtree: "net", fileMiB: 64, transactions: 15, window: 300 * time.Millisecond, idle: 2 * time.Second}
+	return sizes{subtree: "net", fileMiB: 64, transactions: 15, objects: listed, window: 300 * time.Millisecond, idle: 2 * time.Second}
 }
 
 // line is one workload, and a row of the table.
@@ -42,7 +45,7 @@ type line struct {
 	measure  func(*target) (float64, error) // takes one sample
 }
 
-// target is a system under test: a deployment of one build, the loopback or SeaweedFS.
+// target is a system under test: a deployment of one build, the loopback or a peer.
 type target struct {
 	role  role
 	nodes *deployment // nil unless it is a build
@@ -50,6 +53,9 @@ type target struct {
 	*mounted
 	apis map[string]*frontend // by name, created on first use
 	keys int                  // counts the samples of PUT lines, to give each new keys
+
+	objects  int          // stored for the scale lines
+	requests atomic.Int64 // sent by the scale lines
 
 	measured, stolen time.Duration // length of all samples, and CPU time of other during them
 }
@@ -79,13 +85,21 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	skip := func(l line) bool { return !only.MatchString(l.name) || l.optional && b.only == "" }
 	c.mountLines, c.objectLines = slices.DeleteFunc(c.allMountLines(), skip), slices.DeleteFunc(c.allObjectLines(), skip)
 	hasOthers := len(c.mountLines)+len(c.objectLines) > 0
-	if !skip(line{row: row{name: syncLine}, optional: true}) {
-		if err := c.measureSync(); err != nil || !hasOthers {
-			return err
-		}
+	hasSync, scaleLines := !skip(line{row: row{name: syncLine}, optional: true}), []line(nil)
+	if strings.Contains(strings.ToLower(b.only), "scale") { // a bare "GET" asks for the builds only
+		scaleLines = slices.DeleteFunc(c.allScaleLines(), skip)
 	}
-	if !hasOthers {
+	if !hasOthers && !hasSync && len(scaleLines) == 0 {
 		return fmt.Errorf("-only %q matches no line", b.only)
+	}
+	if hasSync {
+		err = c.measureSync()
+	}
+	if err == nil && len(scaleLines) > 0 {
+		err = c.measureScale(scaleLines)
+	}
+	if err != nil || !hasOthers {
+		return err
 	}
 	if b.before == "" {
 		if b.before, err = released.Binary(b.ctx); err != nil {
@@ -98,13 +112,13 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	}
 	defer c.in.large.Close()
 	c.phase("builds and input")
-	for _, nodes := range []int{1, clusterNodes} {
-		if err == nil && (b.nodes == 0 || b.nodes == nodes) {
-			err = c.measureNodes(nodes)
+	for _, nodes := range b.nodeCounts() {
+		if err == nil {
+			err = c.withPair("nodes", nodes, b.before, func(builds []*target) error { return c.measureBuilds(nodes, builds) })
 		}
 	}
 	if err == nil {
-		err = c.measureWeedMount()
+		err = c.measurePeers()
 	}
 	err = errors.Join(err, c.table.print(os.Stdout))
 	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", c.subtree, c.fileMiB)
@@ -121,9 +135,20 @@ func (c *comparison) phase(name string) {
 	c.lastPhase = time.Now()
 }
 
-// measureNodes deploys both builds on this many nodes and fills their columns.
-func (c *comparison) measureNodes(nodes int) (err error) {
-	column := map[int]string{1: "one node", clusterNodes: "three nodes"}[nodes]
+// nodeCounts returns the sizes of the deployments to measure.
+func (o options) nodeCounts() []int {
+	if o.nodes != 0 {
+		return []int{o.nodes}
+	}
+	return []int{1, clusterNodes}
+}
+
+func columnOf(nodes int) string {
+	return map[int]string{1: "one node", clusterNodes: "three nodes"}[nodes]
+}
+
+// withPair runs measure on two deployments, indexed by role: one of this build and one of other.
+func (c *comparison) withPair(name string, nodes int, other string, measure func([]*target) error) (err error) {
 	var pair [2]*deployment
 	defer func() {
 		for _, d := range pair {
@@ -133,19 +158,24 @@ func (c *comparison) measureNodes(nodes int) (err error) {
 		}
 	}()
 	var g errgroup.Group
-	for who, binary := range []string{current: c.binary, baseline: c.before} {
+	for who, binary := range []string{current: c.binary, baseline: other} {
 		g.Go(func() (err error) {
-			pair[who], err = c.deploy(fmt.Sprintf("nodes-%d-%d", nodes, who), binary, nodes)
+			pair[who], err = c.deploy(fmt.Sprintf("%s-%d-%d", name, nodes, who), binary, nodes)
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	builds := []*target{
+	return measure([]*target{
 		{role: current, nodes: pair[current], other: pair[baseline], apis: map[string]*frontend{}},
 		{role: baseline, nodes: pair[baseline], other: pair[current], apis: map[string]*frontend{}},
-	}
+	})
+}
+
+// measureBuilds fills the columns of both builds on this many nodes.
+func (c *comparison) measureBuilds(nodes int, builds []*target) error {
+	column := columnOf(nodes)
 	c.phase(column + ": start and settle")
 	idle, err := c.cpuLoad(builds, c.idle)
 	if err != nil {
@@ -194,7 +224,7 @@ func (c *comparison) measureLines(column string, lines []line, targets []*target
 				}
 				value, err := c.sample(l, t, targets)
 				if err != nil {
-					return fmt.Errorf("%s, %s, %s: %w", l.name, column, []string{"this build", c.table.baseline, "loopback", seaweedFS.name}[t.role], err)
+					return fmt.Errorf("%s, %s, %s: %w", l.name, column, c.table.name(t.role), err)
 				}
 				c.table.add(l.row, column, t.role, value)
 			}

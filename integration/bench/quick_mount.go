@@ -197,7 +197,7 @@ func (c *comparison) readTree(script string) func(*target) (float64, error) {
 		t.lastUsed, t.treeCached = time.Now(), t.treeCached || script == archiveTree
 		want, _, err := c.script(script, c.in.dir, c.in)
 		// On SeaweedFS the output differs, so only names and sizes are verified there.
-		if err == nil && !bytes.Equal(got, want) && (t.role != weedMount || script == listTree) {
+		if err == nil && !bytes.Equal(got, want) && (t.role != peerSeaweedFS || script == listTree) {
 			err = fmt.Errorf("%s: the output (%d bytes) differs from that on the source tree (%d bytes)", script, len(got), len(want))
 		}
 		return 1e3 * took.Seconds(), err

@@ -12,30 +12,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
-// measureWeedMount fills the column of SeaweedFS's mount, if SeaweedFS is installed. It runs while
-// no node does.
-func (c *comparison) measureWeedMount() (err error) {
-	if len(c.mountLines) == 0 {
-		return nil
-	}
-	program, err := seaweedFS.find()
-	if err != nil {
-		c.notes = append(c.notes, err.Error())
-		return nil
-	}
-	server, err := c.startPeer(seaweedFS, program)
-	if err != nil {
-		return fmt.Errorf("%s: %w", seaweedFS.name, err)
-	}
-	defer server.stop()
+// measureWeedMount runs the mount lines on SeaweedFS's mount.
+func (c *comparison) measureWeedMount(program string, server *runningPeer) (err error) {
 	p, err := c.weedMount(program, server)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.unmount()) }()
-	c.notes = append(c.notes, fmt.Sprintf("%s %s, and the output of tar and rsync is not verified there.", seaweedFS.name, seaweedFS.durable))
+	c.notes = append(c.notes, "The output of tar and rsync is not verified on weed mount.")
 	c.phase("weed mount: start")
-	return c.measureLines("weed mount", c.mountLines, []*target{{role: weedMount, mounted: &mounted{place: p}}})
+	return c.measureLines("weed mount", c.mountLines, []*target{{role: peerSeaweedFS, mounted: &mounted{place: p}}})
 }
 
 // weedMount mounts a directory of a SeaweedFS server. Every mount process starts with an empty cache.

@@ -179,16 +179,21 @@ func (b *bench) compare(name string, l load, frontends []frontend) error {
 // do sends one request of a load.
 func (d *frontend) do(l *load, worker, i int) error {
 	if l.key == nil {
-		got, err := d.send(l.method, d.lists[worker%len(d.lists)], 0)
-		if err == nil && got < 50*listed {
-			err = fmt.Errorf("the listing has %d bytes", got)
-		}
-		return err
+		return d.list(d.lists[worker%len(d.lists)])
 	}
 	url := d.bases[worker%len(d.bases)] + l.key(l.size, worker, i)
 	got, err := d.send(l.method, url, l.size)
 	if err == nil && l.method == http.MethodGet && got != int64(l.size) {
 		err = fmt.Errorf("%s came with %d bytes", url, got)
+	}
+	return err
+}
+
+// list reads one full page of a listing.
+func (d *frontend) list(url string) error {
+	got, err := d.send(http.MethodGet, url, 0)
+	if err == nil && got < 50*listed {
+		err = fmt.Errorf("the listing has %d bytes", got)
 	}
 	return err
 }

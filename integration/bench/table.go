@@ -39,16 +39,17 @@ func (u unit) factor(current, baseline float64) float64 {
 type role int
 
 const (
-	current   role = iota // the working tree's build
-	baseline              // the build it is compared with
-	loopback              // go-fuse's loopback
-	weedMount             // SeaweedFS's mount
+	current       role = iota // the working tree's build
+	baseline                  // the build it is compared with
+	loopback                  // go-fuse's loopback
+	peerSeaweedFS             // its mount or its S3 API
+	peerMinIO
 )
 
 // table collects samples, and prints their medians with rows and columns in order of appearance.
 type table struct {
 	baseline string // the name of that build
-	hasWeed  bool   // SeaweedFS has samples, and so a column
+	peers    []role // those that have samples, and so a column
 	columns  []string
 	rows     []row
 	samples  map[cell][]float64
@@ -61,12 +62,16 @@ type row struct {
 
 type cell struct {
 	row    row
-	column string // "" for the loopback and for SeaweedFS
+	column string // "" for the loopback and for the peers
 	role   role
 }
 
+func (t *table) name(who role) string {
+	return []string{"this build", t.baseline, "loopback", seaweedFS.name, minIO.name}[who]
+}
+
 func (t *table) add(r row, column string, who role, sample float64) {
-	if who == loopback || who == weedMount {
+	if who >= loopback {
 		column = ""
 	} else if !slices.Contains(t.columns, column) {
 		t.columns = append(t.columns, column)
@@ -77,7 +82,9 @@ func (t *table) add(r row, column string, who role, sample float64) {
 	if t.samples == nil {
 		t.samples = map[cell][]float64{}
 	}
-	t.hasWeed = t.hasWeed || who == weedMount
+	if who > loopback && !slices.Contains(t.peers, who) {
+		t.peers = append(t.peers, who)
+	}
 	c := cell{r, column, who}
 	t.samples[c] = append(t.samples[c], sample)
 }
@@ -85,8 +92,8 @@ func (t *table) add(r row, column string, who role, sample float64) {
 func (t *table) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	titles, heads := "\t\t", "\t\tloopback"
-	if t.hasWeed {
-		titles, heads = titles+"\t", heads+"\tweed mount"
+	for _, who := range t.peers {
+		titles, heads = titles+"\t", heads+"\t"+t.name(who)
 	}
 	for _, column := range t.columns {
 		titles += "\t| " + column + "\t\t"
@@ -95,8 +102,8 @@ func (t *table) print(out io.Writer) error {
 	fmt.Fprintf(w, "%s\n%s\n", titles, heads)
 	for _, r := range t.rows {
 		cells := []string{r.name, r.unit.name, number(median(t.samples[cell{r, "", loopback}]))}
-		if t.hasWeed {
-			cells = append(cells, number(median(t.samples[cell{r, "", weedMount}])))
+		for _, who := range t.peers {
+			cells = append(cells, number(median(t.samples[cell{r, "", who}])))
 		}
 		for _, column := range t.columns {
 			ours, theirs := median(t.samples[cell{r, column, current}]), median(t.samples[cell{r, column, baseline}])

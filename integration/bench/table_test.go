@@ -14,7 +14,8 @@ func TestTableFactorIsAboveOneWhenThisBuildIsBetter(t *testing.T) {
 	}
 	copying, put, idle := row{"cp", milliseconds}, row{"PUT", perSecond}, row{"idle", percentOfCore}
 	add(copying, "one", loopback, 50)
-	add(copying, "weed mount", weedMount, 700)
+	add(copying, "weed mount", peerSeaweedFS, 700)
+	add(put, "MinIO", peerMinIO, 150)
 	add(copying, "one", baseline, 400)
 	add(copying, "one", current, 9000, 100, 90) // the median ignores the outlier
 	add(copying, "three", current, 800)
@@ -36,10 +37,10 @@ func TestTableFactorIsAboveOneWhenThisBuildIsBetter(t *testing.T) {
 		got += strings.Join(strings.Fields(line), " ") + "\n"
 	}
 	const want = `| one | three
-loopback weed mount | this build old factor | this build old factor
-cp ms 50.0 700 | 100 400 4.00 | 800 400 0.50
-PUT /s - - | 300 100 3.00 | 50.0 200 0.25
-idle % of a core - - | 0.00 1.00 - | - 4.00 -
+loopback SeaweedFS MinIO | this build old factor | this build old factor
+cp ms 50.0 700 - | 100 400 4.00 | 800 400 0.50
+PUT /s - - 150 | 300 100 3.00 | 50.0 200 0.25
+idle % of a core - - - | 0.00 1.00 - | - 4.00 -
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
