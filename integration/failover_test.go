@@ -59,9 +59,15 @@ func threeServed(t *testing.T) []*served {
 // threeServedWith is threeServed with another lease period.
 func threeServedWith(t *testing.T, lease time.Duration) []*served {
 	t.Helper()
+	return servedCluster(t, 3, lease)
+}
+
+// servedCluster is threeServedWith for three or more nodes.
+func servedCluster(t *testing.T, nodes int, lease time.Duration) []*served {
+	t.Helper()
 	var list []*served
 	founder := ""
-	for i := range 3 {
+	for i := range nodes {
 		api, err := net.Listen("tcp", "127.0.0.1:0")
 		check(t, err)
 		peer, err := harness.FreeAddress()

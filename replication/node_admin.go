@@ -23,6 +23,11 @@ func (n *Node) ChunkStatus() ChunkStatus {
 	return n.repair.Status()
 }
 
+// RemoteReads returns how many requests for ranges of chunks this node has sent to others.
+func (n *Node) RemoteReads() int64 {
+	return n.copies.Stats().RemoteReads
+}
+
 // Leads reports whether this node believes that it leads the partition of an inode.
 func (n *Node) Leads(ino object.InodeID) bool {
 	return n.coord.Leads(ino)

@@ -117,6 +117,7 @@ func (s *Store) putAt(ctx context.Context, node string, l *load, c *content, epo
 func (s *Store) readAt(ctx context.Context, node string, w want, begin func(int64) error, fn func([]byte) error) error {
 	ctx, dog, stop := s.watch(ctx, node)
 	defer stop()
+	s.stats.remoteReads.Add(1)
 	resp, err := s.ask(ctx, node, http.MethodGet, w.path(""), nil)
 	if err != nil {
 		return err

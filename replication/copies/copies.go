@@ -199,12 +199,13 @@ func (s *Store) bounded(ctx context.Context) (context.Context, context.CancelFun
 }
 
 type counters struct {
-	hedged, rebuilt, lateDropped, missed, repaired, repairFailed, fetched atomic.Int64
+	hedged, rebuilt, lateDropped, missed, repaired, repairFailed, fetched, remoteReads atomic.Int64
 }
 
 // Stats are counts since New.
 type Stats struct {
 	Hedged       int64 // reads that a second holder was asked for because the first was slow
+	RemoteReads  int64 // requests to other nodes for ranges of chunks
 	Rebuilt      int64 // reads of a shard that was computed from others
 	LateDropped  int64 // copies cut off after the quorum for want of memory
 	Missed       int64 // copies found missing or bad
@@ -218,7 +219,7 @@ type Stats struct {
 func (s *Store) Stats() Stats {
 	c := &s.stats
 	return Stats{
-		Hedged: c.hedged.Load(), Rebuilt: c.rebuilt.Load(), LateDropped: c.lateDropped.Load(), Missed: c.missed.Load(),
+		RemoteReads: c.remoteReads.Load(), Hedged: c.hedged.Load(), Rebuilt: c.rebuilt.Load(), LateDropped: c.lateDropped.Load(), Missed: c.missed.Load(),
 		Repaired: c.repaired.Load(), RepairFailed: c.repairFailed.Load(), Fetched: c.fetched.Load(), Waiting: s.hints.waiting(s.o.Counts),
 	}
 }

@@ -35,16 +35,18 @@ const (
 // node is one holder: a real store on a faulty disk, behind the real transport
 // with its secret, behind a proxy that can hang and cut.
 type node struct {
-	c     *cluster
-	name  string
-	dir   string
-	disk  *vfs.Faulty
-	power *vfs.PowerCut // below disk, where that is in memory
-	local *chunk.Store
-	store *Store
-	wire  *transport.Node
-	proxy *proxy.Proxy
-	bend  atomic.Bool // flips a bit of what it is sent, and of what it answers
+	c             *cluster
+	name          string
+	dir           string
+	disk          *vfs.Faulty
+	power         *vfs.PowerCut // below disk, where that is in memory
+	local         *chunk.Store
+	store         *Store
+	wire          *transport.Node
+	proxy         *proxy.Proxy
+	bend          atomic.Bool  // flips a bit of what it is sent, and of what it answers
+	old           atomic.Bool  // it lacks the route for batches
+	gets, batches atomic.Int32 // read requests that it received
 
 	mu      sync.Mutex // guards what follows
 	layouts map[int]*placement.Layout
@@ -159,6 +161,13 @@ func (n *node) boot() {
 	n.wire.HandleHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n.bend.Load() {
 			r.Body, w = io.NopCloser(&bender{Reader: r.Body}), &benderWriter{ResponseWriter: w}
+		}
+		if r.Method == http.MethodGet {
+			n.gets.Add(1)
+		} else if r.URL.Path == batchPath {
+			if n.batches.Add(1); n.old.Load() {
+				r.URL.Path += "-unknown"
+			}
 		}
 		inner.ServeHTTP(w, r)
 	}))

@@ -125,7 +125,7 @@ func (s *Store) readSpot(ctx context.Context, sp spot, w want, from int64, k *si
 	}
 	begin := func(length int64) error {
 		if whole := w.chunk.keptLength(); whole != 0 && length != whole {
-			return object.Errorf(object.KindCorrupt, "the stored data has %d bytes, not %d", length, whole)
+			return errLength(length, whole)
 		}
 		k.size(length - w.off + from)
 		return nil
@@ -140,6 +140,10 @@ func (s *Store) readSpot(ctx context.Context, sp spot, w want, from int64, k *si
 		return nil
 	}
 	return err
+}
+
+func errLength(stored, expected int64) error {
+	return object.Errorf(object.KindCorrupt, "the stored data has %d bytes, not %d", stored, expected)
 }
 
 // readHere is readAt for this node's own disk.

@@ -23,6 +23,7 @@ func (s *Store) Handler() http.Handler {
 	mux.HandleFunc("PUT /chunks/{id}", s.handle(s.servePut))
 	mux.HandleFunc("GET /chunks/{id}", s.handle(s.serveRead)) // HEAD too
 	mux.HandleFunc("POST /chunks/{id}/repair", s.handle(s.serveRepair))
+	mux.HandleFunc("POST "+batchPath, s.handle(s.serveBatch))
 	mux.HandleFunc("POST /chunks/delete", s.handle(s.serveDelete))
 	mux.HandleFunc("POST /chunks/list", s.serveList)
 	mux.HandleFunc("POST /chunks/compare", s.serveCompare)
@@ -345,15 +346,21 @@ func (s *Store) serveCompare(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusAccepted)
 }
 
-func (s *Store) serveDelete(w http.ResponseWriter, r *http.Request, _ want) error {
+// smallBody reads a request's list of chunks, of at most limit bytes.
+func (s *Store) smallBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.o.Stall)); err != nil {
-		return err
+		return nil, err
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxDelete*object.ChunkIDSize))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if err != nil {
-		return object.Errorf(object.KindIncomplete, "the list of chunks is incomplete: %w", err)
+		return nil, object.Errorf(object.KindIncomplete, "the list of chunks is incomplete: %w", err)
 	}
-	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
+	return body, http.NewResponseController(w).SetReadDeadline(time.Time{})
+}
+
+func (s *Store) serveDelete(w http.ResponseWriter, r *http.Request, _ want) error {
+	body, err := s.smallBody(w, r, maxDelete*object.ChunkIDSize)
+	if err != nil {
 		return err
 	}
 	ids, err := parseIDs(body)

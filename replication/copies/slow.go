@@ -30,11 +30,12 @@ type speeds struct {
 }
 
 type speed struct {
-	took    [samples]time.Duration // to the first frame
-	n       int                    // noted so far
-	p95     time.Duration          // as of some samples ago
-	beaten  int                    // times in a row
-	avoided time.Time
+	took      [samples]time.Duration // to the first frame
+	n         int                    // noted so far
+	p95       time.Duration          // as of some samples ago
+	beaten    int                    // times in a row
+	avoided   time.Time
+	noBatches time.Time // until then
 }
 
 func (l *speeds) at(node string) *speed {
@@ -71,6 +72,19 @@ func (l *speeds) avoid(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.at(node).avoided = time.Now().Add(avoidFor)
+}
+
+// pauseBatches notes that a node lacks the route for batches.
+func (l *speeds) pauseBatches(node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.at(node).noBatches = time.Now().Add(batchPause)
+}
+
+func (l *speeds) takesBatches(node string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().After(l.at(node).noBatches)
 }
 
 // patience is how long to wait for a holder before another is asked too.

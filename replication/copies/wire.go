@@ -20,6 +20,7 @@ import (
 //	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c; X-Sha256 both ways
 //	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, frames
 //	HEAD /chunks/ID?s&i&sha[&verify=1]                      answers X-Length, X-Sha256, X-Size
+//	POST /chunks/read?s            body: ranges (batch.go)  answers frames
 //	POST /chunks/ID/repair?s&sha&len                        "your copy is missing or bad"
 //	POST /chunks/compare?n                                  "you lack n chunks: compare all you have"
 //	POST /chunks/delete?s          body: ids in binary
@@ -202,6 +203,11 @@ type newer struct {
 
 func (n *newer) Unwrap() error { return n.error }
 
+// noRoute is the error of an older node, which takes a route that it lacks for a chunk's ID.
+type noRoute struct{ error }
+
+func (n noRoute) Unwrap() error { return n.error }
+
 // epochIn is the largest epoch that the errors name; 0 for none.
 func epochIn(errs []failure) (epoch uint64) {
 	for _, f := range errs {
@@ -223,6 +229,9 @@ func failureOf(resp *http.Response) error {
 		kind = object.ParseKind(k)
 	}
 	failed := object.Errorf(kind, "%s", bytes.TrimSpace(text))
+	if resp.StatusCode == http.StatusMethodNotAllowed {
+		return noRoute{failed}
+	}
 	if epoch, err := strconv.ParseUint(resp.Header.Get(headEpoch), 10, 64); err == nil {
 		return &newer{epoch, failed}
 	}

@@ -17,6 +17,9 @@ type readPipe struct {
 	queue  chan segment
 	done   chan error
 	free   chan []byte
+
+	sent     int64 // the file offset up to which everything was sent
+	gathered gathered
 }
 
 type segment struct {
@@ -25,8 +28,8 @@ type segment struct {
 	zeros  int64 // the length of a hole, if data is nil
 }
 
-func newReadPipe(ctx context.Context, r *Reader, w io.Writer) *readPipe {
-	p := &readPipe{r: r, w: w}
+func newReadPipe(ctx context.Context, r *Reader, w io.Writer, off int64) *readPipe {
+	p := &readPipe{r: r, w: w, sent: off}
 	p.ctx, p.cancel = context.WithCancel(ctx)
 	return p
 }
@@ -80,6 +83,14 @@ func (p *readPipe) sendZeros(n int64) error {
 	return p.send(segment{zeros: n})
 }
 
+func (p *readPipe) sendBytes(b []byte) error {
+	if p.queue == nil {
+		_, err := p.w.Write(b)
+		return err
+	}
+	return p.send(segment{data: b})
+}
+
 func (p *readPipe) sendExtent(e object.Extent) error {
 	if e.Data != nil {
 		if e.Cipher != nil {
@@ -88,11 +99,7 @@ func (p *readPipe) sendExtent(e object.Extent) error {
 				return err
 			}
 		}
-		if p.queue == nil {
-			_, err := p.w.Write(e.Data)
-			return err
-		}
-		return p.send(segment{data: e.Data})
+		return p.sendBytes(e.Data)
 	}
 	if p.queue == nil && e.Length <= readBufferSize {
 		buf := p.r.store.bufs.getReadBuffer(e.Length)
@@ -134,16 +141,24 @@ func (p *readPipe) read(e object.Extent, skip int64, dst []byte) error {
 		return err // fail as soon as the pin is lost, not when a chunk goes missing
 	}
 	got, err := p.r.store.Copies.ReadAt(p.ctx, ChunkOf(&e), e.ChunkOffset+skip, dst)
-	if got < len(dst) && (err == nil || err == io.EOF) {
-		err = object.Errorf(object.KindCorrupt, "chunk %s is shorter than its extent", e.Chunk)
-	}
-	if object.IsKind(err, object.KindNotFound) {
-		err = object.Errorf(object.KindCorrupt, "chunk %s is missing on all its replica nodes", e.Chunk)
+	if got < len(dst) && err == nil {
+		err = io.EOF
 	}
 	if err != nil {
-		return err
+		return chunkError(e.Chunk, err)
 	}
 	return p.r.decrypt(&e, skip, dst)
+}
+
+// chunkError reports a chunk that lacks the bytes of its extent as damage.
+func chunkError(id object.ChunkID, err error) error {
+	switch {
+	case err == io.EOF:
+		return object.Errorf(object.KindCorrupt, "chunk %s is shorter than its extent", id)
+	case object.IsKind(err, object.KindNotFound):
+		return object.Errorf(object.KindCorrupt, "chunk %s is missing on all its replica nodes", id)
+	}
+	return err
 }
 
 // close waits for the writing goroutine and returns its error, or else err.

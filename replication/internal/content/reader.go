@@ -192,18 +192,18 @@ func (r *Reader) WriteRange(ctx context.Context, w io.Writer, off, length int64)
 		return r.writeInline(w, off, end)
 	}
 	pos := off
-	pipe := newReadPipe(ctx, r, w)
+	pipe := newReadPipe(ctx, r, w, off)
 	err := EachExtent(ctx, r, off, end, func(e object.Extent) error {
 		if e.Offset < pos {
 			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run bucketdb cluster check",
 				r.inode.ID, e.Offset)
 		}
-		if err := pipe.sendZeros(e.Offset - pos); err != nil {
-			return err
-		}
 		pos = e.End()
-		return pipe.sendExtent(e)
+		return pipe.add(e, pos == end)
 	})
+	if err == nil {
+		err = pipe.flush()
+	}
 	if err == nil {
 		err = pipe.sendZeros(end - pos)
 	}

@@ -1,0 +1,86 @@
+package content
+
+import (
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// maxGatheredExtent is the longest extent, in bytes, that shares a request with others. Beyond it
+	// the bytes cost more than the request.
+	maxGatheredExtent = readBufferSize / 2
+	// maxGathered bounds the extents that are read together, and readBufferSize their bytes.
+	maxGathered = 1024
+)
+
+// gathered is a run of small extents that are yet to be read.
+type gathered struct {
+	extents []object.Extent
+	bytes   int64
+}
+
+// add sends an extent and the hole before it. In a cluster it may hold back a small one, so that
+// each node is asked once for the whole run.
+func (p *readPipe) add(e object.Extent, last bool) error {
+	g := &p.gathered
+	small := e.Length <= maxGatheredExtent
+	if !small || len(g.extents) == maxGathered || g.bytes+e.Length > readBufferSize {
+		if err := p.flush(); err != nil {
+			return err
+		}
+	}
+	if len(g.extents) > 0 || small && !last && e.Data == nil && !p.r.store.Cluster.Alone() {
+		g.extents, g.bytes = append(g.extents, e), g.bytes+e.Length
+		return nil
+	}
+	if err := p.advance(e.Offset, e.End()); err != nil {
+		return err
+	}
+	return p.sendExtent(e)
+}
+
+// advance sends the hole up to from. The caller then sends the bytes up to to.
+func (p *readPipe) advance(from, to int64) error {
+	hole := from - p.sent
+	p.sent = to
+	return p.sendZeros(hole)
+}
+
+// flush reads and sends the extents that add held back.
+func (p *readPipe) flush() error {
+	extents := p.gathered.extents
+	if len(extents) == 0 {
+		return nil
+	}
+	buf := make([]byte, p.gathered.bytes)
+	p.gathered = gathered{extents: extents[:0]}
+	ranges := make([]copies.Range, 0, len(extents))
+	for i := range extents {
+		e := &extents[i]
+		dst := buf[:e.Length]
+		if buf = buf[e.Length:]; e.Data == nil {
+			ranges = append(ranges, copies.Range{Chunk: ChunkOf(e), Offset: e.ChunkOffset, Dst: dst})
+		}
+		copy(dst, e.Data)
+		e.Data = dst
+	}
+	if err := p.r.pin.Err(); err != nil {
+		return err
+	}
+	if failed, err := p.r.store.Copies.ReadRanges(p.ctx, ranges); err != nil {
+		return chunkError(ranges[failed].Chunk.ID, err)
+	}
+	for i := range extents {
+		e := &extents[i]
+		if err := p.r.decrypt(e, 0, e.Data); err != nil {
+			return err
+		}
+		if err := p.advance(e.Offset, e.End()); err != nil {
+			return err
+		}
+		if err := p.sendBytes(e.Data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
