@@ -59,11 +59,11 @@ func threeServed(t *testing.T) []*served {
 // threeServedWith is threeServed with another lease period.
 func threeServedWith(t *testing.T, lease time.Duration) []*served {
 	t.Helper()
-	return servedCluster(t, 3, lease)
+	return servedCluster(t, 3, lease, 256<<10)
 }
 
-// servedCluster is threeServedWith for three or more nodes.
-func servedCluster(t *testing.T, nodes int, lease time.Duration) []*served {
+// servedCluster is threeServedWith for three or more nodes and any chunk size.
+func servedCluster(t *testing.T, nodes int, lease time.Duration, chunkSize int64) []*served {
 	t.Helper()
 	var list []*served
 	founder := ""
@@ -73,7 +73,7 @@ func servedCluster(t *testing.T, nodes int, lease time.Duration) []*served {
 		peer, err := harness.FreeAddress()
 		check(t, err)
 		cfg := replication.Config{NodeID: fmt.Sprintf("n%d", i+1), API: api.Addr().String(), Peer: peer, LeasePeriod: lease,
-			MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 256 << 10, BufferMemory: 32 << 20}
+			MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: chunkSize, BufferMemory: 32 << 20}
 		if i == 0 {
 			founder = cfg.Peer
 		} else {

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,6 +19,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// spreadChunk is a chunk size whose reads count as large.
+const spreadChunk = 512 << 10
 
 // spreadCluster has more nodes than copies, and the bucket "box".
 type spreadCluster struct {
@@ -52,7 +56,7 @@ func (c *spreadCluster) put(t *testing.T, key string, size int) (object.InodeID,
 
 func TestReadsWithMoreNodesThanCopies(t *testing.T) {
 	t.Parallel()
-	c := &spreadCluster{nodes: servedCluster(t, 4, failoverLease)}
+	c := &spreadCluster{nodes: servedCluster(t, 4, failoverLease, spreadChunk)}
 	check(t, harness.Poll(t.Context(), settleTime, func() error {
 		v, err := c.nodes[0].node.View(t.Context())
 		if err == nil && !v.Progress.Done() {
@@ -73,6 +77,40 @@ func TestReadsWithMoreNodesThanCopies(t *testing.T) {
 	_, err := c.client(t, c.endpoints[0]).CreateBucket(t.Context(), "box", "")
 	check(t, err)
 	t.Run("fragments share requests", c.testFragments)
+	t.Run("large reads go to their chunks", c.testChunkHints)
+}
+
+// testChunkHints reads a file over REST and in the compact encoding.
+func (c *spreadCluster) testChunkHints(t *testing.T) {
+	ino, want := c.put(t, "large", 12*spreadChunk)
+	relayed := func(client *api.Client) int64 {
+		before, got := c.remoteReads(), make([]byte, spreadChunk)
+		for off := 0; off < len(want); off += spreadChunk {
+			_, err := client.ReadRange(t.Context(), ino, int64(off), got, 0)
+			if check(t, err); !bytes.Equal(got, want[off:off+spreadChunk]) {
+				t.Fatalf("the bytes at %d are wrong", off)
+			}
+		}
+		return c.remoteReads() - before
+	}
+	// The clients begin at a node that lacks some chunk.
+	first := slices.IndexFunc(c.endpoints, func(endpoint string) bool { return relayed(c.client(t, endpoint)) > 0 })
+	if first < 0 {
+		t.Fatal("every node has every chunk")
+	}
+	var direct []string
+	for _, n := range c.nodes {
+		direct = append(direct, n.proxy.Addr())
+	}
+	for _, endpoints := range [][]string{c.endpoints, direct} {
+		client := c.client(t, slices.Concat(endpoints[first:], endpoints[:first])...)
+		check(t, harness.Poll(t.Context(), settleTime, func() error {
+			if n := relayed(client); n > 0 {
+				return fmt.Errorf("%d reads were relayed", n)
+			}
+			return nil
+		}))
+	}
 }
 
 // testFragments reads a file like a database's, through every node: each chunk is missing on one.

@@ -71,6 +71,8 @@ type (
 	Reservation    = quota.Reservation
 
 	Reader = content.Reader
+	// RemoteRun is a part of a file that only other nodes store.
+	RemoteRun = content.RemoteRun
 
 	Rewriting = buckets.Rewriting
 

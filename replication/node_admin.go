@@ -23,6 +23,9 @@ func (n *Node) ChunkStatus() ChunkStatus {
 	return n.repair.Status()
 }
 
+// NodeID returns this node's ID.
+func (n *Node) NodeID() string { return n.cluster.NodeID }
+
 // RemoteReads returns how many requests for ranges of chunks this node has sent to others.
 func (n *Node) RemoteReads() int64 {
 	return n.copies.Stats().RemoteReads

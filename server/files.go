@@ -237,6 +237,7 @@ func (s fileAPI) readContent(c *gin.Context) error {
 			return object.Errorf(object.KindPrecondition, "the content has version %d, not %d", got, want)
 		}
 	}
+	hintChunks(c, r, from)
 	return s.serve(c, r)
 }
 

@@ -21,7 +21,9 @@ info:
     Bucketdb-Path to have it refused (400) if a proxy rewrites the path.
 
     Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header
-    Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P.
+    Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P. Bucketdb-Node is its tag.
+    With `Prefer: bucketdb-chunks`, a node that must relay a range of an inode's content sends Bucketdb-Chunks: FROM-TO=TAG.TAG,... in
+    hexadecimal, the parts of that aligned 64 MiB of the file that it lacks, and the nodes that store them.
 
     A server that requires credentials accepts HTTP Basic (access key and secret), bearer tokens (`bucketdb token`) and AWS Signature V4 for
     the service bucketdb (not s3, which is for the S3 gateway), in a header or the query. It returns 401 without credentials, and 403

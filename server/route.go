@@ -20,6 +20,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -190,6 +191,7 @@ func (s *Server) wrap(m *routeMetrics, t traffic, h handler) gin.HandlerFunc {
 			header[api.HeaderCluster] = s.clusterID
 			if slices.Contains(c.Request.Header["Prefer"], api.PreferLeads) {
 				header[api.HeaderLeads] = []string{api.FormatLeads(s.clusterAdmin.LedPartitions())}
+				header[chunkhint.HeaderNode] = s.nodeTag
 			}
 		}
 		var span tracing.Span

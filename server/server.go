@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
+	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -108,7 +109,7 @@ type Server struct {
 	backend                     // not to be used before attached
 	node      *replication.Node // likewise; only for Door.Node
 	authority *auth.Authority   // likewise
-	// attached: node, authority and clusterID are there.
+	// attached: node, authority, clusterID and nodeTag are there.
 	attached atomic.Bool
 	opts     Options
 	log      *slog.Logger
@@ -120,6 +121,8 @@ type Server struct {
 	names    map[string]bool // host names that clients may use
 	// clusterID is the value of the header that names the cluster.
 	clusterID []string
+	// nodeTag is the value of the header by which chunk hints name this node.
+	nodeTag []string
 
 	contract   []byte                 // the OpenAPI document
 	parameters map[string][]parameter // of queries, by operation
@@ -188,6 +191,7 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 func (s *Server) Attach(node *replication.Node) {
 	s.backend = newBackend(node)
 	s.node, s.authority, s.clusterID = node, auth.New(node), []string{node.ClusterID()}
+	s.nodeTag = []string{chunkhint.Tag(node.NodeID())}
 	s.attached.Store(true)
 }
 

@@ -116,9 +116,10 @@ var floors = map[string]int{
 	"server":             90,
 	"server/s3":          100,
 
-	"server/internal/cborpage": 0,
-	"server/internal/snapview": 80,
-	"server/internal/readwire": 20,
+	"server/internal/cborpage":  0,
+	"server/internal/snapview":  80,
+	"server/internal/readwire":  20,
+	"server/internal/chunkhint": 0,
 
 	"docs":         20,
 	"backup":       70,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -59,6 +60,19 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 		}
 	}
 	return n, object.Errorf(object.KindUnavailable, "the chunk's placement changed %d times during the read: try again", maxMaps)
+}
+
+// Elsewhere returns the nodes that should have a whole copy of a chunk, in the order in which they
+// would be asked. It returns nil if this node is one of them, or if the chunk is stored as shards.
+func (s *Store) Elsewhere(c Chunk) (nodes []string) {
+	p, err := s.locate(c.ID, c.Scheme)
+	if err != nil || c.Scheme.Coded() || slices.ContainsFunc(p.spots, func(sp spot) bool { return sp.node == s.o.Self }) {
+		return nil
+	}
+	for _, sp := range s.order(p.spots) {
+		nodes = append(nodes, sp.node)
+	}
+	return nodes
 }
 
 // readAlone reads from this node's store, the only one that has the chunk.

@@ -53,7 +53,8 @@ type ClientOptions struct {
 	Logger *slog.Logger
 	// UserAgent is sent with each request.
 	UserAgent string
-	// NoLeaderHints sends every request to the current endpoint, even if another leads its partition.
+	// NoLeaderHints sends every request to the current endpoint, even if another leads its partition
+	// or stores its chunk.
 	NoLeaderHints bool
 
 	Retries        int           // attempts after the first; 0: DefaultRetries for each node, negative: none
@@ -151,8 +152,9 @@ func newTransport(o ClientOptions) *http.Transport {
 // answers, and goes on with the next when it does not. A node that did not answer is
 // left alone for a while, a second at first. It is safe for concurrent use.
 //
-// A small request about a file or directory goes first to the endpoint that leads its partition, if
-// that is known; see ClientOptions.NoLeaderHints. The client contacts only the given endpoints.
+// A small request about a file or directory goes first to the endpoint that leads its partition, and
+// a large ReadRange to one that stores its chunk, if those are known; see
+// ClientOptions.NoLeaderHints. The client contacts only the given endpoints.
 //
 // Every mutation carries a token, and only an attempt that may not have
 // happened, or whose token makes a second one harmless, is repeated: connection
@@ -255,11 +257,11 @@ type call struct {
 
 	// A call is best served by the leader of target's partition or, with byKey, of its key's
 	// directory. With neither it goes to the current endpoint.
-	target    object.InodeID
-	byKey     bool
-	affinity  time.Duration // for which later mutations follow no hint
-	wantsHint bool          // it asks for HeaderLeads
-	hinted    bool          // this attempt follows a hint
+	target   object.InodeID
+	byKey    bool
+	affinity time.Duration // for which later mutations follow no hint
+	prefer   string        // the hint that it asks for, if any
+	hinted   bool          // this attempt follows a hint
 
 	node int // that answered, once do has returned
 
@@ -302,8 +304,8 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 			req.Header.Set("Expect", "100-continue")
 		}
 	}
-	if k.wantsHint {
-		req.Header.Set("Prefer", PreferLeads)
+	if k.prefer != "" {
+		req.Header.Set("Prefer", k.prefer)
 	}
 	setHolder(ctx, req.Header)
 	k.tellWays(ctx, req.Header.Add)

@@ -12,6 +12,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -31,8 +32,8 @@ const (
 	// hintTimeout bounds the wait for a hinted endpoint's response. The other nodes take about as
 	// long to replace a leader that hangs.
 	hintTimeout = 3 * time.Second
-	// maxHinted is the largest body or range, in bytes, that follows a hint. Beyond it the saved call
-	// is negligible, and the current endpoint may be nearer.
+	// maxHinted is the largest body or range, in bytes, that follows a leader hint. Beyond it the
+	// saved call is negligible, and the current endpoint may be nearer.
 	maxHinted = 256 << 10
 	// maxHintedDirs bounds the directories whose partitions a client remembers.
 	maxHintedDirs = 4096
@@ -81,6 +82,7 @@ type leaders struct {
 	timeout time.Duration    // hintTimeout
 	seed    maphash.Seed
 	dirs    *lru.Cache[uint64, object.PartitionID] // by dirHash; a collision is only a wrong hint
+	chunks  *lru.Cache[fileWindow, chunkHint]
 
 	mu            sync.Mutex // guards the fields below
 	hints         []hint     // by endpoint
@@ -91,6 +93,7 @@ type leaders struct {
 // hint is what one endpoint last reported.
 type hint struct {
 	leads    partitionSet
+	tag      string // by which chunk hints name it
 	received time.Time
 	failures int                // since a hinted call last succeeded there
 	probeAt  time.Time          // after a failure, it is not asked before this
@@ -98,8 +101,9 @@ type hint struct {
 }
 
 func newLeaders(endpoints int) *leaders {
-	dirs, _ := lru.New[uint64, object.PartitionID](maxHintedDirs) // the size is valid
-	return &leaders{now: time.Now, timeout: hintTimeout, seed: maphash.MakeSeed(), dirs: dirs, hints: make([]hint, endpoints)}
+	dirs, _ := lru.New[uint64, object.PartitionID](maxHintedDirs) // the sizes are valid
+	chunks, _ := lru.New[fileWindow, chunkHint](maxHintedWindows)
+	return &leaders{now: time.Now, timeout: hintTimeout, seed: maphash.MakeSeed(), dirs: dirs, chunks: chunks, hints: make([]hint, endpoints)}
 }
 
 // dirHash identifies the directory of a key.
@@ -119,9 +123,9 @@ func (l *leaders) noteObject(bucket, key string, ino object.InodeID) {
 	}
 }
 
-// route returns the endpoint that most recently claimed a call's partition, or -1. refresh tells
-// the call to ask for hints.
-func (l *leaders) route(k *call) (endpoint int, refresh bool) {
+// route returns the endpoint that most recently claimed a call's partition, or that stores the
+// chunk of a large read, or -1. prefer is the hint that the call is to ask for, if any.
+func (l *leaders) route(k *call) (endpoint int, prefer string) {
 	partition, known := k.target.Partition(), true
 	if k.byKey {
 		partition, known = l.dirs.Get(l.dirHash(k.bucket, k.key))
@@ -129,11 +133,17 @@ func (l *leaders) route(k *call) (endpoint int, refresh bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	if refresh = !now.Before(l.refreshAt); refresh {
-		l.refreshAt = now.Add(hintRefresh)
+	if !now.Before(l.refreshAt) {
+		prefer, l.refreshAt = PreferLeads, now.Add(hintRefresh)
+	}
+	if k.isLargeRead() {
+		if endpoint, known = l.storedAt(k, now); !known && prefer == "" {
+			prefer = chunkhint.Prefer
+		}
+		return endpoint, prefer
 	}
 	if !known || k.mutation && now.Before(l.affinityUntil) {
-		return -1, refresh
+		return -1, prefer
 	}
 	endpoint, newest := -1, now.Add(-hintTTL)
 	for i := range l.hints {
@@ -141,7 +151,7 @@ func (l *leaders) route(k *call) (endpoint int, refresh bool) {
 			endpoint, newest = i, h.received
 		}
 	}
-	return endpoint, refresh
+	return endpoint, prefer
 }
 
 // noteAffinity keeps mutations at the current endpoint for a while, if k calls for that.
@@ -166,6 +176,9 @@ func (l *leaders) learn(endpoint int, resp *http.Response) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hints[endpoint].leads, l.hints[endpoint].received = leads, l.now()
+	if tag := resp.Header.Get(chunkhint.HeaderNode); tag != "" { // compact responses lack it
+		l.hints[endpoint].tag = tag
+	}
 	return leads != nil
 }
 
@@ -232,10 +245,10 @@ func (l *leaders) cancelProbes() {
 // hintedEndpoint returns the endpoint to try before the current one, if there is one.
 func (c *Client) hintedEndpoint(k *call, p *payload) (endpoint int, ok bool) {
 	repeatable := p.rewind != nil && p.size >= 0 && p.size <= maxHinted
-	if c.leaders == nil || k.target == 0 && !k.byKey || k.slow || !repeatable {
+	if c.leaders == nil || k.target == 0 && !k.byKey && !k.isLargeRead() || k.slow || !repeatable {
 		return 0, false
 	}
-	endpoint, k.wantsHint = c.leaders.route(k)
+	endpoint, k.prefer = c.leaders.route(k)
 	return endpoint, endpoint >= 0 && c.nodes.isAlternative(endpoint)
 }
 
@@ -250,10 +263,13 @@ func (c *Client) noteHints(k *call, endpoint int, resp *http.Response, err error
 			c.leaders.noteObject(k.bucket, k.key, id)
 		}
 	}
+	if k.prefer == chunkhint.Prefer {
+		c.leaders.learnChunks(k, resp)
+	}
 	// Only a cluster that gives hints is probed for more.
-	if k.wantsHint && c.leaders.learn(endpoint, resp) && !k.anyState {
+	if k.prefer == PreferLeads && c.leaders.learn(endpoint, resp) && !k.anyState {
 		c.leaders.probeOthers(endpoint, func(ctx context.Context, other int) error {
-			return c.ask(ctx, other, &call{path: "/healthz", wantsHint: true})
+			return c.ask(ctx, other, &call{path: "/healthz", prefer: PreferLeads})
 		})
 	}
 }

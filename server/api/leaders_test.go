@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -24,6 +25,7 @@ type hintedCluster struct {
 
 	mu       sync.Mutex // guards the fields below
 	leads    [3][]object.PartitionID
+	chunks   []chunkhint.Run     // of every window
 	old      bool                // the nodes give no hints
 	fault    [3]http.HandlerFunc // replaces a node
 	probes   [3]int
@@ -65,6 +67,9 @@ func (h *hintedCluster) serve(node int, w http.ResponseWriter, r *http.Request) 
 	}
 	if r.Header.Get("Prefer") == PreferLeads && !h.old {
 		w.Header().Set(HeaderLeads, FormatLeads(h.leads[node]))
+	}
+	if w.Header().Set(chunkhint.HeaderNode, fmt.Sprint("n", node)); r.Header.Get("Prefer") == chunkhint.Prefer && h.chunks != nil {
+		w.Header().Set(chunkhint.Header, chunkhint.Format(h.chunks))
 	}
 	fault := h.fault[node]
 	h.mu.Unlock()
@@ -190,6 +195,40 @@ func TestSomeCallsIgnoreLeaderHints(t *testing.T) {
 
 	h.expect("a change of settings", func() error { _, err := h.SetQuota(ctx, "b", Quota{}); return err }, 0)
 	h.expect("a write under the new settings", h.write(strings.NewReader("x")), 0)
+}
+
+func TestLargeReadsFollowChunkHints(t *testing.T) {
+	t.Parallel()
+	const mib = 1 << 20
+	h := newHintedCluster(t, ClientOptions{})
+	read := func(off, n int64) func() error {
+		return func() error { _, err := h.ReadRange(t.Context(), inodeIn(1), off, make([]byte, n), 0); return err }
+	}
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(make([]byte, 8*mib)))
+	}
+	h.refresh(0)
+	h.change(func() {
+		h.fault = [3]http.HandlerFunc{serve, serve, serve}
+		h.chunks = []chunkhint.Run{{From: 0, To: mib, Tags: []string{"unnamed", "n2", "n1"}}, {From: 2 * mib, To: 3 * mib, Tags: []string{"unnamed"}}}
+	})
+	h.expect("the first read", read(0, mib), 0)
+	h.expect("the second", read(0, mib), 2)
+	h.expect("a read that is mostly there", read(mib/4, mib), 2)
+	h.expect("a read that is mostly elsewhere", read(mib/4, 2*mib), 0)
+	h.expect("a small read", read(0, maxHinted), 0)
+	h.expect("a chunk of the current endpoint", read(mib, mib), 0)
+	h.expect("a chunk at no named endpoint", read(2*mib, mib), 0)
+
+	h.change(func() { h.fault[2] = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) } })
+	h.opts.quick.CloseIdleConnections() // a kept connection would be tried twice
+	h.expect("a read at a dead node", read(0, mib), 2, 0)
+	h.expect("the next", read(0, mib), 1)
+
+	h.change(func() { h.fault, h.chunks = [3]http.HandlerFunc{}, nil })
+	h.refresh(chunkHintTTL)
+	h.change(func() { h.fault[0] = serve })
+	h.expect("a read after the hint expired", read(0, mib), 0)
 }
 
 func hang(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }

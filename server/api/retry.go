@@ -131,10 +131,15 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	if k.slow && c.opts.patient && len(c.nodes.urls) > 1 {
 		defer c.watchNode(ctx, node, cancelFor)()
 	}
+	var silent *time.Timer
 	if k.hinted {
-		defer time.AfterFunc(c.leaders.timeout, func() { cancelFor(errSilent) }).Stop()
+		silent = time.AfterFunc(c.leaders.timeout, func() { cancelFor(errSilent) })
+		defer silent.Stop()
 	}
 	resp, err := c.roundTrip(req, k, p)
+	if silent != nil && k.isLargeRead() {
+		silent.Stop() // its body may take long, as long as it moves
+	}
 	if err != nil {
 		if why := context.Cause(ctx); errors.Is(why, errSilent) {
 			err = why // and not that somebody canceled

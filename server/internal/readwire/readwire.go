@@ -36,7 +36,7 @@ const (
 // The headers that messages can have. Their order is a part of the protocol.
 var (
 	requestHeaders  = []string{"Authorization", "Bucketdb-Cluster", "Bucketdb-Way", "Bucketdb-Holder", "Prefer", "Traceparent", "Tracestate"}
-	responseHeaders = []string{"Bucketdb-Cluster", "Bucketdb-Error", "Bucketdb-Leads", "Content-Range", "X-Request-Id"}
+	responseHeaders = []string{"Bucketdb-Cluster", "Bucketdb-Error", "Bucketdb-Leads", "Content-Range", "X-Request-Id", "Bucketdb-Chunks"}
 )
 
 // Request asks for a range of a file. Version 0 accepts any version.
