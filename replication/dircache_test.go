@@ -2,12 +2,16 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -24,7 +28,20 @@ func sizeAt(t *testing.T, n *Node, key string) (size int64) {
 	return size
 }
 
-func TestReadByKeyInvolvesOnlyItsPartition(t *testing.T) {
+// isUnconfirmed reports whether a change of a key in "box" would begin without reading its path.
+func isUnconfirmed(t *testing.T, n *Node, key string) (unconfirmed bool) {
+	t.Helper()
+	eventually(t, "a location", func() error {
+		_, err := n.objects.Paths.ChangeAt(t.Context(), "box", key, func(p *paths.Location) (*namespace.Result, error) {
+			unconfirmed = p.Unconfirmed
+			return nil, nil
+		})
+		return err
+	})
+	return unconfirmed
+}
+
+func TestRequestsByKeyInvolveOnlyTheirPartition(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
@@ -55,24 +72,59 @@ func TestReadByKeyInvolvesOnlyItsPartition(t *testing.T) {
 	expect("two"+below, 2)
 
 	// Leaders move and background work makes calls, so any one quiet attempt counts.
-	eventually(t, "a read without a call", func() error {
-		o, err := nodes[0].Stat(t.Context(), "box", "one"+below)
-		if err != nil {
+	withoutCall := func(what, neighbor string, do func(ctx context.Context, n *Node) error) {
+		t.Helper()
+		eventually(t, what+" without a call", func() error {
+			o, err := nodes[0].Stat(t.Context(), "box", neighbor)
+			if err != nil {
+				return err
+			}
+			at := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
+			n := nodes[at]
+			if !n.Leads(o.Inode.ID) {
+				_, err := n.TransferLeadership(t.Context(), o.Inode.ID.Partition(), n.cfg.NodeID, time.Minute)
+				return fmt.Errorf("%s does not lead the file's partition: %v", n.cfg.NodeID, err)
+			}
+			err = do(t.Context(), n) // fills the caches
+			before := n.coord.Access.Calls()
+			err = errors.Join(err, do(t.Context(), n))
+			if calls := n.coord.Access.Calls() - before; err == nil && (calls > 0 || n.Leads(object.RootInode)) {
+				err = fmt.Errorf("%s made %d calls", n.cfg.NodeID, calls)
+			}
 			return err
-		}
-		at := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
-		n := nodes[at]
-		if !n.Leads(o.Inode.ID) {
-			_, err := n.TransferLeadership(t.Context(), o.Inode.ID.Partition(), n.cfg.NodeID, time.Minute)
-			return fmt.Errorf("%s does not lead the file's partition: %v", n.cfg.NodeID, err)
-		}
-		before := n.coord.Access.Calls()
-		_, err = n.Stat(t.Context(), "box", "one"+below)
-		if calls := n.coord.Access.Calls() - before; err == nil && (calls > 0 || n.Leads(object.RootInode)) {
-			err = fmt.Errorf("%s made %d calls", n.cfg.NodeID, calls)
-		}
+		})
+	}
+	withoutCall("a read", "one"+below, func(ctx context.Context, n *Node) error {
+		_, err := n.Stat(ctx, "box", "one"+below)
 		return err
 	})
+	withoutCall("a missing key", "one"+below, func(ctx context.Context, n *Node) error {
+		if _, err := n.Stat(ctx, "box", "one"+below+"-missing"); !object.IsKind(err, object.KindNotFound) {
+			return fmt.Errorf("the error is %v", err)
+		}
+		return nil
+	})
+	withoutCall("a put and a delete", "one"+below, func(ctx context.Context, n *Node) error {
+		_, err := n.Put(ctx, "box", "one"+below+"-new", strings.NewReader("x"), PutOptions{Size: 1})
+		return errors.Join(err, n.Delete(ctx, "box", "one"+below+"-new", Conditions{}))
+	})
+	must(t, putAgain(t, nodes[0], "box", "top", nil))
+	withoutCall("a listing", "top", func(ctx context.Context, n *Node) error {
+		_, err := n.List(ctx, "box", ListOptions{After: "top", Prefix: "top"})
+		return err
+	})
+
+	// putEverywhere changes a key through each node, which leaves its directory in their caches.
+	putEverywhere := func(key string, size int64) {
+		t.Helper()
+		for _, n := range nodes {
+			must(t, putAgain(t, n, "box", key, make([]byte, size)))
+			expect(key, size)
+		}
+	}
+	putEverywhere("one"+below, 1)
+	must(t, putAgain(t, nodes[0], "box", "two"+below+"-only", nil))
+	expect("one"+below+"-only", -1)
 
 	// The cached directories keep their files, but get other paths.
 	change(func(ctx context.Context) error {
@@ -80,14 +132,64 @@ func TestReadByKeyInvolvesOnlyItsPartition(t *testing.T) {
 	})
 	expect("one"+below, 2)
 	expect("two"+below, 1)
+	expect("one"+below+"-only", 0)
+	change(func(ctx context.Context) error { return nodes[0].Delete(ctx, "box", "one"+below+"-only", Conditions{}) })
 	change(func(ctx context.Context) error {
 		return nodes[2].RenameObject(ctx, "box", "one/b/", "box", "three/b/", RenameFlags{})
 	})
 	expect("one"+below, -1)
 	expect("three"+below, 2)
+	putEverywhere("three"+below, 2)
 
 	// The path gets new directories, without a rename.
 	change(func(ctx context.Context) error { return nodes[0].Delete(ctx, "box", "three"+below, Conditions{}) })
 	must(t, putAgain(t, nodes[0], "box", "three"+below, make([]byte, 3)))
 	expect("three"+below, 3)
+	putEverywhere("three"+below, 4)
+
+	// An error that no partition has confirmed may be about another directory.
+	eventually(t, "an unconfirmed location", func() error {
+		var seen []bool
+		_, _ = nodes[0].objects.Paths.ChangeAt(t.Context(), "box", "top", func(p *paths.Location) (*namespace.Result, error) {
+			seen = append(seen, p.Unconfirmed)
+			return nil, types.ErrNoObject()
+		})
+		if !slices.Equal(seen, []bool{true, false}) {
+			return fmt.Errorf("the locations were unconfirmed: %v", seen)
+		}
+		return nil
+	})
+
+	// The name gets a new bucket.
+	for round := range 2 {
+		change(func(ctx context.Context) error { _, err := nodes[0].CreateBucket(ctx, "again", "me"); return err })
+		must(t, putAgain(t, nodes[round], "again", "key", nil))
+		for _, n := range nodes {
+			must(t, putAgain(t, n, "again", "key", nil))
+			eventually(t, "a listing", func() error {
+				page, err := n.List(t.Context(), "again", ListOptions{})
+				if err == nil && len(page.Objects) != 1 {
+					t.Fatalf("%s lists %d objects", n.cfg.NodeID, len(page.Objects))
+				}
+				return err
+			})
+		}
+		change(func(ctx context.Context) error { return nodes[1].Delete(ctx, "again", "key", Conditions{}) })
+		change(func(ctx context.Context) error { return nodes[2].DeleteBucket(ctx, "again") })
+	}
+
+	// A silent node may be one that relies on its last read of the settings.
+	gone := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
+	must(t, nodes[gone].Close())
+	n := nodes[(gone+1)%len(nodes)]
+	eventually(t, "an unconfirmed location", func() error {
+		if !isUnconfirmed(t, n, "top") {
+			return errors.New("the path was read")
+		}
+		return nil
+	})
+	must(t, n.buckets.Peers.AwaitSettings(t.Context()))
+	if isUnconfirmed(t, n, "top") {
+		t.Error("a read of the settings outlived the wait for a silent node")
+	}
 }

@@ -153,6 +153,15 @@ func (v *View) dirRecord(dir object.InodeID) (b []byte, ok bool, err error) {
 	return b, ok, err
 }
 
+// TakesEntries reports whether a directory is known to exist, and no transaction is removing it.
+func (v *View) TakesEntries(dir object.InodeID) bool {
+	var r struct {
+		Dead *TxRef `cbor:"2,keyasint"`
+	}
+	b, ok, err := v.dirRecord(dir)
+	return err == nil && ok && codec.dec.Unmarshal(b, &r) == nil && r.Dead == nil
+}
+
 func (v *View) dirThere(dir object.InodeID) error {
 	_, ok, err := v.dirRecord(dir)
 	if err == nil && !ok {

@@ -253,7 +253,8 @@ func (o ListOptions) query() url.Values {
 
 // List returns one page of keys in byte order.
 func (c *Client) List(ctx context.Context, bucket string, o ListOptions) (page ObjectList, err error) {
-	k := &call{op: "list", bucket: bucket, method: "GET", path: "/buckets/" + EscapeKey(bucket) + "/objects", query: o.query()}
+	k := &call{op: "list", bucket: bucket, method: "GET", path: "/buckets/" + EscapeKey(bucket) + "/objects", query: o.query(),
+		byKey: !strings.Contains(o.Prefix, "/")} // with the objects in the bucket's root
 	return page, c.doJSON(ctx, k, &page)
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -132,10 +133,12 @@ const settingsWait = 20 * time.Second
 
 // AwaitSettings waits until every responding node has this node's bucket settings (see
 // SettingsDigest). A node that lags would overwrite objects without keeping versions, or store them
-// unencrypted. An unresponsive node adopts the map before it serves requests again.
+// unencrypted. An unresponsive node reads the control group before it changes an object, once its
+// types.SettingsLease has ended, so that is waited out.
 func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settingsWait)
 	defer cancel()
+	leasesEnd := time.Now().Add(types.SettingsLease * 5 / 4) // clocks differ in rate
 	for attempt := 0; ; attempt++ {
 		var others []string
 		for _, o := range tr.Cluster.State().Nodes {
@@ -143,11 +146,15 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 				others = append(others, string(o.ID))
 			}
 		}
-		behind := ""
+		behind, silent := "", false
 		for id, resp := range tr.query(ctx, others) {
 			if resp.Err == nil && resp.SettingsDigest != tr.Cluster.SettingsDigest() {
 				behind = id
 			}
+			silent = silent || resp.Err != nil
+		}
+		if behind == "" && silent {
+			return wait.Sleep(ctx, time.Until(leasesEnd))
 		}
 		if behind == "" {
 			return nil

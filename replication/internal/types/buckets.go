@@ -37,3 +37,7 @@ type Retention = control.Retention
 
 // Webhook is the receiver of a bucket's change events.
 type Webhook = control.Webhook
+
+// SettingsLease is how long after reading the control group a node may change objects without
+// reading it again. A change of a bucket's settings waits that out for nodes that do not respond.
+const SettingsLease = 500 * time.Millisecond

@@ -24,7 +24,7 @@ type Service struct {
 // The keys are those of one instant during the call; each object's attributes may be of another. A
 // page may be short even if more keys follow: check Next.
 func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions) (types.ListPage, error) {
-	b, err := svc.Paths.Bucket(ctx, bucket)
+	root, err := svc.Paths.RootByName(ctx, bucket)
 	if err != nil {
 		return types.ListPage{}, err
 	}
@@ -40,7 +40,7 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 			return err
 		}
 		l := &lister{svc: svc, ctx: ctx, bucket: bucket, o: o, from: from, snap: snap}
-		if err = l.walk(b.Root, "", nil, pageEnd{}); err == nil {
+		if err = l.walk(root, "", nil, pageEnd{}); err == nil {
 			snap.noteWalked(l.last, !l.full)
 			err = l.validate(firstAttempt)
 		}

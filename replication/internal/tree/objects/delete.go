@@ -17,17 +17,15 @@ func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key 
 		return object.WithOp(err, "delete", bucket, key)
 	}
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.Locate(ctx, bucket, key)
-		if err != nil {
-			return nil, err
-		}
-		if !p.Found() {
-			return nil, types.ErrNoObject()
-		}
-		if p.IsDir {
-			return svc.deleteDirKey(ctx, mut, &p, c)
-		}
-		return svc.deleteFile(ctx, mut, &p, types.LogConditions(c))
+		return svc.Paths.ChangeAt(ctx, bucket, key, func(p *paths.Location) (*namespace.Result, error) {
+			if !p.Found() {
+				return nil, types.ErrNoObject()
+			}
+			if p.IsDir {
+				return svc.deleteDirKey(ctx, mut, p, c)
+			}
+			return svc.deleteFile(ctx, mut, p, types.LogConditions(c))
+		})
 	})
 	return object.WithOp(err, "delete", bucket, key)
 }

@@ -123,20 +123,21 @@ func (svc *Service) commitObject(
 	ctx context.Context, mut coord.Mutation, bucket, key string, rc *content.Received, put namespace.Put,
 ) (*object.Inode, error) {
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.Locate(ctx, bucket, key)
-		if err != nil {
-			return nil, err
-		}
-		if !p.Found() {
-			if err := put.Cond.Check(nil); err != nil {
-				return nil, err
+		return svc.Paths.ChangeAt(ctx, bucket, key, func(p *paths.Location) (*namespace.Result, error) {
+			if p.Unconfirmed && p.Dir.Partition() != rc.Owner && (rc.Body.Staged || len(rc.Body.Extents) > 0) {
+				return nil, coord.ErrAgain // chunks can be handed to another partition only once
 			}
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, rc.Owner, func() (*namespace.Result, error) {
-			if err := svc.Content.Adopt(ctx, rc, p.Dir.Partition()); err != nil {
-				return nil, err
+			if !p.Found() {
+				if err := put.Cond.Check(nil); err != nil {
+					return nil, err
+				}
 			}
-			return svc.swap(ctx, mut, &p, PutAt(put, &p, rc.Body))
+			return svc.Dentries.WithParents(ctx, mut, p, rc.Owner, func() (*namespace.Result, error) {
+				if err := svc.Content.Adopt(ctx, rc, p.Dir.Partition()); err != nil {
+					return nil, err
+				}
+				return svc.swap(ctx, mut, p, PutAt(put, p, rc.Body))
+			})
 		})
 	})
 	svc.Content.FinishUpload(rc, r, err)

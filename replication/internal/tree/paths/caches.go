@@ -21,6 +21,10 @@ type caches struct {
 	// dirs maps the paths of directories to their inodes. Entries are verified on each use.
 	dirs    *lru.Cache[dirPath, cachedDir]
 	settled atomic.Uint64 // the last result of settledEpoch
+	// chains is dirs for changes, which the directory's partition verifies.
+	chains *lru.Cache[dirPath, cachedChain]
+	// settingsRead is when a read of the control group began that has succeeded, by pins.Clock.
+	settingsRead atomic.Int64
 }
 
 type chargedBucket struct {
@@ -35,6 +39,7 @@ func newCaches() *caches {
 		names:   types.NewCache[object.InodeID, string](4096),
 		charged: types.NewCache[object.InodeID, chargedBucket](4096),
 		dirs:    types.NewCache[dirPath, cachedDir](4096),
+		chains:  types.NewCache[dirPath, cachedChain](4096),
 	}
 	c.moveTimes.entries = types.NewCache[object.InodeID, inEpoch[int64]](1 << 16)
 	c.owners.entries = types.NewCache[object.InodeID, inEpoch[object.InodeID]](1 << 16)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -13,6 +14,9 @@ import (
 
 // dirPath is a directory of a bucket, as the common beginning of its keys.
 type dirPath struct{ bucket, prefix string }
+
+// clone returns a path that does not keep its key's memory.
+func (at dirPath) clone() dirPath { return dirPath{strings.Clone(at.bucket), strings.Clone(at.prefix)} }
 
 // cachedDir is what a dirPath resolved to under a settled epoch.
 type cachedDir struct {
@@ -57,11 +61,11 @@ func (res *Resolver) settledEpoch() uint64 {
 	return epoch
 }
 
-// cacheDir remembers the directory of a file that was found at p. settled is what settledEpoch
-// returned before p was resolved.
+// cacheDir remembers the directory of p, which exists. settled is what settledEpoch returned before
+// p was resolved.
 func (res *Resolver) cacheDir(bucket string, p *Location, moved int64, settled uint64) {
 	if at, _, ok := res.splitKey(bucket, p.Key); ok && p.Epoch == settled {
-		res.dirs.Add(dirPath{strings.Clone(at.bucket), strings.Clone(at.prefix)}, cachedDir{settled, p.Dir, moved})
+		res.dirs.Add(at.clone(), cachedDir{settled, p.Dir, moved})
 	}
 }
 
@@ -93,6 +97,66 @@ func (res *Resolver) findInCachedDir(ctx context.Context, bucket, key string, w 
 		return Found{}, false
 	}
 	return Found{Inode: f.Inode.ID, file: f, moved: cached.moved}, true
+}
+
+// missingInCachedDir reports whether a key certainly names no file, by its cached directory alone.
+func (res *Resolver) missingInCachedDir(ctx context.Context, bucket, key string) bool {
+	at, name, ok := res.splitKey(bucket, key)
+	if !ok {
+		return false
+	}
+	_, ok = res.confirmCachedDir(ctx, at, func(v *namespace.View, dir object.InodeID) bool {
+		if e, err := v.LookupOne(dir, name, false); err != nil || e != nil {
+			return false
+		}
+		claim, err := v.Claim(dir)
+		return err == nil && claim.Index == 0
+	})
+	return ok
+}
+
+// RootByName returns a bucket's root directory.
+func (res *Resolver) RootByName(ctx context.Context, bucket string) (object.InodeID, error) {
+	at := dirPath{bucket: bucket}
+	if root, ok := res.confirmCachedDir(ctx, at, func(*namespace.View, object.InodeID) bool { return true }); ok {
+		return root, nil
+	}
+	settled := res.settledEpoch()
+	b, err := res.Bucket(ctx, bucket)
+	if err == nil && settled != 0 {
+		res.dirs.Add(at.clone(), cachedDir{epoch: settled, dir: b.Root})
+	}
+	return b.Root, err
+}
+
+// confirmCachedDir returns a cached directory if, at one instant during the call, it was at its path
+// and holds was true.
+func (res *Resolver) confirmCachedDir(
+	ctx context.Context, at dirPath, holds func(*namespace.View, object.InodeID) bool,
+) (object.InodeID, bool) {
+	cached, ok := res.dirs.Get(at)
+	if !ok {
+		return 0, false
+	}
+	s := res.speculate()
+	if s == nil {
+		return 0, false
+	}
+	defer s.Close()
+	local := s.Machine(cached.dir.Partition())
+	check := func(object.PartitionID) bool {
+		v, err := local.Local()
+		if err != nil {
+			return false
+		}
+		defer v.Close()
+		if !holds(v, cached.dir) {
+			return false
+		}
+		epoch, err := v.Epoch()
+		return err == nil && epoch <= cached.epoch && v.TakesEntries(cached.dir)
+	}
+	return cached.dir, local != nil && check(0) && s.Confirm(ctx, check)
 }
 
 // epochAtMost reports whether a replica knows of no rename epoch above limit.

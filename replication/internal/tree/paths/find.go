@@ -38,6 +38,9 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 	if found, ok := res.findInCachedDir(ctx, bucket, key, w); ok {
 		return found, nil
 	}
+	if res.missingInCachedDir(ctx, bucket, key) {
+		return found, types.ErrNoObject()
+	}
 	settled := res.settledEpoch()
 	if found, ok := res.findSpeculatively(ctx, bucket, key, w, settled); ok {
 		return found, nil
@@ -45,6 +48,7 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 	var p Location
 	err = res.Coord.Retry(ctx, func() (err error) {
 		if p, err = res.Locate(ctx, bucket, key); err != nil {
+			p = Location{} // not to be cached
 			return err
 		}
 		found, err = res.findAt(ctx, &p, w)
@@ -61,6 +65,10 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 	})
 	if err == nil && w != WantName {
 		res.cacheDir(bucket, &p, found.moved, settled)
+	} else if object.IsKind(err, object.KindNotFound) && p.Found() && settled != 0 {
+		if moved, err := res.lastMove(ctx, &p); err == nil {
+			res.cacheDir(bucket, &p, moved, settled)
+		}
 	}
 	return found, err
 }

@@ -61,6 +61,8 @@ type Location struct {
 	IsDir   bool           // the key ended in "/"
 	// Ancestors links Dir to its parents, so that implicit directories can be removed once empty.
 	Ancestors *namespace.Cascade
+	// Unconfirmed means that the key may not have led to Dir at any time during the call; see ChangeAt.
+	Unconfirmed bool
 }
 
 // Found reports whether the directory that would hold the name exists.
