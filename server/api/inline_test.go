@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -40,7 +41,7 @@ func TestInlineConnections(t *testing.T) {
 			transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				conn, err := dial(ctx, network, addr)
 				if w, ok := conn.(*watchedConn); ok {
-					w.Conn = preempted{w.Conn.(*net.TCPConn), &gaveUp}
+					w.Conn = preempted{w.Conn.(rawConn), &gaveUp}
 				}
 				return conn, err
 			}
@@ -93,14 +94,19 @@ func TestInlineConnections(t *testing.T) {
 	}
 }
 
-// preempted is a connection whose writer loses his processor after each write, while now is set.
+type rawConn interface {
+	net.Conn
+	syscall.Conn
+}
+
+// preempted is a connection whose writer loses its processor after each write, while now is set.
 type preempted struct {
-	*net.TCPConn
+	rawConn
 	now *atomic.Bool
 }
 
 func (c preempted) Write(p []byte) (int, error) {
-	n, err := c.TCPConn.Write(p)
+	n, err := c.rawConn.Write(p)
 	if c.now.Load() {
 		time.Sleep(100 * time.Millisecond)
 	}
