@@ -28,19 +28,6 @@ func sizeAt(t *testing.T, n *Node, key string) (size int64) {
 	return size
 }
 
-// isUnconfirmed reports whether a change of a key in "box" would begin without reading its path.
-func isUnconfirmed(t *testing.T, n *Node, key string) (unconfirmed bool) {
-	t.Helper()
-	eventually(t, "a location", func() error {
-		_, err := n.objects.Paths.ChangeAt(t.Context(), "box", key, func(p *paths.Location) (*namespace.Result, error) {
-			unconfirmed = p.Unconfirmed
-			return nil, nil
-		})
-		return err
-	})
-	return unconfirmed
-}
-
 func TestRequestsByKeyInvolveOnlyTheirPartition(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
@@ -176,20 +163,5 @@ func TestRequestsByKeyInvolveOnlyTheirPartition(t *testing.T) {
 		}
 		change(func(ctx context.Context) error { return nodes[1].Delete(ctx, "again", "key", Conditions{}) })
 		change(func(ctx context.Context) error { return nodes[2].DeleteBucket(ctx, "again") })
-	}
-
-	// A silent node may be one that relies on its last read of the settings.
-	gone := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
-	must(t, nodes[gone].Close())
-	n := nodes[(gone+1)%len(nodes)]
-	eventually(t, "an unconfirmed location", func() error {
-		if !isUnconfirmed(t, n, "top") {
-			return errors.New("the path was read")
-		}
-		return nil
-	})
-	must(t, n.buckets.Peers.AwaitSettings(t.Context()))
-	if isUnconfirmed(t, n, "top") {
-		t.Error("a read of the settings outlived the wait for a silent node")
 	}
 }

@@ -52,10 +52,12 @@ func (m *Member) IsVersioned(i *object.Inode) bool {
 	return v != nil && v.Enabled()
 }
 
+// SettingsDigest returns the digest of the adopted state.
+func (m *Member) SettingsDigest() string { return SettingsDigest(m.State()) }
+
 // SettingsDigest hashes the versioning, encryption and webhook settings, for comparison between
-// nodes.
-func (m *Member) SettingsDigest() string {
-	s := m.State()
+// nodes. s may be nil.
+func SettingsDigest(s *control.State) string {
 	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) == 0 {
 		return ""
 	}

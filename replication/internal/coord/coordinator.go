@@ -61,6 +61,7 @@ type Coordinator struct {
 	unstages deferredUnstages
 	tokens   tokenPool
 	floor    floorRaiser
+	settings settingsLease
 }
 
 // Restager handles a change that would replace more extents than one entry may. If they are
@@ -89,6 +90,7 @@ type Hooks struct {
 func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
+	co.settings.renewing = make(chan struct{}, 1)
 	co.active.done = map[namespace.TxID]chan struct{}{}
 	for id := range co.PartitionIDs(object.Control) {
 		co.Partitions = append(co.Partitions, &Partition{

@@ -67,6 +67,9 @@ func (pol *Policy) ForObject(ctx context.Context, bucket string, e *types.Encryp
 	if e != nil {
 		return pol.forRequest(ctx, e)
 	}
+	if err := pol.Coord.ConfirmSettings(ctx); err != nil {
+		return nil, err
+	}
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
 		return nil, nil
 	}

@@ -133,8 +133,7 @@ const settingsWait = 20 * time.Second
 
 // AwaitSettings waits until every responding node has this node's bucket settings (see
 // SettingsDigest). A node that lags would overwrite objects without keeping versions, or store them
-// unencrypted. An unresponsive node reads the control group before it changes an object, once its
-// types.SettingsLease has ended, so that is waited out.
+// unencrypted. For an unresponsive node it waits out types.SettingsLease; see coord.ConfirmSettings.
 func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settingsWait)
 	defer cancel()

@@ -21,7 +21,7 @@ func (svc *Service) inPlace(
 	if at == nil {
 		return svc.Coord.Commit(ctx, mut, ino.Partition(), cmd)
 	}
-	p, err := svc.Paths.Locate(ctx, at.Bucket, at.Key)
+	p, err := svc.Paths.LocateForChange(ctx, at.Bucket, at.Key)
 	if err != nil {
 		return nil, err
 	}

@@ -54,7 +54,7 @@ func (svc *Service) DeleteVersion(ctx context.Context, mut coord.Mutation, bucke
 }
 
 func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (marker bool, err error) {
-	p, err := svc.Paths.Locate(ctx, bucket, key)
+	p, err := svc.Paths.LocateForChange(ctx, bucket, key)
 	if err != nil {
 		return false, err
 	}

@@ -56,7 +56,7 @@ func (svc *Service) completeUpload(
 	put := svc.Objects.NewPut(ctx, node, c, given)
 	mut.Event = notices.EventComplete
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.Locate(ctx, bucket, key)
+		p, err := svc.Paths.LocateForChange(ctx, bucket, key)
 		if err != nil {
 			return nil, err
 		}

@@ -109,7 +109,7 @@ func (svc *Service) copyObject(
 		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
 	}
 	res, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
+		p, err := svc.Paths.LocateForChange(ctx, newBucket, newKey)
 		if err != nil {
 			return nil, err
 		}
@@ -200,7 +200,7 @@ func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, 
 		if err != nil {
 			return nil, err
 		}
-		p, err := svc.Paths.Locate(ctx, newBucket, newKey)
+		p, err := svc.Paths.LocateForChange(ctx, newBucket, newKey)
 		if err != nil {
 			return nil, err
 		}

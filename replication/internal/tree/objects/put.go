@@ -198,7 +198,7 @@ func (svc *Service) putDirKey(
 ) (*object.Inode, error) {
 	c := types.LogConditions(o.Cond)
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.Locate(ctx, bucket, key)
+		p, err := svc.Paths.LocateForChange(ctx, bucket, key)
 		if err != nil {
 			return nil, err
 		}

@@ -23,8 +23,6 @@ type caches struct {
 	settled atomic.Uint64 // the last result of settledEpoch
 	// chains is dirs for changes, which the directory's partition verifies.
 	chains *lru.Cache[dirPath, cachedChain]
-	// settingsRead is when a read of the control group began that has succeeded, by pins.Clock.
-	settingsRead atomic.Int64
 }
 
 type chargedBucket struct {

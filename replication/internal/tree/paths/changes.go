@@ -5,12 +5,10 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -29,13 +27,15 @@ type cachedChain struct {
 func (res *Resolver) ChangeAt(
 	ctx context.Context, bucket, key string, change func(*Location) (*namespace.Result, error),
 ) (*namespace.Result, error) {
+	if err := res.Coord.ConfirmSettings(ctx); err != nil {
+		return nil, err
+	}
 	at, _, cacheable := res.splitKey(bucket, key)
 	var settled uint64
-	var began time.Duration
 	if cacheable {
-		settled, began = res.settledEpoch(), pins.Clock()()
+		settled = res.settledEpoch()
 	}
-	if p, ok := res.locateUnconfirmed(at, key, settled, began); ok {
+	if p, ok := res.locateUnconfirmed(at, key, settled); ok {
 		r, err := change(&p)
 		if err == nil || r != nil && !errors.Is(err, coord.ErrAgain) {
 			return r, err
@@ -51,10 +51,17 @@ func (res *Resolver) ChangeAt(
 		return nil, err
 	}
 	if p.Epoch == settled && p.Found() {
-		res.settingsRead.Store(int64(began))
 		res.cacheChain(at, &p)
 	}
 	return change(&p)
+}
+
+// LocateForChange is Locate for a caller that goes on to act on the bucket's settings.
+func (res *Resolver) LocateForChange(ctx context.Context, bucket, key string) (Location, error) {
+	if err := res.Coord.ConfirmSettings(ctx); err != nil {
+		return Location{}, err
+	}
+	return res.Locate(ctx, bucket, key)
 }
 
 func (res *Resolver) cacheChain(at dirPath, p *Location) {
@@ -69,8 +76,9 @@ func (res *Resolver) cacheChain(at dirPath, p *Location) {
 
 // locateUnconfirmed returns where a key was last resolved, unless that is likely to be outdated or
 // the change involves more than the key's directory.
-func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64, now time.Duration) (p Location, ok bool) {
-	if settled == 0 || now-time.Duration(res.settingsRead.Load()) >= types.SettingsLease {
+func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (p Location, ok bool) {
+	// An older node does not wait out the settings lease.
+	if settled == 0 || !res.Cluster.HasFloor(types.PageProtocol) {
 		return p, false
 	}
 	chain, ok := res.chains.Get(at)

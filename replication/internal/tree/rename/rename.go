@@ -107,7 +107,7 @@ func (svc *Service) renameKeys(
 	if from.IsDir && sub == nil || !from.IsDir && file == nil {
 		return nil, types.ErrNoObject()
 	}
-	to, err := svc.Paths.Locate(ctx, newBucket, newKey)
+	to, err := svc.Paths.LocateForChange(ctx, newBucket, newKey)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,92 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A node that was silent during a change of settings must not act on the old ones.
+func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodes(t)
+	_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
+	must(t, err)
+	at := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
+	stale, informed := nodes[at], nodes[(at+1)%3]
+	for _, key := range []string{"key", "source"} {
+		must(t, putAgain(t, stale, "box", key, []byte("first")))
+	}
+
+	stale.adopting.Lock()
+	catchUp := sync.OnceFunc(stale.adopting.Unlock)
+	defer catchUp()
+	enable := &control.SetVersioning{Bucket: boxRoot(t, informed), Enabled: true, Now: time.Now().UnixNano()}
+	eventually(t, "versioning", func() error {
+		return informed.coord.Administer(t.Context(), coord.Mutation{}, "test", &control.Command{SetVersioning: enable})
+	})
+	must(t, nodes[(at+2)%3].cluster.AwaitState(t.Context(), func(s *control.State) bool { return len(s.Versioned) > 0 }))
+	waitFor(t, "the lease to end", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		return stale.coord.ConfirmSettings(ctx) != nil
+	})
+
+	put := func(size int) func(context.Context) error {
+		return func(ctx context.Context) error {
+			_, err := stale.Put(ctx, "box", "key", bytes.NewReader(make([]byte, size)), PutOptions{Size: int64(size)})
+			return err
+		}
+	}
+	for name, change := range map[string]func(context.Context) error{
+		"small put": put(1),
+		"large put": put(object.MaxInline + 1),
+		"delete":    func(ctx context.Context) error { return stale.Delete(ctx, "box", "key", Conditions{}) },
+		"rename": func(ctx context.Context) error {
+			return stale.RenameObject(ctx, "box", "source", "box", "key", RenameFlags{})
+		},
+		"copy": func(ctx context.Context) error {
+			_, err := stale.Copy(ctx, "box", "source", "box", "key", CopyOptions{})
+			return err
+		},
+	} {
+		waitFor(t, "the refusal of a "+name, func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			err := change(ctx)
+			if err == nil {
+				t.Fatalf("a %s succeeded without the bucket's settings", name)
+			}
+			return strings.Contains(err.Error(), "cannot confirm the bucket settings")
+		})
+	}
+	if size := sizeAt(t, informed, "key"); size != int64(len("first")) {
+		t.Errorf("the object has %d bytes after changes that were refused", size)
+	}
+
+	catchUp()
+	must(t, putAgain(t, stale, "box", "key", []byte("second")))
+	if enabled, _ := stale.VersioningOf(enable.Bucket); !enabled {
+		t.Error("the node changed a key before it adopted the settings")
+	}
+}
+
+func TestChangeOfSettingsOutlastsTheLeaseOfASilentNode(t *testing.T) {
+	t.Parallel()
+	nodes := threeNodes(t)
+	must(t, nodes[2].Close())
+	began := time.Now()
+	must(t, nodes[0].buckets.Peers.AwaitSettings(t.Context()))
+	if took := time.Since(began); took < types.SettingsLease {
+		t.Errorf("the wait ended after %v, within the lease", took)
+	}
+}
