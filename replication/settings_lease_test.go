@@ -16,9 +16,10 @@ import (
 )
 
 // A node that was silent during a change of settings must not act on the old ones.
-func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
+func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
+	settled(t, nodes[0])
 	_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
 	must(t, err)
 	at := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
@@ -26,6 +27,14 @@ func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
 	for _, key := range []string{"key", "source"} {
 		must(t, putAgain(t, stale, "box", key, []byte("first")))
 	}
+	var file object.InodeID
+	eventually(t, "the file", func() error {
+		o, err := stale.Stat(t.Context(), "box", "key")
+		if err == nil {
+			file = o.Inode.ID
+		}
+		return err
+	})
 
 	stale.adopting.Lock()
 	catchUp := sync.OnceFunc(stale.adopting.Unlock)
@@ -34,7 +43,6 @@ func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
 	eventually(t, "versioning", func() error {
 		return informed.coord.Administer(t.Context(), coord.Mutation{}, "test", &control.Command{SetVersioning: enable})
 	})
-	must(t, nodes[(at+2)%3].cluster.AwaitState(t.Context(), func(s *control.State) bool { return len(s.Versioned) > 0 }))
 	waitFor(t, "the lease to end", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -51,6 +59,15 @@ func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
 		"small put": put(1),
 		"large put": put(object.MaxInline + 1),
 		"delete":    func(ctx context.Context) error { return stale.Delete(ctx, "box", "key", Conditions{}) },
+		"unlink":    func(ctx context.Context) error { return stale.Unlink(ctx, enable.Bucket, "key") },
+		"write": func(ctx context.Context) error {
+			_, _, err := stale.Write(ctx, file, 0, strings.NewReader("in place"), WriteOptions{Size: 8})
+			return err
+		},
+		"choice of a cipher": func(ctx context.Context) error {
+			_, err := stale.objects.Encryption.ForObject(ctx, "box", nil)
+			return err
+		},
 		"rename": func(ctx context.Context) error {
 			return stale.RenameObject(ctx, "box", "source", "box", "key", RenameFlags{})
 		},
@@ -83,6 +100,7 @@ func TestNodeWithStaleSettingsChangesNoKey(t *testing.T) {
 func TestChangeOfSettingsOutlastsTheLeaseOfASilentNode(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
+	waitFor(t, "a map of all nodes", func() bool { return len(nodes[0].cluster.State().Nodes) == len(nodes) })
 	must(t, nodes[2].Close())
 	began := time.Now()
 	must(t, nodes[0].buckets.Peers.AwaitSettings(t.Context()))

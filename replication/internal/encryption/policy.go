@@ -27,8 +27,11 @@ type Policy struct {
 }
 
 // ForInode returns the cipher for writes to a file or new files in a directory, or nil for none. It
-// reads nothing while the cluster does not use encryption.
+// reads no inode while the cluster does not use encryption.
 func (pol *Policy) ForInode(ctx context.Context, id object.InodeID) (*content.Cipher, error) {
+	if err := pol.Coord.ConfirmSettings(ctx); err != nil {
+		return nil, err
+	}
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
 		return nil, nil
 	}

@@ -38,6 +38,6 @@ type Retention = control.Retention
 // Webhook is the receiver of a bucket's change events.
 type Webhook = control.Webhook
 
-// SettingsLease is how long a node may change objects by key after it has confirmed its bucket
-// settings. A change of a bucket's settings waits that out for nodes that do not respond.
+// SettingsLease is how long a node may change objects after it has confirmed its bucket settings.
+// A change of a bucket's settings waits that out for nodes that do not respond.
 const SettingsLease = 500 * time.Millisecond

@@ -77,7 +77,7 @@ func (res *Resolver) cacheChain(at dirPath, p *Location) {
 // locateUnconfirmed returns where a key was last resolved, unless that is likely to be outdated or
 // the change involves more than the key's directory.
 func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (p Location, ok bool) {
-	// An older node does not wait out the settings lease.
+	// An older node does not wait out the settings lease, and counts on a read for each change.
 	if settled == 0 || !res.Cluster.HasFloor(types.PageProtocol) {
 		return p, false
 	}
