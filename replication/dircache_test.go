@@ -96,7 +96,27 @@ func TestRequestsByKeyInvolveOnlyTheirPartition(t *testing.T) {
 		return errors.Join(err, n.Delete(ctx, "box", "one"+below+"-new", Conditions{}))
 	})
 	must(t, putAgain(t, nodes[0], "box", "top", nil))
+	var later object.InodeID // a directory after the listing's prefix, in another partition
+	eventually(t, "a directory in another partition", func() error {
+		top, err := nodes[0].Stat(t.Context(), "box", "top")
+		if err != nil {
+			return err
+		}
+		dir, err := nodes[0].Put(t.Context(), "box", fmt.Sprintf("u%d/", later), strings.NewReader(""), PutOptions{})
+		if err != nil {
+			return err
+		}
+		if later = dir.Inode.ID; later.Partition() == top.Inode.ID.Partition() {
+			return errors.New("it is in its parent's")
+		}
+		return nil
+	})
 	withoutCall("a listing", "top", func(ctx context.Context, n *Node) error {
+		if n.Leads(later) {
+			other := nodes[(slices.Index(nodes, n)+1)%len(nodes)]
+			_, err := n.TransferLeadership(ctx, later.Partition(), other.cfg.NodeID, time.Minute)
+			return fmt.Errorf("%s leads the later directory: %v", n.cfg.NodeID, err)
+		}
 		_, err := n.List(ctx, "box", ListOptions{After: "top", Prefix: "top"})
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"maps"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,7 +18,7 @@ const dirPage = 512
 
 // liveEntries is a listing.DirReader for the buckets as they are.
 func (svc *Service) liveEntries(ctx context.Context, dir object.InodeID, from string, limit int) ([]object.DirEntry, error) {
-	_, list, _, err := svc.Paths.ReadEntries(ctx, nil, dir, from, limit, true, false)
+	_, list, _, err := svc.Paths.ReadEntries(ctx, nil, dir, paths.Names{From: from, Limit: limit}, true, false)
 	return list, err
 }
 

@@ -121,7 +121,7 @@ func (svc *Service) clearImplicit(ctx context.Context, name string) bool {
 }
 
 func (svc *Service) clearBelow(ctx context.Context, dir object.InodeID, chain *namespace.Cascade) error {
-	_, entries, _, err := svc.Paths.WithVersions().ReadEntries(ctx, nil, dir, "", types.MaxListLimit, true, false)
+	_, entries, _, err := svc.Paths.WithVersions().ReadEntries(ctx, nil, dir, paths.Names{Limit: types.MaxListLimit}, true, false)
 	if err != nil {
 		return err
 	}

@@ -200,7 +200,9 @@ func (l *lister) read(
 		l.svc.Coord.BetweenReads()
 	}
 	since := l.snap.tick()
-	at, entries, _, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, start, batch, true, false)
+	through, _ := StartIn(base, l.o.Prefix) // later names cannot match
+	names := paths.Names{From: start, Through: through, Limit: batch}
+	at, entries, _, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, names, true, false)
 	if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
 		if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
 			return nil, coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))

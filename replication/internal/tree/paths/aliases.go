@@ -83,7 +83,7 @@ func (res *Resolver) ResolveAlias(ctx context.Context, dir object.InodeID, alias
 // completeStem finds the name that begins with stem and has the given alias, or returns stem.
 func (res *Resolver) completeStem(ctx context.Context, dir object.InodeID, stem, alias string) (string, error) {
 	for from := stem; ; {
-		_, entries, stored, err := res.ReadEntries(ctx, nil, dir, from, types.DefaultListLimit, false, false)
+		_, entries, stored, err := res.ReadEntries(ctx, nil, dir, Names{From: from, Limit: types.DefaultListLimit}, false, false)
 		for _, e := range entries {
 			if !strings.HasPrefix(e.Name, stem) {
 				return stem, nil

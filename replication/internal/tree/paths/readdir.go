@@ -3,6 +3,7 @@ package paths
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -42,7 +43,7 @@ func (res *Resolver) ReadPage(
 	if cursor != "" {
 		from = cursor + "\x00"
 	}
-	_, entries, stored, err := res.ReadEntries(ctx, nil, dir, from, limit+1, plus, shadow)
+	_, entries, stored, err := res.ReadEntries(ctx, nil, dir, Names{From: from, Limit: limit + 1}, plus, shadow)
 	if err != nil {
 		return nil, "", err
 	}
@@ -56,16 +57,27 @@ func (res *Resolver) ReadPage(
 // FrozenViews are open views, by partition, in which a listing reads all its directories.
 type FrozenViews map[object.PartitionID]*namespace.View
 
-// ReadEntries returns the entries whose stored names are >= from, those names, and the directory's
+// Names selects a directory's first Limit stored names that are >= From. The selection ends early
+// after the names that begin with Through.
+type Names struct {
+	From, Through string
+	Limit         int
+}
+
+func (n Names) endsBefore(stored string) bool {
+	return stored > n.Through && !strings.HasPrefix(stored, n.Through)
+}
+
+// ReadEntries returns the entries with the selected names, their stored names, and the directory's
 // inode from the same view. It uses a frozen view if there is one. With plus, it fetches attributes
 // from other partitions; an entry whose inode was deleted has none.
 func (res *Resolver) ReadEntries(
-	ctx context.Context, frozen FrozenViews, dir object.InodeID, from string, limit int, plus, shadow bool,
+	ctx context.Context, frozen FrozenViews, dir object.InodeID, names Names, plus, shadow bool,
 ) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
 	claims := claimCheck{coord: res.Coord, dir: dir, recalled: res.ignoresClaims}
 	for attempt, reread := 0, 0; ; attempt++ {
 		var moving *namespace.TxRef
-		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, &claims, from, limit, plus, shadow)
+		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, &claims, names, plus, shadow)
 		if err == nil && claims.found {
 			if err = claims.recall(ctx); err == nil && frozen[dir.Partition()] == nil {
 				continue
@@ -97,9 +109,9 @@ func (res *Resolver) ReadEntries(
 const maxRereads = 5
 
 func (res *Resolver) readDirOnce(
-	ctx context.Context, frozen FrozenViews, claims *claimCheck, from string, limit int, plus, shadow bool,
+	ctx context.Context, frozen FrozenViews, claims *claimCheck, names Names, plus, shadow bool,
 ) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
-	dir := claims.dir
+	dir, from := claims.dir, names.From
 	if from <= VersionsDir+"/" && !res.seesVersions {
 		from = VersionsDir + "/\x00" // skip the hidden directory
 	}
@@ -114,8 +126,11 @@ func (res *Resolver) readDirOnce(
 			return err
 		}
 		err = v.ReadDir(dir, from, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
+			if names.endsBefore(s) {
+				return false
+			}
 			entries, stored, moving = append(entries, e), append(stored, s), tx
-			return len(entries) < limit && tx == nil
+			return len(entries) < names.Limit && tx == nil
 		})
 		if err != nil || !plus || moving != nil {
 			return err

@@ -2,7 +2,6 @@ package versions
 
 import (
 	"context"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -42,17 +41,14 @@ func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key st
 			if list, more = nil, false; err != nil || !p.Found() {
 				return err
 			}
-			_, entries, stored, err := vs.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, p.Name+from, page, false, false)
+			names := paths.Names{From: p.Name + from, Through: p.Name, Limit: page}
+			_, entries, stored, err := vs.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, names, false, false)
 			if object.IsKind(err, object.KindStale) {
 				return nil // the directory was removed with its last version
 			}
 			more = len(entries) == page
 			for i, e := range entries {
-				name, ours := strings.CutPrefix(stored[i], p.Name)
-				if !ours {
-					more = false
-					break
-				}
+				name := stored[i][len(p.Name):]
 				if born, kind, ok := ParseName(name); ok {
 					list = append(list, Noncurrent{name, e.Inode, born, kind})
 				}
