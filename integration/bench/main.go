@@ -30,7 +30,7 @@ func main() {
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "compare this build with the released one, in about five minutes")
 	flag.StringVar(&o.parent, "dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
-	flag.StringVar(&o.only, "only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster, snapshots;\nwith -quick, the lines that match this regular expression, optional ones included;\n\"scale\" compares the usual number of objects with ten times as many")
+	flag.StringVar(&o.only, "only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster, snapshots;\nwith -quick, the lines that match this regular expression, optional ones included;\n\"scale\" compares the usual size of a store with ten times that")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount;\nwith -quick, in place of the released build")
 	flag.BoolVar(&o.short, "short", false, "measure each rate for a moment only: to see that all of it works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")

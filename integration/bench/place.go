@@ -25,6 +25,7 @@ type place struct {
 	backing string // the directory that stores its data
 	// mount and unmount start and end the process that serves dir; nil for a plain directory.
 	mount, unmount func() error
+	peakMemory     int64 // the most that one of its ended mount processes had used
 }
 
 // remount replaces the mount process, which empties its caches and the kernel's caches of dir.
@@ -90,7 +91,11 @@ func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints
 	p.mount = func() error {
 		m, err := harness.StartMount(b.ctx, d.binary, strings.Join(endpoints, ","), bucket, dir, flags...)
 		if err == nil {
-			p.unmount = m.Detach
+			p.unmount = func() error {
+				used, err := m.PeakMemory()
+				p.peakMemory = max(p.peakMemory, used)
+				return errors.Join(err, m.Detach())
+			}
 		}
 		return err
 	}

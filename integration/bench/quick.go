@@ -21,6 +21,7 @@ type sizes struct {
 	fileMiB      int           // of the large file
 	transactions int           // of SQLite
 	objects      int           // the usual number, in the scale lines
+	files        int           // the usual number in one directory, in the scale lines
 	window       time.Duration // of one sample of a rate
 	idle         time.Duration // for which idle nodes are watched
 }
@@ -28,11 +29,11 @@ type sizes struct {
 func (o options) sizes() sizes {
 	switch {
 	case o.short:
-		return sizes{subtree: "text", fileMiB: 4, transactions: 2, objects: listed, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
+		return sizes{subtree: "text", fileMiB: 4, transactions: 2, objects: listed, files: 20, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
 	case o.full:
-		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, objects: 10 * listed, window: 2 * time.Second, idle: 10 * time.Second}
+		return sizes{subtree: ".", fileMiB: 1024, transactions: 1000, objects: 10 * listed, files: 50_000, window: 2 * time.Second, idle: 10 * time.Second}
 	}
-	return sizes{subtree: "net", fileMiB: 64, transactions: 15, objects: listed, window: 300 * time.Millisecond, idle: 2 * time.Second}
+	return sizes{subtree: "net", fileMiB: 64, transactions: 15, objects: listed, files: 2000, window: 300 * time.Millisecond, idle: 2 * time.Second}
 }
 
 // line is one workload, and a row of the table.
@@ -54,8 +55,10 @@ type target struct {
 	apis map[string]*frontend // by name, created on first use
 	keys int                  // counts the samples of PUT lines, to give each new keys
 
-	objects  int          // stored for the scale lines
-	requests atomic.Int64 // sent by the scale lines
+	// The scale lines use these.
+	scale                 int          // how many times the usual size it is to have
+	objects, files, trees int          // stored so far
+	requests              atomic.Int64 // sent so far
 
 	measured, stolen time.Duration // length of all samples, and CPU time of other during them
 }
@@ -85,18 +88,26 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	skip := func(l line) bool { return !only.MatchString(l.name) || l.optional && b.only == "" }
 	c.mountLines, c.objectLines = slices.DeleteFunc(c.allMountLines(), skip), slices.DeleteFunc(c.allObjectLines(), skip)
 	hasOthers := len(c.mountLines)+len(c.objectLines) > 0
-	hasSync, scaleLines := !skip(line{row: row{name: syncLine}, optional: true}), []line(nil)
+	hasSync, scaled := !skip(line{row: row{name: syncLine}, optional: true}), scaleLines{}
 	if strings.Contains(strings.ToLower(b.only), "scale") { // a bare "GET" asks for the builds only
-		scaleLines = slices.DeleteFunc(c.allScaleLines(), skip)
+		scaled = scaleLines{slices.DeleteFunc(c.objectScaleLines(), skip), slices.DeleteFunc(c.mountScaleLines(), skip)}
 	}
-	if !hasOthers && !hasSync && len(scaleLines) == 0 {
+	hasScale := len(scaled.objects)+len(scaled.mount) > 0
+	if !hasOthers && !hasSync && !hasScale {
 		return fmt.Errorf("-only %q matches no line", b.only)
 	}
 	if hasSync {
 		err = c.measureSync()
 	}
-	if err == nil && len(scaleLines) > 0 {
-		err = c.measureScale(scaleLines)
+	if err != nil || !hasOthers && !hasScale {
+		return err
+	}
+	if c.in, err = b.newInput(c.subtree, c.fileMiB<<20); err != nil {
+		return err
+	}
+	defer c.in.large.Close()
+	if hasScale {
+		err = c.measureScale(scaled)
 	}
 	if err != nil || !hasOthers {
 		return err
@@ -107,10 +118,6 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 		}
 		c.table.baseline = released.Name
 	}
-	if c.in, err = b.newInput(c.subtree, c.fileMiB<<20); err != nil {
-		return err
-	}
-	defer c.in.large.Close()
 	c.phase("builds and input")
 	for _, nodes := range b.nodeCounts() {
 		if err == nil {

@@ -8,14 +8,17 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// scaleFactor is how many times as many objects the larger deployment has.
+// scaleFactor is how many times as much the larger deployment stores.
 const scaleFactor = 10
 
-// allScaleLines returns the lines that compare two sizes of a store through S3. All spread their
+// scaleLines are the selected lines that compare two sizes of a store.
+type scaleLines struct{ objects, mount []line }
+
+// objectScaleLines returns the lines that compare two sizes of a store through S3. All spread their
 // requests over every object. A PUT replaces an object, so that the counts do not change.
-func (c *comparison) allScaleLines() (lines []line) {
+func (c *comparison) objectScaleLines() (lines []line) {
 	add := func(what string, u unit, each float64, do func(t *target, node, object int) error) {
-		lines = append(lines, line{row: row{"scale: " + what, u}, samples: 4, optional: true,
+		lines = append(lines, line{row: row{"scale: S3: " + what, u}, samples: 4, optional: true, prepare: c.needObjects,
 			measure: func(t *target) (float64, error) {
 				rate, err := c.load(readers, c.window, func(w, i int) error {
 					const stride = 7919 // a prime, so that every object has its turn
@@ -45,43 +48,56 @@ func scaleKey(_, _, object int) string {
 	return fmt.Sprintf("names/%s%04d", scalePage(object), object%listed)
 }
 
-// measureScale prints what each line costs with scaleFactor times the usual number of objects.
-func (c *comparison) measureScale(lines []line) (err error) {
+// measureScale prints what each line costs at scaleFactor times the usual size.
+func (c *comparison) measureScale(lines scaleLines) (err error) {
 	s := *c
-	s.table = table{baseline: "the usual number of objects"}
+	s.table = table{baseline: "the usual size"}
 	for _, nodes := range c.nodeCounts() {
 		if err == nil {
 			err = s.measureScaleNodes(nodes, lines)
 		}
 	}
 	c.lastPhase = s.lastPhase
-	c.row("", "", "", fmt.Sprint(c.objects, " objects"), fmt.Sprint(scaleFactor*c.objects, " objects"), "cost ratio (goal: at most 1.3)")
+	c.row("", "", "", "usual size", fmt.Sprint(scaleFactor, " times"), "cost ratio (goal: at most 1.3)")
 	for _, column := range s.table.columns {
 		for _, r := range s.table.rows {
 			usual, many := median(s.table.samples[cell{r, column, baseline}]), median(s.table.samples[cell{r, column, current}])
 			c.row(r.name, column, r.unit.name, number(usual), number(many), number(r.unit.factor(usual, many)))
 		}
 	}
+	c.row(fmt.Sprintf("The usual size is %d objects, %d files in a directory, and GOROOT/src/%s.", c.objects, c.files, c.subtree))
 	c.row()
 	return errors.Join(err, c.out.Flush())
 }
 
 // measureScaleNodes fills two deployments of this build, and samples them alternately.
-func (c *comparison) measureScaleNodes(nodes int, lines []line) error {
+func (c *comparison) measureScaleNodes(nodes int, lines scaleLines) error {
 	return c.withPair("scale", nodes, c.binary, func(pair []*target) error {
-		pair[current].objects, pair[baseline].objects = scaleFactor*c.objects, c.objects
-		for _, t := range pair {
-			if err := c.fillScale(t); err != nil {
-				return err
-			}
+		column := columnOf(nodes)
+		c.phase(column + ": start and settle")
+		pair[current].scale, pair[baseline].scale = scaleFactor, 1
+		if err := c.measureLines(column, lines.objects, pair); err != nil || len(lines.mount) == 0 {
+			return err
 		}
-		c.phase(columnOf(nodes) + ": start and fill")
-		return c.measureLines(columnOf(nodes), lines, pair)
+		for _, t := range pair {
+			t.mounted = &mounted{bucket: "direct", endpoints: t.nodes.Endpoints(0)}
+		}
+		if err := c.mountAndMeasure(column, lines.mount, pair); err != nil {
+			return err
+		}
+		for _, t := range pair {
+			c.table.add(row{"mount: peak memory", mebibytes}, column, t.role, float64(t.peakMemory>>20))
+		}
+		return nil
 	})
 }
 
-// fillScale stores a target's objects, and reads each back.
-func (c *comparison) fillScale(t *target) error {
+// needObjects stores a target's objects, and reads each back.
+func (c *comparison) needObjects(t *target) error {
+	if t.objects > 0 {
+		return nil
+	}
+	t.objects = t.scale * c.objects
 	d, err := c.gateway(t.nodes)
 	if err != nil {
 		return err
