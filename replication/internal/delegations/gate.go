@@ -152,7 +152,10 @@ func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegatio
 			continue
 		}
 		for _, ino := range c.footprint {
-			if d := s.byInode[ino]; d != nil {
+			for _, d := range s.covering(ino) {
+				if d == nil {
+					continue
+				}
 				conflicts = append(conflicts, d)
 				if t.recall(d) && !slices.Contains(contended, d.dir) {
 					contended = append(contended, d.dir)
@@ -182,6 +185,8 @@ func (t *table) coverCreated(s *share, put *namespace.Put) {
 	if put.Node.IsDir() {
 		d = &delegation{share: s, dir: created}
 		t.stats.Grants++
+	} else if len(d.files) >= maxCreatedFiles && s.extendSpan(d, created) {
+		return
 	}
 	t.cover(d, created)
 	if s.holder.inodes > maxHolderInodes || t.inodes > maxInodes {

@@ -19,6 +19,8 @@ const (
 	maxInodes       = 1 << 20
 	maxHolderInodes = maxInodes / 4
 	maxHolders      = 1024
+	// maxCreatedFiles is how many files a delegation lists before its new ones form a span.
+	maxCreatedFiles = maxHolderInodes * 3 / 4
 	// holderIdle is how long a holder keeps its delegations without a request.
 	holderIdle = 10 * time.Minute
 
@@ -74,6 +76,33 @@ type share struct {
 	term      uint64
 	until     time.Time                      // the end of its lease
 	byInode   map[object.InodeID]*delegation // directories, and the files that they cover
+	span      span
+}
+
+// span covers all inodes from first to last for one very large directory, in constant memory. It
+// may include files of other directories, whose changes then recall it needlessly.
+type span struct {
+	owner       *delegation // nil if there is no span
+	first, last object.InodeID
+}
+
+// covering returns the delegations that a change of ino recalls. Either may be nil.
+func (s *share) covering(ino object.InodeID) [2]*delegation {
+	if s.span.first <= ino && ino <= s.span.last {
+		return [2]*delegation{s.byInode[ino], s.span.owner}
+	}
+	return [2]*delegation{s.byInode[ino]}
+}
+
+// extendSpan makes a change of ino recall d, unless another delegation owns the span.
+func (s *share) extendSpan(d *delegation, ino object.InodeID) bool {
+	switch s.span.owner {
+	case nil:
+		s.span = span{d, ino, ino}
+	case d:
+		s.span = span{d, min(s.span.first, ino), max(s.span.last, ino)}
+	}
+	return s.span.owner == d
 }
 
 // delegation is one directory of one holder.
@@ -248,7 +277,9 @@ func (t *table) drop(d *delegation) {
 			t.count(d.share, -1)
 		}
 	}
-	d.files = nil
+	if d.files = nil; d.share.span.owner == d {
+		d.share.span = span{}
+	}
 	t.notify()
 }
 

@@ -206,3 +206,33 @@ func TestEndedHolderIsWaitedOutAndForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestHolderFillsADirectoryBeyondItsShareOfInodes(t *testing.T) {
+	onBench(t, func(b *bench) {
+		b.mustAcquire()
+		const files = maxHolderInodes + 1
+		id := func(i int) object.InodeID { return object.NewInodeID(1, 10, 0) + object.InodeID(i) }
+		fill := change{holder: mount}
+		for i := range files {
+			fill.creates = append(fill.creates, &namespace.Put{Dir: testDir, Delegated: &namespace.DelegatedPut{ID: id(i)}})
+		}
+		final, err := b.admit(b.Context(), 1, func() change { return fill })
+		if err != nil {
+			b.Fatal(err)
+		}
+		final()
+		if b.stats.Recalls != 0 || b.inodes > maxHolderInodes {
+			b.Fatalf("%d recalls, and %d inodes are recorded", b.stats.Recalls, b.inodes)
+		}
+		b.wantWait(id(-1), 0)
+		b.wantWait(id(files), 0)
+		b.wantWait(id(files-1), testLease)
+
+		b.poll(Renewal{Acked: b.poll(Renewal{}).Last})
+		b.mustAcquire()
+		b.wantWait(id(files-1), 0)
+		if b.stats.Recalls != 1 {
+			b.Errorf("%d recalls, want 1", b.stats.Recalls)
+		}
+	})
+}
