@@ -8,10 +8,28 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxScanGap is how many log entries apart two inodes may have been created for one scan to read
-// both. It bounds the records, live or deleted, that the scan steps over between them: a lookup
-// costs about as much as that many steps.
+// maxScanGap is how many records, live or deleted, a scan may step over between two inodes: a
+// lookup costs about as much as that many steps.
 const maxScanGap = 8
+
+// scanGap estimates the records from one inode to a later one. Most log entries create one inode or
+// none, but a high ordinal shows that its entry has reserved a range, which a mount fills in order.
+func scanGap(from, to object.InodeID) uint64 {
+	if from.Born() == to.Born() {
+		return uint64(to - from)
+	}
+	ordinal := func(id object.InodeID) uint64 { return uint64(id - object.NewInodeID(id.Partition(), id.Born(), 0)) }
+	return to.Born() - from.Born() + ordinal(from) + ordinal(to)
+}
+
+// firstRun returns how many of the entries, which are sorted by inode ID, one scan should read.
+func firstRun(entries []*object.DirEntry) int {
+	n := 1
+	for n < len(entries) && scanGap(entries[n-1].Inode, entries[n].Inode) <= maxScanGap {
+		n++
+	}
+	return n
+}
 
 // FillAttrs sets Attr in those entries without it whose inodes are in the view's partition. Attr
 // stays nil if the inode was deleted. Inodes that were created close together are read in one scan.
@@ -24,10 +42,7 @@ func (v *View) FillAttrs(entries []object.DirEntry) error {
 	}
 	slices.SortFunc(wanted, func(a, b *object.DirEntry) int { return cmp.Compare(a.Inode, b.Inode) })
 	for len(wanted) > 0 {
-		n := 1
-		for n < len(wanted) && wanted[n].Inode.Born()-wanted[n-1].Inode.Born() <= maxScanGap {
-			n++
-		}
+		n := firstRun(wanted)
 		if err := v.fillRun(wanted[:n]); err != nil {
 			return err
 		}
