@@ -20,8 +20,13 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	settled(t, nodes[0])
-	_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
-	must(t, err)
+	var root object.InodeID
+	token := newToken()
+	eventually(t, "the bucket", func() error {
+		b, err := nodes[0].CreateBucket(WithToken(t.Context(), token), "box", "me")
+		root, token.Retry = b.Root, true
+		return err
+	})
 	at := slices.IndexFunc(nodes, func(n *Node) bool { return !n.Leads(object.RootInode) })
 	stale, informed := nodes[at], nodes[(at+1)%3]
 	for _, key := range []string{"key", "source"} {
@@ -39,7 +44,7 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 	stale.adopting.Lock()
 	catchUp := sync.OnceFunc(stale.adopting.Unlock)
 	defer catchUp()
-	enable := &control.SetVersioning{Bucket: boxRoot(t, informed), Enabled: true, Now: time.Now().UnixNano()}
+	enable := &control.SetVersioning{Bucket: root, Enabled: true, Now: time.Now().UnixNano()}
 	eventually(t, "versioning", func() error {
 		return informed.coord.Administer(t.Context(), coord.Mutation{}, "test", &control.Command{SetVersioning: enable})
 	})
@@ -59,7 +64,12 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 		"small put": put(1),
 		"large put": put(object.MaxInline + 1),
 		"delete":    func(ctx context.Context) error { return stale.Delete(ctx, "box", "key", Conditions{}) },
-		"unlink":    func(ctx context.Context) error { return stale.Unlink(ctx, enable.Bucket, "key") },
+		"unlink":    func(ctx context.Context) error { return stale.Unlink(ctx, root, "key") },
+		"queued unlink": func(ctx context.Context) error {
+			unlink := DelegatedCall{Op: DelegatedUnlink, Dir: root, Name: "key", Inode: file}
+			_, err := stale.ApplyBatch(WithHolder(ctx, object.ClientID{1}), DelegatedBatch{Calls: []DelegatedCall{unlink}})
+			return err
+		},
 		"write": func(ctx context.Context) error {
 			_, _, err := stale.Write(ctx, file, 0, strings.NewReader("in place"), WriteOptions{Size: 8})
 			return err
@@ -92,7 +102,7 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 
 	catchUp()
 	must(t, putAgain(t, stale, "box", "key", []byte("second")))
-	if enabled, _ := stale.VersioningOf(enable.Bucket); !enabled {
+	if enabled, _ := stale.VersioningOf(root); !enabled {
 		t.Error("the node changed a key before it adopted the settings")
 	}
 }

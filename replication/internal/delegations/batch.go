@@ -122,6 +122,9 @@ func (b Batch) check() error {
 }
 
 func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch) (*namespace.Result, error) {
+	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+		return nil, err
+	}
 	// like maps each directory to itself or, if the batch creates it, to an ancestor that exists.
 	like, calls := map[object.InodeID]object.InodeID{}, b.Calls
 	for i, c := range b.Calls {

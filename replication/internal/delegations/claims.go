@@ -39,6 +39,9 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 	if c.Dir == object.RootInode {
 		return nil, false, object.Errorf(object.KindInvalid, "the directory of all buckets is never delegated")
 	}
+	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+		return nil, false, err
+	}
 	// A replayed result does not say what its attempt claimed.
 	claimed = (c.Claim || c.Reserve) && !mut.Token.Retry && svc.mayDefer(ctx, c.Dir)
 	switch c.Node.Type {

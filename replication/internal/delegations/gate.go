@@ -185,7 +185,7 @@ func (t *table) coverCreated(s *share, put *namespace.Put) {
 	if put.Node.IsDir() {
 		d = &delegation{share: s, dir: created}
 		t.stats.Grants++
-	} else if len(d.files) >= maxCreatedFiles && s.extendSpan(d, created) {
+	} else if s.holder.inodes >= spanAfter && len(d.files) >= spanFiles && s.extendSpan(d, created) {
 		return
 	}
 	t.cover(d, created)

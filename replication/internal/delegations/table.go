@@ -19,8 +19,9 @@ const (
 	maxInodes       = 1 << 20
 	maxHolderInodes = maxInodes / 4
 	maxHolders      = 1024
-	// maxCreatedFiles is how many files a delegation lists before its new ones form a span.
-	maxCreatedFiles = maxHolderInodes * 3 / 4
+	// Once a holder has spanAfter inodes, new files in a directory with spanFiles form a span.
+	spanAfter = maxHolderInodes * 3 / 4
+	spanFiles = maxHolderInodes / 8
 	// holderIdle is how long a holder keeps its delegations without a request.
 	holderIdle = 10 * time.Minute
 

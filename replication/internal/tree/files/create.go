@@ -236,6 +236,9 @@ func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.I
 		if err != nil {
 			return nil, err
 		}
+		if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+			return nil, err
+		}
 		mut = svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false)
 		if p, err := svc.Paths.LocateVersioned(ctx, dir, name); err != nil || p != nil {
 			if err != nil {
