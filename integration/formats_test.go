@@ -168,7 +168,7 @@ func TestMemberOfANewerFormat(t *testing.T) {
 func TestNewerChunkIsRefused(t *testing.T) {
 	n, large := filled(t)
 	first := chunksOf(t, n)[0]
-	undo := rewrite(t, first, checksummed(96, endian.BigEndian, func(b []byte) { endian.BigEndian.PutUint16(b[8:], 2) }))
+	undo := rewrite(t, first, checksummed(96, endian.BigEndian, func(b []byte) { endian.BigEndian.PutUint16(b[8:], 200) }))
 	check(t, n.Start(t.Context()))
 	resp, err := http.Get(n.URL() + "/objects/box/large")
 	check(t, err)
@@ -180,7 +180,7 @@ func TestNewerChunkIsRefused(t *testing.T) {
 	if err == nil {
 		t.Error("cat succeeds")
 	}
-	wantWords(t, out, "format version 2", "newer bucketdb")
+	wantWords(t, out, "format version 200", "newer bucketdb")
 	if got := cli(t, n, "cat", "box/small"); got != "small" {
 		t.Errorf("the other object is %q", got)
 	}
