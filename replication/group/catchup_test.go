@@ -34,10 +34,16 @@ func (c *cluster) leaveBehind(r *replica) (lead *replica) {
 			rest = append(rest, o)
 		}
 	}
+	// An append that waits for the connection may carry entries of the first round, and delivers
+	// them although they are compacted by then.
+	var last uint64
 	for round := 0; ; round++ {
 		lead = c.leader(rest...)
 		c.putMany(lead, fmt.Sprintf("bulk%d", round), 200)
-		gone, last := true, r.Stats().LastIndex
+		if round == 0 {
+			last = max(r.Stats().LastIndex, lead.Stats().LastIndex)
+		}
+		gone := true
 		for _, o := range rest {
 			must(c.t, o.Compact())
 			gone = gone && o.Stats().FirstIndex > last+1
