@@ -8,7 +8,7 @@ BUDGET  ?= 45m
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 
-.PHONY: run go build test test-ecosystem slowest full full-nemesis full-rest full-exercise cross check bench bench-full docker release setup setup-ecosystem clean
+.PHONY: run go build test test-ecosystem slowest failures full full-nemesis full-rest full-exercise cross check bench bench-full docker release setup setup-ecosystem clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -43,6 +43,10 @@ test-ecosystem: go setup-ecosystem
 slowest:
 	@echo "The ten slowest tests:"
 	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(GO) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
+
+## failures: why tests failed in the last `make test` and `make test-ecosystem`, without the nodes' logs
+failures:
+	@scripts/failures.py bin/test*.json
 
 ## full: tests at their full sizes, for BUDGET; SEED repeats a run. full-PART spends all of BUDGET on one part.
 full: go setup-ecosystem
