@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/check"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,9 +19,10 @@ func checkWholeAtRest(t testing.TB, n *Node) *CheckReport {
 	var r *CheckReport
 	waitFor(t, "the store to come to rest", func() bool {
 		var err error
-		if r, err = n.checker.CheckWithin(t.Context(), wholeCheck); err != nil {
-			t.Fatal(err)
+		if r, err = n.checker.CheckWithin(t.Context(), wholeCheck); types.IsTransient(err) {
+			return false
 		}
+		must(t, err)
 		return r.Open == 0 && r.Garbage == 0
 	})
 	if len(r.Problems) > 0 {
@@ -37,9 +39,10 @@ func checkAtRest(t testing.TB, n *Node) *CheckReport {
 	r := checkWholeAtRest(t, n)
 	waitFor(t, "the store to come to rest", func() bool {
 		sliced, err := n.checker.CheckWithin(t.Context(), smallCheck)
-		if err != nil {
-			t.Fatal(err)
+		if types.IsTransient(err) {
+			return false
 		}
+		must(t, err)
 		rest := sliced.Open == 0 && sliced.Garbage == 0
 		if rest && len(sliced.Problems) > 0 {
 			t.Fatalf("in slices %d problems, such as: %v", len(sliced.Problems), sliced.Problems[:min(10, len(sliced.Problems))])

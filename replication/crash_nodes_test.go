@@ -30,9 +30,10 @@ func newCrew(t *testing.T) *crew {
 	c := &crew{t: t, rng: testrand.New(t), nodes: members(t, 3, func(_ int, cfg *Config) {
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Second // reclaiming waits for two
 	})}
-	if _, err := c.nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
-		t.Fatal(err)
-	}
+	mustChange(t, c.nodes[0], func(ctx context.Context) error {
+		_, err := c.nodes[0].CreateBucket(ctx, "box", "me")
+		return err
+	})
 	placed(t, c.nodes[0], 3, c.nodes...)
 	settled(t, c.nodes[0])
 	return c
@@ -79,9 +80,7 @@ func (c *crew) settle() {
 func (c *crew) check() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		if err := n.gc.DropStaged(n.gc.Incarnations); err != nil {
-			c.t.Fatal(err)
-		}
+		eventually(c.t, "staged content to be dropped", func() error { return n.gc.DropStaged(n.gc.Incarnations) })
 	}
 	sliced := c.rng.IntN(len(c.nodes)) // the check in slices reads the store many times over
 	for i, n := range c.nodes {
@@ -131,7 +130,7 @@ func (c *crew) outcome(op crashOp, tr crashTree, tok Token, answer error) {
 	}
 	tok.Retry = true
 	n := c.up()[c.rng.IntN(len(c.up()))]
-	if err := op.do(WithToken(c.t.Context(), tok), n, tr); err != nil {
+	if err := resend(c.t.Context(), tok, func(ctx context.Context) error { return op.do(ctx, n, tr) }); err != nil {
 		c.t.Fatalf("%s happened: %t, and again at %s: %v", tr.root, happened, n.cfg.NodeID, err)
 	}
 	if _, err := op.outcome(c.t.Context(), n, tr, nil); err != nil {
@@ -198,6 +197,9 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 		case crashed:
 			longer = append(longer, a.op)
 			c.t.Logf("%s: crash before entry %d: %v", a.op.name, crashAt, a.answer)
+		case types.IsTransient(a.answer): // it may have more entries than it got to propose
+			longer = append(longer, a.op)
+			c.t.Logf("%s without a crash: %v", a.op.name, a.answer)
 		case a.answer != nil:
 			c.t.Fatalf("%s without a crash: %v", a.op.name, a.answer)
 		case crashAt < 3:
@@ -296,7 +298,7 @@ func (c *crew) lead(op crashOp, closeAt, turn int) bool {
 	}
 	more := count.Load() >= int32(closeAt)
 	c.t.Logf("%s, step %d, after %v: %v", op.name, closeAt, time.Since(began).Round(time.Millisecond), answer)
-	if !more && answer != nil {
+	if !more && answer != nil && !types.IsTransient(answer) {
 		c.t.Fatalf("%s without a crash: %v", op.name, answer)
 	}
 	c.settle()

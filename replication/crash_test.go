@@ -48,17 +48,15 @@ func plant(t testing.TB, n *Node, root string) crashTree {
 	dir("a", "full")
 	mustPut(t, n, tr.key("a/full/x"), []byte("x"))
 	mustPut(t, n, tr.key("i/j/k/l"), []byte("x"))
-	if _, _, err := n.Create(t.Context(), tr.b, "empty", NewNode{Type: object.TypeDirectory, Mode: 0o755}, true); err != nil {
-		t.Fatal(err)
-	}
+	newDir(t, n, tr.b, "empty")
 	for _, mv := range []struct {
 		from object.InodeID
 		name string
 		to   object.InodeID
 	}{{tr.a, "h", tr.b}, {tr.b, "moved", tr.a}} {
-		if err := n.Rename(t.Context(), mv.from, mv.name, mv.to, mv.name, RenameFlags{}); err != nil {
-			t.Fatal(err)
-		}
+		mustChange(t, n, func(ctx context.Context) error {
+			return n.Rename(ctx, mv.from, mv.name, mv.to, mv.name, RenameFlags{})
+		})
 	}
 	return tr
 }

@@ -30,21 +30,26 @@ func mkdirs(t testing.TB, n *Node, path ...string) object.InodeID {
 			at = next.ID
 			continue
 		}
-		next, _, err := n.Create(t.Context(), at, name, NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
-		if err != nil {
-			t.Fatal(err)
-		}
-		at = next.ID
+		at = newDir(t, n, at, name).ID
 	}
 	return at
 }
 
-func newFile(t testing.TB, n *Node, dir object.InodeID, name, content string) *object.Inode {
+func newDir(t testing.TB, n *Node, dir object.InodeID, name string) (ino *object.Inode) {
 	t.Helper()
-	ino, err := n.CreateWith(t.Context(), dir, name, NewNode{Mode: 0o644}, strings.NewReader(content), WriteOptions{Size: int64(len(content))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustChange(t, n, func(ctx context.Context) (err error) {
+		ino, _, err = n.Create(ctx, dir, name, NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
+		return err
+	})
+	return ino
+}
+
+func newFile(t testing.TB, n *Node, dir object.InodeID, name, content string) (ino *object.Inode) {
+	t.Helper()
+	mustChange(t, n, func(ctx context.Context) (err error) {
+		ino, err = n.CreateWith(ctx, dir, name, NewNode{Mode: 0o644}, strings.NewReader(content), WriteOptions{Size: int64(len(content))})
+		return err
+	})
 	return ino
 }
 

@@ -102,12 +102,12 @@ func newNode(t testing.TB) (*Node, context.Context) {
 	return n, t.Context()
 }
 
-func mustPut(t testing.TB, n *Node, key string, body []byte) Object {
+func mustPut(t testing.TB, n *Node, key string, body []byte) (o Object) {
 	t.Helper()
-	o, err := n.Put(context.Background(), "box", key, bytes.NewReader(body), PutOptions{Size: int64(len(body))})
-	if err != nil {
-		t.Fatalf("put %s: %v", key, err)
-	}
+	mustChange(t, n, func(ctx context.Context) (err error) {
+		o, err = n.Put(ctx, "box", key, bytes.NewReader(body), PutOptions{Size: int64(len(body))})
+		return err
+	})
 	return o
 }
 

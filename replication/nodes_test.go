@@ -133,16 +133,33 @@ func settled(t testing.TB, n *Node) {
 	inForce(t, n, 3, 3)
 }
 
-// putAgain puts as clients do: a busy machine deposes leaders, and what is not known is asked
-// again with the same token.
+// putAgain is a Put with resend.
 func putAgain(t testing.TB, n *Node, bucket, key string, body []byte) error {
 	t.Helper()
-	tok := newToken()
+	return resend(t.Context(), newToken(), func(ctx context.Context) error {
+		_, err := n.Put(ctx, bucket, key, bytes.NewReader(body), PutOptions{Size: int64(len(body))})
+		return err
+	})
+}
+
+// resend makes a change as a client does: again with its token after a transient error. On a busy
+// machine a leader may be deposed at any time.
+func resend(ctx context.Context, token Token, change func(context.Context) error) error {
 	for attempt := 0; ; attempt++ {
-		_, err := n.Put(WithToken(t.Context(), tok), bucket, key, bytes.NewReader(body), PutOptions{Size: int64(len(body))})
-		if !types.IsIndeterminate(err) && !object.IsKind(err, object.KindUnavailable) || attempt == 9 {
+		err := change(WithToken(ctx, token))
+		if !types.IsTransient(err) || attempt == 9 {
 			return err
 		}
-		tok.Retry = true
+		token.Retry = true
+	}
+}
+
+// mustChange makes a change that sets a test up, in a cluster with resend.
+func mustChange(t testing.TB, n *Node, change func(context.Context) error) {
+	t.Helper()
+	if n.cluster.Alone() {
+		must(t, change(context.Background()))
+	} else {
+		must(t, resend(context.Background(), newToken(), change))
 	}
 }

@@ -323,7 +323,7 @@ func deleteLatest(t *testing.T, n *Node, key string) {
 	must(t, err)
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
