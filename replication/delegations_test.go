@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -31,7 +32,7 @@ type testHolder struct {
 }
 
 func newHolder(t *testing.T, n *Node) *testHolder {
-	must(t, n.coord.RequireProtocol(t.Context(), namespace.DelegationProtocol))
+	must(t, n.coord.RequireProtocol(t.Context(), types.PageProtocol))
 	return &testHolder{t: t, n: n, id: types.RandomID(), session: types.RandomID()}
 }
 
@@ -94,10 +95,47 @@ func useClaims(t *testing.T, n *Node, root object.InodeID) {
 		{Op: DelegatedCreate, Dir: sub, Name: "new", Inode: sub + 1, Node: file, Content: []byte("text"), At: 3000},
 		{Op: DelegatedRename, Dir: sub, Name: "new", NewName: "renamed", Inode: sub + 1, At: 4000},
 		{Op: DelegatedSetAttr, Dir: sub, Attr: SetAttr{Mode: new(uint32(0o700))}},
+		{Op: DelegatedCreate, Dir: sub, Name: "gone", Inode: sub + 2, Node: NewNode{Type: object.TypeDirectory, Mode: 0o755}, At: 5000},
 	}}
 	if applied, err := n.ApplyBatch(h.own(), batch); err != nil || applied.Calls != len(batch.Calls) {
 		t.Fatalf("the batch: %+v, %v", applied, err)
 	}
+	must(t, n.Rmdir(h.own(), sub, "gone"))
+}
+
+func TestHolderRemovesADirectoryOfTheSamePartitionInOneEntry(t *testing.T) {
+	t.Parallel()
+	n, ctx := newNode(t)
+	h, directory := newHolder(t, n), NewNode{Type: object.TypeDirectory, Mode: 0o755}
+	parent := createIn(t, n, boxRoot(t, n), "parent", directory)
+	first, _, err := h.create(DelegatedCreation{Dir: parent, Name: "file", Reserve: true}, "")
+	must(t, err)
+	empty, full := first.ID+1, first.ID+2
+	batch := DelegatedBatch{Calls: []DelegatedCall{
+		{Op: DelegatedCreate, Dir: parent, Name: "empty", Inode: empty, Node: directory},
+		{Op: DelegatedCreate, Dir: parent, Name: "full", Inode: full, Node: directory},
+		{Op: DelegatedCreate, Dir: full, Name: "inner", Inode: full + 1, Node: directory},
+	}}
+	if applied, err := n.ApplyBatch(h.own(), batch); err != nil || applied.Calls != len(batch.Calls) {
+		t.Fatalf("the batch: %+v, %v", applied, err)
+	}
+	assert.Kind(t, n.Rmdir(h.own(), parent, "full"), object.KindNotEmpty)
+
+	h.acquire(parent)
+	page, log := h.acquire(empty), n.meta.Partition(parent.Partition())
+	before := log.Applied()
+	must(t, n.Rmdir(h.own(), parent, "empty"))
+	if entries := log.Applied() - before; entries != 1 {
+		t.Errorf("rmdir took %d log entries, want 1", entries)
+	}
+	if got := h.recalls(page); !slices.Equal(got, []object.InodeID{empty}) {
+		t.Errorf("recalled %v, want only the removed directory %s", got, empty)
+	}
+	must(t, n.Rmdir(WithToken(WithHolder(ctx, h.id), Token{Session: h.session, Seq: h.seq, Retry: true}), parent, "empty"))
+	assert.Kind(t, n.Rmdir(h.own(), parent, "empty"), object.KindNotFound)
+	_, err = n.GetAttr(ctx, empty)
+	assert.Kind(t, err, object.KindStale)
+	checkWholeAtRest(t, n)
 }
 
 func TestReservedInodeIDsWorkOnceAndOnlyForTheirHolder(t *testing.T) {

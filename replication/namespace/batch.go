@@ -27,6 +27,8 @@ type Step struct {
 	Move    *Move       `cbor:"12,keyasint,omitempty"`
 	SetAttr *SetAttr    `cbor:"13,keyasint,omitempty"`
 	Claim   *ClaimNames `cbor:"14,keyasint,omitempty"`
+	// Rmdir removes an empty directory that lives in its parent's partition. Since protocol 12.
+	Rmdir *DropDentry `cbor:"15,keyasint,omitempty"`
 }
 
 // ClaimNames claims a directory for batches, and marks the files that the holder may unlink.
@@ -75,6 +77,8 @@ func (s *state) step(c *Step) *Result {
 		return s.setAttr(c.SetAttr)
 	case c.Claim != nil:
 		return s.claimNames(c.Claim)
+	case c.Rmdir != nil:
+		return s.rmdir(c.Rmdir)
 	}
 	return failf(object.KindVersion, "a batch has an unknown operation: upgrade this node")
 }
@@ -103,6 +107,22 @@ func (s *state) mkdir(c *Put) *Result {
 	return &Result{}
 }
 
+// rmdir removes a directory and its name, which needs no transaction. A dangling name is dropped.
+func (s *state) rmdir(c *DropDentry) *Result {
+	dir, bad := s.openDir(c.Inode)
+	switch {
+	case bad != nil && bad.Kind != object.KindStale:
+		return bad
+	case dir != nil && !s.empty(c.Inode):
+		return failf(object.KindNotEmpty, "the directory is not empty")
+	}
+	r := s.decideDropDentry(c, &TxID{})
+	if !r.Failed && dir != nil {
+		s.dropDir(dir)
+	}
+	return r
+}
+
 func (s *state) claimNames(c *ClaimNames) *Result {
 	dir, bad := s.openDir(c.Dir)
 	if bad != nil {
@@ -126,6 +146,8 @@ func (f *footprint) addBatch(c *Batch) {
 			f.add(step.Move.Dir, step.Move.NewDir)
 		case step.Claim != nil:
 			f.add(step.Claim.Dir)
+		case step.Rmdir != nil:
+			f.add(step.Rmdir.Dir, step.Rmdir.Inode)
 		default:
 			f.addDecide(&Decide{Put: step.Put, Unlink: step.Unlink, SetAttr: step.SetAttr})
 		}
@@ -145,4 +167,16 @@ func (c *Command) Creates() (puts []*Put) {
 		}
 	}
 	return puts
+}
+
+// RemovedDirs returns the directories that a command removes without a transaction.
+func (c *Command) RemovedDirs() (dirs []object.InodeID) {
+	if c.Batch != nil {
+		for _, step := range c.Batch.Steps {
+			if step.Rmdir != nil {
+				dirs = append(dirs, step.Rmdir.Inode)
+			}
+		}
+	}
+	return dirs
 }

@@ -34,6 +34,13 @@ func (s *state) dropInode(r *inodeRec) {
 	s.drop(inodeKey(r.I.ID))
 }
 
+// dropDir deletes an empty directory that has lost its name.
+func (s *state) dropDir(d *inodeRec) {
+	s.dropInode(d)
+	s.forgetLocks(d.I.ID)
+	s.event(Event{Inode: d.I.ID})
+}
+
 // changed stamps an inode that this entry changes and stores it.
 func (s *state) changed(r *inodeRec) {
 	r.I.Ctime, r.I.Change = s.now, s.index

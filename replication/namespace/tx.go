@@ -464,9 +464,7 @@ func (s *state) finishDead(h *Dead, c *Finish) {
 		return
 	}
 	if c.Committed {
-		s.dropInode(d)
-		s.forgetLocks(h.Dir)
-		s.event(Event{Inode: h.Dir})
+		s.dropDir(d)
 		return
 	}
 	d.Dead = nil

@@ -25,6 +25,7 @@ type change struct {
 	partial   bool // the footprint may be incomplete, but not by anything that is delegated now
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
+	removes   []object.InodeID // directories, which the holder names only by their parent
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -45,7 +46,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 	if err != nil {
 		return change{}
 	}
-	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates()}
+	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
 		found := false
@@ -166,6 +167,12 @@ func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegatio
 	if own != nil {
 		for _, put := range c.creates {
 			t.coverCreated(own, put)
+		}
+		for _, dir := range c.removes {
+			if d := own.byInode[dir]; d != nil {
+				t.recall(d)
+				conflicts = append(conflicts, d)
+			}
 		}
 	}
 	for _, dir := range contended {

@@ -61,5 +61,6 @@ type RenameFlags struct {
 // DraftsProtocol is the protocol version that introduced drafts.
 const DraftsProtocol = 7
 
-// PageProtocol is the version of the node protocol from which nodes write paged chunks.
+// PageProtocol is the version of the node protocol from which nodes write paged chunks, and may
+// remove a directory with one log entry.
 const PageProtocol = 12

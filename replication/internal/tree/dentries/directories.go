@@ -60,9 +60,19 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 			return nil, object.Errorf(object.KindNotFound, "no such directory")
 		}
 		mut = ed.Notices.ForUnlink(ctx, mut, dir, name, object.TypeDirectory, false)
+		if sub.Inode.Partition() == dir.Partition() && ed.mayBatchRmdir(ctx, mut) {
+			step := namespace.Step{Rmdir: &namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true}}
+			return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
+		}
 		return ed.RemoveDir(ctx, mut, dir, name, sub.Inode, 0, nil, true)
 	})
 	return err
+}
+
+// mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.
+// Holders are the clients that create directories in their parent's partition.
+func (ed *Editor) mayBatchRmdir(ctx context.Context, mut coord.Mutation) bool {
+	return !mut.Token.Session.IsZero() && !ed.Coord.Holder(ctx).IsZero() && ed.Coord.Cluster.HasFloor(types.PageProtocol)
 }
 
 // RemoveDir removes the empty directory ino and its name in one transaction.
