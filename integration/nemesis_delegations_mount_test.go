@@ -26,14 +26,15 @@ type sharedMount struct {
 	n       *delegationNemesis
 	index   int
 	proxies []*proxy.Proxy
+	queues  bool // it has --writeback
 
 	// mount and killed change only while no call is running.
 	mount  *harness.Mount
 	killed bool
 }
 
-func newSharedMount(n *delegationNemesis, index int, proxied bool) *sharedMount {
-	m := &sharedMount{nemesisRun: n.nemesisRun, n: n, index: index}
+func newSharedMount(n *delegationNemesis, index int, proxied, queues bool) *sharedMount {
+	m := &sharedMount{nemesisRun: n.nemesisRun, n: n, index: index, queues: queues}
 	if proxied {
 		for _, node := range n.c.Nodes {
 			m.proxies = append(m.proxies, proxy.New(n.t, node.API))
@@ -59,6 +60,7 @@ func (m *sharedMount) start() {
 	// The directory is new, so that no late call finds the empty one below a killed mount.
 	mount, err := harness.StartMount(m.t.Context(), bin(m.t), strings.Join(endpoints, ","), nemesisBucket,
 		filepath.Join(m.n.mountDir, fmt.Sprint("mnt", m.next.Add(1))), "--cache-ttl", "1ns", "--op-timeout", "3m",
+		fmt.Sprint("--writeback=", m.queues),
 		fmt.Sprint("--no-leader-hints=", m.proxies != nil)) // hints would bypass the proxies
 	check(m.t, err)
 	m.mount, m.killed = mount, false
@@ -290,6 +292,19 @@ func (m *sharedMount) keep(g *sharedGroup, rng *rand.Rand, synced bool) (closeFi
 			m.n.files.add(key, value)
 		}
 	}
+}
+
+// queueCalls leaves a synced file in a group, and after it calls that are not committed yet. It uses
+// none of the names that are in the history, because a failure may lose such calls.
+func (m *sharedMount) queueCalls(g *sharedGroup, rng *rand.Rand) {
+	_, err := os.ReadDir(m.path(g.dir(0))) // for the delegation
+	for range 2 {                          // the first create makes the claim
+		m.keep(g, rng, true)()
+	}
+	value, b := m.newValue(blockSize)
+	dir := m.path(g.dir(0) + "/" + value)
+	m.outcome("calls in "+dir, errors.Join(err, os.Mkdir(dir, 0o755), os.Mkdir(dir+"/sub", 0o755),
+		syscall.Rmdir(dir+"/sub"), os.WriteFile(dir+"/file", b, 0o644), os.WriteFile(dir+".file", b, 0o644)))
 }
 
 // readAll lists a group's directories and reads its files. The order varies, because the first call

@@ -57,7 +57,8 @@ var fullDelegationFaults = []delegationFault{
 // lost, and a dead holder delays writers only briefly.
 //
 // A contended directory is not delegated, so each round takes new directories, lets the mounts read
-// them undisturbed, and only then injects its fault and starts the writers.
+// them undisturbed, and only then injects its fault and starts the writers. In every second pass of a
+// long run, the fault also hits a third mount, which has queued calls.
 func TestLinearizableDelegations(t *testing.T) {
 	need.FUSE(t)
 	length := envDuration(t, "BUCKETDB_NEMESIS", need.Size(0, time.Hour)) // 0: each fault once
@@ -69,7 +70,10 @@ func TestLinearizableDelegations(t *testing.T) {
 	}
 	start := time.Now()
 	for round := 0; !t.Failed() && (round < len(faults) || time.Since(start) < length); round++ {
-		n.round(round, faults[round%len(faults)])
+		if round == len(faults) {
+			n.queueing = newSharedMount(n, 2, true, true)
+		}
+		n.round(round, faults[round%len(faults)], round/len(faults)%2 == 1)
 	}
 	if !t.Failed() {
 		n.rest.checkKept(n.files)
@@ -93,6 +97,7 @@ type delegationNemesis struct {
 	rest        *restUser
 	s3          *s3User
 	mounts      [2]*sharedMount // the second reaches the nodes through proxies
+	queueing    *sharedMount    // has --writeback; nil in the first pass
 	mountDir    string
 	files       *keptFiles
 	writerLimit time.Duration // beyond the election
@@ -108,14 +113,14 @@ func newDelegationNemesis(t *testing.T) *delegationNemesis {
 	_, err := n.rest.c.CreateBucket(t.Context(), nemesisBucket, "")
 	check(t, err)
 	n.s3 = newS3User(n.nemesisRun, c)
-	n.mounts = [2]*sharedMount{newSharedMount(n, 0, false), newSharedMount(n, 1, true)}
+	n.mounts = [2]*sharedMount{newSharedMount(n, 0, false, false), newSharedMount(n, 1, true, false)}
 	return n
 }
 
 // fork returns a generator for another goroutine.
 func (n *delegationNemesis) fork() *rand.Rand { return rand.New(rand.NewPCG(n.rng.Uint64(), 0)) }
 
-func (n *delegationNemesis) round(number int, f delegationFault) {
+func (n *delegationNemesis) round(number int, f delegationFault, queued bool) {
 	from := n.h.Now()
 	groups := n.delegatedGroups(number)
 	victim := n.mounts[n.rng.IntN(2)]
@@ -125,6 +130,14 @@ func (n *delegationNemesis) round(number int, f delegationFault) {
 
 	partition := groups[n.rng.IntN(len(groups))].partition
 	leader := n.leaders(nil)[partition]
+
+	if queued {
+		n.queueing.queueCalls(groups[1], n.fork())
+		if f.mount != nil {
+			defer n.queueing.remountIfKilled()
+			defer f.mount(n.queueing)()
+		}
+	}
 
 	// The victim has a closed file, a synced one, and perhaps a provisional create.
 	var background sync.WaitGroup // calls that may block until the fault is healed

@@ -437,17 +437,22 @@ func TestWritebackPOSIX(t *testing.T) {
 	}
 }
 
-func TestWritebackExerciseTree(t *testing.T) {
+func TestWritebackExercise(t *testing.T) {
 	for mounts, flags := range map[int][]string{1: {"--writeback"}, 2: {"--writeback", "--cache-ttl", "0"}} {
 		t.Run(fmt.Sprint(mounts), func(t *testing.T) {
 			t.Parallel()
 			n := exercised(t)
 			e := posix.Exercise{Control: t.TempDir(), Seed: seed(t, uint64(mounts)), Ops: need.Size(1000, 1_000_000),
-				Limit: exerciseTime(t, 1), Turn: 50}
+				Limit: exerciseTime(t, 3), Turn: 50}
 			for range mounts {
 				e.Dirs = append(e.Dirs, mount(t, n, "box", flags...).Dir)
 			}
-			e.Tree(t)
+			t.Run("tree", func(t *testing.T) { e.Tree(t) })
+			e.Control, e.Ops = t.TempDir(), need.Size(500, 1_000_000)
+			t.Run("file", func(t *testing.T) { e.File(t) })
+			if mounts == 2 {
+				t.Run("threads", func(t *testing.T) { e.Threads(t) })
+			}
 		})
 	}
 }

@@ -22,6 +22,19 @@ type crew struct {
 	t     *testing.T
 	rng   *rand.Rand
 	nodes []*Node // in their order; a closed one until it is opened again
+	// excused counts the operations that failed because a leader was deposed by chance.
+	excused int
+}
+
+// excuse reports whether an operation may fail with err although the test did nothing to it. That
+// is rare even on a busy machine.
+func (c *crew) excuse(err error) bool {
+	const most = 5
+	if !types.IsTransient(err) {
+		return false
+	}
+	c.excused++
+	return c.excused <= most
 }
 
 // newCrew is a crew with the bucket "box" and three replicas of everything.
@@ -197,7 +210,7 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 		case crashed:
 			longer = append(longer, a.op)
 			c.t.Logf("%s: crash before entry %d: %v", a.op.name, crashAt, a.answer)
-		case types.IsTransient(a.answer): // it may have more entries than it got to propose
+		case c.excuse(a.answer): // it may have more entries than it got to propose
 			longer = append(longer, a.op)
 			c.t.Logf("%s without a crash: %v", a.op.name, a.answer)
 		case a.answer != nil:
@@ -298,8 +311,10 @@ func (c *crew) lead(op crashOp, closeAt, turn int) bool {
 	}
 	more := count.Load() >= int32(closeAt)
 	c.t.Logf("%s, step %d, after %v: %v", op.name, closeAt, time.Since(began).Round(time.Millisecond), answer)
-	if !more && answer != nil && !types.IsTransient(answer) {
-		c.t.Fatalf("%s without a crash: %v", op.name, answer)
+	if !more && answer != nil {
+		if more = c.excuse(answer); !more {
+			c.t.Fatalf("%s without a crash: %v", op.name, answer)
+		}
 	}
 	c.settle()
 	c.outcome(op, tr, tok, answer)

@@ -123,6 +123,7 @@ func TestHolderRemovesADirectoryOfTheSamePartitionInOneEntry(t *testing.T) {
 
 	h.acquire(parent)
 	page, log := h.acquire(empty), n.meta.Partition(parent.Partition())
+	undriven(t, n) // the parent's mkdir finishes in the background
 	before := log.Applied()
 	must(t, n.Rmdir(h.own(), parent, "empty"))
 	if entries := log.Applied() - before; entries != 1 {
