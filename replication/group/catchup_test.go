@@ -203,6 +203,9 @@ func TestCrashWhileRestoring(t *testing.T) {
 				if at == "again" {
 					c.net.setCut(f.addr, false)
 					poll(t, "the first state to be taken over", func() bool { return f.restored.Load() == 1 })
+					// The leader appends only once it has the response to its snapshot. If the next cut lost
+					// that response, it would open another snapshot and keep its log for it.
+					c.put(c.leader(), "between")
 					c.same(c.all...)
 					c.leaveBehind(f)
 					files = 2

@@ -168,10 +168,10 @@ func (d *day) all(is func(*link) bool) bool {
 // try proposes at the leader of a group, if there is one.
 func (d *day) try(g int, text string) bool {
 	d.mu.Lock()
-	var lead *raft.Raft
+	var lead *replica
 	for _, reps := range d.reps {
 		if reps[g].r.State() == raft.Leader {
-			lead = reps[g].r
+			lead = reps[g]
 		}
 	}
 	d.mu.Unlock()
@@ -179,7 +179,15 @@ func (d *day) try(g int, text string) bool {
 		time.Sleep(time.Millisecond)
 		return false
 	}
-	return lead.Apply([]byte(text), 2*time.Second).Error() == nil
+	// hashicorp/raft never resolves the futures that are pending at its shutdown.
+	applied := make(chan error, 1)
+	go func() { applied <- lead.r.Apply([]byte(text), 2*time.Second).Error() }()
+	select {
+	case err := <-applied:
+		return err == nil
+	case <-lead.g.ctx.Done():
+		return false
+	}
 }
 
 // commit has every group commit something.
