@@ -7,6 +7,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// TenantProtocol is the version of the node protocol that introduced bucket labels, quota grants,
+// and versions and events in batches.
+const TenantProtocol = 14
+
 // Command is one log entry of a partition: a header and exactly one operation.
 // Everything that is not determined by the state (clocks, random ids) is
 // chosen by the proposer and stands in here.
