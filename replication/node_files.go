@@ -24,7 +24,7 @@ func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode
 
 // SetAttr changes attributes and the size in one step.
 func (n *Node) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*object.Inode, error) {
-	return n.files.SetAttr(ctx, mutationOf(ctx), ino, a)
+	return n.files.SetAttr(ctx, mutationOf(ctx).In(ino), ino, a)
 }
 
 // ReadDir returns up to limit entries after a cursor, and the next cursor ("" at the end).
@@ -39,22 +39,22 @@ func (n *Node) AllEntries(ctx context.Context, dir object.InodeID, cursor string
 
 // Create creates a file of any type. Unless exclusive is set, it may return an existing one.
 func (n *Node) Create(ctx context.Context, dir object.InodeID, name string, node NewNode, exclusive bool) (*object.Inode, bool, error) {
-	return n.files.Create(ctx, mutationOf(ctx), dir, name, node, exclusive)
+	return n.files.Create(ctx, mutationOf(ctx).In(dir), dir, name, node, exclusive)
 }
 
 // CreateWith creates a regular file with its content and attributes in one durable step.
 func (n *Node) CreateWith(ctx context.Context, dir object.InodeID, name string, node NewNode, body io.Reader, o WriteOptions) (*object.Inode, error) {
-	return n.files.CreateWith(ctx, mutationOf(ctx), dir, name, node, body, o)
+	return n.files.CreateWith(ctx, mutationOf(ctx).In(dir), dir, name, node, body, o)
 }
 
 // Link gives an inode another name.
 func (n *Node) Link(ctx context.Context, ino, dir object.InodeID, name string) (*object.Inode, error) {
-	return n.files.Link(ctx, mutationOf(ctx), ino, dir, name)
+	return n.files.Link(ctx, mutationOf(ctx).In(dir), ino, dir, name)
 }
 
 // Unlink removes a name that does not refer to a directory.
 func (n *Node) Unlink(ctx context.Context, dir object.InodeID, name string) error {
-	return n.files.Unlink(ctx, mutationOf(ctx), dir, name)
+	return n.files.Unlink(ctx, mutationOf(ctx).In(dir), dir, name)
 }
 
 // Rmdir removes an empty directory.
@@ -64,49 +64,49 @@ func (n *Node) Rmdir(ctx context.Context, dir object.InodeID, name string) error
 			return err
 		}
 	}
-	return n.dentries.Rmdir(ctx, mutationOf(ctx), dir, name)
+	return n.dentries.Rmdir(ctx, mutationOf(ctx).In(dir), dir, name)
 }
 
 // SetXattr sets an extended attribute. create and replace are as in setxattr(2).
 func (n *Node) SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error {
-	return n.files.SetXattr(ctx, mutationOf(ctx), ino, name, value, create, replace)
+	return n.files.SetXattr(ctx, mutationOf(ctx).In(ino), ino, name, value, create, replace)
 }
 
 // RemoveXattr removes an extended attribute.
 func (n *Node) RemoveXattr(ctx context.Context, ino object.InodeID, name string) error {
-	return n.files.RemoveXattr(ctx, mutationOf(ctx), ino, name)
+	return n.files.RemoveXattr(ctx, mutationOf(ctx).In(ino), ino, name)
 }
 
 // Write changes bytes in place, durably. It returns the new record and the offset of the bytes.
 func (n *Node) Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o WriteOptions) (*object.Inode, int64, error) {
-	return n.files.Write(ctx, mutationOf(ctx), ino, off, body, o)
+	return n.files.Write(ctx, mutationOf(ctx).In(ino), ino, off, body, o)
 }
 
 // Punch makes a hole in a file. With grow, the file extends at least to the hole's end.
 func (n *Node) Punch(ctx context.Context, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error) {
-	return n.files.Punch(ctx, mutationOf(ctx), ino, off, length, grow)
+	return n.files.Punch(ctx, mutationOf(ctx).In(ino), ino, off, length, grow)
 }
 
 // WriteRanges writes a body that holds ascending, disjoint ranges back to back. previous is the
 // version that it replaced, or 0 if that is unknown. After KindTooLarge, KindPrecondition or
 // KindConflict the ranges can still be written separately.
 func (n *Node) WriteRanges(ctx context.Context, ino object.InodeID, ranges []Range, body io.Reader, a SetAttr) (i *object.Inode, previous uint64, err error) {
-	return n.files.WriteRanges(ctx, mutationOf(ctx), ino, ranges, body, a)
+	return n.files.WriteRanges(ctx, mutationOf(ctx).In(ino), ino, ranges, body, a)
 }
 
 // PunchRanges is WriteRanges for holes. It keeps the size.
 func (n *Node) PunchRanges(ctx context.Context, ino object.InodeID, ranges []Range) (i *object.Inode, previous uint64, err error) {
-	return n.files.PunchRanges(ctx, mutationOf(ctx), ino, ranges)
+	return n.files.PunchRanges(ctx, mutationOf(ctx).In(ino), ino, ranges)
 }
 
 // CopyRange copies bytes by sharing chunks. Like copy_file_range(2), it may copy fewer.
 func (n *Node) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
-	return n.files.CopyRange(ctx, mutationOf(ctx), src, srcOff, dst, dstOff, length)
+	return n.files.CopyRange(ctx, mutationOf(ctx).In(dst), src, srcOff, dst, dstOff, length)
 }
 
 // Draft creates a nameless file that collects changes of a regular file until Publish.
 func (n *Node) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	return n.files.Draft(ctx, mutationOf(ctx), ino)
+	return n.files.Draft(ctx, mutationOf(ctx).In(ino), ino)
 }
 
 // Publish applies a draft to its file, and ends the draft.
@@ -117,12 +117,12 @@ func (n *Node) Publish(ctx context.Context, ino, draft object.InodeID, size int6
 
 // PublishSteps is Publish, and also returns the intermediate versions that this call made.
 func (n *Node) PublishSteps(ctx context.Context, ino, draft object.InodeID, size int64, a SetAttr) (*object.Inode, []uint64, error) {
-	return n.files.Publish(ctx, mutationOf(ctx), ino, draft, size, a)
+	return n.files.Publish(ctx, mutationOf(ctx).In(ino), ino, draft, size, a)
 }
 
 // Discard ends a draft without applying it.
 func (n *Node) Discard(ctx context.Context, ino, draft object.InodeID) (*object.Inode, error) {
-	return n.files.Discard(ctx, mutationOf(ctx), ino, draft)
+	return n.files.Discard(ctx, mutationOf(ctx).In(ino), ino, draft)
 }
 
 // Seek returns the next offset that has data, or that is in a hole.
@@ -187,5 +187,5 @@ func (n *Node) Happened(ctx context.Context) (bool, error) {
 
 // Rename moves a name, as renameat2(2) does.
 func (n *Node) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
-	return n.rename.Rename(ctx, mutationOf(ctx), dir, name, newDir, newName, f)
+	return n.rename.Rename(ctx, mutationOf(ctx).In(newDir), dir, name, newDir, newName, f)
 }

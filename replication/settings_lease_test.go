@@ -49,6 +49,7 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 		eventually(t, "versioning", func() error {
 			return informed.coord.Administer(t.Context(), coord.Mutation{}, "test", &control.Command{SetVersioning: enable})
 		})
+		eventually(t, "the announcement", func() error { return informed.coord.AnnounceSettings(t.Context()) })
 		waitFor(t, "the lease to end", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
@@ -74,6 +75,13 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 			"write": func(ctx context.Context) error {
 				_, _, err := stale.Write(ctx, file, 0, strings.NewReader("in place"), WriteOptions{Size: 8})
 				return err
+			},
+			"mkdir": func(ctx context.Context) error {
+				_, _, err := stale.Create(ctx, root, "dir", NewNode{Type: object.TypeDirectory}, true)
+				return err
+			},
+			"rename by inode ID": func(ctx context.Context) error {
+				return stale.Rename(ctx, root, "source", root, "other", RenameFlags{NoReplace: true})
 			},
 			"choice of a cipher": func(ctx context.Context) error {
 				_, err := stale.objects.Encryption.ForObject(ctx, "box", nil)

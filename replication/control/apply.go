@@ -102,8 +102,10 @@ func (s *change) apply(c *Command) *Result {
 	case c.SetQuota != nil:
 		return s.setQuota(c.SetQuota)
 	case c.SetVersioning != nil:
+		s.bumpForSettings()
 		return s.setVersioning(c.SetVersioning)
 	case c.SetEncryption != nil:
+		s.bumpForSettings()
 		return s.setEncryption(c.SetEncryption)
 	case c.RaiseFloor != nil:
 		return s.raiseFloor(c.RaiseFloor)
@@ -276,6 +278,16 @@ func (s *change) bump() uint64 {
 		s.header.Epoch++
 	}
 	return s.header.Epoch
+}
+
+// settingsEpochVersion is the version of the protocol from which every change of versioning,
+// encryption or a webhook has an epoch of its own.
+const settingsEpochVersion = 14
+
+func (s *change) bumpForSettings() {
+	if s.floor().Version >= settingsEpochVersion {
+		s.bump()
+	}
 }
 
 // replan notes that what plans depend on has changed.

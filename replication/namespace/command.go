@@ -74,6 +74,8 @@ type Command struct {
 	Unclaim *Unclaim `cbor:"90,keyasint,omitempty"`
 	Batch   *Batch   `cbor:"91,keyasint,omitempty"`
 
+	RaiseSettings *RaiseSettings `cbor:"140,keyasint,omitempty"`
+
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
 
@@ -191,6 +193,7 @@ func (c *Command) Repeatable() bool {
 	return c.Token != nil || c.Tmpfile != nil || c.Accessed != nil || c.RefuseTx != nil || c.Finish != nil || c.Init != nil || c.RaiseEpoch != nil || c.EndSession != nil ||
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
+		c.RaiseSettings != nil ||
 		c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
 }
 

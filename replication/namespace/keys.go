@@ -38,6 +38,8 @@ const (
 	keyLease   = 'j' // control group only: session(16) → leaseRec
 	keyUsage   = 'U' // bucket's root directory(8) → Usage: of its inodes here
 
+	keySettings = 'V' // data partitions only: → settings epoch(8)
+
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec
 	keyNotice    = 'p' // bucket's root directory(8) index(8) ordinal(2) → Notice
 	keyUnsettled = 'v' // inode(8) → unsettledRec

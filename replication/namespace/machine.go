@@ -315,6 +315,8 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.init()
 	case c.RaiseEpoch != nil:
 		return s.raiseEpoch(c.RaiseEpoch)
+	case c.RaiseSettings != nil:
+		return s.raiseSettings(c.RaiseSettings)
 	case c.BeginRename != nil:
 		return s.beginRename(c.BeginRename)
 	case c.EndRename != nil:

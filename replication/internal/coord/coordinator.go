@@ -90,9 +90,9 @@ type Hooks struct {
 func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
-	co.settings.renewing = make(chan struct{}, 1)
 	co.active.done = map[namespace.TxID]chan struct{}{}
 	for id := range co.PartitionIDs(object.Control) {
+		co.settings.renewing = append(co.settings.renewing, make(chan struct{}, 1))
 		co.Partitions = append(co.Partitions, &Partition{
 			ID: id, Pins: d.Pins.Partition(id), GarbageAdded: wait.NewSignal(), NoticeAdded: wait.NewSignal(),
 		})

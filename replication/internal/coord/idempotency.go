@@ -2,6 +2,8 @@ package coord
 
 import (
 	"context"
+	"iter"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -28,6 +30,11 @@ func (co *Coordinator) Idempotent(
 			return nil, err
 		}
 		return r, r.Err()
+	}
+	if mut.in != 0 {
+		if err := co.ConfirmSettingsIn(ctx, mut.in.Partition()); err != nil {
+			return co.OrStoredResult(ctx, mut, err)
+		}
 	}
 	retry := mut.isRetry()
 	mut.pending = &pendingEntries{}
@@ -57,13 +64,21 @@ func (co *Coordinator) Idempotent(
 	return r, err
 }
 
-// StoredResult returns the result that an earlier attempt stored for mut's token, or nil. It reads
-// every partition, because a retry may resolve its path to a different one.
+// deciders returns the partitions in which an attempt of mut may commit. A retry by key may resolve
+// its path to any.
+func (co *Coordinator) deciders(mut Mutation) iter.Seq[object.PartitionID] {
+	if id := mut.in.Partition(); mut.in != 0 && int(id) < len(co.Partitions) {
+		return slices.Values([]object.PartitionID{id})
+	}
+	return co.PartitionIDs(object.Control)
+}
+
+// StoredResult returns the result that an earlier attempt stored for mut's token, or nil.
 func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespace.Result, error) {
 	if !mut.isRetry() {
 		return nil, nil
 	}
-	for id := range co.PartitionIDs(object.Control) {
+	for id := range co.deciders(mut) {
 		var r *namespace.Result
 		err := co.InView(ctx, id, func(v *namespace.View) (err error) {
 			r, err = v.Result(namespace.Token{Session: mut.Token.Session, Seq: mut.Token.Seq})
@@ -91,7 +106,7 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 	return nil, err
 }
 
-// fence makes every partition refuse the in-flight entries of earlier attempts, and returns mut
+// fence makes the deciders refuse the in-flight entries of earlier attempts, and returns mut
 // with the new fence. If such an entry was already applied, it returns its stored result.
 // KindSessionEnded means that the session is ending, and that no earlier attempt took effect or
 // ever will.
@@ -101,7 +116,7 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 	ended := make([]error, 1+co.DataPartitions)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(64)
-	for id := range co.PartitionIDs(object.Control) {
+	for id := range co.deciders(mut) {
 		g.Go(func() error {
 			r, err := co.Propose(gctx, id, &namespace.Command{Token: mut.LogToken(), Fence: &namespace.Fence{}})
 			switch {

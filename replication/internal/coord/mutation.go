@@ -29,6 +29,7 @@ type Mutation struct {
 	// ClaimFor, if set, claims the directory that the change creates for that holder.
 	ClaimFor namespace.HolderID
 
+	in      object.InodeID // see In; 0 if any partition may commit it
 	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
 	pending *pendingEntries
 }
@@ -43,6 +44,13 @@ func NewSessionToken() types.Token { return types.Token{Session: types.RandomID(
 // neither its token nor its notices.
 func (m Mutation) Auxiliary() Mutation {
 	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions, Prepaid: m.Prepaid}
+}
+
+// In returns m for a change by inode ID, every attempt of which is committed in ino's partition. That
+// is then the only one that confirms the bucket settings, and that a retry has to reach.
+func (m Mutation) In(ino object.InodeID) Mutation {
+	m.in = ino
+	return m
 }
 
 // WithNotice returns m with one more webhook event.

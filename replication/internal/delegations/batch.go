@@ -85,6 +85,7 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 			return Applied{}, err
 		}
 	}
+	mut = mut.In(b.Calls[0].Dir)
 	r, err := svc.Coord.StoredResult(ctx, mut)
 	if err == nil && r == nil {
 		r, err = svc.applyCalls(ctx, mut, b)
@@ -139,7 +140,7 @@ func (b Batch) check() error {
 }
 
 func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch) (*namespace.Result, error) {
-	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+	if err := svc.Coord.ConfirmSettingsIn(ctx, b.Calls[0].Dir.Partition()); err != nil {
 		return nil, err
 	}
 	// like maps each directory to itself or, if the batch creates it, to an ancestor that exists.

@@ -39,9 +39,10 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 	if c.Dir == object.RootInode {
 		return nil, false, object.Errorf(object.KindInvalid, "the directory of all buckets is never delegated")
 	}
-	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+	if err := svc.Coord.ConfirmSettingsIn(ctx, c.Dir.Partition()); err != nil {
 		return nil, false, err
 	}
+	mut = mut.In(c.Dir)
 	// A replayed result does not say what its attempt claimed.
 	claimed = (c.Claim || c.Reserve) && !mut.Token.Retry && svc.mayQueue(ctx, c.Dir)
 	switch c.Node.Type {

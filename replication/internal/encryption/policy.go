@@ -29,7 +29,7 @@ type Policy struct {
 // ForInode returns the cipher for writes to a file or new files in a directory, or nil for none. It
 // reads no inode while the cluster does not use encryption.
 func (pol *Policy) ForInode(ctx context.Context, id object.InodeID) (*content.Cipher, error) {
-	if err := pol.Coord.ConfirmSettings(ctx); err != nil {
+	if err := pol.Coord.ConfirmSettingsIn(ctx, id.Partition()); err != nil {
 		return nil, err
 	}
 	if s := pol.Cluster.State(); s == nil || !s.Encrypts(0) {
@@ -116,6 +116,9 @@ func (pol *Policy) Set(ctx context.Context, mut coord.Mutation, root object.Inod
 		&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: off}})
 	if err == nil {
 		err = pol.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Encrypts(root) == !off })
+	}
+	if err == nil {
+		err = pol.Coord.AnnounceSettings(ctx)
 	}
 	if err == nil {
 		err = pol.Peers.AwaitSettings(ctx)

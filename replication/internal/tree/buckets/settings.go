@@ -109,9 +109,17 @@ func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucke
 		})
 	}
 	if err == nil {
-		err = svc.Peers.AwaitSettings(ctx)
+		err = svc.awaitSettings(ctx)
 	}
 	return object.WithOp(err, "set versioning", bucket, "")
+}
+
+// awaitSettings returns once no node acts on the settings from before a committed change.
+func (svc *Service) awaitSettings(ctx context.Context) error {
+	if err := svc.Coord.AnnounceSettings(ctx); err != nil {
+		return err
+	}
+	return svc.Peers.AwaitSettings(ctx)
 }
 
 // dropVersioning removes the versioning setting of a deleted bucket.
@@ -135,7 +143,7 @@ func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket str
 			func(s *control.State) bool { v := s.Versioning(b.Root); return v != nil && v.Locks && v.Retain == r })
 	}
 	if err == nil {
-		err = svc.Peers.AwaitSettings(ctx)
+		err = svc.awaitSettings(ctx)
 	}
 	return object.WithOp(err, "set object lock", bucket, "")
 }
@@ -161,7 +169,7 @@ func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket s
 		})
 	}
 	if err == nil {
-		err = svc.Peers.AwaitSettings(ctx)
+		err = svc.awaitSettings(ctx)
 	}
 	return object.WithOp(err, "set webhook", bucket, "")
 }

@@ -244,7 +244,7 @@ func (svc *Service) UnlinkIf(
 		if err != nil {
 			return nil, err
 		}
-		if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+		if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 			return nil, err
 		}
 		mut = svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false)

@@ -153,7 +153,11 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 		if err != nil {
 			return err
 		}
-		to, err := svc.Paths.Walk(ctx, from.Epoch, p.Bucket, p.Key)
+		epoch, err := svc.Paths.CurrentEpoch(ctx)
+		if err != nil {
+			return err
+		}
+		to, err := svc.Paths.Walk(ctx, epoch, p.Bucket, p.Key)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 
 // LocateVersioned is LocateName for buckets that have, or once had, versioning enabled.
 func (res *Resolver) LocateVersioned(ctx context.Context, dir object.InodeID, name string) (*Location, error) {
-	if err := res.Coord.ConfirmSettings(ctx); err != nil {
+	if err := res.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 		return nil, err
 	}
 	if s := res.Cluster.State(); s == nil || len(s.Versioned) == 0 || dir == object.RootInode {

@@ -24,7 +24,7 @@ const maxSnapshotSize = 64 << 30
 // The copy shares the file's chunks, and the file gets a later birth time, which makes it a new
 // version. Snapshot does nothing if the name no longer refers to ino.
 func (vs *Store) Snapshot(ctx context.Context, ino, dir object.InodeID, name string) error {
-	if err := vs.Coord.ConfirmSettings(ctx); err != nil {
+	if err := vs.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 		return err
 	}
 	name, err := vs.Paths.RealName(ctx, dir, name)

@@ -2,6 +2,7 @@ package versions
 
 import (
 	"context"
+	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -9,13 +10,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// anyEpoch is the rename epoch of a path that no rename can outdate. The directories of noncurrent
+// versions are never renamed, so finding one does not involve the control group.
+const anyEpoch = math.MaxUint64
+
 // Locate returns the location of a noncurrent version, which need not exist.
 func (vs *Store) Locate(ctx context.Context, root object.InodeID, key, name string) (paths.Location, error) {
-	epoch, err := vs.Paths.CurrentEpoch(ctx)
-	if err != nil {
-		return paths.Location{}, err
-	}
-	return vs.Paths.WithVersions().Walk(ctx, epoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
+	return vs.Paths.WithVersions().Walk(ctx, anyEpoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
 }
 
 // Noncurrent is a noncurrent version or a delete marker.
