@@ -175,6 +175,7 @@ func (s delegationAPI) parseCreation(c *gin.Context) (ctx context.Context, in ap
 	if out.ID = object.InodeID(in.Inode); in.Conditional || !in.Claim {
 		out.Claim, out.Reserve = in.Claim, in.Reserve
 	}
+	out.SavesVersions = c.GetHeader(api.HeaderSavesVersions) == "true"
 	if out.Node, err = nodeOf(in.Node); err != nil {
 		return
 	}

@@ -113,13 +113,16 @@ func TestBatchKeepsVersionsAndQuotas(t *testing.T) {
 		_, err := b.client.SetVersioning(t.Context(), "assets", true)
 		check(t, err)
 		sub := b.create(b.dir, "sub", object.TypeDirectory, nil)
-		b.wantApplied(1, api.BatchCall{Op: api.BatchUnlink, Dir: b.dir, Name: "f", Inode: f.Inode}, sub)
-		b.wantApplied(1, sub)
+		b.wantApplied(2, api.BatchCall{Op: api.BatchUnlink, Dir: b.dir, Name: "f", Inode: f.Inode}, sub)
 		if versions, _, err := b.client.EarlierVersions(t.Context(), object.InodeID(b.dir), "f", "", 10); err != nil || len(versions) != 1 {
 			t.Errorf("the unlink has kept %d versions, %v", len(versions), err)
 		}
-		if resp := b.wantApplied(1, api.BatchCall{Op: api.BatchClaim, Dir: b.dir}); resp.Index != 0 {
-			t.Error("a claim was granted in a versioned bucket")
+		for name, saves := range map[string]bool{"older": false, "newer": true} {
+			made, err := b.client.CreateDelegated(b.ctx, object.InodeID(b.dir), name, api.DelegatedCreate{Claim: true, Conditional: true,
+				SavesVersions: saves, Seq: 1, Node: api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755}}, nil)
+			if check(t, err); (made.Page.Grant.Claim != 0) != saves {
+				t.Errorf("the directory of the %s mount has claim %d", name, made.Page.Grant.Claim)
+			}
 		}
 		_, err = b.client.SetQuota(t.Context(), "assets", api.Quota{Bytes: 1000})
 		check(t, err)

@@ -31,6 +31,13 @@ type Step struct {
 	// Seen, if set, is a condition. Since ConditionProtocol.
 	Seen *Seen `cbor:"3,keyasint,omitempty"`
 
+	// Displaced, and for a Move the file's new Born and Null as in SetAttr, keep a bucket's versions.
+	// Notices are stored if the step is applied. Since TenantProtocol.
+	Displaced *Displaced `cbor:"140,keyasint,omitempty"`
+	Born      int64      `cbor:"141,keyasint,omitempty"`
+	Null      bool       `cbor:"142,keyasint,omitempty"`
+	Notices   []Notice   `cbor:"143,keyasint,omitempty"`
+
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
 	Put     *Put        `cbor:"10,keyasint,omitempty"`
 	Unlink  *Unlink     `cbor:"11,keyasint,omitempty"`
@@ -89,12 +96,13 @@ func (s *state) applyBatch(c *Batch) *Result {
 	for i := range c.Steps {
 		r := s.step(&c.Steps[i])
 		if r.Failed && i == 0 {
-			r.Again = false // there is no path to resolve
+			r.Again = r.replan // there is no path to resolve
 			return r
 		}
 		if r.Failed {
 			return out
 		}
+		s.completeStep(&c.Steps[i], r)
 		out.Length++
 	}
 	if c.Reserve {
@@ -105,6 +113,9 @@ func (s *state) applyBatch(c *Batch) *Result {
 
 func (s *state) step(c *Step) *Result {
 	if bad := cmp.Or(s.named(c.Named), s.unchanged(c.Seen)); bad != nil {
+		return bad
+	}
+	if bad := s.keepDisplaced(c); bad != nil {
 		return bad
 	}
 	switch s.calledAt = c.At; {
@@ -139,15 +150,22 @@ func (s *state) mkdir(c *Put) *Result {
 		return bad
 	}
 	n := c.Node
-	n.ID, n.Version, n.Change, n.Nlink, n.Parent = c.Delegated.ID, c.Delegated.ID.Born(), s.index, 2, c.Dir
+	n.ID = c.Delegated.ID
 	n.Inherit(&parent.I, c.Umasked)
 	c.Delegated.Attr.setOnNew(&n)
-	n.Scheme, n.Bucket = parent.I.Scheme, s.home(parent)
-	s.describeNew(&n)
-	s.storeInode(&inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}})
-	s.putDentry(parent, c.Name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
-	s.touchDir(parent, 1, true)
+	s.addDir(parent, c.Name, &inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}}, true)
 	return &Result{}
+}
+
+// addDir stores a new directory, which has its ID and attributes, under a free name.
+func (s *state) addDir(parent *inodeRec, name string, r *inodeRec, mount bool) {
+	n := &r.I
+	n.Version, n.Change, n.Nlink, n.Parent = n.ID.Born(), s.index, 2, parent.I.ID
+	n.Scheme, n.Bucket = parent.I.Scheme, s.home(parent)
+	s.describeNew(n)
+	s.storeInode(r)
+	s.putDentry(parent, name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
+	s.touchDir(parent, 1, mount)
 }
 
 // rmdir removes a directory and its name, which needs no transaction. A dangling name is dropped.
@@ -191,6 +209,9 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 
 func (f *footprint) addBatch(c *Batch) {
 	for _, step := range c.Steps {
+		if d := step.Displaced; d != nil && len(d.Below) > 0 { // it may be the bucket's root
+			f.add(d.Dir)
+		}
 		switch {
 		case step.Move != nil:
 			f.add(step.Move.Dir, step.Move.NewDir)

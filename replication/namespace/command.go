@@ -524,6 +524,9 @@ type Decide struct {
 	SetXattr   *SetXattr   `cbor:"12,keyasint,omitempty"`
 	SetScheme  *SetScheme  `cbor:"13,keyasint,omitempty"` // never refused
 	Watch      *Watch      `cbor:"14,keyasint,omitempty"` // likewise
+
+	// Links are noncurrent versions. Since TenantProtocol.
+	Links []PutDentry `cbor:"140,keyasint,omitempty"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.
@@ -685,6 +688,8 @@ type Result struct {
 	Meet      *TxRef         `cbor:"20,keyasint,omitempty"`
 	Again     bool           `cbor:"21,keyasint,omitempty"`
 	Elsewhere object.InodeID `cbor:"22,keyasint,omitempty"`
+
+	replan bool // with Again: the step of a batch has to be prepared again
 }
 
 // Err is the error, or nil.

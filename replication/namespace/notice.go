@@ -83,6 +83,8 @@ type outboxRec struct {
 
 type unsettledRec struct {
 	Since int64 `cbor:"1,keyasint"` // the clock of the first change that was not told
+	// Unreported means that a batch has created the file, which has had no event yet.
+	Unreported bool `cbor:"140,keyasint,omitempty"`
 }
 
 func outboxKey(bucket object.InodeID) []byte { return be64([]byte{keyOutbox}, uint64(bucket)) }

@@ -164,6 +164,8 @@ type Dead struct {
 type Raise struct {
 	Inode   object.InodeID `cbor:"1,keyasint"`
 	Version bool           `cbor:"2,keyasint,omitempty"` // as in LinkHere
+	// Quiet leaves the file's ctime and Change. Since TenantProtocol.
+	Quiet bool `cbor:"140,keyasint,omitempty"`
 }
 
 // Moving marks a dentry that is being moved away. Committed: it goes.

@@ -67,6 +67,10 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 		return s.birth(h.Birth)
 	case h.Dead != nil:
 		return s.markDead(h.Dead, ref)
+	case h.Raise != nil && h.Raise.Quiet:
+		var r *Result
+		s.quietly(h.Raise.Inode, func() { r = s.raise(h.Raise) })
+		return r
 	case h.Raise != nil:
 		return s.raise(h.Raise)
 	case h.Moving != nil:
@@ -231,8 +235,14 @@ func (s *state) decide(c *Decide) *Result {
 
 func (s *state) act(c *Decide) *Result {
 	switch {
+	case c.PutDentry != nil && isHidden(c.PutDentry.Name) && !s.holder.IsZero():
+		var r *Result
+		s.quietly(c.PutDentry.Dir, func() { r = s.decidePutDentry(c.PutDentry, &c.Tx) })
+		return r
 	case c.PutDentry != nil:
 		return s.decidePutDentry(c.PutDentry, &c.Tx)
+	case len(c.Links) > 0:
+		return s.decideLinks(c.Links, &c.Tx)
 	case c.DropDentry != nil:
 		return s.decideDropDentry(c.DropDentry, &c.Tx)
 	case c.Lower != nil:
@@ -427,6 +437,8 @@ func (s *state) finishHalf(h *Half, c *Finish) {
 		}
 	case h.Dead != nil:
 		s.finishDead(h.Dead, c)
+	case h.Raise != nil && h.Raise.Quiet && !c.Committed:
+		s.quietly(h.Raise.Inode, func() { s.finishRaise(h.Raise, c) })
 	case h.Raise != nil:
 		s.finishRaise(h.Raise, c)
 	case h.Moving != nil:

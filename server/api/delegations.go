@@ -19,6 +19,9 @@ import (
 // HeaderHolder names the holder of delegations that sends a request: 32 random hexadecimal digits.
 const HeaderHolder = "Bucketdb-Holder"
 
+// HeaderSavesVersions carries DelegatedCreate.SavesVersions, which older nodes would refuse as a field.
+const HeaderSavesVersions = "Bucketdb-Saves-Versions"
+
 // Limits of one request.
 const (
 	MaxDelegationList = 4096 // directories returned or unclaimed
@@ -92,6 +95,9 @@ type DelegatedCreate struct {
 	Reserve bool `json:"reserve,omitempty"`
 	// Conditional is as for Batch. Without it, no claim is granted.
 	Conditional bool `json:"conditional,omitempty"`
+	// SavesVersions says that the holder calls Snap also for files that it had queued. Without it, a
+	// new directory in a bucket with versioning or a webhook is not claimed.
+	SavesVersions bool `json:"-"`
 	// Seq, if not 0, asks for the delegation of a new directory.
 	Seq uint64 `json:"seq,omitempty"`
 }
@@ -201,7 +207,9 @@ func (c *Client) CreateDelegated(ctx context.Context, dir object.InodeID, name s
 	if err != nil {
 		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})
 	}
-	k.set(HeaderNode, string(raw))
+	if k.set(HeaderNode, string(raw)); in.SavesVersions {
+		k.set(HeaderSavesVersions, "true")
+	}
 	k.body, k.size = bytes.NewReader(content), int64(len(content))
 	out := new(DelegatedCreated)
 	switch err := c.doJSON(ctx, k, out); {

@@ -118,7 +118,7 @@ func (c *Cache) mkdir(ctx context.Context, at object.Spot, node api.NewNode) (*C
 	defer c.endWatch(w)
 	ch := c.beginChange(c.holder, nil, at)
 	in := api.DelegatedCreate{Node: node, Seq: w.seq, Claim: c.mayClaim() && c.granted}
-	in.Conditional = in.Claim
+	in.Conditional, in.SavesVersions = in.Claim, in.Claim
 	c.mu.Unlock()
 	resp, err := c.Client.CreateDelegated(api.WithHolder(ctx, ch.holder), at.Dir, at.Name, in, nil)
 	c.mu.Lock()
@@ -184,7 +184,7 @@ func (c *Cache) createFile(ctx context.Context, d *dir, name string, node api.Ne
 		r.inUse = inUse
 	}
 	c.lowSpace = out.Inode.Room != nil
-	d.claim.refused = out.Inode.Keeps || (in.Claim || in.Reserve) && !resp.Claimed && !ch.holder.Retried.Load()
+	d.claim.refused = (in.Claim || in.Reserve) && !resp.Claimed && !ch.holder.Retried.Load()
 	return out, nil
 }
 

@@ -262,7 +262,7 @@ func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object
 
 // coveredFile returns the entry of a file whose attributes are cached, or nil.
 func (c *Cache) coveredFile(d *dir, name string) *entry {
-	if e := d.entries[name]; e != nil && c.fileAttr(e) != nil && !e.attr.Keeps {
+	if e := d.entries[name]; e != nil && c.fileAttr(e) != nil {
 		return e
 	}
 	return nil

@@ -170,6 +170,20 @@ func (t *Table) VersionedName(ino object.InodeID) *Dentry {
 	return nil
 }
 
+// LastName returns the name under which the kernel last got a file, or nil.
+func (t *Table) LastName(ino object.InodeID) *Dentry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch n := t.m[ino]; {
+	case n == nil:
+		return nil
+	case n.name != nil || len(n.issued) == 0:
+		return n.name
+	default:
+		return new(n.issued[len(n.issued)-1].Dentry)
+	}
+}
+
 // Path returns a directory's path below root, or below the highest ancestor whose name is unknown.
 func (t *Table) Path(dir, root object.InodeID) (from object.InodeID, below string) {
 	t.mu.Lock()

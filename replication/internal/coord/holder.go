@@ -16,6 +16,14 @@ func WithHolder(ctx context.Context, id namespace.HolderID) context.Context {
 	return context.WithValue(ctx, holderKey{}, id)
 }
 
+type forHolderKey struct{}
+
+// ForHolder makes every entry that is proposed with ctx its holder's own, not only the one that
+// commits a change. Use it for entries that change nothing on which a mount relies.
+func ForHolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, forHolderKey{}, true)
+}
+
 // Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
 func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 	id, ok := ctx.Value(holderKey{}).(namespace.HolderID)

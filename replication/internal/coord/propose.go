@@ -22,7 +22,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 		return nil, err
 	}
 	co.setProtocol(ctx, cmd)
-	if cmd.Token != nil { // only the entry that commits a holder's change is its own
+	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder = co.Holder(ctx)
 	}
 	cmd.Now, cmd.Counts = co.Cluster.Now().UnixNano(), true

@@ -169,6 +169,10 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 func (svc *Service) commitCalls(
 	ctx context.Context, mut coord.Mutation, calls []Call, like map[object.InodeID]object.InodeID, reserve bool,
 ) (r *namespace.Result, err error) {
+	ciphers, err := svc.ciphersFor(ctx, calls, like)
+	if err != nil {
+		return svc.Coord.OrStoredResult(ctx, mut, err)
+	}
 	batch := &namespace.Batch{Steps: make([]namespace.Step, len(calls)), Reserve: reserve}
 	bodies := make([]*content.Received, len(calls))
 	var g errgroup.Group
@@ -180,7 +184,7 @@ func (svc *Service) commitCalls(
 		}
 		if put := batch.Steps[i].Put; put != nil && !put.Node.IsDir() {
 			g.Go(func() (err error) {
-				bodies[i], err = svc.Files.ReceiveNew(ctx, like[c.Dir], &put.Node, bytes.NewReader(c.Content), int64(len(c.Content)))
+				bodies[i], err = svc.Files.ReceiveNew(ctx, like[c.Dir], ciphers[like[c.Dir]], &put.Node, bytes.NewReader(c.Content), int64(len(c.Content)))
 				if err == nil {
 					put.Body = bodies[i].Body
 				}
@@ -191,7 +195,11 @@ func (svc *Service) commitCalls(
 	stored := g.Wait()
 	if err = stored; err == nil {
 		r, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-			return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
+			if !svc.Cluster.HasFloor(namespace.TenantProtocol) {
+				return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
+			}
+			svc.Files.Notices.AddToSteps(ctx, batch.Steps)
+			return svc.Files.Versions.CommitBatch(ctx, mut, calls[0].Dir.Partition(), *batch)
 		})
 	}
 	for i, body := range bodies {
@@ -207,6 +215,22 @@ func (svc *Service) commitCalls(
 		return svc.Coord.OrStoredResult(ctx, mut, stored)
 	}
 	return r, err
+}
+
+// ciphersFor returns the ciphers of the new files, by the directories in like.
+func (svc *Service) ciphersFor(
+	ctx context.Context, calls []Call, like map[object.InodeID]object.InodeID,
+) (ciphers map[object.InodeID]*content.Cipher, err error) {
+	ciphers = map[object.InodeID]*content.Cipher{}
+	for _, c := range calls {
+		dir := like[c.Dir]
+		if _, known := ciphers[dir]; !known && c.Op == OpCreate && c.Node.Type == object.TypeRegular {
+			if ciphers[dir], err = svc.Files.Encryption.ForInode(ctx, dir); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return ciphers, nil
 }
 
 // step returns the call's step, without a new file's content.
@@ -235,8 +259,8 @@ func (c Call) step() namespace.Step {
 	return step
 }
 
-// applyAlone applies a call as its own request would, in a bucket that has got a quota, versioning
-// or a webhook since the call was queued. It grants no claim.
+// applyAlone applies a call as its own request would, in a directory that mayQueue has refused
+// since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
 	step := c.step()
 	if step.Named != nil {

@@ -26,6 +26,8 @@ type Creation struct {
 	// Claim asks for a claim on Dir or, when a directory is created, on that one. Reserve asks for
 	// inode IDs in Dir's partition.
 	Claim, Reserve bool
+	// SavesVersions says that the holder saves a version before it overwrites a file that it had queued.
+	SavesVersions bool
 }
 
 // Create creates a file or directory for the holder of ctx. It fails with KindExists if the name is
@@ -47,7 +49,7 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 	claimed = (c.Claim || c.Reserve) && !mut.Token.Retry && svc.mayQueue(ctx, c.Dir)
 	switch c.Node.Type {
 	case object.TypeDirectory:
-		if claimed && c.Claim {
+		if claimed && c.Claim && svc.mayClaimNew(ctx, &c) {
 			mut.ClaimFor = holder
 		}
 		n, _, err = svc.Files.Create(ctx, mut, c.Dir, c.Name, c.Node, true)
@@ -72,15 +74,29 @@ func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderI
 	return holder, nil
 }
 
-// mayQueue reports whether calls in a directory may be queued: in a bucket with a quota,
-// versions or a webhook, they must fail or be seen at once.
+// mayQueue reports whether calls in a directory may be queued: in a bucket with a quota, they must
+// fail at once. Before protocol 14, a batch makes no versions and no events.
 func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
 		return false
 	}
 	bucket := d.Home()
-	return svc.Cluster.Quota(bucket) == types.Quota{} && svc.Cluster.Versioning(bucket) == nil && svc.Cluster.Webhook(bucket) == nil
+	return svc.Cluster.Quota(bucket) == types.Quota{} && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
+}
+
+func (svc *Service) keepsHistory(bucket object.InodeID) bool {
+	return svc.Cluster.Versioning(bucket) != nil || svc.Cluster.Webhook(bucket) != nil
+}
+
+// mayClaimNew reports whether the directory that c creates may be born claimed. An older mount would
+// queue files there, and overwrite them later without saving a version.
+func (svc *Service) mayClaimNew(ctx context.Context, c *Creation) bool {
+	if c.SavesVersions {
+		return true
+	}
+	d, err := svc.Coord.GetAttr(ctx, c.Dir)
+	return err == nil && !svc.keepsHistory(d.Home())
 }
 
 // Unclaim ends claims of the holder of ctx, and leaves its delegations.

@@ -115,9 +115,8 @@ func (svc *Service) put(
 		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
 			node.At = svc.Notices.WatchedName(p)
 		}
-		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{
-			Put: &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true, Mount: true, Parental: true,
-				Umasked: umasked, Delegated: delegated}})
+		return svc.Versions.CommitCreate(ctx, mut, &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true,
+			Mount: true, Parental: true, Umasked: umasked, Delegated: delegated})
 	})
 }
 

@@ -30,7 +30,11 @@ func (svc *Service) CreateDelegated(
 	}
 	d.Attr = &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
 	rec := dentries.NewInode(object.TypeRegular, node)
-	rc, err := svc.ReceiveNew(ctx, dir, &rec, body, o.Size)
+	c, err := svc.Encryption.ForInode(ctx, dir)
+	rc := (*content.Received)(nil)
+	if err == nil {
+		rc, err = svc.ReceiveNew(ctx, dir, c, &rec, body, o.Size)
+	}
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
@@ -41,11 +45,9 @@ func (svc *Service) CreateDelegated(
 
 // ReceiveNew stores the content of a file that is about to be created in dir or below it, and
 // describes it in rec. The caller must finish or discard the upload.
-func (svc *Service) ReceiveNew(ctx context.Context, dir object.InodeID, rec *object.Inode, body io.Reader, size int64) (*content.Received, error) {
-	c, err := svc.Encryption.ForInode(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
+func (svc *Service) ReceiveNew(
+	ctx context.Context, dir object.InodeID, c *content.Cipher, rec *object.Inode, body io.Reader, size int64,
+) (*content.Received, error) {
 	body, etag := svc.hashWrite(ctx, 0, body, types.WriteOptions{Size: size})
 	rc, err := svc.Content.Receive(ctx, dir.Partition(), dir, body, size, svc.ChunkSize*namespace.MaxExtents, c)
 	if err == nil {

@@ -12,6 +12,9 @@ import (
 type caches struct {
 	moveTimes epochCache[int64]          // Inode.Moved of directories
 	owners    epochCache[object.InodeID] // the owning bucket of each directory
+	// dirKeys and dirRoots hold under a settled epoch; see keyOfDir.
+	dirKeys  epochCache[*dirKey]
+	dirRoots epochCache[object.InodeID]
 	// names maps directories to their names. Entries are hints, verified on each use.
 	names cache.LRU[object.InodeID, string]
 	// charged maps inodes to the bucket they are charged to. Entries expire after chargedTTL.
@@ -39,6 +42,8 @@ func newCaches() *caches {
 	}
 	c.moveTimes.entries = cache.NewLRU[object.InodeID, inEpoch[int64]](1 << 16)
 	c.owners.entries = cache.NewLRU[object.InodeID, inEpoch[object.InodeID]](1 << 16)
+	c.dirKeys.entries = cache.NewLRU[object.InodeID, inEpoch[*dirKey]](4096)
+	c.dirRoots.entries = cache.NewLRU[object.InodeID, inEpoch[object.InodeID]](4096)
 	return c
 }
 

@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -27,26 +28,11 @@ func (res *Resolver) LocateName(
 	if dir == object.RootInode {
 		return nil, nil
 	}
-	root, err := res.BucketRoot(ctx, dir)
-	if err != nil || !wanted(root) {
+	in, err := res.keyOfDir(ctx, dir, wanted)
+	if in == nil {
 		return nil, err
 	}
-	p := &Location{Dir: dir, Name: name, Key: name, Bucket: dir}
-	for range object.MaxPath {
-		if p.Bucket == root {
-			return p, nil
-		}
-		i, err := res.Coord.GetAttr(ctx, p.Bucket)
-		if err != nil {
-			return nil, err
-		}
-		parentName, err := res.DirName(ctx, i.Parent, p.Bucket)
-		if err != nil {
-			return nil, err
-		}
-		p.Bucket, p.Key = i.Parent, parentName+"/"+p.Key
-	}
-	return nil, object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
+	return &Location{Bucket: in.bucket, Key: in.prefix + name, Dir: dir, Name: name, Ancestors: in.ancestors}, nil
 }
 
 // BucketRoot returns the root of the bucket that contains dir now. Unlike ChargedBucket, it does
@@ -71,16 +57,19 @@ func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (s
 		}
 	}
 	for cursor := ""; ; {
-		entries, next, err := res.ReadDir(ctx, parent, cursor, types.MaxListLimit, false)
+		// No queued call renames a directory, and two mounts must not wait for each other's batches.
+		entries, next, err := res.IgnoringClaims().ReadDir(ctx, parent, cursor, types.MaxListLimit, false)
 		if err != nil {
 			return "", err
 		}
 		for _, e := range entries {
-			if e.Inode != dir {
-				continue
+			if e.Type == object.TypeDirectory { // a walk asks for the siblings next
+				res.names.Add(e.Inode, e.Name)
 			}
-			res.names.Add(dir, e.Name)
-			return e.Name, nil
+		}
+		if i := slices.IndexFunc(entries, func(e object.DirEntry) bool { return e.Inode == dir }); i >= 0 {
+			res.names.Add(dir, entries[i].Name)
+			return entries[i].Name, nil
 		}
 		if next == "" {
 			return "", coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))

@@ -127,10 +127,7 @@ func (vs *Store) AddCopy(ctx context.Context, p *paths.Location, v *control.Vers
 		if err != nil {
 			return err
 		}
-		_, err = vs.Dentries.WithParents(ctx, coord.Mutation{InVersions: true}, &at, src.ID.Partition(),
-			func() (*namespace.Result, error) {
-				return vs.putSnapshot(ctx, &at, node, r)
-			})
+		err = vs.inMirror(ctx, &at, p, func() (*namespace.Result, error) { return vs.putSnapshot(ctx, &at, node, r) })
 		if !object.IsKind(err, object.KindExists) {
 			return err
 		}

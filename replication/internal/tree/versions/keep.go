@@ -109,7 +109,7 @@ func (vs *Store) linkVersion(ctx context.Context, p *paths.Location, v *control.
 			if err != nil {
 				return err
 			}
-			_, err = vs.Dentries.WithParents(ctx, mut, &at, vs.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			err = vs.inMirror(ctx, &at, p, func() (*namespace.Result, error) {
 				return vs.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
 			})
 			if object.IsKind(err, object.KindExists) {

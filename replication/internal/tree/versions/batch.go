@@ -1,0 +1,119 @@
+package versions
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// CommitBatch commits a mount's batch with the versions that its steps make. It may leave steps at
+// the end out, as if they had been refused. After coord.ErrAgain, call it again. See "Versions in
+// batches" in ../DESIGN.md.
+func (vs *Store) CommitBatch(ctx context.Context, mut coord.Mutation, id object.PartitionID, b namespace.Batch) (*namespace.Result, error) {
+	pl, err := vs.prepare(ctx, id, b)
+	if err != nil {
+		return nil, err
+	}
+	r, err := vs.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &pl.batch})
+	if err == nil {
+		vs.dropSuperseded(ctx, pl, int(r.Length))
+	}
+	return r, err
+}
+
+// CommitCreate commits a mount's create of anything but a directory, as the latest version of its key.
+func (vs *Store) CommitCreate(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
+	pl, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}})
+	if err != nil {
+		return nil, err
+	}
+	r, err := vs.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
+	if err == nil {
+		vs.dropSuperseded(ctx, pl, 1)
+	}
+	return r, err
+}
+
+// prepare plans a batch, and does what the plan needs in other partitions.
+func (vs *Store) prepare(ctx context.Context, id object.PartitionID, b namespace.Batch) (*plan, error) {
+	pl, err := vs.plan(ctx, id, b)
+	if err != nil || len(pl.unmade)+len(pl.links) == 0 {
+		return pl, err
+	}
+	// A recall of the mount's delegations would wait for this very batch.
+	ctx = coord.ForHolder(ctx)
+	if len(pl.unmade) > 0 {
+		for _, m := range pl.unmade {
+			at, err := vs.Locate(ctx, m.of.Bucket, m.of.Key, "")
+			if err == nil {
+				err = vs.makeMirrors(ctx, &at, m.of, m.except)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		if pl, err = vs.plan(ctx, id, b); err != nil {
+			return nil, err
+		}
+		if len(pl.unmade) > 0 {
+			return nil, errVersionsChanged()
+		}
+	}
+	for _, other := range slices.Sorted(maps.Keys(pl.links)) {
+		if err := vs.linkAll(ctx, id, other, pl.links[other]); err != nil {
+			return nil, err
+		}
+	}
+	return pl, nil
+}
+
+func errVersionsChanged() error {
+	return coord.Again(object.Errorf(object.KindConflict, "the versions of a file changed concurrently"))
+}
+
+// linkAll links files of one partition as noncurrent versions in another, in one transaction.
+func (vs *Store) linkAll(ctx context.Context, files, mirrors object.PartitionID, links []namespace.PutDentry) error {
+	tx := coord.Transaction{Decider: mirrors, FinishLazily: true,
+		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Links: links} }}
+	for _, l := range links {
+		tx.Operations = append(tx.Operations, coord.Operation{Partition: files,
+			Do: namespace.Half{Raise: &namespace.Raise{Inode: l.Inode, Version: true, Quiet: true}}})
+	}
+	_, err := vs.Coord.Transact(ctx, coord.Mutation{InVersions: true}, tx)
+	switch {
+	case errors.Is(err, coord.ErrAgain):
+	case object.IsKind(err, object.KindStale), object.IsKind(err, object.KindExists):
+		return errVersionsChanged()
+	}
+	return err
+}
+
+// dropSuperseded removes the null versions that the first steps of a plan have superseded.
+func (vs *Store) dropSuperseded(ctx context.Context, pl *plan, steps int) {
+	for _, s := range pl.superseded {
+		if s.step < steps {
+			vs.dropNull(coord.ForHolder(ctx), coord.Mutation{}, s.at)
+		}
+	}
+}
+
+// locatorFor returns the locator of a batch's names in versioned buckets. Where no step destroys
+// anything, it passes over other buckets without reading their directories.
+func (vs *Store) locatorFor(ctx context.Context, steps []namespace.Step) *paths.BatchLocator {
+	destroys := slices.ContainsFunc(steps, func(s namespace.Step) bool { _, ok := s.DisplacedAt(); return ok })
+	return vs.Paths.NewBatchLocator(func(dir object.InodeID, name string) (*paths.Location, error) {
+		if !destroys {
+			bucket, err := vs.Paths.ChargedBucket(ctx, dir)
+			if err != nil || bucket != object.RootInode && vs.Cluster.Versioning(bucket) == nil {
+				return nil, err
+			}
+		}
+		return vs.Paths.LocateVersioned(ctx, dir, name)
+	})
+}

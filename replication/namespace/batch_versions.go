@@ -1,0 +1,169 @@
+package namespace
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has what a step of a batch does in a bucket with versioning or a webhook. All of it is
+// since TenantProtocol. See "Versions in batches" in ../internal/tree/DESIGN.md.
+
+// MaxVersionDirs is how many directories of noncurrent versions one batch may create. They take the
+// inode IDs that its steps leave, so the batch must reserve none.
+const MaxVersionDirs = math.MaxUint8 - MaxSteps
+
+// Displaced is the file whose name an Unlink removes or a Move replaces, in a versioned bucket. If
+// the name leads elsewhere, the step has to be prepared again.
+type Displaced struct {
+	Inode object.InodeID `cbor:"1,keyasint,omitempty"` // 0: the name is free
+	Btime int64          `cbor:"2,keyasint,omitempty"`
+	// Name, if set, is its link as a noncurrent version, in the directory at the path Below under
+	// Dir. The step creates what is missing of that path. All of it is in this partition.
+	Name  string         `cbor:"3,keyasint,omitempty"`
+	Dir   object.InodeID `cbor:"4,keyasint,omitempty"`
+	Below []string       `cbor:"5,keyasint,omitempty"`
+}
+
+// DisplacedAt returns the name whose file the step may displace.
+func (c *Step) DisplacedAt() (at object.Spot, ok bool) {
+	switch {
+	case c.Unlink != nil:
+		return object.Spot{Dir: c.Unlink.Dir, Name: c.Unlink.Name}, true
+	case c.Move != nil && !c.Move.NoReplace:
+		return object.Spot{Dir: c.Move.NewDir, Name: c.Move.NewName}, true
+	}
+	return at, false
+}
+
+func errReplan() *Result {
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "the versions of the file changed concurrently", Again: true, replan: true}
+}
+
+// keepDisplaced links the file that a step displaces as a noncurrent version. It returns a refusal,
+// or nil. If the step is refused afterwards, listings hide the link, and the next step reuses it.
+func (s *state) keepDisplaced(step *Step) *Result {
+	c := step.Displaced
+	at, ok := step.DisplacedAt()
+	if c == nil || !ok {
+		return nil
+	}
+	e, r := s.dentry(at.Dir, at.Name), s.inode(c.Inode)
+	switch {
+	case e == nil && c.Inode != 0, e != nil && e.Inode != c.Inode, r != nil && r.I.Btime != c.Btime:
+		return errReplan()
+	case c.Name == "" || r == nil:
+		return nil
+	case r.Hold != nil:
+		return meet(r.Hold)
+	}
+	dir, bad := s.versionsDir(c.Dir, c.Below)
+	if bad != nil {
+		return bad
+	}
+	switch kept := s.dentry(dir.I.ID, c.Name); {
+	case kept == nil:
+	case kept.Tx != nil:
+		return meet(kept.Tx)
+	case kept.Inode == c.Inode:
+		return nil
+	default:
+		return errReplan()
+	}
+	var linked *Result
+	s.quietly(c.Inode, func() { linked = s.linkHere(&LinkHere{Inode: c.Inode, Dir: dir.I.ID, Name: c.Name, Version: true}) })
+	if linked.Failed {
+		return linked
+	}
+	return nil
+}
+
+// versionsDir returns the directory at a path below another, and creates those that are missing.
+func (s *state) versionsDir(id object.InodeID, below []string) (*inodeRec, *Result) {
+	for {
+		dir, bad := s.openDir(id)
+		switch {
+		case bad != nil && bad.Meet == nil: // it went with its last version, or is in another partition
+			return nil, errReplan()
+		case bad != nil || len(below) == 0:
+			return dir, bad
+		}
+		if e := s.dentry(id, below[0]+"/"); e != nil {
+			id = e.Inode
+		} else if s.births == math.MaxUint8 {
+			return nil, errReplan()
+		} else {
+			id = s.newID()
+			made := &inodeRec{I: object.Inode{ID: id, Type: object.TypeDirectory, Mode: 0o755, Implicit: true,
+				Atime: s.now, Mtime: s.now, Ctime: s.now, Btime: s.now}}
+			if add := func() { s.addDir(dir, below[0], made, false) }; isHidden(below[0]) {
+				s.quietly(dir.I.ID, add)
+			} else {
+				add()
+			}
+		}
+		below = below[1:]
+	}
+}
+
+// isHidden reports whether a name is that of the directory of a bucket's noncurrent versions.
+func isHidden(name string) bool { return strings.HasPrefix(name, "\x00") }
+
+// quietly makes a change that no mount shows: to a file's links as a version, or to the hidden name
+// in a bucket's root. The inode keeps its state, on which a queued call may be conditional.
+func (s *state) quietly(id object.InodeID, change func()) {
+	before := s.inode(id)
+	change()
+	if r := s.inode(id); before != nil && r != nil && r.I.Nlink > 0 {
+		r.I.Mtime, r.I.Ctime, r.I.Change = before.I.Mtime, before.I.Ctime, before.I.Change
+		s.storeInode(r)
+	}
+}
+
+// decideLinks adds all of the names, or none.
+func (s *state) decideLinks(links []PutDentry, tx *TxID) *Result {
+	for _, l := range links {
+		_, bad := s.openDir(l.Dir)
+		if bad == nil {
+			bad = s.free(l.Dir, l.Name, false)
+		}
+		if bad != nil {
+			return bad
+		}
+	}
+	for i := range links {
+		if r := s.decidePutDentry(&links[i], tx); r.Failed {
+			return r
+		}
+	}
+	return &Result{}
+}
+
+// completeStep gives the file that a step has renamed its birth time, and stores the step's events.
+// r is the step's result.
+func (s *state) completeStep(c *Step, r *Result) {
+	if c.Put != nil && c.Put.Node.At != nil && r.Inode != nil {
+		s.store(unsettledKey(r.Inode.ID), &unsettledRec{Since: s.now, Unreported: true})
+	}
+	notices, about := c.Notices, &Result{}
+	if c.Move != nil && (c.Born != 0 || len(notices) > 0) {
+		moved := s.inode(r.Made)
+		if moved == nil { // both names led to one file
+			return
+		}
+		if about.Inode = &moved.I; c.Born != 0 {
+			moved.I.Btime, moved.I.Null = max(moved.I.Btime, c.Born), c.Null
+			s.storeInode(moved)
+		}
+		// The receiver has never heard of the old name, and will be told of the file under the new one.
+		if pending := new(unsettledRec); s.load(unsettledKey(r.Made), pending) && pending.Unreported {
+			notices = slices.DeleteFunc(slices.Clone(notices), func(n Notice) bool { return n.Inode == 0 })
+		}
+	}
+	if len(notices) > 0 {
+		s.idle = false
+		s.noted(notices, about)
+	}
+}
