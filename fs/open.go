@@ -59,7 +59,7 @@ func (ft *fileTable) open(ctx context.Context, ino object.InodeID, in *fuse.Open
 		}
 	}
 	if in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0 {
-		if err := ft.saveVersion(ctx, n); err != nil {
+		if err := ft.saveVersion(ctx, ino, n.Keeps); err != nil {
 			return status(err)
 		}
 	}
@@ -241,16 +241,16 @@ func (am *attrManager) newNode(c fuse.Caller, t object.FileType, mode, umask uin
 }
 
 // saveVersion saves a file's content as a version before it is modified, if its bucket is
-// versioned.
-func (ft *fileTable) saveVersion(ctx context.Context, n *object.Inode) error {
-	at := ft.nodes.VersionedName(n.ID)
-	if at == nil && n.Keeps { // the mount has not known that: the create was queued, or the setting is new
-		at = ft.nodes.LastName(n.ID)
+// versioned. keeps is Inode.Keeps, if the caller has just read it.
+func (ft *fileTable) saveVersion(ctx context.Context, ino object.InodeID, keeps bool) error {
+	at := ft.nodes.VersionedName(ino)
+	if at == nil && keeps { // the mount has not known that: the create was queued, or the setting is new
+		at = ft.nodes.LastName(ino)
 	}
 	if at == nil {
 		return nil
 	}
-	err := ft.backend.Snap(ctx, n.ID, at.Dir, at.Name)
+	err := ft.backend.Snap(ctx, ino, at.Dir, at.Name)
 	if isGone(err) {
 		return nil // its directory was removed or moved; the new name starts a new history
 	}
