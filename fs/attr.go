@@ -321,7 +321,7 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 	fl := am.files.get(ino)
 	if fl != nil {
 		fl.mu.Lock()
-		unflushed := fl.isDirty() || fl.keepsOwner(a)
+		unflushed := fl.isDirty() || fl.keepsPermissions(a)
 		if a.Mode != nil {
 			fl.suidKiller.active = false // this mode supersedes the writer's change
 		}
@@ -359,12 +359,15 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 	return am.files.overlay(n), nil
 }
 
-// keepsOwner reports whether a gives an empty file that is open for writing the owner that it has.
-// SQLite does that to each journal, and it can wait for the first flush. The caller holds fl.mu.
-func (fl *file) keepsOwner(a api.SetAttr) bool {
-	uid, gid := a.UID, a.GID
-	a.UID, a.GID = nil, nil
-	return a.IsZero() && fl.unclosed > 0 && fl.base.Size == 0 && uid != nil && *uid == fl.base.UID && gid != nil && *gid == fl.base.GID
+// keepsPermissions reports whether a gives an empty file that is open for writing the owner or the
+// mode that it has. SQLite does that to each journal and rsync to each copy, and it can wait for the
+// first flush. The caller holds fl.mu.
+func (fl *file) keepsPermissions(a api.SetAttr) bool {
+	keeps := func(to *uint32, has uint32) bool { return to == nil || *to == has }
+	rest := a
+	rest.UID, rest.GID, rest.Mode = nil, nil, nil
+	return rest.IsZero() && !a.IsZero() && fl.unclosed > 0 && fl.base.Size == 0 &&
+		keeps(a.UID, fl.base.UID) && keeps(a.GID, fl.base.GID) && keeps(a.Mode, fl.base.Mode)
 }
 
 // setattrLocally applies a to the dirty layer. It returns nil if the file was closed meanwhile.

@@ -29,7 +29,7 @@ func (c *core) useDelegations(user api.Login) {
 		},
 		PathOf: c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed, Unreported: c.lostCalls.unreported,
 	})
-	c.delegated = &delegatedBackend{Backend: c.backend, cache: c.delegations, lost: &c.lostCalls}
+	c.delegated = &delegatedBackend{Backend: c.backend, cache: c.delegations, lost: &c.lostCalls, skipped: c.nameSkipped}
 	c.backend = c.delegated
 }
 
@@ -47,6 +47,17 @@ func (c *core) lookupDelegated(ctx context.Context, dir object.InodeID, name str
 		return nil, false
 	}
 	return c.delegations.Lookup(ctx, dir, name)
+}
+
+// holdBeforeRemoval registers the open files with the cluster before a name is removed or replaced,
+// so that they survive. It does nothing if a delegation shows that the name leads to none of them.
+func (c *core) holdBeforeRemoval(ctx context.Context, at object.Spot) error {
+	if c.delegations != nil {
+		if ino, ok := c.delegations.Resolve(ctx, at); ok && c.files.get(ino) == nil {
+			return nil
+		}
+	}
+	return c.holds.Sync(ctx)
 }
 
 // makeEntry creates an inode at the cluster. With mayQueue, Options.Writeback may put that off.

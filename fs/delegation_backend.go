@@ -17,6 +17,8 @@ type delegatedBackend struct {
 	Backend
 	cache *delegation.Cache
 	lost  *lostCalls
+	// skipped is called with a name that programs have made and removed, and the cluster never has.
+	skipped func(object.Spot)
 }
 
 var errNoEntry = object.Errorf(object.KindNotFound, "no such file or directory")
@@ -191,8 +193,8 @@ func (b *delegatedBackend) change(ctx context.Context, ino object.InodeID, send 
 }
 
 func (b *delegatedBackend) SetAttr(ctx context.Context, ino object.InodeID, a api.SetAttr) (*object.Inode, error) {
-	if n := b.cache.QueueSetAttr(ino, a); n != nil {
-		return n, nil
+	if n, err := b.cache.QueueSetAttr(ctx, ino, a); n != nil || err != nil {
+		return n, err
 	}
 	return b.change(ctx, ino, func(ctx context.Context) (*object.Inode, error) { return b.Backend.SetAttr(ctx, ino, a) })
 }
@@ -329,7 +331,11 @@ func (b *delegatedBackend) Rmdir(ctx context.Context, dir object.InodeID, name s
 
 func (b *delegatedBackend) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f api.RenameFlags) error {
 	from, to := object.Spot{Dir: dir, Name: name}, object.Spot{Dir: newDir, Name: newName}
-	if queued, err := b.cache.QueueRename(ctx, from, to, f); queued || err != nil {
+	queued, merged, err := b.cache.QueueRename(ctx, from, to, f)
+	if merged {
+		b.skipped(from)
+	}
+	if queued || err != nil {
 		return err
 	}
 	refusal := b.cache.AwaitSuccess(ctx)
@@ -341,14 +347,7 @@ func (b *delegatedBackend) Rename(ctx context.Context, dir object.InodeID, name 
 	default:
 		refusal = nil
 	}
-	ctx, change, err := b.cache.BeginChange(ctx, nil, from, to)
-	if err != nil {
-		return err
-	}
-	if err = b.Backend.Rename(ctx, dir, name, newDir, newName, f); !f.Exchange {
-		change.Moved()
-	}
-	if change.End(err); refusal != nil && object.IsKind(err, object.KindExists) {
+	if err = b.cache.Rename(ctx, from, to, f); refusal != nil && object.IsKind(err, object.KindExists) {
 		return refusal
 	}
 	return err

@@ -31,6 +31,12 @@ func (c *core) callsApplied(results []delegation.Applied) {
 	}
 }
 
+// nameSkipped withdraws the announcements of a name for which no event will come.
+func (c *core) nameSkipped(at object.Spot) {
+	c.inval.consume(nameChange{at.Dir, at.Name, false})
+	c.inval.consume(nameChange{at.Dir, at.Name, true})
+}
+
 // callFailed records a queued call that the cluster has refused, and makes the kernel forget it.
 func (c *core) callFailed(f delegation.Failed) {
 	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)

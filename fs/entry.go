@@ -183,11 +183,11 @@ func (f *filesystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, 
 	return fuse.OK
 }
 
-// Unlink removes a name. It first registers the open files with the cluster, so that they survive.
+// Unlink removes a name.
 func (f *filesystem) Unlink(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	if err := f.holds.Sync(ctx); err != nil {
+	if err := f.holdBeforeRemoval(ctx, object.Spot{Dir: f.inodeID(in.NodeId), Name: name}); err != nil {
 		return status(err)
 	}
 	return f.remove(ctx, f.unlink, f.inodeID(in.NodeId), name)
@@ -244,10 +244,10 @@ func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, new
 	}
 	ctx, done := f.begin(caller{cancel, in.Pid})
 	defer done()
-	if err := f.holds.Sync(ctx); err != nil {
+	from, to := f.inodeID(in.NodeId), f.inodeID(in.Newdir)
+	if err := f.holdBeforeRemoval(ctx, object.Spot{Dir: to, Name: newName}); err != nil {
 		return status(err)
 	}
-	from, to := f.inodeID(in.NodeId), f.inodeID(in.Newdir)
 	undoFrom := f.inval.announce(from, name, !flags.Exchange)
 	undoTo := f.inval.announce(to, newName, false)
 	err := f.backend.Rename(ctx, from, name, to, newName, flags)

@@ -138,26 +138,12 @@ func TestWritebackRequestCounts(t *testing.T) {
 	sh(t, src, `for d in a b c d e f; do mkdir -p $d/0; head -c 40000 /dev/urandom > $d/large; : > $d/empty
 		for i in $(seq 28); do echo $d$i > $d/$i; done; chmod 750 $d $d/1; touch -d 2001-02-03 $d $d/2; done`)
 	other := mount(t, q.node, "box")
-	// Without the queue each file costs a request. The bounds leave room for a slow machine, on
-	// which leases lapse and batches fall due.
-	atMost := func(most int, attempt func() map[string]int) {
-		t.Helper()
-		check(t, harness.Poll(t.Context(), time.Minute, func() error {
-			sum, counts := 0, attempt()
-			for _, count := range counts {
-				sum += count
-			}
-			if t.Log(counts); sum > most {
-				return fmt.Errorf("the requests were %v, want at most %d", counts, most)
-			}
-			return nil
-		}))
-	}
+	// Without the queue each file costs a request. The bounds leave room for a slow machine.
 	var dir string
 	copyTree := func() { sh(t, q.path(dir), `cp -a "$1" tree; sync .`, src) }
 
 	t.Log("a copy of 180 files in 13 directories")
-	atMost(100, func() map[string]int {
+	expectAtMost(t, 100, func() map[string]int {
 		dir = q.newDir(t)
 		return requestsOf(t, q.node, copyTree)
 	})
@@ -168,7 +154,7 @@ func TestWritebackRequestCounts(t *testing.T) {
 	sh(t, other.Dir, `diff -r "$1" $2/tree`, src, dir)
 
 	t.Log("their removal: for each directory a claim, a batch and the rmdir")
-	atMost(100, func() map[string]int {
+	expectAtMost(t, 100, func() map[string]int {
 		dir = q.newDir(t)
 		copyTree()
 		return requestsOf(t, q.node, func() { sh(t, q.path(dir), `rm -rf tree`) })

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"context"
 	"net/http"
+	"slices"
 
 	"github.com/gin-gonic/gin"
 
@@ -103,5 +105,21 @@ func (s fileAPI) rename(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "rename", "", string(in.Name))
 	}
+	if c.GetHeader(api.HeaderPrefer) == api.PreferRepresentation {
+		return s.writeJSON(c, http.StatusOK, s.renamed(ctx, c, dir, object.InodeID(in.NewDir), string(in.NewName)))
+	}
 	return s.noContent(c)
+}
+
+// renamed reads what a rename has changed. The rename has happened whatever comes of this.
+func (s fileAPI) renamed(ctx context.Context, c *gin.Context, dir, newDir object.InodeID, newName string) (out api.Renamed) {
+	if n, err := s.fileStore.Lookup(ctx, newDir, newName); err == nil {
+		out.Attr = s.shown(c, n).Record()
+	}
+	for _, id := range slices.Compact([]object.InodeID{dir, newDir}) {
+		if n, err := s.fileStore.GetAttr(ctx, id); err == nil {
+			out.Dirs = append(out.Dirs, s.shown(c, n).Record())
+		}
+	}
+	return out
 }

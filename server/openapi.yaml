@@ -811,8 +811,13 @@ paths:
       description: >-
         This is renameat2(2): a file may replace a file, and a directory an empty directory. `no_replace` refuses an existing target, and
         `exchange` swaps the two entries.
+      parameters:
+        - {name: Prefer, in: header, description: Respond with the inodes that have changed, schema: {type: string, enum: [return=representation]}}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RenameRequest"}}}}
-      responses: {"204": {description: Moved}, default: {$ref: "#/components/responses/Problem"}}
+      responses:
+        "200": {description: "Moved, with `Prefer`", content: {application/json: {schema: {$ref: "#/components/schemas/Renamed"}}}}
+        "204": {description: Moved}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/inodes/{inode}/locks:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
@@ -1915,6 +1920,10 @@ components:
       required: [session, node]
       properties: {session: {type: string}, node: {$ref: "#/components/schemas/NewNode"}}
     LinkRequest: {type: object, required: [inode], properties: {inode: {$ref: "#/components/schemas/ID"}}}
+    Renamed:
+      type: object
+      description: What the new name leads to, and the one or two directories, as read after the rename. Any of them may be missing.
+      properties: {attr: {$ref: "#/components/schemas/Inode"}, dirs: {type: array, items: {$ref: "#/components/schemas/Inode"}}}
     RenameRequest:
       type: object
       required: [name, new_dir, new_name]

@@ -250,8 +250,7 @@ func (c *Client) Remove(ctx context.Context, dir object.InodeID, name string) (p
 
 // Rename moves an entry, over what is there unless the flags say otherwise.
 func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
-	k, err := (&call{op: "rename", key: name, method: "POST", path: "/fs/dirs/" + dir.String() + "/rename", mutation: true}).withJSON(RenameRequest{
-		Name: Name(name), NewDir: ID(newDir), NewName: Name(newName), NoReplace: f.NoReplace, Exchange: f.Exchange})
+	k, err := renameCall(object.Spot{Dir: dir, Name: name}, object.Spot{Dir: newDir, Name: newName}, f)
 	if err != nil {
 		return err
 	}

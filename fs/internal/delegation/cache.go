@@ -29,6 +29,7 @@ type Client interface {
 	RenewDelegations(ctx context.Context, near object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error)
 	CreateDelegated(ctx context.Context, dir object.InodeID, name string, in api.DelegatedCreate, content []byte) (*api.DelegatedCreated, error)
 	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
+	RenameAndStat(ctx context.Context, from, to object.Spot, f api.RenameFlags) (*api.Renamed, error)
 	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
 	SmallFiles(ctx context.Context, inos []object.InodeID, most int) ([]api.SmallFile, error)
 }
@@ -82,6 +83,7 @@ type Cache struct {
 
 	acquisitions
 	changing map[object.InodeID]*flux
+	changed  recentFiles
 	exclusive
 	queue
 	prefetcher

@@ -12,7 +12,8 @@ import (
 // not served.
 type flux struct {
 	changes int
-	unknown bool // one has ended without returning the inode, so the others' results may be old
+	unknown bool          // one has ended without returning the inode, so the others' results may be old
+	latest  *object.Inode // of their results
 }
 
 // Change is one of this mount's own changes, from BeginChange until End. It recalls no delegation of
@@ -43,20 +44,29 @@ type changedName struct {
 func (c *Cache) BeginChange(ctx context.Context, inodes []object.InodeID, names ...object.Spot) (context.Context, *Change, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.awaitTurn(ctx); err != nil {
+	if err := c.awaitCommitted(ctx, inodes, names...); err != nil {
 		return nil, nil, err
 	}
-	for c.isPending(inodes, names) { // other programs have queued more meanwhile
-		if err := c.drain(ctx); err != nil {
-			return nil, nil, notSent(err)
-		}
-	}
 	ch := c.beginChange(c.holder, inodes, names...)
-	// Through an alias it changes another name, so it must recall the directory.
-	if !c.supported || slices.ContainsFunc(names, func(at object.Spot) bool { return isAlias(at.Name) }) {
-		return ctx, ch, nil
+	return ch.requestContext(ctx), ch, nil
+}
+
+// awaitCommitted is awaitTurn, after which no queued call changes these inodes or names.
+func (c *Cache) awaitCommitted(ctx context.Context, inodes []object.InodeID, names ...object.Spot) error {
+	err := c.awaitTurn(ctx)
+	for err == nil && c.isPending(inodes, names) { // other programs have queued more meanwhile
+		err = c.awaitTurn(ctx)
 	}
-	return api.WithHolder(ctx, ch.holder), ch, nil
+	return err
+}
+
+// requestContext names the holder, unless the change goes through an alias. It then changes another
+// name, so it must recall the directory.
+func (ch *Change) requestContext(ctx context.Context) context.Context {
+	if !ch.cache.supported || slices.ContainsFunc(ch.names, func(n changedName) bool { return isAlias(n.name) }) {
+		return ctx
+	}
+	return api.WithHolder(ctx, ch.holder)
 }
 
 // isPending reports whether a queued call changes one of the inodes, or the directory of a name.
@@ -111,14 +121,6 @@ func (ch *Change) Returned(n *object.Inode) {
 // directory afterwards, without extended attributes, or nil.
 func (ch *Change) Linked(n, parent *object.Inode) {
 	ch.names[0].resolved, ch.names[0].after, ch.parent = true, n, parent
-}
-
-// Moved records that the change has renamed its first name to its second.
-func (ch *Change) Moved() {
-	// A rename between two links of a file does nothing. In a versioned bucket the target may be a
-	// copy, so it stays unknown.
-	from, to := &ch.names[0], &ch.names[1]
-	from.resolved = from.before != nil && to.known && (to.before == nil || to.before.id != from.before.id)
 }
 
 // End applies what was recorded, unless the request failed with err.
@@ -204,7 +206,11 @@ func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {
 	f := c.changing[id]
 	if f.unknown = f.unknown || result == nil; !f.unknown {
 		c.lowSpace = c.lowSpace || result.Room != nil
-		c.setAttr(result)
+		if f.latest == nil || f.latest.Change <= result.Change {
+			f.latest = result
+		}
+		c.setAttr(f.latest) // a rename uncovers its file until it ends
+		c.changed.add(result)
 	} else {
 		c.forgetAttr(id)
 	}

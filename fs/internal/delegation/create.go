@@ -14,6 +14,9 @@ const (
 	// first sweep after that long without one.
 	claimIdle  = time.Second
 	claimSweep = 2 * time.Second
+	// claimLinger replaces claimIdle for a new directory while the mount goes on creating. Programs
+	// such as rsync make directories well ahead of their files.
+	claimLinger = 10 * time.Second
 	// claimReturn is how soon a claim is returned once its delegation is gone. A new leader makes
 	// other clients wait for that.
 	claimReturn = 100 * time.Millisecond
@@ -23,11 +26,13 @@ const (
 
 // exclusive is the state of exclusive delegations.
 type exclusive struct {
-	claims   map[object.InodeID]claim // to be returned, whether or not they can still be used
-	sweep    *time.Timer              // nil unless a sweep is due, at sweepAt
-	sweepAt  time.Duration
-	ranges   map[object.PartitionID]*idRange
-	lowSpace bool // creates must return the free space, for writes to be refused in time
+	claims     map[object.InodeID]claim // to be returned, whether or not they can still be used
+	sweep      *time.Timer              // nil unless a sweep is due, at sweepAt
+	sweepAt    time.Duration
+	ranges     map[object.PartitionID]*idRange
+	lowSpace   bool          // creates must return the free space, for writes to be refused in time
+	spaceKnown bool          // a create has shown whether that is so
+	createdAt  time.Duration // when a program last made a create that might be queued
 }
 
 type claim struct {
@@ -39,6 +44,7 @@ type claim struct {
 type claimState struct {
 	held      bool
 	batched   bool // it is held, and allows queued mkdirs
+	made      bool // it has been held since this mount made the directory
 	requested bool // by a create in flight
 	refused   bool
 	createdAt time.Duration
@@ -56,6 +62,13 @@ type idRange struct {
 // reservedBy returns the IDs that the entry at an index has reserved.
 func reservedBy(partition object.PartitionID, index uint64) idRange {
 	return idRange{next: object.NewInodeID(partition, index, 1), left: object.MaxBirths - 1, reservedAt: now()}
+}
+
+func (c *Cache) rangeOf(id object.PartitionID) *idRange {
+	if c.ranges[id] == nil {
+		c.ranges[id] = &idRange{}
+	}
+	return c.ranges[id]
 }
 
 // idsLeft returns how many reserved IDs can be used in a partition.
@@ -109,6 +122,9 @@ func (c *Cache) Create(ctx context.Context, at object.Spot, node api.NewNode, ma
 	return out, err
 }
 
+// isCreating reports whether programs are in a series of creates.
+func (c *Cache) isCreating() bool { return c.createdAt != 0 && now()-c.createdAt < claimIdle }
+
 // mayClaim reports whether claims are of use, and safe.
 func (c *Cache) mayClaim() bool { return c.Queue && c.conditional && !c.lowSpace }
 
@@ -134,6 +150,7 @@ func (c *Cache) mkdir(ctx context.Context, at object.Spot, node api.NewNode) (*C
 	if c.granted = resp.Page != nil && resp.Page.Grant != nil; c.granted && c.dirs[out.Inode.ID] == nil {
 		if d := c.install(resp.Page, "", w); d != nil {
 			d.claim.held = in.Claim && resp.Page.Grant.Claim != 0
+			d.claim.made = d.claim.held
 		}
 	}
 	if in.Claim {
@@ -148,18 +165,15 @@ func (c *Cache) mkdir(ctx context.Context, at object.Spot, node api.NewNode) (*C
 func (c *Cache) createFile(ctx context.Context, d *dir, name string, node api.NewNode) (*Created, error) {
 	ch := c.beginChange(c.holder, nil, object.Spot{Dir: d.id, Name: name})
 	partition := d.id.Partition()
-	if c.ranges[partition] == nil {
-		c.ranges[partition] = &idRange{}
-	}
-	r := c.ranges[partition]
-	in := api.DelegatedCreate{Node: node, Conditional: c.Queue,
-		Claim: c.Queue && !d.claim.held && !d.claim.requested, Reserve: c.idsLeft(partition) == 0 && !r.requested}
+	r := c.rangeOf(partition)
+	in := api.DelegatedCreate{Node: node, Conditional: c.Queue, Claim: c.Queue && !d.claim.held && !d.claim.requested}
 	if !c.Queue && !r.inUse && c.idsLeft(partition) > 0 {
 		in.Inode, r.inUse = api.ID(r.next), true
 		r.next++
 		r.left--
 		defer func() { r.inUse = false }()
 	}
+	in.Reserve = c.idsLeft(partition) == 0 && !r.requested
 	d.claim.requested, r.requested = d.claim.requested || in.Claim, r.requested || in.Reserve
 	c.mu.Unlock()
 	resp, err := c.Client.CreateDelegated(api.WithHolder(ctx, ch.holder), d.id, name, in, nil)
@@ -183,8 +197,8 @@ func (c *Cache) createFile(ctx context.Context, d *dir, name string, node api.Ne
 		*r = reservedBy(partition, index)
 		r.inUse = inUse
 	}
-	c.lowSpace = out.Inode.Room != nil
 	d.claim.refused = (in.Claim || in.Reserve) && !resp.Claimed && !ch.holder.Retried.Load()
+	c.lowSpace, c.spaceKnown = out.Inode.Room != nil, true
 	return out, nil
 }
 
@@ -195,6 +209,14 @@ func (c *Cache) noteClaim(id object.InodeID, index uint64) {
 		c.sweepWithin(claimSweep)
 	} else {
 		c.sweepWithin(claimReturn)
+	}
+}
+
+// useClaim puts the return of a directory's claim off.
+func (c *Cache) useClaim(id object.InodeID) {
+	if claim, ok := c.claims[id]; ok {
+		claim.usedAt = now()
+		c.claims[id] = claim
 	}
 }
 
@@ -221,8 +243,12 @@ func (c *Cache) returnClaims(idle time.Duration) {
 	c.mu.Lock()
 	var ended []api.DirectoryClaim
 	for id, claim := range c.claims {
-		switch usable := c.isClaimed(id); {
-		case usable && (now()-claim.usedAt < idle || c.pending[id] > 0):
+		usable, limit := c.isClaimed(id), idle
+		if usable && idle > 0 && c.dirs[id].claim.made && c.isCreating() {
+			limit = claimLinger
+		}
+		switch {
+		case usable && (now()-claim.usedAt < limit || c.pending[id] > 0):
 			c.sweepWithin(claimSweep)
 			continue
 		case c.pending[id] > 0:
@@ -230,7 +256,7 @@ func (c *Cache) returnClaims(idle time.Duration) {
 			continue
 		}
 		if d := c.dirs[id]; d != nil {
-			d.claim.held, d.claim.batched = false, false
+			d.claim.held, d.claim.batched, d.claim.made = false, false, false
 		}
 		delete(c.claims, id)
 		ended = append(ended, api.DirectoryClaim{Dir: api.ID(id), Index: claim.index})

@@ -105,12 +105,13 @@ func (c *Cache) prefetchDirs() {
 }
 
 // Open returns a covered file, with its content if that has 1 to most bytes and is not of the known
-// version. It returns nil if the caller must send a request.
+// version. It returns nil if the caller must send a request. A file that this mount has just changed
+// comes without content: programs open such a file to set its attributes or to fsync it.
 func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.attr(ctx, ino)
-	if n == nil || !isSmall(n, most) || n.Version == known {
+	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) {
 		return n, nil
 	}
 	inOrder := c.noteOpen(c.files[ino], most)
@@ -122,6 +123,20 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 		return nil, nil
 	}
 	return n, content
+}
+
+// recentFiles has the files that this mount has changed last.
+type recentFiles struct {
+	ids  [8]object.InodeID
+	next int
+}
+
+func (r *recentFiles) has(id object.InodeID) bool { return slices.Contains(r.ids[:], id) }
+
+func (r *recentFiles) add(n *object.Inode) {
+	if !n.IsDir() && !r.has(n.ID) {
+		r.ids[r.next], r.next = n.ID, (r.next+1)%len(r.ids)
+	}
 }
 
 func isSmall(n *object.Inode, most int) bool {

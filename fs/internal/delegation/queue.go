@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps and sends the calls that a mount with Options.Queue has answered from the cache.
-// queue_calls.go makes them, and queue_wait.go waits for them.
+// queue_calls.go makes them, queue_tail.go ends their batches, and queue_wait.go waits for them.
 // See "Queued calls" in fs/DESIGN.md.
 
 const (
@@ -32,6 +32,7 @@ type queue struct {
 	batches []*batch               // in order; all but the last are sealed
 	pending map[object.InodeID]int // how many of their calls change an inode
 	last    uint64                 // the number of the newest batch
+	calls   uint64                 // and of the newest call
 	// Recalls are not acknowledged until the batches up to this number have ended.
 	recalled uint64
 	sending  bool
@@ -39,22 +40,23 @@ type queue struct {
 	failure  error         // of the last attempt, if that will be repeated
 	failing  bool          // a refusal is being reported
 	refusals uint64
-	mkdirs   int
+	mkdirs   int           // counts up to spreadEvery
 	unlinked time.Duration // when this mount last removed a file
 }
 
 // batch is a run of calls in one partition, which the cluster applies as one entry.
 type batch struct {
-	number    uint64
-	holder    string
-	partition object.PartitionID
-	calls     []*call
-	marks     int // calls that are sent with a mark
-	bytes     int
-	born      map[object.InodeID]*call // nil once it is sealed
-	timer     *time.Timer
-	reserve   *idRange // to be refilled by it
-	discarded error    // why it must not be sent any more
+	number     uint64
+	holder     string
+	partition  object.PartitionID
+	calls      []*call
+	marks      int // calls that are sent with a mark
+	bytes      int
+	born       map[object.InodeID]*call // nil once it is sealed
+	timer      *time.Timer
+	reserve    *idRange // to be refilled by it
+	reservedBy uint64   // the number of the call that has asked for that
+	discarded  error    // why it must not be sent any more
 
 	// The request has the first limit calls. It keeps its token until its outcome is known.
 	limit     int
@@ -64,7 +66,10 @@ type batch struct {
 
 type call struct {
 	api.BatchCall
-	dirPath string
+	dirPath  string
+	number   uint64
+	amended  uint64 // the calls up to this number must not be in a later batch
+	queuedAt time.Duration
 	// mark is the name that the call makes, if a later call of its batch removes it. The entry that
 	// makes it marks it, so that its readers wait for the rest of a batch that was split.
 	mark api.Name
@@ -111,10 +116,18 @@ func (b *batch) fits(calls, bytes int) bool {
 
 // push queues a call.
 func (c *Cache) push(k *call) {
-	b := c.openBatch()
-	if b == nil || b.partition != k.dir().Partition() || !b.fits(1, k.bytes()) {
-		b = c.startBatch(k.dir().Partition())
+	partition := k.dir().Partition()
+	if b := c.openBatch(); b != nil && b.partition != partition {
+		c.seal()
+		c.mkdirs = max(c.mkdirs-switchCost, -maxSpreadDelay)
 	}
+	c.makeRoom(1, k.bytes())
+	b := c.openBatch()
+	if b == nil {
+		b = c.startBatch(partition, batchDelay)
+	}
+	c.calls++
+	k.number, k.queuedAt = c.calls, now()
 	if n := len(b.calls); n > 0 && b.calls[n-1].Dir == k.Dir {
 		k.dirPath = b.calls[n-1].dirPath
 	} else {
@@ -131,15 +144,16 @@ func (c *Cache) push(k *call) {
 	}
 }
 
-func (c *Cache) startBatch(partition object.PartitionID) *batch {
+// startBatch seals the open batch, and opens one that is due after a delay.
+func (c *Cache) startBatch(partition object.PartitionID, delay time.Duration) *batch {
 	c.seal()
 	c.last++
 	b := &batch{number: c.last, holder: c.holder, partition: partition, born: map[object.InodeID]*call{}, limit: api.MaxBatchCalls}
-	b.timer = time.AfterFunc(batchDelay, func() {
+	b.timer = time.AfterFunc(delay, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.openBatch() == b {
-			c.seal()
+			c.sealHead(b, tailBytes, tailAge)
 		}
 	})
 	c.batches = append(c.batches, b)
@@ -315,11 +329,7 @@ func (c *Cache) applied(b *batch, resp *api.BatchApplied) {
 		}
 	}
 	b.calls = b.calls[resp.Calls:]
-	for _, k := range b.calls { // those that follow a split saw what this entry has committed
-		if counts[cmp.Or(object.InodeID(k.Inode), k.dir())] > 0 && k.Seen.Change != 0 {
-			k.Seen.Change = max(k.Seen.Change, resp.Entry)
-		}
-	}
+	c.advanceConditions(counts, resp.Entry, results)
 	for id := range counts {
 		if c.pending[id] == 0 {
 			c.forgetAttr(id)
@@ -332,6 +342,35 @@ func (c *Cache) applied(b *batch, resp *api.BatchApplied) {
 	}
 	if b.reserve != nil && len(b.calls) == 0 && resp.Index != 0 {
 		*b.reserve = reservedBy(b.partition, resp.Index)
+	}
+}
+
+// advanceConditions makes the calls that are still queued, and those to come, expect what an entry
+// has committed: they saw it as provisional states. changed has the entry's inodes.
+func (c *Cache) advanceConditions(changed map[object.InodeID]int, entry uint64, results []Applied) {
+	// An access time can raise a directory's Change at any moment, and then only its ctime counts.
+	exact := map[object.InodeID]api.SeenState{}
+	for _, r := range results {
+		if d := c.dirs[r.Inode.ID]; r.Inode.Change == entry || d != nil && c.leased(d, now()) {
+			exact[r.Inode.ID] = seen(r.Inode)
+		}
+	}
+	for _, b := range c.batches {
+		for _, k := range b.calls {
+			id := cmp.Or(object.InodeID(k.Inode), k.dir())
+			if changed[id] == 0 || k.Seen.Change == 0 {
+				continue
+			}
+			k.Seen.Change = max(k.Seen.Change, entry)
+			if state, ok := exact[id]; ok {
+				k.Seen = state
+			}
+		}
+	}
+	for id := range changed {
+		if d := c.dirs[id]; d != nil && d.attr != nil {
+			d.attr.Change = max(d.attr.Change, entry)
+		}
 	}
 }
 

@@ -21,6 +21,9 @@ const (
 	// Queued directories share their parent's partition. One mkdir in spreadEvery is sent instead,
 	// so that a tree is spread over the cluster.
 	spreadEvery = 32
+	// Programs that work in two partitions at once end a batch at every switch between them. Each
+	// switch puts the next such mkdir off by switchCost others, up to maxSpreadDelay.
+	switchCost, maxSpreadDelay = 4, 1024
 	// emptyETag is the MD5 of nothing.
 	emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
 	// A claim marks names in a directory with minMarked to maxMarked entries. With fewer it saves
@@ -57,13 +60,30 @@ func (c *Cache) bornNow(id object.InodeID) *call {
 // joins reports whether the open batch has room for one more call without content, and a mark.
 func (c *Cache) joins() bool {
 	b := c.openBatch()
-	return b != nil && b.fits(2, 2*callBytes+3*nameBytes*object.MaxName)
+	return b != nil && b.fits(removalCalls, removalBytes)
+}
+
+// makeRoomToRemove tries to make joins hold, if a name's file is born in the open batch.
+func (c *Cache) makeRoomToRemove(d *dir, name string) {
+	if e := d.entries[name]; e != nil && c.bornNow(e.id) != nil {
+		c.makeRoom(removalCalls, removalBytes)
+	}
+}
+
+// lastCall returns the newest call if that is in the open batch, or nil. A call that is merged into
+// it overtakes no other.
+func (c *Cache) lastCall() *call {
+	if b := c.openBatch(); b != nil && len(b.calls) > 0 {
+		return b.calls[len(b.calls)-1]
+	}
+	return nil
 }
 
 // markBorn has the name of a file that is born in the open batch marked by the call that makes it.
 // It must precede a call that removes the name.
 func (c *Cache) markBorn(e *entry) {
 	b := c.openBatch()
+	b.born[e.id].amended = c.calls + 1
 	for _, k := range slices.Backward(b.calls) {
 		if object.InodeID(k.Inode) == e.id {
 			unmarked := k.bytes()
@@ -81,15 +101,17 @@ func stamp(n *object.Inode) int64 { return max(time.Now().UnixNano(), n.Ctime+1)
 // queueIn queues a call that changes the entries of d.
 func (c *Cache) queueIn(d *dir, k api.BatchCall) {
 	k.Dir, k.At = api.ID(d.id), cmp.Or(k.At, time.Now().UnixNano())
+	c.changeEntries(d, k.At)
+	c.push(&call{BatchCall: k})
+}
+
+// changeEntries sets the times of d for a call that changes its entries.
+func (c *Cache) changeEntries(d *dir, at int64) {
 	if d.attr != nil { // callers only ever get copies
-		d.attr.Mtime, d.attr.Ctime, d.attr.Implicit = k.At, stamp(d.attr), false
+		d.attr.Mtime, d.attr.Ctime, d.attr.Implicit = at, stamp(d.attr), false
 	}
 	d.claim.createdAt = now()
-	if claim, ok := c.claims[d.id]; ok {
-		claim.usedAt = now()
-		c.claims[d.id] = claim
-	}
-	c.push(&call{BatchCall: k})
+	c.useClaim(d.id)
 }
 
 // provisional returns a new inode in d, as the cluster will make it. An ID must be left.
@@ -106,11 +128,19 @@ func (c *Cache) provisional(d *dir, node api.NewNode) *object.Inode {
 // seen returns the condition that an inode is as it is cached.
 func seen(n *object.Inode) api.SeenState { return api.SeenState{Change: n.Change, Ctime: n.Ctime} }
 
-// queueCreate creates a provisional file or directory.
+// mayCreate reports whether the mount has the claim and the inode ID to queue a create in d.
+func (c *Cache) mayCreate(d *dir, isDir bool) bool {
+	return d.claim.held && (!isDir || d.claim.batched) && c.idsLeft(d.id.Partition()) > 0
+}
+
+// queueCreate creates a provisional file or directory. In a series of creates it first gets the
+// claim and the IDs that it lacks, so that the calls that follow on the new inode are queued too.
 func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
 	isDir, partition := node.Type == api.Type(object.TypeDirectory), at.Dir.Partition()
-	if isDir {
-		if c.mkdirs++; c.mkdirs%spreadEvery == 0 {
+	inSeries := c.isCreating()
+	if c.createdAt = now(); isDir {
+		if c.mkdirs++; c.mkdirs == spreadEvery {
+			c.mkdirs = 0
 			return nil, nil
 		}
 	}
@@ -120,27 +150,32 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		}
 	}
 	d, err := c.writable(ctx, at.Dir)
-	if d != nil && isDir && d.claim.held && !d.claim.batched && c.idsLeft(partition) > 0 {
-		c.claimNames(ctx, d, nil)
+	if d == nil || d.attr == nil || !d.lacks(at.Name) || !isDir && !c.spaceKnown {
+		return nil, err
+	}
+	if !c.mayCreate(d, isDir) && (inSeries || isDir && d.claim.held) {
+		c.claimNames(ctx, d, nil, true)
 		d, err = c.writable(ctx, at.Dir)
 	}
-	if d == nil || d.attr == nil || !d.claim.held || isDir && !d.claim.batched || !d.lacks(at.Name) || c.idsLeft(partition) == 0 {
+	if d == nil || d.attr == nil || !d.lacks(at.Name) || !c.mayCreate(d, isDir) {
 		return nil, err
 	}
 	n := c.provisional(d, node)
 	c.queueIn(d, api.BatchCall{Op: api.BatchCreate, Name: api.Name(at.Name), Inode: api.ID(n.ID), At: n.Mtime, Node: &node,
 		Attr: api.SetAttr{Atime: new(n.Atime), Mtime: new(n.Mtime)}})
 	if r := c.ranges[partition]; !r.requested {
-		r.requested, c.openBatch().reserve = true, r
+		b := c.openBatch()
+		r.requested, b.reserve, b.reservedBy = true, r, c.calls
 	}
 	if isDir {
 		n.Nlink, n.Parent = 2, d.id
 		d.attr.Nlink++
 		c.put(d, at.Name, n.ID, n.Type, nil)
 		born := c.addDir(n.ID, d.channel, d.term)
-		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true}
+		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true, made: true}
 	} else {
 		c.put(d, at.Name, n.ID, n.Type, n).coverable = true
+		c.changed.add(n)
 	}
 	out := &Created{Inode: n, Parent: new(*d.attr)}
 	c.trim()
@@ -159,13 +194,10 @@ func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, body io.Read
 		if err := c.awaitRoom(ctx); err != nil {
 			return nil, err
 		}
+		c.makeRoom(0, int(o.Size))
 	}
 	b, k, n := c.openBatch(), c.bornNow(ino), c.cachedAttr(ino)
 	if k == nil || n == nil || n.IsDir() || n.Size > 0 {
-		return nil, nil
-	}
-	fits := b.fits(0, int(o.Size))
-	if !fits && b.calls[len(b.calls)-1] != k {
 		return nil, nil
 	}
 	content := make([]byte, o.Size)
@@ -173,12 +205,8 @@ func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, body io.Read
 		return nil, err
 	}
 	k.Content, k.Size = content, len(content)
-	if c.grow(b, len(content)); !fits { // it is the last call, so it can move to the next batch
-		c.forgetCall(b, k)
-		b.calls = b.calls[:len(b.calls)-1]
-		c.seal()
-		c.push(k)
-	}
+	c.grow(b, len(content))
+	c.amend(k)
 	n.Size, n.Blocks, n.ETagValue = o.Size, o.Size, ""
 	o.Attr.Mtime = cmp.Or(o.Attr.Mtime, new(time.Now().UnixNano()))
 	setProvisional(n, &k.Attr, o.Attr)
@@ -195,23 +223,41 @@ func joinsCreate(o api.WriteOptions) bool {
 		0 < o.Size && o.Size <= maxQueuedContent && a.Size == nil && a.ContentType == nil && a.Meta == nil
 }
 
-// QueueSetAttr changes the attributes of an inode that is born in the open batch.
-func (c *Cache) QueueSetAttr(ino object.InodeID, a api.SetAttr) *object.Inode {
+// QueueSetAttr changes the attributes of a file that is born in the open batch, or of a claimed
+// directory.
+func (c *Cache) QueueSetAttr(ctx context.Context, ino object.InodeID, a api.SetAttr) (*object.Inode, error) {
 	if !c.Queue || a.Size != nil || a.ContentType != nil || a.Meta != nil {
-		return nil
+		return nil, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k, n := c.bornNow(ino), c.cachedAttr(ino)
-	if k == nil || n == nil || n.IsDir() && !c.joins() {
-		return nil
+	if c.isClaimed(ino) {
+		return c.queueDirAttr(ctx, ino, a)
 	}
-	if n.IsDir() { // the calls in it depend on its mode, and change its times
-		k = &call{BatchCall: api.BatchCall{Op: api.BatchSetAttr, Dir: api.ID(ino), Seen: seen(n)}}
+	k, n := c.bornNow(ino), c.cachedAttr(ino)
+	if k == nil || n == nil || n.IsDir() {
+		return nil, nil
+	}
+	c.amend(k)
+	setProvisional(n, &k.Attr, a)
+	return new(*n), nil
+}
+
+// queueDirAttr changes a directory's times or, if this mount has just made it, any attributes.
+func (c *Cache) queueDirAttr(ctx context.Context, id object.InodeID, a api.SetAttr) (*object.Inode, error) {
+	d, err := c.writable(ctx, id)
+	if d == nil || d.attr == nil || !d.claim.held || !d.claim.made && (a.Mode != nil || a.UID != nil || a.GID != nil) {
+		return nil, err
+	}
+	// The calls in it depend on its mode, and change its times.
+	k := c.lastCall()
+	if k == nil || k != c.bornNow(id) && (k.Op != api.BatchSetAttr || k.dir() != id) {
+		k = &call{BatchCall: api.BatchCall{Op: api.BatchSetAttr, Dir: api.ID(id), Seen: seen(d.attr)}}
 		c.push(k)
 	}
-	setProvisional(n, &k.Attr, a)
-	return new(*n)
+	c.useClaim(id)
+	setProvisional(d.attr, &k.Attr, a)
+	return new(*d.attr), nil
 }
 
 // setProvisional applies a to a cached inode, and adds it to the attributes of its call.
@@ -247,9 +293,12 @@ func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object
 	d, err := c.writable(ctx, at.Dir)
 	if d != nil && inSeries && c.coveredFile(d, at.Name) != nil && !c.mayUnlink(d, at.Name) {
 		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || d.entries[at.Name].marked {
-			c.claimNames(ctx, d, names)
+			c.claimNames(ctx, d, names, false)
 			d, err = c.writable(ctx, at.Dir)
 		}
+	}
+	if d != nil {
+		c.makeRoomToRemove(d, at.Name)
 	}
 	if d == nil || !c.mayUnlink(d, at.Name) || c.failing || c.Unreported() {
 		return nil, false, err
@@ -300,9 +349,10 @@ func (c *Cache) namesToMark(d *dir, first string) []api.Name {
 	return names
 }
 
-// claimNames claims d for batches and marks names in it, releasing mu meanwhile. That changes
-// nothing that programs see, so it may overtake calls elsewhere, and a failure only costs speed.
-func (c *Cache) claimNames(ctx context.Context, d *dir, names []api.Name) {
+// claimNames claims d for batches and marks names in it, releasing mu meanwhile. With needsIDs it
+// reserves inode IDs if none are left. That changes nothing that programs see, so it may overtake
+// calls elsewhere, and a failure only costs speed.
+func (c *Cache) claimNames(ctx context.Context, d *dir, names []api.Name, needsIDs bool) {
 	if c.drainFor(ctx, d.id) != nil || !c.holds(d) { // the cluster must know the names
 		return
 	}
@@ -310,14 +360,21 @@ func (c *Cache) claimNames(ctx context.Context, d *dir, names []api.Name) {
 	for i, name := range names {
 		entries[i] = d.entries[string(name)]
 	}
+	partition := d.id.Partition()
+	r := c.rangeOf(partition)
+	reserve := needsIDs && c.idsLeft(partition) == 0 && !r.requested
+	r.requested = r.requested || reserve
 	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
 	c.mu.Unlock()
-	resp, err := c.Client.ApplyBatch(ctx, api.Batch{Conditional: true,
+	resp, err := c.Client.ApplyBatch(ctx, api.Batch{Conditional: true, Reserve: reserve,
 		Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.id), Names: names}}})
 	c.mu.Lock()
-	if err != nil || resp.Index == 0 {
+	if r.requested = r.requested && !reserve; err != nil || resp.Index == 0 {
 		d.claim.refused = true
 		return
+	}
+	if reserve {
+		*r = reservedBy(partition, resp.Index)
 	}
 	d.claim.held, d.claim.batched = true, true
 	c.noteClaim(d.id, resp.Index)
@@ -329,27 +386,37 @@ func (c *Cache) claimNames(ctx context.Context, d *dir, names []api.Name) {
 }
 
 // QueueRename renames a file that is born in the open batch within its directory, if the new name
-// is unused. A replacement would take two calls, which a batch may send apart.
-func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (bool, error) {
+// is unused. A replacement would take two calls, which a batch may send apart. merged means that
+// the file is created under its new name instead, so that the cluster never has the old one.
+func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (queued, merged bool, _ error) {
 	if !c.Queue || from.Dir != to.Dir || from == to || f.Exchange {
-		return false, nil
+		return false, false, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d, err := c.writable(ctx, from.Dir)
-	if d == nil || !d.claim.held || !c.joins() {
-		return false, err
+	if d == nil || !d.claim.held || !d.lacks(to.Name) {
+		return false, false, err
 	}
+	c.makeRoomToRemove(d, from.Name)
 	e := c.coveredFile(d, from.Name)
-	if e == nil || c.bornNow(e.id) == nil || !d.lacks(to.Name) {
-		return false, nil
+	if e == nil || c.bornNow(e.id) == nil {
+		return false, false, nil
 	}
-	c.markBorn(e)
-	c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id),
-		Seen: seen(e.attr)})
+	k := c.bornNow(e.id)
+	if merged = k == c.lastCall(); merged {
+		before := k.bytes()
+		k.Name, k.At = api.Name(to.Name), time.Now().UnixNano()
+		c.grow(c.openBatch(), k.bytes()-before)
+		c.changeEntries(d, k.At)
+	} else {
+		c.markBorn(e)
+		c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id),
+			Seen: seen(e.attr)})
+	}
 	n := e.attr
 	n.Ctime = stamp(n)
 	c.forget(d, from.Name)
 	c.put(d, to.Name, n.ID, n.Type, n).coverable = true
-	return true, nil
+	return true, merged, nil
 }

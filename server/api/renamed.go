@@ -1,0 +1,46 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A rename with HeaderPrefer set to PreferRepresentation (RFC 7240) responds with a Renamed.
+const (
+	HeaderPrefer         = "Prefer"
+	PreferRepresentation = "return=representation"
+)
+
+// Renamed has the inodes that a rename has changed, as read afterwards. Any of them may be missing.
+type Renamed struct {
+	Attr *Record   `json:"attr,omitempty"` // what the new name leads to
+	Dirs []*Record `json:"dirs,omitempty"`
+}
+
+// RenameAndStat is Rename, and returns the inodes that it has changed. An older node returns none.
+func (c *Client) RenameAndStat(ctx context.Context, from, to object.Spot, f RenameFlags) (*Renamed, error) {
+	k, err := renameCall(from, to, f)
+	if err != nil {
+		return nil, err
+	}
+	k.set(HeaderPrefer, PreferRepresentation)
+	out := new(Renamed)
+	k.consume = func(resp *http.Response) error {
+		raw, err := readAnswer(resp)
+		if err != nil || resp.StatusCode == http.StatusNoContent {
+			return err
+		}
+		return decodeAnswer(raw, out)
+	}
+	if _, err = c.do(ctx, k); err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func renameCall(from, to object.Spot, f RenameFlags) (*call, error) {
+	k := &call{op: "rename", key: from.Name, method: "POST", path: "/fs/dirs/" + from.Dir.String() + "/rename", mutation: true}
+	return k.withJSON(RenameRequest{Name: Name(from.Name), NewDir: ID(to.Dir), NewName: Name(to.Name), NoReplace: f.NoReplace, Exchange: f.Exchange})
+}
