@@ -1000,7 +1000,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/name"}
         - {name: Bucketdb-Node, in: header, required: true, schema: {type: string}, description: a DelegatedCreate}
-        - {name: Bucketdb-Saves-Versions, in: header, schema: {type: boolean}, description: "the holder saves a version before it overwrites a file that it had queued; without this, a new directory in a bucket with versioning or a webhook is not claimed"}
+        - {name: Saves-Versions, in: header, schema: {type: boolean}, description: "the holder saves a version before it overwrites a file that it had queued; without this, a new directory in a bucket with versioning or a webhook is not claimed"}
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses:
         "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedCreated"}}}}

@@ -19,8 +19,8 @@ import (
 // HeaderHolder names the holder of delegations that sends a request: 32 random hexadecimal digits.
 const HeaderHolder = "Bucketdb-Holder"
 
-// HeaderSavesVersions carries DelegatedCreate.SavesVersions, which older nodes would refuse as a field.
-const HeaderSavesVersions = "Bucketdb-Saves-Versions"
+// HeaderSavesVersions carries DelegatedCreate.SavesVersions. It has no prefix, so older nodes ignore it.
+const HeaderSavesVersions = "Saves-Versions"
 
 // Limits of one request.
 const (
