@@ -105,7 +105,7 @@ check-static: check-vet
 check-gates: check-vet
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
-## bench: this build beside the latest release, on one node and on three, in under five minutes; ARGS are flags
+## bench: this build beside the latest release, as a tenant, on one node and on three, in under five minutes; ARGS are flags
 bench: go setup
 	@$(STATIC) run ./integration/bench -quick $(ARGS)
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -32,7 +31,7 @@ func requestsOf(t *testing.T, n *harness.Node, work func()) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
 	add := func(sign int) {
-		resp, err := http.Get(n.URL() + "/metrics")
+		resp, err := n.Metrics(t.Context())
 		check(t, err)
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)

@@ -177,6 +177,9 @@ func tryCLI(t testing.TB, n *harness.Node, args ...string) (string, error) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), bin(t), args...)
 	cmd.Env = append(os.Environ(), "BUCKETDB_ENDPOINT="+n.URL())
+	if n.Root.AccessKey != "" {
+		cmd.Env = append(cmd.Env, "BUCKETDB_ACCESS_KEY="+n.Root.AccessKey, "BUCKETDB_SECRET_KEY="+n.Root.SecretKey)
+	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -13,13 +13,20 @@ import (
 // deployment is one node or a cluster of one build, with default settings and S3 enabled.
 type deployment struct {
 	*harness.Cluster
+	setup
+	keys   map[string]api.Credentials // of the clients, by their first bucket
 	binary string
 	dir    string   // holds the directories of the nodes
 	s3     []string // the S3 address of each node
 }
 
-// deploy starts a deployment and returns when it has settled.
+// deploy starts a deployment for anonymous clients.
 func (b *bench) deploy(name, binary string, nodes int) (*deployment, error) {
+	return b.deployFor(setup{}, name, binary, nodes)
+}
+
+// deployFor starts a deployment and returns when it has settled.
+func (b *bench) deployFor(s setup, name, binary string, nodes int) (*deployment, error) {
 	dir, err := b.sub(name)
 	if err != nil {
 		return nil, err
@@ -32,7 +39,10 @@ func (b *bench) deploy(name, binary string, nodes int) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &deployment{Cluster: c, binary: binary, dir: dir}
+	d := &deployment{Cluster: c, setup: s, keys: map[string]api.Credentials{}, binary: binary, dir: dir}
+	if s.auth {
+		harness.RequireAuth(c.Nodes...)
+	}
 	for _, n := range c.Nodes {
 		address, err := harness.FreeAddress()
 		if err != nil {

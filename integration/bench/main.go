@@ -38,6 +38,9 @@ func main() {
 	flag.BoolVar(&o.noDelay, "no-delay", false, "with -quick, omit the column with added round-trip time")
 	flag.IntVar(&o.repeat, "repeat", 1, "with -quick, take `N` times as many samples of each line")
 	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
+	flag.BoolVar(&o.root, "root", false, "with -quick, work as root in buckets without settings, instead of as\na user of only its own buckets, which have a quota and versioning")
+	flag.BoolVar(&o.againstRoot, "against-root", false, "with -quick, compare with this build as -root, in place of the released build")
+	flag.StringVar(&o.tree, "tree", "", "with -quick, copy and read this `DIRECTORY` of GOROOT/src")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -48,6 +51,8 @@ func main() {
 type options struct {
 	quick, full, short bool
 	noDelay            bool
+	root, againstRoot  bool
+	tree               string
 	parent, only       string
 	before             string // an older build; "": none
 	nodes, repeat      int

@@ -71,7 +71,7 @@ func (p *place) evict() error {
 
 // mountNewBucket creates a bucket and mounts it.
 func (b *bench) mountNewBucket(name string, d *deployment, bucket string, endpoints []string) (*place, error) {
-	if err := createBucket(endpoints[0], bucket); err != nil {
+	if _, err := d.createBuckets(b.ctx, d.mounts, bucket); err != nil {
 		return nil, err
 	}
 	return b.mountBucket(name, d, bucket, endpoints)
@@ -83,9 +83,12 @@ func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints
 	if err != nil {
 		return nil, err
 	}
-	var flags []string
+	flags, err := d.credentialFlags(bucket)
+	if err != nil {
+		return nil, err
+	}
 	if d.binary == b.binary {
-		flags = strings.Fields(b.mountFlags)
+		flags = append(flags, strings.Fields(b.mountFlags)...)
 	}
 	p := &place{name: name, dir: dir, backing: d.dir}
 	p.mount = func() error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -77,6 +78,9 @@ type comparison struct {
 // compareBuilds measures this build beside the latest release. After an error it prints the part
 // of the table that it has.
 func (b *bench) compareBuilds(started time.Time) (err error) {
+	if b.againstRoot && (b.root || b.before != "") {
+		return errors.New("-against-root goes with neither -root nor -before")
+	}
 	if b.repeat < 1 || !slices.Contains([]int{0, 1, clusterNodes}, b.nodes) {
 		return errors.New("-repeat must be at least 1, and -nodes 1 or 3")
 	}
@@ -85,6 +89,7 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 		return fmt.Errorf("-only: %w", err)
 	}
 	c := &comparison{bench: b, sizes: b.sizes(), table: table{baseline: "before"}, started: started, lastPhase: started}
+	c.subtree = cmp.Or(b.tree, c.subtree)
 	skip := func(l line) bool { return !only.MatchString(l.name) || l.optional && b.only == "" }
 	c.mountLines, c.objectLines = slices.DeleteFunc(c.allMountLines(), skip), slices.DeleteFunc(c.allObjectLines(), skip)
 	hasOthers := len(c.mountLines)+len(c.objectLines) > 0
@@ -112,16 +117,14 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	if err != nil || !hasOthers {
 		return err
 	}
-	if b.before == "" {
-		if b.before, err = released.Latest.Binary(b.ctx); err != nil {
-			return err
-		}
-		c.table.baseline = released.Latest.Name()
+	before, err := c.chooseBaseline()
+	if err != nil {
+		return err
 	}
 	c.phase("builds and input")
 	for _, nodes := range b.nodeCounts() {
 		if err == nil {
-			err = c.withPair("nodes", nodes, b.before, func(builds []*target) error { return c.measureBuilds(nodes, builds) })
+			err = c.withPair("nodes", nodes, b.before, before, func(builds []*target) error { return c.measureBuilds(nodes, builds) })
 		}
 	}
 	if err == nil {
@@ -134,6 +137,28 @@ func (b *bench) compareBuilds(started time.Time) (err error) {
 	}
 	fmt.Printf("Total: %v.\n", time.Since(started).Round(time.Second))
 	return err
+}
+
+// chooseBaseline sets the build to compare with, and returns its setup.
+func (c *comparison) chooseBaseline() (s setup, err error) {
+	s = setupOf(c.root || c.againstRoot)
+	if c.root {
+		c.notes = append(c.notes, "The clients are root, in buckets without settings.")
+	} else {
+		c.notes = append(c.notes, "The clients are users of only their own buckets, which have a quota and versioning.")
+	}
+	switch {
+	case c.againstRoot:
+		c.before, c.table.baseline = c.binary, "as root"
+	case c.before == "":
+		c.before, err = released.Latest.Binary(c.ctx)
+		c.table.baseline = released.Latest.Name()
+		if s.mounts.Versioning && released.Latest == released.Second {
+			s.mounts.Versioning = false
+			c.notes = append(c.notes, c.table.baseline+" mounts a bucket without versioning: with it, such a user could not write.")
+		}
+	}
+	return s, err
 }
 
 // phase reports on standard error how long the step that has just ended took.
@@ -155,7 +180,7 @@ func columnOf(nodes int) string {
 }
 
 // withPair runs measure on two deployments, indexed by role: one of this build and one of other.
-func (c *comparison) withPair(name string, nodes int, other string, measure func([]*target) error) (err error) {
+func (c *comparison) withPair(name string, nodes int, other string, otherSetup setup, measure func([]*target) error) (err error) {
 	var pair [2]*deployment
 	defer func() {
 		for _, d := range pair {
@@ -165,9 +190,10 @@ func (c *comparison) withPair(name string, nodes int, other string, measure func
 		}
 	}()
 	var g errgroup.Group
+	setups := []setup{current: setupOf(c.root), baseline: otherSetup}
 	for who, binary := range []string{current: c.binary, baseline: other} {
 		g.Go(func() (err error) {
-			pair[who], err = c.deploy(fmt.Sprintf("%s-%d-%d", name, nodes, who), binary, nodes)
+			pair[who], err = c.deployFor(setups[who], fmt.Sprintf("%s-%d-%d", name, nodes, who), binary, nodes)
 			return err
 		})
 	}

@@ -24,6 +24,7 @@ const (
 	syncTree    = `rsync -a --itemize-changes "$2/" "$1/tree/"`
 	archiveTree = `tar -c --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -C "$1" tree`
 
+	firstSync    = `rsync -a "$2/" "$1/tree/"`
 	makeArchive  = `[ -e "$2.tar" ] || tar -cf "$2.tar" -C "$2/.." tree`
 	extractTree  = `tar -xf "$2.tar" -C "$1"`
 	isolatedGit  = `export GIT_CONFIG_GLOBAL=/dev/null GIT_DIR="$2.git"; `
@@ -80,6 +81,7 @@ func (c *comparison) allMountLines() []line {
 	lines := []line{
 		{row: timed("tar x"), samples: 1, optional: true, prepare: steps(c.untimed(makeArchive), c.needNoTree), measure: c.createTree(extractTree)},
 		{row: timed("git checkout"), samples: 1, optional: true, prepare: steps(c.untimed(makeRepo), c.needNoTree), measure: c.createTree(checkoutTree)},
+		{row: timed("first rsync -a"), samples: 1, prepare: c.needNoTree, measure: c.createTree(firstSync)},
 		{row: timed("cp -a"), samples: 1, prepare: c.needNoTree, measure: c.createTree(copyTree)},
 		{row: timed("find, cold"), samples: 2, prepare: coldTree, measure: c.readTree(listTree)},
 		{row: timed("tar, cold"), samples: 1, prepare: coldTree, measure: c.readTree(archiveTree)},
@@ -95,9 +97,9 @@ func (c *comparison) allMountLines() []line {
 		{row: rate("4 KiB write + fsync"), samples: 2, prepare: c.needLarge, measure: c.pages(1, writePage)},
 		{row: rate("SQLite transactions"), samples: 1, prepare: c.untimed(`rm -f "$1/db"; sqlite3 "$1/db" 'create table t(v)'`), measure: c.sqlite},
 		{row: rate("two mounts write in one directory"), samples: 2, cluster: true, prepare: c.untimed(`mkdir -p "$1/shared"`), measure: c.twoMounts},
-		{row: rate("S3 PUT into a listed directory"), samples: 2, cluster: true, prepare: steps(c.untimed(`mkdir -p "$1/listed"`), c.needAPI(s3API)), measure: c.putWhileListing},
+		{row: rate("S3 PUT into a listed directory"), samples: 2, cluster: true, prepare: steps(c.untimed(`mkdir -p "$1/listed"`), steps(c.needAPI(s3API), c.shareWithS3)), measure: c.putWhileListing},
 	}
-	for program, name := range map[string]string{"rsync": "no-op rsync, warm", "sqlite3": "SQLite transactions"} {
+	for name, program := range map[string]string{"first rsync -a": "rsync", "no-op rsync, warm": "rsync", "SQLite transactions": "sqlite3"} {
 		if _, err := exec.LookPath(program); err != nil {
 			c.notes = append(c.notes, fmt.Sprintf("%q is left out: install %s.", name, program))
 			lines = slices.DeleteFunc(lines, func(l line) bool { return l.name == "mount: "+name })

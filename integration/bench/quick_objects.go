@@ -93,7 +93,7 @@ func (c *comparison) needAPI(name string) func(*target) error {
 		case s3API:
 			d, err = c.gateway(t.nodes)
 		case restAPI:
-			d, err = restFrontend(t.nodes.Endpoints(0))
+			d, err = c.restFrontend(t.nodes)
 		case clientAPI:
 			if err = c.needAPI(restAPI)(t); err == nil {
 				t.apis[name], err = clientFrontend(c.ctx, t.nodes)
@@ -110,7 +110,7 @@ func (c *comparison) needAPI(name string) func(*target) error {
 
 // clientFrontend reads the objects of the REST API through the working tree's api.Client.
 func clientFrontend(ctx context.Context, d *deployment) (*frontend, error) {
-	client, err := d.Client(0, api.ClientOptions{})
+	client, err := d.Client(0, api.ClientOptions{Authorize: d.authorize(restPrefix + "names")})
 	if err != nil {
 		return nil, err
 	}

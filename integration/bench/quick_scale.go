@@ -72,7 +72,7 @@ func (c *comparison) measureScale(lines scaleLines) (err error) {
 
 // measureScaleNodes fills two deployments of this build, and samples them alternately.
 func (c *comparison) measureScaleNodes(nodes int, lines scaleLines) error {
-	return c.withPair("scale", nodes, c.binary, func(pair []*target) error {
+	return c.withPair("scale", nodes, c.binary, setupOf(c.root), func(pair []*target) error {
 		column := columnOf(nodes)
 		c.phase(column + ": start and settle")
 		pair[current].scale, pair[baseline].scale = scaleFactor, 1

@@ -69,7 +69,7 @@ func (b *bench) s3() error {
 		return err
 	}
 	defer d.Close()
-	rest, err := restFrontend(d.Endpoints(0))
+	rest, err := b.restFrontend(d)
 	if err != nil {
 		return err
 	}
@@ -250,32 +250,32 @@ func (b *bench) ourAPI(name, binary string, nodes int) (frontend, *deployment, e
 
 // gateway returns the S3 API of a deployment and creates its buckets.
 func (b *bench) gateway(d *deployment) (frontend, error) {
-	text, err := os.ReadFile(filepath.Join(d.Nodes[0].Metadata(), "root.credentials"))
+	key, err := d.createBuckets(b.ctx, d.objects, "names", "new")
+	if err == nil && !d.auth { // S3 needs credentials even so
+		var text []byte
+		if text, err = os.ReadFile(filepath.Join(d.Nodes[0].Metadata(), "root.credentials")); err == nil {
+			key, err = api.ParseCredentials(string(text))
+		}
+	}
 	if err != nil {
 		return frontend{}, err
 	}
-	root, err := api.ParseCredentials(string(text))
-	if err != nil {
-		return frontend{}, err
-	}
-	s3 := b.s3API("one node", root, d.s3...)
+	s3 := b.s3API("one node", key, d.s3...)
 	s3.cpu = d.cpuTime
-	return s3, b.buckets(&s3)
+	return s3, nil
 }
 
 // restPrefix keeps the buckets of the REST API apart from those of S3.
 const restPrefix = "rest-"
 
-// restFrontend returns the REST API of the nodes at these URLs and creates its buckets.
-func restFrontend(urls []string) (frontend, error) {
-	c, data := browser(), noise(largeSize)
-	for _, bucket := range []string{"names", "new"} {
-		if err := createBucket(urls[0], restPrefix+bucket); err != nil {
-			return frontend{}, err
-		}
+// restFrontend returns the REST API of a deployment and creates its buckets.
+func (b *bench) restFrontend(d *deployment) (frontend, error) {
+	if _, err := d.createBuckets(b.ctx, d.objects, restPrefix+"names", restPrefix+"new"); err != nil {
+		return frontend{}, err
 	}
+	c, data, authorize := browser(), noise(largeSize), d.authorize(restPrefix+"names")
 	var bases, lists []string
-	for _, url := range urls {
+	for _, url := range d.Endpoints(0) {
 		bases = append(bases, url+"/objects/"+restPrefix)
 		lists = append(lists, fmt.Sprintf("%s/buckets/%snames/objects?limit=%d", url, restPrefix, listed))
 	}
@@ -284,7 +284,14 @@ func restFrontend(urls []string) (frontend, error) {
 			if method != http.MethodPut {
 				size = 0
 			}
-			return ask(c, method, url, data[:size])
+			req, err := http.NewRequest(method, url, bytes.NewReader(data[:size]))
+			if err == nil && authorize != nil {
+				err = authorize(req)
+			}
+			if err != nil {
+				return 0, err
+			}
+			return answer(c, req)
 		}}, nil
 }
 

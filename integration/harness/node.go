@@ -24,15 +24,16 @@ import (
 type Node struct {
 	Binary string
 	ID     string
-	Dir    string   // chunks, metadata and log
-	API    string   // host:port
-	S3     string   // where it serves S3, host:port; "": nowhere
-	Peer   string   // where it listens for other nodes, host:port; "": nowhere
-	Join   []string // peers whose cluster it joins; none: it founds one
-	Secret string   // file of the cluster's secret; "": none is given
-	Space  string   // the network namespace that it lives in; "": that of the test
-	Args   []string // further flags of bucketdb server
-	Env    []string // added to the environment
+	Dir    string          // chunks, metadata and log
+	API    string          // host:port
+	S3     string          // where it serves S3, host:port; "": nowhere
+	Peer   string          // where it listens for other nodes, host:port; "": nowhere
+	Join   []string        // peers whose cluster it joins; none: it founds one
+	Secret string          // file of the cluster's secret; "": none is given
+	Space  string          // the network namespace that it lives in; "": that of the test
+	Args   []string        // further flags of bucketdb server
+	Env    []string        // added to the environment
+	Root   api.Credentials // set by RequireAuth
 
 	proc *process
 }
@@ -126,17 +127,25 @@ func (n *Node) Ready(ctx context.Context) error {
 
 // Client is a client of the node.
 func (n *Node) Client(o api.ClientOptions) (*api.Client, error) {
-	return api.NewClient([]string{n.URL()}, o)
+	return api.NewClient([]string{n.URL()}, n.asRoot(o))
+}
+
+// Metrics requests the node's metrics.
+func (n *Node) Metrics(ctx context.Context) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+"/metrics", nil)
+	if authorize := n.asRoot(api.ClientOptions{}).Authorize; err == nil && authorize != nil {
+		err = authorize(request)
+	}
+	if err != nil {
+		return nil, err
+	}
+	request.Close = true // the node may restart before the next call
+	return http.DefaultClient.Do(request)
 }
 
 // Counter returns one of the node's counters, or a summary's sum, added up over its labels.
 func (n *Node) Counter(ctx context.Context, name string) (sum float64, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+"/metrics", nil)
-	if err != nil {
-		return 0, err
-	}
-	request.Close = true // the node may restart before the next call
-	response, err := http.DefaultClient.Do(request)
+	response, err := n.Metrics(ctx)
 	if err != nil {
 		return 0, err
 	}
