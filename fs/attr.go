@@ -339,7 +339,7 @@ func (am *attrManager) setattr(ctx context.Context, ino object.InodeID, a api.Se
 		}
 	}
 	if a.Size != nil && h == nil {
-		if err := am.files.saveVersion(ctx, ino, false); err != nil {
+		if err := am.files.saveVersionOfClosed(ctx, ino); err != nil {
 			return nil, err
 		}
 	}

@@ -240,6 +240,18 @@ func (am *attrManager) newNode(c fuse.Caller, t object.FileType, mode, umask uin
 	return api.NewNode{Type: api.Type(t), Mode: mode &^ umask & 0o7777, Umasked: mode & umask, UID: uid, GID: gid, Exclusive: true}, fuse.OK
 }
 
+// saveVersionOfClosed is saveVersion for a file that was not opened, and whose create may be queued.
+func (ft *fileTable) saveVersionOfClosed(ctx context.Context, ino object.InodeID) error {
+	if !ft.opts.Writeback || ft.nodes.VersionedName(ino) != nil {
+		return ft.saveVersion(ctx, ino, false)
+	}
+	n, err := ft.backend.GetRoom(ctx, ino)
+	if err != nil {
+		return err
+	}
+	return ft.saveVersion(ctx, ino, n.Keeps)
+}
+
 // saveVersion saves a file's content as a version before it is modified, if its bucket is
 // versioned. keeps is Inode.Keeps, if the caller has just read it.
 func (ft *fileTable) saveVersion(ctx context.Context, ino object.InodeID, keeps bool) error {

@@ -101,3 +101,9 @@ func (n *Node) EndVersion(ctx context.Context, root object.InodeID, v Version) e
 func (n *Node) DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error) {
 	return n.history.DeleteVersion(ctx, mutationOf(ctx), bucket, key, id)
 }
+
+// ConfirmSettings returns once this node knows every acknowledged change of versioning, encryption
+// and webhooks. It needs only the partition of ino.
+func (n *Node) ConfirmSettings(ctx context.Context, ino object.InodeID) error {
+	return n.coord.ConfirmSettingsIn(ctx, ino.Partition())
+}

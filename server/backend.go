@@ -128,6 +128,7 @@ type clusterAdmin interface {
 type fileStore interface {
 	Accessed(ctx context.Context, reads []replication.Access) error
 	AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error)
+	ConfirmSettings(ctx context.Context, ino object.InodeID) error
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
 	Create(ctx context.Context, dir object.InodeID, name string, node replication.NewNode, exclusive bool) (*object.Inode, bool, error)
 	CreateWith(ctx context.Context, dir object.InodeID, name string, node replication.NewNode, body io.Reader, o replication.WriteOptions) (*object.Inode, error)

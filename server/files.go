@@ -87,6 +87,9 @@ func (s fileAPI) getAttr(c *gin.Context) error {
 		return s.getWithContent(c, ino, q)
 	}
 	n, err := s.fileStore.GetAttr(c.Request.Context(), ino)
+	if err == nil && q.Has("room") { // the response says whether the mount must save a version
+		err = s.fileStore.ConfirmSettings(c.Request.Context(), ino)
+	}
 	if err == nil && q.Has("room") {
 		return s.writeJSON(c, http.StatusOK, s.withRoom(c, n))
 	}
