@@ -84,28 +84,36 @@ func (q *queue) send(calls ...DelegatedCall) (requests int) {
 	return requests
 }
 
-// wantCost sends the calls, and checks their requests and log entries. A lazy Finish does not count.
+// wantCost sends the calls, and checks their requests and log entries.
 func (q *queue) wantCost(requests, entries int, calls ...DelegatedCall) {
 	q.t.Helper()
+	sent := 0
+	if got := entriesOf(q.n, func() { sent = q.send(calls...) }); sent != requests || got != entries {
+		q.t.Errorf("the calls took %d requests and %d entries, want %d and %d", sent, got, requests, entries)
+	}
+}
+
+// entriesOf counts the entries that a node proposes for work, except for Finish, which may be lazy.
+func entriesOf(n *Node, work func()) int {
 	var proposed atomic.Int64
 	count := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
-		if cmd, err := namespace.DecodeCommand(entry); err == nil && (cmd.Batch != nil || cmd.Prepare != nil || cmd.Decide != nil || cmd.LinkHere != nil) {
+		if cmd, err := namespace.DecodeCommand(entry); err == nil && (cmd.Names() || cmd.Prepare != nil || cmd.SetAttr != nil) {
 			proposed.Add(1)
 		}
-		return q.n.coord.Access.Propose(ctx, id, entry)
+		return n.coord.Access.Propose(ctx, id, entry)
 	}
-	q.n.coord.Hooks.Propose.Store(&count)
-	defer q.n.coord.Hooks.Propose.Store(nil)
-	if got := q.send(calls...); got != requests || int(proposed.Load()) != entries {
-		q.t.Errorf("the calls took %d requests and %d entries, want %d and %d", got, proposed.Load(), requests, entries)
-	}
+	n.coord.Hooks.Propose.Store(&count)
+	defer n.coord.Hooks.Propose.Store(nil)
+	work()
+	return int(proposed.Load())
 }
 
 // dirApartFrom makes a directory in the bucket's root, in another partition than the given inodes.
 func dirApartFrom(t *testing.T, n *Node, name string, others ...object.InodeID) object.InodeID {
-	for root := boxRoot(t, n); ; must(t, n.Rmdir(t.Context(), root, name)) {
-		dir := createIn(t, n, root, name, NewNode{Type: object.TypeDirectory, Mode: 0o755})
+	for root := boxRoot(t, n); ; must(t, n.Rmdir(t.Context(), root, "candidate")) {
+		dir := createIn(t, n, root, "candidate", NewNode{Type: object.TypeDirectory, Mode: 0o755})
 		if !slices.ContainsFunc(others, func(id object.InodeID) bool { return id.Partition() == dir.Partition() }) {
+			must(t, n.Rename(t.Context(), root, "candidate", root, name, RenameFlags{}))
 			return dir
 		}
 	}
@@ -149,6 +157,31 @@ func TestBatchKeepsVersionsInItsOwnEntry(t *testing.T) {
 		useVersionedBatches(t, n)
 		wantVersions(t, n, "a/b/f!", "a/b/f 1", "a/g 4", "a/g 3", "a/g 2",
 			"far/g!", "far/g 9", "far/g 8", "far/g 6", "far/sub/f!", "far/sub/f 7", "far/sub/f 5")
+		wantSound(t, n)
+	})
+}
+
+func TestSingleCallKeepsItsVersionInOneEntry(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		root := boxRoot(t, n)
+		q := newQueue(t, n, root)
+		q.send(q.mkdir("a"), q.file("a/new", "2"), q.file("a/f", "1"))
+		dir := q.ids["a"]
+		if got := entriesOf(n, func() {
+			must(t, errors.Join(n.Rename(ctx, dir, "new", dir, "f", RenameFlags{}), n.Unlink(ctx, dir, "f")))
+		}); got != 2 {
+			t.Errorf("a rename and an unlink took %d entries", got)
+		}
+		assert.Kind(t, n.Unlink(ctx, dir, "f"), object.KindNotFound)
+		wantVersions(t, n, "a/f!", "a/f 2", "a/f 1")
+
+		for range 8 { // a directory that is made again goes where its versions are
+			must(t, n.Rmdir(ctx, root, "a"))
+			if again := createIn(t, n, root, "a", NewNode{Type: object.TypeDirectory}); again.Partition() != dir.Partition() {
+				t.Fatalf("the directory has moved from partition %d to %d", dir.Partition(), again.Partition())
+			}
+		}
 		wantSound(t, n)
 	})
 }

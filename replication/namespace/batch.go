@@ -31,11 +31,10 @@ type Step struct {
 	// Seen, if set, is a condition. Since ConditionProtocol.
 	Seen *Seen `cbor:"3,keyasint,omitempty"`
 
-	// Displaced, and for a Move the file's new Born and Null as in SetAttr, keep a bucket's versions.
+	// Displaced and Reborn keep a bucket's versions.
 	// Notices are stored if the step is applied. Since TenantProtocol.
 	Displaced *Displaced `cbor:"140,keyasint,omitempty"`
-	Born      int64      `cbor:"141,keyasint,omitempty"`
-	Null      bool       `cbor:"142,keyasint,omitempty"`
+	Reborn    *Reborn    `cbor:"141,keyasint,omitempty"`
 	Notices   []Notice   `cbor:"143,keyasint,omitempty"`
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
@@ -88,7 +87,7 @@ func (s *state) unchanged(c *Seen) *Result {
 }
 
 func (s *state) applyBatch(c *Batch) *Result {
-	if s.holder.IsZero() || len(c.Steps) > MaxSteps {
+	if s.holder.IsZero() && !c.isSingleCall() || len(c.Steps) > MaxSteps {
 		return failf(object.KindInvalid, "a batch needs an idempotency token, and has up to %d steps", MaxSteps)
 	}
 	defer func() { s.calledAt = 0 }()

@@ -2,7 +2,6 @@ package namespace
 
 import (
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,6 +24,26 @@ type Displaced struct {
 	Name  string         `cbor:"3,keyasint,omitempty"`
 	Dir   object.InodeID `cbor:"4,keyasint,omitempty"`
 	Below []string       `cbor:"5,keyasint,omitempty"`
+}
+
+// Reborn makes the file that a Move renames the latest version of its new key.
+type Reborn struct {
+	After int64 `cbor:"1,keyasint"` // the birth time of the key's other versions
+	Btime int64 `cbor:"2,keyasint"`
+	Null  bool  `cbor:"3,keyasint,omitempty"`
+}
+
+// Apply changes the file, unless it is such a version already.
+func (c *Reborn) Apply(file *object.Inode) {
+	if file.Btime <= c.After || file.Null != c.Null {
+		file.Btime, file.Null = max(file.Btime, c.Btime), c.Null
+	}
+}
+
+// isSingleCall reports whether a batch is one unlink or rename in a versioned bucket, which any
+// client may send.
+func (c *Batch) isSingleCall() bool {
+	return len(c.Steps) == 1 && c.Steps[0].Displaced != nil && !c.Reserve
 }
 
 // DisplacedAt returns the name whose file the step may displace.
@@ -58,6 +77,11 @@ func (s *state) keepDisplaced(step *Step) *Result {
 		return nil
 	case r.Hold != nil:
 		return meet(r.Hold)
+	}
+	if m := step.Move; m != nil {
+		if from := s.dentry(m.Dir, m.Name); from == nil || from.Inode == c.Inode { // it replaces nothing
+			return nil
+		}
 	}
 	dir, bad := s.versionsDir(c.Dir, c.Below)
 	if bad != nil {
@@ -148,22 +172,37 @@ func (s *state) completeStep(c *Step, r *Result) {
 		s.store(unsettledKey(r.Inode.ID), &unsettledRec{Since: s.now, Unreported: true})
 	}
 	notices, about := c.Notices, &Result{}
-	if c.Move != nil && (c.Born != 0 || len(notices) > 0) {
-		moved := s.inode(r.Made)
-		if moved == nil { // both names led to one file
-			return
-		}
-		if about.Inode = &moved.I; c.Born != 0 {
-			moved.I.Btime, moved.I.Null = max(moved.I.Btime, c.Born), c.Null
-			s.storeInode(moved)
-		}
-		// The receiver has never heard of the old name, and will be told of the file under the new one.
-		if pending := new(unsettledRec); s.load(unsettledKey(r.Made), pending) && pending.Unreported {
-			notices = slices.DeleteFunc(slices.Clone(notices), func(n Notice) bool { return n.Inode == 0 })
-		}
+	if c.Move != nil {
+		notices, about.Inode = s.completeMove(c, r.Made)
 	}
 	if len(notices) > 0 {
 		s.idle = false
 		s.noted(notices, about)
 	}
+}
+
+// completeMove returns the events of a step that has renamed a file, and the file if it is local.
+// id is 0 if both names led to it.
+func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file *object.Inode) {
+	if id == 0 || c.Reborn == nil && len(c.Notices) == 0 {
+		return nil, nil
+	}
+	if r := s.inode(id); r != nil {
+		if file = &r.I; c.Reborn != nil {
+			c.Reborn.Apply(file)
+			s.storeInode(r)
+		}
+	}
+	// If the receiver has never heard of the old name, it is told of the file only under the new one.
+	var pending unsettledRec
+	s.load(unsettledKey(id), &pending)
+	for _, n := range c.Notices {
+		if n.Event == "" { // the name under which later writes are reported
+			n.Inode = id
+		} else if pending.Unreported {
+			continue
+		}
+		notices = append(notices, n)
+	}
+	return notices, file
 }

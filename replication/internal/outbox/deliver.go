@@ -68,6 +68,9 @@ const (
 	// and key lookups.
 	BatchSize       = 128
 	maxParallelKeys = 8
+	// gatherPause follows a batch that was not full, so that a trickle of events does not cost a
+	// log entry each to remove.
+	gatherPause = 200 * time.Millisecond
 	// The pause after a failure doubles from minBackoff to maxBackoff.
 	minBackoff = 500 * time.Millisecond
 	maxBackoff = time.Minute
@@ -268,6 +271,9 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 		dp.Background.LogFailure("delivering a webhook event", err)
 		if err = dp.remove(p, bucket, done); err == nil {
 			dp.Outboxes.delivered.Add(int64(len(done)))
+		}
+		if err == nil && len(list) < BatchSize {
+			dp.Background.Sleep(gatherPause)
 		}
 	}
 	return true, err

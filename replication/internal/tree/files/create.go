@@ -142,7 +142,7 @@ func (svc *Service) Mkdir(
 		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
 			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
 		}
-		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Coord.RandomPartition(), 0, true)
+		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Versions.PartitionFor(ctx, dir, name), 0, true)
 		return nil, err
 	})
 	if err == nil && ino == nil {
@@ -233,7 +233,7 @@ func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.I
 	return svc.UnlinkIf(ctx, mut, dir, name, nil, nil)
 }
 
-// UnlinkIf is Unlink with conditions, which may be nil. A versioned bucket keeps the file, and does
+// UnlinkIf is Unlink with conditions, which may be nil. Before protocol 14, a versioned bucket does
 // not evaluate them.
 func (svc *Service) UnlinkIf(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, named *namespace.Named, seen *namespace.Seen,
@@ -246,6 +246,10 @@ func (svc *Service) UnlinkIf(
 		if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 			return nil, err
 		}
+		step := namespace.Step{Named: named, Seen: seen, Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}
+		if r, done, err := svc.Versions.CommitCall(ctx, mut, step); done {
+			return r, err
+		}
 		mut = svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false)
 		if p, err := svc.Paths.LocateVersioned(ctx, dir, name); err != nil || p != nil {
 			if err != nil {
@@ -253,8 +257,7 @@ func (svc *Service) UnlinkIf(
 			}
 			return svc.Versions.Unlink(ctx, mut, p)
 		}
-		return svc.Coord.Commit(ctx, mut, dir.Partition(),
-			&namespace.Command{Named: named, Seen: seen, Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}})
+		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Named: named, Seen: seen, Unlink: step.Unlink})
 	})
 	return err
 }

@@ -46,7 +46,7 @@ func (nt *Notifier) forStep(dirs *paths.BatchLocator, step *namespace.Step) (eve
 		if p := locate(move.NewDir, move.NewName); p != nil {
 			events = nt.ForLocation(events, p, object.TypeRegular, EventCopy, namespace.Object{})
 			if at := nt.WatchedName(p); at != nil {
-				events = events.WithNotice(namespace.Notice{Inode: step.Named.Inode, At: at})
+				events = events.WithNotice(namespace.Notice{At: at}) // the step fills in the inode
 			}
 		}
 		removal(move.Dir, move.Name, object.TypeRegular)

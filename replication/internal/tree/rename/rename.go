@@ -161,6 +161,12 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
+	if rn.Epoch == 0 && rn.Dir == rn.NewDir {
+		move := &namespace.Move{Dir: rn.Dir, Name: rn.Name, NewDir: rn.Dir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount}
+		if r, done, err := svc.Versions.CommitCall(ctx, mut, namespace.Step{Move: move}); done {
+			return r, err
+		}
+	}
 	done, err := svc.chargeMove(ctx, mut, rn, e)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,25 @@ func (vs *Store) CommitBatch(ctx context.Context, mut coord.Mutation, id object.
 	return r, err
 }
 
+// CommitCall commits a mount's unlink, or its rename within a directory, as a batch of one step with
+// its version and events. It reports false, having done nothing, if the bucket was never versioned
+// or one entry cannot do that.
+func (vs *Store) CommitCall(ctx context.Context, mut coord.Mutation, step namespace.Step) (_ *namespace.Result, done bool, _ error) {
+	at, displaces := step.DisplacedAt()
+	if !displaces || !vs.Cluster.HasFloor(namespace.TenantProtocol) {
+		return nil, false, nil
+	}
+	pl, err := vs.prepare(ctx, at.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{step}})
+	if errors.Is(err, errElsewhere) || err == nil && pl.batch.Steps[0].Displaced == nil {
+		return nil, false, nil
+	} else if err != nil {
+		return nil, true, err
+	}
+	vs.Notices.AddToSteps(ctx, pl.batch.Steps)
+	r, err := vs.Coord.Commit(ctx, mut, at.Dir.Partition(), &namespace.Command{Batch: &pl.batch})
+	return r, true, err
+}
+
 // CommitCreate commits a mount's create of anything but a directory, as the latest version of its key.
 func (vs *Store) CommitCreate(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
 	pl, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}})

@@ -65,6 +65,9 @@ type newDir struct {
 // errSplit ends a batch before a step that needs the earlier ones committed.
 var errSplit = errors.New("the step starts another batch")
 
+// errElsewhere is about a file that lives in another partition than its name. No delegation covers it.
+var errElsewhere = errors.New("its file is in another partition")
+
 // plan reads what the steps of b do to versions. It sets the birth times in their Puts.
 func (vs *Store) plan(ctx context.Context, id object.PartitionID, b namespace.Batch) (*plan, error) {
 	if s := vs.Cluster.State(); s == nil || len(s.Versioned) == 0 {
@@ -129,21 +132,30 @@ func (pl *planner) step(ctx context.Context, i int) error {
 		return err
 	}
 
-	file := &object.Inode{Nlink: 1, Null: !v.Enabled()}
-	if file.Btime, err = pl.birthTime(ctx, i, p, v); err != nil {
+	latest, err := pl.latestTime(ctx, p, v)
+	if err != nil {
 		return err
 	}
-	if put := step.Put; put != nil {
-		if put.Node.Btime, put.Node.Null = file.Btime, file.Null; put.Delegated != nil {
-			file.ID = put.Delegated.ID
-		}
-	} else {
-		file.ID, file.Btime = named.ID, max(file.Btime, named.Btime)
-		step.Born, step.Null = file.Btime, file.Null
+	birth := &namespace.Reborn{After: latest, Btime: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled()}
+	if step.Move != nil {
+		file := &object.Inode{ID: named.ID, Nlink: 1, Btime: named.Btime, Null: named.Null}
+		birth.Apply(file)
 		pl.files[object.Spot{Dir: step.Move.Dir, Name: step.Move.Name}] = nil
+		pl.files[at], step.Reborn = file, birth
+		return nil
 	}
-	pl.files[at] = file
-	return nil
+	put := step.Put
+	if put.Node.Btime, put.Node.Null = birth.Btime, birth.Null; put.Delegated != nil {
+		pl.files[at] = &object.Inode{ID: put.Delegated.ID, Nlink: 1, Btime: birth.Btime, Null: birth.Null}
+	}
+	if !birth.Null {
+		return nil
+	}
+	older, err := pl.first(ctx, p, (*Noncurrent).isNull)
+	if older != nil {
+		pl.superseded = append(pl.superseded, supersededNull{i, p})
+	}
+	return err
 }
 
 func (pl *planner) view(ctx context.Context, id object.PartitionID) (v *namespace.View, err error) {
@@ -169,8 +181,8 @@ func (pl *planner) fileAt(ctx context.Context, at object.Spot) (file *object.Ino
 	if err != nil || e == nil {
 		return nil, false, err
 	}
-	if e.Inode.Partition() != pl.partition { // no delegation covers it
-		return nil, false, errReplaced(at.Name)
+	if e.Inode.Partition() != pl.partition {
+		return nil, false, object.Errorf(object.KindConflict, "another client has replaced %q: %w", at.Name, errElsewhere)
 	}
 	if file, err = v.Inode(e.Inode); object.IsKind(err, object.KindStale) {
 		return &object.Inode{ID: e.Inode}, true, nil
@@ -178,24 +190,26 @@ func (pl *planner) fileAt(ctx context.Context, at object.Spot) (file *object.Ino
 	return file, true, err
 }
 
-func errReplaced(name string) error {
-	return object.Errorf(object.KindConflict, "another client has replaced %q", name)
-}
-
 // namedFile returns the file that a step unlinks or renames. The entry evaluates the conditions
 // again; failing early leaves no mirrors and links behind.
 func (pl *planner) namedFile(ctx context.Context, step *namespace.Step) (*object.Inode, error) {
-	if step.Named == nil {
+	var at object.Spot
+	switch {
+	case step.Named != nil:
+		at = object.Spot{Dir: step.Named.Dir, Name: step.Named.Name}
+	case step.Move != nil:
+		at = object.Spot{Dir: step.Move.Dir, Name: step.Move.Name}
+	default:
 		return nil, nil
 	}
-	file, stored, err := pl.fileAt(ctx, object.Spot{Dir: step.Named.Dir, Name: step.Named.Name})
+	file, stored, err := pl.fileAt(ctx, at)
 	switch {
 	case err != nil:
 		return nil, err
 	case file == nil:
-		return nil, object.Errorf(object.KindNotFound, "another client has removed %q", step.Named.Name)
-	case file.ID != step.Named.Inode:
-		return nil, errReplaced(step.Named.Name)
+		return nil, object.Errorf(object.KindNotFound, "another client has removed %q", at.Name)
+	case step.Named != nil && file.ID != step.Named.Inode:
+		return nil, object.Errorf(object.KindConflict, "another client has replaced %q", at.Name)
 	case stored && step.Seen != nil:
 		return file, step.Seen.Check(file)
 	}
@@ -266,19 +280,14 @@ func (pl *planner) first(ctx context.Context, p *paths.Location, match func(*Non
 	return found, err
 }
 
-// birthTime returns a time after all versions of the key that a step gives a file.
-func (pl *planner) birthTime(ctx context.Context, step int, p *paths.Location, v *control.Versioning) (int64, error) {
+// latestTime returns the birth time of the newest noncurrent version at p, and at least v.Since.
+func (pl *planner) latestTime(ctx context.Context, p *paths.Location, v *control.Versioning) (int64, error) {
 	latest := max(v.Since, pl.latest[object.Spot{Dir: p.Dir, Name: p.Name}])
 	k, err := pl.first(ctx, p, func(*Noncurrent) bool { return true })
 	if k != nil {
 		latest = max(latest, k.Btime)
 	}
-	if k != nil && !v.Enabled() {
-		if k, err = pl.first(ctx, p, (*Noncurrent).isNull); k != nil {
-			pl.superseded = append(pl.superseded, supersededNull{step, p})
-		}
-	}
-	return max(time.Now().UnixNano(), latest+1), err
+	return latest, err
 }
 
 // displace plans to keep the file at p, as SaveCurrent would.

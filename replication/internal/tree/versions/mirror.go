@@ -47,3 +47,17 @@ func (vs *Store) inMirror(ctx context.Context, at, p *paths.Location, op func() 
 	}
 	return err
 }
+
+// PartitionFor returns the partition for a new directory: that of its mirror, if an earlier
+// directory of the same key has left one, or else a random one.
+func (vs *Store) PartitionFor(ctx context.Context, parent object.InodeID, name string) object.PartitionID {
+	if s := vs.Cluster.State(); s != nil && len(s.Versioned) > 0 {
+		// Any partition will do, so errors are left to the mkdir.
+		if p, _ := vs.locatorFor(ctx, nil).Locate(parent, name); p != nil {
+			if at, err := vs.Locate(ctx, p.Bucket, p.Key+"/", ""); err == nil && at.Found() {
+				return at.Dir.Partition()
+			}
+		}
+	}
+	return vs.Coord.RandomPartition()
+}
