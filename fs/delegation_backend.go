@@ -196,6 +196,7 @@ func (b *delegatedBackend) SetAttr(ctx context.Context, ino object.InodeID, a ap
 	if n, err := b.cache.QueueSetAttr(ctx, ino, a); n != nil || err != nil {
 		return n, err
 	}
+	defer b.cache.BeginUnqueued(ino)()
 	return b.change(ctx, ino, func(ctx context.Context) (*object.Inode, error) { return b.Backend.SetAttr(ctx, ino, a) })
 }
 
@@ -203,6 +204,9 @@ func (b *delegatedBackend) Write(ctx context.Context, ino object.InodeID, off in
 	if off == 0 {
 		if n, err = b.cache.QueueWrite(ctx, ino, body, o); n != nil || err != nil {
 			return n, 0, err
+		}
+		if o.Size <= api.MaxBatchBytes {
+			defer b.cache.BeginUnqueued(ino)()
 		}
 	}
 	n, err = b.change(ctx, ino, func(ctx context.Context) (n *object.Inode, err error) {

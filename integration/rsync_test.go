@@ -70,6 +70,19 @@ func TestWritebackQueuesRsyncAndGit(t *testing.T) {
 	check(t, q.mount.Unmount())
 }
 
+func TestWritebackQueuesParallelCopies(t *testing.T) {
+	t.Parallel()
+	q := startQueueing(t)
+	src, entries := goTree(t, "go")
+	var dir string
+	expectAtMost(t, 3*entries/5, func() map[string]int {
+		dir = q.newDir(t)
+		sh(t, q.path(dir), `mkdir a b c`)
+		return requestsOf(t, q.node, func() { sh(t, q.path(dir), `echo a b c | xargs -n 1 -P 3 cp -a "$1"; sync .`, src) })
+	})
+	sh(t, filepath.Join(mount(t, q.node, "box").Dir, dir), `for copy in a b c; do diff -r "$1" $copy/go; done`, src)
+}
+
 // The calls are those of rsync, whose releases differ in them.
 func TestTemporaryNamesCostOnlyTheirCommits(t *testing.T) {
 	t.Parallel()

@@ -141,6 +141,7 @@ type entry struct {
 	coverable bool
 	marked    bool // its removal may be queued under a claim
 	attrBytes int64
+	queuedAt  time.Duration // when its create was queued, or 0
 }
 
 // entryBytes is the approximate size of an entry with attributes, without its texts, and hashBytes

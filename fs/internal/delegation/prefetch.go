@@ -111,7 +111,7 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.attr(ctx, ino)
-	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) {
+	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) || c.bornNow(ino) != nil {
 		return n, nil
 	}
 	inOrder := c.noteOpen(c.files[ino], most)

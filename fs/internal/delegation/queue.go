@@ -40,6 +40,7 @@ type queue struct {
 	failure  error         // of the last attempt, if that will be repeated
 	failing  bool          // a refusal is being reported
 	refusals uint64
+	late     lateCalls
 	mkdirs   int           // counts up to spreadEvery
 	unlinked time.Duration // when this mount last removed a file
 }

@@ -143,6 +143,8 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 			c.mkdirs = 0
 			return nil, nil
 		}
+	} else {
+		c.awaitLateCalls(ctx)
 	}
 	if r := c.ranges[partition]; r != nil && r.left == 0 && r.requested {
 		if err := c.drain(ctx); err != nil {
@@ -174,7 +176,8 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		born := c.addDir(n.ID, d.channel, d.term)
 		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true, made: true}
 	} else {
-		c.put(d, at.Name, n.ID, n.Type, n).coverable = true
+		e := c.put(d, at.Name, n.ID, n.Type, n)
+		e.coverable, e.queuedAt = true, now()
 		c.changed.add(n)
 	}
 	out := &Created{Inode: n, Parent: new(*d.attr)}

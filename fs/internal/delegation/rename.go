@@ -12,6 +12,9 @@ import (
 func (c *Cache) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if d := c.dirs[from.Dir]; d != nil && c.beginLate(d.entries[from.Name]) {
+		defer c.endLate()
+	}
 	if err := c.awaitCommitted(ctx, nil, from, to); err != nil {
 		return err
 	}
