@@ -24,10 +24,11 @@ func (c *core) useDelegations(user api.Login) {
 		KernelVersion: c.nodes.FullyCachedVersion,
 		Queue:         c.opts.Writeback && !isRestricted(user),
 		Keep: func(ctx context.Context) (context.Context, func()) {
-			ctx, token := c.opts.Backend.Keep(ctx)
+			ctx, token := c.opts.Backend.Keep(api.WithGrant(ctx, c.grantSecret))
 			return ctx, token.Done
 		},
-		PathOf: c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed, Unreported: c.lostCalls.unreported,
+		ReserveFile: func(ctx context.Context, in object.InodeID) (bool, func()) { return c.space.reserveFile(ctx, in) },
+		PathOf:      c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed, Unreported: c.lostCalls.unreported,
 	})
 	c.delegated = &delegatedBackend{Backend: c.backend, cache: c.delegations, lost: &c.lostCalls, skipped: c.nameSkipped}
 	c.backend = c.delegated

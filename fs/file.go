@@ -41,8 +41,10 @@ type file struct {
 
 	mu   sync.Mutex // guards the fields below; never held during a request
 	base *object.Inode
-	// the directory at which to reserve space; 0 until a response reports low space
+	// the directory at which to reserve space; 0 until a response reports a quota or low space
 	reserveIn  object.InodeID
+	granted    bool // a quota is the only reason for that
+	uncovered  bool // the reservation may lack bytes that overwrite
 	opens      int
 	writers    int
 	unclosed   int  // writers with no descriptor closed yet, whose close will flush
@@ -215,7 +217,8 @@ func (fl *file) update(n *object.Inode) {
 			}
 		}(fl.view().Size)
 	}
-	fl.base, fl.reserveIn = n, cmp.Or(n.RoomIn, fl.reserveIn) // not every response carries RoomIn
+	fl.base = n
+	fl.noteSpaceLocked(n)
 }
 
 // view returns the inode with this mount's unpublished changes applied. The caller holds fl.mu.

@@ -37,11 +37,12 @@ type filesystem struct {
 
 // core holds the mount's configuration and connects its components, each of which embeds it.
 type core struct {
-	backend    Backend
-	opts       Options
-	log        *slog.Logger
-	root       object.InodeID
-	mapsDirect bool // direct I/O files can be mapped (Linux 6.6); set before the first request
+	backend     Backend
+	opts        Options
+	log         *slog.Logger
+	root        object.InodeID
+	grantSecret string
+	mapsDirect  bool // direct I/O files can be mapped (Linux 6.6); set before the first request
 
 	// Both are nil if the mount uses no delegations. Otherwise backend leads to delegated.
 	delegations *delegation.Cache
@@ -75,9 +76,10 @@ type core struct {
 
 func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
 	c := &core{backend: o.Backend, opts: o, log: o.Logger.With("component", "fs"), root: root,
-		nodes: icache.New(), handles: newHandleTable(),
+		nodes: icache.New(), handles: newHandleTable(), grantSecret: newGrantSecret(),
 		snapshotNodes: newNodeTable[snapshotPath, *snapshotNode](firstSnapshotNode, statsNode)}
 	c.ctx, c.quit = context.WithCancel(context.Background())
+	c.ctx = api.WithGrant(c.ctx, c.grantSecret)
 	c.nodes.Remember(root) // the kernel references it without a lookup, and never forgets it
 	f := &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), core: c}
 	c.useDelegations(user)
@@ -89,7 +91,7 @@ func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
 	c.dirs = &dirLister{core: c, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
 	c.reader = &fileReader{core: c, budget: readahead.NewBudget(o.MemoryBytes / 2)}
 	c.writeback = newWriteback(c)
-	c.space = &spaceReserver{core: c, lastSpace: make(chan struct{}, 1)}
+	c.space = newSpaceReserver(c)
 	c.locks = newLockManager(c)
 	c.paths = &pathChecker{core: c, expiring: make(chan struct{}, 1)}
 	c.inval = newInvalidator(c, user)
@@ -123,6 +125,7 @@ func (f *filesystem) stop() {
 	if f.delegations != nil {
 		f.delegations.Close()
 	}
+	f.space.returnGrants()
 	f.leases.Close(f.beginShutdown)
 	f.quit()
 	f.wg.Wait()

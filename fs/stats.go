@@ -48,7 +48,7 @@ func newMetrics(f *filesystem) *metrics {
 	}
 	m.registry.MustRegister(m.took, m.failed, m.read, m.written,
 		gauge("unflushed_bytes", "Bytes that were written and are not in the cluster yet.", func() float64 {
-			return float64(f.writeback.sumUnsent(func(_ *file, bytes int64) int64 { return bytes }))
+			return float64(f.writeback.unsentBytes())
 		}),
 		gauge("prefetched_bytes", "Bytes that were read ahead.", func() float64 { used, _ := f.reader.budget.Stats(); return float64(used) }),
 		gauge("memory_limit_bytes", "Limit on unflushed plus prefetched bytes: a share of --memory.", func() float64 { return float64(f.opts.MemoryBytes) }),

@@ -99,6 +99,24 @@ func (fl *file) dirtyBytes() int64 {
 	return fl.dirty.Bytes
 }
 
+// bufferedBytes returns how many bytes await a flush or are being sent. The caller holds fl.mu.
+func (fl *file) bufferedBytes() int64 {
+	if fl.flushing != nil {
+		return fl.dirty.Bytes + fl.flushing.Bytes
+	}
+	return fl.dirty.Bytes
+}
+
+// unsentBytes sums bufferedBytes over all files.
+func (wb *writeback) unsentBytes() (sum int64) {
+	for _, fl := range wb.files.all() {
+		fl.mu.Lock()
+		sum += fl.bufferedBytes()
+		fl.mu.Unlock()
+	}
+	return sum
+}
+
 // flushAndReport is flush for callers that ask for durability. It also reports, once, a loss in an
 // earlier flush that nobody may have waited for. seen is the caller's count of reported losses,
 // guarded by fl.mu; as with the kernel's errseq_t, every handle sees every loss.

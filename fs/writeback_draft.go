@@ -236,7 +236,7 @@ func (s *sender) extentToDraft(draft object.InodeID, e dirty.Extent) error {
 // the file.
 func (s *sender) changeDraft(send func(ctx context.Context) (*object.Inode, error)) error {
 	return s.request(func(ctx context.Context) error {
-		n, err := send(s.writeback.draftContext(ctx, s.fl))
+		n, err := send(s.writeback.draftContext(s.fl.stagingContext(ctx), s.fl))
 		if err == nil {
 			s.fl.noteSpace(n)
 		}

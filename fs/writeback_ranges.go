@@ -81,7 +81,7 @@ func (s *sender) writeBatch() error {
 	return s.withSlot(func() error {
 		return s.request(func(ctx context.Context) error {
 			ranges, data := pack(s.layer.Extents)
-			n, previous, err := s.writeback.ranges.backend.WriteRanges(ctx, s.fl.ino, ranges, data, s.layer.PendingAttr())
+			n, previous, err := s.writeback.ranges.backend.WriteRanges(s.fl.stagingContext(ctx), s.fl.ino, ranges, data, s.layer.PendingAttr())
 			if err == nil {
 				s.applyResult(n, previous)
 			}
@@ -167,13 +167,13 @@ func (s *sender) punchHoles() error {
 // punchLocally buffers a hole within the file's stored size, and reports whether it did. A draft
 // cannot hold a hole, so nothing may be on its way to one. Holes are sent first, so none may
 // follow a write, which could be the data's new copy, or a change of mode, which may clear setuid.
-// Nor may a hole wait while space is short.
+// Nor may a hole wait while the disks are low.
 func (wb *writeback) punchLocally(fl *file, off, length int64) bool {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	l := fl.dirty
 	if length == 0 || off+length > fl.base.Size || !wb.ranges.available() || fl.flushing != nil || fl.draft != nil ||
-		l.Cut >= 0 || len(l.Extents) > 0 || l.Attr.Mode != nil || fl.reserveIn != 0 || len(l.Holes) >= maxDraftSpans {
+		l.Cut >= 0 || len(l.Extents) > 0 || l.Attr.Mode != nil || fl.reserveIn != 0 && !fl.granted || len(l.Holes) >= maxDraftSpans {
 		return false
 	}
 	return wb.changeLocked(fl, func(l *dirty.Layer, now int64) { l.Punch(dirty.Span{From: off, To: off + length}, now) }) != nil

@@ -1,12 +1,10 @@
 package fs
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"math/rand/v2"
+	"crypto/rand"
+	mathrand "math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,18 +14,13 @@ import (
 )
 
 // write(2) should report a full disk or quota, because many programs ignore the result of close.
-// Responses to open, create and write say when space is low. From then on the mount buffers data
-// only against a reservation, which covers everything unsent plus some credit for the next writes.
+// Responses to open, create and write say if a quota applies or the disks are low. From then on the
+// mount buffers data only against a reservation (writeback_reservation.go).
 
 const (
-	// reservationTTL is how long a reservation is trusted: half of its lease.
-	reservationTTL = 5 * time.Second
-	// spareBytes is the credit requested for future writes.
-	spareBytes = 32 << 20
-	// reserveTimeout bounds a write's wait for a reservation, and is the backoff after a failure.
-	reserveTimeout = 10 * time.Second
-	// contentionWait is how long a writer waits for other clients to return their credit.
-	contentionWait = 3 * time.Second
+	// contentionWait is how long a writer waits for other clients to renew their reservations, and
+	// recallWait for one that does not return its credit, until its grant lapses.
+	contentionWait, recallWait = 3 * time.Second, 15 * time.Second
 	// reclaimDelay is how long the disks usually take, at most, to reclaim deleted data.
 	reclaimDelay = 8 * time.Second
 	// spaceRetry is the retry interval when waiting for space or memory, and the renewal interval.
@@ -35,6 +28,13 @@ const (
 	// largeAllocation is the size from which fallocate checks free space even if that is not low.
 	largeAllocation = 1 << 30
 )
+
+// newGrantSecret returns the secret of a mount's grants.
+func newGrantSecret() string {
+	var id object.ClientID
+	rand.Read(id[:]) // never fails
+	return id.String()
+}
 
 // noteFreed records that this mount deleted or overwrote data.
 func (sr *spaceReserver) noteFreed() { sr.freedAt.Store(time.Now().UnixNano()) }
@@ -50,104 +50,73 @@ func isNoSpace(err error) bool {
 	return object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota)
 }
 
-// spaceReserver manages the mount's space reservations, by directory. It is safe for concurrent
-// use.
-type spaceReserver struct {
-	*core
-	lastSpace chan struct{} // semaphore: held by the writer that competes for the last space
-	freedAt   atomic.Int64  // Unix ns of the last noteFreed
-
-	mu  sync.Mutex // guards all, and every reservation in it
-	all map[object.InodeID]*reservation
-}
-
-// reservation is the space reserved at one directory.
-type reservation struct {
-	dir        object.InodeID
-	requesting chan struct{} // semaphore: held during a request
-
-	users       int       // writes that are using it
-	credit      int64     // reserved bytes that no write has taken
-	requestedAt time.Time // when it was last requested
-	inTransit   int64     // bytes taken by writes but not yet in a layer
-	takenAt     time.Time // when a write last took credit
-	refusedAt   time.Time // when a request last got less than it needed
-	failedAt    time.Time // when the last request failed, if it did
-}
-
-// open returns the reservation at a directory. The caller must close it.
-func (sr *spaceReserver) open(in object.InodeID) *reservation {
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	r := sr.all[in]
-	if r == nil {
-		if sr.all == nil {
-			sr.all = map[object.InodeID]*reservation{}
-		}
-		r = &reservation{dir: in, requesting: make(chan struct{}, 1)}
-		sr.all[in] = r
+// reserveFile takes one file of a bucket's grant, for a create that is to be queued. Without one the
+// create is sent at once, and so gets the cluster's verdict. done is as for reserveWrite.
+func (sr *spaceReserver) reserveFile(ctx context.Context, in object.InodeID) (ok bool, done func()) {
+	r, need := sr.open(in, true), amount{files: 1}
+	ok, st := sr.take(r, need)
+	if !ok && !st.refused && !st.failed {
+		_, ok, _ = sr.reserve(ctx, r, spaceRequest{need: need, spare: true})
 	}
-	r.users++
-	return r
-}
-
-// close records that the bytes a write took are in a layer, or never will be.
-func (sr *spaceReserver) close(r *reservation, took int64) {
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	r.users, r.inTransit = r.users-1, r.inTransit-took
-}
-
-// take takes bytes from the credit. If there are too few, it reports whether a request was recently
-// refused or failed.
-func (sr *spaceReserver) take(r *reservation, bytes int64) (ok, refused, failed bool) {
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	if r.credit < bytes || time.Since(r.requestedAt) > reservationTTL {
-		return false, time.Since(r.refusedAt) < spaceRetry, time.Since(r.failedAt) < reserveTimeout
+	if !ok {
+		need = amount{}
 	}
-	r.credit, r.inTransit, r.takenAt = r.credit-bytes, r.inTransit+bytes, time.Now()
-	return true, false, false
+	return ok, func() { sr.close(r, need) }
 }
 
 // reserveWrite refuses a write that does not fit the cluster. The caller must call taken, even
-// after an error, once the bytes are in the layer or never will be. If the cluster is unreachable
-// the write is accepted, and the flush reports any error.
+// after an error, once the bytes are in the layer or never will be.
 //
 // After a refusal, unsent data may need less space than its size, because it overwrites. So one
 // writer at a time sends it, and then reserves only the bytes that it adds.
 func (sr *spaceReserver) reserveWrite(by caller, fl *file, off, length int64, appended bool) (taken func(), err error) {
 	fl.mu.Lock()
-	in, need, holes := fl.reserveIn, length, false
+	in, granted, need, holes := fl.reserveIn, fl.granted, length, false
 	if in == 0 {
 		fl.mu.Unlock()
 		return func() {}, nil
 	}
 	if now := fl.view(); !appended && off < now.Size {
-		if holes = fl.base.Blocks < fl.base.Size || now.Blocks < now.Size; !holes {
+		if holes = fl.base.Blocks < fl.base.Size || now.Blocks < now.Size || fl.hasUnsentHoles(); !holes {
 			need -= min(off+length, now.Size) - off
 		}
 	}
 	fl.mu.Unlock()
-	r, took, last := sr.open(in), length, false
+	r, took, last := sr.open(in, granted), length, false
 	taken = sync.OnceFunc(func() {
-		if sr.close(r, took); last {
+		if sr.close(r, amount{bytes: took}); last {
 			<-sr.lastSpace
 		}
 	})
-	// Overwrites use credit too while there is some, because the node charges them to the
-	// reservation.
-	ok, refused, failed := sr.take(r, length)
-	if !ok && !failed && (need > 0 || !refused) {
-		ctx, done := sr.begin(by)
-		_, ok, err = sr.reserve(ctx, r, spaceRequest{bytes: length, spare: spareBytes})
-		failed = err != nil
-		done()
-	}
+	// Overwrites use credit too while there is some, because they may pass through a draft.
+	ok, st := sr.take(r, amount{bytes: length})
 	if ok {
 		return taken, nil
 	}
-	if took = 0; failed || need <= 0 {
+	took = 0
+	defer func() {
+		if err == nil && took < length {
+			fl.setUncovered(true)
+		}
+	}()
+	if st.failed && !st.granted {
+		return taken, nil
+	}
+	if need > 0 || !st.refused || st.versioned {
+		ctx, done := sr.begin(by)
+		got, outcome, err := sr.reserveForWrite(ctx, r, spaceRequest{need: amount{bytes: length}, spare: true})
+		if done(); outcome == reserved {
+			took = length
+		}
+		if outcome != refused {
+			return taken, err
+		}
+		st.versioned = got.Versioned
+	}
+	if st.versioned { // the old bytes stay in a version
+		need, holes = length, false
+	}
+	if need <= 0 {
 		return taken, nil
 	}
 	if err := sr.writeback.flushInode(by, fl.ino); isNoSpace(err) {
@@ -159,10 +128,11 @@ func (sr *spaceReserver) reserveWrite(by caller, fl *file, off, length int64, ap
 	case sr.lastSpace <- struct{}{}:
 		last = true
 	case <-ctx.Done():
-		return taken, nil
+		return taken, context.Cause(ctx)
 	}
 	sr.spillGrowing(ctx, in)
-	if holes { // only the cluster knows where they are
+	_ = sr.drainQueue(ctx) // its unlinks free space; if it fails, its calls still count
+	if holes {             // only the cluster knows where they are
 		if first, err := sr.backend.Seek(ctx, fl.ino, off, 1, true); err == nil {
 			need = off + length - first
 		}
@@ -171,6 +141,36 @@ func (sr *spaceReserver) reserveWrite(by caller, fl *file, off, length int64, ap
 		took, err = sr.reserveLast(ctx, r, need)
 	}
 	return taken, err
+}
+
+// reserveOutcome is how a write's request for a reservation has ended.
+type reserveOutcome int
+
+const (
+	reserved reserveOutcome = iota
+	refused
+	unanswered
+)
+
+// reserveForWrite is reserve for a write that waits. Under a quota it repeats the request until ctx
+// ends, and then fails. Otherwise an unanswered write is accepted, and its flush reports any error.
+func (sr *spaceReserver) reserveForWrite(ctx context.Context, r *reservation, a spaceRequest) (api.Reservation, reserveOutcome, error) {
+	for {
+		got, ok, err := sr.reserve(ctx, r, a)
+		sr.mu.Lock()
+		granted := r.granted
+		sr.mu.Unlock()
+		switch {
+		case ok:
+			return got, reserved, nil
+		case err == nil:
+			return got, refused, nil
+		case !granted || !outcomeUnknown(err) || object.IsKind(err, object.KindBusy):
+			return got, unanswered, nil
+		case wait.Sleep(ctx, spaceRetry) != nil:
+			return got, unanswered, context.Cause(ctx)
+		}
+	}
 }
 
 // checkAllocation refuses an allocation larger than the file's blocks plus the free space, since
@@ -202,14 +202,17 @@ func (sr *spaceReserver) checkAllocation(by caller, fl *file, length int64) erro
 // returns the bytes taken.
 func (sr *spaceReserver) reserveLast(ctx context.Context, r *reservation, need int64) (took int64, full error) {
 	for since := time.Now(); ; {
-		got, ok, err := sr.reserve(ctx, r, spaceRequest{bytes: need, growth: true})
+		got, outcome, err := sr.reserveForWrite(ctx, r, spaceRequest{need: amount{bytes: need}, growth: true})
+		waits := got.Contested && time.Since(since) < contentionWait || got.Recalling && time.Since(since) < recallWait
 		switch {
-		case ok:
+		case outcome == reserved:
 			return need, nil
-		case err != nil:
-			return 0, nil
-		// jitter, to fall out of step with the other client.
-		case got.Contested && time.Since(since) < contentionWait && wait.Sleep(ctx, rand.N(spaceRetry/2)) == nil:
+		case outcome == unanswered:
+			return 0, err
+		case waits: // with jitter, to fall out of step with the other client
+			if wait.Sleep(ctx, mathrand.N(spaceRetry/2)) != nil {
+				return 0, context.Cause(ctx)
+			}
 		case got.Quota:
 			return 0, syscall.EDQUOT
 		case !sr.awaitReclaim(ctx, since):
@@ -218,128 +221,52 @@ func (sr *spaceReserver) reserveLast(ctx context.Context, r *reservation, need i
 	}
 }
 
-// spaceRequest is what a reservation should cover besides unsent data.
-type spaceRequest struct {
-	bytes  int64 // taken by a write at once
-	spare  int64
-	growth bool // count only the unsent data that enlarges files
-}
-
-// reserve replaces a reservation. ok means that it covers all that is needed, and that a.bytes were
-// taken. No write takes credit meanwhile, because the reservation may shrink.
-func (sr *spaceReserver) reserve(ctx context.Context, r *reservation, a spaceRequest) (got api.Reservation, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
-	defer cancel()
-	select {
-	case r.requesting <- struct{}{}:
-		defer func() { <-r.requesting }()
-	case <-ctx.Done():
-		return got, false, ctx.Err()
-	}
-	if a.bytes > 0 {
-		if ok, _, _ := sr.take(r, a.bytes); ok { // the previous request brought enough
-			return got, true, nil
-		}
-	}
-	sr.mu.Lock()
-	// Read first, so that bytes entering a layer meanwhile count at least once.
-	least := a.bytes + r.inTransit
-	r.credit, r.requestedAt = 0, time.Now()
-	sr.mu.Unlock()
-	least += sr.writeback.sumUnsent(func(fl *file, bytes int64) int64 {
-		switch {
-		case fl.reserveIn != r.dir:
-			return 0
-		case a.growth:
-			return min(bytes, max(0, fl.view().Blocks-fl.base.Blocks))
-		}
-		return bytes
-	})
-	got, err = sr.backend.Reserve(ctx, r.dir, least, least+a.spare)
-	sr.mu.Lock()
-	defer sr.mu.Unlock()
-	// An interrupt says nothing about the cluster.
-	if r.failedAt = (time.Time{}); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		r.failedAt = time.Now()
-	}
-	if ok = err == nil && got.Bytes >= least; !ok {
-		r.refusedAt = time.Now()
-	} else if r.credit, r.inTransit = got.Bytes-least, r.inTransit+a.bytes; a.bytes > 0 {
-		r.takenAt = time.Now()
-	}
-	if least == 0 && r.users == 0 && (got.Bytes == 0 || err != nil) {
-		delete(sr.all, r.dir)
-	}
-	return got, ok, err
-}
-
-// reserveUnsent sets a reservation to the unsent data. If that is refused it requests only the
-// growth, as write(2) did: after a change of node there is no earlier reservation to fall back on.
-func (sr *spaceReserver) reserveUnsent(ctx context.Context, r *reservation, spare int64) (all, growth bool) {
-	_, all, err := sr.reserve(ctx, r, spaceRequest{spare: spare})
-	if all || err != nil {
-		return all, all
-	}
-	_, growth, _ = sr.reserve(ctx, r, spaceRequest{growth: true})
-	return false, growth
-}
-
-// reserveAgain is reserveUnsent after a quota refused a file's data, whose reservation may have
-// been at another node.
+// reserveAgain is reserveUnsent after a quota refused a file's data, which the reservation may not
+// have covered.
 func (sr *spaceReserver) reserveAgain(ctx context.Context, fl *file) (all, growth bool) {
 	fl.mu.Lock()
-	in := fl.reserveIn
+	in, granted := fl.reserveIn, fl.granted
 	fl.mu.Unlock()
 	if in == 0 {
 		return false, false
 	}
-	r := sr.open(in)
-	defer sr.close(r, 0)
-	return sr.reserveUnsent(ctx, r, 0)
+	r := sr.open(in, granted)
+	defer sr.close(r, amount{})
+	if all, growth = sr.reserveUnsent(ctx, r, false); all {
+		fl.setUncovered(false)
+	}
+	return all, growth
 }
 
-// run renews reservations, which also moves them to a new node, and returns the credit when writes
-// stop.
-func (sr *spaceReserver) run() {
-	for wait.Sleep(sr.ctx, spaceRetry) == nil {
-		spares := map[*reservation]int64{}
-		sr.mu.Lock()
-		for _, r := range sr.all {
-			if spares[r] = 0; time.Since(r.takenAt) < spaceRetry {
-				spares[r] = spareBytes
-			}
-		}
-		sr.mu.Unlock()
-		for r, spare := range spares {
-			sr.reserveUnsent(sr.ctx, r, spare) // failures are retried in the next round
-		}
-	}
+func (fl *file) setUncovered(uncovered bool) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.uncovered = uncovered
 }
 
-// sumUnsent sums count over the buffered bytes of each file. count runs with fl.mu held.
-func (wb *writeback) sumUnsent(count func(fl *file, bytes int64) int64) (sum int64) {
-	for _, fl := range wb.files.all() {
-		fl.mu.Lock()
-		bytes := fl.dirty.Bytes
-		if fl.flushing != nil {
-			bytes += fl.flushing.Bytes
-		}
-		sum += count(fl, bytes)
-		fl.mu.Unlock()
+// stagingContext returns the context of a request that stores data before it frees what that
+// overwrites. It must not spend the grant if that was meant for other data.
+func (fl *file) stagingContext(ctx context.Context) context.Context {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.uncovered {
+		return api.WithGrant(ctx, "")
 	}
-	return sum
+	return ctx
 }
 
 // spillGrowing spills the bucket's growing files to their drafts, where the cluster counts their
-// size exactly.
+// size exactly. It also sends the holes that free space.
 func (sr *spaceReserver) spillGrowing(ctx context.Context, in object.InodeID) {
 	for range 2 { // a job in flight lacks the latest writes
 		var jobs []*flushJob
 		for _, fl := range sr.files.all() {
 			fl.mu.Lock()
-			needs := fl.reserveIn == in && fl.view().Blocks > fl.base.Blocks
+			needs := fl.reserveIn == in && (fl.view().Blocks > fl.base.Blocks || fl.hasUnsentHoles())
 			if needs && fl.inFlight == nil && fl.dirty.Bytes > 0 {
 				sr.writeback.spill(fl, true)
+			} else if needs && fl.inFlight == nil && fl.hasUnsentHoles() {
+				sr.writeback.launchAll(fl)
 			}
 			if needs && fl.inFlight != nil {
 				jobs = append(jobs, fl.inFlight)
@@ -356,9 +283,20 @@ func (sr *spaceReserver) spillGrowing(ctx context.Context, in object.InodeID) {
 	}
 }
 
-// noteSpace records whether a response reported low space.
+// hasUnsentHoles reports whether a punched hole is buffered. The caller holds fl.mu.
+func (fl *file) hasUnsentHoles() bool {
+	return len(fl.dirty.Holes) > 0 || fl.flushing != nil && len(fl.flushing.Holes) > 0
+}
+
+// noteSpace records where a response says to reserve space.
 func (fl *file) noteSpace(n *object.Inode) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	fl.reserveIn = cmp.Or(n.RoomIn, fl.reserveIn)
+	fl.noteSpaceLocked(n)
+}
+
+func (fl *file) noteSpaceLocked(n *object.Inode) {
+	if n.RoomIn != 0 { // not every response says
+		fl.reserveIn, fl.granted = n.RoomIn, n.Room == nil
+	}
 }

@@ -69,6 +69,7 @@ type (
 	BucketUsage    = quota.BucketUsage
 	ReserveOptions = quota.ReserveOptions
 	Reservation    = quota.Reservation
+	QuotaClient    = quota.Client
 
 	Reader = content.Reader
 	// RemoteRun is a part of a file that only other nodes store.

@@ -38,6 +38,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.gc.RunMetadataGC)
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)
+	n.background.Go(n.quota.RunSweeper)
 	n.background.Go(n.secrets.Watch)
 	n.background.Go(n.locks.ExpireLeases)
 	n.background.Go(n.locks.DetectDeadlocks)

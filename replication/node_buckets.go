@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -41,10 +42,24 @@ func (n *Node) BucketUsage(ctx context.Context, b Bucket) (BucketUsage, error) {
 
 // SetQuota sets a bucket's quota.
 func (n *Node) SetQuota(ctx context.Context, bucket string, q Quota) (Bucket, error) {
-	return n.buckets.SetQuota(ctx, mutationOf(ctx), bucket, q)
+	b, err := n.buckets.SetQuota(ctx, mutationOf(ctx), bucket, q)
+	if err == nil { // otherwise the sweeper does it
+		n.background.LogFailure("recalling the shares of a quota", n.quota.RecallFromNodes(ctx, b.Root))
+	}
+	return b, err
 }
 
-// Reserve reserves space in a directory's bucket, for 10 s, for the session of ctx's token.
+// WithQuotaClient names the grants that the mutations made with ctx spend, and that Reserve sets.
+func WithQuotaClient(ctx context.Context, c QuotaClient) context.Context {
+	return quota.WithClient(ctx, c)
+}
+
+// GrantsQuota reports whether a bucket has a quota of which Reserve makes grants.
+func (n *Node) GrantsQuota(bucket object.InodeID) bool {
+	return n.quota.Grants(bucket)
+}
+
+// Reserve reserves space in a directory's bucket, for 10 s, for the client of ctx.
 func (n *Node) Reserve(ctx context.Context, dir object.InodeID, o ReserveOptions) (Reservation, error) {
 	return n.quota.Reserve(ctx, mutationOf(ctx), dir, o)
 }
@@ -57,6 +72,16 @@ func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
 // Room estimates the free bytes of a file's bucket. few is false if there are plenty.
 func (n *Node) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
 	return n.quota.FreeSpace(ctx, ino)
+}
+
+// DiskRoom is Room by the disks alone.
+func (n *Node) DiskRoom(ctx context.Context, ino *object.Inode) (left int64, few bool) {
+	return n.quota.FreeDisks(ctx, ino.Scheme)
+}
+
+// RetainedBySnapshots returns the bytes that only a bucket's snapshots have.
+func (n *Node) RetainedBySnapshots(ctx context.Context, bucket string) (int64, error) {
+	return n.snapshots.Retained(ctx, bucket)
 }
 
 // QuotaRoom is Room by the bucket's quota alone.

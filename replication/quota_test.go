@@ -189,8 +189,8 @@ func TestQuota(t *testing.T) {
 	})
 }
 
-// TestQuotaUnderConcurrency: many who write at once, through all nodes, fill a quota and do not pass it by more
-// than what the other nodes have under way; what was refused is not there.
+// TestQuotaUnderConcurrency: many who write at once, through all nodes, fill a quota exactly; what was
+// refused is not there.
 func TestQuotaUnderConcurrency(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes := nodesOf(t, 3, 3, 8)
@@ -226,7 +226,7 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 				count++
 			}
 		}
-		if count < fit || count > fit+6 { // three at a time at each of the two others
+		if count != fit {
 			t.Errorf("%d objects fit, not %d", count, fit)
 		}
 		if u := used(t, nodes[1], "box"); u.Bytes != count*size {

@@ -43,11 +43,14 @@ type bucketStore interface {
 	BucketUsage(ctx context.Context, b replication.Bucket) (replication.BucketUsage, error)
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	DeleteBucket(ctx context.Context, name string) error
+	DiskRoom(ctx context.Context, ino *object.Inode) (left int64, few bool)
 	Encrypts(root object.InodeID) bool
+	GrantsQuota(bucket object.InodeID) bool
 	Keeps(i *object.Inode) bool
 	MakeBucket(ctx context.Context, name string, o replication.BucketOptions) (replication.Bucket, error)
 	QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool)
 	Reserve(ctx context.Context, dir object.InodeID, o replication.ReserveOptions) (replication.Reservation, error)
+	RetainedBySnapshots(ctx context.Context, bucket string) (int64, error)
 	Rewriting(ctx context.Context, b replication.Bucket) (*replication.Rewriting, error)
 	Room(ctx context.Context, ino *object.Inode) (left int64, few bool)
 	SetCompression(ctx context.Context, bucket, name string) error

@@ -22,7 +22,7 @@ type bucketAPI struct{ *Server }
 func (s bucketAPI) bucketOf(b replication.Bucket) api.Bucket {
 	out := api.Bucket{Name: api.Name(b.Name), Owner: b.Owner, Root: api.ID(b.Root), Created: b.Created, Storage: api.StorageOf(b.Scheme)}
 	if q := b.Quota; q != (replication.Quota{}) {
-		out.Quota = &api.Quota{Bytes: q.Bytes, Files: q.Inodes}
+		out.Quota = &api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}
 	}
 	if enabled, ever := s.bucketStore.VersioningOf(b.Root); enabled {
 		out.Versioning = "enabled"
@@ -37,7 +37,9 @@ func (s bucketAPI) bucketOf(b replication.Bucket) api.Bucket {
 func (s bucketAPI) bucketNow(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
 	out := s.bucketOf(b)
 	if u, err := s.bucketStore.BucketUsage(ctx, b); err == nil { // without it rather than none, while a partition has no leader
-		out.Usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes}
+		if retained, err := s.bucketStore.RetainedBySnapshots(ctx, b.Name); err == nil {
+			out.Usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes, SnapshotBytes: retained}
+		}
 	}
 	r, err := s.bucketStore.Rewriting(ctx, b)
 	if err == nil && r != nil {
@@ -160,10 +162,10 @@ func (s bucketAPI) changeBucket(ctx context.Context, name string, in api.BucketC
 		err = s.bucketStore.SetEncryption(ctx, name, *in.Encryption)
 	case in.Versioning != nil:
 		err = s.bucketStore.SetVersioning(ctx, name, *in.Versioning)
-	case in.Quota != nil && (in.Quota.Bytes < 0 || in.Quota.Files < 0):
+	case in.Quota != nil && min(in.Quota.Bytes, in.Quota.Files, in.Quota.SnapshotBytes) < 0:
 		return b, object.Errorf(object.KindInvalid, "a quota cannot be negative: omit it, or give 0, for no limit")
 	case in.Quota != nil:
-		return s.bucketStore.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files})
+		return s.bucketStore.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files, SnapshotBytes: in.Quota.SnapshotBytes})
 	default:
 		scheme, err := in.Storage.Scheme()
 		if err != nil {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/gin-gonic/gin"
@@ -49,48 +48,6 @@ func (s adminAPI) usage(c *gin.Context) error {
 		u.TotalBytes, u.FreeBytes, u.TotalInodes, u.FreeInodes = boundless, boundless, boundless, boundless
 	}
 	return s.writeJSON(c, http.StatusOK, usageOf(u))
-}
-
-// withRoom is a record as who is about to write to the file gets it: with the room that is left, where that is little.
-func (s fileAPI) withRoom(c *gin.Context, n *object.Inode) api.Inode {
-	n = s.redact(c, n)
-	if n == nil || n.Type != object.TypeRegular {
-		return api.Inode{Inode: n}
-	}
-	left, few, in := int64(0), false, cmp.Or(n.Home(), object.RootInode)
-	if l := scopeOf(c); l == nil || l.readsAll {
-		left, few = s.bucketStore.Room(c.Request.Context(), n)
-	} else if ino, err := inodeParam(c); err == nil && len(l.buckets[ino]) > 0 { // as in usage
-		in = l.buckets[ino][0]
-		left, few = s.bucketStore.QuotaRoom(c.Request.Context(), in)
-	}
-	if !few {
-		return s.shown(c, n)
-	}
-	told := *n // the engine's record stays as it is
-	told.Room, told.RoomIn, told.Keeps = &left, in, s.bucketStore.Keeps(n) || s.clusterAdmin.Watches(n)
-	return api.Inode{Inode: &told}
-}
-
-// reserve is POST /fs/dirs/:inode/room.
-func (s fileAPI) reserve(c *gin.Context) error {
-	dir, err := inodeParam(c)
-	if err != nil {
-		return err
-	}
-	ctx, in, err := request[api.ReserveRequest](c, s.Server)
-	if err != nil {
-		return err
-	}
-	o := replication.ReserveOptions{Least: in.Least, Most: in.Most}
-	if l := scopeOf(c); l != nil { // as in usage
-		dir, o.QuotaOnly = l.buckets[dir][0], !l.readsAll
-	}
-	r, err := s.bucketStore.Reserve(ctx, dir, o)
-	if err != nil {
-		return object.WithOp(err, "reserve", "", "")
-	}
-	return s.writeJSON(c, http.StatusOK, api.Reservation(r))
 }
 
 // healthz is GET /healthz: the process answers.

@@ -90,6 +90,7 @@ func (s delegationAPI) page(c *gin.Context, req replication.DelegationRequest) (
 	}
 	out := &api.DelegatedPage{Dir: api.Inode{Inode: page.Dir}.Record(), Cursor: api.Name(page.Cursor),
 		Entries: make([]api.DelegatedEntry, len(page.Entries))}
+	out.Dir.RoomIn = api.ID(s.grantedIn(c, page.Dir))
 	for i, e := range page.Entries {
 		out.Entries[i] = api.DelegatedEntry{Name: api.Name(e.Name), Attr: api.Inode{Inode: e.Attr}.Record(), Covered: e.Covered, Plain: e.Plain}
 		out.Entries[i].Attr.Keeps = e.Keeps

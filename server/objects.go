@@ -39,6 +39,9 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 		return nil, cond, object.Errorf(object.KindInvalid, "If-Modified-Since applies only to reads; use If-Match or If-Unmodified-Since")
 	}
 	ctx, err := withHolder(c)
+	if err == nil {
+		ctx, err = withGrant(ctx, c, t.Session)
+	}
 	if err != nil {
 		return nil, cond, err
 	}

@@ -647,7 +647,11 @@ paths:
       operationId: reserve
       x-mount-only: true
       summary: Reserve space in this directory's bucket for future writes
-      description: Sets this node's reservation for the session of the request's token, for 10 seconds; 0 releases it. The session's writes through this node consume it, and no quota refuses them until it is used up.
+      description: >-
+        Sets the client's reservation, for 10 seconds; 0 releases it. Under a quota it is a grant, which belongs to the user and to the secret in
+        Quota-Grant or else the session. The client's writes and batches spend it through any node, and no quota refuses them until it is used up.
+        Disk space is reserved only at this node.
+      parameters: [{$ref: "#/components/parameters/quotaGrant"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
       responses:
         "200": {description: The current reservation, content: {application/json: {schema: {$ref: "#/components/schemas/Reservation"}}}}
@@ -1397,6 +1401,7 @@ paths:
 
 components:
   parameters:
+    quotaGrant: {name: Quota-Grant, in: header, schema: {type: string}, description: "32 random hexadecimal digits that identify the client's grants, on any request by inode number; or none, to spend no grant. Such a client gets room_in wherever a quota applies, room only if the disks are low, and claims under a quota."}
     holder: {name: Bucketdb-Holder, in: header, required: true, schema: {type: string}, description: "32 random hexadecimal digits; other requests with it do not recall the holder's own delegations"}
     bucket: {name: bucket, in: path, required: true, schema: {type: string}}
     key: {name: key, in: path, required: true, schema: {type: string}, description: "the rest of the path, slashes included"}
@@ -1692,6 +1697,7 @@ components:
       properties:
         bytes: {type: integer, format: int64, minimum: 0, description: "total size of its files, regardless of copies"}
         files: {type: integer, format: int64, minimum: 0, description: files and directories}
+        snapshot_bytes: {type: integer, format: int64, minimum: 0, description: new snapshots are refused while the others retain this much}
     BucketUsage:
       type: object
       description: A bucket's usage.
@@ -1700,6 +1706,7 @@ components:
       properties:
         bytes: {type: integer, format: int64}
         files: {type: integer, format: int64, description: files and directories}
+        snapshot_bytes: {type: integer, format: int64, description: deleted and overwritten data that only its snapshots retain}
     Storage:
       type: object
       description: "The storage scheme: {type: replicated, copies: 3}, which is the default, or {type: rs, data: 4, parity: 2}. Each copy or shard is on a different node."
@@ -1806,7 +1813,7 @@ components:
         size: {type: integer, format: int64}
         blocks: {type: integer, format: int64, description: allocated bytes}
         room: {type: integer, format: int64, description: "approximate space left in its bucket, if low; only in responses to create and write"}
-        room_in: {$ref: "#/components/schemas/ID", description: "with room: the directory at which to reserve space (POST /fs/dirs/{inode}/room)"}
+        room_in: {$ref: "#/components/schemas/ID", description: "with room, or if a quota applies: the directory at which to reserve space (POST /fs/dirs/{inode}/room)"}
         keeps: {type: boolean, description: "its bucket has versioning or a webhook, so clients must announce in-place changes (POST /fs/dirs/{inode}/snap)"}
         atime: {$ref: "#/components/schemas/Nanoseconds"}
         mtime: {$ref: "#/components/schemas/Nanoseconds"}
@@ -2076,6 +2083,8 @@ components:
       properties:
         least: {type: integer, format: int64, description: "minimum total bytes, including those already reserved"}
         most: {type: integer, format: int64, description: bytes to grant if there is plenty of space}
+        least_files: {type: integer, format: int64, description: "as least, for files and directories"}
+        most_files: {type: integer, format: int64, description: "as most, for files and directories"}
     Reservation:
       x-mount-only: true
       type: object
@@ -2085,6 +2094,10 @@ components:
         bytes: {type: integer, format: int64, description: less than least means refused; the previous reservation is kept}
         quota: {type: boolean, description: "on refusal: the quota is the limit, not the disks"}
         contested: {type: boolean, description: "on refusal: other reservations hold the space, and some may be released"}
+        files: {type: integer, format: int64, description: "as bytes, for files and directories"}
+        recalling: {type: boolean, description: "on refusal: it ends once other clients have returned their spare, or their grants have lapsed"}
+        anywhere: {type: boolean, description: "it is a grant, which writes through any node spend"}
+        versioned: {type: boolean, description: overwrites use it up too}
     Usage:
       type: object
       required: [total_bytes, free_bytes, total_inodes, free_inodes]

@@ -44,29 +44,31 @@ func (a *app) switchCommand(what string, set func(*api.Client, context.Context, 
 
 func (a *app) quotaCommand() *cobra.Command {
 	var (
-		asJSON, none bool
-		bytes        size
-		files        int64
+		asJSON, none         bool
+		bytes, snapshotBytes size
+		files                int64
 	)
 	c := &cobra.Command{
-		Use:   "quota BUCKET [--bytes SIZE] [--files NUMBER] | [--none]",
+		Use:   "quota BUCKET [--bytes SIZE] [--files NUMBER] [--snapshot-bytes SIZE] | [--none]",
 		Short: "Show or set a bucket's quota",
 		Long: "Show a bucket's usage and quota, or set the quota. A write that would exceed it fails with\n" +
 			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
 			"regardless of copies or shards; a hard link counts in the bucket where the file was created.\n" +
 			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
+			"While the bucket's snapshots retain --snapshot-bytes or more of deleted and overwritten data,\n" +
+			"new snapshots are refused. Writes and deletes go on.\n\n" +
 			"Changing a quota requires the owner role on all buckets, as it also limits the bucket's owner.",
 		Args: cobra.ExactArgs(1),
 	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 		name := bucketName(args[0])
-		bounded := c.Flags().Changed("bytes") || c.Flags().Changed("files")
-		if bounded && (none || files < 0 || bytes == 0 && files == 0) {
-			return usagef("bucketdb bucket quota", "give a positive --bytes, --files or both, or --none alone")
+		bounded := c.Flags().Changed("bytes") || c.Flags().Changed("files") || c.Flags().Changed("snapshot-bytes")
+		if bounded && (none || files < 0 || bytes == 0 && files == 0 && snapshotBytes == 0) {
+			return usagef("bucketdb bucket quota", "give a positive --bytes, --files or --snapshot-bytes, or --none alone")
 		}
 		b, err := api.Bucket{}, error(nil)
 		if bounded || none {
-			b, err = client.SetQuota(ctx, name, api.Quota{Bytes: int64(bytes), Files: files})
+			b, err = client.SetQuota(ctx, name, api.Quota{Bytes: int64(bytes), Files: files, SnapshotBytes: int64(snapshotBytes)})
 		} else {
 			b, err = client.Bucket(ctx, name)
 		}
@@ -77,6 +79,7 @@ func (a *app) quotaCommand() *cobra.Command {
 	})
 	c.Flags().Var(&bytes, "bytes", "limit on the total size of the bucket's files")
 	c.Flags().Int64Var(&files, "files", 0, "limit on the number of files and directories")
+	c.Flags().Var(&snapshotBytes, "snapshot-bytes", "limit on the data that only the bucket's snapshots retain")
 	c.Flags().BoolVar(&none, "none", false, "remove the quota")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
@@ -99,5 +102,9 @@ func describeUsage(b api.Bucket) (rows [][2]string) {
 	}
 	size := func(n int64) string { return bytesText(uint64(n)) }
 	count := func(n int64) string { return fmt.Sprint(n) }
-	return [][2]string{{"bytes", of(u.Bytes, q.Bytes, size)}, {"files", of(u.Files, q.Files, count)}}
+	rows = [][2]string{{"bytes", of(u.Bytes, q.Bytes, size)}, {"files", of(u.Files, q.Files, count)}}
+	if u.SnapshotBytes > 0 || q.SnapshotBytes > 0 {
+		rows = append(rows, [2]string{"snapshots", of(u.SnapshotBytes, q.SnapshotBytes, size)})
+	}
+	return rows
 }

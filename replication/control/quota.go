@@ -21,6 +21,8 @@ type Quota struct {
 	Bucket object.InodeID `cbor:"-"`                    // its root directory; in the key
 	Bytes  int64          `cbor:"1,keyasint,omitempty"` // allocated
 	Inodes int64          `cbor:"2,keyasint,omitempty"` // files, directories and everything else
+	// SnapshotBytes limits what its snapshots retain. Since version 14 of the protocol.
+	SnapshotBytes int64 `cbor:"3,keyasint,omitempty"`
 }
 
 // SetQuota gives a bucket a quota, or takes it away where it bounds nothing.
@@ -31,9 +33,9 @@ type SetQuota struct {
 
 func (s *change) setQuota(c *SetQuota) *Result {
 	switch {
-	case c.Bucket == 0 || c.Quota.Bytes < 0 || c.Quota.Inodes < 0:
+	case c.Bucket == 0 || c.Quota.Bytes < 0 || c.Quota.Inodes < 0 || c.Quota.SnapshotBytes < 0:
 		return failf(object.KindInvalid, "a quota needs a bucket and a number of bytes or files; 0 is no limit")
-	case c.Quota.Bytes == 0 && c.Quota.Inodes == 0:
+	case c.Quota.Bytes == 0 && c.Quota.Inodes == 0 && c.Quota.SnapshotBytes == 0:
 		s.put(quotaKey(c.Bucket), nil, nil)
 	default:
 		s.store(quotaKey(c.Bucket), &c.Quota)
@@ -46,7 +48,7 @@ func decodeQuota(key, b []byte) (Quota, error) {
 	if err := decode("quota", b, &q); err != nil {
 		return q, err
 	}
-	if len(key) != 8 || q.Bytes < 0 || q.Inodes < 0 {
+	if len(key) != 8 || q.Bytes < 0 || q.Inodes < 0 || q.SnapshotBytes < 0 {
 		return q, damaged("quota", "%d bytes and %d inodes for %x", q.Bytes, q.Inodes, key)
 	}
 	q.Bucket = object.InodeID(binary.BigEndian.Uint64(key))

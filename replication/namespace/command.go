@@ -79,6 +79,11 @@ type Command struct {
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
 
+	// Spend is a condition, and Ledger and CloseShare are operations. Since TenantProtocol.
+	Spend      *Spend      `cbor:"130,keyasint,omitempty"`
+	Ledger     *LedgerOp   `cbor:"131,keyasint,omitempty"`
+	CloseShare *CloseShare `cbor:"132,keyasint,omitempty"`
+
 	Draft   *Draft   `cbor:"80,keyasint,omitempty"`
 	Publish *Publish `cbor:"81,keyasint,omitempty"`
 
@@ -194,6 +199,7 @@ func (c *Command) Repeatable() bool {
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
 		c.RaiseSettings != nil ||
+		c.Ledger != nil || c.CloseShare != nil ||
 		c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
 }
 
@@ -659,6 +665,10 @@ type Result struct {
 	// Frozen is the freeze that refused the entry. That result is never stored.
 	Frozen *Frozen `cbor:"73,keyasint,omitempty"`
 
+	// Share is of a LedgerOp that allots, or a CloseShare. Short means that the entry's Spend was not
+	// covered; that result is never stored.
+	Share *ShareState `cbor:"130,keyasint,omitempty"`
+	Short bool        `cbor:"131,keyasint,omitempty"`
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 

@@ -248,7 +248,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	r := cmp.Or(s.named(cmd.Named), s.unchanged(cmd.Seen))
 	if r == nil {
-		r = s.dispatch(cmd)
+		r = s.spending(cmd.Spend, func() *Result { return s.dispatch(cmd) })
 	}
 	r.Index = e.Index
 	s.noted(cmd.Notices, r)
@@ -353,6 +353,10 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.changeCatalog(c.Catalog)
 	case c.Cut != nil:
 		return s.changeCut(c.Cut)
+	case c.Ledger != nil:
+		return s.changeLedger(c.Ledger)
+	case c.CloseShare != nil:
+		return s.closeShare(c.CloseShare)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:

@@ -318,6 +318,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 		req.Header.Set("Prefer", k.prefer)
 	}
 	setHolder(ctx, req.Header)
+	setGrant(ctx, req.Header)
 	k.tellWays(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)
 	if c.opts.Authorize != nil {

@@ -159,16 +159,6 @@ func (c *Client) StatFS(ctx context.Context, ino object.InodeID) (u Usage, err e
 	return u, c.doJSON(ctx, k, &u)
 }
 
-// Reserve sets how much room in the bucket of a directory is kept for this client's writes, for 10 s: least bytes or no more than
-// before, and up to most where there is plenty. Writes use it up. It is the memory of the node that was asked.
-func (c *Client) Reserve(ctx context.Context, dir object.InodeID, least, most int64) (r Reservation, err error) {
-	k, err := (&call{op: "reserve", method: "POST", path: "/fs/dirs/" + dir.String() + "/room", mutation: true, affinity: reservationAffinity}).withJSON(ReserveRequest{least, most})
-	if err != nil {
-		return r, err
-	}
-	return r, c.doJSON(ctx, k, &r)
-}
-
 // Health asks one endpoint, by its place in NewClient's list, whether it is
 // ready to serve; it asks once.
 func (c *Client) Health(ctx context.Context, endpoint int) error {

@@ -37,8 +37,8 @@ const (
 	// maxHintedDirs bounds the directories whose partitions a client remembers.
 	maxHintedDirs = 4096
 
-	// reservationAffinity is how long mutations stay at the current endpoint after Reserve, because
-	// only writes through that node draw on the reservation. It exceeds the reservation's lease.
+	// reservationAffinity is how long mutations stay at the current endpoint after a reservation
+	// that only writes through that node draw on. It exceeds the reservation's lease.
 	reservationAffinity = 30 * time.Second
 	// settingsAffinity is the same after a bucket's settings changed, which other nodes learn later.
 	settingsAffinity = 3 * time.Second

@@ -49,12 +49,15 @@ type Webhook struct {
 type Quota struct {
 	Bytes int64 `json:"bytes,omitempty"` // of its files, each once, whatever the copies
 	Files int64 `json:"files,omitempty"` // files and directories
+	// SnapshotBytes is how much its snapshots may retain before new ones are refused.
+	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
 }
 
 // BucketUsage is what a bucket holds, in the terms of Quota.
 type BucketUsage struct {
-	Bytes int64 `json:"bytes"`
-	Files int64 `json:"files"`
+	Bytes         int64 `json:"bytes"`
+	Files         int64 `json:"files"`
+	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"` // that only its snapshots have
 }
 
 // NewBucket is the body of POST /buckets.
@@ -353,6 +356,9 @@ type Usage struct {
 type ReserveRequest struct {
 	Least int64 `json:"least"`
 	Most  int64 `json:"most"`
+	// LeastFiles and MostFiles are the same for files and directories.
+	LeastFiles int64 `json:"least_files,omitempty"`
+	MostFiles  int64 `json:"most_files,omitempty"`
 }
 
 // Reservation is the room that a session has in a bucket.
@@ -360,6 +366,10 @@ type Reservation struct {
 	Bytes     int64 `json:"bytes"`               // fewer than the least that was asked for: refused
 	Quota     bool  `json:"quota,omitempty"`     // of a refusal: the quota is in the way, not the disks
 	Contested bool  `json:"contested,omitempty"` // of a refusal: there would be room but for other reservations
+	Files     int64 `json:"files,omitempty"`     // as Bytes
+	Recalling bool  `json:"recalling,omitempty"` // of a refusal: it ends once other clients return their spare
+	Anywhere  bool  `json:"anywhere,omitempty"`  // it is a grant, which writes through any node spend
+	Versioned bool  `json:"versioned,omitempty"` // overwrites use it up too
 }
 
 // Partition is one Raft group.

@@ -177,7 +177,7 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *dir {
 		d = c.addDir(id, ch, g.Lease.Term)
 		d.entries = make(map[string]*entry, len(page.Entries))
 	}
-	d.attr, d.misses = cacheable(page.Dir.Inode(), nil), 0
+	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)
 	c.merge(d, page, cursor, w)
 	c.trim()

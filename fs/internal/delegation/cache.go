@@ -51,6 +51,9 @@ type Options struct {
 	// returns a directory's path. Neither may call the Cache.
 	Keep   func(context.Context) (context.Context, func())
 	PathOf func(object.InodeID) string
+	// ReserveFile takes one file of the mount's grant in a bucket with a quota. done is called, perhaps
+	// under the Cache's lock, once Queued counts the file or never will.
+	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
 	// OnApplied is called when queued calls were committed, and OnFailed when one never will be. No
 	// later change is sent until they return.
 	OnApplied func([]Applied)
@@ -100,6 +103,7 @@ type dir struct {
 
 	attr      *object.Inode // nil if unknown
 	attrBytes int64
+	quotaIn   object.InodeID // its bucket, if that has a quota
 	entries   map[string]*entry
 	// evicted has the hashes of the names that were dropped from entries to save memory.
 	evicted map[uint64]struct{}

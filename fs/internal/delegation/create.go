@@ -30,7 +30,7 @@ type exclusive struct {
 	sweep      *time.Timer              // nil unless a sweep is due, at sweepAt
 	sweepAt    time.Duration
 	ranges     map[object.PartitionID]*idRange
-	lowSpace   bool          // creates must return the free space, for writes to be refused in time
+	lowSpace   bool          // the disks are low, so creates must return the free space
 	spaceKnown bool          // a create has shown whether that is so
 	createdAt  time.Duration // when a program last made a create that might be queued
 }

@@ -68,6 +68,7 @@ type batch struct {
 type call struct {
 	api.BatchCall
 	dirPath  string
+	quotaIn  object.InodeID // as in dir
 	number   uint64
 	amended  uint64 // the calls up to this number must not be in a later batch
 	queuedAt time.Duration
@@ -247,7 +248,7 @@ func (c *Cache) sendBatch(b *batch) error {
 		c.applied(b, resp)
 	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
 		return err
-	case (kind == object.KindTooLarge || kind == object.KindNoSpace) && sent > 1:
+	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && sent > 1:
 		b.limit = sent / 2 // the first call may not be the cause
 	default:
 		c.fail(b, 1, err)

@@ -102,7 +102,7 @@ func stamp(n *object.Inode) int64 { return max(time.Now().UnixNano(), n.Ctime+1)
 func (c *Cache) queueIn(d *dir, k api.BatchCall) {
 	k.Dir, k.At = api.ID(d.id), cmp.Or(k.At, time.Now().UnixNano())
 	c.changeEntries(d, k.At)
-	c.push(&call{BatchCall: k})
+	c.push(&call{BatchCall: k, quotaIn: d.quotaIn})
 }
 
 // changeEntries sets the times of d for a call that changes its entries.
@@ -120,6 +120,7 @@ func (c *Cache) provisional(d *dir, node api.NewNode) *object.Inode {
 	n := &object.Inode{ID: r.next, Type: object.FileType(node.Type), Mode: node.Mode, UID: node.UID, GID: node.GID, Nlink: 1,
 		Atime: at, Mtime: at, Ctime: at, Btime: at, Version: r.next.Born(), Change: r.next.Born(), ETagValue: emptyETag}
 	n.Inherit(d.attr, node.Umasked)
+	n.RoomIn = d.quotaIn
 	r.next++
 	r.left--
 	return n
@@ -146,6 +147,8 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 	} else {
 		c.awaitLateCalls(ctx)
 	}
+	quotaIn, done := c.reserveFile(ctx, at.Dir, inSeries)
+	defer done()
 	if r := c.ranges[partition]; r != nil && r.left == 0 && r.requested {
 		if err := c.drain(ctx); err != nil {
 			return nil, notSent(err)
@@ -159,7 +162,7 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		c.claimNames(ctx, d, nil, true)
 		d, err = c.writable(ctx, at.Dir)
 	}
-	if d == nil || d.attr == nil || !d.lacks(at.Name) || !c.mayCreate(d, isDir) {
+	if d == nil || d.attr == nil || !d.lacks(at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
 		return nil, err
 	}
 	n := c.provisional(d, node)
@@ -174,6 +177,7 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		d.attr.Nlink++
 		c.put(d, at.Name, n.ID, n.Type, nil)
 		born := c.addDir(n.ID, d.channel, d.term)
+		born.quotaIn = d.quotaIn
 		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true, made: true}
 	} else {
 		e := c.put(d, at.Name, n.ID, n.Type, n)

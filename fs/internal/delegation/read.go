@@ -182,7 +182,7 @@ func (c *Cache) forgetAttr(ino object.InodeID) {
 // setAttr caches a state of a delegated directory or a covered file, unless a newer one is cached.
 func (c *Cache) setAttr(n *object.Inode) {
 	if d := c.dirs[n.ID]; d != nil && (d.attr == nil || d.attr.Change <= n.Change) {
-		d.attr = cacheable(n, d.attr)
+		d.attr, d.quotaIn = cacheable(n, d.attr), cmp.Or(n.RoomIn, d.quotaIn) // the page's node may not have known the quota
 		c.chargeAttr(d, &d.attrBytes, n)
 	}
 	switch e := c.files[n.ID]; {

@@ -23,7 +23,7 @@ func (m *Member) Encrypts(root object.InodeID) bool {
 func (m *Member) Quota(root object.InodeID) types.Quota {
 	if s := m.State(); s != nil {
 		q, _ := s.Quota(root)
-		return types.Quota{Bytes: q.Bytes, Inodes: q.Inodes}
+		return types.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}
 	}
 	return types.Quota{}
 }

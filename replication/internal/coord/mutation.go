@@ -26,6 +26,8 @@ type Mutation struct {
 	InVersions bool
 	// Prepaid marks a step of an operation whose outcome was checked against the quota as a whole.
 	Prepaid bool
+	// Spend, if set, is what the change needs of a quota.
+	Spend *Spend
 	// ClaimFor, if set, claims the directory that the change creates for that holder.
 	ClaimFor namespace.HolderID
 

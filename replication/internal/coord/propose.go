@@ -50,14 +50,14 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 // that the command starts. A refusal is returned as an error, usually with the result. After
 // ErrAgain the caller must resolve its path again.
 func (co *Coordinator) Apply(ctx context.Context, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
-	return co.apply(ctx, id, cmd, nil, nil)
+	return co.apply(ctx, id, cmd, nil, Mutation{})
 }
 
 // Commit applies the entry that decides mut, adding its token and webhook events. See Apply.
 func (co *Coordinator) Commit(
 	ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command,
 ) (*namespace.Result, error) {
-	return co.apply(ctx, id, mut.stamp(cmd), nil, mut.pending)
+	return co.apply(ctx, id, mut.stamp(cmd), nil, mut)
 }
 
 // maxConsolidations bounds the attempts to consolidate a file that keeps changing.
@@ -65,13 +65,16 @@ const maxConsolidations = 8
 
 // apply implements Apply. If the command is part of the transaction ownTx, it yields to older ones.
 func (co *Coordinator) apply(
-	ctx context.Context, id object.PartitionID, cmd *namespace.Command, ownTx *namespace.TxID, pending *pendingEntries,
+	ctx context.Context, id object.PartitionID, cmd *namespace.Command, ownTx *namespace.TxID, mut Mutation,
 ) (r *namespace.Result, err error) {
+	if mut.Spend != nil {
+		cmd.Spend = mut.Spend.Spend
+	}
 	defer func() { co.Restager.FinishRestaged(id, cmd, r, err) }()
 	for attempt, consolidations := 0, 0; ; attempt++ {
 		r, err = co.Propose(ctx, id, cmd)
 		if err == nil {
-			pending.observe(id, cmd, r)
+			mut.pending.observe(id, cmd, r)
 		}
 		switch {
 		case err != nil:
@@ -79,6 +82,10 @@ func (co *Coordinator) apply(
 		case r.Meet != nil:
 			if err := co.AwaitTx(ctx, *r.Meet, id, attempt, ownTx); err != nil {
 				return r, err
+			}
+		case r.Short:
+			if cmd.Spend, err = mut.Spend.Refill(ctx, id); err != nil {
+				return nil, err
 			}
 		case r.Scattered && consolidations < maxConsolidations:
 			if err := co.Restager.Consolidate(ctx, id, cmd, r, consolidations); err != nil {

@@ -95,7 +95,7 @@ func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at o
 func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transaction) (done bool, err error) {
 	d := *rec.Owed
 	d.Tx, d.Mark = rec.Ref.ID, rec.Mark
-	r, err := co.apply(ctx, rec.Ref.Decider, &namespace.Command{Decide: &d}, &rec.Ref.ID, nil)
+	r, err := co.apply(ctx, rec.Ref.Decider, &namespace.Command{Decide: &d}, &rec.Ref.ID, Mutation{})
 	if r == nil {
 		return false, err
 	}

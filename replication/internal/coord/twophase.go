@@ -55,7 +55,7 @@ func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transactio
 		} else {
 			ownTx = &ref.ID
 		}
-		r, err := co.apply(ctx, part, cmd, ownTx, nil)
+		r, err := co.apply(ctx, part, cmd, ownTx, mut.forPrepare(ops[i]))
 		if err != nil {
 			if i > 0 {
 				co.abort(ref, others, cancel)
@@ -130,7 +130,7 @@ func (co *Coordinator) decide(
 	}
 	d := tx.Decide(prepared)
 	d.Tx, d.Mark = ref.ID, oldestLive
-	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.Epoch, Decide: d}), &ref.ID, mut.pending)
+	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.Epoch, Decide: d}), &ref.ID, mut)
 }
 
 // abort ends a transaction that failed or is indeterminate. If the decider has already committed

@@ -155,7 +155,7 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 		}
 	}
 	if len(calls) > 0 {
-		return svc.commitCalls(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
+		return svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
 	}
 	err := svc.applyAlone(ctx, mut, b.Calls[0])
 	if err != nil {

@@ -74,15 +74,15 @@ func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderI
 	return holder, nil
 }
 
-// mayQueue reports whether calls in a directory may be queued: in a bucket with a quota, they must
-// fail at once. Before protocol 14, a batch makes no versions and no events.
+// mayQueue reports whether calls in a directory may be queued: in a bucket with a quota, only by
+// a holder that takes grants. Before protocol 14, a batch makes no versions and no events.
 func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
 		return false
 	}
 	bucket := d.Home()
-	return svc.Cluster.Quota(bucket) == types.Quota{} && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
+	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
 }
 
 func (svc *Service) keepsHistory(bucket object.InodeID) bool {

@@ -121,7 +121,7 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 	if err != nil || !ok {
 		return u, err
 	}
-	left, _, err := enf.remaining(ctx, q, now)
+	left, err := enf.remaining(ctx, q, now)
 	bound := func(total, free *uint64, quota, left int64) {
 		if quota > 0 {
 			u.Quota = u.Quota || uint64(left) < *free
@@ -136,12 +136,18 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 // FreeSpace estimates how many more bytes fit in a file's bucket, and reports whether space is low. A
 // client that buffers writes should then request a reservation.
 func (enf *Enforcer) FreeSpace(ctx context.Context, ino *object.Inode) (left int64, low bool) {
-	left = lowSpace
-	if u, _, err := enf.capacity(ctx, ino.Scheme, time.Time{}); err == nil {
-		left = int64(min(u.FreeBytes, lowSpace))
-	}
+	left, low = enf.FreeDisks(ctx, ino.Scheme)
 	if quota, low := enf.FreeQuota(ctx, ino.Home()); low && quota < left {
 		return quota, true
+	}
+	return left, low
+}
+
+// FreeDisks is like FreeSpace, but considers only the disks.
+func (enf *Enforcer) FreeDisks(ctx context.Context, scheme object.Scheme) (left int64, low bool) {
+	left = lowSpace
+	if u, _, err := enf.capacity(ctx, scheme, time.Time{}); err == nil {
+		left = int64(min(u.FreeBytes, lowSpace))
 	}
 	return left, left < lowSpace
 }
@@ -150,7 +156,7 @@ func (enf *Enforcer) FreeSpace(ctx context.Context, ino *object.Inode) (left int
 func (enf *Enforcer) FreeQuota(ctx context.Context, bucket object.InodeID) (left int64, low bool) {
 	if s := enf.Cluster.State(); s != nil && len(s.Quotas) > 0 {
 		if q, ok := s.Quota(bucket); ok && q.Bytes > 0 {
-			u, _, err := enf.remaining(ctx, q, time.Time{})
+			u, err := enf.remaining(ctx, q, recently())
 			return u.Bytes, err == nil && u.Bytes < lowSpace
 		}
 	}

@@ -13,6 +13,11 @@ import (
 type Growth struct {
 	In object.InodeID // the file, or the directory in which the change happens
 	namespace.Usage
+	// Partition is where Spend's entry adds the usage, if that is not the partition of In.
+	Partition object.PartitionID
+	// Accepted marks data that its client may have acknowledged already, and so spends that one's
+	// grant or reservation.
+	Accepted bool
 	// Exempt marks a change that maintains noncurrent versions, so that a bucket at its quota still
 	// allows deletes, or one that is part of a larger change which fits.
 	Exempt bool

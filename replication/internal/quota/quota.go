@@ -1,9 +1,11 @@
-// Package quota enforces bucket quotas, grants reservations of space to mounts, and reports the
-// capacity of the cluster.
+// Package quota enforces bucket quotas by grants, reserves disk space for mounts, and reports the
+// capacity of the cluster. See DESIGN.md.
 package quota
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
@@ -32,34 +34,17 @@ type Deps struct {
 // Enforcer enforces quotas and grants reservations. It is safe for concurrent use.
 type Enforcer struct {
 	Deps
-	budgets      cache.LRU[object.InodeID, *budget] // by bucket
+	accounts     cache.LRU[object.InodeID, *account] // by bucket
+	missedAt     []atomic.Int64                      // by partition: when it last missed partitionTimeout, in Unix nanoseconds
 	reservations reservations
 	space        spaceCache
 }
 
 // New returns an enforcer that knows no usage yet.
 func New(d Deps) *Enforcer {
-	return &Enforcer{Deps: d, budgets: cache.NewLRU[object.InodeID, *budget](maxBudgets)}
+	return &Enforcer{Deps: d, accounts: cache.NewLRU[object.InodeID, *account](maxAccounts),
+		missedAt: make([]atomic.Int64, len(d.Coord.Partitions))}
 }
-
-// The coordinating node checks a bucket's quota before it proposes a change's first entry. Usage is
-// the sum of the partitions' counts (namespace/usage.go). A sum is valid for usageTTL, during which
-// the node admits only its share of the remainder; beyond that, or near the limit, it sums again.
-// So a single node never exceeds a quota, and several exceed it by at most their concurrent writes.
-// See DESIGN.md, "Enforcement".
-
-const (
-	// usageTTL is how long a node relies on a bucket's last sum.
-	usageTTL = time.Second
-	// quotaWait bounds the wait for changes in flight that may be counted twice, and for
-	// reservations that may be released.
-	quotaWait = 2 * time.Second
-	// usageConcurrency is how many partitions are queried at a time, each for up to usageTimeout.
-	usageConcurrency = 32
-	usageTimeout     = 2 * time.Second
-	// maxBudgets bounds the buckets, including deleted ones, whose sums are cached.
-	maxBudgets = 4096
-)
 
 // BucketUsage is the bytes and inodes that a bucket uses.
 type BucketUsage = namespace.Usage
@@ -74,44 +59,17 @@ func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.
 	if err != nil {
 		return q, false, err
 	}
-	q, ok = s.Quota(bucket)
-	return q, ok, nil
+	q, _ = s.Quota(bucket)
+	return q, q.Bytes > 0 || q.Inodes > 0, nil
 }
 
-// Charge admits a growth against its bucket's quota, or returns KindQuota. The caller must call
-// done when the change has ended, successfully or not.
-func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err error) {
+// quotaFor returns the quota that limits a growth, if any does.
+func (enf *Enforcer) quotaFor(ctx context.Context, g Growth) (q control.Quota, ok bool, err error) {
 	if g.Exempt {
-		return func() {}, nil
+		return q, false, nil
 	}
-	q, ok, err := enf.QuotaAt(ctx, g.In)
-	if err != nil || !ok {
-		return func() {}, err
-	}
-	b := enf.budget(q.Bucket)
-	started := time.Now()
-	for attempt, arrived := 0, started; ; attempt++ {
-		admit, current, mightFit := b.take(g.Usage, arrived)
-		switch {
-		case admit:
-			return func() { b.done(g.Usage) }, nil
-		case !current:
-			err = enf.refresh(ctx, q, b, arrived)
-		case g.Freed != nil:
-			var freed namespace.Usage
-			freed, err = g.Freed(ctx)
-			// Never go below zero: the change may still be refused.
-			g.Bytes, g.Inodes, g.Freed = max(0, g.Bytes-freed.Bytes), max(0, g.Inodes-freed.Inodes), nil
-		case mightFit && time.Since(started) < quotaWait:
-			err = background.Backoff(ctx, attempt)
-			arrived = time.Now() // force a new sum
-		default:
-			return nil, errQuota(q)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
+	q, ok, err = enf.QuotaAt(ctx, g.In)
+	return q, ok && limited(q, g.Usage) != namespace.Usage{}, err
 }
 
 // PreferExists replaces a KindQuota error with KindExists if the name already exists.
@@ -124,14 +82,38 @@ func (enf *Enforcer) PreferExists(ctx context.Context, err error, dir object.Ino
 	return err
 }
 
-// Check returns KindQuota if g does not fit now, so that a request can fail before its body is
-// read.
-func (enf *Enforcer) Check(ctx context.Context, g Growth) error {
-	done, err := enf.Charge(ctx, g)
-	if err == nil {
-		done()
+// Check returns KindQuota if the bucket's usage leaves no space for g, so that a request can fail
+// before its body is read. It admits nothing.
+func (enf *Enforcer) Check(ctx context.Context, mut coord.Mutation, g Growth) error {
+	q, ok, err := enf.quotaFor(ctx, g)
+	if err != nil || !ok {
+		return err
 	}
-	return err
+	d, own := newDemand(q, g), nodesGrant()
+	if g.Accepted {
+		own = grantOf(ctx, mut)
+	}
+	if enf.seemsCovered(ctx, g.In.Partition(), q.Bucket, own, d.need) {
+		return nil
+	}
+	for since := recently(); ; {
+		t, err := enf.tally(ctx, q.Bucket, since)
+		if err != nil {
+			return err
+		}
+		switch _, granted := t.ledger.Grant(own); {
+		case d.need.Fits(t.left(q)), granted && !own.IsZero(): // a grant may exceed the quota
+			return nil
+		case since != d.arrived:
+			since = d.arrived
+		case d.freed == nil:
+			return errQuota(q)
+		default:
+			if err := d.deductFreed(ctx); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 func errQuota(q control.Quota) error {
@@ -151,7 +133,20 @@ func errQuota(q control.Quota) error {
 
 // BucketUsage returns a bucket's current usage, or an error if a partition does not respond. Inodes
 // that predate usage accounting count once the bucket's scheme or quota has been set.
-func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (BucketUsage, error) {
-	u, err := enf.usageOf(ctx, b.Root, nil)
-	return u, object.WithOp(err, "usage", b.Name, "")
+func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (sum BucketUsage, failed error) {
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	enf.eachPartition(func(id object.PartitionID) {
+		used, _, err := enf.readPartition(ctx, &namespace.Ledger{Bucket: b.Root}, id)
+		mu.Lock()
+		defer mu.Unlock()
+		if sum = sum.Plus(used); err != nil {
+			failed = err
+		}
+	})
+	return sum, object.WithOp(failed, "usage", b.Name, "")
 }
+
+// usageTimeout bounds BucketUsage.
+const usageTimeout = 2 * time.Second

@@ -13,9 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount acknowledges write(2) before it sends the bytes, so it first reserves space when little
-// is left. The granting node keeps the reservation in memory and reports it to the other nodes. See
-// DESIGN.md, "Reservations".
+// A mount acknowledges write(2) before it sends the bytes, so it first reserves space. A quota is
+// reserved by a grant. Disk space is reserved in the memory of one node, which reports that to the
+// others. See DESIGN.md, "Reservations".
 
 const (
 	// reservationLease is how long a reservation lasts without renewal.
@@ -23,12 +23,14 @@ const (
 	// maxReservations bounds a node's reservations, and maxBucketReservations those for one bucket.
 	maxReservations, maxBucketReservations = 4096, 256
 	// Beyond its need, a session gets at most 1/spareDivisor of the remaining space.
-	spareDivisor = 8
+	spareDivisor = 4
 )
 
 // ReserveOptions gives the bytes to reserve in total, including those already reserved.
 type ReserveOptions struct {
 	Least, Most int64
+	// LeastFiles and MostFiles are the same for files and directories, which only a quota limits.
+	LeastFiles, MostFiles int64
 	// QuotaOnly neither checks nor reserves disk space. It is for clients that may not learn how
 	// full the disks are.
 	QuotaOnly bool
@@ -40,29 +42,63 @@ type Reservation struct {
 	// After a refusal, Quota reports that the bucket's quota is the limit, not the disks. Contested
 	// reports that only other reservations, which may be released, are in the way.
 	Quota, Contested bool
+	Files            int64 // as Bytes
+	// Recalling reports that the refusal ends once other clients have returned their spare, or their
+	// grants have lapsed.
+	Recalling bool
+	// Anywhere reports that writes through any node consume it, not only those through this one.
+	Anywhere bool
+	// Versioned reports that overwrites consume it too.
+	Versioned bool
 }
 
-// Reserve sets how much space in dir's bucket is reserved for mut's session, for 10 s. The
-// session's writes through this node consume it, and the current quota refuses none of them until
-// it is used up. Other reservations cannot take the space, nor can other writes if there is a
-// quota.
+// Reserve sets how much space in dir's bucket is reserved for the client, for 10 s. Its writes consume
+// it, and no quota refuses them until it is used up. Other reservations cannot take the space, nor
+// can other writes if there is a quota.
 //
 // A refusal keeps the previous reservation, up to Least. Reserve returns KindInvalid for a missing
-// token or invalid sizes, and KindBusy if this node has too many reservations.
+// token or invalid sizes, and KindBusy if there are too many reservations.
 func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object.InodeID, o ReserveOptions) (Reservation, error) {
-	t := mut.LogToken()
-	if t == nil || o.Least < 0 || o.Most < o.Least || o.Most > object.MaxFileSize {
+	valid := func(least, most int64) bool { return 0 <= least && least <= most && most <= object.MaxFileSize }
+	if mut.Token.Session.IsZero() || !valid(o.Least, o.Most) || !valid(o.LeastFiles, o.MostFiles) {
 		return Reservation{}, object.Errorf(object.KindInvalid,
-			"a reservation needs a session's token, and 0 <= least <= most <= %d bytes", int64(object.MaxFileSize))
+			"a reservation needs a session's token, and 0 <= least <= most <= %d for bytes and for files", int64(object.MaxFileSize))
 	}
 	owner, err := enf.Paths.ChargedBucket(ctx, dir)
 	if err != nil {
 		return Reservation{}, err
 	}
-	key := reservationKey{t.Session, cmp.Or(owner, object.RootInode)}
+	key := reservationKey{mut.Token.Session, cmp.Or(owner, object.RootInode)}
+	q, ok, err := enf.QuotaAt(ctx, key.bucket)
+	if err != nil {
+		return Reservation{}, err
+	}
+	if !ok || !enf.UsesGrants(ctx) {
+		r, err := enf.reserveHere(ctx, key, q, o)
+		r.Files = o.MostFiles
+		return r, err
+	}
+	grant, err := enf.reserveGrant(ctx, mut, q, o)
+	if err != nil || o.QuotaOnly || grant.Bytes < o.Least {
+		return grant, err
+	}
+	scheme, err := enf.schemeAt(ctx, key.bucket)
+	if _, low := enf.FreeDisks(ctx, scheme); err != nil || !low {
+		return grant, err
+	}
+	o.Most = grant.Bytes
+	disks, err := enf.reserveHere(ctx, key, control.Quota{}, o)
+	if grant.Bytes, grant.Anywhere = disks.Bytes, false; disks.Bytes < o.Least {
+		grant.Quota, grant.Contested = false, disks.Contested
+	}
+	return grant, err
+}
+
+// reserveHere makes a reservation in this node's memory. q is zero unless the cluster lacks grants.
+func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, q control.Quota, o ReserveOptions) (Reservation, error) {
 	want := o.Least
 	if o.Most > o.Least {
-		estimate, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Time{})
+		estimate, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Time{})
 		if err != nil {
 			return Reservation{}, err
 		}
@@ -70,12 +106,12 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object
 	}
 	// Record the request before polling the other nodes, so that of two requests for the last space
 	// at least one sees the other.
-	r, more, err := enf.reservations.request(key, want, enf.Cluster.Quota(key.bucket).Bytes, !o.QuotaOnly)
+	r, more, err := enf.reservations.request(key, want, !o.QuotaOnly)
 	if err != nil || more == 0 {
 		return Reservation{Bytes: want}, err
 	}
 	had := want - more
-	now, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Now())
+	now, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Now())
 	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
 		enf.reservations.grant(r, more, max(0, got))
 		return Reservation{Bytes: had + max(0, got)}, nil
@@ -92,18 +128,15 @@ type headroom struct {
 }
 
 // headroomOf returns a bucket's free space. since is as for remoteSpace.
-func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, quotaOnly bool, since time.Time) (headroom, error) {
+func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, q control.Quota, quotaOnly bool, since time.Time) (headroom, error) {
 	v := headroom{left: math.MaxInt64 / 4, available: math.MaxInt64 / 4}
-	q, ok, err := enf.QuotaAt(ctx, bucket)
-	if err != nil {
-		return v, err
-	}
-	if ok && q.Bytes > 0 {
-		left, available, err := enf.remaining(ctx, q, since)
+	if q.Bytes > 0 {
+		reserved := enf.reservedIn(ctx, bucket, since) // before the usage, so concurrent writes count at least once
+		left, err := enf.remaining(ctx, q, cmp.Or(since, recently()))
 		if err != nil {
 			return v, err
 		}
-		v = headroom{left: left.Bytes, available: available, quota: true}
+		v = headroom{left: left.Bytes, available: left.Bytes - reserved, quota: true}
 	}
 	if quotaOnly {
 		return v, nil
@@ -147,30 +180,12 @@ func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport, i
 	return sum
 }
 
-// ChargeReserved is like Charge, but draws on the reservation of mut's session first. Unless
-// consume is set, done refunds the reservation, so the call only tests whether the growth fits.
-func (enf *Enforcer) ChargeReserved(ctx context.Context, mut coord.Mutation, g Growth, consume bool) (done func(), err error) {
-	covered, used := enf.useReservation(ctx, mut, g)
-	g.Bytes -= covered
-	charged, err := enf.Charge(ctx, g)
-	if err != nil {
-		used(true)
-		return nil, err
+// consumeReservation deducts a change that has ended from its session's reservation at this node.
+func (enf *Enforcer) consumeReservation(ctx context.Context, mut coord.Mutation, g Growth) {
+	if g.Accepted && enf.reservations.hasAny() {
+		bucket, _ := enf.Paths.ChargedBucket(ctx, g.In) // otherwise the next renewal lowers it
+		enf.reservations.consume(reservationKey{mut.Token.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes)
 	}
-	return func() { charged(); used(!consume) }, nil
-}
-
-// useReservation covers as much of a growth as it can from the reservation of mut's session, and
-// returns the bytes covered. The caller must call done when the change has ended, with refund set
-// if it was never attempted.
-func (enf *Enforcer) useReservation(ctx context.Context, mut coord.Mutation, g Growth) (bytes int64, done func(refund bool)) {
-	t := mut.LogToken()
-	if t == nil || g.Bytes <= 0 || !enf.reservations.hasAny() {
-		return 0, func(bool) {}
-	}
-	bucket, _ := enf.Paths.ChargedBucket(ctx, g.In) // Charge reports the error
-	return enf.reservations.use(reservationKey{t.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes,
-		enf.Cluster.Quota(bucket).Bytes)
 }
 
 // reservationInfo is a reservation as reported to other nodes.
@@ -186,12 +201,10 @@ type reservationKey struct {
 	bucket  object.InodeID
 }
 
-// reservation is a session's space in a bucket. Other sessions see bytes+requested+used as taken.
+// reservation is a session's space in a bucket. Other sessions see bytes+requested as taken.
 type reservation struct {
 	bytes     int64 // available to the session's writes
 	requested int64 // requested in addition, and not yet decided
-	used      int64 // taken by changes in flight
-	quota     int64 // the quota when it was granted; a different one voids it
 	onDisks   bool
 	until     time.Time
 }
@@ -209,7 +222,7 @@ func (rs *reservations) sweep() {
 		if now.After(r.until) {
 			r.bytes = 0
 		}
-		return r.bytes+r.requested+r.used == 0
+		return r.bytes+r.requested == 0
 	})
 }
 
@@ -222,7 +235,7 @@ func (rs *reservations) hasAny() bool {
 func (rs *reservations) granted(key reservationKey) int64 {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if r := rs.all[key]; r != nil {
+	if r := rs.all[key]; r != nil && time.Now().Before(r.until) {
 		return r.bytes
 	}
 	return 0
@@ -233,14 +246,14 @@ func (rs *reservations) list() (all []reservationInfo) {
 	defer rs.mu.Unlock()
 	rs.sweep()
 	for key, r := range rs.all {
-		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested + r.used, r.onDisks})
+		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested, r.onDisks})
 	}
 	return all
 }
 
 // request renews a reservation and lowers it to want. If want is higher, it returns the difference,
 // and the caller must call grant.
-func (rs *reservations) request(key reservationKey, want, quota int64, onDisks bool) (r *reservation, more int64, err error) {
+func (rs *reservations) request(key reservationKey, want int64, onDisks bool) (r *reservation, more int64, err error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.sweep()
@@ -261,9 +274,6 @@ func (rs *reservations) request(key reservationKey, want, quota int64, onDisks b
 		r = &reservation{}
 		rs.all[key] = r
 	}
-	if r.quota != quota {
-		r.bytes, r.quota = 0, quota
-	}
 	r.bytes, r.onDisks, r.until = min(r.bytes, want), onDisks, time.Now().Add(reservationLease)
 	more = want - r.bytes
 	r.requested += more
@@ -277,21 +287,10 @@ func (rs *reservations) grant(r *reservation, requested, got int64) {
 	r.requested, r.bytes, r.until = r.requested-requested, r.bytes+got, time.Now().Add(reservationLease)
 }
 
-// use implements Enforcer.useReservation.
-func (rs *reservations) use(key reservationKey, bytes, quota int64) (int64, func(refund bool)) {
+func (rs *reservations) consume(key reservationKey, bytes int64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r := rs.all[key]
-	if r == nil || r.quota != quota || time.Now().After(r.until) {
-		return 0, func(bool) {}
-	}
-	bytes = min(bytes, r.bytes)
-	r.bytes, r.used = r.bytes-bytes, r.used+bytes
-	return bytes, func(refund bool) {
-		rs.mu.Lock()
-		defer rs.mu.Unlock()
-		if r.used -= bytes; refund {
-			r.bytes += bytes
-		}
+	if r := rs.all[key]; r != nil {
+		r.bytes -= min(bytes, r.bytes)
 	}
 }

@@ -69,6 +69,9 @@ type creation struct {
 
 func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.SnapshotRec, error) {
 	r, err := c.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		if err := c.checkQuota(ctx); err != nil {
+			return nil, err
+		}
 		rec, err := c.cutWithRetries(ctx)
 		if err != nil {
 			return nil, err

@@ -69,7 +69,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
-	if limited := r.target.Quota != (types.Quota{}); limited || r.cipher != nil {
+	if limited := r.target.Quota.Limits(); limited || r.cipher != nil {
 		p := r.newPass(newPlan(), types.RestoreOptions{})
 		if err = p.walk(ctx); err == nil {
 			err = r.checkFit(ctx, p.plan)

@@ -23,7 +23,12 @@ type Bucket struct {
 type Quota struct {
 	Bytes  int64 // allocated bytes, once per file, before replication
 	Inodes int64 // files, directories and everything else
+	// SnapshotBytes is how much the bucket's snapshots may retain before new ones are refused.
+	SnapshotBytes int64
 }
+
+// Limits reports whether the quota limits writes.
+func (q Quota) Limits() bool { return q.Bytes > 0 || q.Inodes > 0 }
 
 // BucketOptions are the settings of a bucket.
 type BucketOptions struct {

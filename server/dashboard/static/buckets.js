@@ -88,7 +88,7 @@ export async function changeQuota(name, done) {
     h("p", {}, `It holds ${held(usage)}. Writes that would exceed its quota are refused.`),
     field("Size in GiB", { name: "size", type: "number", min: 0, step: "any", value: quota.bytes ? quota.bytes / 2 ** 30 : null, placeholder: "any" }),
     field("Files and folders", { name: "files", type: "number", min: 0, value: quota.files || null, placeholder: "unlimited" }),
-  ], submit: ({ size, files }) => send("PATCH", path, { quota: { bytes: Math.round(Number(size) * 2 ** 30), files: Number(files) } }) });
+  ], submit: ({ size, files }) => send("PATCH", path, { quota: { ...quota, bytes: Math.round(Number(size) * 2 ** 30), files: Number(files) } }) });
   if (changed) done();
 }
 

@@ -66,7 +66,13 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	if err != nil {
 		return types.Bucket{}, err
 	}
-	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root, Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes}}}
+	if q.SnapshotBytes != 0 {
+		if err := svc.Coord.RequireProtocol(ctx, namespace.TenantProtocol); err != nil {
+			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
+		}
+	}
+	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
+		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}}}
 	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
 		// Start a tree walk to count what has not been counted yet.
 		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(),
@@ -75,7 +81,7 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	if err == nil {
 		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
 			now, _ := s.Quota(b.Root)
-			return now.Bytes == q.Bytes && now.Inodes == q.Inodes
+			return now.Bytes == q.Bytes && now.Inodes == q.Inodes && now.SnapshotBytes == q.SnapshotBytes
 		})
 	}
 	if err != nil {

@@ -209,7 +209,8 @@ func (ed *Editor) MakeDir(
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
 		return nil, err
 	}
-	done, err := ed.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}, Exempt: mut.InVersions || mut.Prepaid})
+	mut, done, err := ed.Quota.Spend(ctx, mut,
+		quota.Growth{In: dir, Partition: part, Usage: namespace.Usage{Inodes: 1}, Exempt: mut.InVersions || mut.Prepaid})
 	if err != nil {
 		return nil, ed.Quota.PreferExists(ctx, err, dir, name)
 	}

@@ -106,7 +106,7 @@ func (svc *Service) put(
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: body.Size, Inodes: 1}})
+		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: body.Size, Inodes: 1}})
 		if err != nil {
 			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
 		}
@@ -161,7 +161,7 @@ func (svc *Service) CreateWith(
 	if err := checkNode(name, node); err != nil {
 		return nil, err
 	}
-	if err := svc.Quota.Check(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, o.Size), Inodes: 1}}); err != nil {
+	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, o.Size), Inodes: 1}}); err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
 	c, err := svc.Encryption.ForInode(ctx, dir)
@@ -270,7 +270,7 @@ func (svc *Service) Tmpfile(
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
-	done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+	mut, done, err := svc.Quota.Spend(ctx, coord.Mutation{}, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +283,7 @@ func (svc *Service) Tmpfile(
 	rec.SSE = c.SSE()
 	cmd := &namespace.Command{Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
 	for range openfiles.MaxAttempts {
-		r, err := svc.Coord.Apply(ctx, dir.Partition(), cmd)
+		r, err := svc.Coord.Commit(ctx, mut, dir.Partition(), cmd)
 		if err != nil {
 			return nil, err
 		}

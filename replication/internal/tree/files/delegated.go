@@ -60,7 +60,7 @@ func (svc *Service) ReceiveNew(
 func (svc *Service) MkdirReserved(ctx context.Context, mut coord.Mutation, step namespace.Step) error {
 	dir, name := step.Put.Dir, step.Put.Name
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		done, err := svc.Quota.Charge(ctx, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
 		if err != nil {
 			return nil, err
 		}

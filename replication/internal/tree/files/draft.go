@@ -22,7 +22,7 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 		return nil, err
 	}
 	return coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		done, err := svc.Quota.Charge(ctx, quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}})
+		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}})
 		if err != nil {
 			return nil, err
 		}

@@ -40,11 +40,9 @@ func (svc *Service) WriteRanges(
 		for _, p := range w.ranges {
 			w.bytes += p.To - p.From
 		}
-		release, err := svc.Quota.ChargeReserved(ctx, mut, w.growth(), false)
-		if err != nil {
+		if err := svc.Quota.Check(ctx, mut, w.growth()); err != nil {
 			return err
 		}
-		release()
 		w.data, err = svc.Content.ReceiveRanges(ctx, ino, body, w.ranges, w.bytes, c)
 		return err
 	})
@@ -72,7 +70,7 @@ func (w *rangeWrite) hull() namespace.Piece {
 }
 
 func (w *rangeWrite) growth() quota.Growth {
-	return quota.Growth{In: w.ino, Usage: namespace.Usage{Bytes: w.bytes}}
+	return quota.Growth{In: w.ino, Usage: namespace.Usage{Bytes: w.bytes}, Accepted: true}
 }
 
 func (w *rangeWrite) extents() []object.Extent {
@@ -193,17 +191,18 @@ func (svc *Service) commitRanges(
 	return r.Inode, sp.Cond.Version, nil
 }
 
-// commitSplice commits sp as mut, and charges w's data to the reservation of client.
+// commitSplice commits sp as mut, and charges w's data to the grant of client.
 func (svc *Service) commitSplice(
 	ctx context.Context, mut, client coord.Mutation, w *rangeWrite, sp *namespace.Splice,
 ) (*namespace.Result, error) {
 	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		if w.data != nil {
-			done, err := svc.Quota.ChargeReserved(ctx, client, w.growth(), true)
+			spending, done, err := svc.Quota.Spend(ctx, client, w.growth())
 			if err != nil {
 				return nil, err
 			}
 			defer done()
+			mut.Spend = spending.Spend
 		}
 		return svc.Coord.Commit(ctx, mut, w.ino.Partition(), &namespace.Command{Splice: sp})
 	})

@@ -25,11 +25,10 @@ func (svc *Service) Write(
 	}
 	var rc *content.Received
 	body, etag := svc.hashWrite(ctx, off, body, o)
-	release, err := svc.Quota.ChargeReserved(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)},
-		Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)}, false)
+	err := svc.Quota.Check(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, Accepted: true,
+		Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)})
 	c := (*content.Cipher)(nil)
 	if err == nil {
-		release()
 		c, err = svc.Encryption.ForInode(ctx, ino)
 	}
 	if err == nil {
@@ -54,7 +53,9 @@ func (svc *Service) Write(
 			return nil, object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it",
 				namespace.MaxExtents*svc.ChunkSize)
 		}
-		done, err := svc.Quota.ChargeReserved(ctx, mut, svc.Quota.GrowthOfSplice(sp), true)
+		growth := svc.Quota.GrowthOfSplice(sp)
+		growth.Accepted = true
+		mut, done, err := svc.Quota.Spend(ctx, mut, growth)
 		if err != nil {
 			return nil, err
 		}
@@ -167,7 +168,7 @@ func (svc *Service) spliceShared(ctx context.Context, mut coord.Mutation, sp *na
 	part := sp.Inode.Partition()
 	owners := content.ForeignOwners(sp.Extents, part)
 	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		done, err := svc.Quota.Charge(ctx, svc.Quota.GrowthOfSplice(sp))
+		mut, done, err := svc.Quota.Spend(ctx, mut, svc.Quota.GrowthOfSplice(sp))
 		if err != nil {
 			return nil, err
 		}

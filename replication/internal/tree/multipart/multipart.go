@@ -175,7 +175,7 @@ func (svc *Service) putPart(
 	if err != nil {
 		return partOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
-	if err := svc.Quota.Check(ctx, quota.Growth{In: rec.Bucket, Usage: namespace.Usage{Bytes: max(0, o.Size)}}); err != nil {
+	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: rec.Bucket, Usage: namespace.Usage{Bytes: max(0, o.Size)}}); err != nil {
 		return types.Part{}, err
 	}
 	c, err := svc.Content.PartCipher(rec.Node.SSE, o.Key)

@@ -178,7 +178,7 @@ func (svc *Service) copyData(
 	if p.Found() {
 		owner = p.Dir.Partition()
 	}
-	if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
+	if err := svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
 		return nil, err
 	}
 	body, stop := content.Stream(ctx, r)

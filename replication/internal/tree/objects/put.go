@@ -72,7 +72,7 @@ func (svc *Service) putObject(
 		if inheritFrom = p.Dir; p.Found() {
 			owner = p.Dir.Partition()
 		}
-		if err := svc.Quota.Check(ctx, svc.growthOfPut(&p, max(0, o.Size))); err != nil {
+		if err := svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, max(0, o.Size))); err != nil {
 			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		}
 	}
@@ -163,7 +163,7 @@ func (svc *Service) swap(
 	}
 	growth := svc.growthOfPut(p, size)
 	growth.Exempt = mut.Prepaid
-	done, err := svc.Quota.Charge(ctx, growth)
+	mut, done, err := svc.Quota.Spend(ctx, mut, growth)
 	if err != nil {
 		return nil, err
 	}

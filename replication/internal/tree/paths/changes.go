@@ -86,7 +86,7 @@ func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (
 		return p, false
 	}
 	root, below := chain.dirs[0], chain.dirs[1:]
-	if res.Cluster.Versioning(root) != nil || res.Cluster.Quota(root) != (types.Quota{}) {
+	if res.Cluster.Versioning(root) != nil {
 		return p, false
 	}
 	s := res.speculate() // nil unless the cluster relies on leases

@@ -1,0 +1,180 @@
+package quota
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The leader of a partition ends what it has seen unchanged for long enough, by its own clock. A
+// new leader starts counting again.
+const (
+	sweepEvery = time.Second
+	// grantLease is how long a grant counts against the quota without a renewal, and lapsedLife how
+	// long it can be spent after that.
+	grantLease, lapsedLife = 10 * time.Second, 24 * time.Hour
+	// recallLife is how long a recall lasts.
+	recallLife = 3 * time.Second
+	// auditEvery is how often the nodes' shares are checked against growth that no quota refuses.
+	auditEvery = 10 * time.Second
+	// idleLife is how long an unused share or ledger is kept.
+	idleLife = 5 * time.Minute
+)
+
+// lapsedLimit bounds the lapsed grants of a bucket together, and so how far they can exceed a quota.
+func lapsedLimit(q control.Quota) namespace.Usage {
+	return limitsOf(q).Min(namespace.Usage{Bytes: 1 << 30, Inodes: 1 << 16})
+}
+
+// sweeper is the state of RunSweeper.
+type sweeper struct {
+	*Enforcer
+	// seen has since when each state that the last sweep met has lasted, and meeting those of this one.
+	seen, meeting map[any]time.Time
+}
+
+// The states that a sweeper times.
+type (
+	grantState struct {
+		bucket  object.InodeID
+		id      namespace.GrantID
+		renewed uint64
+	}
+	recallState struct {
+		bucket object.InodeID
+		index  uint64
+	}
+	ledgerState struct {
+		bucket object.InodeID
+		issued namespace.Usage
+	}
+	auditState struct {
+		ledgerState
+		quota control.Quota
+	}
+	shareState struct {
+		partition object.PartitionID
+		ref       namespace.ShareRef
+		state     namespace.ShareState
+	}
+)
+
+// RunSweeper lets grants lapse, and removes unused shares and ledgers, until the node closes.
+func (enf *Enforcer) RunSweeper() {
+	sw, swept := &sweeper{Enforcer: enf}, time.Now()
+	enf.Background.Every(sweepEvery, func() {
+		s := enf.Cluster.State()
+		if s == nil || len(s.Quotas) == 0 && len(sw.seen) == 0 && time.Since(swept) < idleLife {
+			return
+		}
+		sw.meeting, swept = map[any]time.Time{}, time.Now()
+		for _, p := range enf.Coord.Partitions[coord.FirstData:] {
+			if r := p.LeaderReplica(); r != nil {
+				if err := sw.sweep(enf.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
+					enf.Background.LogFailure("sweeping the grants of quotas", err)
+				}
+			}
+		}
+		sw.seen = sw.meeting
+	})
+}
+
+// age returns how long a state has lasted.
+func (sw *sweeper) age(state any) time.Duration {
+	since, ok := sw.seen[state]
+	if !ok {
+		since = time.Now()
+	}
+	sw.meeting[state] = since
+	return time.Since(since)
+}
+
+func (sw *sweeper) sweep(ctx context.Context, id object.PartitionID, r *coord.Replica) error {
+	var ledgers []*namespace.Ledger
+	var shares map[namespace.ShareRef]namespace.ShareState
+	errs := []error{coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+		if ledgers, err = v.Ledgers(); err == nil {
+			shares, err = v.Shares(0)
+		}
+		return err
+	})}
+	for _, l := range ledgers {
+		errs = append(errs, sw.sweepLedger(ctx, l))
+	}
+	var failed error // a ledger that does not respond delays the sweep once
+	for ref, st := range shares {
+		if sw.age(shareState{id, ref, st}) > idleLife && failed == nil {
+			failed = sw.forgetShare(ctx, id, ref)
+		}
+	}
+	return errors.Join(append(errs, failed)...)
+}
+
+func (sw *sweeper) sweepLedger(ctx context.Context, l *namespace.Ledger) error {
+	q, _ := sw.Cluster.State().Quota(l.Bucket)
+	state := ledgerState{l.Bucket, l.Issued}
+	idle := sw.age(state) > idleLife
+	var errs []error
+	change := func(op namespace.LedgerOp) {
+		op.Bucket = l.Bucket
+		_, err := sw.changeLedger(ctx, &op)
+		errs = append(errs, err)
+	}
+	for _, g := range l.Grants {
+		switch silent := sw.age(grantState{l.Bucket, g.ID, g.Renewed}); {
+		case g.ID.IsZero():
+			if idle || sw.isOvercommitted(ctx, auditState{state, q}) {
+				errs = append(errs, sw.recallShares(ctx, l.Bucket, g))
+			}
+		case silent > grantLease && (!g.Lapsed || silent > lapsedLife):
+			if err := sw.recallShares(ctx, l.Bucket, g); err != nil {
+				errs = append(errs, err)
+				continue
+			}
+			change(namespace.LedgerOp{Grant: g.ID, Lapse: &namespace.LapseGrant{Was: g.Renewed, Limit: lapsedLimit(q), Forfeit: g.Lapsed}})
+		}
+	}
+	if l.Recall != 0 && sw.age(recallState{l.Bucket, l.Recall}) >= recallLife {
+		change(namespace.LedgerOp{EndRecall: l.Recall})
+	}
+	if idle && len(l.Grants) == 0 {
+		change(namespace.LedgerOp{Close: true})
+	}
+	return errors.Join(errs...)
+}
+
+// isOvercommitted reports whether a bucket's usage and grants exceed its quota. It looks when the
+// ledger or the quota has changed, and otherwise once in auditEvery.
+func (sw *sweeper) isOvercommitted(ctx context.Context, state auditState) bool {
+	if _, known := sw.seen[state]; sw.age(state) < auditEvery && known {
+		return false
+	}
+	sw.meeting[state] = time.Now()
+	t, err := sw.tally(ctx, state.bucket, recently())
+	if err != nil {
+		return false
+	}
+	free := t.headroom(state.quota).Free
+	return free != free.Max(namespace.Usage{})
+}
+
+// forgetShare deletes the record of a share, once the ledger no longer lists it.
+func (sw *sweeper) forgetShare(ctx context.Context, id object.PartitionID, ref namespace.ShareRef) error {
+	l, err := sw.ledger(ctx, ref.Bucket)
+	if err != nil {
+		return err
+	}
+	if g, _ := l.Grant(ref.Grant); g.Shares[id].ID == ref.ID {
+		g.Shares = map[object.PartitionID]namespace.Share{id: g.Shares[id]}
+		if err := sw.recallShares(ctx, ref.Bucket, g); err != nil {
+			return err
+		}
+	}
+	_, err = sw.closeShare(ctx, id, namespace.CloseShare{Share: ref, Forget: true})
+	return err
+}

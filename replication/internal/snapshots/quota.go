@@ -1,0 +1,36 @@
+package snapshots
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Retained returns the bytes that only a bucket's snapshots have, as Usage counts them.
+func (svc *Service) Retained(ctx context.Context, bucket string) (sum int64, err error) {
+	list, err := svc.List(ctx, bucket)
+	if err != nil || len(list) == 0 {
+		return 0, err
+	}
+	bytes, err := svc.Usage(ctx, bucket)
+	for _, s := range list {
+		sum += bytes[s.ID]
+	}
+	return sum, err
+}
+
+// checkQuota refuses a snapshot while the others retain as much as the bucket's quota allows. Changes
+// to the bucket are never refused for that, because deletes must work.
+func (c *creation) checkQuota(ctx context.Context) error {
+	limit := c.Cluster.Quota(c.root).SnapshotBytes
+	if limit == 0 {
+		return nil
+	}
+	retained, err := c.Retained(ctx, c.bucket)
+	if err != nil || retained < limit {
+		return notCreated(err)
+	}
+	return object.Errorf(object.KindQuota,
+		"the bucket's snapshots retain %d bytes, and its quota allows %d: delete some, or raise the quota (bucketdb bucket quota --snapshot-bytes)",
+		retained, limit)
+}

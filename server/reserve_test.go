@@ -1,0 +1,80 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func TestGrantBelongsToItsUserSecretAndBucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		clients := map[string]*api.Client{}
+		for _, user := range []string{"ana", "ben"} {
+			clients[user] = clientAt(t, f.addr, api.ClientOptions{Authorize: f.user(user).Authorize()})
+			f.grant(user, "*", "write")
+		}
+		ana, ben := clients["ana"], clients["ben"]
+		ctx := api.WithGrant(t.Context(), strings.Repeat("a", 32))
+		files := map[string]*object.Inode{}
+		for _, bucket := range []string{"one", "two"} {
+			f.want(201, "POST", "/buckets", `{"name":"`+bucket+`"}`, as(f.root))
+			b, err := f.client.SetQuota(t.Context(), bucket, api.Quota{Bytes: 1000})
+			check(t, err)
+			files[bucket], _, err = ana.Create(ctx, object.InodeID(b.Root), "file", api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o666})
+			if check(t, err); files[bucket].RoomIn != object.InodeID(b.Root) {
+				t.Fatalf("the new file is %+v", files[bucket])
+			}
+		}
+		write := func(ctx context.Context, c *api.Client, bucket string) error {
+			_, _, err := c.Append(ctx, files[bucket].ID, bytes.NewReader(make([]byte, 1000)), api.WriteOptions{Size: 1000})
+			return err
+		}
+		check(t, write(ctx, ben, "two"))
+		if r, err := ana.Reserve(ctx, files["one"].RoomIn, 1000, 1000); err != nil || r.Bytes != 1000 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		_, err := ben.Reserve(ctx, files["one"].RoomIn, 0, 0)
+		check(t, err)
+		for what, err := range map[string]error{
+			"another user":   write(ctx, ben, "one"),
+			"another secret": write(api.WithGrant(ctx, strings.Repeat("b", 32)), ana, "one"),
+			"no grant":       write(api.WithGrant(ctx, ""), ana, "one"),
+			"another bucket": write(ctx, ana, "two"),
+		} {
+			if !object.IsKind(err, object.KindQuota) {
+				t.Errorf("a write of %s: %v", what, err)
+			}
+		}
+		if err := write(api.WithGrant(ctx, "short"), ana, "one"); !object.IsKind(err, object.KindInvalid) {
+			t.Errorf("a malformed secret: %v", err)
+		}
+		check(t, ana.NewSession())
+		check(t, write(ctx, ana, "one"))
+	})
+}
+
+func TestBatchSpendsItsMountsGrant(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		b := newBatcher(newFixture(t, Options{}))
+		_, err := b.client.SetQuota(t.Context(), "assets", api.Quota{Bytes: 1000, Files: 4})
+		check(t, err)
+		claim := api.Batch{Conditional: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: b.dir}}}
+		if resp, err := b.client.ApplyBatch(b.ctx, claim); err != nil || resp.Index != 0 {
+			t.Errorf("the claim of a mount without grants: %+v, %v", resp, err)
+		}
+		b.ctx = api.WithGrant(b.ctx, strings.Repeat("b", 32))
+		r, err := b.client.ReserveFiles(b.ctx, object.InodeID(b.dir), api.ReserveRequest{Least: 3, Most: 3, LeastFiles: 3, MostFiles: 9})
+		if err != nil || r.Bytes != 3 || r.Files != 3 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		b.want(507, "PUT", "/objects/assets/other", "")
+		b.wantApplied(3, b.file("a"), b.file("b"), b.file("c"))
+		b.wantRefused(object.KindQuota, b.file("d"))
+	})
+}
