@@ -15,14 +15,14 @@ func (c *core) useDelegations(user api.Login) {
 	if !ok || c.opts.NoDelegations {
 		return
 	}
-	if readsSome(user) {
+	if getsOnlyNames(user) {
 		client = noSmallFiles{client}
 	}
 	c.delegations = delegation.New(delegation.Options{
 		Client: client, Log: c.log, MemoryBytes: c.opts.MemoryBytes / 4,
 		Begin:         func() (context.Context, func()) { return c.begin(caller{}) },
 		KernelVersion: c.nodes.FullyCachedVersion,
-		Queue:         c.opts.Writeback && !isRestricted(user),
+		Queue:         c.opts.Writeback && !lacksLabels(user),
 		Keep: func(ctx context.Context) (context.Context, func()) {
 			ctx, token := c.opts.Backend.Keep(api.WithGrant(ctx, c.grantSecret))
 			return ctx, token.Done
@@ -32,14 +32,6 @@ func (c *core) useDelegations(user api.Login) {
 	})
 	c.delegated = &delegatedBackend{Backend: c.backend, cache: c.delegations, lost: &c.lostCalls, skipped: c.nameSkipped}
 	c.backend = c.delegated
-}
-
-// noSmallFiles is the client of a user who may read only some buckets. The route that reads several
-// files at once is closed to such users.
-type noSmallFiles struct{ delegation.Client }
-
-func (noSmallFiles) SmallFiles(context.Context, []object.InodeID, int) ([]api.SmallFile, error) {
-	return nil, nil
 }
 
 // lookupDelegated resolves a name if a delegation can. n is nil if the name does not exist.

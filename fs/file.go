@@ -24,7 +24,8 @@ type fileTable struct {
 // renames. Reads see dirty over flushing over draft over base.
 type file struct {
 	ino          object.InodeID
-	flushWaiters atomic.Int32 // while nonzero, writes start no spill
+	ticket       atomic.Uint64 // the last Inode.Ticket that was not 0
+	flushWaiters atomic.Int32  // while nonzero, writes start no spill
 
 	// the size when it last grew beyond the page cache, remotely or by an append
 	grownSize atomic.Int64
@@ -206,6 +207,9 @@ func (ft *fileTable) closeFile(fl *file, write bool, flushErr error) (lost *dirt
 
 // update adopts n as the base unless that is already as new. The caller holds fl.mu.
 func (fl *file) update(n *object.Inode) {
+	if n.Ticket != 0 {
+		fl.ticket.Store(n.Ticket)
+	}
 	// The provisional states of a queued file share a Change.
 	if fl.base != nil && cmp.Or(cmp.Compare(n.Change, fl.base.Change), cmp.Compare(n.Ctime, fl.base.Ctime)) <= 0 {
 		return // an equal one may come from a listing, without extended attributes

@@ -42,6 +42,7 @@ type core struct {
 	log         *slog.Logger
 	root        object.InodeID
 	grantSecret string
+	readsAll    bool // the user may read all buckets, and so needs no tickets
 	mapsDirect  bool // direct I/O files can be mapped (Linux 6.6); set before the first request
 
 	// Both are nil if the mount uses no delegations. Otherwise backend leads to delegated.
@@ -75,7 +76,7 @@ type core struct {
 }
 
 func newFilesystem(o Options, root object.InodeID, user api.Login) *filesystem {
-	c := &core{backend: o.Backend, opts: o, log: o.Logger.With("component", "fs"), root: root,
+	c := &core{backend: o.Backend, opts: o, log: o.Logger.With("component", "fs"), root: root, readsAll: user.Role != "",
 		nodes: icache.New(), handles: newHandleTable(), grantSecret: newGrantSecret(),
 		snapshotNodes: newNodeTable[snapshotPath, *snapshotNode](firstSnapshotNode, statsNode)}
 	c.ctx, c.quit = context.WithCancel(context.Background())

@@ -96,7 +96,7 @@ func newInvalidator(c *core, user api.Login) *invalidator {
 	own, _ := simplelru.NewLRU[logEntry, struct{}](maxOwnChanges, nil) // the size is valid
 	iv := &invalidator{core: c, wake: wait.NewSignal(), recallNeeded: wait.NewSignal(), queue: map[invalidation]uint64{}, ownChanges: own,
 		announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked), stalled: wait.NewSignal(),
-		tracksPages: tracksPages(c.opts, user), namesOnly: readsSome(user)}
+		tracksPages: tracksPages(c.opts, user), namesOnly: getsOnlyNames(user)}
 	iv.responseWait.Store(int64(responseWait))
 	return iv
 }

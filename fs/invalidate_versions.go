@@ -34,7 +34,7 @@ const (
 // tracksPages reports whether the mount, and not the kernel, decides when cached pages are stale.
 // That needs events, and a TTL that allows for the time it takes to notice their absence.
 func tracksPages(o Options, user api.Login) bool {
-	return o.CacheTTL >= icache.ShortTTL && !o.DirectIO && !readsSome(user)
+	return o.CacheTTL >= icache.ShortTTL && !o.DirectIO && !getsOnlyNames(user)
 }
 
 // beginWrite precedes requests that change an open file's content, whose events may overtake their

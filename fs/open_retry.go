@@ -91,7 +91,7 @@ func (ft *fileTable) openExisting(ctx context.Context, in *fuse.CreateIn, name s
 	}
 	// A security module would refuse the open only after the truncation.
 	cuts := in.Flags&syscall.O_TRUNC != 0 && n.Size > 0
-	if cuts || n.Type != object.TypeRegular || ft.attrs.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || n.Keeps || ft.nodes.PathHints {
+	if cuts || n.Type != object.TypeRegular || ft.attrs.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || n.Keeps || ft.nodes.NamesOnly {
 		ft.retries.begin(in.Pid, ft.opts.CacheTTL)
 		return fuse.Status(syscall.ESTALE)
 	}

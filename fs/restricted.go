@@ -2,26 +2,15 @@ package fs
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
-	"github.com/skshohagmiah/bucketdb/fs/internal/lease"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// An inode ID does not identify its bucket. So a user without the write role on all buckets may use
-// an ID only together with a path hint: a name that leads to it. Without any role on all buckets
-// the user also gets no open-file references, and events only of names.
-
-const (
-	// sillyPrefix, followed by the inode ID, names an open file that was removed or replaced.
-	sillyPrefix = ".bucketdb-open-"
-	// sillyRetry is the delay between attempts to remove a directory that still has such a name.
-	sillyRetry = 20 * time.Millisecond
-)
+// A user without the write role on all buckets gets the same mount as any other. Its requests carry
+// path hints, which a node needs where it cannot trust a file's label, and the tickets of open
+// files, which it needs once they have no name.
 
 // whoAmI returns the user's role on all buckets, if the Backend can report it.
 func whoAmI(ctx context.Context, b Backend) (l api.Login, err error) {
@@ -40,9 +29,6 @@ func whoAmI(ctx context.Context, b Backend) (l api.Login, err error) {
 // isRestricted reports whether a user lacks the write role on all buckets.
 func isRestricted(l api.Login) bool { return l.Required && l.Role != "write" && l.Role != "owner" }
 
-// readsSome reports whether a user has no role on all buckets.
-func readsSome(l api.Login) bool { return l.Required && l.Role == "" }
-
 // restrict adapts the mount to a user without the write role on all buckets. It replaces the
 // backend and the context, so it runs before any component captures them.
 func (f *filesystem) restrict(l api.Login) {
@@ -50,198 +36,41 @@ func (f *filesystem) restrict(l api.Login) {
 		return
 	}
 	f.nodes.PathHints = true
-	f.ctx = api.WithWays(f.ctx, f.nodes.Hints)
-	f.backend = &restrictedBackend{Backend: f.backend, f: f, noHolds: readsSome(l), silly: map[object.InodeID]icache.Dentry{}}
-	f.log.Info("the user lacks the write role on all buckets: remote writes may appear only after the cache TTL, and unlinked open files keep a temporary name", "user", l.User)
-	if f.opts.Writeback {
-		f.log.Warn("writeback needs the write role on all buckets, so every call waits for its commit", "user", l.User)
+	f.ctx = api.WithTickets(api.WithWays(f.ctx, f.nodes.Hints), f.ticketOf)
+	f.backend = &restrictedBackend{Backend: f.backend, core: f.core}
+	if lacksLabels(l) {
+		f.restrictWithoutLabels(l)
 	}
 }
 
-// restrictedBackend is the Backend of such a user. A file is usable only while it has a name, so an
-// open file that is about to lose its name gets a temporary one, like NFS's silly rename. It uses a
-// link, so that a rename over the file stays atomic. It is safe for concurrent use.
+// ticketOf returns the ticket of an open file, or 0.
+func (c *core) ticketOf(ino object.InodeID) api.Ticket {
+	if fl := c.files.get(ino); fl != nil {
+		return api.Ticket(fl.ticket.Load())
+	}
+	return 0
+}
+
+// restrictedBackend keeps the hints and tickets of such a user's files complete.
 type restrictedBackend struct {
 	Backend
-	f       *filesystem
-	noHolds bool // open-file references need a role on all buckets
-
-	mu       sync.Mutex // guards the fields below
-	silly    map[object.InodeID]icache.Dentry
-	dropping int // temporary names being removed
+	core *core
 }
 
-// sillyRename gives a temporary name to the file at the given name, if it is open.
-func (rb *restrictedBackend) sillyRename(ctx context.Context, at icache.Dentry) error {
-	ino := rb.f.nodes.OpenAt(at)
-	if ino == 0 {
-		return nil
-	}
-	rb.mu.Lock()
-	to, there := rb.silly[ino]
-	rb.mu.Unlock()
-	if there && to == at {
-		if rb.awaitClose(ctx, ino) {
-			return nil
-		}
-		return object.Errorf(object.KindBusy, "the file is open on this mount; its temporary name is removed when it is closed")
-	}
-	if !there {
-		to = icache.Dentry{Dir: at.Dir, Name: sillyPrefix + ino.String()}
-		_, err := rb.Backend.Link(ctx, ino, to.Dir, to.Name)
-		switch {
-		case isGone(err):
-			return nil // another client removed it first
-		// IDs are never reused, so an existing name is this file's.
-		case err != nil && !object.IsKind(err, object.KindExists):
-			return err
-		}
-		rb.mu.Lock()
-		rb.silly[ino] = to
-		rb.mu.Unlock()
-	}
-	rb.f.nodes.Rename(at, to, false)
-	return nil
+func (b *restrictedBackend) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f api.RenameFlags) error {
+	b.core.nodes.BeginRename(icache.Dentry{Dir: dir, Name: name}, icache.Dentry{Dir: newDir, Name: newName}, f.Exchange)
+	return b.Backend.Rename(ctx, dir, name, newDir, newName, f)
 }
 
-// awaitClose waits briefly for a file's RELEASE, which arrives after close(2) has returned.
-func (rb *restrictedBackend) awaitClose(ctx context.Context, ino object.InodeID) bool {
-	for until := time.Now().Add(releaseDelay); rb.f.files.get(ino) != nil; {
-		if time.Now().After(until) || wait.Sleep(ctx, sillyRetry) != nil {
-			return false
+// Hold also fetches the tickets of files that were opened while their creates were queued.
+func (b *restrictedBackend) Hold(ctx context.Context, inos []object.InodeID) error {
+	err := b.Backend.Hold(ctx, inos) // it commits those creates
+	for _, ino := range inos {
+		if fl := b.core.files.get(ino); err == nil && fl != nil && fl.ticket.Load() == 0 && !b.core.readsAll {
+			if n, err := b.Backend.GetAttr(ctx, ino); err == nil {
+				fl.ticket.Store(n.Ticket)
+			}
 		}
-	}
-	return true
-}
-
-// drop removes a file's temporary name if the file is closed or the mount has ended.
-func (rb *restrictedBackend) drop(ctx context.Context, ino object.InodeID, ended bool) error {
-	rb.mu.Lock()
-	at, there := rb.silly[ino]
-	if !there || !ended && rb.f.files.get(ino) != nil {
-		rb.mu.Unlock()
-		return nil
-	}
-	delete(rb.silly, ino)
-	rb.dropping++
-	rb.mu.Unlock()
-	_, err := rb.Backend.Remove(ctx, at.Dir, at.Name)
-	rb.mu.Lock()
-	defer rb.mu.Unlock()
-	rb.dropping--
-	if err == nil || isGone(err) {
-		return nil
-	}
-	// Otherwise the role was revoked, or the bucket is versioned now.
-	if !object.IsKind(err, object.KindPermission) {
-		rb.silly[ino] = at
 	}
 	return err
-}
-
-// dropAll calls drop for every temporary name, and reports whether any remain.
-func (rb *restrictedBackend) dropAll(ctx context.Context, ended bool) (left bool) {
-	rb.mu.Lock()
-	var all []object.InodeID
-	for ino := range rb.silly {
-		all = append(all, ino)
-	}
-	rb.mu.Unlock()
-	for _, ino := range all {
-		if err := rb.drop(ctx, ino, ended); object.IsKind(err, object.KindPermission) {
-			rb.f.log.Warn("cannot remove the temporary name of an unlinked file; remove it with 'bucketdb rm' or as another user", "name", sillyPrefix+ino.String(), "error", err)
-		}
-	}
-	return rb.hasSillyNames()
-}
-
-// hasSillyNames reports whether any temporary names exist.
-func (rb *restrictedBackend) hasSillyNames() bool {
-	rb.mu.Lock()
-	defer rb.mu.Unlock()
-	return len(rb.silly)+rb.dropping > 0
-}
-
-// sweepSillyNames removes the temporary names of closed files until the mount ends.
-func (f *filesystem) sweepSillyNames() {
-	l, ok := f.backend.(*restrictedBackend)
-	for ok && wait.Sleep(f.ctx, lease.HoldDelay) == nil {
-		if l.hasSillyNames() {
-			ctx, done := f.begin(caller{})
-			l.dropAll(ctx, false)
-			done()
-		}
-	}
-}
-
-// removeSillyNames removes the remaining temporary names at the end of the mount.
-func (f *filesystem) removeSillyNames() {
-	l, ok := f.backend.(*restrictedBackend)
-	if !ok || !l.hasSillyNames() {
-		return
-	}
-	ctx, done := f.beginShutdown()
-	defer done()
-	for l.dropAll(ctx, true) {
-		if wait.Sleep(ctx, sillyRetry) != nil {
-			f.log.Warn("some unlinked files still have temporary names; remove them", "name", sillyPrefix+"NUMBER")
-			return
-		}
-	}
-}
-
-func (rb *restrictedBackend) Remove(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
-	if err := rb.sillyRename(ctx, icache.Dentry{Dir: dir, Name: name}); err != nil {
-		return nil, err
-	}
-	return rb.Backend.Remove(ctx, dir, name)
-}
-
-// Rmdir waits briefly for the temporary names of closed files to go, since RELEASE arrives after
-// close(2) has returned.
-func (rb *restrictedBackend) Rmdir(ctx context.Context, dir object.InodeID, name string) error {
-	for until := time.Now().Add(releaseDelay); ; {
-		err := rb.Backend.Rmdir(ctx, dir, name)
-		if !object.IsKind(err, object.KindNotEmpty) {
-			return err
-		}
-		if !rb.hasSillyNames() || time.Now().After(until) {
-			return err
-		}
-		if rb.dropAll(ctx, false) && wait.Sleep(ctx, sillyRetry) != nil {
-			return err
-		}
-	}
-}
-
-func (rb *restrictedBackend) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f api.RenameFlags) error {
-	from, to := icache.Dentry{Dir: dir, Name: name}, icache.Dentry{Dir: newDir, Name: newName}
-	if !f.NoReplace && !f.Exchange && from != to {
-		if err := rb.sillyRename(ctx, to); err != nil {
-			return err
-		}
-	}
-	rb.f.nodes.BeginRename(from, to, f.Exchange)
-	return rb.Backend.Rename(ctx, dir, name, newDir, newName, f)
-}
-
-// Tmpfile is unsupported. Programs fall back to creating and unlinking a name.
-func (rb *restrictedBackend) Tmpfile(context.Context, object.InodeID, api.NewNode) (*object.Inode, error) {
-	return nil, object.Errorf(object.KindNotSupported, "O_TMPFILE needs the write role on all buckets")
-}
-
-func (rb *restrictedBackend) Accessed(context.Context, []api.Access) error { return nil }
-
-func (rb *restrictedBackend) Hold(ctx context.Context, inos []object.InodeID) error {
-	if rb.noHolds {
-		return nil
-	}
-	return rb.Backend.Hold(ctx, inos)
-}
-
-func (rb *restrictedBackend) Release(ctx context.Context, inos []object.InodeID) error {
-	if rb.noHolds {
-		return nil
-	}
-	return rb.Backend.Release(ctx, inos)
 }

@@ -69,11 +69,13 @@ func (wb *writeback) spill(fl *file, all bool) {
 	wb.launch(fl, fl.dirty.Take(all), &flushJob{spill: true})
 }
 
-// draftContext returns a context for requests on a file's draft, which uses the file's path hints.
+// draftContext returns a context for requests on a file's draft, which uses the file's path hints
+// and ticket.
 func (wb *writeback) draftContext(ctx context.Context, fl *file) context.Context {
 	if !wb.nodes.PathHints {
 		return ctx
 	}
+	ctx = api.WithTickets(ctx, func(object.InodeID) api.Ticket { return api.Ticket(fl.ticket.Load()) })
 	return api.WithWays(ctx, func(ino object.InodeID) []object.Spot {
 		if hints := wb.nodes.Hints(ino); hints != nil {
 			return hints

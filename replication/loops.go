@@ -29,6 +29,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.repair.RunScrub)
 	n.background.Go(n.repair.RunCompare)
 	n.background.Go(n.repair.RunDrop)
+	n.background.Go(n.labels.Run)
 	n.background.Go(n.rewriter.RunWalks)
 	n.background.Go(n.rewriter.RunReencoding)
 	n.background.Go(n.rewriter.RunCleaner)

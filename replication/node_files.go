@@ -142,7 +142,7 @@ func (n *Node) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int
 
 // Tmpfile creates a regular file without a name, which the session has open.
 func (n *Node) Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node NewNode, linkable bool) (*object.Inode, error) {
-	return n.files.Tmpfile(ctx, session, dir, node, linkable)
+	return n.files.Tmpfile(ctx, mutationOf(ctx), session, dir, node, linkable)
 }
 
 // Accessed updates the access times of files.

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/events"
 	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/load"
 	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
@@ -42,6 +43,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -69,6 +71,7 @@ type subsystems struct {
 	content     *content.Store
 	paths       *paths.Resolver
 	listing     *listing.Service
+	labels      *labels.Service
 	quota       *quota.Enforcer
 	encryption  *encryption.Policy
 	notices     *notices.Notifier
@@ -201,6 +204,10 @@ func (n *Node) wireServices() {
 func (n *Node) wireTree() {
 	n.paths = paths.New(paths.Deps{Cluster: n.cluster, Coord: n.coord, Content: n.content})
 	n.listing = &listing.Service{Coord: n.coord, Paths: n.paths}
+	n.labels = labels.New(labels.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord,
+		ResolveRename: func(ctx context.Context, rec *namespace.DirRename) error { return n.rename.Resolve(ctx, rec) },
+	})
 	n.quota = quota.New(quota.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Content: n.content, Paths: n.paths,
@@ -243,7 +250,7 @@ func (n *Node) wireTree() {
 	n.buckets = &buckets.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
-		Dentries: n.dentries, Keys: n.keys,
+		Dentries: n.dentries, Labels: n.labels, Keys: n.keys,
 	}
 	n.files = &files.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
@@ -258,7 +265,7 @@ func (n *Node) wireTree() {
 	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
-		Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
+		Labels: n.labels, Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
 	})
 	n.clients = &clients.Service{
 		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,

@@ -179,6 +179,14 @@ type delegationStore interface {
 	Unclaim(ctx context.Context, claims []replication.DelegationClaim) error
 }
 
+// labelStore tells which buckets inodes are in.
+type labelStore interface {
+	LabelMarks() replication.LabelMarks
+	LabelProgress(ctx context.Context) *replication.LabelProgress
+	Labels(ctx context.Context, inos ...object.InodeID) (map[object.InodeID]replication.Label, error)
+	TicketSecret(ctx context.Context) ([]byte, error)
+}
+
 // backend is what the handlers may use of a node, by subject.
 type backend struct {
 	objectStore  objectStore
@@ -191,6 +199,7 @@ type backend struct {
 
 	delegationStore delegationStore
 	snapshotStore   snapshotStore
+	labelStore      labelStore
 }
 
-func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n, n, n} }
+func newBackend(n *replication.Node) backend { return backend{n, n, n, n, n, n, n, n, n, n} }

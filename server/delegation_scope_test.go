@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -20,13 +21,15 @@ import (
 // restrictedHolder holds delegations for a user who may read two of three buckets.
 type restrictedHolder struct {
 	*fixture
-	user  *api.Client
-	roots map[string]object.InodeID
-	seq   uint64
+	user   *api.Client
+	roots  map[string]object.InodeID
+	seq    uint64
+	holder api.Holder
 }
 
 func newRestrictedHolder(t *testing.T) *restrictedHolder {
 	h := &restrictedHolder{fixture: newFixture(t, Options{RequireAuth: true}), roots: map[string]object.InodeID{}}
+	h.holder.ID = strings.Repeat("7", 32)
 	ana := h.fixture.user("ana")
 	for bucket, role := range map[string]string{"hers": "read", "also": "read", "secret": "none"} {
 		b, err := h.client.CreateBucket(t.Context(), bucket, "admin")
@@ -38,14 +41,12 @@ func newRestrictedHolder(t *testing.T) *restrictedHolder {
 	return h
 }
 
-var testHolder = &api.Holder{ID: strings.Repeat("7", 32)}
-
 // acquire asks for a directory until it is delegated.
 func (h *restrictedHolder) acquire(dir object.InodeID) (page *api.DelegatedPage) {
 	h.t.Helper()
 	check(h.t, harness.Poll(h.t.Context(), time.Minute, func() (err error) {
 		h.seq++
-		if page, err = h.user.Delegate(api.WithHolder(h.t.Context(), testHolder), dir, h.seq, "", 100); err == nil && page.Grant == nil {
+		if page, err = h.user.Delegate(api.WithHolder(h.t.Context(), &h.holder), dir, h.seq, "", 100); err == nil && page.Grant == nil {
 			err = fmt.Errorf("directory %s is not delegated", dir)
 		}
 		return err
@@ -56,10 +57,10 @@ func (h *restrictedHolder) acquire(dir object.InodeID) (page *api.DelegatedPage)
 func (h *restrictedHolder) renews(g *api.Delegation) bool {
 	h.t.Helper()
 	h.seq++
-	resp, err := h.user.RenewDelegations(api.WithHolder(h.t.Context(), testHolder), h.roots["hers"],
+	resp, err := h.user.RenewDelegations(api.WithHolder(h.t.Context(), &h.holder), h.roots["hers"],
 		api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: h.seq})
 	check(h.t, err)
-	return !resp.Ended
+	return !resp.Ended && len(resp.Recalls) == 0
 }
 
 func TestDelegationEndsWithTheUsersAccess(t *testing.T) {
@@ -92,15 +93,32 @@ func TestDelegationEndsWithTheUsersAccess(t *testing.T) {
 					}
 					return nil
 				}))
-				if page, err := h.user.Delegate(api.WithHolder(t.Context(), testHolder), dir.ID, h.seq+1, "", 100); err == nil {
+				if page, err := h.user.Delegate(api.WithHolder(t.Context(), &h.holder), dir.ID, h.seq+1, "", 100); err == nil {
 					t.Errorf("the user still lists the directory: %+v", page)
 				}
+				h.holder.ID = strings.Repeat("9", 32) // the first has not acknowledged its recalls
 				if !h.renews(h.acquire(h.roots["also"]).Grant) {
 					t.Error("the user gets no lasting delegation in the other bucket")
 				}
 			})
 		})
 	}
+}
+
+func TestDelegationOutlivesChangesInOtherBuckets(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		h, ctx := newRestrictedHolder(t), t.Context()
+		h.put("secret", "a/file")
+		grant := h.acquire(h.roots["hers"]).Grant
+		check(t, h.client.Rename(ctx, h.roots["secret"], "a", h.roots["secret"], "b", api.RenameFlags{}))
+		check(t, h.client.Rename(ctx, h.roots["secret"], "b", h.roots["also"], "b", api.RenameFlags{}))
+		_, quota := h.client.SetQuota(ctx, "secret", api.Quota{Bytes: 1 << 20})
+		_, versioning := h.client.SetVersioning(ctx, "secret", true)
+		_, snapshot := h.client.CreateSnapshot(ctx, "secret", "first")
+		if check(t, errors.Join(quota, versioning, snapshot)); !h.renews(grant) {
+			t.Error("the delegation has ended")
+		}
+	})
 }
 
 func TestDelegatedPageHidesInternalAttributes(t *testing.T) {
@@ -175,7 +193,7 @@ func TestUnclaimIgnoresForbiddenDirectories(t *testing.T) {
 			}))
 			before := h.node.DelegationStats().Recalls
 			claims := []api.DirectoryClaim{{Dir: api.ID(h.roots[bucket]), Index: 1}}
-			check(t, h.user.Unclaim(api.WithHolder(t.Context(), testHolder), claims))
+			check(t, h.user.Unclaim(api.WithHolder(t.Context(), &h.holder), claims))
 			if recalled := h.node.DelegationStats().Recalls > before; recalled != (bucket == "also") {
 				t.Errorf("bucket %s: recalled is %v", bucket, recalled)
 			}

@@ -19,8 +19,7 @@ var batchOps = map[string]replication.DelegatedOp{
 	api.BatchClaim: replication.DelegatedClaim,
 }
 
-// batch is POST /fs/delegations/batch?json=. The route needs the write role on all buckets, which
-// allows each of the calls; none of them can reach the directory of all buckets.
+// batch is POST /fs/delegations/batch?json=. None of its calls can reach the directory of all buckets.
 func (s delegationAPI) batch(c *gin.Context) error {
 	if _, err := requireHolder(c); err != nil {
 		return err
@@ -46,11 +45,19 @@ func (s delegationAPI) batch(c *gin.Context) error {
 		return err
 	}
 	sent := len(batch.Calls)
+	authorize, err := s.batchAuthorizer(c, batch)
+	if err != nil {
+		return err
+	}
 	for i, call := range batch.Calls {
 		if call.Op == replication.DelegatedCreate {
 			call.NewName = call.Name
 		}
-		if err := s.checkNewName(c, call.Dir, call.NewName); err != nil && i == 0 {
+		err := authorize(call)
+		if err == nil {
+			err = s.checkNewName(c, call.Dir, call.NewName)
+		}
+		if err != nil && i == 0 {
 			return err
 		} else if err != nil { // an error belongs to the first call, so the mount has to send this one again
 			batch.Calls, batch.Reserve = batch.Calls[:i], false
@@ -68,7 +75,7 @@ func (s delegationAPI) batch(c *gin.Context) error {
 	if applied.Calls < sent {
 		out.Index = 0 // it stands for the whole batch
 	}
-	for _, n := range applied.Inodes {
+	for _, n := range s.visibleResults(c, batch, applied.Inodes) {
 		out.Attrs = append(out.Attrs, s.withRoom(c, n).Record())
 	}
 	return s.writeJSON(c, http.StatusOK, out)

@@ -51,7 +51,7 @@ func (s adminAPI) events(c *gin.Context) error {
 	setStreamHeaders(c.Writer.Header())
 	c.Status(http.StatusOK)
 	// The subscription exists, so every later change will be reported.
-	behind := s.clusterAdmin.Behind()
+	_, behind := s.completeEvents(filter, nil)
 	if err := s.writeEvents(c, nil, true, behind); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s adminAPI) events(c *gin.Context) error {
 			return err
 		}
 		was := behind
-		behind = s.clusterAdmin.Behind()
+		events, behind = s.completeEvents(filter, events)
 		if err := s.writeEvents(c, events, len(events) == 0 || behind || was, behind); err != nil {
 			return err
 		}
@@ -75,6 +75,14 @@ func (s adminAPI) events(c *gin.Context) error {
 			_ = wait.Sleep(ctx, eventsApart) // the next read reports the end of ctx
 		}
 	}
+}
+
+// completeEvents reports whether a stream, whose filter may be nil, is behind. It may add a gap.
+func (s adminAPI) completeEvents(filter *eventFilter, events []replication.Event) (_ []replication.Event, behind bool) {
+	if filter != nil {
+		events, behind = filter.complete(events)
+	}
+	return events, behind || s.clusterAdmin.Behind()
 }
 
 // setStreamHeaders announces lines of JSON, which proxies must pass on at once.

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -12,21 +14,25 @@ import (
 )
 
 const (
-	// hiddenFor is how long a stream remembers that a directory or a bucket is not its user's, so
+	// hiddenFor is how long a stream remembers that a directory is not its user's, so
 	// that other users' changes cost it few reads.
 	hiddenFor = time.Second
 	// filterTimeout bounds the reads for one batch of events.
 	filterTimeout = 2 * time.Second
 )
 
-// eventFilter selects the events of a user who may read only some buckets: changes to the names in
-// directories that are in those buckets when the event is sent. An event of an inode does not say
-// where the inode is, so none passes.
+// eventFilter selects the events of a user who may read only some buckets, by the bucket that each
+// names. While the labels of one of those buckets are not trusted, events of inodes may be missing:
+// the stream is then behind, and ends that with a gap.
 type eventFilter struct {
 	server  *Server
 	request *gin.Context
 
-	hidden      map[object.InodeID]bool // directories, including the roots of buckets
+	marks      replication.LabelMarks
+	marked     bool // marks cover one of the user's buckets
+	incomplete bool // they have since the last gap
+
+	hidden      map[object.InodeID]bool // directories whose events name no bucket
 	hiddenSince time.Time
 }
 
@@ -37,40 +43,78 @@ func (f *eventFilter) apply(ctx context.Context, events []replication.Event) []r
 	if time.Since(f.hiddenSince) > hiddenFor {
 		f.hidden, f.hiddenSince = map[object.InodeID]bool{}, time.Now()
 	}
-	kept, visible := events[:0], map[object.InodeID]bool{}
+	f.checkMarks()
+	kept, verdicts := events[:0], map[object.InodeID]error{}
 	for _, e := range events {
-		if e.Kind == replication.EventEntry && !visible[e.Dir] && !f.hidden[e.Dir] {
-			switch err := f.authorize(ctx, e.Dir); {
-			case err == nil:
-				visible[e.Dir] = true
-			case isForbidden(err):
-				f.hidden[e.Dir] = true
-			default:
-				e = replication.Event{Kind: replication.EventGap, Partition: e.Partition, Index: e.Index, Time: time.Now()}
-			}
+		subject := cmp.Or(e.Bucket, e.Dir, e.Inode)
+		err, known := verdicts[subject]
+		if !known && e.Kind != replication.EventGap {
+			err = f.authorize(ctx, e)
+			verdicts[subject] = err
 		}
-		if e.Kind == replication.EventGap || e.Kind == replication.EventEntry && visible[e.Dir] {
+		switch {
+		case err == nil:
 			kept = append(kept, e)
+		case !isForbidden(err):
+			kept = append(kept, replication.Event{Kind: replication.EventGap, Partition: e.Partition, Index: e.Index, Time: time.Now()})
 		}
 	}
 	return kept
 }
 
-// authorize fails unless the user may read a directory.
-func (f *eventFilter) authorize(ctx context.Context, dir object.InodeID) error {
+// authorize fails unless the user may see an event.
+func (f *eventFilter) authorize(ctx context.Context, e replication.Event) error {
+	switch {
+	case e.Bucket != 0:
+		return f.mayRead(e.Bucket)
+	case e.Dir != 0:
+		return f.authorizeDir(ctx, e.Dir)
+	case f.marks.All || !f.marks.Started:
+		return errStaleInode(e.Inode)
+	}
+	found, err := f.server.labelStore.Labels(ctx, e.Inode)
+	if l, ok := found[e.Inode]; ok {
+		for _, root := range l.Inode.Labels() {
+			if !l.Marks.Covers(root) && f.mayRead(root) == nil {
+				return nil
+			}
+		}
+	}
+	return cmp.Or(err, errStaleInode(e.Inode))
+}
+
+// authorizeDir fails unless the user may read a directory where it is now.
+func (f *eventFilter) authorizeDir(ctx context.Context, dir object.InodeID) error {
+	if f.hidden[dir] {
+		return errStaleInode(dir)
+	}
 	roots, err := f.server.fileStore.DirHomes(ctx, dir)
-	if err != nil {
-		return err
-	}
 	for _, root := range roots {
-		if f.hidden[root] {
-			return errStaleInode(dir)
-		}
-		err := f.server.allowBuckets(f.request, dir, auth.Read, []object.InodeID{root})
-		if err != nil {
-			f.hidden[root] = isForbidden(err)
-			return err
-		}
+		err = cmp.Or(err, f.mayRead(root))
 	}
-	return nil
+	f.hidden[dir] = isForbidden(err)
+	return err
+}
+
+func (f *eventFilter) mayRead(root object.InodeID) error {
+	if root == object.RootInode {
+		return errStaleInode(root)
+	}
+	return f.server.allowBucket(f.request, root, auth.InodeRequest{Action: auth.Read, Root: root, Cached: true})
+}
+
+// checkMarks notes whether a bucket of the user is marked.
+func (f *eventFilter) checkMarks() {
+	f.marks = f.server.labelStore.LabelMarks()
+	f.marked = f.marks.All || !f.marks.Started ||
+		slices.ContainsFunc(f.marks.Buckets, func(root object.InodeID) bool { return !isForbidden(f.mayRead(root)) })
+	f.incomplete = f.incomplete || f.marked
+}
+
+// complete reports whether the stream is behind, and adds the gap that ends such a time.
+func (f *eventFilter) complete(events []replication.Event) (_ []replication.Event, behind bool) {
+	if f.checkMarks(); f.incomplete && !f.marked {
+		f.incomplete, events = false, append(events, replication.Event{Kind: replication.EventGap, Time: time.Now()})
+	}
+	return events, f.marked
 }

@@ -33,6 +33,7 @@ func TestEventsOfSomeBuckets(t *testing.T) {
 		stream, err := h.user.Events(ctx, nil)
 		check(t, err)
 		defer stream.Close()
+		var changed []api.ID
 		// namesUntil puts a last key, and returns the names in the events up to its own. One node
 		// publishes events in the order of their commits.
 		namesUntil := func(last string) (names []string) {
@@ -42,8 +43,8 @@ func TestEventsOfSomeBuckets(t *testing.T) {
 					t.Fatalf("after %q: %v", names, err)
 				case e.Kind == api.EventEntry:
 					names = append(names, string(e.Name))
-				case e.Kind != api.EventHeartbeat:
-					t.Errorf("an event of no directory passed: %+v", e)
+				case e.Kind == api.EventInode:
+					changed = append(changed, e.Inode)
 				}
 			}
 			return names
@@ -67,6 +68,18 @@ func TestEventsOfSomeBuckets(t *testing.T) {
 			if names := namesUntil(fmt.Sprint("last", i)); strings.Contains(fmt.Sprint(names), "hidden") {
 				t.Errorf("step %d: the user saw %q", i, names)
 			}
+		}
+		changed = nil
+		var files []api.ID
+		for _, bucket := range []string{"secret", "also"} {
+			o, err := h.client.Put(ctx, bucket, "changed", strings.NewReader(""), api.PutOptions{})
+			check(t, err)
+			_, err = h.client.SetAttr(ctx, object.InodeID(o.Inode), api.SetAttr{Mode: new(uint32(0o600))})
+			check(t, err)
+			files = append(files, o.Inode)
+		}
+		if namesUntil("end"); !slices.Equal(changed, files[1:]) {
+			t.Errorf("the user saw changes of the inodes %v, want %v", changed, files[1:])
 		}
 		if _, err := h.user.Events(ctx, map[object.PartitionID]uint64{1: 1}); !object.IsKind(err, object.KindPermission) {
 			t.Errorf("asking for past events: %v", err)

@@ -231,6 +231,9 @@ func (s fileAPI) readContent(c *gin.Context) error {
 		return object.WithOp(err, "read", "", "")
 	}
 	defer r.Close()
+	if err := s.authorizeOpened(c, r.Inode()); err != nil {
+		return err
+	}
 	if q.Has("version") {
 		want, err := strconv.ParseUint(q.Get("version"), 10, 64)
 		if err != nil {
@@ -270,12 +273,4 @@ func seekParams(q url.Values) (offset, block int64, err error) {
 		block, err = httpx.IntParam(q, "block", 1, 1, object.MaxFileSize)
 	}
 	return offset, block, err
-}
-
-// hold is POST /fs/hold.
-func (s fileAPI) hold(c *gin.Context) error { return s.holdOrRelease(c, "hold", s.fileStore.Hold) }
-
-// release is POST /fs/release.
-func (s fileAPI) release(c *gin.Context) error {
-	return s.holdOrRelease(c, "release", s.fileStore.Release)
 }

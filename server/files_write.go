@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/gin-gonic/gin"
@@ -116,6 +117,9 @@ func (s fileAPI) tmpfile(c *gin.Context) error {
 	if err == nil && node.Type != object.TypeRegular {
 		err = object.Errorf(object.KindInvalid, "only a regular file can be created without a name")
 	}
+	if err == nil {
+		err = s.allowNew(c, node)
+	}
 	if err != nil {
 		return err
 	}
@@ -123,6 +127,7 @@ func (s fileAPI) tmpfile(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "tmpfile", "", "")
 	}
+	s.markFound(c, n)
 	return s.writeJSON(c, http.StatusCreated, s.shown(c, n))
 }
 
@@ -373,38 +378,21 @@ func (s fileAPI) accessed(c *gin.Context) error {
 	if len(in.Reads) > api.MaxAccesses {
 		return object.Errorf(object.KindInvalid, "%d reads are reported in one request; up to %d are allowed", len(in.Reads), api.MaxAccesses)
 	}
-	reads := make([]replication.Access, len(in.Reads))
+	reads, inos := make([]replication.Access, len(in.Reads)), make([]object.InodeID, len(in.Reads))
 	for i, a := range in.Reads {
 		if a.Inode == 0 {
 			return object.Errorf(object.KindInvalid, "an inode number is empty")
 		}
 		reads[i] = replication.Access{Inode: object.InodeID(a.Inode), Was: a.Was, At: a.At}
+		inos[i] = reads[i].Inode
 	}
+	if inos, err = s.authorizedInodes(c, inos, auth.Read); err != nil {
+		return err
+	}
+	slices.Sort(inos)
+	reads = slices.DeleteFunc(reads, func(a replication.Access) bool { _, ok := slices.BinarySearch(inos, a.Inode); return !ok })
 	if err := s.fileStore.Accessed(ctx, reads); err != nil {
 		return object.WithOp(err, "accessed", "", "")
-	}
-	return s.noContent(c)
-}
-
-// holdOrRelease reads which files of which session are meant.
-func (s fileAPI) holdOrRelease(c *gin.Context, op string, do func(context.Context, object.ClientID, []object.InodeID) error) error {
-	ctx, in, err := request[api.HoldRequest](c, s.Server)
-	if err != nil {
-		return err
-	}
-	session, err := object.ParseClientID(in.Session)
-	if err != nil {
-		return err
-	}
-	inos := make([]object.InodeID, len(in.Inodes))
-	for i, id := range in.Inodes {
-		if id == 0 {
-			return object.Errorf(object.KindInvalid, "an inode number is empty")
-		}
-		inos[i] = object.InodeID(id)
-	}
-	if err := do(ctx, session, inos); err != nil {
-		return object.WithOp(err, op, "", "")
 	}
 	return s.noContent(c)
 }

@@ -2,11 +2,8 @@ package server
 
 import (
 	"cmp"
-	"maps"
 	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/gin-gonic/gin"
@@ -25,7 +22,14 @@ const scopeKey = "bucketdb.limits"
 
 // inodeScope restricts a request by inode ID whose caller lacks the role on all buckets.
 type inodeScope struct {
-	hints map[object.InodeID][]object.Spot // locations that the client claims
+	hints   map[object.InodeID][]object.Spot // locations that the client claims
+	tickets tickets
+	// labels has the inodes that were read for authorization; one without Inode does not exist.
+	labels map[object.InodeID]replication.Label
+	// allowed has the highest action that was allowed in each bucket.
+	allowed map[object.InodeID]auth.Action
+	// within is what the request may change, or nil before it was authorized for that.
+	within *replication.Authorized
 	// buckets maps each authorized inode to its buckets' roots. The response may include these
 	// inodes, and those found in authorized directories.
 	buckets  map[object.InodeID][]object.InodeID
@@ -41,6 +45,23 @@ func scopeOf(c *gin.Context) *inodeScope {
 	v, _ := c.Get(scopeKey)
 	scope, _ := v.(*inodeScope)
 	return scope
+}
+
+// forget drops all that was authorized.
+func (scope *inodeScope) forget() {
+	scope.labels, scope.allowed = map[object.InodeID]replication.Label{}, map[object.InodeID]auth.Action{}
+	scope.buckets, scope.within = map[object.InodeID][]object.InodeID{}, nil
+}
+
+// allowChanges adds buckets to those that the request may change.
+func (scope *inodeScope) allowChanges(roots []object.InodeID, epoch uint64) {
+	within := replication.Authorized{Buckets: roots, Epoch: epoch}
+	if before := scope.within; before != nil {
+		within = replication.Authorized{Buckets: slices.Concat(before.Buckets, roots), Epoch: min(before.Epoch, epoch)}
+		slices.Sort(within.Buckets)
+		within.Buckets = slices.Compact(within.Buckets)
+	}
+	scope.within = &within
 }
 
 // countRestricted counts a stream of a caller without a role on all buckets, and refuses it beyond a
@@ -87,6 +108,9 @@ func (s *Server) guardInodes(c *gin.Context, n need) error {
 	// permission error.
 	all := s.allow(c, action, auth.Everything)
 	if all == nil {
+		if scope := scopeOf(c); scope != nil {
+			scope.forget()
+		}
 		c.Set(scopeKey, nil)
 		return nil
 	}
@@ -99,9 +123,17 @@ func (s *Server) guardInodes(c *gin.Context, n need) error {
 // restrict sets the scope of a caller who lacks the role on all buckets, and authorizes the inode
 // in the path.
 func (s *Server) restrict(c *gin.Context, n need) (err error) {
-	scope := &inodeScope{buckets: map[object.InodeID][]object.InodeID{}, found: map[object.InodeID]bool{}}
+	scope := &inodeScope{found: map[object.InodeID]bool{}}
+	scope.forget()
 	if scope.hints, err = parseHints(c.Request.Header); err != nil {
 		return err
+	}
+	if scope.tickets.presented, err = parseTickets(c.Request.Header); err != nil {
+		return err
+	}
+	if n.action() != auth.Read {
+		c.Request = c.Request.WithContext(replication.WithAuthorized(c.Request.Context(),
+			func() *replication.Authorized { return scope.within }))
 	}
 	if scope.readsAll, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
 		return err
@@ -118,7 +150,7 @@ func (s *Server) restrict(c *gin.Context, n need) (err error) {
 		return s.allowAnyBucket(c)
 	}
 	scope.authorize = func() (err error) {
-		clear(scope.buckets)
+		scope.forget()
 		if scope.readsAll, err = s.authority.Everywhere(c.Request.Context(), s.caller(c), auth.Read); err != nil {
 			return err
 		}
@@ -168,54 +200,134 @@ func (s *Server) authorizeInode(c *gin.Context, ino object.InodeID, action auth.
 	if ino == object.RootInode {
 		return object.Errorf(object.KindPermission, "creating, removing or renaming buckets through a mount requires a role on all buckets: use bucketdb mb and bucketdb rb")
 	}
-	roots, err := s.bucketsOfInode(c, scope, ino, action)
+	if err := s.readLabels(c, ino); err != nil {
+		return err
+	}
+	l := scope.labels[ino]
+	roots, err := s.bucketsOfInode(c, scope, l, ino, action)
 	if err == nil {
 		err = s.allowBuckets(c, ino, action, roots)
 	}
-	if err == nil {
-		scope.buckets[ino] = roots
+	if err != nil {
+		return err
 	}
-	return err
+	if scope.buckets[ino] = roots; action != auth.Read {
+		scope.allowChanges(roots, l.Marks.Epoch)
+	}
+	return nil
+}
+
+// authorizeOpened authorizes a file for reading again if it has changed since, and may have moved.
+func (s *Server) authorizeOpened(c *gin.Context, n *object.Inode) error {
+	scope := scopeOf(c)
+	if scope == nil || n.DraftOf != 0 {
+		return nil
+	}
+	if l := scope.labels[n.ID]; l.Inode == nil || l.Inode.Change == n.Change {
+		return nil
+	}
+	delete(scope.labels, n.ID)
+	return s.authorizeInode(c, n.ID, auth.Read)
+}
+
+// readLabels adds inodes to the scope's labels, which saves reading them one by one.
+func (s *Server) readLabels(c *gin.Context, inos ...object.InodeID) error {
+	scope := scopeOf(c)
+	if scope == nil {
+		return nil
+	}
+	inos = slices.DeleteFunc(slices.Clone(inos), func(ino object.InodeID) bool { _, read := scope.labels[ino]; return read })
+	found, err := s.labelStore.Labels(c.Request.Context(), inos...)
+	if err != nil {
+		return err
+	}
+	for _, ino := range inos {
+		l := found[ino]
+		if scope.labels[ino] = l; l.Inode != nil && l.Marks.Started && scope.tickets.mac == nil {
+			secret, err := s.labelStore.TicketSecret(c.Request.Context())
+			if err != nil {
+				return err
+			}
+			scope.tickets.init(secret, s.caller(c).User)
+		}
+	}
+	return nil
 }
 
 // allowBuckets refuses an action on an inode unless the caller may perform it in all these buckets.
 func (s *Server) allowBuckets(c *gin.Context, ino object.InodeID, action auth.Action, roots []object.InodeID) error {
+	scope := scopeOf(c)
 	for _, root := range roots {
-		name, err := s.bucketStore.BucketAt(c.Request.Context(), root)
+		if scope.allowed[root] >= action {
+			continue
+		}
+		if err := s.allowBucket(c, ino, auth.InodeRequest{Action: action, Root: root}); err != nil {
+			return err
+		}
+		scope.allowed[root] = action
+	}
+	return nil
+}
+
+// maxBucketNames bounds Server.bucketNames.
+const maxBucketNames = 10_000
+
+// allowBucket completes a request about an inode, and authorizes it.
+func (s *Server) allowBucket(c *gin.Context, ino object.InodeID, r auth.InodeRequest) (err error) {
+	ctx, known := c.Request.Context(), false
+	if r.Bucket, known = s.bucketNames.Get(r.Root); !known {
+		r.Bucket, err = s.bucketStore.BucketAt(ctx, r.Root)
 		if object.IsKind(err, object.KindStale) { // a deleted bucket, or the root directory
 			return errStaleInode(ino)
 		}
 		if err != nil {
 			return err
 		}
-		visible, err := s.authority.AllowNumber(c.Request.Context(), s.caller(c), action, name, root)
-		if object.IsKind(err, object.KindPermission) && !visible {
-			return errStaleInode(ino)
-		}
-		if err != nil {
-			return err
-		}
-		if _, ever := s.bucketStore.VersioningOf(root); ever && action != auth.Read {
-			return errVersioned(name)
-		}
+		s.bucketNames.Add(r.Root, r.Bucket)
 	}
-	return nil
-}
-
-// errVersioned refuses a change by inode ID in a bucket that may have noncurrent versions. A
-// version can share its inode with a file of another name, so a write in place would alter history.
-func errVersioned(bucket string) error {
-	return object.Errorf(object.KindPermission, "bucket %s is or was versioned, so a mount is read-only there without "+
-		"the write role on all buckets. Change it through REST or S3, or as a user with that role", bucket)
+	r.HTTP = c.Request
+	visible, err := s.authority.AllowInode(ctx, s.caller(c), r)
+	if object.IsKind(err, object.KindPermission) && !visible {
+		return errStaleInode(ino)
+	}
+	return err
 }
 
 func errStaleInode(ino object.InodeID) error {
 	return object.Errorf(object.KindStale, "inode %s was deleted or moved, or is in a bucket that this user cannot read: look up its name again", ino)
 }
 
-// bucketsOfInode returns the roots of the buckets that contain an inode. It searches only
+// bucketsOfInode returns the roots of the buckets in which the caller needs a role for an action on
+// an inode with a label.
+func (s *Server) bucketsOfInode(
+	c *gin.Context, scope *inodeScope, l replication.Label, ino object.InodeID, action auth.Action,
+) ([]object.InodeID, error) {
+	n := l.Inode
+	if n == nil {
+		return nil, errStaleInode(ino)
+	}
+	// A noncurrent version can be read, but changed only as the open file that it may still be.
+	unnamed, ticketed := n.Nlink == 0 || n.Names() == 0 && action != auth.Read, scope.readsAll || scope.tickets.admit(n.ID)
+	switch {
+	case unnamed && !ticketed:
+		return nil, errStaleInode(ino)
+	case l.Trusted(), n.Nlink == 0 && l.Marks.Started:
+		return n.Labels(), nil
+	case n.Names() == 0 && ticketed && n.Buckets == nil && l.Marks.Started && !l.Marks.IsMoving(n.Bucket):
+		return n.Labels(), nil
+	case n.IsDir():
+		roots, err := s.fileStore.DirHomes(c.Request.Context(), ino)
+		if isMissing(err) {
+			err = errStaleInode(ino)
+		}
+		return roots, err
+	}
+	return s.bucketsByHints(c, scope, ino, action)
+}
+
+// bucketsByHints returns the roots of the buckets in which a hint leads to a file. It searches only
 // directories in which the caller may perform the action.
-func (s *Server) bucketsOfInode(c *gin.Context, scope *inodeScope, ino object.InodeID, action auth.Action) (roots []object.InodeID, err error) {
+func (s *Server) bucketsByHints(c *gin.Context, scope *inodeScope, ino object.InodeID, action auth.Action) (roots []object.InodeID, err error) {
 	ctx := c.Request.Context()
 	var lookupErr error // from a hint that may be correct
 	for _, at := range scope.hints[ino] {
@@ -235,13 +347,7 @@ func (s *Server) bucketsOfInode(c *gin.Context, scope *inodeScope, ino object.In
 	if lookupErr != nil {
 		return nil, lookupErr
 	}
-	if len(scope.hints[ino]) == 0 {
-		roots, err = s.fileStore.DirHomes(ctx, ino)
-	}
-	if isMissing(err) {
-		return nil, errStaleInode(ino)
-	}
-	return roots, err
+	return nil, errStaleInode(ino)
 }
 
 // isMissing reports whether err means that the inode is not at the location searched.
@@ -255,6 +361,22 @@ func isMissing(err error) bool {
 
 // isForbidden reports whether err is a refusal by authorizeInode, and not a failure to decide.
 func isForbidden(err error) bool { return isMissing(err) || object.IsKind(err, object.KindPermission) }
+
+// authorizedInodes returns those of the inodes on which the caller may perform an action.
+func (s *Server) authorizedInodes(c *gin.Context, inos []object.InodeID, action auth.Action) (allowed []object.InodeID, _ error) {
+	if err := s.readLabels(c, inos...); err != nil {
+		return nil, err
+	}
+	for _, ino := range inos {
+		switch err := s.authorizeInode(c, ino, action); {
+		case err == nil:
+			allowed = append(allowed, ino)
+		case !isForbidden(err):
+			return nil, err
+		}
+	}
+	return allowed, nil
+}
 
 // authorizePair authorizes both ends of a link or rename, which must be in the same bucket.
 func (s fileAPI) authorizePair(c *gin.Context, a, b object.InodeID) error {
@@ -273,133 +395,4 @@ func (s fileAPI) authorizePair(c *gin.Context, a, b object.InodeID) error {
 		return object.Errorf(object.KindCrossDevice, "renaming or linking between buckets through a mount requires the write role on all buckets: copy the file instead")
 	}
 	return nil
-}
-
-// redact returns what the caller may see of an inode, or nil for nothing. A replayed result may
-// describe an inode that has since moved.
-func (s fileAPI) redact(c *gin.Context, n *object.Inode) *object.Inode {
-	scope := scopeOf(c)
-	if scope == nil || n == nil || scope.readsAll {
-		return n
-	}
-	if scope.buckets[n.ID] == nil && !scope.found[n.ID] {
-		return nil
-	}
-	return withoutInternals(n)
-}
-
-// withoutInternals returns an inode as users with only some buckets may see it.
-func withoutInternals(n *object.Inode) *object.Inode {
-	redacted := *n // do not modify the engine's record
-	redacted.Xattrs = maps.Clone(n.Xattrs)
-	maps.DeleteFunc(redacted.Xattrs, func(name string, _ []byte) bool { return isFrontendXattr(name) })
-	if n.Parent == object.RootInode {
-		redacted.Meta = nil // it names the bucket's owner
-	}
-	return &redacted
-}
-
-// isFrontendXattr reports whether an extended attribute holds policies, ACLs or tags.
-func isFrontendXattr(name string) bool { return strings.HasPrefix(name, "trusted.bucketdb.") }
-
-// markFound lets the response include an inode that was found in an authorized directory.
-func (s fileAPI) markFound(c *gin.Context, n *object.Inode) {
-	if scope := scopeOf(c); scope != nil && n != nil {
-		scope.found[n.ID] = true
-	}
-}
-
-// markCreated lets the response include a new inode if it still has that name. An inode that an
-// earlier attempt created may have moved.
-func (s fileAPI) markCreated(c *gin.Context, dir object.InodeID, name string, n *object.Inode) error {
-	scope := scopeOf(c)
-	if scope == nil {
-		return nil
-	}
-	current, err := s.fileStore.Lookup(c.Request.Context(), dir, name)
-	if err == nil && current.ID != n.ID || object.IsKind(err, object.KindNotFound) {
-		err = errStaleInode(n.ID)
-	}
-	if err == nil {
-		scope.found[n.ID] = true
-	}
-	return err
-}
-
-// allowNew refuses to create a file with attributes that belong to the frontends.
-func (s fileAPI) allowNew(c *gin.Context, node replication.NewNode) error {
-	for name := range node.Xattrs {
-		if scopeOf(c) != nil && isFrontendXattr(name) {
-			return errFrontendXattr(name)
-		}
-	}
-	return nil
-}
-
-func errFrontendXattr(name string) error {
-	return object.Errorf(object.KindPermission, "%s can only be changed through S3 or REST, which authorize it separately", name)
-}
-
-// redactedRoot returns the root directory for a caller who may read only some buckets. It has no
-// times or count, which would reveal when others create buckets.
-func redactedRoot() *object.Inode {
-	return &object.Inode{ID: object.RootInode, Type: object.TypeDirectory, Mode: 0o755, Nlink: 2, Version: 1, Change: 1}
-}
-
-// isRestrictedRoot reports whether ino is the root directory and the caller may not read all
-// buckets.
-func isRestrictedRoot(c *gin.Context, ino object.InodeID) bool {
-	return readsSome(c) && ino == object.RootInode
-}
-
-// lookupBucket looks up a name in the root directory. An unreadable bucket appears not to exist.
-func (s fileAPI) lookupBucket(c *gin.Context, name string) error {
-	visible := false
-	b, err := s.bucketStore.Bucket(c.Request.Context(), name)
-	if err == nil {
-		visible, err = s.authority.AllowNumber(c.Request.Context(), s.caller(c), auth.Read, name, b.Root)
-	}
-	switch object.KindOf(err) {
-	case object.KindBucketNotFound, object.KindInvalid, object.KindPermission, object.KindNotFound:
-		if !visible {
-			return object.Errorf(object.KindNotFound, "there is no bucket %q that this user can read", name)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	n, err := s.fileStore.GetAttr(c.Request.Context(), b.Root)
-	s.markFound(c, n)
-	return s.attr(c, n, err, "lookup", name)
-}
-
-// readRoot lists the readable buckets as the root directory.
-func (s fileAPI) readRoot(c *gin.Context, q url.Values, limit int) error {
-	buckets, err := s.readableBuckets(c)
-	if err != nil {
-		return err
-	}
-	var entries []object.DirEntry
-	next := ""
-	for _, b := range buckets {
-		if b.Name <= strings.TrimSuffix(q.Get("cursor"), "/") {
-			continue
-		}
-		if len(entries) == limit {
-			next = entries[limit-1].Name
-			break
-		}
-		e := object.DirEntry{Dentry: object.Dentry{Name: b.Name, Inode: b.Root, Type: object.TypeDirectory}}
-		if q.Has("plus") {
-			e.Attr, err = s.fileStore.GetAttr(c.Request.Context(), b.Root)
-			if object.IsKind(err, object.KindStale) {
-				continue // deleted concurrently
-			}
-			if err != nil {
-				return err
-			}
-		}
-		entries = append(entries, e)
-	}
-	return s.dirPage(c, entries, next)
 }

@@ -1,9 +1,12 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,7 +57,7 @@ type inodeRoute struct {
 	changes bool
 	two     bool
 	closed  bool // requires a role on all buckets
-	noInode bool // it names no inode, and has a test of its own
+	noInode bool // its path names no inode, and it has a test of its own
 	// mixed: the second inode may be in another bucket that the user may read.
 	mixed bool
 }
@@ -70,11 +73,11 @@ func inodeRoutes() map[string]inodeRoute {
 		"PATCH /fs/inodes/:inode":          {body: text(`{"mode":384}`), changes: true},
 		"GET /fs/inodes/:inode/content":    {},
 		"GET /fs/reads":                    {noInode: true},
-		"GET /fs/contents":                 {query: "?inodes=1", closed: true},
+		"GET /fs/contents":                 {noInode: true},
 		"GET /fs/dirs/:inode/delegation":   {},
 		"PUT /fs/dirs/:inode/delegation":   {query: "?name=new", changes: true},
 		"POST /fs/delegations/renew":       {body: text(`{"node":"n","epoch":1,"seq":1}`), noInode: true},
-		"POST /fs/delegations/batch":       {query: "?json=12", body: text(`{"calls":[]}`), changes: true, closed: true},
+		"POST /fs/delegations/batch":       {noInode: true},
 		"POST /fs/delegations/unclaim":     {noInode: true},
 		"PUT /fs/inodes/:inode/content":    {query: "?offset=0", body: text("x"), changes: true},
 		"PATCH /fs/inodes/:inode/content":  {query: "?ranges=0-0,2-2", body: text("xy"), changes: true},
@@ -106,11 +109,11 @@ func inodeRoutes() map[string]inodeRoute {
 		"POST /fs/dirs/:inode/snap":    {body: func(on, with target) string { return fmt.Sprintf(`{"name":"%s","inode":"%s"}`, on.name, with.file) }, changes: true, two: true},
 		"POST /fs/dirs/:inode/room":    {body: text(`{"least":1,"most":1}`), changes: true},
 		"GET /fs/usage":                {query: "?inode=INODE"},
-		"GET /fs/dirs/:inode/versions": {closed: true},
-		"POST /fs/dirs/:inode/tmpfile": {body: text(`{"session":"` + session + `","node":{"type":"file"}}`), closed: true},
-		"POST /fs/hold":                {body: func(on, _ target) string { return fmt.Sprintf(`{"session":"%s","inodes":["%s"]}`, session, on.file) }, closed: true},
-		"POST /fs/release":             {body: func(on, _ target) string { return fmt.Sprintf(`{"session":"%s","inodes":["%s"]}`, session, on.file) }, closed: true},
-		"POST /fs/accessed":            {body: func(on, _ target) string { return fmt.Sprintf(`{"reads":[{"inode":"%s","was":1,"at":2}]}`, on.file) }, closed: true},
+		"GET /fs/dirs/:inode/versions": {},
+		"POST /fs/dirs/:inode/tmpfile": {body: text(`{"session":"` + session + `","node":{"type":"file"}}`), changes: true},
+		"POST /fs/hold":                {body: func(on, _ target) string { return fmt.Sprintf(`{"session":"%s","inodes":["%s"]}`, session, on.file) }},
+		"POST /fs/release":             {noInode: true},
+		"POST /fs/accessed":            {noInode: true},
 		"GET /fs/resolve":              {query: "?bucket=hers&path=", closed: true},
 		"GET /events":                  {noInode: true},
 	}
@@ -191,14 +194,13 @@ func TestInodeRoutesIsolateBuckets(t *testing.T) {
 				return a
 			}
 			try("her own", !c.closed, hers, hers, hers.hints...)
+			hers = f.target("hers")
+			try("her own without a hint", !c.closed, hers, hers)
 			lent := f.target("lent")
 			try("what she may read", !c.closed && !c.changes, lent, lent, lent.hints...)
 			for _, bucket := range []string{"keeps", "kept"} {
 				file := f.target(bucket)
-				a := try("what may have earlier versions", !c.closed && !c.changes, file, file, file.hints...)
-				if c.changes && !c.closed && !strings.Contains(a.body, "REST or S3") {
-					t.Errorf("%s: she is not told what to do: %s", route, a.body)
-				}
+				try("what may have earlier versions", !c.closed, file, file, file.hints...)
 			}
 			there := try("another's", false, secret, secret, secret.hints...)
 			try("another's without a way", false, secret, secret)
@@ -251,7 +253,7 @@ func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 		f.grant("ana", "hers", "write")
 		f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
 		for route, c := range inodeRoutes() {
-			if c.closed || c.noInode || c.body == nil {
+			if !strings.Contains(route, ":inode") || c.body == nil {
 				continue
 			}
 			f.want(200, "PUT", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
@@ -501,7 +503,7 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 	})
 }
 
-// Global and per-bucket roles add up. Policies, tags and noncurrent versions stay inaccessible.
+// Global and per-bucket roles add up. Policies and tags stay inaccessible, and noncurrent versions unchanged.
 func TestInodeAccessCombinesRoles(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{RequireAuth: true})
@@ -541,10 +543,11 @@ func TestInodeAccessCombinesRoles(t *testing.T) {
 		key := fmt.Sprintf("/objects/assets/hidden-dir%d/%s", f.targets-1, in.name)
 		f.want(200, "GET", key, "", as(f.root))
 		f.want(201, "PUT", key, "hidden-new", as(f.root))
-		for _, method := range []string{"GET", "PUT"} {
-			if a := f.ask(method, path(in.file)+"/content?offset=0", strings.Repeat("x", len(method)-3), as(ana), in.hints[0]); !a.refused() {
-				t.Errorf("%s of an earlier version by its number: %d %s", method, a.status, a.body)
-			}
+		if a := f.want(200, "GET", path(in.file), "", as(ana)); strings.Contains(a.body, "ticket") {
+			t.Errorf("an earlier version has a ticket: %s", a.body)
+		}
+		if a := f.ask("PUT", path(in.file)+"/content?offset=0", "x", as(ana), in.hints[0]); !a.refused() {
+			t.Errorf("a write to an earlier version by its number: %d %s", a.status, a.body)
 		}
 
 		dir := "/fs/dirs/" + in.dir.String() + "/entries"
@@ -554,5 +557,96 @@ func TestInodeAccessCombinesRoles(t *testing.T) {
 			t.Errorf("%s", a.body)
 		}
 		f.want(200, "GET", dir, "", as(bob))
+	})
+}
+
+func TestInodeAccessEvaluatesDenials(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		ana := f.user("ana")
+		f.grant("ana", "assets", "write")
+		path := "/fs/inodes/" + f.target("assets").file.String()
+		const all = `'Principal':'*','Action':'s3:*','Resource':['arn:aws:s3:::assets','arn:aws:s3:::assets/*']`
+		for statement, want := range map[string][2]int{ // for a read and a write
+			all + `,'Condition':{'Bool':{'aws:SecureTransport':'false'}}`:                                     {403, 403},
+			all + `,'Condition':{'Bool':{'aws:SecureTransport':'true'}}`:                                      {200, 200},
+			all + `,'Condition':{'IpAddress':{'aws:SourceIp':'203.0.113.0/24'}}`:                              {200, 200},
+			all + `,'Condition':{'NotIpAddress':{'aws:SourceIp':'203.0.113.0/24'}}`:                           {403, 403},
+			all + `,'Condition':{'StringNotEquals':{'aws:username':'ana'}}`:                                   {200, 200},
+			all + `,'Condition':{'StringEquals':{'s3:ExistingObjectTag/class':'secret'}}`:                     {403, 403},
+			`'Principal':{'AWS':'bob'},'Action':'s3:*','Resource':'arn:aws:s3:::assets/*'`:                    {200, 200},
+			`'Principal':'*','Action':'s3:DeleteObject','Resource':'arn:aws:s3:::assets/logs/*'`:              {200, 403},
+			`'Principal':'*','Action':['s3:DeleteBucket','s3:PutBucketAcl'],'Resource':'arn:aws:s3:::assets'`: {200, 200},
+		} {
+			f.rule(`{'Effect':'Deny',` + statement + `}`)
+			read, written := f.ask("GET", path, "", as(ana)), f.ask("PATCH", path, `{"mode":384}`, as(ana))
+			if got := [2]int{read.status, written.status}; got != want {
+				t.Errorf("%s: %v, want %v: %s", statement, got, want, written.body)
+			}
+		}
+	})
+}
+
+func TestFileWithoutANameNeedsItsTicket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, ctx := newFixture(t, Options{RequireAuth: true}), t.Context()
+		var users [2]*api.Client
+		for i, name := range []string{"ana", "bob"} {
+			users[i] = clientAt(t, f.addr, api.ClientOptions{Authorize: f.user(name).Authorize()})
+			f.grant(name, "assets", "write")
+		}
+		ana, bob, at := users[0], users[1], f.target("assets")
+		unlinked, err := ana.GetAttr(ctx, at.file)
+		check(t, err)
+		check(t, ana.Hold(ctx, []object.InodeID{at.file}))
+		check(t, bob.Unlink(ctx, at.dir, at.name))
+		unnamed, err := ana.Tmpfile(ctx, at.dir, api.NewNode{Type: api.Type(object.TypeRegular)})
+		check(t, err)
+		for _, n := range []*object.Inode{unlinked, unnamed} {
+			ticketed := api.WithTickets(ctx, func(object.InodeID) api.Ticket { return api.Ticket(n.Ticket) })
+			use := func(ctx context.Context, c *api.Client) []error {
+				_, _, written := c.Write(ctx, n.ID, 0, strings.NewReader("x"), api.WriteOptions{Size: 1})
+				_, read := c.ReadRange(ctx, n.ID, 0, make([]byte, 1), 0)
+				return []error{written, read, c.Hold(ctx, []object.InodeID{n.ID})}
+			}
+			check(t, errors.Join(use(ticketed, ana)...))
+			for _, err := range slices.Concat(use(ctx, ana), use(ctx, bob), use(ticketed, bob)) {
+				if !object.IsKind(err, object.KindStale) {
+					t.Errorf("without the user's ticket: %v", err)
+				}
+			}
+			if files, err := bob.SmallFiles(ctx, []object.InodeID{n.ID}, 100); err != nil || len(files) > 0 {
+				t.Errorf("among small files: %+v, %v", files, err)
+			}
+		}
+	})
+}
+
+func TestDirectoriesOfVersionsAreClosed(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		ana := f.user("ana")
+		f.grant("ana", "assets", "write")
+		_, err := f.client.SetVersioning(t.Context(), "assets", true)
+		check(t, err)
+		f.want(201, "PUT", "/objects/assets/dir/file", "first", as(f.root))
+		sub := f.node.Subscribe(nil)
+		defer sub.Close()
+		f.want(201, "PUT", "/objects/assets/dir/file", "second", as(f.root))
+		events, err := sub.Next(t.Context())
+		check(t, err)
+		var hidden []object.InodeID
+		for _, e := range events {
+			if e.Name == "dir" || strings.HasPrefix(e.Name, "\x00") {
+				hidden = append(hidden, e.Inode)
+			}
+		}
+		if len(hidden) != 2 {
+			t.Fatalf("the events show the directories %v", hidden)
+		}
+		for _, dir := range hidden {
+			f.want(410, "GET", "/fs/dirs/"+dir.String()+"/entries", "", as(ana))
+			f.want(410, "POST", "/fs/dirs/"+dir.String()+"/entry?name=forged", `{"type":"file"}`, as(ana))
+		}
 	})
 }

@@ -80,8 +80,16 @@ func (s loginAPI) loggedIn(c *gin.Context, who auth.Identity) error {
 	if err != nil {
 		return err
 	}
+	out := api.Login{Required: true, User: who.User, Role: role}
+	if role == "" || role == auth.Read.String() {
+		secret, err := s.labelStore.TicketSecret(c.Request.Context())
+		if err != nil {
+			return err
+		}
+		out.Labels = secret != nil
+	}
 	c.Writer.Header()["Cache-Control"] = []string{"no-store"}
-	return s.writeJSON(c, http.StatusOK, api.Login{Required: true, User: who.User, Role: role})
+	return s.writeJSON(c, http.StatusOK, out)
 }
 
 // logout is DELETE /login.

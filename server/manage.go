@@ -29,6 +29,7 @@ func (s adminAPI) cluster(c *gin.Context) error {
 	for i, p := range st.Partitions {
 		out.Partitions[i] = api.Partition{ID: p.ID, Leader: p.Leader, Term: p.Term, Applied: p.Applied, Durable: p.Durable}
 	}
+	out.Labels = (*api.LabelProgress)(s.labelStore.LabelProgress(ctx))
 	if v, err := s.clusterAdmin.View(ctx); err == nil {
 		for _, f := range v.FailingSchedules {
 			out.FailingSchedules = append(out.FailingSchedules, api.ScheduleFailure(f))

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -9,9 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	machine "github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -41,58 +46,72 @@ func (f *fixture) mount(as api.Credentials) (dir string, err error) {
 	return dir, err
 }
 
-// TestMountWithVersions: in a bucket that keeps versions, who has a role in some buckets only reads through a mount, and changes nothing. And nothing
-// is left of a file that was removed while it was open when the mount ends right after its close.
-func TestMountWithVersions(t *testing.T) {
+// A user of one bucket has what only a role on all buckets could have without labels.
+func TestMountOfOneVersionedBucket(t *testing.T) {
 	t.Parallel()
 	machine.FUSE(t)
-	f := newFixture(t, Options{RequireAuth: true})
+	f, ctx := newFixture(t, Options{RequireAuth: true}), t.Context()
 	ana := f.user("ana")
-	var hers api.Bucket
-	for _, bucket := range []string{"keeps", "hers"} {
-		var err error
-		hers, err = f.client.CreateBucket(t.Context(), bucket, "admin")
+	f.grant("ana", "assets", "write")
+	_, err := f.client.SetVersioning(ctx, "assets", true)
+	check(t, err)
+	put := func(key, text string) object.InodeID {
+		o, err := f.client.Put(ctx, "assets", key, strings.NewReader(text), api.PutOptions{})
 		check(t, err)
-		f.grant("ana", bucket, "write")
+		return object.InodeID(o.Inode)
 	}
-	_, err := f.client.SetVersioning(t.Context(), "keeps", true)
-	check(t, err)
-	_, err = f.client.Put(t.Context(), "keeps", "a", strings.NewReader("first"), api.PutOptions{})
-	check(t, err)
-	c, err := api.NewClient([]string{f.addr}, api.ClientOptions{Authorize: ana.Authorize()})
-	check(t, err)
-	defer c.Close()
+	put("a", "first")
+	accessed, replaced, changed := put("accessed", "text"), put("replaced", "old"), put("changed", "old")
 	dir := t.TempDir()
-	m, err := fs.Mount(t.Context(), fs.Options{Backend: fs.NewBackend(c), Dir: dir})
+	m, err := fs.Mount(ctx, fs.Options{Backend: fs.NewBackend(clientAt(t, f.addr, api.ClientOptions{Authorize: ana.Authorize()})),
+		Bucket: "assets", Dir: dir, Writeback: true, Versions: true, CacheTTL: time.Hour})
 	check(t, err)
-	defer m.Unmount()
-
-	a := filepath.Join(dir, "keeps", "a")
-	change := func() error {
-		w, err := os.OpenFile(a, os.O_WRONLY, 0)
-		if err == nil {
-			_, err = w.WriteString("x")
-			err = errors.Join(err, w.Close())
-		}
-		return err
+	t.Cleanup(func() { _ = m.Unmount() })
+	has := func(file *os.File, want string) bool {
+		got, err := io.ReadAll(io.NewSectionReader(file, 0, 100))
+		check(t, err)
+		return string(got) == want
 	}
-	for what, err := range map[string]error{"writing": change(), "replacing": os.WriteFile(a, nil, 0o644), "removing": os.Remove(a), "renaming": os.Rename(a, a+"b"),
-		"a link": os.Link(a, a+"b"), "a new file": os.WriteFile(a+"b", nil, 0o644), "a mode": os.Chmod(a, 0o600)} {
-		if !errors.Is(err, syscall.EACCES) {
-			t.Errorf("%s: %v", what, err)
-		}
-	}
-	if got, err := os.ReadFile(a); err != nil || string(got) != "first" {
-		t.Errorf("%q, %v", got, err)
+	open := func(name string, flag int) *os.File {
+		file, err := os.OpenFile(filepath.Join(dir, name), flag, 0o644)
+		check(t, err)
+		t.Cleanup(func() { _ = file.Close() }) // the process could not exit with it open
+		return file
 	}
 
-	tmp, err := os.Create(filepath.Join(dir, "hers", "tmp"))
+	check(t, os.WriteFile(filepath.Join(dir, "a"), []byte("second"), 0o644))
+	versions, err := filepath.Glob(filepath.Join(dir, ".versions", "a", "*"))
+	if err != nil || len(versions) != 1 {
+		t.Fatalf("the versions are %q: %v", versions, err)
+	}
+	if got, err := os.ReadFile(versions[0]); err != nil || string(got) != "first" {
+		t.Errorf("the earlier version has %q: %v", got, err)
+	}
+
+	removed, unnamed := open("removed", os.O_RDWR|os.O_CREATE), open(".", os.O_RDWR|unix.O_TMPFILE)
+	check(t, os.Remove(removed.Name()))
+	for _, file := range []*os.File{removed, unnamed} {
+		_, err := file.WriteString("nameless")
+		if check(t, errors.Join(err, file.Sync())); !has(file, "nameless") {
+			t.Errorf("%s has lost its content", file.Name())
+		}
+	}
+	check(t, unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", unnamed.Fd()), unix.AT_FDCWD, filepath.Join(dir, "named"), unix.AT_SYMLINK_FOLLOW))
+
+	old, watched, read := open("replaced", os.O_RDONLY), open("changed", os.O_RDONLY), open("accessed", os.O_RDONLY)
+	if put("replaced", "new"); !has(old, "old") || !has(watched, "old") || !has(read, "text") {
+		t.Errorf("inode %s, or another, has the wrong content", replaced)
+	}
+	_, _, err = f.client.Write(ctx, changed, 0, strings.NewReader("new"), api.WriteOptions{Size: 3})
 	check(t, err)
-	check(t, os.Remove(tmp.Name()))
-	check(t, tmp.Close())
-	check(t, m.Unmount())
-	if left, _, err := f.node.ReadDir(t.Context(), object.InodeID(hers.Root), "", 10, false); err != nil || len(left) > 0 {
-		t.Errorf("left: %+v, %v", left, err)
+	eventually(t, "the write is pushed", func() bool { return has(watched, "new") })
+
+	check(t, errors.Join(removed.Close(), unnamed.Close(), old.Close(), watched.Close(), read.Close(), m.Unmount()))
+	if n, err := f.node.GetAttr(ctx, accessed); err != nil || n.Atime <= n.Mtime {
+		t.Errorf("the read has left %+v: %v", n, err)
+	}
+	if page, err := f.node.List(ctx, "assets", replication.ListOptions{}); err != nil || len(page.Objects) != 5 {
+		t.Errorf("the bucket has %+v: %v", page.Objects, err)
 	}
 }
 

@@ -30,9 +30,10 @@ info:
     without permission. /objects and /buckets require a role on the bucket: read, write, or owner. Everything else covers all buckets and
     requires the role on all of them, except the health checks and this document.
 
-    A user with a role on only some buckets may use inode numbers in them if the request gives a path hint for each file that it names by
-    number: the header `Bucketdb-Way: INODE/DIRECTORY/NAME`, with the name percent-encoded. Directories need no hint. Such a user gets 410
-    both for deleted files and for files in other buckets.
+    A user with a role on only some buckets may use the inode numbers in them, and gets 410 both for deleted files and for files in other
+    buckets. A file with names in two buckets, and any file while its bucket's labels are being verified, also needs a path hint: the
+    header `Bucketdb-Way: INODE/DIRECTORY/NAME`, with the name percent-encoded. A file without a name needs the header `Bucketdb-Ticket`,
+    with the `ticket` that an earlier response had for it.
 servers: [{url: /}]
 tags:
   - {name: objects, description: Objects by path}
@@ -1444,6 +1445,18 @@ components:
         required: {type: boolean, description: the node requires credentials}
         user: {type: string}
         role: {type: string, enum: [read, write, owner], description: the role on all buckets}
+        labels: {type: boolean, description: "the user lacks the write role on all buckets, and the cluster lets such users send batches and tickets"}
+    Ticket: {type: string, pattern: "^[0-9a-f]{16}$", description: lets a user with only some buckets use the file after it has lost its name}
+    LabelProgress:
+      type: object
+      description: what remains of verifying which buckets files are in
+      required: [all, moving, partitions, names, directories]
+      properties:
+        all: {type: boolean, description: every bucket is being verified after an upgrade}
+        moving: {type: integer, description: buckets between which directories have moved}
+        partitions: {type: integer, description: partitions that have yet to finish after an upgrade}
+        names: {type: integer, format: int64, description: names that those have verified}
+        directories: {type: integer, description: about how many directories wait to be relabeled}
     ID: {type: string, pattern: "^[0-9a-f]{0,16}$", description: inode number in hexadecimal digits}
     Nanoseconds: {type: string, pattern: "^-?[0-9]+$", description: since 1970}
     Hex: {type: string, pattern: "^([0-9a-f]{2})*$"}
@@ -1810,6 +1823,7 @@ components:
         gid: {type: integer}
         nlink: {type: integer}
         version_links: {type: integer, description: how many of nlink are noncurrent versions}
+        ticket: {$ref: "#/components/schemas/Ticket"}
         size: {type: integer, format: int64}
         blocks: {type: integer, format: int64, description: allocated bytes}
         room: {type: integer, format: int64, description: "approximate space left in its bucket, if low; only in responses to create and write"}
@@ -2076,7 +2090,10 @@ components:
       x-mount-only: true
       type: object
       required: [session]
-      properties: {session: {type: string}, inodes: {type: array, items: {$ref: "#/components/schemas/ID"}}}
+      properties:
+        session: {type: string}
+        inodes: {type: array, items: {$ref: "#/components/schemas/ID"}}
+        tickets: {type: object, additionalProperties: {$ref: "#/components/schemas/Ticket"}, description: by inode number}
     ReserveRequest:
       x-mount-only: true
       type: object
@@ -2114,6 +2131,7 @@ components:
       additionalProperties: false
       properties:
         node: {type: string, description: the responding node}
+        labels: {$ref: "#/components/schemas/LabelProgress"}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
         started: {type: string, format: date-time}

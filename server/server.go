@@ -18,6 +18,7 @@ import (
 	"github.com/gin-gonic/gin"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
@@ -127,6 +128,8 @@ type Server struct {
 	contract   []byte                 // the OpenAPI document
 	parameters map[string][]parameter // of queries, by operation
 
+	bucketNames cache.LRU[object.InodeID, string] // by root directory; a bucket is never renamed
+
 	checking chan struct{} // holds a token while a check runs
 
 	crowded     rate.Sometimes // says that there are too many connections
@@ -157,7 +160,8 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{node: node, opts: opts, log: opts.Logger.With("component", "server"), origins: http.NewCrossOriginProtection(),
-		header: []string{strings.TrimSuffix("bucketdb/"+opts.Version, "/")}, clusterID: []string{""}, checking: make(chan struct{}, 1), names: map[string]bool{}}
+		header: []string{strings.TrimSuffix("bucketdb/"+opts.Version, "/")}, clusterID: []string{""}, checking: make(chan struct{}, 1), names: map[string]bool{},
+		bucketNames: cache.NewLRU[object.InodeID, string](maxBucketNames)}
 	for _, name := range opts.AllowHosts {
 		if name = hostOf(name); name != "" {
 			s.names[name] = true

@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"math"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,6 +37,9 @@ func (s fileAPI) getWithContent(c *gin.Context, ino object.InodeID, q url.Values
 	}
 	defer r.Close()
 	n := r.Inode()
+	if err := s.authorizeOpened(c, n); err != nil {
+		return err
+	}
 	if size := n.ContentLength(); size == 0 || size > min(limit, maxSmallRead) || n.Version == uint64(cached) {
 		return s.writeJSON(c, http.StatusOK, s.shown(c, n))
 	}
@@ -79,13 +82,18 @@ func (s fileAPI) smallFiles(c *gin.Context) error {
 	if len(ids) > api.MaxSmallFiles {
 		return object.Errorf(object.KindInvalid, "the request names %d files; up to %d are allowed", len(ids), api.MaxSmallFiles)
 	}
-	files, contents := []api.SmallFile{}, bytes.Buffer{}
-	for _, id := range ids {
-		ino, err := object.ParseInodeID(id)
-		if err != nil {
+	inos := make([]object.InodeID, len(ids))
+	for i, id := range ids {
+		if inos[i], err = object.ParseInodeID(id); err != nil {
 			return err
 		}
-		if file, ok := s.appendSmall(c.Request.Context(), &contents, ino, min(most, int64(2*maxSmallRead-contents.Len()))); ok {
+	}
+	if inos, err = s.authorizedInodes(c, inos, auth.Read); err != nil {
+		return err
+	}
+	files, contents := []api.SmallFile{}, bytes.Buffer{}
+	for _, ino := range inos {
+		if file, ok := s.appendSmall(c, &contents, ino, min(most, int64(2*maxSmallRead-contents.Len()))); ok {
 			files = append(files, file)
 		}
 	}
@@ -97,14 +105,15 @@ func (s fileAPI) smallFiles(c *gin.Context) error {
 }
 
 // appendSmall appends the content of a regular file of up to most bytes.
-func (s fileAPI) appendSmall(ctx context.Context, to *bytes.Buffer, ino object.InodeID, most int64) (_ api.SmallFile, ok bool) {
+func (s fileAPI) appendSmall(c *gin.Context, to *bytes.Buffer, ino object.InodeID, most int64) (_ api.SmallFile, ok bool) {
+	ctx := c.Request.Context()
 	r, err := s.fileStore.OpenInode(ctx, ino)
 	if err != nil {
 		return api.SmallFile{}, false
 	}
 	defer r.Close()
 	n, before := r.Inode(), to.Len()
-	if n.Type != object.TypeRegular || n.Size > most || r.WriteRange(ctx, to, 0, n.Size) != nil {
+	if n.Type != object.TypeRegular || n.Size > most || s.authorizeOpened(c, n) != nil || r.WriteRange(ctx, to, 0, n.Size) != nil {
 		to.Truncate(before)
 		return api.SmallFile{}, false
 	}

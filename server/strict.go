@@ -139,7 +139,7 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 		return ""
 	}
 	switch name {
-	case api.HeaderSession, api.HeaderCSRF, api.HeaderWay, api.HeaderCluster, api.HeaderPath:
+	case api.HeaderSession, api.HeaderCSRF, api.HeaderWay, api.HeaderTicket, api.HeaderCluster, api.HeaderPath:
 		return ""
 	case api.HeaderHolder:
 		return unless(strings.HasPrefix(route, "/fs/"), "it applies only to requests by inode number")
@@ -171,5 +171,5 @@ func ignoredHeader(r *http.Request, route string, q url.Values, name string) str
 
 // singleValued reports whether handlers read only the first value of a header.
 func singleValued(name string) bool {
-	return name == "Content-Range" || name != api.HeaderWay && strings.HasPrefix(name, "Bucketdb-")
+	return name == "Content-Range" || name != api.HeaderWay && name != api.HeaderTicket && strings.HasPrefix(name, "Bucketdb-")
 }

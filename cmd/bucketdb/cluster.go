@@ -92,6 +92,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	for _, f := range s.FailingSchedules {
 		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", quoteName(f.Bucket), failureText(f))
 	}
+	if s.Labels != nil {
+		fmt.Fprintf(w, "labels\t%s\n", labelsText(*s.Labels))
+	}
 	fmt.Fprintf(w, "used\t%s\n", storedText(s.Nodes...))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
 	fmt.Fprintf(w, "version\t%s\n", s.Version)
@@ -312,4 +315,13 @@ func replicaText(r api.Replica, leader string) string {
 		text += "(" + r.State + ")"
 	}
 	return text
+}
+
+// labelsText describes the verification of which buckets files are in.
+func labelsText(p api.LabelProgress) string {
+	if p.All {
+		return fmt.Sprintf("verifying all buckets; partitions to go: %d, names done in them: %d, directories queued: %d",
+			p.Partitions, p.Names, p.Directories)
+	}
+	return fmt.Sprintf("relabeling what moved between %d buckets; directories queued: %d", p.Moving, p.Directories)
 }

@@ -83,6 +83,7 @@ var floors = map[string]int{
 	"replication/internal/check":          66,
 	"replication/internal/tree/paths":     66,
 	"replication/internal/encryption":     67,
+	"replication/internal/labels":         67,
 	"replication/internal/quota":          67,
 	"replication/internal/tree/listing":   67,
 	"replication/internal/tree/notices":   67,

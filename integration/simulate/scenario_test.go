@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -42,6 +43,7 @@ type scenario struct {
 	rng     *rand.Rand
 	cluster *simcluster.Cluster
 	admin   *api.Client
+	user    api.Credentials // of the clients
 	// clientHosts are the machines of the clients, one for each node.
 	clientHosts []*sim.Host
 }
@@ -78,28 +80,36 @@ func (s *scenario) simulate(t *testing.T) {
 
 func (s *scenario) startCluster() {
 	nodes, lease := pick(s.rng, 3, 3, 3, 4, 5), pick(s.rng, 2*time.Second, 5*time.Second, replication.DefaultLeasePeriod)
-	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Configure: func(c *replication.Config) {
+	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Server: server.Options{RequireAuth: true}, Configure: func(c *replication.Config) {
 		c.Partitions, c.LeasePeriod = partitions, lease
 	}})
-	s.admin = s.cluster.Client(sim.Net(s.t).Local, api.ClientOptions{})
+	s.user = s.cluster.RootCredentials()
+	s.admin = s.cluster.Client(sim.Net(s.t).Local, api.ClientOptions{Authorize: s.user.Authorize()})
+	tenant := s.rng.IntN(2) == 0
 	shards := api.NewBucket{Name: workload.ShardsBucket}
 	if nodes > 3 {
 		shards.Storage = &api.Storage{Type: "rs", Data: 2, Parity: 2}
 	}
-	quota := pick(s.rng, api.Quota{}, api.Quota{Bytes: 1 << 30})
+	quota, versioned := api.Quota{Bytes: 1 << 30}, tenant || s.rng.IntN(3) == 0
+	if !tenant {
+		quota = pick(s.rng, api.Quota{}, quota)
+	}
 	for _, bucket := range []api.NewBucket{{Name: workload.Bucket}, shards} {
 		_, err := s.admin.MakeBucket(s.t.Context(), bucket)
 		must(s.t, err)
 	}
 	_, err := s.admin.SetQuota(s.t.Context(), workload.Bucket, quota)
 	must(s.t, err)
-	versioned := s.rng.IntN(3) == 0
+	if tenant {
+		s.user = addTenant(s.t, s.admin, "tenant", workload.Bucket, workload.ShardsBucket)
+	}
 	if versioned {
 		_, err := s.admin.SetVersioning(s.t.Context(), workload.Bucket, true)
 		must(s.t, err)
 	}
 	s.cluster.AwaitPlan()
-	s.description = fmt.Sprintf("%d nodes, leases of %v, a quota of %d bytes, versioning %t", nodes, lease, quota.Bytes, versioned)
+	s.description = fmt.Sprintf("%d nodes, leases of %v, a quota of %d bytes, versioning %t, a tenant %t",
+		nodes, lease, quota.Bytes, versioned, tenant)
 }
 
 // startClients gives each node four clients. One writes and fails over, one writes and stays, and
@@ -109,6 +119,7 @@ func (s *scenario) startClients(working context.Context, clients *sync.WaitGroup
 	for i, node := range s.cluster.Nodes {
 		host := sim.Net(s.t).NewHost()
 		newClient := func(role int, o api.ClientOptions, nodes ...*simcluster.Node) *workload.Client {
+			o.Authorize = s.user.Authorize()
 			return s.run.NewClient(4*i+role, s.cluster.Client(host, o, nodes...), s.seed)
 		}
 		roaming, writer := newClient(0, api.ClientOptions{RetryFor: 20 * time.Second}), newClient(1, staying, node)

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -149,9 +150,9 @@ func (s *state) quietly(id object.InodeID, change func()) {
 // decideLinks adds all of the names, or none.
 func (s *state) decideLinks(links []PutDentry, tx *TxID) *Result {
 	for _, l := range links {
-		_, bad := s.openDir(l.Dir)
+		dir, bad := s.openDir(l.Dir)
 		if bad == nil {
-			bad = s.free(l.Dir, l.Name, false)
+			bad = cmp.Or(s.free(l.Dir, l.Name, false), s.checkCounted(l.Type, l.Counted, dir))
 		}
 		if bad != nil {
 			return bad

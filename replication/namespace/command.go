@@ -33,6 +33,8 @@ type Command struct {
 	Holder HolderID `cbor:"8,keyasint,omitzero"`
 	// Seen, if set, is a condition. Since ConditionProtocol.
 	Seen *Seen `cbor:"9,keyasint,omitempty"`
+	// Within, if set, is a condition. Since TenantProtocol.
+	Within *Within `cbor:"120,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -78,6 +80,7 @@ type Command struct {
 
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
+	Labels  *LabelOp   `cbor:"121,keyasint,omitempty"`
 
 	// Spend is a condition, and Ledger and CloseShare are operations. Since TenantProtocol.
 	Spend      *Spend      `cbor:"130,keyasint,omitempty"`
@@ -200,7 +203,7 @@ func (c *Command) Repeatable() bool {
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
 		c.RaiseSettings != nil ||
 		c.Ledger != nil || c.CloseShare != nil ||
-		c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
+		c.Labels != nil || c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
 }
 
 // Grows reports whether the command is a client's that makes the metadata
@@ -532,7 +535,10 @@ type Decide struct {
 	Watch      *Watch      `cbor:"14,keyasint,omitempty"` // likewise
 
 	// Links are noncurrent versions. Since TenantProtocol.
-	Links []PutDentry `cbor:"140,keyasint,omitempty"`
+	Links   []PutDentry  `cbor:"140,keyasint,omitempty"`
+	Relabel *RelabelName `cbor:"120,keyasint,omitempty"`
+	// In is the Hold.In of the transaction, which the name that Put or Unlink drops must have.
+	In object.InodeID `cbor:"121,keyasint,omitempty"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.
@@ -559,6 +565,9 @@ type PutDentry struct {
 	Home  *object.InodeID `cbor:"13,keyasint,omitempty"`
 	// From is the bucket of the inode or of its old name; 0 if that is not known.
 	From object.InodeID `cbor:"14,keyasint,omitempty"`
+	// Counted is the bucket in which a file's link is known to count, and In its Entry.In.
+	Counted object.InodeID `cbor:"120,keyasint,omitempty"`
+	In      object.InodeID `cbor:"121,keyasint,omitempty"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.
@@ -573,6 +582,7 @@ type DropDentry struct {
 // Lower takes a link off an inode; never refused.
 type Lower struct {
 	Inode object.InodeID `cbor:"1,keyasint"`
+	In    object.InodeID `cbor:"2,keyasint,omitempty"` // as in Entry
 }
 
 // DropRefs drops one reference for each mention of a chunk; never refused.
@@ -599,6 +609,8 @@ type Init struct{}
 // RaiseEpoch tells a partition of a newer rename epoch.
 type RaiseEpoch struct {
 	Epoch uint64 `cbor:"1,keyasint"`
+	// Mark has the buckets between which that rename moves a directory. Since TenantProtocol.
+	Mark []object.InodeID `cbor:"2,keyasint,omitempty"`
 }
 
 // BeginRename takes the control group's rename record; it fails with the
@@ -659,6 +671,11 @@ type Result struct {
 
 	// From, of a Moving half, is the bucket of the directory.
 	From object.InodeID `cbor:"70,keyasint,omitempty"`
+	// Counted and In, of a Moving half, are for the PutDentry.
+	Counted object.InodeID `cbor:"120,keyasint,omitempty"`
+	In      object.InodeID `cbor:"121,keyasint,omitempty"`
+	// Crosses, with Again, asks to count a file's link in the bucket From, or to take it from In.
+	Crosses bool `cbor:"122,keyasint,omitempty"`
 
 	Snapshot *SnapshotRec  `cbor:"71,keyasint,omitempty"` // of a CatalogOp
 	Freeze   *FreezeResult `cbor:"72,keyasint,omitempty"`

@@ -62,7 +62,14 @@ func (s *state) setCover(bucket object.InodeID, rec coverRec) {
 }
 
 func (r *inodeRec) belongsTo(bucket object.InodeID) bool {
-	return r.I.Home() == bucket || slices.Contains(r.Also, bucket)
+	return r.I.IsIn(bucket) || slices.Contains(r.Also, bucket)
+}
+
+// noteLabels remembers the labels that the stored record has.
+func (r *inodeRec) noteLabels() {
+	if r.home, r.others = r.I.Home(), nil; r.I.Buckets != nil {
+		r.others = r.I.Labels()[1:]
+	}
 }
 
 // preserving returns the buckets that have a cut which may contain an inode.
@@ -70,7 +77,7 @@ func (c *coverage) preserving(r *inodeRec) (buckets []object.InodeID) {
 	if len(c.of) == 0 || r == nil || r.I.DraftOf != 0 {
 		return nil
 	}
-	for _, candidates := range [...][]object.InodeID{{r.I.Home(), r.home}, r.Also, c.wide} {
+	for _, candidates := range [...][]object.InodeID{r.I.Labels(), {r.home}, r.others, r.Also, c.wide} {
 		for _, bucket := range candidates {
 			if c.of[bucket].Latest.ID != 0 && !slices.Contains(buckets, bucket) {
 				buckets = append(buckets, bucket)
@@ -83,13 +90,15 @@ func (c *coverage) preserving(r *inodeRec) (buckets []object.InodeID) {
 // trackBuckets keeps an inode that has left a bucket preserved for it, as long as that has cuts.
 func (s *state) trackBuckets(r *inodeRec) {
 	covered := func(bucket object.InodeID) bool { _, ok := s.covers.of[bucket]; return ok }
-	if left := r.home; !r.belongsTo(left) && covered(left) {
-		r.Also = append(r.Also, left)
+	for _, left := range append([]object.InodeID{r.home}, r.others...) {
+		if !r.belongsTo(left) && covered(left) {
+			r.Also = append(r.Also, left)
+		}
 	}
 	if r.home != r.I.Home() && r.I.IsDir() {
 		s.cross(r.home) // if it has a name there after all, its new entries will not say so
 	}
-	r.home = r.I.Home()
+	r.noteLabels()
 	r.Also = slices.DeleteFunc(r.Also, func(bucket object.InodeID) bool { return !covered(bucket) })
 }
 

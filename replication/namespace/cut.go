@@ -65,7 +65,7 @@ type FreezeResult struct {
 	Index uint64 `cbor:"1,keyasint"` // for the Thaw
 	// Renames have intents on frozen names, and must be resolved before the cut. There may be more.
 	Renames []TxRef `cbor:"2,keyasint,omitempty"`
-	// Crossed means that an inode of another bucket may have got a name here since the base.
+	// Crossed means that an inode may have a name in the bucket without belonging to it.
 	Crossed bool `cbor:"3,keyasint,omitempty"`
 	// Walking means that some directory tree is still being moved between buckets.
 	Walking bool `cbor:"4,keyasint,omitempty"`
@@ -137,10 +137,15 @@ func (s *state) freeze(ref SnapshotRef, wide bool, c *Freeze) *Result {
 		cover.Frozen = Frozen{Snapshot: ref, Index: s.index, Wide: wide, Timeout: c.Timeout}
 		s.setCover(ref.Bucket, cover)
 	}
-	var base cutRec
-	found := s.load(SnapshotRef{ref.Bucket, c.Base}.key(keyCut), &base)
-	return &Result{Freeze: &FreezeResult{Index: cover.Frozen.Index, Renames: s.frozenRenames(&cover.Frozen),
-		Crossed: !found || cover.Crossed > base.Index, Walking: s.walking()}}
+	found := &FreezeResult{Index: cover.Frozen.Index, Renames: s.frozenRenames(&cover.Frozen)}
+	if m := s.labels(); m.Started {
+		found.Crossed = m.Covers(ref.Bucket)
+	} else {
+		var base cutRec
+		found.Crossed = !s.load(SnapshotRef{ref.Bucket, c.Base}.key(keyCut), &base) || cover.Crossed > base.Index
+		found.Walking = s.walking()
+	}
+	return &Result{Freeze: found}
 }
 
 // maxFrozenRenames bounds the transactions that one Freeze reports.

@@ -17,7 +17,7 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 	if r.Counted {
 		r.was = r.charge()
 	}
-	r.home = r.I.Home()
+	r.noteLabels()
 	return r
 }
 
@@ -38,7 +38,7 @@ func (s *state) dropInode(r *inodeRec) {
 func (s *state) dropDir(d *inodeRec) {
 	s.dropInode(d)
 	s.forgetLocks(d.I.ID)
-	s.event(Event{Inode: d.I.ID})
+	s.event(Event{Inode: d.I.ID, Bucket: s.trustedLabel(d)})
 }
 
 // changed stamps an inode that this entry changes and stores it.
@@ -46,7 +46,7 @@ func (s *state) changed(r *inodeRec) {
 	r.I.Ctime, r.I.Change = s.now, s.index
 	s.storeInode(r)
 	if r.I.DraftOf == 0 {
-		s.event(Event{Inode: r.I.ID, Version: r.I.Version})
+		s.event(Event{Inode: r.I.ID, Version: r.I.Version, Bucket: s.trustedLabel(r)})
 	}
 }
 
@@ -125,7 +125,7 @@ func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRe
 	if old != nil {
 		event = s.unnamed(old.Inode)
 	}
-	event.Dir, event.Name, event.Inode = dir.I.ID, name, e.Inode
+	event.Dir, event.Name, event.Inode, event.Bucket = dir.I.ID, name, e.Inode, s.trustedLabel(dir)
 	s.event(event)
 }
 
@@ -133,7 +133,7 @@ func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRe
 func (s *state) dropDentry(dir *inodeRec, name string, e *dentryRec, event Event) {
 	s.preserveDentry(dir, storedName(name, e.Type), e)
 	s.drop(dentryKey(dir.I.ID, storedName(name, e.Type)))
-	event.Dir, event.Name = dir.I.ID, name
+	event.Dir, event.Name, event.Bucket = dir.I.ID, name, s.trustedLabel(dir)
 	s.event(event)
 }
 
@@ -206,21 +206,24 @@ func elsewhere(id object.InodeID) *Result {
 
 // unlinked takes a link off what a dentry that is gone named: at once where
 // the inode is local, as a debt to its partition otherwise.
-func (s *state) unlinked(id object.InodeID) {
-	if id.Partition() != s.part {
-		s.owe(id.Partition(), &Decide{Lower: &Lower{Inode: id}})
+func (s *state) unlinked(e *dentryRec) {
+	if e.Inode.Partition() != s.part {
+		s.owe(e.Inode.Partition(), &Decide{Lower: &Lower{Inode: e.Inode, In: e.In}})
 		return
 	}
-	s.lower(id)
+	s.lower(e.Inode, e.In)
 }
 
-// lower takes a link off a local inode; without links it is garbage.
-func (s *state) lower(id object.InodeID) {
+// lower takes a link off a local inode; without links it is garbage. in is as in Entry.
+func (s *state) lower(id, in object.InodeID) {
 	r := s.inode(id)
 	if r == nil || r.I.Nlink == 0 {
 		return
 	}
-	r.I.Nlink--
+	r.uncountLink(in)
+	if r.I.Nlink--; r.I.Nlink == 0 {
+		s.labelNameless(r)
+	}
 	s.changed(r)
 	if r.I.Nlink == 0 {
 		s.retire(r, garbageInode)
@@ -251,6 +254,7 @@ func (s *state) epoch() uint64 {
 }
 
 func (s *state) raiseEpoch(c *RaiseEpoch) *Result {
+	s.markBuckets(c.Mark, c.Epoch)
 	if c.Epoch > s.epoch() {
 		s.storeRaw([]byte{keyEpoch}, be64(nil, c.Epoch))
 	}
@@ -276,6 +280,9 @@ func (s *state) beginRename(c *BeginRename) *Result {
 		// is that of paths resolved before the first rename.
 		rec = DirRename{Epoch: max(rec.Epoch, 1) + 1, Nonce: c.Nonce, Dir: c.Dir, Name: c.Name, Active: true,
 			Inode: c.Inode, NewDir: c.NewDir, NewName: c.NewName, Back: c.Back}
+		if m := s.labels(); m.Started {
+			rec.Labeled, rec.Marked = true, m.Any()
+		}
 		if c.Settled != (object.TxID{}) {
 			rec.Epoch++
 		}

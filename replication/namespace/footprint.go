@@ -22,6 +22,8 @@ func (c *Command) Footprint() []object.InodeID {
 		inos.add(c.Publish.Inode)
 	case c.Batch != nil:
 		inos.addBatch(c.Batch)
+	case c.Labels != nil && c.Labels.Step != nil:
+		inos.addRelabel(c.Labels.Step)
 	case c.Unclaim != nil:
 		for _, ref := range c.Unclaim.Claims {
 			inos.add(ref.Dir)
@@ -87,6 +89,8 @@ func (f *footprint) addHalves(halves []Half) {
 			f.add(h.Swap.Dir)
 		case h.Hold != nil:
 			f.add(h.Hold.Inode)
+		case h.Recount != nil:
+			f.add(h.Recount.Inode)
 		}
 	}
 }

@@ -44,8 +44,10 @@ const (
 	keyNotice    = 'p' // bucket's root directory(8) index(8) ordinal(2) → Notice
 	keyUnsettled = 'v' // inode(8) → unsettledRec
 
-	keyLedger = 'Q' // bucket(8) → Ledger; bucket(8) grant(16) → Grant
-	keyShare  = 'A' // bucket(8) grant(16) → ShareState; ledgers' partition(2) → the last forgotten share
+	keyLedger  = 'Q' // bucket(8) → Ledger; bucket(8) grant(16) → Grant
+	keyShare   = 'A' // bucket(8) grant(16) → ShareState; ledgers' partition(2) → the last forgotten share
+	keyMarks   = 'M' // → Marks
+	keyRelabel = 'N' // directory(8) → Relabeling
 
 	keyCatalog  = 'B' // control group only: bucket(8) → Catalog
 	keySnapshot = 'T' // control group only: bucket(8) name → SnapshotRec

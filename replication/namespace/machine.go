@@ -26,6 +26,7 @@ type Event struct {
 	Inode    object.InodeID
 	Removed  object.InodeID // what the entry led to, if that has no name any more
 	Unlinked object.InodeID // what it led to, if that lives in another partition, and may have no name any more
+	Bucket   object.InodeID // of Dir, or else of Inode; 0 unless its label is trusted
 	Version  uint64
 	Time     time.Time
 }
@@ -197,6 +198,7 @@ type state struct {
 	protocol uint64 // of the command
 	unified  bool   // Command.Protocol is at least UnifiedProtocol
 	holder   HolderID
+	within   *Within
 	calledAt int64 // Step.At, during a step
 	births   uint8
 	txs      uint8
@@ -219,6 +221,7 @@ type state struct {
 	usage      map[object.InodeID]Usage // by which that of buckets changed
 	unlocks    []object.InodeID
 	covers     *coverage
+	marks      *Marks           // nil until labels has read them
 	catalogs   []object.InodeID // for OnCatalog
 }
 
@@ -230,7 +233,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
-	s.holder, s.protocol, s.preserved = cmd.Holder, cmd.Protocol, 0
+	s.holder, s.within, s.protocol, s.preserved = cmd.Holder, cmd.Within, cmd.Protocol, 0
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -246,7 +249,7 @@ func (s *state) apply(e group.Entry) *Result {
 	if r := s.refuseFrozen(cmd); r != nil {
 		return r
 	}
-	r := cmp.Or(s.named(cmd.Named), s.unchanged(cmd.Seen))
+	r := cmp.Or(s.refuseOutside(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return s.dispatch(cmd) })
 	}
@@ -357,6 +360,8 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.changeLedger(c.Ledger)
 	case c.CloseShare != nil:
 		return s.closeShare(c.CloseShare)
+	case c.Labels != nil:
+		return s.changeLabels(c.Labels)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"crypto/sha256"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -57,7 +58,7 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	s.putDentry(dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type}, old)
 	s.touchDir(dir, 0, c.Mount)
 	if old != nil && c.Inode == 0 { // else the transaction's hold takes the link off
-		s.unlinked(old.Inode)
+		s.unlinked(old)
 	}
 	return &Result{Inode: &node, Created: old == nil}
 }
@@ -85,9 +86,11 @@ func (s *state) tmpfile(c *Tmpfile) *Result {
 	node.Inherit(&dir.I, c.Umasked)
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
 	s.describeNew(&node)
-	s.storeInode(&inodeRec{I: node, Linkable: c.Linkable})
+	r := &inodeRec{I: node, Linkable: c.Linkable}
+	s.labelNameless(r)
+	s.storeInode(r)
 	s.trashed(garbageRec{Inode: node.ID, What: garbageInode})
-	return &Result{Inode: &node}
+	return &Result{Inode: &r.I}
 }
 
 // target judges what a Put's name leads to now: nil, or the entry that it replaces.
@@ -263,7 +266,7 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 	s.dropDentry(dir, c.Name, e, s.unnamed(e.Inode))
 	s.touchDir(dir, 0, c.Mount)
 	if ref == nil { // else the transaction's hold takes the link off
-		s.unlinked(e.Inode)
+		s.unlinked(e)
 	}
 	s.cascade(dir, c.Cascade)
 	return &Result{}
@@ -321,10 +324,13 @@ func (s *state) move(c *Move) *Result {
 			return bad
 		}
 	}
+	if bad := s.mayCarry(e, from, to); bad != nil {
+		return bad
+	}
 	s.dropDentry(from, c.Name, e, Event{})
-	s.putDentry(to, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, old)
+	s.putDentry(to, c.NewName, s.carry(e, to), old)
 	if old != nil {
-		s.unlinked(old.Inode)
+		s.unlinked(old)
 	}
 	s.touchDir(from, 0, c.Mount)
 	if to != from {
@@ -348,10 +354,13 @@ func (s *state) exchange(c *Move, from, to *inodeRec, e, old *dentryRec) *Result
 	if old == nil {
 		return failf(object.KindNotFound, "no such name to exchange with")
 	}
+	if bad := cmp.Or(s.mayCarry(e, from, to), s.mayCarry(old, to, from)); bad != nil {
+		return bad
+	}
 	s.preserveDentry(to, c.NewName, old)
 	s.preserveDentry(from, c.Name, e)
-	s.putDentry(to, c.NewName, dentryRec{Inode: e.Inode, Type: e.Type}, nil)
-	s.putDentry(from, c.Name, dentryRec{Inode: old.Inode, Type: old.Type}, nil)
+	s.putDentry(to, c.NewName, s.carry(e, to), nil)
+	s.putDentry(from, c.Name, s.carry(old, from), nil)
 	s.arrive(from.I.Home(), to)
 	s.arrive(to.I.Home(), from)
 	s.follow(e.Inode, to, &from.I.Scheme, from.I.Home())
@@ -375,16 +384,22 @@ func (s *state) linkHere(c *LinkHere) *Result {
 	if bad := s.free(c.Dir, c.Name, c.Mount); bad != nil {
 		return bad
 	}
-	r.addLink(c.Version)
+	bucket := r.I.Bucket
+	if s.labels().Started {
+		bucket = dir.I.Home()
+	}
+	r.addLink(c.Version, bucket)
 	r.Linkable = false
 	s.changed(r)
-	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: r.I.Type}, nil)
+	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: r.I.Type, In: r.inFor(bucket)}, nil)
 	s.arrive(r.I.Home(), dir)
 	s.touchDir(dir, 0, c.Mount)
 	return &Result{Inode: &r.I}
 }
 
-func (r *inodeRec) addLink(version bool) {
+// addLink adds a link that counts in a bucket; 0 is the inode's own.
+func (r *inodeRec) addLink(version bool, bucket object.InodeID) {
+	r.countLink(bucket)
 	if r.I.Nlink++; version {
 		r.I.VersionLinks++
 	}

@@ -25,6 +25,8 @@ type dentryRec struct {
 	Marked bool `cbor:"4,keyasint,omitempty"`
 	// Since is the entry that created it, if a cut was preserving the directory.
 	Since uint64 `cbor:"5,keyasint,omitempty"`
+	// In is as in Entry.
+	In object.InodeID `cbor:"120,keyasint,omitempty"`
 }
 
 type inodeRec struct {
@@ -54,9 +56,11 @@ type inodeRec struct {
 	// Since and InlineSince are the first changes of the record and of the inline content after a cut.
 	Since       uint64 `cbor:"13,keyasint,omitempty"`
 	InlineSince uint64 `cbor:"14,keyasint,omitempty"`
-	// Also lists the buckets besides its own whose cuts preserve it. home is its own as it was loaded.
-	Also []object.InodeID `cbor:"15,keyasint,omitempty"`
-	home object.InodeID
+	// Also lists the buckets besides its own whose cuts preserve it. home is its own as it was loaded,
+	// and others are its further labels then.
+	Also   []object.InodeID `cbor:"15,keyasint,omitempty"`
+	home   object.InodeID
+	others []object.InodeID
 	// MarkedIn, of a file, is the directory in which its name was last marked. Since ConditionProtocol.
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
 }
@@ -141,6 +145,8 @@ type Half struct {
 	Refs   *Refs   `cbor:"6,keyasint,omitempty"`
 	Swap   *Swap   `cbor:"7,keyasint,omitempty"`
 	Stay   *Named  `cbor:"8,keyasint,omitempty"` // the name stays as it is until the end, however it ends
+
+	Recount *Recount `cbor:"9,keyasint,omitempty"`
 }
 
 // Birth makes an inode without a name. Undone: the inode goes.
@@ -165,7 +171,8 @@ type Raise struct {
 	Inode   object.InodeID `cbor:"1,keyasint"`
 	Version bool           `cbor:"2,keyasint,omitempty"` // as in LinkHere
 	// Quiet leaves the file's ctime and Change. Since TenantProtocol.
-	Quiet bool `cbor:"140,keyasint,omitempty"`
+	Quiet  bool           `cbor:"140,keyasint,omitempty"`
+	Bucket object.InodeID `cbor:"3,keyasint,omitempty"` // in which it counts; 0: the inode's own
 }
 
 // Moving marks a dentry that is being moved away. Committed: it goes.
@@ -177,6 +184,7 @@ type Moving struct {
 	Cascade  *Cascade        `cbor:"5,keyasint,omitempty"`
 	Explicit bool            `cbor:"6,keyasint,omitempty"` // the directory stays when it becomes empty
 	Back     bool            `cbor:"7,keyasint,omitempty"` // as in Move
+	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // if set, the Entry.In that it must have
 }
 
 // Swap marks a name that is to lead elsewhere, one side of an exchange. Where a
@@ -190,6 +198,9 @@ type Swap struct {
 	To       object.InodeID  `cbor:"5,keyasint"` // what it will name
 	ToType   object.FileType `cbor:"6,keyasint"`
 	Explicit bool            `cbor:"7,keyasint,omitempty"` // as in Moving
+	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // likewise
+	// Counted is the bucket in which the link of To counts, if that is a file.
+	Counted object.InodeID `cbor:"9,keyasint,omitempty"`
 }
 
 // Hold judges conditions on an inode and freezes its version. Committed: it
@@ -204,6 +215,8 @@ type Hold struct {
 	Bypass bool `cbor:"5,keyasint,omitempty"`
 	// Version means that the link to remove is a noncurrent version. Since ConditionProtocol.
 	Version bool `cbor:"6,keyasint,omitempty"`
+	// In is the Entry.In of that link.
+	In object.InodeID `cbor:"7,keyasint,omitempty"`
 }
 
 // Refs takes one reference on each chunk. Undone: they are dropped.
@@ -289,4 +302,7 @@ type DirRename struct {
 	NewName string         `cbor:"8,keyasint"`
 	// Back is what moves the other way, in an exchange.
 	Back object.InodeID `cbor:"9,keyasint,omitempty"`
+	// Labeled and Marked are the control group's Marks.Started and Marks.Any when it began.
+	Labeled bool `cbor:"10,keyasint,omitempty"`
+	Marked  bool `cbor:"11,keyasint,omitempty"`
 }

@@ -122,10 +122,14 @@ func (s *state) moveTo(r, dir *inodeRec) {
 	if r.I.Scheme != dir.I.Scheme {
 		s.rescheme(r, dir.I.Scheme)
 	}
-	if s.counting {
+	if s.counting && s.followsWalks(r) {
 		r.I.Bucket = dir.I.Home()
 	}
 }
+
+// followsWalks reports whether an inode's bucket changes with its scheme, as it does until the
+// partition keeps labels.
+func (s *state) followsWalks(r *inodeRec) bool { return !s.labels().Started && r.I.Buckets == nil }
 
 // movedTo is moveTo of an inode by its number, where it is local; it stores it.
 func (s *state) movedTo(id object.InodeID, dir *inodeRec) {
@@ -155,7 +159,7 @@ func (s *state) setScheme(c *SetScheme) *Result {
 		if r == nil || i < len(c.Were) && r.I.Bucket != c.Were[i] {
 			continue
 		}
-		scheme, bucket := r.I.Scheme != c.Scheme, r.I.CountsElsewhere(c.Bucket)
+		scheme, bucket := r.I.Scheme != c.Scheme, r.I.CountsElsewhere(c.Bucket) && s.followsWalks(r)
 		if scheme {
 			s.rescheme(r, c.Scheme)
 		}
@@ -190,7 +194,7 @@ func (s *state) rewrite(c *Rewrite) *Result {
 		scheme = d.I.Scheme
 	}
 	d.I.Scheme = scheme
-	if d.I.CountsElsewhere(c.Bucket) {
+	if d.I.CountsElsewhere(c.Bucket) && s.followsWalks(d) {
 		d.I.Bucket = c.Bucket
 	}
 	s.storeInode(d)

@@ -16,7 +16,12 @@ func (s *state) markSwap(h *Swap, ref *TxRef) *Result {
 			return failf(object.KindExists, "a file and a directory have the name %q: remove one of them first", h.Name)
 		}
 	}
-	if bad := s.markMoving(&Moving{Dir: h.Dir, Name: h.Name, Type: h.Type, Inode: h.Inode}, ref); bad.Failed {
+	if dir := s.inode(h.Dir); dir != nil {
+		if bad := s.checkCounted(h.ToType, h.Counted, dir); bad != nil {
+			return bad
+		}
+	}
+	if bad := s.markMoving(&Moving{Dir: h.Dir, Name: h.Name, Type: h.Type, Inode: h.Inode, In: h.In}, ref); bad.Failed {
 		return bad
 	}
 	dir := s.inode(h.Dir)
@@ -49,7 +54,7 @@ func (s *state) finishSwap(h *Swap, c *Finish) {
 		if from != to {
 			s.drop(dentryKey(h.Dir, from))
 		}
-		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType}, nil)
+		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType, In: h.Counted}, nil)
 		s.touchDir(d, subdirs(h.ToType)-subdirs(h.Type), h.Explicit)
 		if s.counting && h.ToType != object.TypeDirectory {
 			s.follow(h.To, d, nil, 0)

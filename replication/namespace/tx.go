@@ -83,6 +83,8 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 		return s.markSwap(h.Swap, ref)
 	case h.Stay != nil:
 		return s.stay(h.Stay, ref)
+	case h.Recount != nil:
+		return s.recount(h.Recount)
 	}
 	return failf(object.KindVersion, "unknown participant operation in a transaction: upgrade this node")
 }
@@ -130,7 +132,7 @@ func (s *state) raise(h *Raise) *Result {
 	if bad := r.takesName(); bad != nil {
 		return bad
 	}
-	r.addLink(h.Version)
+	r.addLink(h.Version, h.Bucket)
 	s.changed(r)
 	return &Result{Inode: &r.I}
 }
@@ -148,6 +150,8 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 		return meet(e.Tx)
 	case e.Inode != h.Inode:
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name now refers to another file", Again: true}
+	case h.In != nil && *h.In != e.In:
+		return recounted()
 	}
 	if f := s.inode(e.Inode); f != nil && !h.Back && f.I.Retain.Holds(s.now, false) {
 		return lockedIn()
@@ -156,7 +160,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	s.store(dentryKey(h.Dir, storedName(h.Name, h.Type)), e)
 	dir.I.Change = s.index // the name may be elsewhere from now on: a listing that has read it must see that
 	s.storeInode(dir)
-	r := &Result{From: dir.I.Home()}
+	r := &Result{From: dir.I.Home(), Counted: s.trustedLabel(dir), In: e.In}
 	if f := s.inode(e.Inode); f != nil && f.I.Scheme == dir.I.Scheme {
 		r.Scheme, r.Bucket = &f.I.Scheme, f.I.Bucket
 	}
@@ -234,11 +238,16 @@ func (s *state) decide(c *Decide) *Result {
 }
 
 func (s *state) act(c *Decide) *Result {
+	if bad := s.checkHeld(c); bad != nil {
+		return bad
+	}
 	switch {
 	case c.PutDentry != nil && isHidden(c.PutDentry.Name) && !s.holder.IsZero():
 		var r *Result
 		s.quietly(c.PutDentry.Dir, func() { r = s.decidePutDentry(c.PutDentry, &c.Tx) })
 		return r
+	case c.Relabel != nil:
+		return s.relabelName(c.Relabel)
 	case c.PutDentry != nil:
 		return s.decidePutDentry(c.PutDentry, &c.Tx)
 	case len(c.Links) > 0:
@@ -246,7 +255,7 @@ func (s *state) act(c *Decide) *Result {
 	case c.DropDentry != nil:
 		return s.decideDropDentry(c.DropDentry, &c.Tx)
 	case c.Lower != nil:
-		s.lower(c.Lower.Inode)
+		s.lower(c.Lower.Inode, c.Lower.In)
 		return &Result{}
 	case c.DropRefs != nil:
 		return s.dropRefs(c.DropRefs)
@@ -375,11 +384,14 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 			return bad
 		}
 	}
+	if bad := s.checkCounted(c.Type, c.Counted, dir); bad != nil {
+		return bad
+	}
 	subdirs := 0
 	if isDir && old == nil {
 		subdirs = 1
 	}
-	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type}, old)
+	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type, In: c.In}, old)
 	if c.Home == nil {
 		s.arrive(c.From, dir)
 	}
@@ -388,7 +400,7 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 		s.follow(c.Inode, dir, c.Was, c.WasIn)
 	}
 	if old != nil && !isDir { // an empty directory that is replaced is a participant of its own
-		s.unlinked(old.Inode)
+		s.unlinked(old)
 	}
 	return &Result{Made: c.Inode}
 }
@@ -430,7 +442,7 @@ func (s *state) finish(c *Finish) *Result {
 func (s *state) finishHalf(h *Half, c *Finish) {
 	switch {
 	case h.Birth != nil && !c.Committed && h.Birth.Origin != nil:
-		s.lower(h.Birth.Node.ID) // its content has to be reclaimed
+		s.lower(h.Birth.Node.ID, 0) // its content has to be reclaimed
 	case h.Birth != nil && !c.Committed:
 		if r := s.inode(h.Birth.Node.ID); r != nil {
 			s.dropInode(r)
@@ -449,6 +461,8 @@ func (s *state) finishHalf(h *Half, c *Finish) {
 		s.finishHold(h.Hold, c)
 	case h.Stay != nil:
 		s.finishStay(h.Stay, c)
+	case h.Recount != nil:
+		s.finishRecount(h.Recount, c)
 	case h.Refs != nil && !c.Committed:
 		for _, ch := range h.Refs.Chunks {
 			s.unrefLocal(ch.ID)
@@ -465,7 +479,7 @@ func (s *state) finishRaise(h *Raise, c *Finish) {
 			r.uncountVersion()
 			s.storeInode(r)
 		}
-		s.lower(h.Inode)
+		s.lower(h.Inode, h.Bucket)
 		return
 	}
 	if r := s.inode(h.Inode); r != nil && r.Linkable {
@@ -526,6 +540,6 @@ func (s *state) finishHold(h *Hold, c *Finish) {
 	}
 	s.storeInode(r)
 	if c.Committed {
-		s.lower(h.Inode)
+		s.lower(h.Inode, h.In)
 	}
 }

@@ -8,10 +8,8 @@ import (
 // of which it has inodes, and every entry that changes one of them keeps it right. The sum over
 // the partitions is what a quota bounds.
 //
-// An inode says which bucket it counts in. It inherits that of its directory, a file that is
-// renamed takes that of its new one in the same entry, and the walk that follows a directory to
-// another bucket (scheme.go) brings it to all that is under it. Inodes of earlier releases say
-// nothing, and count from the first entry on that says so of them.
+// An inode counts in the first bucket of its label (label.go). Inodes of earlier releases have none,
+// and count once they are verified.
 
 // Usage is what a bucket holds.
 type Usage struct {

@@ -110,6 +110,12 @@ type Entry struct {
 	Tx *TxRef // it is being moved away
 	// Marked means that the holder of the directory's claim may have queued its removal.
 	Marked bool
+	// In is the bucket in which a file's link counts; 0 stands for the file's own Bucket.
+	In object.InodeID
+}
+
+func (r *dentryRec) entry(name string) *Entry {
+	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx, Marked: r.Marked, In: r.In}
 }
 
 // Lookup finds a name as a file and as a directory; either may be nil. A
@@ -176,7 +182,7 @@ func (v *View) entry(dir object.InodeID, name, stored string) (*Entry, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx, Marked: r.Marked}, nil
+	return r.entry(name), nil
 }
 
 func (v *View) has(key []byte) (bool, error) {

@@ -36,9 +36,11 @@ const (
 	// HeaderAttr is a SetAttr as JSON: attributes that travel with a write.
 	HeaderAttr = "Bucketdb-Attr"
 
-	// HeaderWay is a name that leads to a file which the request names by its inode number: INODE/DIRECTORY/NAME, the name percent-encoded. Who has
-	// no role in all buckets needs it for everything but directories.
+	// HeaderWay is a name that leads to a file which the request names by its inode number: INODE/DIRECTORY/NAME, the name percent-encoded. A user
+	// without a role on all buckets needs it for a file with names in two, and while a bucket's labels are being verified.
 	HeaderWay = "Bucketdb-Way"
+	// HeaderTicket is the Ticket of a file that the request names. Such a user needs it once the file has lost its name.
+	HeaderTicket = "Bucketdb-Ticket"
 
 	// HeaderMode (octal), HeaderUID, HeaderGID (decimal) and HeaderMtime
 	// (nanoseconds since 1970) describe the file that a PUT makes, and stand in

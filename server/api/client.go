@@ -320,6 +320,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	setHolder(ctx, req.Header)
 	setGrant(ctx, req.Header)
 	k.tellWays(ctx, req.Header.Add)
+	k.addTickets(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)
 	if c.opts.Authorize != nil {
 		if err := c.opts.Authorize(req); err != nil {

@@ -21,6 +21,8 @@ type Cluster struct {
 
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
+	// Labels is set while the cluster verifies which buckets its files are in.
+	Labels *LabelProgress `json:"labels,omitempty"`
 
 	Cluster  string        `json:"cluster"` // its id
 	Epoch    uint64        `json:"epoch"`   // of the cluster's map
@@ -297,3 +299,16 @@ func (c *Client) Configure(ctx context.Context, change SettingsChange) (s Settin
 }
 
 func nodePath(node string) string { return "/cluster/nodes/" + EscapeKey(node) }
+
+// LabelProgress says what remains of verifying which buckets files are in.
+type LabelProgress struct {
+	// All means that every bucket is being verified after an upgrade. Moving counts the buckets
+	// between which directories have moved.
+	All    bool `json:"all"`
+	Moving int  `json:"moving"`
+	// Partitions have yet to finish after an upgrade, and have verified so many Names.
+	Partitions int    `json:"partitions"`
+	Names      uint64 `json:"names"`
+	// Directories is about how many wait to be relabeled.
+	Directories int `json:"directories"`
+}

@@ -130,11 +130,13 @@ func (c *Client) Release(ctx context.Context, inos []object.InodeID) error {
 }
 
 func (c *Client) holdOrRelease(ctx context.Context, op string, inos []object.InodeID) error {
-	ids := make([]ID, len(inos))
+	in := HoldRequest{Session: c.session.Load().id, Inodes: make([]ID, len(inos)), Tickets: map[ID]Ticket{}}
 	for i, ino := range inos {
-		ids[i] = ID(ino)
+		if in.Inodes[i] = ID(ino); op == "hold" && ticketOf(ctx, ino) != 0 {
+			in.Tickets[ID(ino)] = ticketOf(ctx, ino)
+		}
 	}
-	k, err := (&call{op: op, method: "POST", path: "/fs/" + op, mutation: true}).withJSON(HoldRequest{Session: c.session.Load().id, Inodes: ids})
+	k, err := (&call{op: op, method: "POST", path: "/fs/" + op, mutation: true}).withJSON(in)
 	if err != nil {
 		return err
 	}

@@ -119,6 +119,7 @@ type Record struct {
 	Xattrs      []Xattr           `json:"xattrs,omitempty"`
 
 	VersionLinks uint32 `json:"version_links,omitempty"` // how many of Nlink are noncurrent versions
+	Ticket       Ticket `json:"ticket,omitzero"`
 }
 
 // MarshalJSON writes the record.
@@ -135,6 +136,7 @@ func (i Inode) Record() *Record {
 		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Modified: n.Modified, Version: n.Version, Change: n.Change,
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
 		ContentType: n.ContentType, GivenETag: n.ETagValue != "", SHA256: n.SHA256, Meta: n.Meta, VersionLinks: n.VersionLinks,
+		Ticket: Ticket(n.Ticket),
 	}
 	if n.Type == object.TypeRegular {
 		w.ETag = n.ETag()
@@ -163,7 +165,7 @@ func (w *Record) Inode() *object.Inode {
 		ID: object.InodeID(w.ID), Type: object.FileType(w.Type), Mode: w.Mode, UID: w.UID, GID: w.GID, Nlink: w.Nlink, Size: w.Size,
 		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Modified: w.Modified, Version: w.Version, Change: w.Change,
 		Inline: w.Inline, Target: string(w.Target), Rdev: w.Rdev, Parent: object.InodeID(w.Parent), Implicit: w.Implicit,
-		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta, VersionLinks: w.VersionLinks,
+		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta, VersionLinks: w.VersionLinks, Ticket: uint64(w.Ticket),
 	}
 	if w.GivenETag {
 		n.ETagValue = w.ETag

@@ -325,6 +325,8 @@ type RenameRequest struct {
 type HoldRequest struct {
 	Session string `json:"session"`
 	Inodes  []ID   `json:"inodes"`
+	// Tickets has the tickets of those inodes that have one.
+	Tickets map[ID]Ticket `json:"tickets,omitempty"`
 }
 
 // MaxAccesses is how many reads one request tells of at most.

@@ -38,6 +38,9 @@ type Login struct {
 	Required bool   `json:"required"`       // the node asks for credentials
 	User     string `json:"user,omitempty"` // "": nobody is logged in, or nobody has to
 	Role     string `json:"role,omitempty"` // in all buckets: read, write, owner
+	// Labels says that the cluster knows each inode's bucket, so that this user, who lacks the write
+	// role on all buckets, can use batches, tickets and all events in some.
+	Labels bool `json:"labels,omitempty"`
 }
 
 // NewLogin is the body of POST /login.

@@ -11,8 +11,8 @@ import (
 // waysKey is where a context has what WithWays gave it.
 type waysKey struct{}
 
-// WithWays has calls by inode number tell names that lead there (HeaderWay), as who has no role in all buckets needs to for
-// everything but directories. ways returns nil where none is known.
+// WithWays has calls by inode number tell names that lead there (HeaderWay), as a user without a role on all buckets
+// may need to. ways returns nil where none is known.
 func WithWays(ctx context.Context, ways func(object.InodeID) []object.Spot) context.Context {
 	return context.WithValue(ctx, waysKey{}, ways)
 }

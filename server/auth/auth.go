@@ -129,31 +129,6 @@ func (a *Authority) Somewhere(ctx context.Context, who Identity) (bool, error) {
 	return false, nil
 }
 
-// AllowNumber is Allow for what is named by its inode number and stands in a bucket, given with its root directory. seen: whoever is refused may know that it is there.
-// There no policy can be asked, so where one denies anything, nobody may.
-func (a *Authority) AllowNumber(ctx context.Context, who Identity, what Action, bucket string, root object.InodeID) (seen bool, err error) {
-	for _, now := range []bool{false, true} { // what is remembered may lack what was granted a moment ago
-		s, err := a.standing(ctx, who, bucket, now)
-		if err != nil {
-			return false, err
-		}
-		if s.bucket == nil || s.bucket.Root != root { // it was deleted, or made anew
-			seen = false
-			continue
-		}
-		seen = s.role >= control.Role(Read)
-		switch {
-		case s.role < control.Role(what):
-		case s.bucket.rules.Denies():
-			return seen, object.Errorf(object.KindPermission, "the policy of bucket %s has Deny statements, which a mount "+
-				"cannot evaluate: use REST or S3, or a user with the %s role on all buckets", bucket, control.Role(what))
-		default:
-			return seen, nil
-		}
-	}
-	return seen, refused(who, what, bucket)
-}
-
 // AllowIn is Allow in a bucket that was just read.
 func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b replication.Bucket) (bool, error) {
 	if who.Root {

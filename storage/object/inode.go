@@ -4,6 +4,7 @@ import (
 	"maps"
 	"mime"
 	"path"
+	"slices"
 )
 
 // FileType is the type of an inode.
@@ -100,8 +101,8 @@ type Inode struct {
 	// in it inherits. That of a bucket's root is the bucket's setting.
 	Scheme Scheme `cbor:"26,keyasint,omitempty"`
 
-	// Bucket is the root directory of the bucket whose usage it counts in: the one it was made in or moved to last.
-	// A bucket's root itself counts in none.
+	// Bucket is the root directory of the bucket that has its names, and whose usage it counts in.
+	// A bucket's root itself counts in none. It lags while a directory moves between buckets.
 	Bucket InodeID    `cbor:"27,keyasint,omitempty"`
 	Retain *Retention `cbor:"28,keyasint,omitempty"`
 	// Null: it was put while its bucket's versioning was suspended, and has no version of its own.
@@ -123,6 +124,10 @@ type Inode struct {
 	Moved int64 `cbor:"37,keyasint,omitempty"`
 	// VersionLinks is how many of its Nlink links are noncurrent versions that were saved since protocol 13.
 	VersionLinks uint32 `cbor:"38,keyasint,omitempty"`
+	// Buckets counts a file's links by bucket if they are in more than one. Bucket is the first.
+	Buckets []BucketLinks `cbor:"39,keyasint,omitempty"`
+	// Ticket lets a user with only some buckets reach the file after it has lost its last name. It is never stored.
+	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
@@ -133,6 +138,26 @@ type Inode struct {
 
 // Names returns the link count that users see, which leaves out noncurrent versions.
 func (i *Inode) Names() uint32 { return i.Nlink - min(i.VersionLinks, i.Nlink) }
+
+// BucketLinks is how many links a file has in one bucket.
+type BucketLinks struct {
+	Bucket InodeID `cbor:"1,keyasint"`
+	Links  uint32  `cbor:"2,keyasint"`
+}
+
+// Labels returns the roots of the buckets in which its record says that it has names.
+func (i *Inode) Labels() []InodeID {
+	labels := []InodeID{i.Home()}
+	for _, b := range i.Buckets[min(1, len(i.Buckets)):] {
+		labels = append(labels, b.Bucket)
+	}
+	return labels
+}
+
+// IsIn reports whether a bucket is among its Labels.
+func (i *Inode) IsIn(bucket InodeID) bool {
+	return i.Home() == bucket || slices.ContainsFunc(i.Buckets, func(b BucketLinks) bool { return b.Bucket == bucket })
+}
 
 // Spot is a name in a directory.
 type Spot struct {

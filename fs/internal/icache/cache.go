@@ -227,8 +227,8 @@ func (c *Cache) InvalidateParents() {
 const ShortTTL = time.Second
 
 // LongTTL reports whether the kernel caches for longer than ShortTTL, so that lost events require a
-// recall. A restricted user's mount does not rely on events, and uses its TTL as given.
-func (c *Cache) LongTTL() bool { return c.MaxTTL > ShortTTL && !c.PathHints }
+// recall. A mount that gets only the events of names does not rely on them, and uses its TTL as given.
+func (c *Cache) LongTTL() bool { return c.MaxTTL > ShortTTL && !c.NamesOnly }
 
 // TTL returns how long a response requested now may be cached.
 func (c *Cache) TTL() time.Duration {

@@ -18,10 +18,10 @@ func (t *Table) SetName(ino object.InodeID, at Dentry, versioned bool) (before *
 	if n.name == nil || *n.name != at {
 		t.unname(ino, n.altName)
 		n.name, n.altName = &at, n.name
+		if n.altName != nil && t.names[*n.altName] == ino {
+			before = n.altName
+		}
 		if !t.PathHints {
-			if n.altName != nil && t.names[*n.altName] == ino {
-				before = n.altName
-			}
 			t.unname(ino, n.altName)
 			n.altName = nil
 		}
@@ -88,12 +88,14 @@ func (t *Table) Hints(ino object.InodeID) []object.Spot {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.m[ino]
-	if n == nil || n.name == nil {
+	if n == nil {
 		return nil
 	}
-	hints := []object.Spot{{Dir: n.name.Dir, Name: n.name.Name}}
-	if n.altName != nil {
-		hints = append(hints, object.Spot{Dir: n.altName.Dir, Name: n.altName.Name})
+	var hints []object.Spot
+	for _, at := range [...]*Dentry{n.name, n.altName} {
+		if at != nil && at.Name != "" { // O_TMPFILE gives none
+			hints = append(hints, object.Spot{Dir: at.Dir, Name: at.Name})
+		}
 	}
 	return hints
 }

@@ -67,6 +67,8 @@ type state struct {
 	// PathHints says that requests by inode ID must carry the file's names. Set it before the first
 	// request.
 	PathHints bool
+	// NamesOnly, which needs PathHints, says that a file is usable only while it has a name.
+	NamesOnly bool
 
 	// A response can be older than a change reported while it was in flight, even the first
 	// response for an inode. These fields detect that.

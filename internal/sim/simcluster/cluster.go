@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 )
 
 // Patience is how long, in simulated time, a cluster may take to reach a state that a test awaits.
@@ -63,6 +64,14 @@ func (c *Cluster) must(err error) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// RootCredentials returns credentials for a cluster whose Options.Server requires them.
+func (c *Cluster) RootCredentials() api.Credentials {
+	c.t.Helper()
+	root, err := auth.EnsureRoot(c.t.Context(), c.Nodes[0].Store(), nil, c.t.TempDir())
+	c.must(err)
+	return api.Credentials{AccessKey: root.ID, SecretKey: root.Secret}
 }
 
 // Client returns a client on a host, which knows the given nodes, or else all.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -102,4 +103,10 @@ func (m *Member) Webhook(root object.InodeID) *types.Webhook {
 // writes by inode ID must first report the file's name with Snapshot.
 func (m *Member) HasWebhookFor(i *object.Inode) bool {
 	return m.HasWebhooks() && i.Type == object.TypeRegular && m.Webhook(i.Home()) != nil
+}
+
+// WalksToBucket reports whether a tree walk must move an inode to a bucket, as it does until the
+// cluster keeps labels.
+func (m *Member) WalksToBucket(i *object.Inode, bucket object.InodeID) bool {
+	return i.CountsElsewhere(bucket) && !m.HasFloor(namespace.TenantProtocol)
 }

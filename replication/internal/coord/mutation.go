@@ -30,6 +30,8 @@ type Mutation struct {
 	Spend *Spend
 	// ClaimFor, if set, claims the directory that the change creates for that holder.
 	ClaimFor namespace.HolderID
+	// Within, if set, returns the buckets in which the change has been authorized so far, or nil for all.
+	Within func() *namespace.Within
 
 	in      object.InodeID // see In; 0 if any partition may commit it
 	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
@@ -74,12 +76,20 @@ func (m Mutation) LogToken() *namespace.Token {
 	return out
 }
 
+// Authorized returns the Command.Within of m's entries.
+func (m Mutation) Authorized() *namespace.Within {
+	if m.Within == nil {
+		return nil
+	}
+	return m.Within()
+}
+
 // isRetry reports whether the client may have sent the token before.
 func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZero() }
 
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
-	cmd.Token = m.LogToken()
+	cmd.Token, cmd.Within = m.LogToken(), m.Authorized()
 	if m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}

@@ -38,6 +38,25 @@ type Operation struct {
 // if ctx ends; after a crash, any node can resolve it. After ErrAgain the caller must resolve its
 // path again.
 func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transaction) (*namespace.Result, error) {
+	r, err := co.transact(ctx, mut, tx)
+	if hold := tx.hold(); hold != nil && r != nil && r.Crosses {
+		hold.In = r.In // only the decider knew in which bucket the link counts
+		return co.transact(ctx, mut, tx)
+	}
+	return r, err
+}
+
+// hold returns the operation that takes a link from an inode whose name the decider drops, or nil.
+func (tx *Transaction) hold() *namespace.Hold {
+	for _, op := range tx.Operations {
+		if op.Do.Hold != nil {
+			return op.Do.Hold
+		}
+	}
+	return nil
+}
+
+func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transaction) (*namespace.Result, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -48,7 +67,8 @@ func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transactio
 	ref := namespace.TxRef{Decider: tx.Decider}
 	var oldestLive uint64
 	for i, part := range parts {
-		cmd := &namespace.Command{Epoch: tx.Epoch, Prepare: &namespace.Prepare{Tx: ref.ID, Decider: tx.Decider, Halves: ops[i]}}
+		cmd := &namespace.Command{Epoch: tx.Epoch, Within: mut.Authorized(),
+			Prepare: &namespace.Prepare{Tx: ref.ID, Decider: tx.Decider, Halves: ops[i]}}
 		var ownTx *namespace.TxID
 		if i == 0 {
 			cmd.Prepare.Others = others
@@ -130,6 +150,9 @@ func (co *Coordinator) decide(
 	}
 	d := tx.Decide(prepared)
 	d.Tx, d.Mark = ref.ID, oldestLive
+	if hold := tx.hold(); hold != nil {
+		d.In = hold.In
+	}
 	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.Epoch, Decide: d}), &ref.ID, mut)
 }
 

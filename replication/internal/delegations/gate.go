@@ -74,23 +74,29 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		}
 		c.partial = !found
 	}
-	if cmd.Cut != nil && cmd.Cut.Recall {
-		c.footprint = claimedFor(r, cmd.Cut, svc.table.delegatedDirs(r.Group.ID()))
+	switch {
+	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
+		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
+	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
+		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
+			n, err := v.Inode(dir)
+			return err == nil && slices.ContainsFunc(cmd.RaiseEpoch.Mark, n.IsIn), err
+		})
 	}
 	return c
 }
 
-// claimedFor returns the directories in which a mount may have queued calls that a snapshot has to
-// include. One that cannot be read counts.
-func claimedFor(r access.Replica, op *namespace.CutOp, dirs []object.InodeID) []object.InodeID {
+// delegatedWhere returns the delegated directories that selects accepts. One that cannot be read counts.
+func (svc *Service) delegatedWhere(r access.Replica, selects func(*namespace.View, object.InodeID) (bool, error)) []object.InodeID {
+	dirs := svc.table.delegatedDirs(r.Group.ID())
 	v, err := r.Machine.Local()
 	if err != nil {
 		return dirs
 	}
 	defer v.Close()
 	return slices.DeleteFunc(dirs, func(dir object.InodeID) bool {
-		claimed, err := v.ClaimedFor(op, dir)
-		return !claimed && err == nil
+		selected, err := selects(v, dir)
+		return !selected && (err == nil || object.IsKind(err, object.KindStale))
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -78,7 +79,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	if err := svc.Paths.RecallClaim(ctx, req.Dir); err != nil {
 		return nil, err
 	}
-	id, settings := req.Dir.Partition(), svc.settings()
+	id, state := req.Dir.Partition(), svc.Cluster.State()
 	var w *window
 	if id != object.Control && svc.Cluster.HasFloor(namespace.DelegationProtocol) {
 		w = svc.table.openWindow(ctx, req.Dir)
@@ -91,7 +92,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 		return nil, err
 	}
 	if w != nil && plain && svc.restart.record() {
-		page.Grant = svc.table.grant(req, w, page.Entries, settings, arrived)
+		page.Grant = svc.table.grant(req, w, page, state, arrived)
 	}
 	if page.Grant != nil {
 		page.Grant.Node, page.Grant.Conditional = svc.Cluster.NodeID, svc.Cluster.HasFloor(namespace.ConditionProtocol)
@@ -185,7 +186,8 @@ func (t *table) closeWindow(id object.PartitionID, w *window) {
 
 // grant delegates a directory that was read in w, or returns nil. It clears Covered in the entries
 // that may have changed.
-func (t *table) grant(req *Request, w *window, entries []Entry, settings string, arrived time.Time) *Grant {
+func (t *table) grant(req *Request, w *window, page *Page, state *control.State, arrived time.Time) *Grant {
+	entries := page.Entries
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, id := time.Now(), req.Dir.Partition()
@@ -193,11 +195,12 @@ func (t *table) grant(req *Request, w *window, entries []Entry, settings string,
 	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 {
 		return nil
 	}
-	h := t.findHolder(req, settings, now)
+	h := t.findHolder(req, state, now)
 	if h == nil || !t.hasRoom(h, 1+len(entries), now) {
 		return nil
 	}
 	h.seq, h.lastSeen, h.scope = max(h.seq, req.Seq), now, h.scope.with(req.Scope)
+	h.settings.add(state, page.Dir.Home())
 	s := t.findShare(h, id, term, now)
 	if s == nil {
 		return nil

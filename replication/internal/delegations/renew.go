@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -61,8 +62,8 @@ func (s *share) extend(now time.Time, left time.Duration, arrived time.Time) Lea
 	return Lease{Partition: s.partition, Term: s.term, For: now.Sub(arrived) + left}
 }
 
-// renew serves a renewal. settings returns the current bucket settings.
-func (t *table) renew(ctx context.Context, req *Renewal, settings func() string) (*Renewed, error) {
+// renew serves a renewal. state returns the adopted control state.
+func (t *table) renew(ctx context.Context, req *Renewal, state func() *control.State) (*Renewed, error) {
 	arrived := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -83,7 +84,7 @@ func (t *table) renew(ctx context.Context, req *Renewal, settings func() string)
 		}
 	}
 	now := time.Now()
-	if !h.ended && (req.Revoke || h.settings != settings()) {
+	if !h.ended && (req.Revoke || !h.settings.holdIn(state())) {
 		t.end(h, now)
 	}
 	if h.ended {

@@ -9,25 +9,50 @@ import (
 
 // Scope says where the directories of a holder are whose user may read only some buckets.
 type Scope struct {
-	// Buckets are the roots of the buckets that contained the directories in RenameEpoch.
-	Buckets     []object.InodeID `cbor:"1,keyasint"`
-	RenameEpoch uint64           `cbor:"2,keyasint"`
+	// Buckets are the roots of the buckets that contain the directories.
+	Buckets []object.InodeID `cbor:"1,keyasint"`
+	// RenameEpoch is 0 in a cluster with labels, which recalls the directories that leave a bucket.
+	// In an older one, Buckets hold only in this epoch.
+	RenameEpoch uint64 `cbor:"2,keyasint"`
 }
 
 // Authorize returns nil if a user may read all of these buckets, given by their roots.
 type Authorize func(buckets []object.InodeID) error
 
 // DelegateWithin is Delegate for a user who may read only some buckets.
-func (svc *Service) DelegateWithin(ctx context.Context, req Request, authorize Authorize) (*Page, error) {
-	buckets, epoch, err := svc.Paths.DirBucketsInEpoch(ctx, req.Dir)
-	if err == nil {
-		err = authorize(buckets)
+func (svc *Service) DelegateWithin(ctx context.Context, req Request, authorize Authorize) (_ *Page, err error) {
+	if req.Scope, err = svc.scopeOf(ctx, req.Dir); err == nil {
+		err = authorize(req.Scope.Buckets)
 	}
 	if err != nil {
 		return nil, err
 	}
-	req.Scope = &Scope{Buckets: buckets, RenameEpoch: epoch}
 	return svc.Delegate(ctx, req)
+}
+
+func (svc *Service) scopeOf(ctx context.Context, dir object.InodeID) (*Scope, error) {
+	found, err := svc.Labels.Of(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	l, ok := found[dir]
+	if ok && l.Trusted() {
+		return &Scope{Buckets: l.Inode.Labels()}, nil
+	}
+	buckets, epoch, err := svc.Paths.DirBucketsInEpoch(ctx, dir)
+	if ok && l.Marks.Started {
+		epoch = 0
+	}
+	return &Scope{Buckets: buckets, RenameEpoch: epoch}, err
+}
+
+// holds reports whether a scope's directories are still in its buckets.
+func (svc *Service) holds(ctx context.Context, s *Scope) bool {
+	if s.RenameEpoch == 0 {
+		return true
+	}
+	epoch, err := svc.Paths.CurrentEpoch(ctx)
+	return err == nil && epoch == s.RenameEpoch
 }
 
 // RenewWithin is Renew for a user who may read only some buckets. It ends the delegations unless it
@@ -37,10 +62,8 @@ func (svc *Service) RenewWithin(ctx context.Context, node string, req Renewal, a
 	if err != nil || resp.Ended || req.Idle || req.End {
 		return resp, err
 	}
-	if scope := resp.Scope; scope != nil {
-		if epoch, err := svc.Paths.CurrentEpoch(ctx); err == nil && epoch == scope.RenameEpoch && authorize(scope.Buckets) == nil {
-			return resp, nil
-		}
+	if scope := resp.Scope; scope != nil && svc.holds(ctx, scope) && authorize(scope.Buckets) == nil {
+		return resp, nil
 	}
 	return svc.Renew(ctx, node, Renewal{Holder: req.Holder, Epoch: req.Epoch, Revoke: true})
 }

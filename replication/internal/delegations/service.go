@@ -4,8 +4,6 @@ package delegations
 
 import (
 	"context"
-	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -14,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
@@ -35,6 +34,7 @@ type Deps struct {
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Paths      *paths.Resolver
+	Labels     *labels.Service
 	Files      *files.Service
 	Rename     *rename.Service
 
@@ -48,7 +48,6 @@ type Service struct {
 	Deps
 	table   *table
 	restart *restartGuard
-	digest  atomic.Pointer[settingsDigest]
 }
 
 // New returns a service that has granted nothing. The caller must have locked the node's directory.
@@ -106,7 +105,7 @@ func (svc *Service) Renew(ctx context.Context, node string, req Renewal) (*Renew
 }
 
 func (svc *Service) renewHere(ctx context.Context, req *Renewal) (*Renewed, error) {
-	return svc.table.renew(ctx, req, svc.settings)
+	return svc.table.renew(ctx, req, svc.Cluster.State)
 }
 
 // RunSweeper forgets idle holders until the node closes.
@@ -115,26 +114,6 @@ func (svc *Service) RunSweeper() {
 		svc.Background.LogFailure("removing the marker of delegations", svc.restart.clear())
 	}
 	svc.Background.Every(sweepEvery, svc.table.sweep)
-}
-
-// settingsDigest describes the bucket settings of a control state.
-type settingsDigest struct {
-	of   *control.State
-	text string
-}
-
-// settings returns a text that changes with the bucket settings that a holder acts on.
-func (svc *Service) settings() string {
-	s := svc.Cluster.State()
-	d := svc.digest.Load()
-	if d == nil || d.of != s {
-		d = &settingsDigest{of: s, text: svc.Cluster.SettingsDigest()}
-		if s != nil {
-			d.text += fmt.Sprint(s.Quotas)
-		}
-		svc.digest.Store(d)
-	}
-	return d.text
 }
 
 // decoder accepts any bytes as text, as names and link targets are. Its options are valid.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,11 +50,10 @@ type table struct {
 
 // holder is one mount at this node.
 type holder struct {
-	id     namespace.HolderID
-	client Client
-	epoch  uint64 // random
-	// settings are those under which the delegations were granted.
-	settings string
+	id       namespace.HolderID
+	client   Client
+	epoch    uint64 // random
+	settings grantedSettings
 	scope    *Scope // nil if its user may read all buckets
 	ended    bool   // it gets no more leases, and is dropped when the last has ended
 
@@ -147,10 +147,10 @@ func (t *table) notify() {
 }
 
 // findHolder returns the holder that may be granted more, creating it if needed, or nil.
-func (t *table) findHolder(req *Request, settings string, now time.Time) *holder {
+func (t *table) findHolder(req *Request, state *control.State, now time.Time) *holder {
 	id := req.Holder
 	if h := t.holders[id]; h != nil {
-		if h.settings != settings || !h.scope.admits(req.Scope) {
+		if !h.settings.holdIn(state) || !h.scope.admits(req.Scope) {
 			t.end(h, now)
 		}
 		if t.holders[id] != nil {
@@ -163,7 +163,7 @@ func (t *table) findHolder(req *Request, settings string, now time.Time) *holder
 	if len(t.holders) >= maxHolders && !t.dropIdlest(nil, now) {
 		return nil
 	}
-	h := &holder{id: id, client: req.Client, epoch: rand.Uint64()>>11 + 1, settings: settings, scope: req.Scope,
+	h := &holder{id: id, client: req.Client, epoch: rand.Uint64()>>11 + 1, scope: req.Scope,
 		lastSeen: now, shares: map[object.PartitionID]*share{}}
 	t.holders[id] = h
 	return h

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -14,9 +15,10 @@ import (
 const testLease = 800 * time.Millisecond
 
 var (
-	testDir  = object.NewInodeID(1, 1, 0)
-	testFile = object.NewInodeID(1, 2, 0)
-	mount    = namespace.HolderID{1}
+	testDir    = object.NewInodeID(1, 1, 0)
+	testBucket = object.NewInodeID(1, 3, 0)
+	testFile   = object.NewInodeID(1, 2, 0)
+	mount      = namespace.HolderID{1}
 )
 
 // bench is a table with one holder, in a simulation.
@@ -46,7 +48,7 @@ func (b *bench) acquire(during func()) (granted, covered bool) {
 	}
 	b.seq++
 	entries := []Entry{{Attr: &object.Inode{ID: testFile}, Covered: true}}
-	g := b.grant(&Request{Holder: mount, Seq: b.seq, Dir: testDir}, w, entries, "", time.Now())
+	g := b.grant(&Request{Holder: mount, Seq: b.seq, Dir: testDir}, w, &Page{Dir: &object.Inode{ID: testDir, Bucket: testBucket}, Entries: entries}, nil, time.Now())
 	if g != nil {
 		b.epoch = g.Epoch
 	}
@@ -65,7 +67,7 @@ func (b *bench) poll(req Renewal) *Renewed {
 		b.seq++
 		req.Seq = b.seq
 	}
-	resp, err := b.renew(b.Context(), &req, func() string { return "" })
+	resp, err := b.renew(b.Context(), &req, func() *control.State { return nil })
 	if err != nil {
 		b.Error(err)
 	}
@@ -196,8 +198,14 @@ func TestContendedDirectoryIsNotDelegatedForAWhile(t *testing.T) {
 func TestEndedHolderIsWaitedOutAndForgotten(t *testing.T) {
 	onBench(t, func(b *bench) {
 		b.mustAcquire()
-		resp, err := b.renew(b.Context(), &Renewal{Holder: mount, Epoch: b.epoch, Seq: 9}, func() string { return "versioned" })
-		if err != nil || !resp.Ended {
+		renewWithQuotaOn := func(bucket object.InodeID) (*Renewed, error) {
+			state := &control.State{Quotas: []control.Quota{{Bucket: bucket, Bytes: 1}}}
+			return b.renew(b.Context(), &Renewal{Holder: mount, Epoch: b.epoch, Seq: 9}, func() *control.State { return state })
+		}
+		if resp, err := renewWithQuotaOn(testBucket + 1); err != nil || resp.Ended {
+			b.Errorf("after a change in another bucket: %+v, %v", resp, err)
+		}
+		if resp, err := renewWithQuotaOn(testBucket); err != nil || !resp.Ended {
 			b.Errorf("after a change of settings: %+v, %v", resp, err)
 		}
 		b.wantWait(testFile, testLease)

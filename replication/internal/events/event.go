@@ -45,6 +45,7 @@ type Event struct {
 	Inode     object.InodeID // the changed inode, or the dentry's new target; 0 if it was removed
 	Removed   object.InodeID // the dentry's old target, if known to have no other link
 	Unlinked  object.InodeID // replaces Removed if the old target is in another partition
+	Bucket    object.InodeID // the root of the bucket that has Dir, or else Inode; 0 if that is not certain
 	Version   uint64         // of the inode's content, if that changed
 	Time      time.Time
 }

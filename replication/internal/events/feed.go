@@ -55,6 +55,7 @@ type feedEvent struct {
 	Time     int64          `cbor:"8,keyasint"` // Unix nanoseconds
 	Removed  object.InodeID `cbor:"9,keyasint,omitempty"`
 	Unlinked object.InodeID `cbor:"10,keyasint,omitempty"`
+	Bucket   object.InodeID `cbor:"11,keyasint,omitempty"`
 }
 
 func decodeFeedRequest(b []byte) (a FeedRequest, err error) {
@@ -150,7 +151,7 @@ func (svc *Service) ReadFeed(req *FeedRequest) (*feedResponse, <-chan struct{}) 
 		if at, ok := since[e.Partition]; ok && e.Index > at && e.Kind != KindGap { // gaps come from h.lost
 			a.Events = append(a.Events, feedEvent{Part: uint16(e.Partition), Index: e.Index, Kind: e.Kind, Dir: e.Dir,
 				Name: []byte(e.Name), Inode: e.Inode,
-				Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: e.Time.UnixNano()})
+				Removed: e.Removed, Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: e.Time.UnixNano()})
 		}
 	}
 	return a, h.wake

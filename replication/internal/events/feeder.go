@@ -209,7 +209,7 @@ func (h *hub) ingest(generation uint64, a *feedResponse) {
 	for _, e := range a.Events {
 		if p := object.PartitionID(e.Part); e.Index > before[p] {
 			h.add(Event{Partition: p, Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: string(e.Name), Inode: e.Inode,
-				Removed: e.Removed, Unlinked: e.Unlinked, Version: e.Version, Time: time.Unix(0, e.Time)})
+				Removed: e.Removed, Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: time.Unix(0, e.Time)})
 			h.last[p], added = e.Index, true
 		}
 	}

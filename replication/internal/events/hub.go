@@ -100,7 +100,7 @@ func asEvent(p object.PartitionID, e namespace.Event) Event {
 		kind = KindEntry
 	}
 	return Event{Partition: p, Index: e.Index, Kind: kind, Dir: e.Dir, Name: e.Name, Inode: e.Inode, Removed: e.Removed,
-		Unlinked: e.Unlinked, Version: e.Version, Time: e.Time}
+		Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: e.Time}
 }
 
 // Close makes Next fail once a subscriber has read all events.

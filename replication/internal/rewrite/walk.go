@@ -89,7 +89,7 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
 		}})
 		return err
 	}
-	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !i.CountsElsewhere(w.Bucket) }
+	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !rw.Cluster.WalksToBucket(i, w.Bucket) }
 	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, progress.After, walkPage, func(d *object.Inode) error {
 		if progress.Seen++; upToDate(d) {
 			return nil

@@ -163,7 +163,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 		return rec, err
 	}
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
-	wide := c.wide || base == 0
+	wide := c.wide || base == 0 && !c.Cluster.HasFloor(namespace.TenantProtocol) // a freeze says if labels suffice
 	err = c.eachPartition(func(id object.PartitionID) error {
 		_, err := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
 		return err

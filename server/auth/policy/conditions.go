@@ -223,6 +223,12 @@ func (c condition) selectsObjects() bool {
 	return strings.HasPrefix(c.key, existingTag) || c.key == "s3:versionid"
 }
 
+// isAboutCaller reports whether the condition depends only on who asks, when, and over which connection.
+func (c condition) isAboutCaller() bool {
+	return (strings.HasPrefix(c.key, "aws:") || c.key == "s3:tlsversion") &&
+		!slices.ContainsFunc(c.want, func(want string) bool { return strings.Contains(strings.ToLower(want), "${s3:") })
+}
+
 // narrows reports whether the condition leaves only a few of all who could come: those of some networks, or with some names.
 func (c condition) narrows() bool {
 	switch {

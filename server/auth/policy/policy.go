@@ -143,6 +143,16 @@ func (p *Policy) Denies() bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow })
 }
 
+// MayDeny reports whether the policy denies a request one of these actions on some object, whichever
+// that is. Only conditions on the user and the connection can rule a statement out.
+func (p *Policy) MayDeny(r *Request, actions []string) bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return !s.allow && (s.everyone || slices.Contains(s.users, r.User)) &&
+			slices.ContainsFunc(actions, func(action string) bool { return s.actions.fit(r, strings.ToLower(action)) }) &&
+			!slices.ContainsFunc(s.conditions, func(c condition) bool { return c.isAboutCaller() && !c.holds(r, false) })
+	})
+}
+
 // DeniesSome reports whether the policy denies something on some objects and not on all. A directory that is renamed takes what is below it out of such a rule.
 func (p *Policy) DeniesSome() bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {

@@ -35,7 +35,8 @@ const (
 
 // The headers that messages can have. Their order is a part of the protocol.
 var (
-	requestHeaders  = []string{"Authorization", "Bucketdb-Cluster", "Bucketdb-Way", "Bucketdb-Holder", "Prefer", "Traceparent", "Tracestate"}
+	requestHeaders = []string{"Authorization", "Bucketdb-Cluster", "Bucketdb-Way", "Bucketdb-Holder", "Prefer", "Traceparent", "Tracestate",
+		"Bucketdb-Ticket"}
 	responseHeaders = []string{"Bucketdb-Cluster", "Bucketdb-Error", "Bucketdb-Leads", "Content-Range", "X-Request-Id", "Bucketdb-Chunks"}
 )
 

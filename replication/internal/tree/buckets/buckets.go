@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
@@ -31,6 +32,7 @@ type Service struct {
 	Listing    *listing.Service
 	Encryption *encryption.Policy
 	Dentries   *dentries.Editor
+	Labels     *labels.Service
 	Keys       *sse.File
 }
 
@@ -64,6 +66,7 @@ func (svc *Service) CreateRoot(
 	if err := svc.ensurePlacement(ctx, o.Scheme); err != nil {
 		return nil, err
 	}
+	svc.Labels.PrepareFirstBucket(ctx)
 	var ino *object.Inode
 	rec := dentries.NewInode(object.TypeDirectory, node)
 	rec.Parent, rec.Scheme = object.RootInode, o.Scheme

@@ -73,7 +73,7 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	}
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
 		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}}}
-	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
+	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.HasFloor(namespace.TenantProtocol) {
 		// Start a tree walk to count what has not been counted yet.
 		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(),
 			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})

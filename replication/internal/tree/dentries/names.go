@@ -25,16 +25,28 @@ func (ed *Editor) Link(
 		return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: epoch,
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version}})
 	}
+	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
+	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version}, put, epoch)
+	if r != nil && r.Crosses {
+		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Bucket: r.From}, put, epoch)
+	}
+	return r, err
+}
+
+// linkRemote is Link for an inode in another partition than its new name.
+func (ed *Editor) linkRemote(
+	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, epoch uint64,
+) (*namespace.Result, error) {
 	var rec *object.Inode
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Raise: &namespace.Raise{Inode: ino, Version: version}}}},
-		Decider:      dir.Partition(),
+		Operations:   []coord.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}},
+		Decider:      put.Dir.Partition(),
 		Epoch:        epoch,
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			rec = prepared[0].Inode
-			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: dir, Name: name, Inode: ino,
-				Type: rec.Type, Mount: mount, From: rec.Home()}}
+			put.Type, put.From, put.Counted, put.In = rec.Type, rec.Home(), namespace.CountsIn(rec, raise.Bucket), raise.Bucket
+			return &namespace.Decide{PutDentry: &put}
 		},
 	})
 	if err == nil && !r.Recalled {

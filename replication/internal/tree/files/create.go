@@ -265,7 +265,7 @@ func (svc *Service) UnlinkIf(
 // Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the
 // session. The file inherits from dir. If it is linkable, Link can name it.
 func (svc *Service) Tmpfile(
-	ctx context.Context, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool,
+	ctx context.Context, mut coord.Mutation, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool,
 ) (*object.Inode, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
@@ -281,7 +281,8 @@ func (svc *Service) Tmpfile(
 	}
 	rec := dentries.NewInode(object.TypeRegular, node)
 	rec.SSE = c.SSE()
-	cmd := &namespace.Command{Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
+	cmd := &namespace.Command{Within: mut.Authorized(),
+		Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
 	for range openfiles.MaxAttempts {
 		r, err := svc.Coord.Commit(ctx, mut, dir.Partition(), cmd)
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Access by inode ID is authorized against the bucket that contains the inode now. Inode.Bucket
-// cannot be used for that: it lags behind renames and follows hard links.
+// Access by inode ID is authorized against the bucket that contains the inode now. This file finds
+// that from the tree, for inodes whose labels are not trusted.
 
 const (
 	// maxScanned bounds the search of a directory for a file that was renamed within it.

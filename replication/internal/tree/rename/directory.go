@@ -112,7 +112,7 @@ func (svc *Service) moveDir(
 		Operations:   ops,
 		Decider:      rn.NewDir.Partition(),
 		Epoch:        rec.Epoch,
-		BeforeDecide: func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e) },
+		BeforeDecide: func(ctx context.Context) error { return svc.fenceMove(ctx, rn, rec, e) },
 		KeepsRecord:  true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			put.From = prepared[0].From
@@ -121,29 +121,44 @@ func (svc *Service) moveDir(
 	})
 	// A replayed move is finished by the earlier attempt, or by the record's next owner. The name
 	// may refer to another directory by now.
-	if err != nil || r.Recalled || rn.Dir == rn.NewDir {
-		if err == nil && !r.Recalled {
-			svc.Touch(ctx, e.Inode)
-		}
+	if err != nil || r.Recalled {
 		return r, err == nil || !types.IsIndeterminate(err), err
 	}
-	// Update the parent pointer and scheme before releasing the record, so that the next loop check
-	// sees the pointer, and a successor finishes both after a failure.
-	bg, cancel := svc.Background.Detached()
+	if rn.Dir == rn.NewDir {
+		svc.Touch(ctx, e.Inode)
+	}
+	return r, svc.completeMove(rn, rec, rn.NewDir, e.Inode), nil
+}
+
+// completeMove updates a directory that now has its name in dir, and reports whether it could. It
+// runs before the record is released, so that the next loop check sees the parent pointer, and a
+// successor finishes the work after a failure.
+func (svc *Service) completeMove(rn Request, rec *namespace.DirRename, dir, moved object.InodeID) bool {
+	ctx, cancel := svc.Background.Detached()
 	defer cancel()
-	return r, svc.reparented(svc.reparent(bg, rn.NewDir, e.Inode), e.Inode), nil
+	var err error
+	if rn.Dir != rn.NewDir {
+		err = svc.reparent(ctx, dir, moved)
+	}
+	if err == nil {
+		err = svc.relabel(ctx, rec, moved)
+	}
+	if err != nil {
+		svc.Log.Warn("could not update a moved directory's parent, scheme or label; the next rename will", "inode", moved, "err", err)
+	}
+	return err == nil
 }
 
 // fenceMove records the rename time in the moving directories, and then raises the epoch. In that
-// order, a time that is read under the new epoch is final.
-func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*namespace.Entry) error {
+// order, a time that is read under the new epoch is final. If it marks buckets, it sets rec.Marked.
+func (svc *Service) fenceMove(ctx context.Context, rn Request, rec *namespace.DirRename, moving ...*namespace.Entry) error {
 	// Fencing a slow rename spends the epoch that the next record gets if that rename ends after all.
 	// Paths were resolved under it before the intents existed, so raising it would reject none.
 	current, err := svc.Paths.CurrentEpoch(ctx)
 	if err != nil {
 		return err
 	}
-	if current >= epoch {
+	if current >= rec.Epoch {
 		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 	}
 	for _, e := range moving {
@@ -155,7 +170,12 @@ func (svc *Service) fenceMove(ctx context.Context, epoch uint64, moving ...*name
 			return err
 		}
 	}
-	return svc.RaiseEpochs(ctx, epoch)
+	crossed, err := svc.crossedBuckets(ctx, rn, rec)
+	if err != nil {
+		return err
+	}
+	rec.Marked = rec.Marked || crossed != nil
+	return svc.RaiseEpochs(ctx, rec.Epoch, crossed...)
 }
 
 // reparent updates a moved directory's parent pointer, scheme and bucket, unless it was deleted.
@@ -165,14 +185,6 @@ func (svc *Service) reparent(ctx context.Context, dir, moved object.InodeID) err
 		err = svc.adopt(ctx, dir, moved, object.TypeDirectory)
 	}
 	return types.IgnoreStale(err)
-}
-
-// reparented reports whether reparent succeeded, and logs a failure.
-func (svc *Service) reparented(err error, moved object.InodeID) bool {
-	if err != nil {
-		svc.Log.Warn("could not update a moved directory's parent or scheme; the next rename will", "inode", moved, "err", err)
-	}
-	return err == nil
 }
 
 // renameGrace is how long another node's directory rename may run before it is presumed dead.
@@ -226,14 +238,15 @@ func (svc *Service) resolveRename(ctx context.Context, rec *namespace.DirRename)
 			return err
 		}
 	}
-	if err := svc.reparentIfMoved(ctx, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
+	rec.Marked = rec.Labeled // it may have marked buckets itself
+	if err := svc.reparentIfMoved(ctx, rec, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
 		return err
 	}
-	return svc.reparentIfMoved(ctx, rec.Dir, rec.Name, rec.Back)
+	return svc.reparentIfMoved(ctx, rec, rec.Dir, rec.Name, rec.Back)
 }
 
 // reparentIfMoved reparents a directory if its move to (dir, name) committed.
-func (svc *Service) reparentIfMoved(ctx context.Context, dir object.InodeID, name string, moved object.InodeID) error {
+func (svc *Service) reparentIfMoved(ctx context.Context, rec *namespace.DirRename, dir object.InodeID, name string, moved object.InodeID) error {
 	var at *namespace.Entry
 	err := svc.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
 		at, err = v.LookupOne(dir, name, true)
@@ -242,7 +255,10 @@ func (svc *Service) reparentIfMoved(ctx context.Context, dir object.InodeID, nam
 	if err != nil || at == nil || at.Inode != moved {
 		return types.IgnoreStale(err)
 	}
-	return svc.reparent(ctx, dir, moved)
+	if err := svc.reparent(ctx, dir, moved); err != nil {
+		return err
+	}
+	return svc.relabel(ctx, rec, moved)
 }
 
 func (svc *Service) endRename(rec *namespace.DirRename) {
@@ -256,16 +272,16 @@ func (svc *Service) endRename(rec *namespace.DirRename) {
 
 // RaiseEpochs raises the rename epoch in the control group, under whose epoch paths are resolved,
 // and then in all other partitions in parallel. A crash in between is safe: a partition with an
-// older epoch rejects nothing.
-func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
-	if _, err := svc.Coord.Propose(ctx, object.Control,
-		&namespace.Command{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}}); err != nil {
+// older epoch rejects nothing. The same entries mark buckets.
+func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64, mark ...object.InodeID) error {
+	raise := &namespace.RaiseEpoch{Epoch: epoch, Mark: mark}
+	if _, err := svc.Coord.Propose(ctx, object.Control, &namespace.Command{RaiseEpoch: raise}); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for id := range svc.Coord.PartitionIDs(coord.FirstData) {
 		g.Go(func() error {
-			_, err := svc.Coord.Propose(ctx, id, &namespace.Command{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}})
+			_, err := svc.Coord.Propose(ctx, id, &namespace.Command{RaiseEpoch: raise})
 			return err
 		})
 	}
@@ -298,7 +314,8 @@ func (svc *Service) checkLoop(ctx context.Context, dir, newDir object.InodeID) e
 	return nil
 }
 
-// adopt gives a moved inode the scheme and quota bucket of its new directory. It is idempotent.
+// adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
+// bucket. It is idempotent.
 func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
 	to, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
@@ -306,7 +323,7 @@ func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t obje
 	}
 	ino, err := svc.Coord.GetAttr(ctx, moved)
 	home := to.Home()
-	if err != nil || ino.Scheme == to.Scheme && !ino.CountsElsewhere(home) {
+	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) {
 		return types.IgnoreStale(err)
 	}
 	cmd := &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{moved}, Scheme: to.Scheme, Bucket: home}}

@@ -54,9 +54,13 @@ func (svc *Service) exchangeFiles(
 	if rn.Dir.Partition() != rn.NewDir.Partition() {
 		return svc.swapNames(ctx, mut, rn, e, other, rn.Epoch, nil)
 	}
-	return svc.Coord.Commit(ctx, mut, rn.Dir.Partition(),
+	r, err := svc.Coord.Commit(ctx, mut, rn.Dir.Partition(),
 		&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
 			NewDir: rn.NewDir, NewName: rn.NewName, Exchange: true, Mount: rn.Mount}})
+	if r != nil && r.Crosses {
+		return svc.swapNames(ctx, mut, rn, e, other, rn.Epoch, nil)
+	}
+	return r, err
 }
 
 // exchangeDirs swaps two names, at least one a directory, under the rename record. Preparing the
@@ -80,20 +84,15 @@ func (svc *Service) exchangeDirs(
 		}
 	}
 	r, err := svc.swapNames(ctx, mut, rn, e, other, rec.Epoch,
-		func(ctx context.Context) error { return svc.fenceMove(ctx, rec.Epoch, e, other) })
+		func(ctx context.Context) error { return svc.fenceMove(ctx, rn, rec, e, other) })
 	if err != nil || r.Recalled { // see moveDir
 		return r, !types.IsIndeterminate(err), err
 	}
 	svc.finishExchange(ctx, rn, e, other)
-	if rn.Dir == rn.NewDir {
-		return r, true, nil
-	}
-	bg, cancel := svc.Background.Detached()
-	defer cancel()
 	ended = true
 	for _, m := range moves {
 		if m.e.Type == object.TypeDirectory {
-			ended = svc.reparented(svc.reparent(bg, m.to, m.e.Inode), m.e.Inode) && ended
+			ended = svc.completeMove(rn, rec, m.to, m.e.Inode) && ended
 		}
 	}
 	return r, ended, nil
@@ -102,15 +101,25 @@ func (svc *Service) exchangeDirs(
 func (svc *Service) swapNames(
 	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, epoch uint64, fence func(context.Context) error,
 ) (*namespace.Result, error) {
+	sides := [...]*namespace.Swap{
+		{Dir: rn.Dir, Name: rn.Name, Inode: e.Inode, Type: e.Type, To: other.Inode, ToType: other.Type, Explicit: rn.Mount},
+		{Dir: rn.NewDir, Name: rn.NewName, Inode: other.Inode, Type: other.Type, To: e.Inode, ToType: e.Type, Explicit: rn.Mount},
+	}
+	var ops []coord.Operation
+	for _, side := range sides {
+		ops = append(ops, coord.Operation{Partition: side.Dir.Partition(), Do: namespace.Half{Swap: side}})
+	}
+	for i, from := range sides {
+		if to := sides[1-i]; from.Type != object.TypeDirectory && svc.Cluster.HasFloor(namespace.TenantProtocol) {
+			recount, err := svc.recount(ctx, from.Dir, from.Name, from.Inode, to.Dir)
+			if err != nil {
+				return nil, err
+			}
+			from.In, to.Counted, ops = &recount.From, recount.To, append(ops, recounting(recount))
+		}
+	}
 	return svc.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{
-			{Partition: rn.Dir.Partition(),
-				Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.Dir, Name: rn.Name, Inode: e.Inode, Type: e.Type,
-					To: other.Inode, ToType: other.Type, Explicit: rn.Mount}}},
-			{Partition: rn.NewDir.Partition(),
-				Do: namespace.Half{Swap: &namespace.Swap{Dir: rn.NewDir, Name: rn.NewName, Inode: other.Inode, Type: other.Type,
-					To: e.Inode, ToType: e.Type, Explicit: rn.Mount}}},
-		},
+		Operations:   ops,
 		Decider:      rn.NewDir.Partition(),
 		Epoch:        epoch,
 		BeforeDecide: fence,

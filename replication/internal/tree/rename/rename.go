@@ -178,8 +178,23 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		}
 	}
 	mut = svc.addMoveEvents(ctx, mut, &rn, e)
+	r, err := svc.moveName(ctx, mut, rn, e, nil)
+	if r == nil || !r.Crosses {
+		return r, err
+	}
+	recount, err := svc.recount(ctx, rn.Dir, rn.Name, e.Inode, rn.NewDir)
+	if err != nil {
+		return nil, err
+	}
+	return svc.moveName(ctx, mut, rn, e, recount)
+}
+
+// moveName commits the rename of a file. Without recount, the result may ask for one.
+func (svc *Service) moveName(
+	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
+) (*namespace.Result, error) {
 	srcPart, dstPart := rn.Dir.Partition(), rn.NewDir.Partition()
-	if srcPart == dstPart {
+	if srcPart == dstPart && recount == nil {
 		return svc.Coord.Commit(ctx, mut, srcPart,
 			&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
 				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
@@ -201,12 +216,21 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if old != nil {
 		put.Replace = old.Inode
 	}
+	ops := []coord.Operation{rn.SourceIntent(e)}
+	if recount != nil {
+		ops[0].Do.Moving.In = &recount.From
+		ops = []coord.Operation{recounting(recount), ops[0]}
+	}
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{rn.SourceIntent(e)},
+		Operations: ops,
 		Decider:    dstPart,
 		Epoch:      rn.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
-			put.Was, put.WasIn, put.From = prepared[0].Scheme, prepared[0].Bucket, prepared[0].From
+			source := prepared[len(prepared)-1]
+			put.Was, put.WasIn, put.From, put.Counted, put.In = source.Scheme, source.Bucket, source.From, source.Counted, source.In
+			if recount != nil {
+				put.Counted, put.In = recount.To, recount.To
+			}
 			return &namespace.Decide{PutDentry: put}
 		},
 	})

@@ -102,7 +102,7 @@ func (vs *Store) linkAll(ctx context.Context, files, mirrors object.PartitionID,
 		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Links: links} }}
 	for _, l := range links {
 		tx.Operations = append(tx.Operations, coord.Operation{Partition: files,
-			Do: namespace.Half{Raise: &namespace.Raise{Inode: l.Inode, Version: true, Quiet: true}}})
+			Do: namespace.Half{Raise: &namespace.Raise{Inode: l.Inode, Version: true, Quiet: true, Bucket: l.In}}})
 	}
 	_, err := vs.Coord.Transact(ctx, coord.Mutation{InVersions: true}, tx)
 	switch {

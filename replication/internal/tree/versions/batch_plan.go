@@ -316,7 +316,8 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 		return nil, errSplit
 	case !linked:
 		pl.links[m.dir.Partition()] = append(pl.links[m.dir.Partition()],
-			namespace.PutDentry{Dir: m.dir, Name: name, Inode: file.ID, Type: file.Type, From: file.Home()})
+			namespace.PutDentry{Dir: m.dir, Name: name, Inode: file.ID, Type: file.Type, From: file.Home(),
+				Counted: p.Bucket, In: p.Bucket})
 	}
 	return d, nil
 }

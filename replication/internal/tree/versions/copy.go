@@ -197,7 +197,7 @@ func (vs *Store) putSnapshot(
 		Epoch:      at.Epoch,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: at.Dir, Name: at.Name,
-				Inode: prepared[0].Inode.ID, Type: node.Type, From: node.Bucket}}
+				Inode: prepared[0].Inode.ID, Type: node.Type, From: node.Bucket, Counted: node.Bucket}}
 		},
 	})
 	if err != nil {

@@ -1,0 +1,77 @@
+package rename
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file keeps bucket labels right through renames. See ../../labels/DESIGN.md.
+
+// recount returns the operation that moves the link of a file's name to the bucket of newDir.
+func (svc *Service) recount(ctx context.Context, dir object.InodeID, name string, ino, newDir object.InodeID) (*namespace.Recount, error) {
+	var e *namespace.Entry
+	err := svc.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
+		e, err = v.LookupOne(dir, name, false)
+		return err
+	})
+	var to *object.Inode
+	if err == nil {
+		to, err = svc.Coord.GetAttr(ctx, newDir)
+	}
+	if object.IsKind(err, object.KindStale) || err == nil && (e == nil || e.Inode != ino) {
+		err = coord.Again(object.Errorf(object.KindConflict, "the file or its directory was changed concurrently"))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &namespace.Recount{Inode: ino, From: e.In, To: to.Home()}, nil
+}
+
+func recounting(r *namespace.Recount) coord.Operation {
+	return coord.Operation{Partition: r.Inode.Partition(), Do: namespace.Half{Recount: r}}
+}
+
+// crossedBuckets returns the buckets to mark for a directory rename, or nil if it stays in one. The
+// caller has the rename record.
+func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespace.DirRename) ([]object.InodeID, error) {
+	if !rec.Labeled || rn.Dir == rn.NewDir {
+		return nil, nil
+	}
+	buckets := []object.InodeID{rn.Dir, rn.NewDir}
+	for i, id := range buckets {
+		dir, err := svc.Coord.GetAttr(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if buckets[i] = dir.Home(); rec.Marked {
+			if buckets[i], err = svc.Paths.BucketRoot(ctx, id); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if buckets[0] == buckets[1] {
+		return nil, nil
+	}
+	return buckets, nil
+}
+
+// relabel queues a renamed directory if labels may be wrong.
+func (svc *Service) relabel(ctx context.Context, rec *namespace.DirRename, moved object.InodeID) error {
+	if !rec.Marked && (rec.Labeled || !svc.Cluster.HasFloor(namespace.TenantProtocol)) {
+		return nil
+	}
+	_, err := svc.Coord.Apply(ctx, moved.Partition(), &namespace.Command{Labels: &namespace.LabelOp{Enqueue: []object.InodeID{moved}}})
+	return err
+}
+
+// Resolve ends a directory rename that its coordinator has abandoned, and releases its record.
+func (svc *Service) Resolve(ctx context.Context, rec *namespace.DirRename) error {
+	err := svc.resolveRename(ctx, rec)
+	if err == nil {
+		svc.endRename(rec)
+	}
+	return err
+}
