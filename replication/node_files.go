@@ -170,6 +170,12 @@ func (n *Node) BucketAt(ctx context.Context, root object.InodeID) (string, error
 	return n.paths.BucketAt(ctx, root)
 }
 
+// BucketByRoot describes the bucket with a root directory, or returns KindStale. It works without a
+// quorum of the control group.
+func (n *Node) BucketByRoot(ctx context.Context, root object.InodeID) (Bucket, error) {
+	return n.paths.BucketByRoot(ctx, root)
+}
+
 // Subscribe returns the stream of changes after the given log indexes. The caller closes it.
 func (n *Node) Subscribe(since map[object.PartitionID]uint64) *Subscription {
 	return n.events.Subscribe(since)

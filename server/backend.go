@@ -40,6 +40,7 @@ type uploadStore interface {
 type bucketStore interface {
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
 	BucketAt(ctx context.Context, root object.InodeID) (string, error)
+	BucketByRoot(ctx context.Context, root object.InodeID) (replication.Bucket, error)
 	BucketUsage(ctx context.Context, b replication.Bucket) (replication.BucketUsage, error)
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	DeleteBucket(ctx context.Context, name string) error

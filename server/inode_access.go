@@ -276,13 +276,14 @@ const maxBucketNames = 10_000
 func (s *Server) allowBucket(c *gin.Context, ino object.InodeID, r auth.InodeRequest) (err error) {
 	ctx, known := c.Request.Context(), false
 	if r.Bucket, known = s.bucketNames.Get(r.Root); !known {
-		r.Bucket, err = s.bucketStore.BucketAt(ctx, r.Root)
+		b, err := s.bucketStore.BucketByRoot(ctx, r.Root)
 		if object.IsKind(err, object.KindStale) { // a deleted bucket, or the root directory
 			return errStaleInode(ino)
 		}
 		if err != nil {
 			return err
 		}
+		r.Bucket = b.Name
 		s.bucketNames.Add(r.Root, r.Bucket)
 	}
 	r.HTTP = c.Request

@@ -163,7 +163,12 @@ type standing struct {
 	bucket *knownBucket // nil: there is none, or Everything was asked for
 }
 
-func (a *Authority) standing(ctx context.Context, who Identity, bucket string, now bool) (s standing, err error) {
+func (a *Authority) standing(ctx context.Context, who Identity, bucket string, now bool) (standing, error) {
+	return a.standingAt(ctx, who, bucket, 0, now)
+}
+
+// standingAt is standing with the bucket's root, if the caller knows it.
+func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string, root object.InodeID, now bool) (s standing, err error) {
 	s.who = who
 	ask := a.node.Users
 	if now {
@@ -175,7 +180,7 @@ func (a *Authority) standing(ctx context.Context, who Identity, bucket string, n
 	}
 	u := users.ByName[who.User]
 	if bucket != Everything {
-		if s.bucket, err = a.bucket(ctx, bucket, now); err != nil {
+		if s.bucket, err = a.bucketAt(ctx, bucket, root, now); err != nil {
 			return s, err
 		}
 	}

@@ -65,6 +65,11 @@ func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
 // bucket finds who owns a bucket, which one it is (one that was deleted and made anew is another), and what its policy
 // says; nil: there is none.
 func (a *Authority) bucket(ctx context.Context, name string, now bool) (*knownBucket, error) {
+	return a.bucketAt(ctx, name, 0, now)
+}
+
+// bucketAt is bucket for a request by inode ID, if root is not 0. That needs no control group.
+func (a *Authority) bucketAt(ctx context.Context, name string, root object.InodeID, now bool) (*knownBucket, error) {
 	k, good := a.buckets.look(name, now)
 	if good && !now {
 		return k, nil
@@ -75,7 +80,7 @@ func (a *Authority) bucket(ctx context.Context, name string, now bool) (*knownBu
 		ctx = short
 	}
 	asked := time.Now()
-	b, err := a.node.Bucket(ctx, name)
+	b, err := a.readBucket(ctx, name, root)
 	switch {
 	case object.IsKind(err, object.KindBucketNotFound), object.IsKind(err, object.KindInvalid):
 		a.buckets.note(name, nil)
@@ -88,6 +93,16 @@ func (a *Authority) bucket(ctx context.Context, name string, now bool) (*knownBu
 	k = newKnown(b, asked)
 	a.buckets.note(name, k)
 	return k, nil
+}
+
+func (a *Authority) readBucket(ctx context.Context, name string, root object.InodeID) (replication.Bucket, error) {
+	if root != 0 {
+		b, err := a.node.BucketByRoot(ctx, root)
+		if err == nil && b.Name == name || err != nil && !object.IsKind(err, object.KindStale) {
+			return b, err
+		}
+	}
+	return a.node.Bucket(ctx, name)
 }
 
 // look is what is known of a bucket; nil: nothing that may be believed. It is good as long as it is new, or somebody else is asking.

@@ -25,7 +25,7 @@ type InodeRequest struct {
 // object. visible reports whether the user may know that the inode exists.
 func (a *Authority) AllowInode(ctx context.Context, who Identity, r InodeRequest) (visible bool, err error) {
 	for _, now := range []bool{false, true} {
-		s, readErr := a.standing(ctx, who, r.Bucket, now)
+		s, readErr := a.standingAt(ctx, who, r.Bucket, r.Root, now)
 		if readErr != nil {
 			return false, readErr
 		}

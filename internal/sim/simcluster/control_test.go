@@ -60,7 +60,7 @@ func changeByInode(ctx context.Context, client *api.Client, root object.InodeID,
 			return err
 		}
 	}
-	held := api.WithHolder(ctx, &api.Holder{ID: strings.Repeat("a", 32)})
+	held := api.WithGrant(api.WithHolder(ctx, &api.Holder{ID: strings.Repeat("a", 32)}), "")
 	made, err := client.CreateDelegated(held, dir.ID, "first", api.DelegatedCreate{Node: file, Claim: true, Reserve: true, Conditional: true}, nil)
 	if err != nil {
 		return err
@@ -84,14 +84,23 @@ func TestMountsWriteWithoutTheControlGroup(t *testing.T) {
 		c.must(store.SetRoot(ctx, admin.AccessKey, admin.SecretKey, true))
 		// The voter comes first, so that each client has to repeat a request through another node.
 		nodes := append([]*Node{voter}, others...)
-		clients := map[string]*api.Client{"root": c.Client(sim.Net(t).Local, api.ClientOptions{Authorize: admin.Authorize()}, nodes...)}
+		clientOf := func(user api.Credentials) *api.Client {
+			return c.Client(sim.Net(t).Local, api.ClientOptions{Authorize: user.Authorize(), NoLeaderHints: true}, nodes...)
+		}
+		clients := map[string]*api.Client{"root": clientOf(admin)}
 		roots := map[string]object.InodeID{}
 		for _, name := range []string{"plain", "versioned"} {
 			b, err := store.CreateBucket(ctx, name, "")
 			c.must(err)
 			roots[name] = b.Root
+			tenant := api.Credentials{AccessKey: strings.ToUpper(name) + "KEYKEYKEYKEY", SecretKey: admin.SecretKey}
+			c.must(errors.Join(store.AddUser(ctx, name), store.AddKey(ctx, name, tenant.AccessKey, tenant.SecretKey, ""),
+				store.Grant(ctx, name, b.Root, control.RoleWrite)))
+			clients[name] = clientOf(tenant)
 		}
 		c.must(store.SetVersioning(ctx, "versioned", true))
+		_, err := store.SetQuota(ctx, "versioned", replication.Quota{Bytes: 1 << 30})
+		c.must(err)
 		round := func(name string) {
 			t.Helper()
 			for user, client := range clients {
@@ -104,16 +113,13 @@ func TestMountsWriteWithoutTheControlGroup(t *testing.T) {
 				}
 			}
 		}
+		time.Sleep(65 * time.Second) // the other nodes have served nobody for longer than they trust a cache
 		round("before")
-		for _, n := range others { // a node serves the credentials that it has seen
-			_, err := n.Store().Users(ctx)
-			c.must(err)
-		}
 
 		voter.Kill()
 		for i, began := 0, time.Now(); time.Since(began) < 40*time.Second; i++ {
 			round(fmt.Sprint("during", i))
-			time.Sleep(7 * time.Second)
+			time.Sleep(13 * time.Second)
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

@@ -44,6 +44,16 @@ func (svc *Service) Users(ctx context.Context) (*control.Users, error) {
 	return svc.fetch(ctx, now.Add(-RefreshAfter))
 }
 
+// KeepFresh reads the users ahead of requests, until the node closes. When the control group loses
+// its quorum, an idle node can so take a failed one's clients over, and no request waits for a read.
+func (svc *Service) KeepFresh() {
+	svc.Background.Every(RefreshAfter-2*RefreshTimeout, func() {
+		if cached := svc.cache.current.Load(); !svc.Cluster.Alone() && (cached == nil || len(cached.ByName) > 0) {
+			_, _ = svc.UsersNow(svc.Background.Context()) // requests report a lasting failure
+		}
+	})
+}
+
 // UsersNow reads the users from the control group, bypassing the cache. If that fails, it falls
 // back to cached users no older than MaxAge.
 func (svc *Service) UsersNow(ctx context.Context) (*control.Users, error) {

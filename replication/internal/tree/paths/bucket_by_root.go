@@ -1,0 +1,61 @@
+package paths
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// BucketByRoot describes the bucket with a root directory, or fails with KindStale. It needs no
+// quorum of the control group: a bucket is never renamed, and keeps its name until its root is
+// being removed, so the local replica may be of any age.
+func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (types.Bucket, error) {
+	var ino *object.Inode
+	alive := false
+	err := res.Coord.InView(ctx, root.Partition(), func(v *namespace.View) (err error) {
+		ino, err = v.Inode(root)
+		alive = v.TakesEntries(root)
+		return err
+	})
+	if err != nil {
+		return types.Bucket{}, err
+	}
+	name := ""
+	if alive && ino.Parent == object.RootInode {
+		name = res.localBucketName(root)
+	}
+	if name == "" {
+		if name, err = res.BucketAt(ctx, root); err != nil {
+			return types.Bucket{}, err
+		}
+	}
+	b := AsBucket(name, ino)
+	b.Quota = res.Cluster.Quota(root)
+	return b, nil
+}
+
+// localBucketName returns the name that the local control replica has for a bucket, or "".
+func (res *Resolver) localBucketName(root object.InodeID) (name string) {
+	if name, ok := res.names.Get(root); ok {
+		return name
+	}
+	control := res.Coord.Partitions[object.Control].Local()
+	if control == nil {
+		return ""
+	}
+	v, err := control.Machine.Local()
+	if err != nil {
+		return ""
+	}
+	defer v.Close()
+	_ = v.ReadDir(object.RootInode, "", false, false, func(_ string, e object.DirEntry, _ *namespace.TxRef) bool { // BucketAt reports damage
+		if e.Inode == root {
+			name = e.Name
+			res.names.Add(root, name)
+		}
+		return name == ""
+	})
+	return name
+}
