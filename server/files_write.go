@@ -128,7 +128,7 @@ func (s fileAPI) tmpfile(c *gin.Context) error {
 		return object.WithOp(err, "tmpfile", "", "")
 	}
 	s.markFound(c, n)
-	return s.writeJSON(c, http.StatusCreated, s.shown(c, n))
+	return s.writeJSON(c, http.StatusCreated, s.withRoom(c, n))
 }
 
 // content reads what a write by inode has in common: body, attributes that

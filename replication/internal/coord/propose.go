@@ -83,7 +83,7 @@ func (co *Coordinator) apply(
 			if err := co.AwaitTx(ctx, *r.Meet, id, attempt, ownTx); err != nil {
 				return r, err
 			}
-		case r.Short:
+		case r.Short && mut.Spend != nil:
 			if cmd.Spend, err = mut.Spend.Refill(ctx, id); err != nil {
 				return nil, err
 			}

@@ -14,7 +14,8 @@ import (
 // The leader of a partition ends what it has seen unchanged for long enough, by its own clock. A
 // new leader starts counting again.
 const (
-	sweepEvery = time.Second
+	// sweepEvery is how often the ledgers of known quotas are swept, and sweepAllEvery all records.
+	sweepEvery, sweepAllEvery = time.Second, time.Minute
 	// grantLease is how long a grant counts against the quota without a renewal, and lapsedLife how
 	// long it can be spent after that.
 	grantLease, lapsedLife = 10 * time.Second, 24 * time.Hour
@@ -31,7 +32,7 @@ func lapsedLimit(q control.Quota) namespace.Usage {
 	return limitsOf(q).Min(namespace.Usage{Bytes: 1 << 30, Inodes: 1 << 16})
 }
 
-// sweeper is the state of RunSweeper.
+// sweeper times the records of one kind.
 type sweeper struct {
 	*Enforcer
 	// seen has since when each state that the last sweep met has lasted, and meeting those of this one.
@@ -58,30 +59,48 @@ type (
 		quota control.Quota
 	}
 	shareState struct {
-		partition object.PartitionID
-		ref       namespace.ShareRef
-		state     namespace.ShareState
+		ref   namespace.ShareRef
+		state namespace.ShareState
 	}
 )
 
 // RunSweeper lets grants lapse, and removes unused shares and ledgers, until the node closes.
 func (enf *Enforcer) RunSweeper() {
-	sw, swept := &sweeper{Enforcer: enf}, time.Now()
+	ledgers, shares := &sweeper{Enforcer: enf}, &sweeper{Enforcer: enf}
+	sweptAll := time.Now()
 	enf.Background.Every(sweepEvery, func() {
 		s := enf.Cluster.State()
-		if s == nil || len(s.Quotas) == 0 && len(sw.seen) == 0 && time.Since(swept) < idleLife {
+		if s == nil {
 			return
 		}
-		sw.meeting, swept = map[any]time.Time{}, time.Now()
-		for _, p := range enf.Coord.Partitions[coord.FirstData:] {
-			if r := p.LeaderReplica(); r != nil {
-				if err := sw.sweep(enf.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
-					enf.Background.LogFailure("sweeping the grants of quotas", err)
-				}
+		all, homes := time.Since(sweptAll) > sweepAllEvery, map[object.PartitionID]bool{}
+		for _, q := range s.Quotas {
+			homes[q.Bucket.Partition()] = true
+		}
+		for state := range ledgers.seen { // its quota may be gone
+			if l, ok := state.(ledgerState); ok {
+				homes[l.bucket.Partition()] = true
 			}
 		}
-		sw.seen = sw.meeting
+		ledgers.pass(func(id object.PartitionID) bool { return all || homes[id] }, ledgers.sweepLedgers)
+		if all {
+			shares.pass(func(object.PartitionID) bool { return true }, shares.sweepShares)
+			sweptAll = time.Now()
+		}
 	})
+}
+
+// pass sweeps the selected partitions that this node leads.
+func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(context.Context, object.PartitionID, *coord.Replica) error) {
+	sw.meeting = map[any]time.Time{}
+	for _, p := range sw.Coord.Partitions[coord.FirstData:] {
+		if r := p.LeaderReplica(); r != nil && selected(p.ID) {
+			if err := sweep(sw.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
+				sw.Background.LogFailure("sweeping the grants of quotas", err)
+			}
+		}
+	}
+	sw.seen = sw.meeting
 }
 
 // age returns how long a state has lasted.
@@ -94,25 +113,31 @@ func (sw *sweeper) age(state any) time.Duration {
 	return time.Since(since)
 }
 
-func (sw *sweeper) sweep(ctx context.Context, id object.PartitionID, r *coord.Replica) error {
-	var ledgers []*namespace.Ledger
+func (sw *sweeper) sweepShares(ctx context.Context, id object.PartitionID, r *coord.Replica) error {
 	var shares map[namespace.ShareRef]namespace.ShareState
-	errs := []error{coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
-		if ledgers, err = v.Ledgers(); err == nil {
-			shares, err = v.Shares(0)
+	err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+		shares, err = v.Shares(0)
+		return err
+	})
+	for ref, st := range shares {
+		// After a failure the rest only ages, so that a ledger that does not respond delays the pass once.
+		if sw.age(shareState{ref, st}) > idleLife && err == nil {
+			err = sw.forgetShare(ctx, id, ref)
 		}
+	}
+	return err
+}
+
+func (sw *sweeper) sweepLedgers(ctx context.Context, _ object.PartitionID, r *coord.Replica) error {
+	var ledgers []*namespace.Ledger
+	errs := []error{coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+		ledgers, err = v.Ledgers()
 		return err
 	})}
 	for _, l := range ledgers {
 		errs = append(errs, sw.sweepLedger(ctx, l))
 	}
-	var failed error // a ledger that does not respond delays the sweep once
-	for ref, st := range shares {
-		if sw.age(shareState{id, ref, st}) > idleLife && failed == nil {
-			failed = sw.forgetShare(ctx, id, ref)
-		}
-	}
-	return errors.Join(append(errs, failed)...)
+	return errors.Join(errs...)
 }
 
 func (sw *sweeper) sweepLedger(ctx context.Context, l *namespace.Ledger) error {
