@@ -3,9 +3,20 @@ package server
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	machine "github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -77,4 +88,54 @@ func TestBatchSpendsItsMountsGrant(t *testing.T) {
 		b.wantApplied(3, b.file("a"), b.file("b"), b.file("c"))
 		b.wantRefused(object.KindQuota, b.file("d"))
 	})
+}
+
+// The mount runs in this process, so that the race detector sees its grant.
+func TestTenantsQueueStaysWithinItsQuota(t *testing.T) {
+	t.Parallel()
+	machine.FUSE(t)
+	const size, fit = 1000, 200
+	f, dir := newFixture(t, Options{RequireAuth: true}), t.TempDir()
+	ana := clientAt(t, f.addr, api.ClientOptions{Authorize: f.user("ana").Authorize()})
+	f.grant("ana", "assets", "write")
+	_, err := f.client.SetQuota(t.Context(), "assets", api.Quota{Bytes: size * fit, Files: 2 * fit})
+	check(t, err)
+	m, err := fs.Mount(t.Context(), fs.Options{Backend: fs.NewBackend(ana), Bucket: "assets", Dir: dir, Writeback: true})
+	check(t, err)
+	defer func() { check(t, m.Unmount()) }()
+	write := func(name string, flag int) error {
+		file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|flag, 0o644)
+		if err != nil {
+			return err
+		}
+		_, err = file.Write(make([]byte, size))
+		if err := file.Close(); err != nil {
+			t.Errorf("closing %s: %v", name, err)
+		}
+		return err
+	}
+	var programs sync.WaitGroup
+	var accepted atomic.Int64
+	for i := range 4 {
+		check(t, os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o755))
+		programs.Go(func() {
+			var err error
+			for k := 0; err == nil && k <= fit; k++ {
+				if err = write(fmt.Sprint(i, "/", k), os.O_CREATE); err == nil {
+					accepted.Add(1)
+				}
+			}
+			if !errors.Is(err, syscall.EDQUOT) {
+				t.Errorf("program %d has ended with %v", i, err)
+			}
+		})
+	}
+	programs.Wait()
+	if err := write(".", unix.O_TMPFILE); !errors.Is(err, syscall.EDQUOT) && !errors.Is(err, syscall.EOPNOTSUPP) {
+		t.Errorf("a write to a file without a name: %v", err)
+	}
+	check(t, m.Sync(t.Context()))
+	if b, err := f.client.Bucket(t.Context(), "assets"); err != nil || accepted.Load() != fit || b.Usage.Bytes != size*fit {
+		t.Errorf("%d files were accepted, and the bucket has %+v, %v", accepted.Load(), b.Usage, err)
+	}
 }
