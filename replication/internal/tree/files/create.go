@@ -270,7 +270,7 @@ func (svc *Service) Tmpfile(
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
-	mut, done, err := svc.Quota.Spend(ctx, coord.Mutation{}, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+	mut, done, err := svc.Quota.Spend(ctx, coord.Mutation{Within: mut.Within}, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
 		return nil, err
 	}
@@ -281,8 +281,7 @@ func (svc *Service) Tmpfile(
 	}
 	rec := dentries.NewInode(object.TypeRegular, node)
 	rec.SSE = c.SSE()
-	cmd := &namespace.Command{Within: mut.Authorized(),
-		Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
+	cmd := &namespace.Command{Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
 	for range openfiles.MaxAttempts {
 		r, err := svc.Coord.Commit(ctx, mut, dir.Partition(), cmd)
 		if err != nil {
