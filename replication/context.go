@@ -23,6 +23,14 @@ func WithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, mutationKey{}, mut)
 }
 
+// WithSameInodes says that every attempt of the mutation that is made with ctx names the same inode
+// IDs. A retry then needs only their partitions, and not the control group.
+func WithSameInodes(ctx context.Context) context.Context {
+	mut := mutationOf(ctx)
+	mut.SameInodes = true
+	return context.WithValue(ctx, mutationKey{}, mut)
+}
+
 // WithBypass lets mutations that are made with ctx override object locks in governance mode.
 func WithBypass(ctx context.Context) context.Context {
 	mut := mutationOf(ctx)

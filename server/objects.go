@@ -48,6 +48,9 @@ func change(c *gin.Context) (context.Context, replication.Conditions, error) {
 	if !t.Session.IsZero() {
 		ctx = replication.WithToken(ctx, t)
 	}
+	if t.Retry && strings.HasPrefix(c.FullPath(), "/fs/") {
+		ctx = replication.WithSameInodes(ctx)
+	}
 	return ctx, cond, nil
 }
 

@@ -67,7 +67,7 @@ func (co *Coordinator) Idempotent(
 // deciders returns the partitions in which an attempt of mut may commit. A retry by key may resolve
 // its path to any.
 func (co *Coordinator) deciders(mut Mutation) iter.Seq[object.PartitionID] {
-	if id := mut.in.Partition(); mut.in != 0 && int(id) < len(co.Partitions) {
+	if id := mut.in.Partition(); mut.SameInodes && mut.in != 0 && int(id) < len(co.Partitions) {
 		return slices.Values([]object.PartitionID{id})
 	}
 	return co.PartitionIDs(object.Control)

@@ -13,6 +13,8 @@ import (
 type Mutation struct {
 	// Token makes the change idempotent. Only the entry that commits the change carries it.
 	Token types.Token
+	// SameInodes says that every attempt names the same inodes, rather than resolving a path to them.
+	SameInodes bool
 	// Notices are the webhook events that this entry adds to the outbox.
 	Notices []namespace.Notice
 	// Event is the webhook event of an object that the change stores; "" is a plain PUT.
@@ -50,8 +52,8 @@ func (m Mutation) Auxiliary() Mutation {
 	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions, Prepaid: m.Prepaid}
 }
 
-// In returns m for a change by inode ID, every attempt of which is committed in ino's partition. That
-// is then the only one that confirms the bucket settings, and that a retry has to reach.
+// In returns m for a change that is committed in ino's partition, which then confirms the bucket
+// settings. With SameInodes, it is also the only one that a retry has to reach.
 func (m Mutation) In(ino object.InodeID) Mutation {
 	m.in = ino
 	return m
