@@ -396,7 +396,9 @@ type SetAttr struct {
 	Moving bool `cbor:"21,keyasint,omitempty"`
 	// Promoted: a link that is a noncurrent version is about to become a name. Since ConditionProtocol.
 	Promoted bool `cbor:"22,keyasint,omitempty"`
-	Change        // of the size
+	// KeepCtime leaves the ctime, for a change that no program has made. Since TenantProtocol.
+	KeepCtime bool `cbor:"150,keyasint,omitempty"`
+	Change         // of the size
 }
 
 // SetXattr sets or removes one extended attribute.

@@ -343,7 +343,11 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		r.uncountVersion()
 	}
 	s.applyAttr(r, c)
-	s.changed(r)
+	ctime := r.I.Ctime
+	if s.changed(r); c.KeepCtime {
+		r.I.Ctime = ctime
+		s.storeInode(r)
+	}
 	return &Result{Inode: &r.I}
 }
 

@@ -87,7 +87,7 @@ func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *objec
 	latest, err := vs.LatestTime(ctx, p, v, current)
 	if err == nil {
 		_, err = vs.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID,
-			Born: max(time.Now().UnixNano(), latest+1), Cond: c}})
+			Born: max(time.Now().UnixNano(), latest+1), Cond: c, KeepCtime: vs.Cluster.HasFloor(namespace.TenantProtocol)}})
 	}
 	return err
 }
