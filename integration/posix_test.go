@@ -19,13 +19,17 @@ func TestPOSIXSuite(t *testing.T) {
 	need.Root(t) // other users enter, and a read-only mount
 	n := newCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[1]
 	cli(t, n, "mb", "box")
-	m := mount(t, n, "box", "--allow-other")
+	runPOSIXSuite(t, n, mount(t, n, "box", "--allow-other"))
+}
+
+// runPOSIXSuite runs the suite on a mount of the bucket "box". Its second mount gets the flags.
+func runPOSIXSuite(t *testing.T, n *harness.Node, m *harness.Mount, flags ...string) {
 	check(t, os.Chmod(m.Dir, 0o755))
 	for dir := filepath.Dir(m.Dir); len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
 		check(t, os.Chmod(dir, 0o755)) // testing makes them for root alone
 	}
-	sh(t, m.Dir, `mkdir ro suite; mkdir ro/d; echo x > ro/f; ln -s f ro/l; chmod 777 suite`)
-	ro := mount(t, n, "box/ro", "--read-only")
+	sh(t, m.Dir, `ls; mkdir ro suite; mkdir ro/d; echo x > ro/f; ln -s f ro/l; chmod 777 suite`)
+	ro := mount(t, n, "box/ro", append(flags, "--read-only")...)
 	posix.Run(t, posix.Options{Dir: m.Dir + "/suite", Elsewhere: t.TempDir(), ReadOnly: ro.Dir, MountPoint: m.Dir})
 }
 

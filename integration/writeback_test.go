@@ -350,13 +350,11 @@ func TestWritebackIsRecalled(t *testing.T) {
 func TestWritebackPOSIX(t *testing.T) {
 	n := exercised(t)
 	m := mount(t, n, "box", "--writeback", "--allow-other")
-	check(t, os.Chmod(m.Dir, 0o755))
-	for dir := filepath.Dir(m.Dir); len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
-		check(t, os.Chmod(dir, 0o755)) // testing makes them for root alone
-	}
-	sh(t, m.Dir, `ls; mkdir ro suite; mkdir ro/d; echo x > ro/f; ln -s f ro/l; chmod 777 suite`)
-	ro := mount(t, n, "box/ro", "--read-only")
-	posix.Run(t, posix.Options{Dir: m.Dir + "/suite", Elsewhere: t.TempDir(), ReadOnly: ro.Dir, MountPoint: m.Dir})
+	runPOSIXSuite(t, n, m)
+	runGoFuseSuiteBriefly(t, m)
+}
+
+func runGoFuseSuiteBriefly(t *testing.T, m *harness.Mount) {
 	for name, run := range posixtest.All {
 		// TestGoFuseSuite says why the first fails. The second only takes seconds more.
 		if name != "FcntlFlockLocksFile" && name != "OpenSymlinkRace" {

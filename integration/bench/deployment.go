@@ -35,14 +35,11 @@ func (b *bench) deployFor(s setup, name, binary string, nodes int) (*deployment,
 	if b.quick && b.short {
 		args = append(args, "--partitions", "8") // they settle sooner
 	}
-	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: binary, Dir: dir, Nodes: nodes, Args: args})
+	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: binary, Dir: dir, Nodes: nodes, Args: args, Auth: s.auth})
 	if err != nil {
 		return nil, err
 	}
 	d := &deployment{Cluster: c, setup: s, keys: map[string]api.Credentials{}, binary: binary, dir: dir}
-	if s.auth {
-		harness.RequireAuth(c.Nodes...)
-	}
 	for _, n := range c.Nodes {
 		address, err := harness.FreeAddress()
 		if err != nil {

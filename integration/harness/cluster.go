@@ -33,6 +33,7 @@ type ClusterOptions struct {
 	Args   []string // further flags of every node
 	Env    []string // added to the environment of every node
 	S3     bool     // every node serves S3, on loopback
+	Auth   bool     // the nodes to begin with ask for credentials
 	// Spaces gives each node a network namespace, so that Cut works; it takes root,
 	// ip and iptables. Otherwise all are on loopback.
 	Spaces bool
@@ -68,6 +69,9 @@ func NewCluster(ctx context.Context, o ClusterOptions) (*Cluster, error) {
 		if _, err := c.Add(ctx); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
+	}
+	if o.Auth {
+		RequireAuth(c.Nodes...)
 	}
 	return c, nil
 }
