@@ -179,5 +179,6 @@ func TestSavingAVersionLeavesTheCtime(t *testing.T) {
 	t.Parallel()
 	n := startWithAuth(t)
 	m := mount(t, n, "box", deployBucket(t, n, harness.Tenancy(), "box"), "--cache-ttl", "0", "--versions")
-	sh(t, m.Dir, `echo text > f; before=$(stat -c %z f); : >> f; [ "$(stat -c %z f)" = "$before" ]; [ "$(cat .versions/f/*)" = text ]`)
+	sh(t, m.Dir, `echo text > f; before=$(stat -c %z f); : >> f; [ "$(stat -c %z f)" = "$before" ]
+		echo more >> f; [ "$(cat .versions/f/*)" = text ]`)
 }
