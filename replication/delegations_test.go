@@ -327,6 +327,11 @@ func TestFootprintsCoverWhatEntriesChange(t *testing.T) {
 				results, err := machine.Apply([]group.Entry{e})
 				must(t, err)
 				for dir, now := range coveredState(t, machine.View(), dirs) {
+					for i, was := range before[dir] {
+						if was.Attr == nil && i < len(now) && now[i].Inode == was.Inode {
+							now[i].Attr = nil // it has lost another link, which no delegation covered
+						}
+					}
 					if reflect.DeepEqual(before[dir], now) {
 						continue
 					}

@@ -107,6 +107,11 @@ func recordFixture(t *testing.T) {
 		writeAt(t, n, file, 1000*i, bytes.Repeat([]byte("a line\n"), 3))
 	}
 	useVersionLinks(t, n)
+	useVersionedBatches(t, n)
+	useGrants(t, n)
+	forest := newForest(t, n)
+	forest.run(60)
+	forest.checkAtRest()
 	checkWholeAtRest(t, n)
 
 	var partitions []partitionFixture

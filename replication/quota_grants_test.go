@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -74,6 +75,22 @@ func ledgerOf(t *testing.T, n *Node, root object.InodeID) (l *namespace.Ledger) 
 		return err
 	}))
 	return l
+}
+
+// useGrants spends, returns and recalls grants in the bucket "box", and lets one lapse.
+func useGrants(t *testing.T, n *Node) {
+	root := limitBox(t, []*Node{n}, Quota{Bytes: 10 << 20, Inodes: 1000, SnapshotBytes: 1 << 30})
+	returned, lapsed := newGrantee(t, n, root, "returned"), newGrantee(t, n, root, "lapsed")
+	for _, g := range []*grantee{returned, lapsed} {
+		_, err := g.reserve(n, 1000, 1<<20)
+		must(t, errors.Join(err, g.write(n, 600)))
+	}
+	_, err := returned.reserve(n, 0, 0)
+	must(t, err)
+	mustPut(t, n, "by-the-node", []byte("text"))
+	assert.Kind(t, putSize(n, t.Context(), "box", "too-large", 10<<20), object.KindQuota)
+	time.Sleep(15 * time.Second)
+	must(t, lapsed.write(n, 100))
 }
 
 func TestGrantIsValidThroughAnyNode(t *testing.T) {
