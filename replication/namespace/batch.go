@@ -114,9 +114,18 @@ func (s *state) step(c *Step) *Result {
 	if bad := cmp.Or(s.named(c.Named), s.unchanged(c.Seen)); bad != nil {
 		return bad
 	}
-	if bad := s.keepDisplaced(c); bad != nil {
+	linked, bad := s.keepDisplaced(c)
+	if bad != nil {
 		return bad
 	}
+	r := s.operate(c)
+	if r.Failed && linked != nil { // listings hide the link, and the next attempt reuses it
+		s.restoreStamps(linked)
+	}
+	return r
+}
+
+func (s *state) operate(c *Step) *Result {
 	switch s.calledAt = c.At; {
 	case c.Put != nil && c.Put.Delegated != nil && c.Put.Node.IsDir():
 		return s.mkdir(c.Put)

@@ -62,47 +62,45 @@ func errReplan() *Result {
 	return &Result{Failed: true, Kind: object.KindConflict, Message: "the versions of the file changed concurrently", Again: true, replan: true}
 }
 
-// keepDisplaced links the file that a step displaces as a noncurrent version. It returns a refusal,
-// or nil. If the step is refused afterwards, listings hide the link, and the next step reuses it.
-func (s *state) keepDisplaced(step *Step) *Result {
+// keepDisplaced links the file that a step displaces as a noncurrent version. It returns the file's
+// earlier state if it has done that, or else a refusal, if any.
+func (s *state) keepDisplaced(step *Step) (before *inodeRec, _ *Result) {
 	c := step.Displaced
 	at, ok := step.DisplacedAt()
 	if c == nil || !ok {
-		return nil
+		return nil, nil
 	}
 	e, r := s.dentry(at.Dir, at.Name), s.inode(c.Inode)
 	switch {
 	case e == nil && c.Inode != 0, e != nil && e.Inode != c.Inode, r != nil && r.I.Btime != c.Btime:
-		return errReplan()
+		return nil, errReplan()
 	case c.Name == "" || r == nil:
-		return nil
+		return nil, nil
 	case r.Hold != nil:
-		return meet(r.Hold)
+		return nil, meet(r.Hold)
 	}
 	if m := step.Move; m != nil {
 		if from := s.dentry(m.Dir, m.Name); from == nil || from.Inode == c.Inode { // it replaces nothing
-			return nil
+			return nil, nil
 		}
 	}
 	dir, bad := s.versionsDir(c.Dir, c.Below)
 	if bad != nil {
-		return bad
+		return nil, bad
 	}
 	switch kept := s.dentry(dir.I.ID, c.Name); {
 	case kept == nil:
 	case kept.Tx != nil:
-		return meet(kept.Tx)
+		return nil, meet(kept.Tx)
 	case kept.Inode == c.Inode:
-		return nil
+		return nil, nil
 	default:
-		return errReplan()
+		return nil, errReplan()
 	}
-	var linked *Result
-	s.quietly(c.Inode, func() { linked = s.linkHere(&LinkHere{Inode: c.Inode, Dir: dir.I.ID, Name: c.Name, Version: true}) })
-	if linked.Failed {
-		return linked
+	if linked := s.linkHere(&LinkHere{Inode: c.Inode, Dir: dir.I.ID, Name: c.Name, Version: true}); linked.Failed {
+		return nil, linked
 	}
-	return nil
+	return r, nil
 }
 
 // versionsDir returns the directory at a path below another, and creates those that are missing.
@@ -140,8 +138,13 @@ func isHidden(name string) bool { return strings.HasPrefix(name, "\x00") }
 // in a bucket's root. The inode keeps its state, on which a queued call may be conditional.
 func (s *state) quietly(id object.InodeID, change func()) {
 	before := s.inode(id)
-	change()
-	if r := s.inode(id); before != nil && r != nil && r.I.Nlink > 0 {
+	if change(); before != nil {
+		s.restoreStamps(before)
+	}
+}
+
+func (s *state) restoreStamps(before *inodeRec) {
+	if r := s.inode(before.I.ID); r != nil && r.I.Nlink > 0 {
 		r.I.Mtime, r.I.Ctime, r.I.Change = before.I.Mtime, before.I.Ctime, before.I.Change
 		s.storeInode(r)
 	}
