@@ -254,6 +254,27 @@ func TestLabelsAreVerifiedAfterAnUpgrade(t *testing.T) {
 	})
 }
 
+func TestRenamesWithinABucketDoNotKeepMarks(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		box, directory := boxRoot(t, n), NewNode{Type: object.TypeDirectory}
+		other, err := n.CreateBucket(ctx, "other", "me")
+		must(t, err)
+		createIn(t, n, createIn(t, n, box, "moved", directory), "file", NewNode{Type: object.TypeRegular})
+		createIn(t, n, box, "0", directory)
+		slow := func(object.PartitionID) error { time.Sleep(5 * time.Millisecond); return nil }
+		n.coord.Hooks.BeforePropose.Store(&slow)
+		must(t, n.Rename(ctx, box, "moved", other.Root, "moved", RenameFlags{}))
+		for i, marks := 0, n.LabelMarks(); marks.Any(); i, marks = i+1, n.LabelMarks() {
+			if i == 200 {
+				t.Fatalf("after %d renames, the marks are %+v", i, marks)
+			}
+			must(t, n.Rename(ctx, box, fmt.Sprint(i), box, fmt.Sprint(i+1), RenameFlags{}))
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
 func TestAuthorizedChangeStaysInItsBuckets(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)

@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -108,6 +109,8 @@ func recordFixture(t *testing.T) {
 	}
 	useVersionLinks(t, n)
 	useVersionedBatches(t, n)
+	putWith(t, n, "over", "old", PutOptions{})
+	must(t, errors.Join(n.Rename(ctx, root, "log", root, "over", RenameFlags{}), n.Unlink(ctx, root, "over")))
 	useGrants(t, n)
 	forest := newForest(t, n)
 	forest.run(60)

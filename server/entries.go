@@ -114,6 +114,7 @@ func (s fileAPI) rename(c *gin.Context) error {
 // renamed reads what a rename has changed. The rename has happened whatever comes of this.
 func (s fileAPI) renamed(ctx context.Context, c *gin.Context, dir, newDir object.InodeID, newName string) (out api.Renamed) {
 	if n, err := s.fileStore.Lookup(ctx, newDir, newName); err == nil {
+		s.markFound(c, n)
 		out.Attr = s.shown(c, n).Record()
 	}
 	for _, id := range slices.Compact([]object.InodeID{dir, newDir}) {

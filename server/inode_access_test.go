@@ -622,6 +622,25 @@ func TestFileWithoutANameNeedsItsTicket(t *testing.T) {
 	})
 }
 
+func TestTenantSeesWhatItChangesAndNothingElse(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		ana := clientAt(t, f.addr, api.ClientOptions{Authorize: f.user("ana").Authorize()})
+		f.grant("ana", "assets", "write")
+		at, ctx := f.target("assets"), api.WithHolder(t.Context(), &api.Holder{ID: strings.Repeat("a", 32)})
+		renamed, err := ana.RenameAndStat(ctx, object.Spot{Dir: at.dir, Name: at.name}, object.Spot{Dir: at.dir, Name: "new"}, api.RenameFlags{})
+		if err != nil || renamed.Attr == nil || len(renamed.Dirs) != 1 {
+			t.Fatalf("the rename returned %+v, %v", renamed, err)
+		}
+		// The condition of a setattr is about its directory, so it says nothing of a guessed inode.
+		dir, err := ana.GetAttr(ctx, at.dir)
+		check(t, err)
+		_, err = ana.ApplyBatch(ctx, api.Batch{Conditional: true, Calls: []api.BatchCall{{Op: api.BatchSetAttr, Dir: api.ID(at.dir),
+			Inode: api.ID(at.dir + 1<<20), Attr: api.SetAttr{Mode: new(uint32(0o700))}, Seen: api.SeenState{Change: dir.Change, Ctime: dir.Ctime}}}})
+		check(t, err)
+	})
+}
+
 func TestDirectoriesOfVersionsAreClosed(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{RequireAuth: true})

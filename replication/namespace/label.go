@@ -87,9 +87,9 @@ func (r *inodeRec) inFor(bucket object.InodeID) object.InodeID {
 // recountHere makes a link of a local file count in a bucket, and returns its new Entry.In. The
 // caller stores both records.
 func (r *inodeRec) recountHere(in, bucket object.InodeID) object.InodeID {
-	if CountsIn(&r.I, in) != bucket {
+	if from := CountsIn(&r.I, in); from != bucket {
 		r.countLink(bucket)
-		r.uncountLink(in)
+		r.uncountLink(from)
 	}
 	return r.inFor(bucket)
 }
@@ -157,6 +157,9 @@ func recounted() *Result {
 func (s *state) recount(h *Recount) *Result {
 	r := s.inode(h.Inode)
 	if h.Dangling = r == nil || r.I.Nlink == 0 || r.I.IsDir(); !h.Dangling {
+		if !r.I.IsIn(h.From) {
+			h.From = 0 // as in CountsIn
+		}
 		r.addLink(false, h.To)
 		s.linksChanged(r)
 	}

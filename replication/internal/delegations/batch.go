@@ -239,8 +239,13 @@ func (c Call) step() namespace.Step {
 	if c.Op == OpUnlink || c.Op == OpRename {
 		step.Named = &namespace.Named{Dir: c.Dir, Name: c.Name, Inode: c.Inode}
 	}
-	if c.SeenChange != 0 && (step.Named != nil || c.Op == OpSetAttr) {
-		step.Seen = &namespace.Seen{Inode: cmp.Or(c.Inode, c.Dir), Change: c.SeenChange, Ctime: c.SeenCtime}
+	switch seen := (namespace.Seen{Inode: c.Inode, Change: c.SeenChange, Ctime: c.SeenCtime}); {
+	case seen.Change == 0:
+	case step.Named != nil:
+		step.Seen = &seen
+	case c.Op == OpSetAttr:
+		seen.Inode = c.Dir // only that is authorized
+		step.Seen = &seen
 	}
 	switch c.Op {
 	case OpCreate:

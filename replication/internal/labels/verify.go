@@ -77,8 +77,6 @@ func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 	if err := svc.start(ctx); err != nil {
 		return err
 	}
-	var active object.TxID // the rename that was last found running, since activeAt
-	var activeAt time.Time
 	for attempt := 0; proceed(); attempt++ {
 		err := svc.inPartitions(ctx, maxRelabeling, func(ctx context.Context, id object.PartitionID) error {
 			return svc.drain(ctx, id, proceed)
@@ -86,17 +84,9 @@ func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 		if err != nil {
 			return err
 		}
-		rename, done, err := svc.isDone(ctx)
-		switch {
-		case err != nil:
-			return err
-		case done:
-			return svc.unmark(ctx, rename.Epoch)
-		case !rename.Active:
-		case rename.Nonce != active:
-			active, activeAt = rename.Nonce, time.Now()
-		case time.Since(activeAt) > abandonedAfter:
-			err = svc.ResolveRename(ctx, &rename)
+		epoch, done, err := svc.isDone(ctx)
+		if done {
+			return svc.unmark(ctx, epoch)
 		}
 		if err == nil {
 			err = background.Backoff(ctx, attempt)
@@ -152,21 +142,43 @@ func (svc *Service) start(ctx context.Context) error {
 	return svc.inPartitions(ctx, maxPartitions, startOne)
 }
 
-// isDone reads the rename record, and reports whether at that instant no rename was running and
-// every queue was empty.
-func (svc *Service) isDone(ctx context.Context) (rename namespace.DirRename, done bool, err error) {
+// isDone reports whether all labels were right at the end of a rename epoch, which it returns.
+func (svc *Service) isDone(ctx context.Context) (epoch uint64, done bool, err error) {
 	before, empty, err := svc.lastQueued(ctx)
-	if err == nil {
-		err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-			rename, err = v.Rename()
-			return err
-		})
+	if err != nil || !empty {
+		return 0, false, err
 	}
-	if err != nil || !empty || rename.Active {
-		return rename, false, err
+	if epoch, err = svc.awaitRename(ctx); err != nil {
+		return 0, false, err
 	}
 	after, _, err := svc.lastQueued(ctx)
-	return rename, err == nil && slices.Equal(before, after), err
+	return epoch, err == nil && slices.Equal(before, after), err
+}
+
+// awaitRename waits until the latest directory rename has ended, and returns its epoch.
+func (svc *Service) awaitRename(ctx context.Context) (uint64, error) {
+	var first, rec namespace.DirRename
+	for attempt, began := 0, time.Now(); ; attempt++ {
+		err := svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+			rec, err = v.Rename()
+			return err
+		})
+		if attempt == 0 {
+			first = rec
+		}
+		if err != nil || !rec.Active || rec.Nonce != first.Nonce {
+			return first.Epoch, err
+		}
+		if time.Since(began) > abandonedAfter {
+			err = svc.ResolveRename(ctx, &rec)
+		}
+		if err == nil {
+			err = background.Backoff(ctx, attempt)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
 }
 
 // lastQueued returns each partition's Marks.Queued, and whether each queue was empty.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -58,12 +59,19 @@ func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespa
 	return buckets, nil
 }
 
-// relabel queues a renamed directory if labels may be wrong.
+// relabel queues a renamed directory if it lacks the label of its new parent.
 func (svc *Service) relabel(ctx context.Context, rec *namespace.DirRename, moved object.InodeID) error {
 	if !rec.Marked && (rec.Labeled || !svc.Cluster.HasFloor(namespace.TenantProtocol)) {
 		return nil
 	}
-	_, err := svc.Coord.Apply(ctx, moved.Partition(), &namespace.Command{Labels: &namespace.LabelOp{Enqueue: []object.InodeID{moved}}})
+	dir, err := svc.Coord.GetAttr(ctx, moved)
+	if err != nil || dir.Parent == object.RootInode && dir.Home() == moved {
+		return types.IgnoreStale(err)
+	}
+	if parent, err := svc.Coord.GetAttr(ctx, dir.Parent); err != nil || parent.Home() == dir.Home() {
+		return types.IgnoreStale(err)
+	}
+	_, err = svc.Coord.Apply(ctx, moved.Partition(), &namespace.Command{Labels: &namespace.LabelOp{Enqueue: []object.InodeID{moved}}})
 	return err
 }
 
