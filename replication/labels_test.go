@@ -262,7 +262,12 @@ func TestRenamesWithinABucketDoNotKeepMarks(t *testing.T) {
 		must(t, err)
 		createIn(t, n, createIn(t, n, box, "moved", directory), "file", NewNode{Type: object.TypeRegular})
 		createIn(t, n, box, "0", directory)
-		slow := func(object.PartitionID) error { time.Sleep(5 * time.Millisecond); return nil }
+		slow := func(id object.PartitionID) error {
+			if id != object.Control { // so that the rename record is hardly ever free
+				time.Sleep(5 * time.Millisecond)
+			}
+			return nil
+		}
 		n.coord.Hooks.BeforePropose.Store(&slow)
 		must(t, n.Rename(ctx, box, "moved", other.Root, "moved", RenameFlags{}))
 		for i, marks := 0, n.LabelMarks(); marks.Any(); i, marks = i+1, n.LabelMarks() {

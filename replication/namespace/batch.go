@@ -217,7 +217,7 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 
 func (f *footprint) addBatch(c *Batch) {
 	for _, step := range c.Steps {
-		if d := step.Displaced; d != nil && len(d.Below) > 0 { // it may be the bucket's root
+		if d := step.Displaced; d != nil && d.Name != "" { // Dir may be the bucket's root
 			f.add(d.Dir)
 		}
 		switch {
