@@ -51,12 +51,16 @@ type spaceReserver struct {
 	freedAt    atomic.Int64  // Unix ns of the last noteFreed
 	runningLow chan struct{} // wakes run
 
-	mu  sync.Mutex // guards all, and every reservation in it
+	mu  sync.Mutex // guards the maps, and every reservation in all
 	all map[object.InodeID]*reservation
+	// unlimited has the directories whose last reservation was no grant. Low disks hide from a file's
+	// record whether a quota applies, so elsewhere one is assumed.
+	unlimited map[object.InodeID]bool
 }
 
 func newSpaceReserver(c *core) *spaceReserver {
-	return &spaceReserver{core: c, lastSpace: make(chan struct{}, 1), runningLow: make(chan struct{}, 1), all: map[object.InodeID]*reservation{}}
+	return &spaceReserver{core: c, lastSpace: make(chan struct{}, 1), runningLow: make(chan struct{}, 1),
+		all: map[object.InodeID]*reservation{}, unlimited: map[object.InodeID]bool{}}
 }
 
 // reservation is the space reserved at one directory.
@@ -102,9 +106,13 @@ func (sr *spaceReserver) close(r *reservation, took amount) {
 
 // standing is what a reservation knows, for a call that its credit does not cover.
 type standing struct {
-	granted, versioned bool
+	limited, versioned bool
 	refused, failed    bool // a recent request
 }
+
+// isLimited reports whether a write needs the cluster's verdict, because a quota may apply. The
+// caller holds sr.mu.
+func (sr *spaceReserver) isLimited(r *reservation) bool { return r.granted || !sr.unlimited[r.dir] }
 
 // take takes from the credit, if that covers need. A grant is renewed when half of it is gone.
 func (sr *spaceReserver) take(r *reservation, need amount) (ok bool, _ standing) {
@@ -121,7 +129,7 @@ func (sr *spaceReserver) take(r *reservation, need amount) (ok bool, _ standing)
 			}
 		}
 	}
-	return ok, standing{r.granted, r.versioned, time.Since(r.refusedAt) < spaceRetry, time.Since(r.failedAt) < reserveTimeout}
+	return ok, standing{sr.isLimited(r), r.versioned, time.Since(r.refusedAt) < spaceRetry, time.Since(r.failedAt) < reserveTimeout}
 }
 
 func (r *reservation) debit(need amount) {
@@ -188,6 +196,9 @@ func (sr *spaceReserver) reserve(ctx context.Context, r *reservation, a spaceReq
 	// An interrupt says nothing about the cluster.
 	if r.failedAt = (time.Time{}); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		r.failedAt = time.Now()
+	}
+	if err == nil || !isPassing(err) {
+		sr.unlimited[r.dir] = !got.Granted && !got.Anywhere
 	}
 	if err == nil {
 		r.granted, r.versioned, r.requestedAt = got.Anywhere, got.Versioned, began

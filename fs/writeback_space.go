@@ -99,7 +99,7 @@ func (sr *spaceReserver) reserveWrite(by caller, fl *file, off, length int64, ap
 			fl.setUncovered(true)
 		}
 	}()
-	if st.failed && !st.granted {
+	if st.failed && !st.limited {
 		return taken, nil
 	}
 	if need > 0 || !st.refused || st.versioned {
@@ -158,19 +158,25 @@ func (sr *spaceReserver) reserveForWrite(ctx context.Context, r *reservation, a 
 	for {
 		got, ok, err := sr.reserve(ctx, r, a)
 		sr.mu.Lock()
-		granted := r.granted
+		limited := sr.isLimited(r)
 		sr.mu.Unlock()
 		switch {
 		case ok:
 			return got, reserved, nil
 		case err == nil:
 			return got, refused, nil
-		case !granted || !outcomeUnknown(err) || object.IsKind(err, object.KindBusy):
+		case !limited || !isPassing(err):
 			return got, unanswered, nil
 		case wait.Sleep(ctx, spaceRetry) != nil:
 			return got, unanswered, context.Cause(ctx)
 		}
 	}
+}
+
+// isPassing reports whether a failed request for a reservation is worth repeating. KindBusy is not:
+// it tells the client to write without one.
+func isPassing(err error) bool {
+	return object.IsKind(err, object.KindOverload) || outcomeUnknown(err) && !object.IsKind(err, object.KindBusy)
 }
 
 // checkAllocation refuses an allocation larger than the file's blocks plus the free space, since

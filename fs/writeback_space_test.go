@@ -2,10 +2,13 @@ package fs_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
@@ -96,5 +99,49 @@ func TestGrowthOutlivesItsReservation(t *testing.T) {
 	ok(t, f.Close())
 	if got := content(t, c.Fake, "log"); !strings.HasSuffix(got, "x0123456789") {
 		t.Errorf("%q", got)
+	}
+}
+
+// failingQuota is a cluster with a full quota, whose first requests for a reservation fail.
+type failingQuota struct {
+	*fstest.Fake
+	in       object.InodeID
+	room     *int64 // set if the disks are low
+	failure  object.Kind
+	failures atomic.Int32
+}
+
+func (c *failingQuota) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	n, err := c.Fake.GetRoom(ctx, ino)
+	if err == nil {
+		n.Room, n.RoomIn = c.room, c.in
+	}
+	return n, err
+}
+
+func (c *failingQuota) Reserve(context.Context, object.InodeID, int64, int64) (api.Reservation, error) {
+	if c.failures.Add(-1) >= 0 {
+		return api.Reservation{}, &object.Error{Kind: c.failure}
+	}
+	return api.Reservation{Quota: true, Granted: true, Anywhere: c.room == nil}, nil
+}
+
+func TestWriteUnderAQuotaOutwaitsAFailedReservation(t *testing.T) {
+	for name, c := range map[string]*failingQuota{
+		"overload":  {failure: object.KindOverload},
+		"low disks": {failure: object.KindUnavailable, room: new(int64(1 << 20))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.Fake = fstest.NewFake("b")
+			c.in = root(t, c.Fake)
+			dir, _ := mountOn(t, c, slowWriteback)
+			f, _ := openLog(t, dir, c.Fake, []byte("."), 0)
+			for i := range 2 { // before and after the first response
+				c.failures.Store(1)
+				if _, err := f.WriteAt([]byte("more"), 1); !errors.Is(err, syscall.EDQUOT) {
+					t.Fatalf("write %d: %v", i, err)
+				}
+			}
+		})
 	}
 }

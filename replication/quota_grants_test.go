@@ -55,6 +55,7 @@ func (g *grantee) reserve(n *Node, least, most int64) (Reservation, error) {
 func (g *grantee) wantReserved(n *Node, least, most int64, want Reservation) {
 	g.t.Helper()
 	want.Anywhere = n.cluster.HasFloor(namespace.TenantProtocol)
+	want.Granted = want.Anywhere
 	if got, err := g.reserve(n, least, most); err != nil || got != want {
 		g.t.Fatalf("asked for %d to %d, got %+v, %v, want %+v", least, most, got, err, want)
 	}
@@ -67,6 +68,20 @@ func (g *grantee) send(n *Node, token Token, size int64) error {
 
 func (g *grantee) write(n *Node, size int64) error { return g.send(n, g.next(), size) }
 
+// keep renews the grant every second, as a mount does, until stop is called.
+func (g *grantee) keep(n *Node, least, most int64) (stop func()) {
+	var renewing sync.WaitGroup
+	var stopped atomic.Bool
+	renewing.Go(func() {
+		for ; !stopped.Load(); time.Sleep(time.Second) {
+			if r, err := g.reserve(n, least, most); err != nil || r.Bytes < least {
+				g.t.Errorf("a renewal: %+v, %v", r, err)
+			}
+		}
+	})
+	return func() { stopped.Store(true); renewing.Wait() }
+}
+
 // ledgerOf returns a bucket's ledger.
 func ledgerOf(t *testing.T, n *Node, root object.InodeID) (l *namespace.Ledger) {
 	t.Helper()
@@ -77,7 +92,17 @@ func ledgerOf(t *testing.T, n *Node, root object.InodeID) (l *namespace.Ledger) 
 	return l
 }
 
-// useGrants spends, returns and recalls grants in the bucket "box", and lets one lapse.
+// unlinkOpen removes the name of a grantee's file, which its session keeps open.
+func unlinkOpen(t *testing.T, n *Node, g *grantee, name string) {
+	t.Helper()
+	dir, err := n.Lookup(t.Context(), g.root, name)
+	must(t, err)
+	must(t, n.Hold(t.Context(), g.token.Session, []object.InodeID{g.file}))
+	must(t, n.Unlink(t.Context(), dir.ID, "file"))
+}
+
+// useGrants spends, returns and recalls grants in the bucket "box", lets one lapse, and grows a
+// file that has no name.
 func useGrants(t *testing.T, n *Node) {
 	root := limitBox(t, []*Node{n}, Quota{Bytes: 10 << 20, Inodes: 1000, SnapshotBytes: 1 << 30})
 	returned, lapsed := newGrantee(t, n, root, "returned"), newGrantee(t, n, root, "lapsed")
@@ -91,6 +116,8 @@ func useGrants(t *testing.T, n *Node) {
 	assert.Kind(t, putSize(n, t.Context(), "box", "too-large", 10<<20), object.KindQuota)
 	time.Sleep(15 * time.Second)
 	must(t, lapsed.write(n, 100))
+	unlinkOpen(t, n, returned, "returned")
+	must(t, returned.write(n, 100))
 }
 
 func TestGrantIsValidThroughAnyNode(t *testing.T) {
@@ -111,10 +138,14 @@ func TestGrantIsValidThroughAnyNode(t *testing.T) {
 		mine.wantReserved(n, 20_000, 100_000, Reservation{Bytes: 40_000}) // and a quarter of the rest
 		mine.wantReserved(nodes[1], 101_000, 101_000, Reservation{Bytes: 40_000, Quota: true})
 		mine.wantReserved(nodes[2], 60_000, 60_000, Reservation{Bytes: 60_000})
-		theirs.wantReserved(nodes[1], 41_000, 41_000, Reservation{Quota: true, Contested: true})
+		theirs.wantReserved(nodes[1], 41_000, 41_000, Reservation{Quota: true, Contested: true, Recalling: true})
+		stop := mine.keep(n, 60_000, 60_000)
+		time.Sleep(time.Second)
+		theirs.wantReserved(nodes[1], 41_000, 41_000, Reservation{Quota: true, Contested: true}) // it has renewed since
 		assert.Kind(t, putSize(nodes[2], t.Context(), "box", "other", 40_001), object.KindQuota)
 		must(t, putSize(nodes[2], t.Context(), "box", "other", 40_000))
 		assert.Kind(t, theirs.write(n, 1), object.KindQuota)
+		stop()
 
 		first := mine.next()
 		must(t, mine.send(n, first, 20_000))
@@ -149,17 +180,7 @@ func TestIdleGrantsAreRecalledBeforeARefusal(t *testing.T) {
 				t.Fatalf("%+v, %v", r, err)
 			}
 		}
-		var renewing sync.WaitGroup
-		var stop atomic.Bool
-		renewing.Go(func() {
-			for ; !stop.Load(); time.Sleep(time.Second) {
-				if r, err := live.reserve(n, 2000, 100_000); err != nil || r.Bytes < 2000 {
-					t.Errorf("a renewal: %+v, %v", r, err)
-				}
-			}
-		})
-		defer renewing.Wait()
-		defer stop.Store(true)
+		defer live.keep(n, 2000, 100_000)()
 		must(t, putSize(n, ctx, "box", "large", 88_000))
 		must(t, putSize(n, ctx, "box", "last", 2000))
 		assert.Kind(t, putSize(n, ctx, "box", "more", 1), object.KindQuota)
@@ -367,5 +388,37 @@ func TestSnapshotQuotaRefusesNewSnapshots(t *testing.T) {
 		})
 		must(t, n.DeleteSnapshot(ctx, "box", "first"))
 		snapshotBox(t, n, "third")
+	})
+}
+
+func TestSilentClientsGrantIsAwaitedUntilItLapses(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		root := limitBox(t, []*Node{n}, Quota{Bytes: 10_000})
+		newGrantee(t, n, root, "dead").wantReserved(n, 8000, 8000, Reservation{Bytes: 8000})
+		must(t, putSize(n, ctx, "box", "all", 10_000))
+	})
+}
+
+func TestLapsedGrantsLoseTheirSpareFirst(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := newNode(t)
+		root := limitBox(t, []*Node{n}, Quota{Bytes: 1 << 40})
+		var away []*grantee
+		for i := range 6 {
+			away = append(away, newGrantee(t, n, root, fmt.Sprint(i)))
+			away[i].wantReserved(n, 1000, 256<<20, Reservation{Bytes: 256 << 20})
+		}
+		time.Sleep(15 * time.Second)
+		l, total := ledgerOf(t, n, root), int64(0)
+		for i, g := range away {
+			grant, _ := l.Grant(g.token.Session)
+			if total += grant.Pool.Bytes; !grant.Lapsed || grant.Pool.Bytes < 64<<20 {
+				t.Errorf("client %d has %+v", i, grant)
+			}
+		}
+		if total > 1<<30 {
+			t.Errorf("the lapsed grants keep %d bytes", total)
+		}
 	})
 }

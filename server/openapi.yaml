@@ -2114,6 +2114,7 @@ components:
         files: {type: integer, format: int64, description: "as bytes, for files and directories"}
         recalling: {type: boolean, description: "on refusal: it ends once other clients have returned their spare, or their grants have lapsed"}
         anywhere: {type: boolean, description: "it is a grant, which writes through any node spend"}
+        granted: {type: boolean, description: "it is a grant, even if the disks are low and anywhere is false"}
         versioned: {type: boolean, description: overwrites use it up too}
     Usage:
       type: object

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -21,6 +22,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// keepGrant renews a grant every second, as a mount does, until stop is called.
+func keepGrant(t *testing.T, ctx context.Context, c *api.Client, dir object.InodeID, want api.ReserveRequest) (stop func()) {
+	var renewing sync.WaitGroup
+	var stopped atomic.Bool
+	renewing.Go(func() {
+		for time.Sleep(time.Second); !stopped.Load(); time.Sleep(time.Second) {
+			if _, err := c.ReserveFiles(ctx, dir, want); err != nil {
+				t.Errorf("a renewal: %v", err)
+			}
+		}
+	})
+	return func() { stopped.Store(true); renewing.Wait() }
+}
 
 func TestGrantBelongsToItsUserSecretAndBucket(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
@@ -52,6 +67,7 @@ func TestGrantBelongsToItsUserSecretAndBucket(t *testing.T) {
 		}
 		_, err := ben.Reserve(ctx, files["one"].RoomIn, 0, 0)
 		check(t, err)
+		stop := keepGrant(t, ctx, ana, files["one"].RoomIn, api.ReserveRequest{Least: 1000, Most: 1000})
 		for what, err := range map[string]error{
 			"another user":   write(ctx, ben, "one"),
 			"another secret": write(api.WithGrant(ctx, strings.Repeat("b", 32)), ana, "one"),
@@ -62,6 +78,7 @@ func TestGrantBelongsToItsUserSecretAndBucket(t *testing.T) {
 				t.Errorf("a write of %s: %v", what, err)
 			}
 		}
+		stop()
 		if err := write(api.WithGrant(ctx, "short"), ana, "one"); !object.IsKind(err, object.KindInvalid) {
 			t.Errorf("a malformed secret: %v", err)
 		}
@@ -80,11 +97,14 @@ func TestBatchSpendsItsMountsGrant(t *testing.T) {
 			t.Errorf("the claim of a mount without grants: %+v, %v", resp, err)
 		}
 		b.ctx = api.WithGrant(b.ctx, strings.Repeat("b", 32))
-		r, err := b.client.ReserveFiles(b.ctx, object.InodeID(b.dir), api.ReserveRequest{Least: 3, Most: 3, LeastFiles: 3, MostFiles: 9})
+		want := api.ReserveRequest{Least: 3, Most: 3, LeastFiles: 3, MostFiles: 9}
+		r, err := b.client.ReserveFiles(b.ctx, object.InodeID(b.dir), want)
 		if err != nil || r.Bytes != 3 || r.Files != 3 {
 			t.Fatalf("%+v, %v", r, err)
 		}
+		stop := keepGrant(t, b.ctx, b.client, object.InodeID(b.dir), want)
 		b.want(507, "PUT", "/objects/assets/other", "")
+		stop()
 		b.wantApplied(3, b.file("a"), b.file("b"), b.file("c"))
 		b.wantRefused(object.KindQuota, b.file("d"))
 	})

@@ -53,7 +53,7 @@ func (a *app) quotaCommand() *cobra.Command {
 		Short: "Show or set a bucket's quota",
 		Long: "Show a bucket's usage and quota, or set the quota. A write that would exceed it fails with\n" +
 			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
-			"regardless of copies or shards; a hard link counts in the bucket where the file was created.\n" +
+			"regardless of copies or shards; a file with hard links in several buckets counts in one.\n" +
 			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
 			"While the bucket's snapshots retain --snapshot-bytes or more of deleted and overwritten data,\n" +
 			"new snapshots are refused. Writes and deletes go on.\n\n" +

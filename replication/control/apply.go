@@ -100,6 +100,7 @@ func (s *change) apply(c *Command) *Result {
 	case c.Recover != nil:
 		return s.recover(c.Recover)
 	case c.SetQuota != nil:
+		s.bumpForSettings()
 		return s.setQuota(c.SetQuota)
 	case c.SetVersioning != nil:
 		s.bumpForSettings()
@@ -281,7 +282,7 @@ func (s *change) bump() uint64 {
 }
 
 // settingsEpochVersion is the version of the protocol from which every change of versioning,
-// encryption or a webhook has an epoch of its own.
+// encryption, a webhook or a quota has an epoch of its own.
 const settingsEpochVersion = 14
 
 func (s *change) bumpForSettings() {

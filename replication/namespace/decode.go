@@ -58,9 +58,9 @@ func commonInode(b []byte) (n *object.Inode, ok bool) {
 		switch key = d.keyAfter(key); key {
 		case 1:
 			d.inode(n)
-		case 4, 7, 8:
+		case 4, 7, 8, 130:
 			d.bool()
-		case 5, 6, 10, 13, 14, 16:
+		case 5, 6, 10, 13, 14, 16, 131:
 			d.uint64()
 		default:
 			d.failed = true

@@ -142,8 +142,8 @@ type ClosedShare struct {
 	Spent     Usage              `cbor:"4,keyasint,omitzero"`
 }
 
-// LapseGrant lets a grant without shares lapse. Lapsed grants are forfeited, the least recently
-// renewed first, until together they have at most Limit.
+// LapseGrant lets a grant without shares lapse. Together the lapsed grants keep at most Limit. They
+// lose their spare first, and are then forfeited, the least recently renewed first.
 type LapseGrant struct {
 	Was     uint64 `cbor:"1,keyasint"` // Grant.Renewed
 	Limit   Usage  `cbor:"2,keyasint"`
@@ -300,22 +300,48 @@ func (s *state) lapseGrant(op *LedgerOp) *Result {
 	if !found || g.Renewed != c.Was || len(g.Shares) > 0 {
 		return ledgerChanged()
 	}
-	g.Lapsed, g.Brief, g.Pool, g.Spare = true, g.Brief || c.Forfeit, g.Pool.Min(c.Limit), Usage{}
+	g.trimSpare(g.Pool.Over(c.Limit))
+	g.Lapsed, g.Brief, g.Pool = true, g.Brief || c.Forfeit, g.Pool.Min(c.Limit)
 	s.storeGrant(op.Bucket, g)
-	var total Usage
-	for _, g := range slices.Backward(lapsedByAge(s.grants(op.Bucket))) {
-		size := g.Pool
+	s.limitLapsed(op.Bucket, c.Limit)
+	return &Result{}
+}
+
+// pooledSpare returns the part of the pool that the client did not need at its last renewal.
+func (g *Grant) pooledSpare() Usage { return g.Spare.Min(g.Pool) }
+
+// trimSpare takes up to most of the spare from the pool.
+func (g *Grant) trimSpare(most Usage) {
+	trim := g.pooledSpare().Min(most)
+	g.Pool, g.Spare = g.Pool.Minus(trim), g.pooledSpare().Minus(trim)
+}
+
+// limitLapsed reduces a bucket's lapsed grants to a total of limit.
+func (s *state) limitLapsed(bucket object.InodeID, limit Usage) {
+	var kept []*Grant
+	var spare Usage
+	for _, g := range slices.Backward(lapsedByAge(s.grants(bucket))) {
+		need := g.Pool.Minus(g.pooledSpare())
 		for _, share := range g.Shares {
-			size = size.Plus(share.Size)
+			need = need.Plus(share.Size)
 		}
-		if total.Plus(size).Fits(c.Limit) {
-			total = total.Plus(size)
+		if need.Fits(limit) {
+			limit, spare, kept = limit.Minus(need), spare.Plus(g.pooledSpare()), append(kept, g)
 		} else {
 			g.Brief = true
-			s.storeGrant(op.Bucket, g)
+			s.storeGrant(bucket, g)
 		}
 	}
-	return &Result{}
+	// A client may have accepted data against its spare since, so each keeps a part of what is left.
+	for i, g := range kept {
+		if spare.Fits(limit) {
+			return
+		}
+		spare = spare.Minus(g.pooledSpare())
+		g.trimSpare(g.pooledSpare().Over(limit.Div(int64(len(kept) - i)).Max(limit.Minus(spare))))
+		limit = limit.Minus(g.Spare)
+		s.storeGrant(bucket, g)
+	}
 }
 
 // Ledger returns a bucket's ledger, from the partition of its root directory.

@@ -63,6 +63,10 @@ type inodeRec struct {
 	others []object.InodeID
 	// MarkedIn, of a file, is the directory in which its name was last marked. Since ConditionProtocol.
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
+	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
+	// Since TenantProtocol.
+	Unlinked  bool  `cbor:"130,keyasint,omitempty"`
+	Uncharged int64 `cbor:"131,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with

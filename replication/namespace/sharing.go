@@ -64,7 +64,7 @@ func (s *state) origin(o *Origin, copied *inodeRec) *inodeRec {
 		return nil
 	}
 	r := s.inode(o.Inode)
-	if r == nil || r.was.bucket == 0 || r.was.bucket != copied.was.bucket || r.I.Content != o.Content || r.I.Size < copied.I.Size {
+	if r == nil || r.Unlinked || r.was.bucket == 0 || r.was.bucket != copied.was.bucket || r.I.Content != o.Content || r.I.Size < copied.I.Size {
 		return nil
 	}
 	return r

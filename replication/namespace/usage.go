@@ -29,10 +29,18 @@ type charge struct {
 	Usage
 }
 
-// charge is what the inode counts for as it is now. Without a name, or the hope of one, it counts
-// for nothing: who removes a file has the room at once. A draft counts.
+// isNameless reports whether a file has no name and can get none. A draft is not a file.
+func (r *inodeRec) isNameless() bool { return r.I.Nlink == 0 && !r.Linkable && r.I.DraftOf == 0 }
+
+// charge is what the inode counts for as it is now. A nameless file counts only for what it has
+// grown since, so that removing a file frees its space at once. A draft counts in full.
 func (r *inodeRec) charge() charge {
-	if r.I.Bucket == 0 || r.I.Nlink == 0 && !r.Linkable && r.I.DraftOf == 0 {
+	switch {
+	case r.I.Bucket == 0:
+		return charge{}
+	case r.isNameless() && r.Unlinked && r.I.Blocks > r.Uncharged:
+		return charge{r.I.Bucket, Usage{Bytes: r.I.Blocks - r.Uncharged}}
+	case r.isNameless():
 		return charge{}
 	}
 	bytes := r.I.Blocks
@@ -57,6 +65,11 @@ func (s *state) count(c charge, times int64) {
 func (s *state) counted(r *inodeRec) {
 	if !r.Counted && !s.counting {
 		return // an entry of an earlier release: all replicas do the same, whatever their program
+	}
+	if r.Unlinked {
+		r.Uncharged = min(r.Uncharged, r.I.Blocks)
+	} else if r.isNameless() && s.labels().Started {
+		r.Unlinked, r.Uncharged = true, r.I.Blocks
 	}
 	if r.charge().bucket != r.was.bucket {
 		s.leaveChain(r)

@@ -372,6 +372,7 @@ type Reservation struct {
 	Recalling bool  `json:"recalling,omitempty"` // of a refusal: it ends once other clients return their spare
 	Anywhere  bool  `json:"anywhere,omitempty"`  // it is a grant, which writes through any node spend
 	Versioned bool  `json:"versioned,omitempty"` // overwrites use it up too
+	Granted   bool  `json:"granted,omitempty"`   // it is a grant, even if the disks are low and it is not Anywhere
 }
 
 // Partition is one Raft group.

@@ -56,10 +56,11 @@ func (m *Member) IsVersioned(i *object.Inode) bool {
 // SettingsDigest returns the digest of the adopted state.
 func (m *Member) SettingsDigest() string { return SettingsDigest(m.State()) }
 
-// SettingsDigest hashes the versioning, encryption and webhook settings, for comparison between
+// SettingsDigest hashes the versioning, encryption, webhook and quota settings, for comparison between
 // nodes. s may be nil.
 func SettingsDigest(s *control.State) string {
-	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) == 0 {
+	quotas := s != nil && len(s.Quotas) > 0 && s.Floor.Version >= namespace.TenantProtocol
+	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) == 0 && !quotas {
 		return ""
 	}
 	settings := any(s.Versioned)
@@ -68,6 +69,9 @@ func SettingsDigest(s *control.State) string {
 	}
 	if len(s.Webhooks) > 0 {
 		settings = []any{s.Versioned, s.Encrypted, s.Webhooks}
+	}
+	if quotas {
+		settings = []any{settings, s.Quotas}
 	}
 	raw, err := json.Marshal(settings)
 	if err != nil { // these types always marshal

@@ -1,7 +1,9 @@
 package quota
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -84,11 +86,12 @@ func (enf *Enforcer) reserveGrant(ctx context.Context, mut coord.Mutation, q con
 		return Reservation{}, err
 	}
 	got := r.got.Plus(most.Minus(req.most)) // what the quota does not limit
-	out := Reservation{Bytes: got.Bytes, Files: got.Inodes, Anywhere: true, Versioned: enf.Cluster.Versioning(q.Bucket) != nil}
+	out := Reservation{Bytes: got.Bytes, Files: got.Inodes, Anywhere: true, Granted: true, Versioned: enf.Cluster.Versioning(q.Bucket) != nil}
 	if missing := req.least.Over(r.got); missing != (namespace.Usage{}) {
 		t := r.tally
 		out.Quota, out.Contested = true, missing.Fits(t.left(q).Minus(r.got))
-		out.Recalling = missing.Fits(t.headroom(q).Free.Plus(t.shares[nodesGrant()]).Plus(t.spare(req.grant)))
+		awaited := t.awaited(req.grant, cmp.Or(t.ledger.Recall, math.MaxUint64)) // or the recall begins below
+		out.Recalling = missing.Fits(t.headroom(q).Free.Plus(t.shares[nodesGrant()]).Plus(awaited))
 		if out.Contested {
 			err = enf.recallSpare(ctx, t.ledger)
 		}
@@ -108,6 +111,9 @@ func (enf *Enforcer) renew(ctx context.Context, req renewal) (renewed, error) {
 	g, found := t.ledger.Grant(req.grant)
 	if g.Seq > req.token.Seq && g.Session == req.token.Session {
 		return renewed{}, object.Errorf(object.KindPrecondition, "a later request of the session has renewed the grant")
+	}
+	if t.incomplete != nil && !req.least.Fits(t.assured(g)) {
+		return renewed{}, t.incomplete
 	}
 	if recall := req.sharesInTheWay(t, g); len(recall) > 0 {
 		// A partition that does not respond keeps its shares.
@@ -129,7 +135,7 @@ func (enf *Enforcer) renew(ctx context.Context, req renewal) (renewed, error) {
 // target returns how much the grant should have left. Beyond its need, a client gets a part of what
 // is free, and nothing during a recall. A refusal keeps what the grant has.
 func (req renewal) target(t *tally, g namespace.Grant) namespace.Usage {
-	has, free := t.counted(g), t.headroom(req.quota).Free
+	has, free := t.assured(g), t.headroom(req.quota).Free
 	want := req.least
 	if t.ledger.Recall == 0 && req.least.Fits(has.Plus(free)) {
 		want = want.Plus(has.Plus(free).Over(req.least).Div(spareDivisor)).Min(req.most)
@@ -147,12 +153,12 @@ func (req renewal) target(t *tally, g namespace.Grant) namespace.Usage {
 // sharesInTheWay returns the grants whose shares must be recalled first: the nodes', if the client
 // needs them, and its own, if it must give up more than its pool.
 func (req renewal) sharesInTheWay(t *tally, g namespace.Grant) (recall []namespace.Grant) {
-	missing, free := req.least.Over(t.counted(g)), t.headroom(req.quota).Free
+	missing, free := req.least.Over(t.assured(g)), t.headroom(req.quota).Free
 	if nodes, found := t.ledger.Grant(nodesGrant()); found && !missing.Fits(free) && missing.Fits(free.Plus(t.counted(nodes))) {
 		recall = append(recall, nodes)
 	}
 	ending, tight := req.most == namespace.Usage{}, t.ledger.Recall != 0 || free != free.Max(namespace.Usage{})
-	if len(g.Shares) > 0 && (ending || tight && !t.shares[g.ID].Fits(req.target(t, g))) {
+	if len(g.Shares) > 0 && (ending || tight && !t.shares[g.ID].Minus(t.unread[g.ID]).Fits(req.target(t, g))) {
 		recall = append(recall, g)
 	}
 	return recall
@@ -160,7 +166,7 @@ func (req renewal) sharesInTheWay(t *tally, g namespace.Grant) (recall []namespa
 
 // plan returns the entry that renews g, and how much the client may count on after it.
 func (req renewal) plan(t *tally, g namespace.Grant) (_ *namespace.LedgerOp, got namespace.Usage) {
-	has, want := t.counted(g), req.target(t, g)
+	has, want := t.assured(g), req.target(t, g)
 	c := &namespace.RenewGrant{Was: g.Renewed, Lapsed: g.Lapsed, Brief: req.brief, Session: req.token.Session, Seq: req.token.Seq}
 	op := &namespace.LedgerOp{Bucket: req.quota.Bucket, Grant: g.ID, Headroom: t.headroom(req.quota), Renew: c}
 	switch {
@@ -174,45 +180,4 @@ func (req renewal) plan(t *tally, g namespace.Grant) (_ *namespace.LedgerOp, got
 	}
 	c.Spare = has.Plus(op.Issue).Minus(c.Trim).Over(req.least)
 	return op, want
-}
-
-// Charge admits a growth that no single entry causes, or returns KindQuota. It costs two entries
-// more than Spend, because the growth gets a grant of its own. The caller must call done when the
-// change has ended, successfully or not.
-func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err error) {
-	q, ok, err := enf.quotaFor(ctx, g)
-	if err != nil || !ok {
-		return func() {}, err
-	}
-	if !enf.UsesGrants(ctx) {
-		return enf.chargeBySum(ctx, coord.Mutation{}, q, g)
-	}
-	d, id := newDemand(q, g), types.RandomID()
-	var held *namespace.Result
-	err = enf.contend(ctx, d, nodesGrant(), func(since time.Time) (*tally, error) {
-		if d.need == (namespace.Usage{}) {
-			return nil, nil
-		}
-		l, err := enf.ledger(ctx, q.Bucket)
-		if err != nil {
-			return nil, err
-		}
-		t, err := enf.openTally(ctx, l, since)
-		if err != nil || !d.need.Fits(t.headroom(q).Free) || d.needsNewTally(t, t.headroom(q).Free) {
-			return t, err
-		}
-		id = types.RandomID() // an attempt whose response was lost has left a grant, which lapses
-		held, err = enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: q.Bucket, Grant: id, Issue: d.need, Headroom: t.headroom(q),
-			Renew: &namespace.RenewGrant{Brief: true}})
-		return nil, err
-	})
-	if err != nil || held == nil || held.Failed {
-		return func() {}, err
-	}
-	return func() {
-		ctx, cancel := enf.Background.Detached()
-		defer cancel()
-		// If this fails, the grant lapses.
-		_, _ = enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: q.Bucket, Grant: id, Renew: &namespace.RenewGrant{Was: held.Index, Trim: d.need}})
-	}, nil
 }

@@ -138,10 +138,10 @@ func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (sum Bucke
 	defer cancel()
 	var mu sync.Mutex
 	enf.eachPartition(func(id object.PartitionID) {
-		used, _, err := enf.readPartition(ctx, &namespace.Ledger{Bucket: b.Root}, id)
+		r, err := enf.readPartition(ctx, &namespace.Ledger{Bucket: b.Root}, id)
 		mu.Lock()
 		defer mu.Unlock()
-		if sum = sum.Plus(used); err != nil {
+		if sum = sum.Plus(r.used); err != nil {
 			failed = err
 		}
 	})

@@ -16,8 +16,7 @@ const (
 	// quotaWait is how long a change waits for other clients to renew their grants, whose data may
 	// have been stored or dropped since.
 	quotaWait = 2 * time.Second
-	// recallWait is how long it waits for their spare, which a dead client's grant keeps until it
-	// lapses.
+	// recallWait is how long it waits for their spare, and for the grant of a silent client to lapse.
 	recallWait = grantLease + 5*time.Second
 )
 
@@ -66,6 +65,11 @@ func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.Grant
 	if g, found := t.ledger.Grant(own); found && !own.IsZero() {
 		recallable, mine = append(recallable, g), g.Pool.Plus(t.shares[own])
 	}
+	if d.renewed == 0 {
+		for _, g := range t.ledger.Grants {
+			d.renewed = max(d.renewed, g.Renewed)
+		}
+	}
 	need := d.need.Over(mine)
 	switch {
 	case need.Fits(reachable):
@@ -73,7 +77,7 @@ func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.Grant
 			return err
 		}
 		return nil // another partition's share may do
-	case waited < recallWait && need.Fits(reachable.Plus(t.spare(own))), waited < quotaWait && d.need.Fits(t.left(d.quota)):
+	case waited < recallWait && need.Fits(reachable.Plus(t.awaited(own, d.renewed))), waited < quotaWait && d.need.Fits(t.left(d.quota)):
 		return enf.recallSpare(ctx, t.ledger)
 	}
 	return errQuota(d.quota)
@@ -140,7 +144,8 @@ func unchanged(err error) error {
 	return err
 }
 
-// openTally returns a tally of an open ledger that started after since. l is a recent read of it.
+// openTally returns a complete tally of an open ledger that started after since. l is a recent read
+// of it.
 func (enf *Enforcer) openTally(ctx context.Context, l *namespace.Ledger, since time.Time) (*tally, error) {
 	if l.Born == 0 {
 		if _, err := enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: l.Bucket}); err != nil {
@@ -149,8 +154,11 @@ func (enf *Enforcer) openTally(ctx context.Context, l *namespace.Ledger, since t
 		since = time.Now()
 	}
 	t, err := enf.tally(ctx, l.Bucket, since)
-	if err == nil && l.Born != 0 && t.ledger.Born != l.Born {
-		return enf.tally(ctx, l.Bucket, time.Now())
+	if err == nil && (l.Born != 0 && t.ledger.Born != l.Born || t.incomplete != nil) {
+		t, err = enf.tally(ctx, l.Bucket, time.Now())
+	}
+	if err == nil && t.incomplete != nil {
+		return nil, t.incomplete
 	}
 	return t, err
 }

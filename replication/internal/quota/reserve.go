@@ -43,13 +43,15 @@ type Reservation struct {
 	// reports that only other reservations, which may be released, are in the way.
 	Quota, Contested bool
 	Files            int64 // as Bytes
-	// Recalling reports that the refusal ends once other clients have returned their spare, or their
-	// grants have lapsed.
+	// Recalling reports that the refusal ends once other clients have returned their spare, or the
+	// grants of those that have not renewed since the recall have lapsed.
 	Recalling bool
 	// Anywhere reports that writes through any node consume it, not only those through this one.
 	Anywhere bool
 	// Versioned reports that overwrites consume it too.
 	Versioned bool
+	// Granted reports that it is a grant of a quota, even if the disks are low and it is not Anywhere.
+	Granted bool
 }
 
 // Reserve sets how much space in dir's bucket is reserved for the client, for 10 s. Its writes consume
@@ -63,6 +65,9 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object
 	if mut.Token.Session.IsZero() || !valid(o.Least, o.Most) || !valid(o.LeastFiles, o.MostFiles) {
 		return Reservation{}, object.Errorf(object.KindInvalid,
 			"a reservation needs a session's token, and 0 <= least <= most <= %d for bytes and for files", int64(object.MaxFileSize))
+	}
+	if err := enf.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
+		return Reservation{}, err
 	}
 	owner, err := enf.Paths.ChargedBucket(ctx, dir)
 	if err != nil {

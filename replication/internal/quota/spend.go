@@ -138,11 +138,11 @@ func (f *funding) allot(ctx context.Context, since time.Time) (*namespace.Spend,
 	if f.need == (namespace.Usage{}) {
 		return nil, nil, nil
 	}
-	a := f.account(f.quota.Bucket)
-	if err := a.allotting.acquire(ctx); err != nil {
+	allotting := f.account(f.quota.Bucket).allottingIn(f.partition)
+	if err := allotting.acquire(ctx); err != nil {
 		return nil, nil, err
 	}
-	defer a.allotting.release()
+	defer allotting.release()
 	l, err := f.ledger(ctx, f.quota.Bucket)
 	if err != nil {
 		return nil, nil, err
@@ -225,6 +225,8 @@ type demand struct {
 	quota   control.Quota
 	need    namespace.Usage
 	freed   func(context.Context) (namespace.Usage, error) // nil once it is deducted
+	// renewed is the ledger's latest renewal when the demand first had to wait.
+	renewed uint64
 }
 
 func newDemand(q control.Quota, g Growth) *demand {

@@ -31,10 +31,19 @@ const (
 type tally struct {
 	started time.Time
 	ledger  *namespace.Ledger
-	usage   map[object.PartitionID]namespace.Usage
+	parts   map[object.PartitionID]reading
 	used    namespace.Usage
-	// shares has what is left of each grant's shares together.
-	shares map[namespace.GrantID]namespace.Usage
+	// shares has what is left of each grant's shares together, and unread the part of that in
+	// partitions that did not respond, which may be spent already.
+	shares, unread map[namespace.GrantID]namespace.Usage
+	// incomplete is set if nothing is known of some partition. Nothing can be issued then.
+	incomplete error
+}
+
+// reading is a partition's usage of a bucket and its shares, at one moment.
+type reading struct {
+	used   namespace.Usage
+	shares map[namespace.ShareRef]namespace.ShareState
 }
 
 // left returns what the usage leaves of a quota, ignoring grants. It may be negative.
@@ -48,19 +57,30 @@ func (t *tally) counted(g namespace.Grant) namespace.Usage {
 	return t.shares[g.ID].Plus(g.Pool)
 }
 
+// assured returns how much of that the grant's client certainly has left.
+func (t *tally) assured(g namespace.Grant) namespace.Usage { return t.counted(g).Minus(t.unread[g.ID]) }
+
 // headroom returns what is neither used nor granted.
 func (t *tally) headroom(q control.Quota) namespace.Headroom {
 	free := t.left(q)
 	for _, g := range t.ledger.Grants {
 		free = free.Minus(t.counted(g))
 	}
+	if t.incomplete != nil {
+		free = free.Min(namespace.Usage{})
+	}
 	return namespace.Headroom{Born: t.ledger.Born, Issued: t.ledger.Issued, Free: free}
 }
 
-// spare returns what clients hold beyond their needs, and will return when they learn of a recall.
-func (t *tally) spare(except namespace.GrantID) (sum namespace.Usage) {
+// awaited returns what clients will give up if a change waits: the spare of those that have renewed
+// since an entry of the ledger, and all of the others' grants, which may be about to lapse.
+func (t *tally) awaited(except namespace.GrantID, since uint64) (sum namespace.Usage) {
 	for _, g := range t.ledger.Grants {
-		if g.ID != except {
+		switch {
+		case g.ID == except, g.ID == nodesGrant(), g.Lapsed:
+		case g.Renewed <= since:
+			sum = sum.Plus(t.counted(g))
+		default:
 			sum = sum.Plus(g.Spare.Min(t.counted(g)))
 		}
 	}
@@ -93,12 +113,23 @@ func limited(q control.Quota, u namespace.Usage) namespace.Usage {
 
 // account is what this node knows of a bucket's quota.
 type account struct {
-	tallying  semaphore // guards last
-	last      *tally
-	allotting semaphore // makes writers that lack a share wait for one allotment
+	tallying semaphore // guards last
+	last     *tally
 
-	mu       sync.Mutex
-	inFlight namespace.Usage // of chargeBySum
+	mu        sync.Mutex
+	inFlight  namespace.Usage // of chargeBySum
+	allotting map[object.PartitionID]semaphore
+}
+
+// allottingIn returns the lock that makes a partition's writers wait for one allotment. A partition
+// that does not respond so blocks only its own.
+func (a *account) allottingIn(id object.PartitionID) semaphore {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.allotting[id] == nil {
+		a.allotting[id] = make(semaphore, 1)
+	}
+	return a.allotting[id]
 }
 
 // semaphore is a lock whose wait ends with a context.
@@ -120,7 +151,7 @@ func (enf *Enforcer) account(bucket object.InodeID) *account {
 	if a, ok := enf.accounts.Get(bucket); ok {
 		return a
 	}
-	a := &account{tallying: make(semaphore, 1), allotting: make(semaphore, 1)}
+	a := &account{tallying: make(semaphore, 1), allotting: map[object.PartitionID]semaphore{}}
 	if other, ok, _ := enf.accounts.PeekOrAdd(bucket, a); ok {
 		return other
 	}
@@ -130,8 +161,8 @@ func (enf *Enforcer) account(bucket object.InodeID) *account {
 // recently is the since for which a cached tally will do.
 func recently() time.Time { return time.Now().Add(-usageTTL) }
 
-// tally returns a tally that started after since. A partition that does not respond counts with its
-// last known usage and its whole shares, so that it does not block writes to the others.
+// tally returns a tally that started after since. A partition that does not respond counts as it
+// was last known, so that it does not block writes to the others.
 func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since time.Time) (*tally, error) {
 	a := enf.account(bucket)
 	if err := a.tallying.acquire(ctx); err != nil {
@@ -142,25 +173,34 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 		return a.last, nil
 	}
 	time.Sleep(time.Until(since.Add(1))) // a coarse or simulated clock may not have moved
-	t := &tally{started: time.Now(), usage: map[object.PartitionID]namespace.Usage{}, shares: map[namespace.GrantID]namespace.Usage{}}
+	t := &tally{started: time.Now(), parts: map[object.PartitionID]reading{},
+		shares: map[namespace.GrantID]namespace.Usage{}, unread: map[namespace.GrantID]namespace.Usage{}}
 	var err error
 	if t.ledger, err = enf.ledger(ctx, bucket); err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
 	enf.eachPartition(func(id object.PartitionID) {
-		used, shares, err := enf.readPartition(ctx, t.ledger, id)
-		if err != nil && a.last != nil {
-			used = a.last.usage[id]
+		r, err := enf.readPartition(ctx, t.ledger, id)
+		known := err == nil
+		if !known {
+			r, known = enf.lastKnown(ctx, a.last, t.ledger, id)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		t.usage[id], t.used = used, t.used.Plus(used)
+		if known {
+			t.parts[id], t.used = r, t.used.Plus(r.used)
+		} else {
+			t.incomplete = object.Errorf(object.KindUnavailable,
+				"nothing was changed, because the bucket's usage in partition %d is unknown: try again: %v", id, err)
+		}
 		for _, g := range t.ledger.Grants {
 			if share, ok := g.Shares[id]; ok {
 				// The difference is negative if the share has grown since the ledger was read.
-				spent := shares[namespace.ShareRef{Bucket: bucket, Grant: g.ID, ID: share.ID}].Spent
-				t.shares[g.ID] = t.shares[g.ID].Plus(share.Size.Minus(spent))
+				left := share.Size.Minus(r.shares[namespace.ShareRef{Bucket: bucket, Grant: g.ID, ID: share.ID}].Spent)
+				if t.shares[g.ID] = t.shares[g.ID].Plus(left); err != nil {
+					t.unread[g.ID] = t.unread[g.ID].Plus(left)
+				}
 			}
 		}
 	})
@@ -171,29 +211,44 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 	return t, nil
 }
 
-// readPartition returns a partition's usage of a bucket and, if the ledger lists any there, its
-// shares.
-func (enf *Enforcer) readPartition(
-	ctx context.Context, l *namespace.Ledger, id object.PartitionID,
-) (used namespace.Usage, shares map[namespace.ShareRef]namespace.ShareState, err error) {
+// readPartition reads a partition linearizably.
+func (enf *Enforcer) readPartition(ctx context.Context, l *namespace.Ledger, id object.PartitionID) (r reading, err error) {
 	err = enf.briefly(ctx, id, func(ctx context.Context) error {
-		return enf.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
-			for _, g := range l.Grants {
-				if _, ok := g.Shares[id]; ok {
-					if shares, err = v.Shares(l.Bucket); err != nil {
-						return err
-					}
-					break
-				}
-			}
-			used, err = v.Usage(l.Bucket)
-			return err
-		})
+		return enf.Coord.InView(ctx, id, func(v *namespace.View) error { return r.read(v, l, id) })
 	})
 	if err != nil {
-		return namespace.Usage{}, nil, err
+		return reading{}, err
 	}
-	return used, shares, nil
+	return r, nil
+}
+
+// read reads a partition's usage of a bucket and, if the ledger lists any there, its shares.
+func (r *reading) read(v *namespace.View, l *namespace.Ledger, id object.PartitionID) (err error) {
+	for _, g := range l.Grants {
+		if _, ok := g.Shares[id]; ok {
+			if r.shares, err = v.Shares(l.Bucket); err != nil {
+				return err
+			}
+			break
+		}
+	}
+	r.used, err = v.Usage(l.Bucket)
+	return err
+}
+
+// lastKnown returns a partition as the last tally, which may be nil, had it, or else as this node's
+// replica has it.
+func (enf *Enforcer) lastKnown(ctx context.Context, last *tally, l *namespace.Ledger, id object.PartitionID) (r reading, ok bool) {
+	if last != nil {
+		if r, ok = last.parts[id]; ok {
+			return r, true
+		}
+	}
+	local := enf.Coord.Partitions[id].Local()
+	if local == nil || coord.InLocalView(ctx, local, func(v *namespace.View) error { return r.read(v, l, id) }) != nil {
+		return reading{}, false
+	}
+	return r, true
 }
 
 // briefly runs a request to a partition that the caller can do without.

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -77,7 +78,13 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 		if err != nil {
 			return none, err
 		}
-		r.mut.Prepaid = limited
+		if r.mut.Prepaid = limited; limited && r.target.Root != 0 {
+			done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: p.plan.growth})
+			if err != nil {
+				return none, err
+			}
+			defer done()
+		}
 	}
 	if r.o.As != "" {
 		if err := r.openClone(ctx); err != nil {

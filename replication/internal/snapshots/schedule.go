@@ -88,6 +88,19 @@ func expired(s namespace.Schedule, list []namespace.SnapshotRec) []namespace.Sna
 	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return kept[rec.ID] })
 }
 
+// displacedAt returns the snapshots that one taken at now would expire, except the newest scheduled
+// one: there is no certainty that it gets a successor.
+func displacedAt(s namespace.Schedule, list []namespace.SnapshotRec, now time.Time) []namespace.SnapshotRec {
+	var newest uint64
+	for _, rec := range list {
+		if rec.Scheduled {
+			newest = rec.ID
+		}
+	}
+	list = expired(s, append(slices.Clip(list), namespace.SnapshotRec{Created: now.UnixNano(), Scheduled: true}))
+	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.ID == 0 || rec.ID == newest })
+}
+
 // followSchedule creates the snapshot that is due, and deletes those that have expired.
 func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) error {
 	list, cat, err := svc.records(ctx, root)
@@ -95,6 +108,7 @@ func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) err
 		return err
 	}
 	var failed error
+	old := expired(cat.Schedule, list)
 	if now := svc.Cluster.Now(); isDue(cat.Schedule, list, now) {
 		bucket, err := svc.Paths.BucketAt(ctx, cat.Bucket)
 		if err != nil {
@@ -104,13 +118,13 @@ func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) err
 		c := &creation{Service: svc, bucket: bucket, root: cat.Bucket, name: now.UTC().Format("auto-20060102T15Z"), scheduled: true}
 		rec, err := c.run(ctx, coord.Mutation{})
 		if failed = object.WithOp(err, "create snapshot", bucket, ""); err == nil {
-			list = append(list, rec)
+			old = expired(cat.Schedule, append(list, rec))
 		} else if object.IsKind(err, object.KindQuota) { // make space by expiring what it would displace
-			list = append(list, namespace.SnapshotRec{Created: now.UnixNano(), Scheduled: true})
+			old = displacedAt(cat.Schedule, list, now)
 		}
 	}
-	for _, rec := range expired(cat.Schedule, list) {
-		if rec.ID == 0 || rec.Restored != 0 && svc.Cluster.Now().Sub(time.Unix(0, rec.Restored)) < restoreGrace {
+	for _, rec := range old {
+		if rec.Restored != 0 && svc.Cluster.Now().Sub(time.Unix(0, rec.Restored)) < restoreGrace {
 			continue
 		}
 		if err := svc.deleteUnchanged(ctx, cat.Bucket, rec); err != nil {

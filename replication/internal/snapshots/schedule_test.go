@@ -46,3 +46,15 @@ func TestScheduleKeepsTheFirstSnapshotOfEachPeriod(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedSnapshotNeverDisplacesTheNewest(t *testing.T) {
+	t.Parallel()
+	start := time.Date(2030, 1, 1, 9, 10, 0, 0, time.UTC)
+	for keep, want := range map[int]int{1: 0, 2: 1} {
+		s := namespace.Schedule{Hourly: keep}
+		list := follow(s, nil, start, 3*time.Hour)
+		if got := displacedAt(s, list, start.Add(5*time.Hour)); !slices.Equal(got, list[:want]) {
+			t.Errorf("of %v, %v expire", list, got)
+		}
+	}
+}

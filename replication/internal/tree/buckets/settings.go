@@ -60,7 +60,7 @@ func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
 }
 
 // SetQuota sets or removes a bucket's quota. A bucket that already exceeds it rejects growth but
-// loses nothing. Other nodes follow shortly.
+// loses nothing. Before protocol 14, other nodes follow only shortly after it returns.
 func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
@@ -83,6 +83,9 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 			now, _ := s.Quota(b.Root)
 			return now.Bytes == q.Bytes && now.Inodes == q.Inodes && now.SnapshotBytes == q.SnapshotBytes
 		})
+	}
+	if err == nil && svc.Cluster.HasFloor(namespace.TenantProtocol) {
+		err = svc.awaitSettings(ctx)
 	}
 	if err != nil {
 		return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")

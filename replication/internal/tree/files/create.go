@@ -216,6 +216,11 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		done, err := svc.Quota.ChargeLink(ctx, ino, dir)
+		if err != nil {
+			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
+		}
+		defer done()
 		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
 		return svc.Dentries.Link(ctx, mut, ino, dir, name, 0, true)
 	})

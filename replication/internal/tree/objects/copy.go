@@ -208,6 +208,11 @@ func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, 
 			return nil, object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\"")
 		}
 		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
+			done, err := svc.Quota.ChargeLink(ctx, src.Inode, p.Dir)
+			if err != nil {
+				return nil, svc.Quota.PreferExists(ctx, err, p.Dir, p.Name)
+			}
+			defer done()
 			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
 			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Epoch, false)
 		})

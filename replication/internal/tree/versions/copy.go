@@ -43,23 +43,17 @@ func (vs *Store) Snapshot(ctx context.Context, ino, dir object.InodeID, name str
 		if err != nil || current == nil || current.ID != ino || current.Size == 0 {
 			return err
 		}
-		if enabled, _ := vs.Cluster.VersioningOf(p.Bucket); enabled && vs.Coord.Upgraded(ctx) {
-			done, err := vs.ChargeCopy(ctx, p, current)
-			if err != nil {
-				return err
-			}
-			defer done()
-		}
 		return vs.SaveCopy(ctx, p, current, namespace.Cond{})
 	})
 }
 
-// ChargeCopy charges the quota for the version that SaveCopy is about to create.
+// ChargeCopy charges the quota for the version that SaveCopy is about to create, in a cluster whose
+// versions share no bytes. Otherwise the entry that creates the version spends a grant.
 func (vs *Store) ChargeCopy(ctx context.Context, p *paths.Location, file *object.Inode) (done func(), err error) {
-	g := quota.Growth{In: file.ID, Usage: namespace.Usage{Inodes: 1}}
-	if !vs.Coord.Upgraded(ctx) {
-		g.Bytes = file.Blocks
+	if vs.Coord.Upgraded(ctx) {
+		return func() {}, nil
 	}
+	g := quota.Growth{In: file.ID, Usage: namespace.Usage{Bytes: file.Blocks, Inodes: 1}}
 	g.Freed = func(ctx context.Context) (namespace.Usage, error) {
 		if copied, err := vs.FindCopy(ctx, p, file); copied == nil {
 			return namespace.Usage{}, err
@@ -128,6 +122,11 @@ func (vs *Store) AddCopy(ctx context.Context, p *paths.Location, v *control.Vers
 			return err
 		}
 		err = vs.inMirror(ctx, &at, p, func() (*namespace.Result, error) { return vs.putSnapshot(ctx, &at, node, r) })
+		if object.IsKind(err, object.KindQuota) {
+			if copied, _ := vs.FindCopy(ctx, p, src); copied != nil {
+				return nil // a concurrent caller used the last of the quota for the same copy
+			}
+		}
 		if !object.IsKind(err, object.KindExists) {
 			return err
 		}
@@ -186,6 +185,11 @@ func (vs *Store) putSnapshot(
 		return nil, err
 	}
 	part := src.ID.Partition()
+	mut, done, err := vs.Quota.Spend(ctx, mut, quota.Growth{In: at.Dir, Partition: part, Usage: namespace.Usage{Inodes: 1}})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	body, err := vs.Content.Share(ctx, []*content.Reader{r}, part)
 	if err != nil {
 		return nil, err
