@@ -35,7 +35,7 @@ type Step struct {
 	// Notices are stored if the step is applied. Since TenantProtocol.
 	Displaced *Displaced `cbor:"140,keyasint,omitempty"`
 	Reborn    *Reborn    `cbor:"141,keyasint,omitempty"`
-	Notices   []Notice   `cbor:"143,keyasint,omitempty"`
+	Notices   *[]Notice  `cbor:"143,keyasint,omitempty"` // a pointer, so that steps stay comparable
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
 	Put     *Put        `cbor:"10,keyasint,omitempty"`

@@ -58,6 +58,13 @@ func (c *Step) DisplacedAt() (at object.Spot, ok bool) {
 	return at, false
 }
 
+func (c *Step) notices() []Notice {
+	if c.Notices == nil {
+		return nil
+	}
+	return *c.Notices
+}
+
 func errReplan() *Result {
 	return &Result{Failed: true, Kind: object.KindConflict, Message: "the versions of the file changed concurrently", Again: true, replan: true}
 }
@@ -175,7 +182,7 @@ func (s *state) completeStep(c *Step, r *Result) {
 	if c.Put != nil && c.Put.Node.At != nil && r.Inode != nil {
 		s.store(unsettledKey(r.Inode.ID), &unsettledRec{Since: s.now, Unreported: true})
 	}
-	notices, about := c.Notices, &Result{}
+	notices, about := c.notices(), &Result{}
 	if c.Move != nil {
 		notices, about.Inode = s.completeMove(c, r.Made)
 	}
@@ -188,7 +195,7 @@ func (s *state) completeStep(c *Step, r *Result) {
 // completeMove returns the events of a step that has renamed a file, and the file if it is local.
 // id is 0 if both names led to it.
 func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file *object.Inode) {
-	if id == 0 || c.Reborn == nil && len(c.Notices) == 0 {
+	if id == 0 || c.Reborn == nil && c.Notices == nil {
 		return nil, nil
 	}
 	if r := s.inode(id); r != nil {
@@ -200,7 +207,7 @@ func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file
 	// If the receiver has never heard of the old name, it is told of the file only under the new one.
 	var pending unsettledRec
 	s.load(unsettledKey(id), &pending)
-	for _, n := range c.Notices {
+	for _, n := range c.notices() {
 		if n.Event == "" { // the name under which later writes are reported
 			n.Inode = id
 		} else if pending.Unreported {

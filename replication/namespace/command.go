@@ -537,7 +537,7 @@ type Decide struct {
 	Watch      *Watch      `cbor:"14,keyasint,omitempty"` // likewise
 
 	// Links are noncurrent versions. Since TenantProtocol.
-	Links   []PutDentry  `cbor:"140,keyasint,omitempty"`
+	Links   *[]PutDentry `cbor:"140,keyasint,omitempty"` // a pointer, so that Decide stays comparable
 	Relabel *RelabelName `cbor:"120,keyasint,omitempty"`
 	// In is the Hold.In of the transaction, which the name that Put or Unlink drops must have.
 	In object.InodeID `cbor:"121,keyasint,omitempty"`
@@ -612,7 +612,7 @@ type Init struct{}
 type RaiseEpoch struct {
 	Epoch uint64 `cbor:"1,keyasint"`
 	// Mark has the buckets between which that rename moves a directory. Since TenantProtocol.
-	Mark []object.InodeID `cbor:"2,keyasint,omitempty"`
+	Mark *[2]object.InodeID `cbor:"2,keyasint,omitempty"`
 }
 
 // BeginRename takes the control group's rename record; it fails with the

@@ -53,8 +53,8 @@ func (f *footprint) addDecide(d *Decide) {
 	switch {
 	case d.PutDentry != nil:
 		f.add(d.PutDentry.Dir)
-	case len(d.Links) > 0:
-		for _, l := range d.Links {
+	case d.Links != nil:
+		for _, l := range *d.Links {
 			f.add(l.Dir)
 		}
 	case d.DropDentry != nil:

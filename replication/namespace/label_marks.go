@@ -89,12 +89,12 @@ func (s *state) changeLabels(c *LabelOp) *Result {
 }
 
 // markBuckets marks the buckets of a directory rename. A late entry of one that was verified has no effect.
-func (s *state) markBuckets(buckets []object.InodeID, epoch uint64) {
-	if len(buckets) == 0 {
+func (s *state) markBuckets(buckets *[2]object.InodeID, epoch uint64) {
+	if buckets == nil {
 		return
 	}
 	if m := s.labels(); m.Started && epoch > m.Verified {
-		m.Buckets, m.Epoch = slices.Concat(m.Buckets, buckets), max(m.Epoch, epoch)
+		m.Buckets, m.Epoch = slices.Concat(m.Buckets, buckets[:]), max(m.Epoch, epoch)
 		slices.Sort(m.Buckets)
 		m.Buckets = slices.Compact(m.Buckets)
 		s.storeMarks()

@@ -250,8 +250,8 @@ func (s *state) act(c *Decide) *Result {
 		return s.relabelName(c.Relabel)
 	case c.PutDentry != nil:
 		return s.decidePutDentry(c.PutDentry, &c.Tx)
-	case len(c.Links) > 0:
-		return s.decideLinks(c.Links, &c.Tx)
+	case c.Links != nil:
+		return s.decideLinks(*c.Links, &c.Tx)
 	case c.DropDentry != nil:
 		return s.decideDropDentry(c.DropDentry, &c.Tx)
 	case c.Lower != nil:

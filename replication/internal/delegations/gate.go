@@ -80,7 +80,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
 			n, err := v.Inode(dir)
-			return err == nil && slices.ContainsFunc(cmd.RaiseEpoch.Mark, n.IsIn), err
+			return err == nil && slices.ContainsFunc(cmd.RaiseEpoch.Mark[:], n.IsIn), err
 		})
 	}
 	return c

@@ -18,7 +18,10 @@ func (nt *Notifier) AddToSteps(ctx context.Context, steps []namespace.Step) {
 		return nt.LocateChange(ctx, dir, name), nil
 	})
 	for i := range steps {
-		steps[i].Notices = nt.forStep(dirs, &steps[i]).Notices
+		steps[i].Notices = nil
+		if notices := nt.forStep(dirs, &steps[i]).Notices; len(notices) > 0 {
+			steps[i].Notices = &notices
+		}
 	}
 }
 

@@ -175,7 +175,7 @@ func (svc *Service) fenceMove(ctx context.Context, rn Request, rec *namespace.Di
 		return err
 	}
 	rec.Marked = rec.Marked || crossed != nil
-	return svc.RaiseEpochs(ctx, rec.Epoch, crossed...)
+	return svc.raiseEverywhere(ctx, &namespace.RaiseEpoch{Epoch: rec.Epoch, Mark: crossed})
 }
 
 // reparent updates a moved directory's parent pointer, scheme and bucket, unless it was deleted.
@@ -272,9 +272,13 @@ func (svc *Service) endRename(rec *namespace.DirRename) {
 
 // RaiseEpochs raises the rename epoch in the control group, under whose epoch paths are resolved,
 // and then in all other partitions in parallel. A crash in between is safe: a partition with an
-// older epoch rejects nothing. The same entries mark buckets.
-func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64, mark ...object.InodeID) error {
-	raise := &namespace.RaiseEpoch{Epoch: epoch, Mark: mark}
+// older epoch rejects nothing.
+func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
+	return svc.raiseEverywhere(ctx, &namespace.RaiseEpoch{Epoch: epoch})
+}
+
+// raiseEverywhere is RaiseEpochs for an entry that may also mark buckets.
+func (svc *Service) raiseEverywhere(ctx context.Context, raise *namespace.RaiseEpoch) error {
 	if _, err := svc.Coord.Propose(ctx, object.Control, &namespace.Command{RaiseEpoch: raise}); err != nil {
 		return err
 	}

@@ -37,11 +37,11 @@ func recounting(r *namespace.Recount) coord.Operation {
 
 // crossedBuckets returns the buckets to mark for a directory rename, or nil if it stays in one. The
 // caller has the rename record.
-func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespace.DirRename) ([]object.InodeID, error) {
+func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespace.DirRename) (*[2]object.InodeID, error) {
 	if !rec.Labeled || rn.Dir == rn.NewDir {
 		return nil, nil
 	}
-	buckets := []object.InodeID{rn.Dir, rn.NewDir}
+	buckets := &[2]object.InodeID{rn.Dir, rn.NewDir}
 	for i, id := range buckets {
 		dir, err := svc.Coord.GetAttr(ctx, id)
 		if err != nil {

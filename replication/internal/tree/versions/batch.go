@@ -99,7 +99,7 @@ func errVersionsChanged() error {
 // linkAll links files of one partition as noncurrent versions in another, in one transaction.
 func (vs *Store) linkAll(ctx context.Context, files, mirrors object.PartitionID, links []namespace.PutDentry) error {
 	tx := coord.Transaction{Decider: mirrors, FinishLazily: true,
-		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Links: links} }}
+		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Links: &links} }}
 	for _, l := range links {
 		tx.Operations = append(tx.Operations, coord.Operation{Partition: files,
 			Do: namespace.Half{Raise: &namespace.Raise{Inode: l.Inode, Version: true, Quiet: true, Bucket: l.In}}})
