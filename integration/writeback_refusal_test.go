@@ -114,6 +114,21 @@ func TestWritebackUnlinkLeavesANewerFile(t *testing.T) {
 	wantEIO(t, "fsync of the directory", syncPath(q.path(dir)))
 }
 
+func TestWritebackKeepsAFileWhoseRenameIsRefused(t *testing.T) {
+	t.Parallel()
+	q := startQueueing(t)
+	dir := q.lose(t, q.removable(t, "target"), func(dir string) {
+		q.write(t, dir+"/taken", "ours")
+		check(t, os.Remove(q.path(dir, "target")))
+		q.write(t, dir+"/temporary", "new")
+		check(t, os.Rename(q.path(dir, "temporary"), q.path(dir, "target")))
+	}, q.take(t))
+	if got := q.read(t, dir+"/target") + q.read(t, dir+"/temporary"); got != "oldnew" {
+		t.Errorf("the files have %q", got)
+	}
+	wantEIO(t, "fsync of the directory", syncPath(q.path(dir)))
+}
+
 func TestWritebackDestroysNothingAfterARefusal(t *testing.T) {
 	t.Parallel()
 	q := startQueueing(t)

@@ -261,7 +261,7 @@ func TestBatchFollowsSuspendedVersioning(t *testing.T) {
 		q.send(q.unlink("numbered"), q.file("numbered", "suspended"), q.file("null", "suspended"))
 		wantVersions(t, n, "null suspended", "numbered suspended", "numbered enabled")
 		q.send(q.unlink("numbered"), q.unlink("null"))
-		wantVersions(t, n, "numbered!", "numbered enabled")
+		wantVersions(t, n, "null!", "null before", "numbered!", "numbered enabled") // a create destroys nothing
 		wantSound(t, n)
 	})
 }
@@ -299,6 +299,36 @@ func TestBatchReportsEachFileOnce(t *testing.T) {
 		}
 		writeAt(t, n, q.ids["a/e"], 1, []byte("234"))
 		r.wait(t, "ObjectCreated:Copy a/e 1", "ObjectRemoved:Delete a/f", "ObjectRemoved:Delete a/g", "ObjectCreated:Put a/e 4")
+	})
+}
+
+func TestRenameThatWasNotQueuedIsReported(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := versionedNode(t)
+		r, root := newReceiver(t), boxRoot(t, n)
+		r.tell(t, n, "box", nil)
+		q := newQueue(t, n, root)
+		q.send(q.file("new", "1"))
+		must(t, n.Rename(t.Context(), root, "new", root, "renamed", RenameFlags{}))
+		r.wait(t, "ObjectCreated:Copy renamed 1", "ObjectRemoved:DeleteMarkerCreated new", "ObjectCreated:Put renamed 1")
+	})
+}
+
+func TestRefusedBatchLeavesNoVersionLinks(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := versionedNode(t)
+		root := boxRoot(t, n)
+		first := dirApartFrom(t, n, "far", root)
+		q := newQueue(t, n, first)
+		q.send(q.file("old", "1"))
+		q.send(q.unlink("old"))
+		must(t, n.Rmdir(q.own(), root, "far"))
+		q = newQueue(t, n, dirApartFrom(t, n, "far", first)) // its mirror is in the other partition
+		q.send(q.file("kept", "2"), q.file("taken", "3"))
+		_, err := n.ApplyBatch(q.own(), DelegatedBatch{Calls: []DelegatedCall{q.file("taken", "4"), q.unlink("kept")}})
+		if kept, statErr := n.GetAttr(t.Context(), q.ids["kept"]); err == nil || statErr != nil || kept.Nlink != 1 {
+			t.Errorf("after the refusal %v, the file is %+v: %v", err, kept, statErr)
+		}
 	})
 }
 

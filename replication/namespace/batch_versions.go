@@ -204,13 +204,14 @@ func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file
 			s.storeInode(r)
 		}
 	}
-	// If the receiver has never heard of the old name, it is told of the file only under the new one.
+	// A queued rename is of a new file to an unused name. If the receiver has never heard of the old
+	// name, it is told of the file only under the new one.
 	var pending unsettledRec
 	s.load(unsettledKey(id), &pending)
 	for _, n := range c.notices() {
 		if n.Event == "" { // the name under which later writes are reported
 			n.Inode = id
-		} else if pending.Unreported {
+		} else if pending.Unreported && c.Named != nil {
 			continue
 		}
 		notices = append(notices, n)

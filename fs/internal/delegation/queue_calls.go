@@ -79,6 +79,16 @@ func (c *Cache) lastCall() *call {
 	return nil
 }
 
+// frees reports whether a queued call removes a name. If that call fails, a create under the name
+// fails too, and loses its content.
+func (c *Cache) frees(at object.Spot) bool {
+	return slices.ContainsFunc(c.batches, func(b *batch) bool {
+		return slices.ContainsFunc(b.calls, func(k *call) bool {
+			return k.dir() == at.Dir && string(k.Name) == at.Name && (k.Op == api.BatchUnlink || k.Op == api.BatchRename)
+		})
+	})
+}
+
 // markBorn has the name of a file that is born in the open batch marked by the call that makes it.
 // It must precede a call that removes the name.
 func (c *Cache) markBorn(e *entry) {
@@ -411,7 +421,7 @@ func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.Ren
 		return false, false, nil
 	}
 	k := c.bornNow(e.id)
-	if merged = k == c.lastCall(); merged {
+	if merged = k == c.lastCall() && !c.frees(to); merged {
 		before := k.bytes()
 		k.Name, k.At = api.Name(to.Name), time.Now().UnixNano()
 		c.grow(c.openBatch(), k.bytes()-before)

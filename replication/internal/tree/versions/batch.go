@@ -20,11 +20,7 @@ func (vs *Store) CommitBatch(ctx context.Context, mut coord.Mutation, id object.
 	if err != nil {
 		return nil, err
 	}
-	r, err := vs.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &pl.batch})
-	if err == nil {
-		vs.dropSuperseded(ctx, pl, int(r.Length))
-	}
-	return r, err
+	return vs.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &pl.batch})
 }
 
 // CommitCall commits a mount's unlink, or its rename within a directory, as a batch of one step with
@@ -48,15 +44,10 @@ func (vs *Store) CommitCall(ctx context.Context, mut coord.Mutation, step namesp
 
 // CommitCreate commits a mount's create of anything but a directory, as the latest version of its key.
 func (vs *Store) CommitCreate(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
-	pl, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}})
-	if err != nil {
+	if _, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}}); err != nil {
 		return nil, err
 	}
-	r, err := vs.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
-	if err == nil {
-		vs.dropSuperseded(ctx, pl, 1)
-	}
-	return r, err
+	return vs.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
 }
 
 // prepare plans a batch, and does what the plan needs in other partitions.
@@ -111,15 +102,6 @@ func (vs *Store) linkAll(ctx context.Context, files, mirrors object.PartitionID,
 		return errVersionsChanged()
 	}
 	return err
-}
-
-// dropSuperseded removes the null versions that the first steps of a plan have superseded.
-func (vs *Store) dropSuperseded(ctx context.Context, pl *plan, steps int) {
-	for _, s := range pl.superseded {
-		if s.step < steps {
-			vs.dropNull(coord.ForHolder(ctx), coord.Mutation{}, s.at)
-		}
-	}
 }
 
 // locatorFor returns the locator of a batch's names in versioned buckets. Where no step destroys

@@ -14,24 +14,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// plan is a batch with its versions, and what has to happen before and after its entry.
+// plan is a batch with its versions, and what has to happen before its entry.
 type plan struct {
-	batch      namespace.Batch
-	unmade     []unmadeMirror
-	links      map[object.PartitionID][]namespace.PutDentry // into the mirrors in other partitions
-	superseded []supersededNull
+	batch  namespace.Batch
+	unmade []unmadeMirror
+	links  map[object.PartitionID][]namespace.PutDentry // into the mirrors in other partitions
 }
 
 // unmadeMirror is a path of mirrors of which the batch's entry can create only the last few.
 type unmadeMirror struct {
 	of     *paths.Location
 	except int
-}
-
-// supersededNull is a key whose noncurrent null version is obsolete once a step is applied.
-type supersededNull struct {
-	step int
-	at   *paths.Location
 }
 
 // mirror is the deepest directory that exists on the path to a mirror, and the names below it.
@@ -50,6 +43,7 @@ type planner struct {
 	mirrors   map[object.InodeID]mirror // by the directory that they mirror
 	newDirs   map[newDir]bool           // the mirrors that the entry creates
 
+	unchecked bool // an earlier step has conditions that only the entry evaluates
 	// The effects of the steps so far:
 	files  map[object.Spot]*object.Inode // what they have put at a name, or nil
 	born   map[object.InodeID]bool       // the directories that they create
@@ -90,6 +84,7 @@ func (vs *Store) plan(ctx context.Context, id object.PartitionID, b namespace.Ba
 			pl.batch.Steps, pl.batch.Reserve = b.Steps[:i], false
 			break
 		}
+		pl.unchecked = pl.unchecked || b.Steps[i].Unlink == nil && b.Steps[i].Claim == nil
 	}
 	return &pl.plan, nil
 }
@@ -148,14 +143,7 @@ func (pl *planner) step(ctx context.Context, i int) error {
 	if put.Node.Btime, put.Node.Null = birth.Btime, birth.Null; put.Delegated != nil {
 		pl.files[at] = &object.Inode{ID: put.Delegated.ID, Nlink: 1, Btime: birth.Btime, Null: birth.Null}
 	}
-	if !birth.Null {
-		return nil
-	}
-	older, err := pl.first(ctx, p, (*Noncurrent).isNull)
-	if older != nil {
-		pl.superseded = append(pl.superseded, supersededNull{i, p})
-	}
-	return err
+	return nil
 }
 
 func (pl *planner) view(ctx context.Context, id object.PartitionID) (v *namespace.View, err error) {
@@ -312,7 +300,7 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 	case local || len(m.missing) > 0:
 		pl.planMirrors(p, m)
 		d.Name, d.Dir, d.Below = name, m.dir, m.missing
-	case !stored:
+	case !stored, !linked && pl.unchecked: // the link would outlast a refusal of that step
 		return nil, errSplit
 	case !linked:
 		pl.links[m.dir.Partition()] = append(pl.links[m.dir.Partition()],
