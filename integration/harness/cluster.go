@@ -141,7 +141,7 @@ func (c *Cluster) Endpoints(first int) (urls []string) {
 
 // Client is a client of all nodes that begins with node first.
 func (c *Cluster) Client(first int, o api.ClientOptions) (*api.Client, error) {
-	return api.NewClient(c.Endpoints(first), c.Nodes[first].asRoot(o))
+	return api.NewClient(c.Endpoints(first), c.Nodes[first%len(c.Nodes)].asRoot(o))
 }
 
 // Ready waits until every node that runs answers /readyz.
