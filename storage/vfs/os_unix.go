@@ -20,13 +20,21 @@ func (osFS) Lock(_ Op, name string) (io.Closer, error) {
 	}
 	err = retryEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
 	if err == nil {
-		return f, nil
+		return lockedFile{f}, nil
 	}
 	f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
 	}
 	return nil, &fs.PathError{Op: "flock", Path: name, Err: err}
+}
+
+type lockedFile struct{ file *os.File }
+
+// Close unlocks first, because a child process shares the lock between its fork and its exec.
+func (l lockedFile) Close() error {
+	_ = unix.Flock(int(l.file.Fd()), unix.LOCK_UN) // closing releases it too
+	return l.file.Close()
 }
 
 func (osFS) Usage(_ Op, dir string) (Usage, error) {

@@ -1,0 +1,28 @@
+//go:build unix
+
+package vfs
+
+import (
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestClosedLockIsFreeWhileAChildHasItsDescriptor(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "lock")
+	for range 2 {
+		lock, err := OS().Lock("test", name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		inherited, err := unix.Dup(int(lock.(lockedFile).file.Fd()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer unix.Close(inherited)
+		if err := lock.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
