@@ -108,6 +108,8 @@ type Users struct {
 	Generation uint64
 	ByName     map[string]*User
 	ByKey      map[string]*User
+	// Unconfirmed says that they are a node's cached users, which it has just failed to read again.
+	Unconfirmed bool
 }
 
 // Key finds an access key and its user; false: there is none.

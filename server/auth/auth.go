@@ -73,6 +73,9 @@ func (a *Authority) Key(ctx context.Context, id string) (Key, error) {
 		}
 		k, owner, found = u.Key(id)
 	}
+	if !found && u.Unconfirmed { // another node may know it
+		return Key{}, object.Errorf(object.KindUnavailable, "this node does not know the access key, and cannot reach the control group: try again")
+	}
 	if !found {
 		return Key{}, object.Errorf(object.KindPermission, "there is no such access key")
 	}

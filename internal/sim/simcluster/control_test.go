@@ -129,6 +129,28 @@ func TestMountsWriteWithoutTheControlGroup(t *testing.T) {
 	})
 }
 
+func TestNodeThatMissedAKeyDoesNotCallItWrong(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		c, ctx, network := Start(t, Options{Server: server.Options{RequireAuth: true}}), t.Context(), sim.Net(t)
+		root, key := c.RootCredentials(), api.NewCredentials()
+		voter, others := soleVoter(t, c)
+		stale := others[0]
+		statAs := func(user api.Credentials) error {
+			_, err := c.Client(network.Local, api.ClientOptions{Authorize: user.Authorize(), RetryFor: time.Second}, stale).GetAttr(ctx, object.RootInode)
+			return err
+		}
+		c.must(statAs(root))
+		if err := statAs(key); !object.IsKind(err, object.KindUnauthenticated) {
+			t.Fatalf("a key that does not exist: %v", err)
+		}
+		network.Cut(stale.Host, voter.Host, others[1].Host)
+		c.must(errors.Join(voter.Store().AddUser(ctx, "ana"), voter.Store().AddKey(ctx, "ana", key.AccessKey, key.SecretKey, "")))
+		if err := statAs(key); err == nil || object.IsKind(err, object.KindUnauthenticated) {
+			t.Errorf("a key that the node has missed: %v", err)
+		}
+	})
+}
+
 // A node misses a change of versioning, and then reaches the data partitions but not the control group.
 func TestNodeWithoutTheControlGroupIgnoresNoSetting(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -75,7 +75,9 @@ func (svc *Service) fetch(ctx context.Context, since time.Time) (*control.Users,
 	case err == nil:
 		return u, nil
 	case usable:
-		return svc.cache.merge(nil, time.Time{}, time.Now()), nil
+		fallback := *svc.cache.merge(nil, time.Time{}, time.Now())
+		fallback.Unconfirmed = true
+		return &fallback, nil
 	}
 	return nil, object.WithOp(err, "users", "", "")
 }
