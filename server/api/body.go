@@ -167,6 +167,11 @@ var errSealed = errors.New("this attempt has ended")
 
 func (g *guard) Read(b []byte) (int, error) {
 	if !g.begin() {
+		// net/http reads once more after the last byte, perhaps after the response has begun. An error
+		// would make it close the connection.
+		if given, _ := g.progress(); given == g.size {
+			return 0, io.EOF
+		}
 		return 0, errSealed
 	}
 	n, err := g.r.Read(b)

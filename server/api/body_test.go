@@ -1,0 +1,21 @@
+package api
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestSealedBodyEndsOnlyIfItWasSentWhole(t *testing.T) {
+	for sent, want := range map[int]error{3: errSealed, 4: io.EOF} {
+		g := &guard{r: strings.NewReader("body"), size: 4}
+		if _, err := io.ReadFull(g, make([]byte, sent)); err != nil {
+			t.Fatal(err)
+		}
+		g.seal()
+		if _, err := g.Read(make([]byte, 1)); !errors.Is(err, want) {
+			t.Errorf("after %d bytes: %v, want %v", sent, err, want)
+		}
+	}
+}
