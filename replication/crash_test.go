@@ -62,8 +62,8 @@ func plant(t testing.TB, n *Node, root string) crashTree {
 	return tr
 }
 
-// names is what a lookup finds: "-" nothing, "d" a directory, else a file's content
-// and its number of names.
+// names is what a lookup finds: "-" nothing, "d" a directory, "w" a whiteout, else a file's
+// content and its number of names.
 func (tr crashTree) names(ctx context.Context, n *Node, dir object.InodeID, name string) (string, error) {
 	ino, err := n.Lookup(ctx, dir, name)
 	switch {
@@ -73,6 +73,8 @@ func (tr crashTree) names(ctx context.Context, n *Node, dir object.InodeID, name
 		return "", err
 	case ino.Type == object.TypeDirectory:
 		return "d", nil
+	case isWhiteout(ino):
+		return "w", nil
 	}
 	r, err := n.OpenInode(ctx, ino.ID)
 	if err != nil {
@@ -150,6 +152,19 @@ func crashOps() []crashOp {
 		{"exchange dir with file", func(ctx context.Context, n *Node, tr crashTree) error {
 			return n.Rename(ctx, tr.a, "full", tr.b, "g", RenameFlags{Exchange: true})
 		}, inBoth("full", "g"), "d g1", "g1 d"},
+		{"whiteout", func(ctx context.Context, n *Node, tr crashTree) error {
+			return n.Rename(ctx, tr.a, "f", tr.b, "g", RenameFlags{Whiteout: true})
+		}, inBoth("f", "g"), "f1 g1", "w f1"},
+		{"whiteout in one directory", func(ctx context.Context, n *Node, tr crashTree) error {
+			return n.Rename(ctx, tr.a, "moved", tr.a, "new", RenameFlags{Whiteout: true, NoReplace: true})
+		}, func(ctx context.Context, n *Node, tr crashTree) (string, error) {
+			x, err1 := tr.names(ctx, n, tr.a, "new")
+			y, err2 := tr.names(ctx, n, tr.a, "moved")
+			return both(x, y, err1, err2)
+		}, "- old1", "old1 w"},
+		{"whiteout for dir", func(ctx context.Context, n *Node, tr crashTree) error {
+			return n.Rename(ctx, tr.a, "full", tr.b, "new", RenameFlags{Whiteout: true, NoReplace: true})
+		}, inBoth("full", "new"), "d -", "w d"},
 		{"unlink elsewhere", func(ctx context.Context, n *Node, tr crashTree) error { return n.Unlink(ctx, tr.b, "h") },
 			inBoth("f", "h"), "f1 h1", "f1 -"},
 		{"delete implicit", func(ctx context.Context, n *Node, tr crashTree) error {

@@ -205,6 +205,9 @@ func othersRecallADelegatedDirectory(t *testing.T) {
 			return err
 		}},
 		"move": {true, func(_ *testHolder, at tree) error { return n.Rename(ctx, at.dir, "f", root, "moved", RenameFlags{}) }},
+		"whiteout": {true, func(_ *testHolder, at tree) error {
+			return n.Rename(ctx, at.dir, "f", root, "whited out", RenameFlags{Whiteout: true})
+		}},
 		"missing": {true, func(_ *testHolder, at tree) error {
 			_, err := n.Stat(ctx, "box", at.name+"/none")
 			if object.IsKind(err, object.KindNotFound) {

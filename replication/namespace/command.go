@@ -218,7 +218,7 @@ func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } /
 
 func (c *Prepare) grows() bool {
 	for _, h := range c.Halves {
-		if h.Birth != nil || h.Raise != nil || h.Refs != nil {
+		if h.CreatesInode() || h.Raise != nil || h.Refs != nil {
 			return true
 		}
 	}

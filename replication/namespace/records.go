@@ -189,6 +189,8 @@ type Moving struct {
 	Explicit bool            `cbor:"6,keyasint,omitempty"` // the directory stays when it becomes empty
 	Back     bool            `cbor:"7,keyasint,omitempty"` // as in Move
 	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // if set, the Entry.In that it must have
+	// Whiteout, if set, has the attributes of a new inode that takes the name. Since WhiteoutProtocol.
+	Whiteout *object.Inode `cbor:"9,keyasint,omitempty"`
 }
 
 // Swap marks a name that is to lead elsewhere, one side of an exchange. Where a

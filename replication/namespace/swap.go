@@ -10,10 +10,8 @@ func (h *Swap) names() (from, to string) {
 func (s *state) markSwap(h *Swap, ref *TxRef) *Result {
 	from, to := h.names()
 	if from != to {
-		if e := s.dentry(h.Dir, to); e != nil && e.Tx != nil {
-			return meet(e.Tx)
-		} else if e != nil {
-			return failf(object.KindExists, "a file and a directory have the name %q: remove one of them first", h.Name)
+		if bad := s.checkOtherTypeFree(h.Dir, h.Name, h.ToType); bad != nil {
+			return bad
 		}
 	}
 	if dir := s.inode(h.Dir); dir != nil {
@@ -33,6 +31,18 @@ func (s *state) markSwap(h *Swap, ref *TxRef) *Result {
 		s.storeNewDentry(dir, to, dentryRec{Inode: h.To, Type: h.ToType, Tx: ref})
 	}
 	return &Result{}
+}
+
+// checkOtherTypeFree refuses to turn a directory's name into a file's, or the reverse, if an entry of
+// the new type has that name already.
+func (s *state) checkOtherTypeFree(dir object.InodeID, name string, to object.FileType) *Result {
+	switch e := s.dentry(dir, storedName(name, to)); {
+	case e == nil:
+		return nil
+	case e.Tx != nil:
+		return meet(e.Tx)
+	}
+	return failf(object.KindExists, "a file and a directory have the name %q: remove one of them first", name)
 }
 
 func (s *state) finishSwap(h *Swap, c *Finish) {

@@ -156,6 +156,11 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	if f := s.inode(e.Inode); f != nil && !h.Back && f.I.Retain.Holds(s.now, false) {
 		return lockedIn()
 	}
+	if h.Whiteout != nil {
+		if bad := s.prepareWhiteout(h, dir, ref); bad != nil {
+			return bad
+		}
+	}
 	e.Tx = ref
 	s.store(dentryKey(h.Dir, storedName(h.Name, h.Type)), e)
 	dir.I.Change = s.index // the name may be elsewhere from now on: a listing that has read it must see that
@@ -510,10 +515,16 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 	if !c.Committed {
 		e.Tx = nil
 		s.store(dentryKey(h.Dir, stored), e)
+		if h.Whiteout != nil {
+			s.abortWhiteout(h)
+		}
 		return
 	}
 	if d := s.inode(h.Dir); d != nil { // a directory with an entry cannot have been removed
 		s.dropDentry(d, h.Name, e, Event{})
+		if h.Whiteout != nil {
+			s.commitWhiteout(h, d)
+		}
 		subdirs := 0
 		if h.Type == object.TypeDirectory {
 			subdirs = -1

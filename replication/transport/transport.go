@@ -46,10 +46,10 @@ const (
 // what buckets hold, and quotas. 4: buckets that keep versions. 5: encrypted content. 6: buckets with webhooks. 7: drafts of files.
 // 8: Last-Modified, ETags, ownership and shared versions, as in replication/namespace/DESIGN.md. 9: leader leases.
 // 10: delegations. 11: snapshots. 12: paged chunks. 13: conditional queued calls.
-// 14: bucket labels, quota grants, and versions and events in batches.
+// 14: bucket labels, quota grants, and versions and events in batches. 15: renames that leave a whiteout.
 const (
 	MinVersion = 3
-	MaxVersion = 14
+	MaxVersion = 15
 )
 
 // Peer is the other end of a connection, as authenticated.

@@ -19,7 +19,7 @@ type Spend struct {
 // forPrepare returns the mutation under which a participant is prepared. One that creates an inode
 // takes m's Spend.
 func (m *Mutation) forPrepare(ops []namespace.Half) (prepare Mutation) {
-	if slices.ContainsFunc(ops, func(h namespace.Half) bool { return h.Birth != nil }) {
+	if slices.ContainsFunc(ops, namespace.Half.CreatesInode) {
 		prepare.Spend, m.Spend = m.Spend, nil
 	}
 	return prepare

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 12 // the newest that this release supports
+	FormatNewest     = 13 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -25,6 +25,7 @@ const (
 	formatPages      = 10 // would not read paged chunks
 	formatConditions = 11 // would replay queued calls that their conditions refused
 	formatTenants    = 12 // would ignore bucket labels and quota grants
+	formatWhiteouts  = 13 // would replay a rename without its whiteout
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -96,6 +97,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= namespace.WhiteoutProtocol:
+		return formatWhiteouts
 	case s.Floor.Version >= namespace.TenantProtocol:
 		return formatTenants
 	case s.Floor.Version >= namespace.ConditionProtocol:

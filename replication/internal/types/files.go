@@ -56,6 +56,9 @@ type Range struct{ Offset, Length int64 }
 type RenameFlags struct {
 	NoReplace bool
 	Exchange  bool
+	// Whiteout leaves a character device 0:0 with mode 0 at the old name. UID and GID own it.
+	Whiteout bool
+	UID, GID uint32
 }
 
 // DraftsProtocol is the protocol version that introduced drafts.

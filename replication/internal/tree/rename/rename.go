@@ -56,6 +56,7 @@ type Request struct {
 	to            *paths.Location    // the destination, if known
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
 	Restore       bool               // the rename restores a noncurrent version
+	whiteout      *object.Inode      // the inode to create at the old name, if any
 }
 
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
@@ -70,6 +71,9 @@ func (svc *Service) Rename(
 	if dir == object.RootInode || newDir == object.RootInode {
 		return object.Errorf(object.KindCrossDevice, "a bucket cannot be renamed: copy it")
 	}
+	if f.Whiteout && f.Exchange {
+		return object.Errorf(object.KindInvalid, "an exchange cannot leave a whiteout")
+	}
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		return svc.renameAny(ctx, mut, Request{Dir: dir, Name: name, NewDir: newDir, NewName: newName, flags: f, Mount: true})
 	})
@@ -81,6 +85,9 @@ func (svc *Service) Rename(
 func (svc *Service) RenameObject(
 	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
 ) error {
+	if f.Whiteout {
+		return object.Errorf(object.KindNotSupported, "a rename by key cannot leave a whiteout")
+	}
 	err := errors.Join(paths.CheckPath(key), svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false))
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
@@ -143,14 +150,22 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 	switch {
 	case err != nil:
 		return nil, err
-	case sub != nil:
-		return svc.renameDir(ctx, mut, rn, sub)
-	case file != nil:
-		r, err := svc.MoveFile(ctx, mut, rn, file)
-		svc.touchIfRemote(ctx, rn, file, r, err)
-		return r, err
+	case sub == nil && file == nil:
+		return nil, object.Errorf(object.KindNotFound, "no such file or directory")
 	}
-	return nil, object.Errorf(object.KindNotFound, "no such file or directory")
+	if rn.flags.Whiteout {
+		var done func()
+		if mut, done, err = svc.addWhiteout(ctx, mut, &rn); err != nil {
+			return nil, err
+		}
+		defer done()
+	}
+	if sub != nil {
+		return svc.renameDir(ctx, mut, rn, sub)
+	}
+	r, err := svc.MoveFile(ctx, mut, rn, file)
+	svc.touchIfRemote(ctx, rn, file, r, err)
+	return r, err
 }
 
 // MoveFile renames anything but a directory; e is the source entry.
@@ -161,7 +176,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
-	if rn.Epoch == 0 && rn.Dir == rn.NewDir {
+	if rn.Epoch == 0 && rn.Dir == rn.NewDir && rn.whiteout == nil {
 		move := &namespace.Move{Dir: rn.Dir, Name: rn.Name, NewDir: rn.Dir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount}
 		if r, done, err := svc.Versions.CommitCall(ctx, mut, namespace.Step{Move: move}); done {
 			return r, err
@@ -194,7 +209,7 @@ func (svc *Service) moveName(
 	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
 ) (*namespace.Result, error) {
 	srcPart, dstPart := rn.Dir.Partition(), rn.NewDir.Partition()
-	if srcPart == dstPart && recount == nil {
+	if srcPart == dstPart && recount == nil && rn.whiteout == nil {
 		return svc.Coord.Commit(ctx, mut, srcPart,
 			&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
 				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
@@ -264,7 +279,7 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
 	return coord.Operation{Partition: rn.Dir.Partition(),
 		Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
-			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Back: rn.Restore}}}
+			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Back: rn.Restore, Whiteout: rn.whiteout}}}
 }
 
 // touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
