@@ -86,9 +86,9 @@ simulate-planted: go
 
 ## cross: compile and vet what runs on macOS and Windows, for one architecture each
 cross: go
-	@GOOS=darwin GOARCH=arm64 $(STATIC) vet . ./storage/vfs ./backup ./server/api ./cmd/bucketdb
+	@GOOS=darwin GOARCH=arm64 $(STATIC) vet . ./storage/vfs ./backup ./server/api ./cmd/bucketdb/...
 	@GOOS=darwin GOARCH=arm64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
-	@GOOS=windows GOARCH=amd64 $(STATIC) vet ./server/api ./cmd/bucketdb
+	@GOOS=windows GOARCH=amd64 $(STATIC) vet ./server/api ./cmd/bucketdb/...
 	@GOOS=windows GOARCH=amd64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
 
 ## check: cross, formatting, vet, staticcheck, layering, and compatibility with the releases

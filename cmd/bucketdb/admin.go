@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -21,16 +21,13 @@ import (
 
 // adminCommand completes a command that takes args arguments, runs do and prints its message.
 func (a *app) adminCommand(c *cobra.Command, args int, do func(ctx context.Context, client *api.Client, args []string) (message string, err error)) *cobra.Command {
-	c.Args = asUsage(cobra.ExactArgs(args))
-	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+	return a.clientCommand(c, args, func(ctx context.Context, client *api.Client, args []string) error {
 		message, err := do(ctx, client, args)
 		if err == nil {
 			_, err = fmt.Fprintln(a.io.out, message)
 		}
 		return err
 	})
-	a.endpointFlag(c)
-	return c
 }
 
 func (a *app) drainCommand() *cobra.Command {
@@ -77,7 +74,7 @@ can never rejoin, but its name can be reused with empty directories and -join.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		if err := client.RemoveNode(ctx, args[0]); err != nil {
 			if object.IsKind(err, object.KindBusy) {
-				err = advise(err, "'bucketdb cluster nodes' shows what the node still has.")
+				err = cli.Advise(err, "'bucketdb cluster nodes' shows what the node still has.")
 			}
 			return "", err
 		}
@@ -92,7 +89,7 @@ func (a *app) weightCommand() *cobra.Command {
 	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		n, err := strconv.ParseUint(args[1], 10, 32)
 		if err != nil {
-			return "", usagef("bucketdb cluster weight", "the weight is %q; it must be a whole number of 0 or more", args[1])
+			return "", cli.Usagef("the weight is %q; it must be a whole number of 0 or more", args[1])
 		}
 		weight := uint32(n)
 		if err := client.ChangeNode(ctx, args[0], api.NodeChange{Weight: &weight}); err != nil {
@@ -132,10 +129,10 @@ drained, is not responding or is far behind. The command is safe to repeat.`,
 	}, 0, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		id, err := strconv.ParseUint(args[0], 10, 16)
 		if err != nil {
-			return "", usagef("bucketdb cluster transfer", "the partition is %q; it must be a number that 'bucketdb cluster partitions' shows", args[0])
+			return "", cli.Usagef("the partition is %q; it must be a number that 'bucketdb cluster partitions' shows", args[0])
 		}
 		if keep <= 0 {
-			return "", usagef("bucketdb cluster transfer", "--keep is %s; it must be a positive duration, such as 10m", keep)
+			return "", cli.Usagef("--keep is %s; it must be a positive duration, such as 10m", keep)
 		}
 		l, err := client.TransferLeadership(ctx, object.PartitionID(id), api.LeadershipTransfer{Node: strings.Join(args[1:], ""), Keep: keep.String()})
 		if err != nil {
@@ -174,7 +171,6 @@ func settingNames() []string {
 }
 
 func (a *app) settingsCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "settings [NAME=VALUE ...]",
 		Short: "Show or change the cluster's settings",
@@ -197,28 +193,18 @@ func (a *app) settingsCommand() *cobra.Command {
 Each node applies new settings as soon as it receives them, without a restart.
 
   bucketdb cluster settings rf=3 gone-after=5m repair-rate=16M`,
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			change, err := settingsChange(args)
-			if err != nil {
-				return err
-			}
-			request := client.ClusterSettings
-			if len(args) > 0 {
-				request = func(ctx context.Context) (api.Settings, error) { return client.Configure(ctx, change) }
-			}
-			s, err := request(ctx)
-			switch {
-			case err != nil:
-				return err
-			case asJSON:
-				return a.printJSON(s)
-			}
-			return a.printSettings(s)
-		}),
+		Args: cobra.ArbitraryArgs,
 	}
-	a.endpointFlag(c)
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return c
+	return shown(a, c, func(client *api.Client, ctx context.Context) (api.Settings, error) {
+		if c.Flags().NArg() == 0 {
+			return client.ClusterSettings(ctx)
+		}
+		change, err := settingsChange(c.Flags().Args())
+		if err != nil {
+			return api.Settings{}, err
+		}
+		return client.Configure(ctx, change)
+	}, a.printSettings)
 }
 
 func settingsChange(args []string) (change api.SettingsChange, err error) {
@@ -230,25 +216,25 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 		name = strings.ReplaceAll(name, "_", "-")
 		switch {
 		case !ok || !slices.Contains(settingNames(), name):
-			return change, usagef("bucketdb cluster settings", "%q is not a setting; write NAME=VALUE, with one of: %s", arg, strings.Join(settingNames(), ", "))
+			return change, cli.Usagef("%q is not a setting; write NAME=VALUE, with one of: %s", arg, strings.Join(settingNames(), ", "))
 		case name == "gone-after":
 			change.GoneAfter = &value
 		case rates[name] != nil:
 			var rate size
 			if err := rate.Set(value); err != nil {
-				return change, usagef("bucketdb cluster settings", "%s: %v", name, err)
+				return change, cli.Usagef("%s: %v", name, err)
 			}
 			*rates[name] = (*int64)(&rate)
 		case name == "hold":
 			if value != "yes" && value != "no" {
-				return change, usagef("bucketdb cluster settings", "hold is %q; it must be yes or no", value)
+				return change, cli.Usagef("hold is %q; it must be yes or no", value)
 			}
 			hold := value == "yes"
 			change.Hold = &hold
 		default:
 			n, err := strconv.Atoi(value)
 			if err != nil {
-				return change, usagef("bucketdb cluster settings", "%s is %q; it must be a whole number", name, value)
+				return change, cli.Usagef("%s is %q; it must be a whole number", name, value)
 			}
 			*counts[name] = &n
 		}
@@ -257,7 +243,7 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 }
 
 func (a *app) printSettings(s api.Settings) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	hold := map[bool]string{false: "no", true: "yes"}[s.Hold]
 	values := []any{s.RF, s.Voters, s.GoneAfter, s.Moves, s.MovesPerNode, s.GroupMoves, s.GroupsPerNode, hold, (*size)(&s.RepairRate), (*size)(&s.RewriteRate)}
 	for i, name := range settingNames() {
@@ -275,7 +261,6 @@ type joinInfo struct {
 }
 
 func (a *app) joinCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "join [ID]",
 		Short: "Show how to add a node to the cluster",
@@ -283,24 +268,14 @@ func (a *app) joinCommand() *cobra.Command {
 -join and empty directories; nothing needs to be done on the other nodes. A standalone node's
 data cannot be merged into a cluster. ID is the new node's name; the default is an unused one.`,
 		Args: asUsage(cobra.MaximumNArgs(1)),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			s, err := client.Cluster(ctx)
-			if err != nil {
-				return err
-			}
-			j, err := planJoin(s, strings.Join(args, ""))
-			switch {
-			case err != nil:
-				return err
-			case asJSON:
-				return a.printJSON(j)
-			}
-			return a.printJoin(s, j)
-		}),
 	}
-	a.endpointFlag(c)
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return c
+	var s api.Cluster
+	return shown(a, c, func(client *api.Client, ctx context.Context) (j joinInfo, err error) {
+		if s, err = client.Cluster(ctx); err != nil {
+			return j, err
+		}
+		return planJoin(s, c.Flags().Arg(0))
+	}, func(j joinInfo) error { return a.printJoin(s, j) })
 }
 
 // planJoin builds the command for a new node. If id is empty, it picks an unused name.
@@ -320,9 +295,9 @@ func planJoin(s api.Cluster, id string) (joinInfo, error) {
 	}
 	switch state := taken[id]; {
 	case len(j.Join) == 0:
-		return j, advise(object.Errorf(object.KindNotSupported, "no node in this cluster listens for other nodes"), "Restart it with -bootstrap, or with -http ADDRESS, then try again.")
+		return j, cli.Advise(object.Errorf(object.KindNotSupported, "no node in this cluster listens for other nodes"), "Restart it with -bootstrap, or with -http ADDRESS, then try again.")
 	case id != "" && state != "" && state != "removed":
-		return j, advise(object.Errorf(object.KindExists, "the cluster already has a node %q", id), "Choose another name, or remove that node first.")
+		return j, cli.Advise(object.Errorf(object.KindExists, "the cluster already has a node %q", id), "Choose another name, or remove that node first.")
 	}
 	for i := len(s.Nodes) + 1; j.ID == ""; i++ {
 		if name := "n" + strconv.Itoa(i); taken[name] == "" {
@@ -374,9 +349,9 @@ func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll f
 		ctx, cancel = context.WithTimeout(ctx, w.timeout)
 		defer cancel()
 	}
-	bar := newSteps(a.io.err, name)
+	bar := cli.NewSteps(a.io.err, name)
 	failed := true
-	defer func() { bar.done(failed) }()
+	defer func() { bar.Done(failed) }()
 	for {
 		left, done, err := poll(ctx)
 		switch {
@@ -385,7 +360,7 @@ func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll f
 		case err != nil:
 			return err
 		}
-		bar.left(left)
+		bar.SetRemaining(int64(left))
 		if done {
 			failed = false
 			return nil
@@ -400,7 +375,7 @@ func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll f
 }
 
 func errStoppedWaiting(err error) error {
-	return advise(fmt.Errorf("stopped waiting before the work finished: %w", err), "The cluster continues in the background; 'bucketdb cluster status' shows the progress.")
+	return cli.Advise(fmt.Errorf("stopped waiting before the work finished: %w", err), "The cluster continues in the background; 'bucketdb cluster status' shows the progress.")
 }
 
 // waitUntilEmpty waits until a draining node has no data.
@@ -420,7 +395,7 @@ func (a *app) waitUntilEmpty(ctx context.Context, client *api.Client, node strin
 			case n.State == "up":
 				return 0, false, object.Errorf(object.KindConflict, "the drain of node %s was cancelled", node)
 			case n.Note != "" && n.Replicas == n.PlannedReplicas && n.Groups == n.PlannedGroups:
-				return 0, false, advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "The drain then continues; 'bucketdb cluster drain %s --undo' cancels it.", node)
+				return 0, false, cli.Advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "The drain then continues; 'bucketdb cluster drain %s --undo' cancels it.", node)
 			}
 			return n.Replicas + n.Groups, n.Empty, nil
 		}

@@ -3,14 +3,15 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/s3"
@@ -24,26 +25,10 @@ func command(t *testing.T, endpoint string, args ...string) (code int, out, errs
 	return code, o.String(), e.String()
 }
 
-// startSingleNode starts a joinable node and its API server.
 func startSingleNode(t *testing.T) (endpoint string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: freeAddress(t),
-		MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 64 << 10, BufferMemory: 8 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Close() })
-	s, err := server.New(node, server.Options{Lifecycle: s3.Lifecycle()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() { _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Shutdown(t.Context()) })
-	return l.Addr().String()
+	n, _ := testnode.Start(t, freeAddress(t), server.Options{Lifecycle: s3.Lifecycle()})
+	return n.Addr
 }
 
 // TestClusterCommands checks the commands' output and errors against a real node.
@@ -119,7 +104,7 @@ func TestJoinPlanRequiresSecretOffLoopback(t *testing.T) {
 	if j, err := planJoin(s, "n2"); err != nil || j.ID != "n2" {
 		t.Errorf("the name of a removed node: %+v, %v", j, err)
 	}
-	if _, err := planJoin(api.Cluster{Nodes: []api.ClusterNode{{ID: "a", State: "up"}}}, ""); err == nil || !strings.Contains(complaint(err), "-http") {
+	if _, err := planJoin(api.Cluster{Nodes: []api.ClusterNode{{ID: "a", State: "up"}}}, ""); err == nil || !strings.Contains(cli.Format(err), "-http") {
 		t.Errorf("without a port: %v", err)
 	}
 }

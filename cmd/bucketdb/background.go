@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 )
 
 // A mount in the background is this program started again, in a session of its
@@ -89,7 +91,7 @@ func failedInBackground(err error, complaints string) error {
 	for line := range strings.SplitSeq(message, "\n") {
 		lines = append(lines, errors.New(line))
 	}
-	return advise(errors.Join(lines...), "%s", advice)
+	return cli.Advise(errors.Join(lines...), "%s", advice)
 }
 
 // detach is the other side: it turns the log to its file and says that the
@@ -103,7 +105,7 @@ func (a *app) detach(dir string) error {
 	path, _ := a.env(readyLog)
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return advise(err, "Name another file for the log of %s with --log-file.", dir)
+		return cli.Advise(err, "Name another file for the log of %s with --log-file.", dir)
 	}
 	defer log.Close()
 	null, err := os.Open(os.DevNull)

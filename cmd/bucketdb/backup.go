@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/backup"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -60,36 +62,36 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 					return err
 				}
 				if len(names) == 0 {
-					return advise(errors.New("there are no buckets to back up"), "Check --endpoint, and that these credentials may read the buckets.")
+					return cli.Advise(errors.New("there are no buckets to back up"), "Check --endpoint, and that these credentials may read the buckets.")
 				}
 			}
 			var missing int64
-			var skipped skips
+			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
 			for _, arg := range names {
-				name := bucketName(arg)
-				p := newProgress(a.io.err, name, f.quiet)
-				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.both, FromSnapshot: from})
-				p.done(err != nil)
+				name := remote.BucketName(arg)
+				p := cli.NewProgress(a.io.err, name, f.quiet)
+				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected, FromSnapshot: from})
+				p.Done(err != nil)
 				if report.NoSnapshot != nil && ctx.Err() == nil {
 					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be used: %s\n",
-						name, oneLine(report.NoSnapshot.Error()))
+						name, cli.OneLine(report.NoSnapshot.Error()))
 				}
 				if from != "" && object.IsKind(err, object.KindNotFound) {
-					err = advise(fmt.Errorf("backup of %s: %w", name, err), "'bucketdb snapshot ls %s' lists its snapshots.", name)
+					err = cli.Advise(fmt.Errorf("backup of %s: %w", name, err), "'bucketdb snapshot ls %s' lists its snapshots.", name)
 				} else if err != nil {
-					err = goesOn(fmt.Errorf("backup of %s: %w", name, err))
+					err = cli.AdviseResume(fmt.Errorf("backup of %s: %w", name, err))
 				}
 				if err != nil {
 					if len(names) == 1 || endsBuckets(ctx, err) {
 						return err
 					}
-					skipped.add(a.io.err, name, err)
+					all.Skip(name, err)
 					continue
 				}
 				missing += report.Missing
-				a.tell(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, bytesText(uint64(report.Bytes)), s.Name)
+				a.printReport(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
-			return errors.Join(incomplete(missing, "from the backup"), skipped.err("the other buckets were backed up"))
+			return errors.Join(incomplete(missing, "from the backup"), all.SkipError("the other buckets were backed up"))
 		}),
 	}
 	f.add(c)
@@ -97,24 +99,15 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 	return c
 }
 
-// endsBuckets reports whether an error about one bucket would meet all the others too.
+// endsBuckets reports whether an error about one bucket would affect all the others too.
 func endsBuckets(ctx context.Context, err error) bool {
-	return endsRun(ctx, err) && !object.IsKind(err, object.KindBucketNotFound)
+	return cli.EndsRun(ctx, err) && !object.IsKind(err, object.KindBucketNotFound)
 }
 
-// goesOn adds to the advice about an error that nothing is lost.
-func goesOn(err error) error {
-	advice := adviceFor(err)
-	if advice != "" {
-		advice += " "
-	}
-	return advise(err, "%sRun the same command again to resume.", advice)
-}
-
-// tell prints what came of one bucket.
-func (a *app) tell(r backup.Report, format string, args ...any) {
+// printReport prints what came of one bucket.
+func (a *app) printReport(r backup.Report, format string, args ...any) {
 	for _, p := range r.Problems {
-		fmt.Fprintf(a.io.err, "missing: %s: %s\n", quoteName(p.Path), oneLine(p.Why))
+		fmt.Fprintf(a.io.err, "missing: %s: %s\n", cli.Quote(p.Path), cli.OneLine(p.Why))
 	}
 	if more := r.Missing - int64(len(r.Problems)); more > 0 {
 		fmt.Fprintf(a.io.err, "missing: %d more\n", more)
@@ -146,7 +139,7 @@ Run the same command again to resume an interrupted restore.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			if as != "" && len(args) != 2 {
-				return usagef("bucketdb backup restore", "--as needs exactly one bucket: give its name in the backup")
+				return cli.Usagef("--as needs exactly one bucket: give its name in the backup")
 			}
 			dir, err := backup.Open(args[0])
 			if err != nil {
@@ -164,25 +157,25 @@ Run the same command again to resume an interrupted restore.`,
 					return err
 				}
 				for _, name := range unfinished {
-					fmt.Fprintf(a.io.err, "missing: %s: this bucket has no completed backup\n", quoteName(name))
+					fmt.Fprintf(a.io.err, "missing: %s: this bucket has no completed backup\n", cli.Quote(name))
 					missing++
 				}
 			}
-			var skipped skips
+			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
 			for _, s := range chosen {
 				name := s.Bucket
 				if as != "" {
-					name = bucketName(as)
+					name = remote.BucketName(as)
 				}
 				n, err := a.restoreBucket(ctx, client, dir, s, name, f)
 				if err != nil && (len(chosen) == 1 || endsBuckets(ctx, err)) {
 					return err
 				} else if err != nil {
-					skipped.add(a.io.err, name, err)
+					all.Skip(name, err)
 				}
 				missing += n
 			}
-			return errors.Join(incomplete(missing, "from the restore"), skipped.err("the other buckets were restored"))
+			return errors.Join(incomplete(missing, "from the restore"), all.SkipError("the other buckets were restored"))
 		}),
 	}
 	f.add(c)
@@ -197,7 +190,7 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 		buckets = []string{""}
 	}
 	for _, b := range buckets {
-		list, err := dir.Snapshots(bucketName(b))
+		list, err := dir.Snapshots(remote.BucketName(b))
 		if err != nil {
 			return nil, err
 		}
@@ -208,23 +201,23 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 			}
 		}
 		if len(out) == before {
-			return nil, advise(errors.New("the backup has no such snapshot"), "'bucketdb backup list DIR' lists the snapshots.")
+			return nil, cli.Advise(errors.New("the backup has no such snapshot"), "'bucketdb backup list DIR' lists the snapshots.")
 		}
 	}
 	return out, nil
 }
 
 func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers) (missing int64, err error) {
-	p := newProgress(a.io.err, name, f.quiet)
-	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.both})
-	p.done(err != nil)
+	p := cli.NewProgress(a.io.err, name, f.quiet)
+	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected})
+	p.Done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
-		return 0, advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
+		return 0, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
 	}
 	if err != nil {
-		return 0, goesOn(fmt.Errorf("restore of %s: %w", s.Bucket, err))
+		return 0, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))
 	}
-	a.tell(report, "%s: %d names, %s, as of %s\n", name, report.Entries, bytesText(uint64(report.Bytes)), quoteName(s.Name))
+	a.printReport(report, "%s: %d names, %s, as of %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name))
 	return report.Missing, nil
 }
 
@@ -241,7 +234,7 @@ func (a *app) backupListCommand() *cobra.Command {
 			defer dir.Close()
 			list, err := dir.Snapshots("")
 			for _, s := range list {
-				fmt.Fprintf(a.io.out, "%s  %s\n", quoteName(s.Name), quoteName(s.Bucket))
+				fmt.Fprintf(a.io.out, "%s  %s\n", cli.Quote(s.Name), cli.Quote(s.Bucket))
 			}
 			return err
 		},
@@ -260,16 +253,16 @@ func (a *app) backupCheckCommand() *cobra.Command {
 				return err
 			}
 			defer dir.Close()
-			p := newProgress(a.io.err, "check", f.quiet)
-			report, err := dir.Check(c.Context(), backup.Options{Jobs: f.jobs, Moved: p.both})
+			p := cli.NewProgress(a.io.err, "check", f.quiet)
+			report, err := dir.Check(c.Context(), backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected})
 			if err == nil {
 				err = c.Context().Err() // it was broken off
 			}
-			p.done(err != nil)
+			p.Done(err != nil)
 			if err != nil {
 				return err
 			}
-			a.tell(report, "")
+			a.printReport(report, "")
 			if report.Missing > 0 {
 				return fmt.Errorf("%d files of the backup are damaged or missing", report.Missing)
 			}

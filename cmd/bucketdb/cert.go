@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
@@ -44,7 +45,7 @@ Use it for testing and private networks; for a public name, use a public CA.
 			if err := makeCertificates(dir, append([]string{"localhost", "127.0.0.1", "::1"}, hosts...), time.Now()); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(a.io.out, "%s and server.key are for --tls-cert and --tls-key, ca.crt is for clients (--ca-file)\n", quoteName(filepath.Join(dir, "server.crt")))
+			_, err := fmt.Fprintf(a.io.out, "%s and server.key are for --tls-cert and --tls-key, ca.crt is for clients (--ca-file)\n", cli.Quote(filepath.Join(dir, "server.crt")))
 			return err
 		},
 	}
@@ -60,7 +61,7 @@ func makeCertificates(dir string, hosts []string, now time.Time) error {
 	_, missing := os.Stat(filepath.Join(dir, "ca.crt"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil: // clients trust it: another one in its place would shut them out
-		return advise(fmt.Errorf("the CA in %s has no key: %w", dir, err), "Restore its ca.key, or create a new CA in another directory with --dir.")
+		return cli.Advise(fmt.Errorf("the CA in %s has no key: %w", dir, err), "Restore its ca.key, or create a new CA in another directory with --dir.")
 	case errors.Is(err, fs.ErrNotExist):
 		authority, err = certify(dir, "ca", nil, &x509.Certificate{Subject: pkix.Name{CommonName: "BucketDB authority"}, NotAfter: now.Add(caLife),
 			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}, now)

@@ -4,18 +4,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // checkCommand has a node compare its store with its invariants.
 func (a *app) checkCommand() *cobra.Command {
-	var asJSON bool
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "check",
@@ -41,13 +40,13 @@ violated or the check could not run; and 2 for a usage error.`,
 		Args: asUsage(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if timeout <= 0 {
-				return usagef("bucketdb cluster check", "--timeout is %s; it must be more than 0", timeout)
+				return cli.Usagef("--timeout is %s; it must be more than 0", timeout)
 			}
 			r, err := a.check(c.Context(), timeout)
 			if err != nil {
 				return err
 			}
-			if asJSON {
+			if a.asJSON {
 				err = a.printJSON(r)
 			} else {
 				err = a.printCheck(r)
@@ -59,7 +58,7 @@ violated or the check could not run; and 2 for a usage error.`,
 		},
 	}
 	a.endpointFlag(c)
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	c.Flags().DurationVar(&timeout, "timeout", 10*time.Minute, "give up after this `TIME`")
 	return c
 }
@@ -76,16 +75,16 @@ func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult
 	r, err := client.Check(ctx)
 	switch {
 	case object.IsKind(err, object.KindTimeout):
-		err = advise(err, "The check timed out and the node is cancelling it. Raise --timeout; large stores take minutes.")
+		err = cli.Advise(err, "The check timed out and the node is cancelling it. Raise --timeout; large stores take minutes.")
 	case object.IsKind(err, object.KindBusy):
-		err = advise(err, "Wait until the other check is done, then try again.")
+		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}
 	return r, err
 }
 
 // printCheck is the report as people read it.
 func (a *app) printCheck(r api.CheckResult) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	fmt.Fprintf(w, "node\t%s\n", r.Node)
 	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
 	fmt.Fprintf(w, "in progress\t%d changes, %d removals (not errors)\n", r.Open, r.Garbage)
@@ -110,7 +109,7 @@ func (a *app) printFinding(f api.Finding) error {
 		return err
 	}
 	for _, p := range f.Problems {
-		if _, err := fmt.Fprintf(a.io.out, "    %s\n", oneLine(p)); err != nil {
+		if _, err := fmt.Fprintf(a.io.out, "    %s\n", cli.OneLine(p)); err != nil {
 			return err
 		}
 	}
@@ -151,13 +150,13 @@ func verdict(r api.CheckResult) error {
 	unchecked := func(f api.Finding) bool { return f.Kind == api.FindingUnchecked }
 	fault := func(f api.Finding) bool { return f.Kind != api.FindingStray && !unchecked(f) }
 	if slices.ContainsFunc(r.Findings, unchecked) && !slices.ContainsFunc(r.Findings, fault) {
-		return advise(object.Errorf(object.KindUnavailable, "the check is incomplete, because a node did not respond"),
+		return cli.Advise(object.Errorf(object.KindUnavailable, "the check is incomplete, because a node did not respond"),
 			"Nothing is wrong with the rest. Check again when all nodes are up.")
 	}
 	err := object.Errorf(object.KindCorrupt, "the store of node %s is inconsistent: %s", r.Node, problemsText(r))
 	if r.Open > 0 {
-		return advise(err, "Changes were in progress and may have been reported as problems: check again in 30 seconds. "+
+		return cli.Advise(err, "Changes were in progress and may have been reported as problems: check again in 30 seconds. "+
 			"Problems that remain are real; the report says what to do.")
 	}
-	return advise(err, "The report says what each finding means and what to do about it.")
+	return cli.Advise(err, "The report says what each finding means and what to do about it.")
 }

@@ -3,10 +3,7 @@ package main
 import (
 	"context"
 	"crypto/x509"
-	"encoding/json"
 	"fmt"
-	"iter"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,76 +83,22 @@ func (a *app) clientAt(endpoint string, timeout time.Duration) (*api.Client, err
 	return one.client(api.ClientOptions{Retries: 1, AnswerTimeout: timeout})
 }
 
-// advertisedURL returns the URL of a node that the endpoint via has listed, or "" if the node
-// advertises no address. Nodes advertise no scheme, so it is that of via.
-func advertisedURL(n api.ClusterNode, via string) string {
-	if n.API == "" {
-		return ""
-	}
-	if scheme, _, given := strings.Cut(via, "://"); given {
-		return scheme + "://" + n.API
-	}
-	return "http://" + n.API
-}
-
-// listing walks all keys under a prefix, a page at a time. With a delimiter,
-// common prefixes come as objects whose ETag is "".
-func listing(ctx context.Context, c *api.Client, at location, delimiter string) iter.Seq2[api.Object, error] {
-	return func(yield func(api.Object, error) bool) {
-		o := api.ListOptions{Prefix: at.key, Delimiter: delimiter}
-		for {
-			page, err := c.List(ctx, at.bucket, o)
-			if err != nil {
-				yield(api.Object{}, err)
-				return
-			}
-			for obj := range merge(page) {
-				if !yield(obj, nil) {
-					return
-				}
-			}
-			if o.Cursor = page.Cursor; o.Cursor == "" {
-				return
-			}
+// withClient runs a command that needs a client.
+func (a *app) withClient(run func(ctx context.Context, client *api.Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		client, err := a.client(api.ClientOptions{})
+		if err != nil {
+			return err
 		}
+		defer client.Close()
+		return run(c.Context(), client, args)
 	}
 }
 
-// merge puts a page's prefixes among its objects, in order.
-func merge(page api.ObjectList) iter.Seq[api.Object] {
-	return func(yield func(api.Object) bool) {
-		prefixes := page.Prefixes
-		for _, obj := range page.Objects {
-			for len(prefixes) > 0 && prefixes[0] < obj.Key {
-				if !yield(api.Object{Key: prefixes[0]}) {
-					return
-				}
-				prefixes = prefixes[1:]
-			}
-			if !yield(obj) {
-				return
-			}
-		}
-		for _, p := range prefixes {
-			if !yield(api.Object{Key: p}) {
-				return
-			}
-		}
-	}
-}
-
-// printJSON writes one value as one line.
-func (a *app) printJSON(v any) error { return json.NewEncoder(a.io.out).Encode(v) }
-
-// bytesText is a size as people read it.
-func bytesText(n uint64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	f, exp := float64(n)/unit, 0
-	for f >= unit && exp < 5 {
-		f, exp = f/unit, exp+1
-	}
-	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[exp])
+// clientCommand completes a command that takes args arguments and needs a client.
+func (a *app) clientCommand(c *cobra.Command, args int, run func(ctx context.Context, client *api.Client, args []string) error) *cobra.Command {
+	c.Args = asUsage(cobra.ExactArgs(args))
+	c.RunE = a.withClient(run)
+	a.endpointFlag(c)
+	return c
 }

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // clusterCommand looks at the cluster and steers it.
@@ -41,23 +42,24 @@ func (a *app) secretCommand() *cobra.Command {
 	}
 }
 
-// shown makes a command that asks the cluster for something and prints it, as JSON
-// with --json.
-func shown[T any](a *app, c *cobra.Command, ask func(context.Context, *api.Client) (T, error), print func(T) error) *cobra.Command {
-	var asJSON bool
-	c.Args = asUsage(cobra.NoArgs)
+// shown completes a command that fetches one value and prints it, as JSON with --json. It takes no
+// arguments unless c.Args is set; fetch finds them in c.Flags().Args().
+func shown[T any](a *app, c *cobra.Command, fetch func(*api.Client, context.Context) (T, error), print func(T) error) *cobra.Command {
+	if c.Args == nil {
+		c.Args = asUsage(cobra.NoArgs)
+	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, _ []string) error {
-		v, err := ask(ctx, client)
+		v, err := fetch(client, ctx)
 		switch {
 		case err != nil:
 			return err
-		case asJSON:
+		case a.asJSON:
 			return a.printJSON(v)
 		}
 		return print(v)
 	})
 	a.endpointFlag(c)
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
 }
 
@@ -65,7 +67,7 @@ func (a *app) statusCommand() *cobra.Command {
 	return shown(a, &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster's health, its nodes, pending moves and the connected node",
-	}, func(ctx context.Context, c *api.Client) (api.Cluster, error) { return c.Cluster(ctx) }, a.printStatus)
+	}, (*api.Client).Cluster, a.printStatus)
 }
 
 func (a *app) printStatus(s api.Cluster) error {
@@ -75,7 +77,7 @@ func (a *app) printStatus(s api.Cluster) error {
 			led++
 		}
 	}
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	fmt.Fprintf(w, "cluster\t%s, map epoch %d\n", s.Cluster, s.Epoch)
 	if s.Old {
 		fmt.Fprintln(w, "\tTHE CONTROL GROUP IS NOT RESPONDING: this is the last state that the node saw")
@@ -90,7 +92,7 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "survives\t%s\n", toleranceText(*s.Tolerance))
 	}
 	for _, f := range s.FailingSchedules {
-		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", quoteName(f.Bucket), failureText(f))
+		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", cli.Quote(f.Bucket), failureText(f))
 	}
 	if s.Labels != nil {
 		fmt.Fprintf(w, "labels\t%s\n", labelsText(*s.Labels))
@@ -100,7 +102,7 @@ func (a *app) printStatus(s api.Cluster) error {
 	fmt.Fprintf(w, "version\t%s\n", s.Version)
 	fmt.Fprintf(w, "started\t%s\n", s.Started.Local().Format(time.DateTime))
 	fmt.Fprintf(w, "ready\t%t\n", s.Ready)
-	fmt.Fprintf(w, "disk\t%s free of %s\n", bytesText(s.Usage.FreeBytes), bytesText(s.Usage.TotalBytes))
+	fmt.Fprintf(w, "disk\t%s free of %s\n", cli.Bytes(s.Usage.FreeBytes), cli.Bytes(s.Usage.TotalBytes))
 	fmt.Fprintf(w, "partitions\t%d, %d with a leader\n", len(s.Partitions), led)
 	if err := w.Flush(); err != nil {
 		return err
@@ -136,9 +138,9 @@ func storedText(nodes ...api.ClusterNode) string {
 	case bytes <= 0:
 		return "-"
 	case len(unknown) > 0:
-		return bytesText(uint64(bytes)) + ", not counting " + strings.Join(unknown, ", ")
+		return cli.Bytes(uint64(bytes)) + ", not counting " + strings.Join(unknown, ", ")
 	}
-	return bytesText(uint64(bytes))
+	return cli.Bytes(uint64(bytes))
 }
 
 // stateText is a node's state in a few words.
@@ -196,14 +198,6 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	return strings.Join(bad, ", ")
 }
 
-// plural is a count with its noun, whose plural ends in s.
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 func leftText(p api.Progress) string {
 	switch {
 	case p.Done:
@@ -211,7 +205,7 @@ func leftText(p api.Progress) string {
 	case !p.Planned:
 		return "placement is being planned"
 	}
-	return fmt.Sprintf("%d of %d partitions, %d of %d chunk groups, about %s to go", p.PartitionsLeft, p.Partitions, p.GroupsLeft, p.Groups, bytesText(uint64(max(p.BytesToGo, 0))))
+	return fmt.Sprintf("%d of %d partitions, %d of %d chunk groups, about %s to go", p.PartitionsLeft, p.Partitions, p.GroupsLeft, p.Groups, cli.Bytes(uint64(max(p.BytesToGo, 0))))
 }
 
 // printNotes prints what stands in the way of what was asked for, and why nodes are
@@ -222,7 +216,7 @@ func (a *app) printNotes(nodes []api.ClusterNode) error {
 			if note == "" {
 				continue
 			}
-			if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", n.ID, oneLine(note)); err != nil {
+			if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", n.ID, cli.OneLine(note)); err != nil {
 				return err
 			}
 		}
@@ -234,15 +228,15 @@ func (a *app) nodesCommand() *cobra.Command {
 	return shown(a, &cobra.Command{
 		Use:   "nodes",
 		Short: "List the nodes with their addresses, state and data",
-	}, func(ctx context.Context, c *api.Client) (api.Nodes, error) { return c.ClusterNodes(ctx) }, func(list api.Nodes) error {
-		w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	}, (*api.Client).ClusterNodes, func(list api.Nodes) error {
+		w := columns(a.io.out)
 		fmt.Fprintln(w, "NODE\tSTATE\tAPI\tPEER\tZONE\tWEIGHT\tREPLICAS\tLEADS\tCHUNK GROUPS\tFREE\tVERSION\tUSED")
 		for _, n := range list.Nodes {
 			free, version := "-", "-"
 			if n.Reachable {
-				free, version = bytesText(n.Usage.FreeBytes), n.Version
+				free, version = cli.Bytes(n.Usage.FreeBytes), n.Version
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(quoteName(n.Zone)), n.Weight,
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(cli.Quote(n.Zone)), n.Weight,
 				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version, storedText(n))
 		}
 		if err := w.Flush(); err != nil {
@@ -260,13 +254,6 @@ func plannedText(is, planned int) string {
 	return fmt.Sprintf("%d→%d", is, planned)
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
-
 func (a *app) partitionsCommand() *cobra.Command {
 	var unsettled bool
 	c := shown(a, &cobra.Command{
@@ -275,14 +262,14 @@ func (a *app) partitionsCommand() *cobra.Command {
 		Long: `List the partitions with their leaders and their current and planned replicas. Partition 0 is
 the control group. In the replicas column, '*' marks the leader, and a replica's state is shown
 unless it is "in force" (a full voting member). A summary of the chunk groups follows.`,
-	}, func(ctx context.Context, c *api.Client) (api.Placement, error) { return c.ClusterPartitions(ctx) },
+	}, (*api.Client).ClusterPartitions,
 		func(p api.Placement) error { return a.printPartitions(p, unsettled) })
 	c.Flags().BoolVar(&unsettled, "unsettled", false, "list only partitions that differ from the plan or lack replicas")
 	return c
 }
 
 func (a *app) printPartitions(p api.Placement, unsettled bool) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tGOOD\tREPLICAS\tPLANNED")
 	for _, x := range p.Partitions {
 		if unsettled && x.Settled && x.Good >= x.Wanted {
@@ -324,4 +311,79 @@ func labelsText(p api.LabelProgress) string {
 			p.Partitions, p.Names, p.Directories)
 	}
 	return fmt.Sprintf("relabeling what moved between %d buckets; directories queued: %d", p.Moving, p.Directories)
+}
+
+func (a *app) clientsCommand() *cobra.Command {
+	c := shown(a, &cobra.Command{
+		Use:   "clients",
+		Short: "List the mounts that hold delegations or file locks",
+		Long: `List the mounts that hold delegations or a client lease, which file locks need. An idle mount
+keeps its delegated directories but delays no writer. The user and address are known only for
+mounts that have asked for delegations. Nodes and partitions that did not respond are listed
+below the table. The command needs the owner role.`,
+	}, (*api.Client).ClusterClients, a.printClients)
+	c.AddCommand(a.evictCommand())
+	return c
+}
+
+func (a *app) printClients(list api.ClusterClients) error {
+	w := columns(a.io.out)
+	fmt.Fprintln(w, "ID\tUSER\tADDRESS\tDELEGATIONS\tCLIENT LEASE\tLOCKED FILES")
+	for _, c := range list.Clients {
+		delegations := fmt.Sprint(c.Directories)
+		if c.Directories > 0 && !c.Active {
+			delegations += " (idle)"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\n", cli.Quote(c.ID), orDash(cli.Quote(c.User)), orDash(cli.Quote(c.Address)),
+			delegations, cli.Quote(c.Lease), c.LockedFiles)
+	}
+	if len(list.Problems) > 0 {
+		fmt.Fprintln(w, "\nThe list is incomplete:")
+	}
+	for _, problem := range list.Problems {
+		fmt.Fprintln(w, " ", cli.OneLine(problem))
+	}
+	return w.Flush()
+}
+
+func (a *app) evictCommand() *cobra.Command {
+	return a.adminCommand(&cobra.Command{
+		Use:   "evict ID",
+		Short: "End a mount's delegations and file locks",
+		Long: `End the delegations and the client lease of a mount that 'bucketdb cluster clients' lists. Its
+locks pass to their waiters, and a mount that loses locks discards the changes that it has not
+sent. A mount that is alive keeps working, and may get new delegations and locks; to shut it
+out, remove its access key.
+
+The exit code is 1 if there is no such client, or if a node did not respond.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+		id, err := object.ParseClientID(args[0])
+		if err != nil {
+			return "", cli.Usagef("%v", err)
+		}
+		e, err := client.EvictClient(ctx, id)
+		if err != nil {
+			return "", err
+		}
+		return evictionText(id, e)
+	})
+}
+
+func evictionText(id object.ClientID, e api.Eviction) (string, error) {
+	var ended []string
+	if e.Delegations {
+		ended = append(ended, "delegations")
+	}
+	if e.Lease {
+		ended = append(ended, "client lease")
+	}
+	what := strings.Join(ended, " and ")
+	switch problems := strings.Join(e.Problems, "; "); {
+	case problems == "":
+		return fmt.Sprintf("Ended the %s of client %s.", what, id), nil
+	case what == "":
+		return "", fmt.Errorf("client %s was not found, but some nodes did not respond: %s", id, problems)
+	default:
+		return "", fmt.Errorf("ended the %s of client %s, but some nodes did not respond: %s", what, id, problems)
+	}
 }

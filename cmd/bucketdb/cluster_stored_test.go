@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -12,8 +13,8 @@ func TestStoredTextNamesUnknownNodes(t *testing.T) {
 	unknown, removed := api.ClusterNode{ID: "n2"}, api.ClusterNode{ID: "n3", State: "removed"}
 	for want, nodes := range map[string][]api.ClusterNode{
 		"-":                                    {unknown},
-		bytesText(8 << 20):                     {known, known, removed},
-		bytesText(4<<20) + ", not counting n2": {known, unknown},
+		cli.Bytes(8 << 20):                     {known, known, removed},
+		cli.Bytes(4<<20) + ", not counting n2": {known, unknown},
 	} {
 		if got := storedText(nodes...); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -29,7 +31,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 			panic("unknown command " + line) // a mistake in the table above, which every run of the program would meet
 		}
 		c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-			if (c.Name() == "cp" || c.Name() == "sync") && !isRemote(typed) {
+			if (c.Name() == "cp" || c.Name() == "sync") && !remote.HasScheme(typed) {
 				return nil, cobra.ShellCompDirectiveDefault // a file of this machine
 			}
 			names := names
@@ -41,7 +43,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 				cobra.CompDebugln(err.Error(), false)
 				return nil, cobra.ShellCompDirectiveError
 			}
-			found = slices.DeleteFunc(found, func(name string) bool { return oneLine(name) != name }) // the shell would print it raw
+			found = slices.DeleteFunc(found, func(name string) bool { return cli.OneLine(name) != name }) // the shell would print it raw
 			if len(found) == 1 && strings.HasSuffix(found[0], "/") {
 				return found, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 			}
@@ -79,7 +81,7 @@ func snapshotArguments(command string, args []string) func(context.Context, *api
 		if command != "rm" && len(args) > map[string]int{"diff": 2, "restore": 1}[command] {
 			return nil, nil
 		}
-		bucket, _, _ := strings.Cut(trimScheme(args[0]), "/")
+		bucket, _, _ := strings.Cut(remote.TrimScheme(args[0]), "/")
 		list, err := client.Snapshots(ctx, bucket, false)
 		for _, s := range list {
 			names = append(names, s.Name)
@@ -98,7 +100,7 @@ func nodeNames(ctx context.Context, client *api.Client, _ string) (names []strin
 
 // places are the buckets, and in a bucket the next components of the keys that begin as typed.
 func places(ctx context.Context, client *api.Client, typed string) ([]string, error) {
-	bucket, prefix, inside := strings.Cut(trimScheme(typed), "/")
+	bucket, prefix, inside := strings.Cut(remote.TrimScheme(typed), "/")
 	if !inside {
 		names, err := buckets(ctx, client, "")
 		for i := range names {
@@ -108,7 +110,7 @@ func places(ctx context.Context, client *api.Client, typed string) ([]string, er
 	}
 	page, err := client.List(ctx, bucket, api.ListOptions{Prefix: prefix, Delimiter: "/"})
 	var names []string
-	for o := range merge(page) {
+	for _, o := range remote.Merge(page) {
 		names = append(names, strings.TrimSuffix(typed, prefix)+string(o.Key))
 	}
 	return names, err

@@ -11,14 +11,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skshohagmiah/bucketdb/internal/csidriver"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/csidriver"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 var csiDriverName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,61}[a-zA-Z0-9])?$`)
 
 func (a *app) csiCommand() *cobra.Command {
-	d := csidriver.Driver{Version: buildVersion(), Dial: a.dialAs, RemoveBucket: forceRemoveBucket,
+	d := csidriver.Driver{Version: buildVersion(), Dial: a.dialAs, RemoveBucket: remote.RemoveBucket,
 		Unmount: func(ctx context.Context, dir string) error { return a.flushAndUnmount(ctx, dir, false, 0) }}
 	c := &cobra.Command{
 		Use:   "csi --socket FILE [--node-id NAME --mounter-socket FILE]",
@@ -32,10 +34,10 @@ of each request, with the keys access_key and secret_key.`,
 	socket := a.csiFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		if (d.NodeID == "") != (d.MounterSocket == "") {
-			return usagef(c.CommandPath(), "--node-id and --mounter-socket must be used together")
+			return cli.Usagef("--node-id and --mounter-socket must be used together")
 		}
 		if !csiDriverName.MatchString(d.Name) {
-			return usagef(c.CommandPath(), "--driver-name is %q; it must be a domain name of up to 63 characters", d.Name)
+			return cli.Usagef("--driver-name is %q; it must be a domain name of up to 63 characters", d.Name)
 		}
 		if d.Logger, err = a.prepareCSI(c, *socket); err != nil {
 			return err
@@ -87,7 +89,7 @@ func (a *app) csiFlags(c *cobra.Command) (socket *string) {
 // prepareCSI validates those flags before the first request needs them, and returns the logger.
 func (a *app) prepareCSI(c *cobra.Command, socket string) (*slog.Logger, error) {
 	if socket == "" {
-		return nil, usagef(c.CommandPath(), "--socket is required")
+		return nil, cli.Usagef("--socket is required")
 	}
 	client, err := a.dialAs(nil)
 	if err != nil {

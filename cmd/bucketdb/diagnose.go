@@ -19,6 +19,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
 )
@@ -47,7 +49,7 @@ buckets, objects, users and hosts remain. Review the archive before you share it
 			}
 			f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if errors.Is(err, fs.ErrExist) {
-				return advise(err, "Choose a file that does not exist yet.")
+				return cli.Advise(err, "Choose a file that does not exist yet.")
 			} else if err != nil {
 				return err
 			}
@@ -58,7 +60,7 @@ buckets, objects, users and hosts remain. Review the archive before you share it
 			if err != nil {
 				return errors.Join(err, os.Remove(name))
 			}
-			_, err = fmt.Fprintf(a.io.out, "Wrote %s (nodes: %d). Secrets are removed, names are not: review it before you share it.\n", quoteName(name), answered)
+			_, err = fmt.Fprintf(a.io.out, "Wrote %s (nodes: %d). Secrets are removed, names are not: review it before you share it.\n", cli.Quote(name), answered)
 			if err == nil && len(missing) > 0 {
 				err = fmt.Errorf("the archive lacks %s", strings.Join(missing, ", "))
 			}
@@ -86,7 +88,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing
 		c, err := a.diagnoseNode(ctx, at, asked, w)
 		if err != nil {
 			failed = append(failed, at)
-			if _, err := fmt.Fprintf(a.io.err, "skipped %s: %s\n", quoteName(a.endpoints[i]), oneLine(plain(err))); err != nil {
+			if _, err := fmt.Fprintf(a.io.err, "skipped %s: %s\n", cli.Quote(a.endpoints[i]), cli.OneLine(cli.Message(err))); err != nil {
 				return 0, nil, err
 			}
 		} else if asked[c.Node] = true; len(c.Nodes) == 0 {
@@ -96,7 +98,7 @@ func (a *app) diagnose(ctx context.Context, to io.Writer) (answered int, missing
 			if n.State == "removed" || members[n.ID] != "" && n.API == "" {
 				continue
 			}
-			url := advertisedURL(n, at)
+			url := remote.AdvertisedURL(n, at)
 			members[n.ID] = url
 			if url != "" && !asked[n.ID] && !slices.Contains(a.endpoints, url) {
 				a.endpoints = append(a.endpoints, url)

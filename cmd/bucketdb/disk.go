@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -40,7 +40,7 @@ the node is stopped, its next start makes it. DISK is an ID or a path from 'buck
 func (a *app) diskListCommand() *cobra.Command {
 	var metadata string
 	c := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the disks of all nodes, or those recorded in one node's metadata"}
-	shown(a, c, func(ctx context.Context, client *api.Client) ([]api.Disk, error) {
+	shown(a, c, func(client *api.Client, ctx context.Context) ([]api.Disk, error) {
 		if metadata == "" {
 			s, err := client.Cluster(ctx)
 			return append([]api.Disk{}, s.Disks...), err
@@ -57,14 +57,14 @@ func (a *app) diskListCommand() *cobra.Command {
 }
 
 func (a *app) printDisks(list []api.Disk) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	fmt.Fprintln(w, "NODE\tDISK\tSTATE\tFREE\tSIZE\tPATH")
 	for _, d := range list {
 		free, size := "-", "-"
 		if d.TotalBytes > 0 {
-			free, size = bytesText(d.FreeBytes), bytesText(d.TotalBytes)
+			free, size = cli.Bytes(d.FreeBytes), cli.Bytes(d.TotalBytes)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", orDash(d.Node), quoteName(d.ID), orDash(d.State), free, size, quoteName(d.Path))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", orDash(d.Node), cli.Quote(d.ID), orDash(d.State), free, size, cli.Quote(d.Path))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -77,11 +77,11 @@ func (a *app) printDiskProblems(list []api.Disk) error {
 		if d.Problem == "" {
 			continue
 		}
-		name := "disk " + quoteName(d.ID)
+		name := "disk " + cli.Quote(d.ID)
 		if d.Node != "" {
 			name = d.Node + ", " + name
 		}
-		if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", name, oneLine(d.Problem)); err != nil {
+		if _, err := fmt.Fprintf(a.io.out, "\n%s: %s\n", name, cli.OneLine(d.Problem)); err != nil {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (a *app) diskChangeCommand(use, short string, valid cobra.PositionalArgs, c
 		Args:  asUsage(valid),
 		RunE: func(c *cobra.Command, args []string) error {
 			if args[0] == "" {
-				return usagef(c.CommandPath(), "the argument is empty")
+				return cli.Usagef("the argument is empty")
 			}
 			pending, err := replication.ChangeDisks(c.Context(), replication.Config{MetadataPath: metadata}, change(args))
 			if err != nil {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -27,7 +28,7 @@ func TestAdvice(t *testing.T) {
 		"disk full":                 {openAdvice(&os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}), "Free some space"},
 		"disk full, told by Badger": {openAdvice(errors.New("cannot write pid file: no space left on device")), "Free some space"},
 	} {
-		if text := complaint(c.err); !strings.Contains(text, "\n  ") || !strings.Contains(text, c.want) {
+		if text := cli.Format(c.err); !strings.Contains(text, "\n  ") || !strings.Contains(text, c.want) {
 			t.Errorf("%s: %s", name, text)
 		}
 	}

@@ -10,14 +10,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestBrowsingCommands(t *testing.T) {
 	s := newSession(t)
-	s.put("box", "a/one.txt", "a/b/two.log", "empty/", "new\nline")
+	s.Put("box", "a/one.txt", "a/b/two.log", "empty/", "new\nline")
 	old := api.PutOptions{Mtime: time.Now().Add(-72 * time.Hour)}
-	if _, err := s.client.Put(t.Context(), "box", "big.log", strings.NewReader(strings.Repeat("x", 1536)), old); err != nil {
+	if _, err := s.Client.Put(t.Context(), "box", "big.log", strings.NewReader(strings.Repeat("x", 1536)), old); err != nil {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
@@ -66,9 +65,6 @@ func TestDuWaitsForTheSizeOfABucket(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(b)
 	}))
 	defer srv.Close()
-	if _, err := bucketBytes(t.Context(), clientOf(t, srv.URL), "box", 0); !object.IsKind(err, object.KindUnavailable) {
-		t.Errorf("with no time to retry: %v", err)
-	}
 	if code, out, errs := command(t, srv.URL, "du", "box"); code != exitOK || out != "7\tbd://box/\n" {
 		t.Errorf("exit code %d: %s%s", code, out, errs)
 	}
@@ -76,7 +72,7 @@ func TestDuWaitsForTheSizeOfABucket(t *testing.T) {
 
 func TestShare(t *testing.T) {
 	s := newSession(t)
-	s.put("box", "dir/a file?")
+	s.Put("box", "dir/a file?")
 	resp, err := http.Get(strings.TrimSpace(s.ok("share", "s3://box/dir/a file?", "--expires", "7d")))
 	if err != nil {
 		t.Fatal(err)

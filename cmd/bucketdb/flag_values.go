@@ -3,15 +3,20 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math/big"
 	"os"
 	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 )
 
 // decimal is an integer flag for which 030 is thirty; pflag would read it as octal.
@@ -127,9 +132,76 @@ func expandHome(path string, env lookupEnv) (string, error) {
 		}
 		return filepath.Join(u.HomeDir, rest), nil
 	}
-	home, _ := env(homeVariable)
+	home, _ := env(localfs.HomeVariable)
 	if home == "" {
-		return "", errors.New(path + ": " + homeVariable + " is not set; write the path in full")
+		return "", errors.New(path + ": " + localfs.HomeVariable + " is not set; write the path in full")
 	}
 	return filepath.Join(home, rest), nil
+}
+
+// size is a flag that counts bytes: 4194304, 4M, 4Mi, 4MiB and 4MB are the same. Units are powers
+// of 1024. A fraction, as in 1.5G, is rounded down to whole bytes.
+type size int64
+
+var sizeSyntax = regexp.MustCompile(`^\+?([0-9]*\.?[0-9]+) *(?:([KMGTP])I?)?B?$`)
+
+// Set reads a size, as pflag.Value.
+func (s *size) Set(text string) error {
+	m := sizeSyntax.FindStringSubmatch(strings.ToUpper(strings.TrimSpace(text)))
+	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+		return fmt.Errorf("%q is not a size; write whole bytes, or a number with K, M, G, T or P, such as 1.5G", text)
+	}
+	whole, fraction, _ := strings.Cut(m[1], ".")
+	n, _ := new(big.Int).SetString(whole+fraction, 10) // digits only
+	if m[2] != "" {
+		n.Lsh(n, 10*uint(1+strings.Index("KMGTP", m[2])))
+	}
+	n.Quo(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(fraction))), nil))
+	if !n.IsInt64() {
+		return fmt.Errorf("the size %q is too large", text)
+	}
+	*s = size(n.Int64())
+	return nil
+}
+
+// Type is the word in the help text, as pflag.Value.
+func (s *size) Type() string { return "SIZE" }
+
+// String writes what Set reads, in the largest unit that is exact.
+func (s *size) String() string {
+	n := int64(*s)
+	for i, unit := range []string{"T", "G", "M", "K"} {
+		if shift := uint(40 - 10*i); n != 0 && n%(1<<shift) == 0 {
+			return strconv.FormatInt(n>>shift, 10) + unit
+		}
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+// age is a flag for a positive duration that may begin with days: 7d, 1d12h, 90m.
+type age time.Duration
+
+var ageSyntax = regexp.MustCompile(`^(?:([0-9]{1,5})d)?([0-9.].*)?$`)
+
+// Set implements pflag.Value.
+func (a *age) Set(text string) error {
+	if m := ageSyntax.FindStringSubmatch(text); m != nil {
+		days, _ := strconv.Atoi(m[1]) // 0 if there are none
+		if d, err := time.ParseDuration(fmt.Sprintf("%dh%s", 24*days, m[2])); err == nil && d > 0 {
+			*a = age(d)
+			return nil
+		}
+	}
+	return fmt.Errorf("%q is not a positive duration; write it like 90m, 12h or 7d", text)
+}
+
+// Type implements pflag.Value.
+func (a *age) Type() string { return "DURATION" }
+
+// String implements pflag.Value.
+func (a *age) String() string {
+	if *a == 0 {
+		return "0"
+	}
+	return time.Duration(*a).String()
 }

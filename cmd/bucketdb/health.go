@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -57,7 +58,7 @@ good health in 'bucketdb cluster status'; it needs credentials if the nodes requ
 
 func (a *app) health(ctx context.Context, h healthFlags) error {
 	if h.nodes < 0 || h.marker != "" && h.nodes == 0 {
-		return usagef("bucketdb health", "--nodes takes a number of 1 or more, and --formed-file needs it")
+		return cli.Usagef("--nodes takes a number of 1 or more, and --formed-file needs it")
 	}
 	if _, err := os.Stat(h.marker); err == nil {
 		h.nodes = 0
@@ -143,7 +144,7 @@ func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
 func localAddress(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return "", usagef("bucketdb health", "--api: %v", err)
+		return "", cli.Usagef("--api: %v", err)
 	}
 	if net.ParseIP(host).IsUnspecified() {
 		host = ""
@@ -151,7 +152,7 @@ func localAddress(address string) (string, error) {
 	host = cmp.Or(host, "127.0.0.1")
 	own, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
 	if err != nil {
-		return "", usagef("bucketdb health", "--local needs an address of this machine as --api: %v", err)
+		return "", cli.Usagef("--local needs an address of this machine as --api: %v", err)
 	}
 	return net.JoinHostPort(host, port), own.Close()
 }

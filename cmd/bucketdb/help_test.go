@@ -6,9 +6,6 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
-
-	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestHelpListsSwitchesWithoutValues(t *testing.T) {
@@ -34,16 +31,6 @@ func TestSwitchAcceptsExplicitValue(t *testing.T) {
 		}
 		if got, err := c.Flags().GetBool("bootstrap"); err != nil || got != want {
 			t.Errorf("%s: %v, %v", arg, got, err)
-		}
-	}
-}
-
-func TestAdviceNamesNoRESTCall(t *testing.T) {
-	call := regexp.MustCompile(`\b(GET|PUT|POST|PATCH|DELETE) [/?]`)
-	for kind := range object.Kind(100) {
-		err := &object.Error{Kind: kind, Err: &api.Problem{Hint: api.Hint(kind)}}
-		if advice := adviceFor(err); call.MatchString(advice) {
-			t.Errorf("%v: %s", kind, advice)
 		}
 	}
 }

@@ -12,14 +12,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func (a *app) lifecycleCommand() *cobra.Command {
 	var (
-		r            api.LifecycleRule
-		file         string
-		none, asJSON bool
+		r    api.LifecycleRule
+		file string
+		none bool
 	)
 	c := &cobra.Command{
 		Use:   "lifecycle BUCKET [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none]",
@@ -38,10 +40,10 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 		for _, option := range []string{"prefix", "file", "days", "version-days", "upload-days"} {
 			if f := c.Flags().Lookup(option); f.Changed && f.Value.String() == f.DefValue { // a variable of the shell that is not set, perhaps
-				return usagef("bucketdb bucket lifecycle", "--%s is %q, which has no effect: omit it to match all keys or to never expire", option, f.DefValue)
+				return cli.Usagef("--%s is %q, which has no effect: omit it to match all keys or to never expire", option, f.DefValue)
 			}
 		}
-		name, ways := bucketName(args[0]), 0
+		name, ways := remote.BucketName(args[0]), 0
 		one := r.Days != 0 || r.VersionDays != 0 || r.UploadDays != 0
 		for _, given := range []bool{one, file != "", none} {
 			if given {
@@ -49,7 +51,7 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 			}
 		}
 		if ways > 1 || r.Prefix != "" && !one {
-			return usagef("bucketdb bucket lifecycle", "give --days, --version-days or --upload-days, optionally with --prefix; or --file or --none alone")
+			return cli.Usagef("give --days, --version-days or --upload-days, optionally with --prefix; or --file or --none alone")
 		}
 		rules, err := []api.LifecycleRule{r}, error(nil)
 		if !one {
@@ -64,10 +66,7 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 		default:
 			b, err = client.Bucket(ctx, name)
 		}
-		if err != nil || asJSON {
-			return firstError(err, func() error { return a.printJSON(b.Lifecycle) })
-		}
-		return a.table(describeLifecycle(b.Lifecycle))
+		return a.describe(err, b.Lifecycle, describeLifecycle(b.Lifecycle))
 	})
 	f := c.Flags()
 	f.Int32Var(&r.Days, "days", 0, "delete objects `N` days after their last change")
@@ -76,7 +75,7 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 	f.StringVar(&r.Prefix, "prefix", "", "apply only to keys with this prefix")
 	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is standard input")
 	f.BoolVar(&none, "none", false, "remove all rules")
-	f.BoolVar(&asJSON, "json", false, "print the rules as a JSON list")
+	f.BoolVar(&a.asJSON, "json", false, "print the rules as a JSON list")
 	return c
 }
 
@@ -90,7 +89,7 @@ func (a *app) rulesIn(file string) (rules api.LifecycleRules, err error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(raw, &rules); err != nil {
-		return nil, usagef("bucketdb bucket lifecycle", `%s is not a list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
+		return nil, cli.Usagef(`%s is not a list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
 	}
 	return rules, nil
 }
@@ -126,15 +125,8 @@ func ruleText(r api.LifecycleRule) string {
 	for _, name := range slices.Sorted(maps.Keys(r.Tags)) {
 		add(&of, true, "tagged %s=%s", name, r.Tags[name])
 	}
-	add(&of, r.Above != nil, "larger than %d bytes", deref(r.Above))
-	add(&of, r.Below != nil, "smaller than %d bytes", deref(r.Below))
+	add(&of, r.Above != nil, "larger than %d bytes", *cmp.Or(r.Above, new(int64)))
+	add(&of, r.Below != nil, "smaller than %d bytes", *cmp.Or(r.Below, new(int64)))
 	add(&of, r.Off, "(off)")
 	return strings.Join(append([]string{strings.Join(ends, ", ")}, of...), " ")
-}
-
-func deref(n *int64) int64 {
-	if n == nil {
-		return 0
-	}
-	return *n
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 )
 
 // Exit codes.
@@ -36,15 +39,16 @@ type streams struct {
 func run(ctx context.Context, args []string, io streams, env lookupEnv) int {
 	root := newRoot(io, env)
 	root.SetArgs(normalise(root, fromMount(root, args)))
-	err := root.ExecuteContext(ctx)
+	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
 	}
-	fmt.Fprint(io.err, complaint(err))
-	if errors.As(err, new(*usageError)) {
-		return exitUsage
+	code := exitFailure
+	if usage, ok := errors.AsType[*cli.UsageError](err); ok {
+		code, usage.Command = exitUsage, cmp.Or(usage.Command, c.CommandPath())
 	}
-	return exitFailure
+	fmt.Fprint(io.err, cli.Format(err))
+	return code
 }
 
 // untilSignal is a context that ends with the first SIGINT or SIGTERM, so that

@@ -21,6 +21,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -68,13 +70,13 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error {
 			if m.hard && c.Flags().Changed("op-timeout") {
-				return usagef(c.CommandPath(), "--hard and --op-timeout cannot be used together")
+				return cli.Usagef("--hard and --op-timeout cannot be used together")
 			}
 			if m.memory < leastMountMemory {
-				return usagef(c.CommandPath(), "--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
+				return cli.Usagef("--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
 			}
 			if m.cacheDir == "" && c.Flags().Changed("cache-size") {
-				return usagef(c.CommandPath(), "--cache-size needs --cache-dir DIR")
+				return cli.Usagef("--cache-size needs --cache-dir DIR")
 			}
 			o, err := m.options(args)
 			if err != nil {
@@ -171,11 +173,11 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 		o.CacheTTL = -1 // its zero means the default
 	}
 	if len(args) == 2 {
-		at, err := parseRemote("bucketdb mount", args[0])
+		at, err := remote.Parse(args[0])
 		if err != nil {
 			return o, err
 		}
-		o.Bucket, o.Prefix = at.bucket, strings.Trim(at.key, "/")
+		o.Bucket, o.Prefix = at.Bucket, strings.Trim(at.Key, "/")
 	}
 	dir, err := filepath.Abs(args[len(args)-1])
 	o.Dir = dir
@@ -278,7 +280,7 @@ func (a *app) warnOfFiles(dir string) {
 	}
 	defer d.Close()
 	if names, err := d.Readdirnames(1); err == nil && len(names) > 0 {
-		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: its contents are hidden until 'bucketdb umount' ends the mount\n", quoteName(dir))
+		fmt.Fprintf(a.io.err, "bucketdb: %s is not empty: its contents are hidden until 'bucketdb umount' ends the mount\n", cli.Quote(dir))
 	}
 }
 
@@ -315,7 +317,7 @@ func cacheDir() (string, error) {
 func logFileFor(dir string) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
-		return "", advise(fmt.Errorf("cannot create the mount's log: %w", err), "Name one with --log-file FILE.")
+		return "", cli.Advise(fmt.Errorf("cannot create the mount's log: %w", err), "Name one with --log-file FILE.")
 	}
 	name := "mount" + strings.ReplaceAll(dir, "/", "-") + ".log"
 	if len(name) > 200 {

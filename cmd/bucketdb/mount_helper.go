@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 )
 
 // The kernel tells a FUSE filesystem nothing of an unmount until it is done. This file makes sure that
@@ -44,7 +46,7 @@ func (a *app) warnWithoutHelper() {
 	}
 	fmt.Fprintf(a.io.err, "bucketdb: warning: with --writeback, umount and systemd do not wait for the last changes unless their helper is installed; "+
 		"unmount with 'bucketdb umount', or run this as root before mounting: ln -s '%s' /sbin/%s\n",
-		oneLine(strings.ReplaceAll(program, "'", `'\''`)), umountHelper)
+		cli.OneLine(strings.ReplaceAll(program, "'", `'\''`)), umountHelper)
 }
 
 // announceHelper lists a mount in libmount's table until withdraw is called. Given an absolute path

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/fs"
 )
 
@@ -115,7 +116,7 @@ func idMap(flag string, ranges []string) (fs.IDMap, error) {
 		for i, part := range parts {
 			v, err := strconv.ParseUint(part, 10, 32)
 			if err != nil || len(parts) < 2 || len(parts) > 3 {
-				return nil, usagef("bucketdb mount", "--%s is %q; write LOCAL:STORED or LOCAL:STORED:COUNT, ids from 0 to %d", flag, text, uint32(math.MaxUint32))
+				return nil, cli.Usagef("--%s is %q; write LOCAL:STORED or LOCAL:STORED:COUNT, ids from 0 to %d", flag, text, uint32(math.MaxUint32))
 			}
 			n[i] = uint32(v)
 		}
@@ -139,7 +140,7 @@ func ownerID(flag, value string) (*uint32, error) {
 	}
 	id, err := strconv.ParseUint(digits, 10, 32)
 	if err != nil || id == math.MaxUint32 {
-		return nil, usagef("bucketdb mount", "--%s is %q, which is neither a known name nor a numeric ID", flag, value)
+		return nil, cli.Usagef("--%s is %q, which is neither a known name nor a numeric ID", flag, value)
 	}
 	return new(uint32(id)), nil
 }
@@ -148,8 +149,8 @@ func ownerID(flag, value string) (*uint32, error) {
 func listenHere(addr string) (net.Listener, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return nil, usagef("bucketdb mount", "--metrics is %q; it must be a loopback address, such as 127.0.0.1:9567", addr)
+		return nil, cli.Usagef("--metrics is %q; it must be a loopback address, such as 127.0.0.1:9567", addr)
 	}
 	l, err := net.Listen("tcp", addr)
-	return l, advise(err, "Name another port with --metrics.")
+	return l, cli.Advise(err, "Name another port with --metrics.")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/fs"
 )
 
@@ -31,7 +32,7 @@ If something cannot be stored, fail and leave it mounted; --lazy unmounts in any
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case wait <= 0 || c.Flags().Changed("wait") && (force || !lazy):
-				return usagef(c.CommandPath(), "--wait takes a positive duration, and needs --lazy without --force")
+				return cli.Usagef("--wait takes a positive duration, and needs --lazy without --force")
 			case force:
 				return forceUnmount(args[0], lazy)
 			}
@@ -73,7 +74,7 @@ func forceUnmount(dir string, lazy bool) error {
 	}
 	err := unix.Unmount(dir, flags)
 	if errors.Is(err, unix.EPERM) {
-		return advise(fmt.Errorf("unmount %s: %w", dir, err), "Only root can force an unmount. Run as root, or use --lazy alone.")
+		return cli.Advise(fmt.Errorf("unmount %s: %w", dir, err), "Only root can force an unmount. Run as root, or use --lazy alone.")
 	}
 	return explainUnmount(dir, err)
 }
@@ -96,12 +97,12 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait t
 	}
 	err := flushMount(ctx, root)
 	if errors.Is(err, unix.ENOTCONN) {
-		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", quoteName(dir))
+		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", cli.Quote(dir))
 		err = nil
 	}
 	if !lazy {
 		if err != nil && !errors.Is(err, errCannotAsk) {
-			return advise(fmt.Errorf("unmount %s: not all of its data is stored: %w", dir, err),
+			return cli.Advise(fmt.Errorf("unmount %s: not all of its data is stored: %w", dir, err),
 				"It is still mounted, and its log names the files. Try again, or use --lazy to unmount in any case.")
 		}
 		root.Close() // it would keep the mount busy
@@ -110,7 +111,7 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait t
 		}
 	}
 	if err != nil {
-		return advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, err), "The mount's log names any file that was lost.")
+		return cli.Advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, err), "The mount's log names any file that was lost.")
 	}
 	return nil
 }
@@ -164,12 +165,12 @@ func flushMount(ctx context.Context, root *os.File) error {
 // explainUnmount adds advice to an error of unmount; nil stays nil.
 func explainUnmount(dir string, err error) error {
 	if err == nil || errors.Is(err, exec.ErrNotFound) {
-		return advise(err, "Install fuse3 (apt-get install fuse3), or run as root.")
+		return cli.Advise(err, "Install fuse3 (apt-get install fuse3), or run as root.")
 	}
 	if top, tableErr := fs.MountedAt(dir); tableErr == nil && top == "" {
-		return advise(fmt.Errorf("unmount %s: nothing is mounted there", dir), "'findmnt -t fuse.bucketdb' lists the mounts of this machine.")
+		return cli.Advise(fmt.Errorf("unmount %s: nothing is mounted there", dir), "'findmnt -t fuse.bucketdb' lists the mounts of this machine.")
 	}
-	return advise(fmt.Errorf("unmount %s: %w", dir, err),
+	return cli.Advise(fmt.Errorf("unmount %s: %w", dir, err),
 		"If it is in use, close the programs that use it ('fuser -vm %s' lists them), or use --lazy.", dir)
 }
 

@@ -3,17 +3,18 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -30,29 +31,17 @@ func (a *app) objectCommands() []*cobra.Command {
 	return append(commands, a.bucketCommand(), a.snapshotCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand())
 }
 
-// withClient runs a command that needs a client.
-func (a *app) withClient(run func(ctx context.Context, client *api.Client, args []string) error) func(*cobra.Command, []string) error {
-	return func(c *cobra.Command, args []string) error {
-		client, err := a.client(api.ClientOptions{})
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		return run(c.Context(), client, args)
-	}
-}
-
 func (a *app) lsCommand() *cobra.Command {
-	var recursive, asJSON, human bool
+	var recursive, human bool
 	c := &cobra.Command{
 		Use:   "ls [BUCKET[/PREFIX]]",
 		Short: "List buckets, or the objects in a bucket",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			if len(args) == 0 {
-				return a.listBuckets(ctx, client, asJSON)
+				return a.listBuckets(ctx, client)
 			}
-			at, err := parseRemote("bucketdb ls", args[0])
+			at, err := remote.Parse(args[0])
 			if err != nil {
 				return err
 			}
@@ -60,7 +49,7 @@ func (a *app) lsCommand() *cobra.Command {
 			if recursive {
 				delimiter = ""
 			}
-			return a.listObjects(ctx, client, at, delimiter, asJSON, human)
+			return a.listObjects(ctx, client, at, delimiter, human)
 		}),
 	}
 	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "list recursively")
@@ -72,49 +61,40 @@ func (a *app) lsCommand() *cobra.Command {
 		}
 		return list(c, args)
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
-func (a *app) listBuckets(ctx context.Context, client *api.Client, asJSON bool) error {
+func (a *app) listBuckets(ctx context.Context, client *api.Client) error {
 	buckets, err := client.Buckets(ctx)
 	if err != nil {
 		return err
 	}
 	for _, b := range buckets {
-		if asJSON {
-			err = a.printJSON(b)
-		} else {
-			_, err = fmt.Fprintf(a.io.out, "%s  %s/\n", b.Created.Local().Format(time.DateTime), quoteName(b.Name))
-		}
-		if err != nil {
+		if err := a.printLine(b, "%s  %s/", b.Created.Local().Format(time.DateTime), cli.Quote(b.Name)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *app) listObjects(ctx context.Context, client *api.Client, at location, delimiter string, asJSON, human bool) error {
-	found := at.key == "" // an empty bucket is no error
-	for obj, err := range listing(ctx, client, at, delimiter) {
+func (a *app) listObjects(ctx context.Context, client *api.Client, at remote.Location, delimiter string, human bool) error {
+	found := at.Key == "" // an empty bucket is no error
+	for obj, err := range remote.List(ctx, client, at, delimiter) {
 		if err != nil {
 			return err
 		}
 		found = true
-		switch {
-		case asJSON:
-			err = a.printJSON(obj)
-		case obj.ETag == "":
-			_, err = fmt.Fprintf(a.io.out, "%19s  %14s  %s\n", "", "DIR", quoteName(obj.Key))
-		default:
-			_, err = fmt.Fprintf(a.io.out, "%s  %14s  %s\n", obj.Modified.Local().Format(time.DateTime), sizeOrType(obj, human), quoteName(obj.Key))
+		modified, size := "", "DIR"
+		if obj.ETag != "" {
+			modified, size = obj.Modified.Local().Format(time.DateTime), sizeOrType(obj, human)
 		}
-		if err != nil {
+		if err := a.printLine(obj, "%19s  %14s  %s", modified, size, cli.Quote(obj.Key)); err != nil {
 			return err
 		}
 	}
 	if !found {
-		return errNoMatch(at)
+		return remote.NoMatch(at)
 	}
 	return nil
 }
@@ -145,23 +125,23 @@ func (a *app) mvCommand() *cobra.Command {
 			"step, whatever the size. A target that ends in / is a directory to move into.",
 		Args: cobra.ExactArgs(2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			from, err := parseObject("bucketdb mv", args[0])
+			from, err := remote.ParseObject(args[0])
 			if err != nil {
 				return err
 			}
-			to, err := parseRemote("bucketdb mv", args[1])
+			to, err := remote.Parse(args[1])
 			if err != nil {
 				return err
 			}
-			to = to.into(from.base())
-			if strings.HasSuffix(from.key, "/") && !strings.HasSuffix(to.key, "/") {
-				to.key += "/"
+			to = to.Into(from.Base())
+			if strings.HasSuffix(from.Key, "/") && !strings.HasSuffix(to.Key, "/") {
+				to.Key += "/"
 			}
-			err = client.RenameObject(ctx, from.bucket, from.key, api.Target{Bucket: api.Name(to.bucket), Key: api.Name(to.key), NoReplace: keep})
-			if from.isDir() {
+			err = client.RenameObject(ctx, from.Bucket, from.Key, api.Target{Bucket: api.Name(to.Bucket), Key: api.Name(to.Key), NoReplace: keep})
+			if from.IsDir() {
 				return err
 			}
-			return orDirectory(ctx, client, from, err, "To move a directory, end its name in /.")
+			return remote.OrDirectory(ctx, client, from, err, "To move a directory, end its name in /.")
 		}),
 	}
 	c.Flags().BoolVarP(&keep, "no-clobber", "n", false, "do not overwrite an existing object")
@@ -176,13 +156,13 @@ func (a *app) rmCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
-				at, err := parseObject("bucketdb rm", arg)
+				at, err := remote.ParseObject(arg)
 				if err != nil {
 					return err
 				}
-				remove := removeOne
+				remove := remote.Remove
 				if recursive {
-					remove = removeTree
+					remove = remote.RemoveTree
 				}
 				if err := remove(ctx, client, at); err != nil && !(force && object.IsKind(err, object.KindNotFound)) {
 					return err
@@ -196,79 +176,6 @@ func (a *app) rmCommand() *cobra.Command {
 	return c
 }
 
-// removeOne deletes an object or an empty directory. KindNotFound: there is neither.
-func removeOne(ctx context.Context, client *api.Client, at location) error {
-	const advice = "Remove it and its contents with -r."
-	if at.isDir() {
-		_, filled, err := probeDir(ctx, client, at)
-		if err != nil {
-			return err
-		}
-		if filled {
-			return errIsDirectory(at, advice)
-		}
-	}
-	return orDirectory(ctx, client, at, client.Delete(ctx, at.bucket, at.key, api.Conditions{}), advice)
-}
-
-// removeTree deletes the directory and the object of a name. KindNotFound: there is neither.
-func removeTree(ctx context.Context, client *api.Client, at location) error {
-	found, err := removeBelow(ctx, client, at.under(""))
-	if err == nil && !at.isDir() {
-		if err = client.Delete(ctx, at.bucket, at.key, api.Conditions{}); err == nil {
-			return nil
-		} else if object.IsKind(err, object.KindNotFound) {
-			err = nil
-		}
-	}
-	if err == nil && !found {
-		return errNoMatch(at)
-	}
-	return err
-}
-
-// removeBelow deletes every key that starts with at.key. Directories follow when
-// what is in them is gone, the deepest first; one that vanished by itself is fine.
-func removeBelow(ctx context.Context, client *api.Client, at location) (found bool, err error) {
-	gone := func(ctx context.Context, key string) error {
-		err := client.Delete(ctx, at.bucket, key, api.Conditions{})
-		if object.IsKind(err, object.KindNotFound) {
-			return nil
-		}
-		return err
-	}
-	var dirs []string
-	var listed error
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(defaultJobs)
-	for obj, err := range listing(gctx, client, at, "") {
-		if err != nil {
-			listed = err
-			break
-		}
-		found = true
-		key := string(obj.Key)
-		if strings.HasSuffix(key, "/") {
-			dirs = append(dirs, key)
-			continue
-		}
-		g.Go(func() error { return gone(gctx, key) })
-	}
-	if err := g.Wait(); err != nil {
-		return found, err
-	}
-	if listed != nil {
-		return found, listed
-	}
-	slices.SortFunc(dirs, func(x, y string) int { return strings.Count(y, "/") - strings.Count(x, "/") })
-	for _, d := range dirs {
-		if err := gone(ctx, d); err != nil {
-			return found, err
-		}
-	}
-	return found, nil
-}
-
 func (a *app) mbCommand() *cobra.Command {
 	var owner, storage string
 	c := &cobra.Command{
@@ -278,14 +185,14 @@ func (a *app) mbCommand() *cobra.Command {
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			in := api.NewBucket{Owner: owner}
 			if storage != "" {
-				as, err := parseStorage("bucketdb mb", storage)
+				as, err := parseStorage(storage)
 				if err != nil {
 					return err
 				}
 				in.Storage = &as
 			}
 			for _, arg := range args {
-				in.Name = api.Name(bucketName(arg))
+				in.Name = api.Name(remote.BucketName(arg))
 				if _, err := client.MakeBucket(ctx, in); err != nil {
 					return err
 				}
@@ -306,12 +213,12 @@ func (a *app) rbCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
-				name, err := bucketName(arg), error(nil)
+				name, err := remote.BucketName(arg), error(nil)
 				if force {
 					if err := checkNoSnapshots(ctx, client, name); err != nil {
 						return err
 					}
-					err = forceRemoveBucket(ctx, client, name)
+					err = remote.RemoveBucket(ctx, client, name)
 				} else {
 					err = client.DeleteBucket(ctx, name)
 				}
@@ -320,7 +227,7 @@ func (a *app) rbCommand() *cobra.Command {
 						if cause := checkNoSnapshots(ctx, client, name); !force && object.IsKind(cause, object.KindNotEmpty) {
 							return cause
 						}
-						return advise(err, "Remove its objects first, or use 'bucketdb rb --force %s' to remove them all.", name)
+						return cli.Advise(err, "Remove its objects first, or use 'bucketdb rb --force %s' to remove them all.", name)
 					}
 					return err
 				}
@@ -332,22 +239,7 @@ func (a *app) rbCommand() *cobra.Command {
 	return c
 }
 
-// forceRemoveBucket deletes a bucket with its objects and their versions.
-func forceRemoveBucket(ctx context.Context, client *api.Client, name string) error {
-	if _, err := removeBelow(ctx, client, location{bucket: name}); err != nil {
-		return err
-	}
-	if err := client.DeleteBucket(ctx, name); !object.IsKind(err, object.KindNotEmpty) {
-		return err
-	}
-	if err := removeVersions(ctx, client, name); err != nil {
-		return err
-	}
-	return client.DeleteBucket(ctx, name)
-}
-
 func (a *app) statCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "stat BUCKET[/KEY]",
 		Short: "Describe a bucket or an object",
@@ -355,40 +247,26 @@ func (a *app) statCommand() *cobra.Command {
 			"\"last-modified\" is when it was written, as HTTP and S3 report it. \"target\" is a symlink's target.",
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			at, err := parseRemote("bucketdb stat", args[0])
+			at, err := remote.Parse(args[0])
 			if err != nil {
 				return err
 			}
-			if at.key == "" {
-				b, err := client.Bucket(ctx, at.bucket)
-				if err != nil || asJSON {
-					return firstError(err, func() error { return a.printJSON(b) })
-				}
-				return a.table(append([][2]string{{"bucket", string(b.Name)}, {"owner", b.Owner}, {"created", b.Created.Local().Format(time.RFC3339)}}, append(describeStorage(b), describeUsage(b)...)...))
+			if at.Key == "" {
+				b, err := client.Bucket(ctx, at.Bucket)
+				return a.describe(err, b, append([][2]string{{"bucket", string(b.Name)}, {"owner", b.Owner}, {"created", b.Created.Local().Format(time.RFC3339)}}, append(describeStorage(b), describeUsage(b)...)...))
 			}
-			obj, err := client.Head(ctx, at.bucket, at.key, api.Conditions{})
-			err = orDirectory(ctx, client, at, err, "'bucketdb ls' lists it.")
-			if err != nil || asJSON {
-				return firstError(err, func() error { return a.printJSON(obj) })
-			}
-			return a.table(describe(obj))
+			obj, err := client.Head(ctx, at.Bucket, at.Key, api.Conditions{})
+			return a.describe(remote.OrDirectory(ctx, client, at, err, "'bucketdb ls' lists it."), obj, describeObject(obj))
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
 }
 
-func firstError(err error, next func() error) error {
-	if err != nil {
-		return err
-	}
-	return next()
-}
-
-func describe(obj api.Object) [][2]string {
+func describeObject(obj api.Object) [][2]string {
 	rows := [][2]string{
 		{"bucket", string(obj.Bucket)}, {"key", string(obj.Key)},
-		{"size", fmt.Sprintf("%d (%s)", obj.Size, bytesText(uint64(obj.Size)))},
+		{"size", fmt.Sprintf("%d (%s)", obj.Size, cli.Bytes(uint64(obj.Size)))},
 		{"modified", obj.Modified.Local().Format(time.RFC3339Nano)},
 		{"last-modified", writtenAt(obj).Local().Format(time.RFC3339)},
 		{"target", string(obj.Target)},
@@ -400,17 +278,6 @@ func describe(obj api.Object) [][2]string {
 	return rows
 }
 
-// table prints names and values; empty values are left out.
-func (a *app) table(rows [][2]string) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
-	for _, r := range rows {
-		if r[1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", quoteName(r[0]), quoteName(r[1]))
-		}
-	}
-	return w.Flush()
-}
-
 func (a *app) catCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "cat BUCKET/KEY...",
@@ -418,11 +285,11 @@ func (a *app) catCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {
-				at, err := parseObject("bucketdb cat", arg)
+				at, err := remote.ParseObject(arg)
 				if err != nil {
 					return err
 				}
-				if err := fetch(ctx, client, at, a.io.out); err != nil {
+				if err := transfer.Fetch(ctx, client, at, a.io.out); err != nil {
 					return err
 				}
 			}
@@ -431,20 +298,40 @@ func (a *app) catCommand() *cobra.Command {
 	}
 }
 
-// fetch streams an object into w.
-func fetch(ctx context.Context, client *api.Client, at location, w io.Writer) error {
-	const advice = "Name one object in it; 'bucketdb ls' lists them."
-	if at.isDir() {
-		return orDirectory(ctx, client, at, errNoMatch(at), advice)
+// sharedLink is what share prints with --json.
+type sharedLink struct {
+	URL     string    `json:"url"`
+	Expires time.Time `json:"expires,omitzero"`
+}
+
+func (a *app) shareCommand() *cobra.Command {
+	life := age(time.Hour)
+	c := &cobra.Command{
+		Use:   "share BUCKET/KEY",
+		Short: "Print a link with which anyone can download an object",
+		Long: `Print a presigned link with which anyone can download an object. It works until it expires, or
+until your access key is removed. It names the host in --endpoint, so use one that others can reach.`,
+		Args: cobra.ExactArgs(1),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+			at, err := remote.ParseObject(args[0])
+			if err != nil {
+				return err
+			}
+			if life < age(time.Second) || life > age(sigv4.MaxExpires) {
+				return cli.Usagef("--expires is %s; it must be between 1s and 7d", &life)
+			}
+			share, err := client.Share(ctx, at.Bucket, at.Key, time.Duration(life))
+			if err != nil {
+				return remote.OrDirectory(ctx, client, at, err, "Only files can be shared.")
+			}
+			link := sharedLink{strings.TrimSuffix(client.Endpoint(), "/") + share.Path, share.Expires}
+			if link.Expires.IsZero() {
+				fmt.Fprintln(a.io.err, "This node asks for no credentials, so the link does not expire.")
+			}
+			return a.printLine(link, "%s", link.URL)
+		}),
 	}
-	r, err := client.Get(ctx, at.bucket, at.key, api.GetOptions{})
-	if err != nil {
-		return orDirectory(ctx, client, at, err, advice)
-	}
-	defer r.Close()
-	if err := requireRegular(ctx, client, at, r.Object, r.Length); err != nil {
-		return err
-	}
-	_, err = io.Copy(unescaped(w), r)
-	return err
+	c.Flags().Var(&life, "expires", "how long the link works, up to 7d")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
+	return c
 }

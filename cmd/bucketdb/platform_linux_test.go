@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -108,7 +109,7 @@ func TestDrainShowsProgressOnTerminal(t *testing.T) {
 func TestBackgroundErrorKeepsItsLines(t *testing.T) {
 	t.Parallel()
 	const ofChild = "bucketdb: a\nb\n  Advice.\n"
-	if got := complaint(failedInBackground(nil, ofChild)); got != ofChild {
+	if got := cli.Format(failedInBackground(nil, ofChild)); got != ofChild {
 		t.Errorf("the error of a mount in the background became %q", got)
 	}
 }
@@ -117,7 +118,7 @@ func TestWarmupDoesNotCountFilesThatAreGone(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	plan := warmupPlan{files: []warmupFile{{dir + "/empty", 0}, {dir + "/gone", 2 * warmupRange}}, bytes: 2 * warmupRange}
-	got, err := plan.run(t.Context(), 2, newProgress(io.Discard, "warmup", true))
+	got, err := plan.run(t.Context(), 2, cli.NewProgress(io.Discard, "warmup", true))
 	if err != nil || got != (warmupResult{Files: 1}) {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -59,10 +63,10 @@ func (a *app) recoverCommand() *cobra.Command {
 		Long:  recoverHelp,
 		RunE: func(c *cobra.Command, files []string) error {
 			if f.force && f.report != "" || f.report != "" && (f.plan != "" || len(f.lost) > 0 || len(files) > 0) {
-				return usagef("bucketdb cluster recover", "--report can only be combined with --metadata")
+				return cli.Usagef("--report can only be combined with --metadata")
 			}
 			if f.force && f.plan != "" && (len(f.lost) > 0 || len(files) > 0) {
-				return usagef("bucketdb cluster recover", "--plan with --force applies an existing plan: omit --lost and the reports")
+				return cli.Usagef("--plan with --force applies an existing plan: omit --lost and the reports")
 			}
 			logger, err := a.logger(a.io.err)
 			if err != nil {
@@ -147,7 +151,7 @@ func (a *app) recoverShow(p *recovery.Plan, f *recoverFlags) error {
 		if err != nil {
 			return err
 		}
-		next = fmt.Sprintf("Nothing was changed. The plan is in %s: apply it on each surviving node with --plan %s --force.", quoteName(f.plan), quoteName(filepath.Base(f.plan)))
+		next = fmt.Sprintf("Nothing was changed. The plan is in %s: apply it on each surviving node with --plan %s --force.", cli.Quote(f.plan), cli.Quote(filepath.Base(f.plan)))
 	} else if len(p.Left) > 1 {
 		next = "Nothing was changed. To continue, write this plan to a file with --plan FILE, and apply it on each surviving node."
 	}
@@ -212,9 +216,104 @@ func needed(p *recovery.Plan) error {
 func adviseStopped(err error) error {
 	switch {
 	case object.IsKind(err, object.KindBusy):
-		return advise(err, "Stop the node first.")
+		return cli.Advise(err, "Stop the node first.")
 	case errors.Is(err, fs.ErrPermission):
-		return advise(err, "Run this as the user that the node runs as.")
+		return cli.Advise(err, "Run this as the user that the node runs as.")
 	}
 	return err
+}
+
+// salvageCommand gets a single node past a damaged log.
+func (a *app) salvageCommand() *cobra.Command {
+	var metadata string
+	var force bool
+	c := &cobra.Command{
+		Use:   "salvage",
+		Short: "Keep what is readable of a single node's damaged log, and report what is lost",
+		Long: `Replace the damaged write-ahead log of a stopped node that has no peers. Every change that can
+still be read is kept, also those after the damage. The old log stays in wal.damaged-N.
+
+  bucketdb cluster salvage --metadata DIR            shows what is lost
+  bucketdb cluster salvage --metadata DIR --force    salvages the rest
+
+A node whose damaged log has lost nothing does this by itself when it starts. If --force is
+interrupted, run it again.`,
+		Args: asUsage(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			logger, err := a.logger(a.io.err)
+			if err != nil {
+				return err
+			}
+			loss, err := replication.Salvage(c.Context(), replication.Config{MetadataPath: metadata, Logger: logger}, force)
+			if err != nil {
+				return adviseStopped(err)
+			}
+			next := "Nothing was changed. To salvage the rest, add --force."
+			if force {
+				next = "Done. Start the node now."
+			}
+			if force && loss.Any() {
+				next += " Garbage collection of chunks is paused: 'bucketdb cluster check' names damaged files, and " +
+					"'bucketdb cluster settings hold=no' resumes it."
+			}
+			_, err = fmt.Fprintf(a.io.out, "%s\n%s\n", lossText(loss), next)
+			return err
+		},
+	}
+	c.Flags().StringVar(&metadata, "metadata", bucketdb.DefaultMetadataPath, "metadata `DIR` of the stopped node")
+	c.Flags().BoolVar(&force, "force", false, "salvage, accepting the loss")
+	return c
+}
+
+// lossText says what a damaged log has lost.
+func lossText(loss *replication.LogLoss) string {
+	if !loss.Any() {
+		return "The log is damaged, but no acknowledged change is lost.\n"
+	}
+	when := func(t time.Time, unknown string) string {
+		if t.IsZero() {
+			return unknown
+		}
+		return t.Local().Format("2006-01-02 15:04:05.000 MST")
+	}
+	var b strings.Builder
+	for _, p := range loss.Periods {
+		fmt.Fprintf(&b, "Changes made between %s and %s may be lost (%s, from offset %d).\n",
+			when(p.After, "the start of the log"), when(p.Before, "the node's stop"), cli.Quote(p.Segment), p.Offset)
+	}
+	for _, p := range slices.Sorted(maps.Keys(loss.Entries)) {
+		fmt.Fprintf(&b, "Partition %d has lost %s.\n", p, plural(int(loss.Entries[p]), "change"))
+	}
+	if len(loss.Uncertain) > 0 {
+		fmt.Fprintf(&b, "The newest changes of %s may be lost: %v\n", plural(len(loss.Uncertain), "partition"), loss.Uncertain)
+	}
+	return b.String()
+}
+
+// detachCommand separates a copy of a node from the original's cluster.
+func (a *app) detachCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "detach NAME DIR",
+		Short: "Separate a stopped copy of a node from the original cluster, for a drill",
+		Long: `Separate a stopped copy of a node's directories from the cluster that it was copied from. Run it
+on the metadata DIR of every copy, with the same NAME, before you start them. The copies then form
+their own cluster, and they and the original refuse each other's connections. This cannot be undone.
+
+  bucketdb cluster detach drill1 /copy/n1/metadata
+
+Start each copy under its usual --id, with the addresses of the copies in --join.`,
+		Args: asUsage(cobra.ExactArgs(2)),
+		RunE: func(_ *cobra.Command, args []string) error {
+			metadata := args[1] // not a flag, which the environment could set to the original's
+			logger, err := a.logger(a.io.err)
+			if err != nil {
+				return err
+			}
+			if err := replication.Detach(replication.Config{MetadataPath: metadata, Logger: logger}, args[0]); err != nil {
+				return adviseStopped(err)
+			}
+			_, err = fmt.Fprintf(a.io.out, "%s now belongs to the copy %s of its cluster.\n", cli.Quote(metadata), args[0])
+			return err
+		},
+	}
 }

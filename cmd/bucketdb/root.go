@@ -1,11 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 )
 
 // app is what all commands share.
@@ -17,13 +20,14 @@ type app struct {
 	credentialsFile string
 	caFile          string
 	noLeaderHints   bool
+	asJSON          bool // --json
 	logLevel        string
 	logFormat       string
 }
 
 // newRoot is the whole command line.
 func newRoot(io streams, env lookupEnv) *cobra.Command {
-	a := &app{io: streams{in: io.in, out: escapingWriter{io.out}, err: escapingWriter{io.err}}, env: env}
+	a := &app{io: streams{in: io.in, out: cli.Escaping(io.out), err: cli.Escaping(io.err)}, env: env}
 	root := &cobra.Command{
 		Use:   "bucketdb",
 		Short: "An object store that is also a filesystem",
@@ -49,23 +53,16 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 					hint = "; did you mean " + strings.Join(near, " or ") + "?"
 				}
 			}
-			return usagef("bucketdb", "unknown command %q%s", args[0], hint)
+			return cli.Usagef("unknown command %q%s", args[0], hint)
 		},
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
-			if err := settle(c, env); err != nil {
-				return &usageError{command: c.CommandPath(), err: err}
-			}
-			return nil
-		},
+		RunE:              func(c *cobra.Command, _ []string) error { return c.Help() },
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return cli.Usage(settle(c, env)) },
 	}
 	root.SetIn(io.in)
 	root.SetOut(io.out)
 	root.SetErr(io.err)
 	root.SetVersionTemplate("bucketdb {{.Version}}\n")
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return &usageError{command: c.CommandPath(), err: err}
-	})
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usage(err) })
 	f := root.PersistentFlags()
 	f.String("config", "", "read settings from this `FILE` (.yaml, .toml, .json)")
 	f.StringVar(&a.logLevel, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
@@ -86,19 +83,14 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 
 // asUsage makes the errors of an argument check usage errors.
 func asUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if err := check(c, args); err != nil {
-			return &usageError{command: c.CommandPath(), err: err}
-		}
-		return nil
-	}
+	return func(c *cobra.Command, args []string) error { return cli.Usage(check(c, args)) }
 }
 
 // logger writes to stderr as the flags say.
 func (a *app) logger(w io.Writer) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil {
-		return nil, usagef("bucketdb", "--log-level is %q; it must be debug, info, warn or error", a.logLevel)
+		return nil, &cli.UsageError{Command: "bucketdb", Err: fmt.Errorf("--log-level is %q; it must be debug, info, warn or error", a.logLevel)}
 	}
 	o := &slog.HandlerOptions{Level: level}
 	switch a.logFormat {
@@ -107,5 +99,5 @@ func (a *app) logger(w io.Writer) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, o)), nil
 	}
-	return nil, usagef("bucketdb", "--log-format is %q; it must be text or json", a.logFormat)
+	return nil, &cli.UsageError{Command: "bucketdb", Err: fmt.Errorf("--log-format is %q; it must be text or json", a.logFormat)}
 }

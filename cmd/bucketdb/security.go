@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
@@ -28,7 +29,7 @@ func (s *serverFlags) readRoot(env lookupEnv) (err error) {
 	case user == "" && password == "":
 		return nil
 	case user == "" || password == "":
-		return usagef("bucketdb server", "only one of BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD is set: set both or neither")
+		return cli.Usagef("only one of BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD is set: set both or neither")
 	}
 	s.root = &api.Credentials{AccessKey: user, SecretKey: password}
 	return nil
@@ -40,7 +41,7 @@ func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, er
 		return "http", nil, nil
 	}
 	if s.tlsCert == "" || s.tlsKey == "" {
-		return "", nil, usagef("bucketdb server", "--tls-cert and --tls-key must be used together: give both")
+		return "", nil, cli.Usagef("--tls-cert and --tls-key must be used together: give both")
 	}
 	pair, err := auth.OpenCertificate(s.tlsCert, s.tlsKey, logger)
 	if err != nil {
@@ -69,9 +70,9 @@ func (s *serverFlags) requiresAuth(logger *slog.Logger) (bool, error) {
 	case err != nil:
 		return false, err
 	case s.allowAnonymous && s.requireAuth:
-		return false, usagef("bucketdb server", "--require-auth and --allow-anonymous contradict each other: give one of them")
+		return false, cli.Usagef("--require-auth and --allow-anonymous contradict each other: give one of them")
 	case s.keyRate < 0:
-		return false, usagef("bucketdb server", "--key-rate is %d: give a positive number, or 0 for no limit", s.keyRate)
+		return false, cli.Usagef("--key-rate is %d: give a positive number, or 0 for no limit", s.keyRate)
 	case s.root != nil && !local:
 		if err := auth.CheckGuessable(*s.root); err != nil {
 			return false, err

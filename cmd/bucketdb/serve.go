@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -143,19 +144,19 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 // config is the library's configuration that the flags describe.
 func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 	if s.bootstrap && len(s.join) > 0 {
-		return nil, usagef("bucketdb server", "-bootstrap starts a new cluster and -join joins one: give one of them")
+		return nil, cli.Usagef("-bootstrap starts a new cluster and -join joins one: give one of them")
 	}
 	if s.weight < 1 {
-		return nil, usagef("bucketdb server", "-weight is %d; give 1 or more (to empty a node, use 'bucketdb cluster drain')", s.weight)
+		return nil, cli.Usagef("-weight is %d; give 1 or more (to empty a node, use 'bucketdb cluster drain')", s.weight)
 	}
 	if len(s.storage) == 0 {
-		return nil, usagef("bucketdb server", "-storage is empty; give at least one directory")
+		return nil, cli.Usagef("-storage is empty; give at least one directory")
 	}
 	// The library takes a zero for its default; a flag that was given one is a mistake.
 	for flag, zero := range map[string]bool{"storage": s.storage[0] == "", "metadata": s.metadata == "", "compression": s.compression == "",
 		"partitions": s.partitions == 0, "chunk-size": s.chunkSize == 0, "max-object-size": s.maxObject == 0} {
 		if zero {
-			return nil, usagef("bucketdb server", "--%s is empty or 0; give a value, or omit it for the default", flag)
+			return nil, cli.Usagef("--%s is empty or 0; give a value, or omit it for the default", flag)
 		}
 	}
 	cfg := &bucketdb.Config{
@@ -176,7 +177,7 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 		cfg.MetadataReserve = -1 // none; 0 is the default there
 	}
 	if err := cfg.Validate(); err != nil {
-		return nil, &usageError{command: "bucketdb server", err: err}
+		return nil, cli.Usage(err)
 	}
 	return cfg, nil
 }
@@ -288,11 +289,11 @@ func listen(ctx context.Context, address, flag string) (net.Listener, error) {
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, advise(err, "Another program listens on %s: stop it, or choose another address with %s.", address, flag)
+		return nil, cli.Advise(err, "Another program listens on %s: stop it, or choose another address with %s.", address, flag)
 	case errors.Is(err, os.ErrPermission):
-		return nil, advise(err, "Ports below 1024 need privileges: choose another address with %s.", flag)
+		return nil, cli.Advise(err, "Ports below 1024 need privileges: choose another address with %s.", flag)
 	case err != nil:
-		return nil, advise(err, "%s takes an address of this machine and a port up to 65535, such as 127.0.0.1:9080.", flag)
+		return nil, cli.Advise(err, "%s takes an address of this machine and a port up to 65535, such as 127.0.0.1:9080.", flag)
 	}
 	return ln, nil
 }
@@ -301,15 +302,48 @@ func listen(ctx context.Context, address, flag string) (net.Listener, error) {
 func openAdvice(err error) error {
 	switch {
 	case object.IsKind(err, object.KindBusy):
-		return advise(err, "Another process has this store open: stop it, or give this one other directories with -metadata and -storage.")
+		return cli.Advise(err, "Another process has this store open: stop it, or give this one other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindVersion):
-		return advise(err, "Run the version of bucketdb that wrote it, or a newer one. No data was changed.")
+		return cli.Advise(err, "Run the version of bucketdb that wrote it, or a newer one. No data was changed.")
 	case object.IsKind(err, object.KindPermission):
-		return advise(err, "This user cannot write there. Choose other directories with -metadata and -storage, or run as their owner.")
+		return cli.Advise(err, "This user cannot write there. Choose other directories with -metadata and -storage, or run as their owner.")
 	case errors.Is(err, syscall.ENOTDIR):
-		return advise(err, "A file exists where a directory is needed: choose other directories with -metadata and -storage.")
+		return cli.Advise(err, "A file exists where a directory is needed: choose other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindNoSpace) || strings.Contains(err.Error(), syscall.ENOSPC.Error()): // of some, Badger keeps only the text
-		return advise(err, "Free some space there, or give directories on another disk with -metadata and -storage.")
+		return cli.Advise(err, "Free some space there, or give directories on another disk with -metadata and -storage.")
 	}
 	return fmt.Errorf("cannot open the store: %w", err)
+}
+
+// listenS3 takes the port of the S3 gateway; nil: there is to be none.
+func (s *serverFlags) listenS3(ctx context.Context) (net.Listener, error) {
+	if s.s3 == "" {
+		return nil, nil
+	}
+	local, err := server.OnLoopback(s.s3)
+	if err == nil && !local && s.root != nil {
+		err = auth.CheckGuessable(*s.root)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return listen(ctx, s.s3, "-s3")
+}
+
+// serveS3 serves the gateway, where there is one, until the server's end.
+func (s *serverFlags) serveS3(ln net.Listener, srv *server.Server) error {
+	return s3.New(srv, s3.Options{Domains: s.s3Domains}).Serve(ln)
+}
+
+// reachable reports whether other machines reach a door that asks for credentials.
+func (s *serverFlags) reachable() bool {
+	for _, address := range []string{s.api, s.s3} {
+		if address == "" {
+			continue
+		}
+		if local, err := server.OnLoopback(address); err != nil || !local {
+			return true
+		}
+	}
+	return false
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 )
 
 // settled runs the settling of a server command line and returns its flags.
@@ -150,27 +151,18 @@ func TestLocations(t *testing.T) {
 		{"bd://b/k", "f", "bd://b/k"},
 		{"b/d/", "sub/", "bd://b/d/sub/"},
 	} {
-		l, err := parseRemote("", c.target)
-		if err != nil || l.into(c.name).String() != c.want {
-			t.Errorf("%s into %s: %s, %v", c.name, c.target, l.into(c.name), err)
+		l, err := remote.Parse(c.target)
+		if err != nil || l.Into(c.name).String() != c.want {
+			t.Errorf("%s into %s: %s, %v", c.name, c.target, l.Into(c.name), err)
 		}
 	}
-	if l, err := parseRemote("", "bd:///k"); err == nil {
+	if l, err := remote.Parse("bd:///k"); err == nil {
 		t.Errorf("no bucket passes as %v", l)
 	}
-	if got := (location{"b", "x/y/"}).base(); got != "y/" {
+	if got := (remote.Location{Bucket: "b", Key: "x/y/"}).Base(); got != "y/" {
 		t.Error(got)
 	}
-	if got := (location{"b", "x"}).under("r").String(); got != "bd://b/x/r" {
+	if got := (remote.Location{Bucket: "b", Key: "x"}).Under("r").String(); got != "bd://b/x/r" {
 		t.Error(got)
-	}
-}
-
-func TestPartSizes(t *testing.T) {
-	for _, n := range []int64{1, multipartFrom, 10 << 30, 640 << 30, 700 << 30, 1 << 50} {
-		each := partSizeFor(n)
-		if parts := (n + each - 1) / each; parts > maxParts || each < partSize {
-			t.Errorf("%d bytes: %d parts of %d", n, parts, each)
-		}
 	}
 }

@@ -1,14 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"text/tabwriter"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/vbauerster/mpb/v8"
+	"github.com/vbauerster/mpb/v8/decor"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -48,7 +53,6 @@ func optionalArg(args []string, i int) string {
 }
 
 func (a *app) snapshotCreateCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "create BUCKET [NAME]",
 		Short: "Take a snapshot, and print its name",
@@ -56,20 +60,18 @@ func (a *app) snapshotCreateCommand() *cobra.Command {
 			"to 128 of A-Z a-z 0-9 . _ - and begins with a letter or digit; the default is the time.",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			s, err := client.CreateSnapshot(ctx, bucketName(args[0]), optionalArg(args, 1))
-			if err != nil || asJSON {
-				return firstError(err, func() error { return a.printJSON(s) })
+			s, err := client.CreateSnapshot(ctx, remote.BucketName(args[0]), optionalArg(args, 1))
+			if err != nil {
+				return err
 			}
-			_, err = fmt.Fprintln(a.io.out, quoteName(s.Name))
-			return err
+			return a.printLine(s, "%s", cli.Quote(s.Name))
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
 }
 
 func (a *app) snapshotLsCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "ls BUCKET",
 		Short: "List snapshots and the space that each keeps, oldest first",
@@ -77,11 +79,11 @@ func (a *app) snapshotLsCommand() *cobra.Command {
 			"a later one nor the bucket has. Deleting it frees what no earlier snapshot also has.",
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			list, err := client.Snapshots(ctx, bucketName(args[0]), true)
+			list, err := client.Snapshots(ctx, remote.BucketName(args[0]), true)
 			if err != nil {
 				return err
 			}
-			if !asJSON {
+			if !a.asJSON {
 				return a.printSnapshots(list)
 			}
 			for _, s := range list {
@@ -92,24 +94,24 @@ func (a *app) snapshotLsCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
 func (a *app) printSnapshots(list []api.Snapshot) error {
-	w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+	w := columns(a.io.out)
 	fmt.Fprintln(w, "NAME\tCREATED\tKEEPS\tORIGIN")
 	for _, s := range list {
 		keeps, origin := "unknown", "manual"
 		if s.Bytes != nil {
-			keeps = bytesText(uint64(*s.Bytes))
+			keeps = cli.Bytes(uint64(*s.Bytes))
 		}
 		if s.Scheduled {
 			origin = "schedule"
 		} else if s.IsUndo() {
 			origin = "restore, expires " + s.Expires.Local().Format(time.DateTime)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", quoteName(s.Name), s.Created.Local().Format(time.DateTime), keeps, origin)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cli.Quote(s.Name), s.Created.Local().Format(time.DateTime), keeps, origin)
 	}
 	return w.Flush()
 }
@@ -121,7 +123,7 @@ func (a *app) snapshotRmCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, name := range args[1:] {
-				if err := client.DeleteSnapshot(ctx, bucketName(args[0]), name); err != nil {
+				if err := client.DeleteSnapshot(ctx, remote.BucketName(args[0]), name); err != nil {
 					return adviseSnapshots(err, args[0])
 				}
 			}
@@ -133,13 +135,12 @@ func (a *app) snapshotRmCommand() *cobra.Command {
 // adviseSnapshots replaces the advice about a missing object.
 func adviseSnapshots(err error, bucket string) error {
 	if object.IsKind(err, object.KindNotFound) {
-		return advise(err, "List the snapshots with 'bucketdb snapshot ls %s'.", bucketName(bucket))
+		return cli.Advise(err, "List the snapshots with 'bucketdb snapshot ls %s'.", remote.BucketName(bucket))
 	}
 	return err
 }
 
 func (a *app) snapshotDiffCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "diff BUCKET[/PREFIX] FROM [TO]",
 		Short: "List what changed between two snapshots",
@@ -147,17 +148,17 @@ func (a *app) snapshotDiffCommand() *cobra.Command {
 			"TO, to the bucket as it is. A rename is a removal and an addition.",
 		Args: cobra.RangeArgs(2, 3),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			at, err := parseRemote("bucketdb snapshot diff", args[0])
+			at, err := remote.Parse(args[0])
 			if err != nil {
 				return err
 			}
-			for o := (api.ListOptions{Prefix: at.key}); ; {
-				page, err := client.DiffSnapshots(ctx, at.bucket, args[1], optionalArg(args, 2), o)
+			for o := (api.ListOptions{Prefix: at.Key}); ; {
+				page, err := client.DiffSnapshots(ctx, at.Bucket, args[1], optionalArg(args, 2), o)
 				if err != nil {
-					return adviseSnapshots(err, at.bucket)
+					return adviseSnapshots(err, at.Bucket)
 				}
 				for _, change := range page.Changes {
-					if err := a.printChange(change, asJSON); err != nil {
+					if err := a.printChange(change); err != nil {
 						return err
 					}
 				}
@@ -167,22 +168,18 @@ func (a *app) snapshotDiffCommand() *cobra.Command {
 			}
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
-func (a *app) printChange(change api.SnapshotChange, asJSON bool) error {
-	if asJSON {
-		return a.printJSON(change)
-	}
-	_, err := fmt.Fprintf(a.io.out, "%-8s  %s\n", change.Kind, quoteName(change.Key))
-	return err
+func (a *app) printChange(change api.SnapshotChange) error {
+	return a.printLine(change, "%-8s  %s", change.Kind, cli.Quote(change.Key))
 }
 
 func (a *app) snapshotScheduleCommand() *cobra.Command {
 	var (
-		asJSON, off bool
-		given       api.SnapshotSchedule
+		off   bool
+		given api.SnapshotSchedule
 	)
 	c := &cobra.Command{
 		Use:   "schedule BUCKET [--hourly N] [--daily N] [--weekly N] | [--off]",
@@ -196,9 +193,9 @@ func (a *app) snapshotScheduleCommand() *cobra.Command {
 		set := c.Flags().Changed
 		changes := set("hourly") || set("daily") || set("weekly")
 		if changes && off || min(given.Hourly, given.Daily, given.Weekly) < 0 {
-			return usagef(c.CommandPath(), "give --hourly, --daily or --weekly with a number from 0 up, or --off alone")
+			return cli.Usagef("give --hourly, --daily or --weekly with a number from 0 up, or --off alone")
 		}
-		list, err := client.SnapshotList(ctx, bucketName(args[0]))
+		list, err := client.SnapshotList(ctx, remote.BucketName(args[0]))
 		s := list.Schedule
 		if err == nil && (changes || off) {
 			for flag, n := range map[string][2]*int{"hourly": {&s.Hourly, &given.Hourly}, "daily": {&s.Daily, &given.Daily}, "weekly": {&s.Weekly, &given.Weekly}} {
@@ -206,23 +203,20 @@ func (a *app) snapshotScheduleCommand() *cobra.Command {
 					*n[0] = *n[1]
 				}
 			}
-			err = client.SetSnapshotSchedule(ctx, bucketName(args[0]), s)
+			err = client.SetSnapshotSchedule(ctx, remote.BucketName(args[0]), s)
 			list.Failure = nil // of the previous schedule
-		}
-		if err != nil || asJSON {
-			return firstError(err, func() error { return a.printJSON(shownSchedule{s, list.Failure}) })
 		}
 		rows := [][2]string{{"hourly", fmt.Sprint(s.Hourly)}, {"daily", fmt.Sprint(s.Daily)}, {"weekly", fmt.Sprint(s.Weekly)}}
 		if list.Failure != nil {
 			rows = append(rows, [2]string{"state", failureText(*list.Failure)})
 		}
-		return a.table(rows)
+		return a.describe(err, shownSchedule{s, list.Failure}, rows)
 	})
 	c.Flags().IntVar(&given.Hourly, "hourly", 0, "keep `N` hourly snapshots")
 	c.Flags().IntVar(&given.Daily, "daily", 0, "keep `N` daily snapshots")
 	c.Flags().IntVar(&given.Weekly, "weekly", 0, "keep `N` weekly snapshots")
 	c.Flags().BoolVar(&off, "off", false, "end the schedule")
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
 }
 
@@ -233,18 +227,100 @@ type shownSchedule struct {
 }
 
 func failureText(f api.ScheduleFailure) string {
-	return fmt.Sprintf("FAILING since %s: %s", f.Since.Local().Format(time.DateTime), oneLine(f.Error))
+	return fmt.Sprintf("FAILING since %s: %s", f.Since.Local().Format(time.DateTime), cli.OneLine(f.Error))
 }
 
 // checkNoSnapshots fails if a bucket has snapshots that keep it from being removed.
 func checkNoSnapshots(ctx context.Context, client *api.Client, bucket string) error {
 	list, err := client.Snapshots(ctx, bucket, false)
 	if list = slices.DeleteFunc(list, api.Snapshot.IsUndo); len(list) > 0 {
-		return advise(object.Errorf(object.KindNotEmpty, "bucket %s has snapshots (%d); nothing was removed", bucket, len(list)),
+		return cli.Advise(object.Errorf(object.KindNotEmpty, "bucket %s has snapshots (%d); nothing was removed", bucket, len(list)),
 			"List them with 'bucketdb snapshot ls %s', and delete them first with 'bucketdb snapshot rm'.", bucket)
 	}
 	if object.IsKind(err, object.KindNotSupported) { // an older node
 		return nil
 	}
 	return err
+}
+
+func (a *app) snapshotRestoreCommand() *cobra.Command {
+	var o api.RestoreOptions
+	c := &cobra.Command{
+		Use:   "restore BUCKET NAME [PATH]",
+		Short: "Roll back to a snapshot, deleting newer files, or clone it",
+		Long: "Make a bucket, or the file or directory PATH in it, equal to a snapshot. This replaces changed\n" +
+			"files and finally DELETES every file that the snapshot lacks, unless you pass --keep-new. First\n" +
+			"it takes an undo snapshot, which expires after a week. With --as, the bucket stays as it is and\n" +
+			"the snapshot becomes a new, writable bucket.\n\n" +
+			"Nothing is changed if the result would exceed the quota. Data is moved only to encrypt it. A\n" +
+			"restore is not atomic: if it is interrupted, run it again to continue. Keys that object lock or\n" +
+			"the bucket's policy protects are skipped, and the command then fails.",
+		Args: cobra.RangeArgs(2, 3),
+	}
+	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+		if o.Path, o.As = optionalArg(args, 2), remote.BucketName(o.As); o.As == "" && c.Flags().Changed("as") {
+			return cli.Usagef("--as needs the name of a new bucket")
+		}
+		show, hide := a.restoreStatus(o.DryRun)
+		last, err := client.RunRestore(ctx, remote.BucketName(args[0]), args[1], o, func(line api.RestoreLine) error {
+			if show(line.RestoreProgress); line.Change == nil {
+				return nil
+			}
+			return a.printChange(*line.Change)
+		})
+		hide()
+		if !o.DryRun && (object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout)) {
+			err = cli.Advise(err, "Run the same command again to continue the restore.")
+		}
+		var printed error
+		if err == nil || last.RestoreProgress != (api.RestoreProgress{}) || last.Undo != nil {
+			printed = a.printLine(api.RestoreLine{RestoreProgress: last.RestoreProgress, Undo: last.Undo, Usage: last.Usage},
+				"%s", restoreSummary(last, remote.BucketName(args[0]), o))
+		}
+		return cmp.Or(adviseSnapshots(err, args[0]), printed)
+	})
+	c.Flags().StringVar(&o.As, "as", "", "restore into this new `BUCKET`")
+	c.Flags().BoolVar(&o.KeepNew, "keep-new", false, "keep the files that the snapshot lacks")
+	c.Flags().BoolVarP(&o.DryRun, "dry-run", "n", false, "print the changes without making them")
+	c.Flags().BoolVar(&o.NoUndo, "no-undo", false, "take no snapshot of what is replaced")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
+	return c
+}
+
+// restoreSummary describes the last line of a restore, and says how to undo it.
+func restoreSummary(last api.RestoreLine, bucket string, o api.RestoreOptions) string {
+	text := restoreText(last.RestoreProgress)
+	if o.DryRun {
+		return text + " (dry run: nothing was changed)"
+	}
+	if u := last.Undo; u != nil {
+		text += fmt.Sprintf("\nThe snapshot %s has the previous state until %s.", cli.Quote(u.Name), u.Expires.Local().Format(time.DateTime))
+		if o.Path == "" {
+			text += fmt.Sprintf(" To undo:\n  bucketdb snapshot restore %s %s", bucket, cli.Quote(u.Name))
+		}
+	} else if !o.NoUndo && o.As == "" && last.Restored+last.Deleted > 0 {
+		text += "\nNo snapshot of the previous state was taken, because the node runs an older release."
+	}
+	return text
+}
+
+func restoreText(p api.RestoreProgress) string {
+	return fmt.Sprintf("%d restored, %d deleted, %d unchanged, %d failed", p.Restored, p.Deleted, p.Unchanged, p.Failed)
+}
+
+// restoreStatus shows a restore's progress until hide, on a terminal only. A dry run lists its
+// changes instead.
+func (a *app) restoreStatus(dryRun bool) (show func(api.RestoreProgress), hide func()) {
+	f := cli.Terminal(a.io.err)
+	if dryRun || f == nil {
+		return func(api.RestoreProgress) {}, func() {}
+	}
+	var latest atomic.Pointer[api.RestoreProgress]
+	latest.Store(new(api.RestoreProgress))
+	container := mpb.New(mpb.WithOutput(f))
+	line := container.New(0, mpb.NopStyle(), mpb.PrependDecorators(decor.Any(func(decor.Statistics) string { return restoreText(*latest.Load()) })))
+	return func(p api.RestoreProgress) { latest.Store(&p) }, func() {
+		line.Abort(true)
+		container.Wait()
+	}
 }

@@ -34,7 +34,7 @@ func TestSnapshotCommands(t *testing.T) {
 	prints(`"name":"one"`, "snapshot", "ls", "box", "--json")
 	prints("modified  d/a\nadded     $'d/b\\nc'\n", "snapshot", "diff", "box", "one")
 	var offered bytes.Buffer
-	run(t.Context(), []string{"__complete", "snapshot", "rm", "--endpoint", s.node, "box", ""}, streams{out: &offered, err: io.Discard}, noEnv)
+	run(t.Context(), []string{"__complete", "snapshot", "rm", "--endpoint", s.Addr, "box", ""}, streams{out: &offered, err: io.Discard}, noEnv)
 	if !strings.HasPrefix(offered.String(), "one\n") {
 		t.Errorf("completion offers %q", &offered)
 	}
@@ -78,7 +78,7 @@ func TestFailingScheduleIsReportedUntilItEnds(t *testing.T) {
 	await := func(failing int) {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-			resp, err := http.Get("http://" + s.node + "/metrics")
+			resp, err := http.Get("http://" + s.Addr + "/metrics")
 			if err != nil {
 				t.Fatal(err)
 			}

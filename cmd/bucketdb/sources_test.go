@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -192,13 +193,48 @@ func TestNamesAreEscapedInOutput(t *testing.T) {
 	if err := json.Unmarshal([]byte(expect("ls --json odd", 0, "")), &listed); err != nil || listed.Key != name {
 		t.Errorf("JSON has the key %q, %v", listed.Key, err)
 	}
-	for plain, want := range map[string]string{"ü 👩\u200d💻 \\n": "ü 👩\u200d💻 \\n", "\xff\t\\": `$'\xff\t\\'`, "$'a'": `$'$\'a\''`} {
-		if got := quoteName(plain); got != want {
-			t.Errorf("%q is printed as %s, want %s", plain, got, want)
+}
+
+func clientOf(t *testing.T, node string) *api.Client {
+	t.Helper()
+	client, err := api.NewClient([]string{node}, api.ClientOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+// keysIn lists a bucket; one that does not exist has no keys.
+func keysIn(t *testing.T, node, bucket string) string {
+	t.Helper()
+	var keys []string
+	for obj, err := range remote.List(t.Context(), clientOf(t, node), remote.Location{Bucket: bucket}, "") {
+		if object.IsKind(err, object.KindBucketNotFound) {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		keys = append(keys, string(obj.Key))
+	}
+	return strings.Join(keys, " ")
+}
+
+// writeTree makes files below dir; a name that ends in / is a directory.
+func writeTree(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, content := range files {
+		parent, file := filepath.Split(name)
+		err := os.MkdirAll(filepath.Join(dir, parent), 0o755)
+		if err == nil && file != "" {
+			err = os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
-	joined := fmt.Errorf("both: %w", errors.Join(errors.New("a\nb"), errors.New("c")))
-	if got, want := complaint(joined), "bucketdb: both: a\\nb\nc\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+}
+
+func envOf(vars map[string]string) lookupEnv {
+	return func(name string) (string, bool) { v, ok := vars[name]; return v, ok }
 }

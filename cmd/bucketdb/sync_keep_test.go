@@ -3,39 +3,26 @@
 package main
 
 import (
-	"bytes"
-	"io/fs"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// through returns the session behind a proxy. handle may pass a request on to the node.
 func (s session) through(handle func(w http.ResponseWriter, r *http.Request, node http.Handler)) session {
-	target := &url.URL{Scheme: "http", Host: s.node}
-	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, node) }))
-	s.Cleanup(srv.Close)
-	s.node = srv.Listener.Addr().String()
-	return s
+	return session{s.Through(handle)}
 }
 
 func (s session) allocated(bucket, key string) int64 {
 	s.Helper()
-	n, err := s.client.Attributes(s.Context(), bucket, key)
+	n, err := s.Client.Attributes(s.Context(), bucket, key)
 	noError(s.T, err)
 	return n.Blocks
 }
@@ -43,7 +30,7 @@ func (s session) allocated(bucket, key string) int64 {
 func TestHolesStayHoles(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	// Reading the holes of the huge file would take hours.
-	s.shell(dir, `mkdir src; cd src; echo boot > thin; head -c 100000 /dev/urandom | dd of=thin bs=1M seek=2 conv=notrunc; truncate -s 3M thin
+	s.Shell(dir, `mkdir src; cd src; echo boot > thin; head -c 100000 /dev/urandom | dd of=thin bs=1M seek=2 conv=notrunc; truncate -s 3M thin
 		truncate -s 1M hollow; head -c 100000 /dev/zero > zeros; echo end | dd of=huge bs=1M seek=500000; truncate -s 1T huge`)
 	s.ok("bucket", "quota", "box", "--bytes", "1M")
 	s.ok("bucket", "quota", "other", "--bytes", "1M")
@@ -55,45 +42,15 @@ func TestHolesStayHoles(t *testing.T) {
 		if thin, zeros := s.allocated("other", name+"/thin"), s.allocated("other", name+"/zeros"); thin > 200_000 || zeros != 100_000 {
 			t.Errorf("%s: the thin file takes %d bytes, and the stored zeros %d", name, thin, zeros)
 		}
-		s.shell(dir+"/"+name, `for f in thin hollow zeros; do cmp $f ../src/$f; done; [ $(stat -c %s huge) = $(stat -c %s ../src/huge) ]
+		s.Shell(dir+"/"+name, `for f in thin hollow zeros; do cmp $f ../src/$f; done; [ $(stat -c %s huge) = $(stat -c %s ../src/huge) ]
 			[ $(dd if=huge bs=1M skip=500000 count=1 | head -c 3) = end ]; [ $(du -ck thin hollow huge | tail -1 | cut -f1) -lt 900 ]`)
 	}
 	s.changes("", "--checksum", "--exclude", "huge", dir+"/src", "bd://box/sync")
 }
 
-func TestHolesOfASnapshotAreItsOwn(t *testing.T) {
-	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, `echo end | dd of=image bs=1M seek=12`)
-	s.ok("cp", dir+"/image", "bd://box")
-	s.ok("snapshot", "create", "box", "s")
-	n, err := s.client.Attributes(t.Context(), "box", "image")
-	noError(t, err)
-	_, err = s.client.Punch(t.Context(), n.ID, 0, n.Size, false)
-	noError(t, err)
-	s.ok("cp", "bd://box/.snapshots/s/image", dir+"/copy")
-	s.shell(dir, "cmp image copy")
-}
-
-func TestPackGivesUpTheSmallestHoles(t *testing.T) {
-	f, err := os.Create(filepath.Join(t.TempDir(), "f"))
-	noError(t, err)
-	defer f.Close()
-	const block = 64 << 10
-	for _, at := range []int64{0, 2, 100, 102, 300} {
-		_, err := f.WriteAt(make([]byte, block), at*block)
-		noError(t, err)
-	}
-	info, err := f.Stat()
-	noError(t, err)
-	want := []api.DataRange{{Length: 3 * block}, {Offset: 100 * block, Length: 3 * block}, {Offset: 300 * block, Length: block}}
-	if p := pack(f, info, 3); p == nil || !slices.Equal(p.data, want) {
-		t.Errorf("got %+v, want %v", p, want)
-	}
-}
-
 func TestAllModeBitsAreKept(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, `mkdir -p src/shared/plain src/tmp src/private; cd src; for f in suid sgid private/f; do echo $f > $f; done
+	s.Shell(dir, `mkdir -p src/shared/plain src/tmp src/private; cd src; for f in suid sgid private/f; do echo $f > $f; done
 		chmod 4755 suid; chmod 2711 sgid; chmod 2775 shared; chmod 1777 tmp; chmod 700 private; chmod 750 .`)
 	for _, command := range [][]string{{"sync"}, {"cp", "-rp"}} {
 		name := command[0]
@@ -104,7 +61,7 @@ func TestAllModeBitsAreKept(t *testing.T) {
 			t.Errorf("%s made\n%swant\n%s", name, got, want)
 		}
 	}
-	s.shell(dir, `chmod u-s src/suid; chmod g-s src/shared`)
+	s.Shell(dir, `chmod u-s src/suid; chmod g-s src/shared`)
 	s.changes("attributes shared/, attributes suid", dir+"/src", "bd://box/sync")
 	s.changes("attributes shared/, attributes suid", "bd://box/sync", dir+"/sync")
 }
@@ -112,7 +69,7 @@ func TestAllModeBitsAreKept(t *testing.T) {
 func TestSetuidFilesKeepTheirOwners(t *testing.T) {
 	need.Root(t)
 	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, `mkdir src; cd src; echo 1 > now; echo 2 > later; chown 1234:99 now later; chmod 6755 now`)
+	s.Shell(dir, `mkdir src; cd src; echo 1 > now; echo 2 > later; chown 1234:99 now later; chmod 6755 now`)
 	copyAll := func(command ...string) {
 		name := command[0]
 		for _, step := range [][2]string{{dir + "/src", "bd://box/" + name}, {"bd://box/" + name, "bd://other/" + name}, {"bd://other/" + name, dir + "/" + name}} {
@@ -121,20 +78,20 @@ func TestSetuidFilesKeepTheirOwners(t *testing.T) {
 	}
 	copyAll("cp", "-rp")
 	copyAll("sync")
-	s.shell(dir, "chmod 6755 src/later")
+	s.Shell(dir, "chmod 6755 src/later")
 	copyAll("sync")
-	s.shell(dir, `for f in cp/now sync/now sync/later; do stat -c '%n %a %u:%g' $f; [ "$(stat -c '%a %u:%g' $f)" = "6755 1234:99" ]; done`)
+	s.Shell(dir, `for f in cp/now sync/now sync/later; do stat -c '%n %a %u:%g' $f; [ "$(stat -c '%a %u:%g' $f)" = "6755 1234:99" ]; done`)
 	s.changes("", "bd://other/sync", dir+"/sync")
 }
 
 func TestPrivateFilesAreNeverExposed(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, `mkdir -p src/d; head -c 600000 /dev/urandom > src/secret; echo open > src/d/f; chmod 600 src/secret; chmod 700 src/d`)
+	s.Shell(dir, `mkdir -p src/d; head -c 600000 /dev/urandom > src/secret; echo open > src/d/f; chmod 600 src/secret; chmod 700 src/d`)
 	for _, command := range [][]string{{"sync"}, {"cp", "-rp"}} {
 		name, seen := command[0], new(atomic.Int64)
 		// The targets have both names already, for everybody to read.
-		s.put("other", name+"/secret", name+"/d/")
-		s.shell(dir, `mkdir -p `+name+`/src/d; chmod 755 `+name+`/src/d`)
+		s.Put("other", name+"/secret", name+"/d/")
+		s.Shell(dir, `mkdir -p `+name+`/src/d; chmod 755 `+name+`/src/d`)
 		private := func(what string, mode uint32) {
 			if seen.Add(1); mode&0o077 != 0 {
 				t.Errorf("%s: %s has the mode %o", name, what, mode)
@@ -144,11 +101,11 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 			response := httptest.NewRecorder()
 			node.ServeHTTP(response, r)
 			for _, bucket := range []string{"box", "other"} {
-				if n, err := s.client.Attributes(r.Context(), bucket, name+"/secret"); err == nil && n.Size == 600000 {
+				if n, err := s.Client.Attributes(r.Context(), bucket, name+"/secret"); err == nil && n.Size == 600000 {
 					private(bucket+"/secret", n.Mode)
 				}
-				if _, err := s.client.Attributes(r.Context(), bucket, name+"/d/f"); err == nil {
-					if n, err := s.client.Attributes(r.Context(), bucket, name+"/d/"); err == nil {
+				if _, err := s.Client.Attributes(r.Context(), bucket, name+"/d/f"); err == nil {
+					if n, err := s.Client.Attributes(r.Context(), bucket, name+"/d/"); err == nil {
 						private(bucket+"/d", n.Mode)
 					}
 				}
@@ -162,7 +119,7 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 				_, _ = w.Write(body[:300000])
 				_ = http.NewResponseController(w).Flush()
 				for body = body[300000:]; r.Context().Err() == nil; time.Sleep(time.Millisecond) {
-					if partial, _ := filepath.Glob(dir + "/" + name + "/src/" + temporaryPrefix + "*"); partial != nil {
+					if partial, _ := filepath.Glob(dir + "/" + name + "/src/" + ".bucketdb-*"); partial != nil {
 						info, _ := os.Stat(partial[0])
 						private("the download", uint32(info.Mode()))
 						break
@@ -183,7 +140,7 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 			watched.ok("cp", "-rp", "bd://box/src", dir+"/cp")
 		}
 		s.ok("cp", "bd://box/"+name+"/secret", dir+"/plain") // as with cp(1), also without -p
-		s.shell(dir, `[ $(stat -c %a plain) = 600 ]`)
+		s.Shell(dir, `[ $(stat -c %a plain) = 600 ]`)
 		if seen.Load() == 0 {
 			t.Error("no mode was checked")
 		}
@@ -192,22 +149,22 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 
 func TestSyncLimitsDeletions(t *testing.T) {
 	s, empty := newSession(t), t.TempDir()
-	s.put("box", "a", "d/b", "d/c", "kept/x.tmp")
+	s.Put("box", "a", "d/b", "d/c", "kept/x.tmp")
 	args := []string{"--delete", "--exclude", "*.tmp", empty, "bd://box"}
 	for _, limit := range []string{"0", "3"} {
 		s.fails(exitFailure, "more than the "+limit+" entries", append([]string{"sync", "--max-delete", limit}, args...)...)
 	}
 	s.fails(exitFailure, "--max-delete", append([]string{"sync", "-n", "--max-delete=1"}, args...)...)
 	s.fails(exitUsage, "not a number", append([]string{"sync", "--max-delete=-1"}, args...)...)
-	s.shell(empty, "touch d") // replacing the directory would delete three
+	s.Shell(empty, "touch d") // replacing the directory would delete three
 	s.fails(exitFailure, "more than the 2 entries", append([]string{"sync", "--max-delete=2", "--exclude=a"}, args...)...)
-	s.shell(empty, "rm d")
+	s.Shell(empty, "rm d")
 	s.changes("delete a, delete d/, delete d/b, delete d/c", append(args, "--max-delete=4")...)
 }
 
 func TestSyncReadsExclusionsFromFiles(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, `mkdir -p src/build; cd src; touch a.tmp build/o "two words" "#kept" kept last
+	s.Shell(dir, `mkdir -p src/build; cd src; touch a.tmp build/o "two words" "#kept" kept last
 		printf '\357\273\277*.tmp\r\n\n#kept\n; kept\n- /build/\ntwo words' > "../one, two"; echo last > ../more; printf 'a\n+ b\n' > ../rules`)
 	s.fails(exitFailure, "no such file", "sync", "--exclude-from", dir+"/none", dir+"/src", "bd://box")
 	s.fails(exitUsage, "line 2", "sync", "--exclude-from", dir+"/rules", dir+"/src", "bd://box")
@@ -228,36 +185,22 @@ func TestEntriesThatVanishAreNamed(t *testing.T) {
 	}
 	for i, command := range [][]string{{"sync", "--delete"}, {"cp", "-r"}} {
 		name := command[0]
-		s.shell(dir, `rm -rf src; mkdir -p src/d; cd src; touch a b d/f z`)
-		s.put("box", name+"/d/old", "from/a", "from/b", "from/d/f", "from/z")
+		s.Shell(dir, `rm -rf src; mkdir -p src/d; cd src; touch a b d/f z`)
+		s.Put("box", name+"/d/old", "from/a", "from/b", "from/d/f", "from/z")
 		up := onFirst(func() { noError(t, os.Remove(dir+"/src/b")); noError(t, os.RemoveAll(dir+"/src/d")) })
 		up.fails(exitFailure, "2 of the entries were skipped", append(command, "-j1", dir+"/src", "bd://box/"+name)...)
 		s.ok("cat", "box/"+name+"/z", "box/"+name+"/d/old")
 
-		s.shell(dir, "mkdir -p "+name+"/d; touch "+name+"/d/old")
+		s.Shell(dir, "mkdir -p "+name+"/d; touch "+name+"/d/old")
 		down := onFirst(func() { s.ok("rm", "box/from/b", "box/from/d/f") })
 		down.fails(exitFailure, "skipping bd://box/from/d/", append(command, "-j1", "bd://box/from", dir+"/"+name)...)
-		s.shell(dir+"/"+name, "test -e d/old; test -e "+[]string{"z", "from/z"}[i])
+		s.Shell(dir+"/"+name, "test -e d/old; test -e "+[]string{"z", "from/z"}[i])
 	}
-}
-
-func TestSyncDeletesNothingIfACopyIsRefused(t *testing.T) {
-	s, dir := newSession(t), t.TempDir()
-	s.shell(dir, "touch moved z")
-	s.put("box", "original")
-	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if strings.HasSuffix(r.URL.Path, "/moved") {
-			r.Header.Set("If-Match", "*")
-		}
-		node.ServeHTTP(w, r)
-	})
-	refusing.fails(exitFailure, "--delete was not carried out", "sync", "--delete", dir, "bd://box")
-	s.ok("cat", "box/original", "box/z")
 }
 
 func TestBackupGoesOnPastWhatItCannotRead(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.put("box", "closed/f", "z")
+	s.Put("box", "closed/f", "z")
 	s.ok("snapshot", "create", "box", "s")
 	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		if strings.HasSuffix(r.URL.Path, "/entries") && r.URL.Query().Get("key") == "closed/" {
@@ -275,7 +218,7 @@ func TestBackupGoesOnPastWhatItCannotRead(t *testing.T) {
 
 func TestBackupGoesOnPastALaterPage(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.put("box", "long/a", "long/b", "z")
+	s.Put("box", "long/a", "long/b", "z")
 	s.ok("snapshot", "create", "box", "s")
 	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		if q := r.URL.Query(); strings.HasSuffix(r.URL.Path, "/entries") && q.Get("key") == "long/" {
@@ -294,8 +237,8 @@ func TestBackupGoesOnPastALaterPage(t *testing.T) {
 
 func TestBackupNamesWhatVanishes(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
-	s.put("box", "d/f", "gone", "gone-not")
-	gone, err := s.client.Attributes(t.Context(), "box", "gone")
+	s.Put("box", "d/f", "gone", "gone-not")
+	gone, err := s.Client.Attributes(t.Context(), "box", "gone")
 	noError(t, err)
 	var once atomic.Bool
 	changing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
@@ -320,67 +263,6 @@ func TestBackupNamesWhatVanishes(t *testing.T) {
 	}
 	s.ok("backup", "restore", dir, "box", "--as", "back")
 	s.ok("cat", "back/gone-not")
-}
-
-type fileTimes struct {
-	fs.FileInfo
-	modified, changed time.Duration
-}
-
-func (f fileTimes) ModTime() time.Time { return time.Unix(1000, int64(f.modified)) }
-func (f fileTimes) Sys() any {
-	return &syscall.Stat_t{Ctim: syscall.NsecToTimespec(int64(f.changed))}
-}
-
-func TestTimesAreComparedAsFinelyAsTheyAreStored(t *testing.T) {
-	const ms = time.Millisecond
-	disk, fat := localVolume{honestCtime: true}, localVolume{timeUnit: 2 * time.Second}
-	for _, c := range []struct {
-		volume                    localVolume
-		modified, changed, wanted time.Duration
-		window                    int64
-		same                      bool
-	}{
-		{disk, 0, 0, 999 * ms, 0, true},
-		{disk, 0, 0, 1000 * ms, 0, false},
-		{disk, 0, 12345, 500 * ms, 0, false}, // touch has set a round time
-		{disk, 1200, 3400, 1234, 0, true},
-		{disk, 1200, 3400, 1334, 0, false},
-		{fat, 0, 0, 1999 * ms, 0, true},
-		{fat, 0, 0, -1500 * ms, 0, true},
-		{fat, 0, 0, 2000 * ms, 0, false},
-		{disk, 0, 12345, 1999 * ms, 1, true},
-		{disk, 0, 12345, 2000 * ms, 1, false},
-	} {
-		info := fileTimes{modified: c.modified, changed: c.changed}
-		local, stored := treeEntry{modified: info.ModTime(), timeUnit: c.volume.timeUnitOf(info)}, treeEntry{modified: time.Unix(1000, int64(c.wanted))}
-		if s := (&syncer{modifyWindow: c.window}); s.sameTime(local, stored) != c.same || s.sameTime(stored, local) != c.same {
-			t.Errorf("%+v: the opposite", c)
-		}
-	}
-}
-
-func TestReadOnlyFileIsReplacedAsOnWindows(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "f")
-	noError(t, os.WriteFile(path, []byte("old"), 0o444))
-	replace := func(then func() error) error {
-		return despiteReadOnly(path, func() error {
-			if info, err := os.Stat(path); err != nil || info.Mode()&0o200 == 0 {
-				return fs.ErrPermission
-			}
-			return then()
-		})
-	}
-	if replace(func() error { return fs.ErrInvalid }) == nil {
-		t.Error("the error was lost")
-	}
-	if info, err := os.Stat(path); err != nil || info.Mode()&0o200 != 0 {
-		t.Errorf("the file that stays is no longer read-only: %v", err)
-	}
-	noError(t, replace(func() error { return os.WriteFile(path, []byte("new"), 0) }))
-	if got, _ := os.ReadFile(path); !bytes.Equal(got, []byte("new")) {
-		t.Errorf("it has %q", got)
-	}
 }
 
 func noError(t *testing.T, err error) {

@@ -8,11 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -26,16 +27,8 @@ func (a *app) userCommands() []*cobra.Command {
 	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand()}
 }
 
-// onUsers makes a command that changes users.
-func (a *app) onUsers(c *cobra.Command, args int, run func(ctx context.Context, client *api.Client, args []string) error) *cobra.Command {
-	c.Args = asUsage(cobra.ExactArgs(args))
-	c.RunE = a.withClient(run)
-	a.endpointFlag(c)
-	return c
-}
-
 func (a *app) userAddCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{
+	return a.clientCommand(&cobra.Command{
 		Use:   "add NAME",
 		Short: "Create a user with an access key",
 		Long: `Create a user with an access key, and print the key as a credentials file. The secret is shown
@@ -49,7 +42,7 @@ only once. The user can create and own buckets, and use other buckets as granted
 		}
 		made, err := client.AddKey(ctx, args[0], "")
 		if err != nil {
-			return advise(err, "The user was created without a key; add one with 'bucketdb key add %s'", args[0])
+			return cli.Advise(err, "The user was created without a key; add one with 'bucketdb key add %s'", args[0])
 		}
 		return a.printCredentials(made)
 	})
@@ -61,7 +54,7 @@ func (a *app) printCredentials(c api.Credentials) error {
 }
 
 func (a *app) userRmCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rm NAME", Short: "Remove a user with its keys and grants; its buckets are kept"}, 1,
+	return a.clientCommand(&cobra.Command{Use: "rm NAME", Short: "Remove a user with its keys and grants; its buckets are kept"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			return client.RemoveUser(ctx, args[0])
 		})
@@ -69,25 +62,25 @@ func (a *app) userRmCommand() *cobra.Command {
 
 func (a *app) userListCommand() *cobra.Command {
 	return shown(a, &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users, their access keys and grants"},
-		func(ctx context.Context, c *api.Client) (api.Users, error) { return c.Users(ctx) }, func(list api.Users) error {
-			w := tabwriter.NewWriter(a.io.out, 0, 8, 2, ' ', 0)
+		(*api.Client).Users, func(list api.Users) error {
+			w := columns(a.io.out)
 			fmt.Fprintln(w, "USER\tACCESS KEYS\tGRANTS")
 			for _, u := range list.Users {
 				var keys, grants []string
 				for _, k := range u.Keys {
-					keys = append(keys, quoteName(k.ID))
+					keys = append(keys, cli.Quote(k.ID))
 				}
 				for _, g := range u.Grants {
-					grants = append(grants, quoteName(g.Bucket)+":"+g.Role)
+					grants = append(grants, cli.Quote(g.Bucket)+":"+g.Role)
 				}
-				fmt.Fprintf(w, "%s\t%s\t%s\n", quoteName(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")))
+				fmt.Fprintf(w, "%s\t%s\t%s\n", cli.Quote(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")))
 			}
 			return w.Flush()
 		})
 }
 
 func (a *app) keyAddCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "add USER", Short: "Give a user another access key, and print it"}, 1,
+	return a.clientCommand(&cobra.Command{Use: "add USER", Short: "Give a user another access key, and print it"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			made, err := client.AddKey(ctx, args[0], "")
 			if err != nil {
@@ -98,7 +91,7 @@ func (a *app) keyAddCommand() *cobra.Command {
 }
 
 func (a *app) keyRmCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rm ACCESS-KEY", Short: "Revoke an access key and its tokens; all nodes refuse them within seconds"}, 1,
+	return a.clientCommand(&cobra.Command{Use: "rm ACCESS-KEY", Short: "Revoke an access key and its tokens; all nodes refuse them within seconds"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			user, err := userOfKey(ctx, client, args[0])
 			if err != nil {
@@ -109,7 +102,7 @@ func (a *app) keyRmCommand() *cobra.Command {
 }
 
 func (a *app) keyRotateCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{Use: "rotate ACCESS-KEY", Short: "Replace an access key with a new one, and print it"}, 1,
+	return a.clientCommand(&cobra.Command{Use: "rotate ACCESS-KEY", Short: "Replace an access key with a new one, and print it"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
 			user, err := userOfKey(ctx, client, args[0])
 			if err != nil {
@@ -117,7 +110,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 			}
 			made, err := client.AddKey(ctx, user, args[0])
 			if err != nil { // the answer may be lost, and the old key gone: even a refusal may be that of a second attempt
-				return advise(err, "If %s no longer works, it was replaced despite the error, by access key %s with secret key %s", args[0], made.AccessKey, made.SecretKey)
+				return cli.Advise(err, "If %s no longer works, it was replaced despite the error, by access key %s with secret key %s", args[0], made.AccessKey, made.SecretKey)
 			}
 			return a.printCredentials(made)
 		})
@@ -135,11 +128,11 @@ func userOfKey(ctx context.Context, client *api.Client, id string) (string, erro
 			}
 		}
 	}
-	return "", advise(object.Errorf(object.KindNotFound, "there is no access key %q", id), "'bucketdb user list' lists the access keys.")
+	return "", cli.Advise(object.Errorf(object.KindNotFound, "there is no access key %q", id), "'bucketdb user list' lists the access keys.")
 }
 
 func (a *app) grantCommand() *cobra.Command {
-	return a.onUsers(&cobra.Command{
+	return a.clientCommand(&cobra.Command{
 		Use:   "grant USER BUCKET read|write|owner|none",
 		Short: "Set a user's role on a bucket",
 		Long: `Set a user's role on a bucket: read, write (includes read), owner (can also change the bucket's
@@ -166,9 +159,9 @@ until it expires or its access key is removed.
 			case err != nil:
 				return err
 			case c == nil:
-				return advise(errors.New("there are no credentials to create a token from"), "Name a file with --credentials-file.")
+				return cli.Advise(errors.New("there are no credentials to create a token from"), "Name a file with --credentials-file.")
 			case life <= 0 || life > api.MaxTokenLife:
-				return usagef("bucketdb token", "--expires is %v: give a duration of up to %v", life, api.MaxTokenLife)
+				return cli.Usagef("--expires is %v: give a duration of up to %v", life, api.MaxTokenLife)
 			}
 			_, err = fmt.Fprintln(a.io.out, c.Token(time.Now().Add(life)))
 			return err
@@ -196,7 +189,7 @@ func (a *app) credentials() (_ *api.Credentials, path string, _ error) {
 		if access != "" || secret != "" {
 			return nil, "", errors.New("only one of BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY is set: set both or neither")
 		}
-		if path = a.ownCredentials(); path == "" {
+		if path = a.userFile("config", "credentials"); path == "" {
 			return nil, "", nil
 		}
 	}
@@ -207,13 +200,14 @@ func (a *app) credentials() (_ *api.Credentials, path string, _ error) {
 	return c, path, err
 }
 
-// ownCredentials is the file of the user's configuration; "": there is no such directory.
-func (a *app) ownCredentials() string {
-	if dir, _ := a.env("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
-		return filepath.Join(dir, "bucketdb", "credentials")
+// userFile returns the path of a name in the user's XDG directory of a kind, which is "config" or
+// "cache". It returns "" for a user without a home directory.
+func (a *app) userFile(kind, name string) string {
+	if dir, _ := a.env("XDG_" + strings.ToUpper(kind) + "_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "bucketdb", name)
 	}
-	if home, _ := a.env(homeVariable); home != "" {
-		return filepath.Join(home, ".config", "bucketdb", "credentials")
+	if home, _ := a.env(localfs.HomeVariable); home != "" {
+		return filepath.Join(home, "."+kind, "bucketdb", name)
 	}
 	return ""
 }

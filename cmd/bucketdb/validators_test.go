@@ -1,54 +1,12 @@
 package main
 
 import (
-	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
-
-func TestImportKeepsANewerWriteWithAnOldMtime(t *testing.T) {
-	t.Parallel()
-	node, source := startSingleNode(t), fakeSource(t, func(http.ResponseWriter, *http.Request, string) bool { return false })
-	if code, said := runImport(t, node, source, "box"); code != exitOK {
-		t.Fatal(said)
-	}
-	c := clientOf(t, node)
-	put, err := c.Put(t.Context(), "box", "a", strings.NewReader("newer"), api.PutOptions{Mtime: time.Unix(1000, 0)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if code, said := runImport(t, node, source, "box"); code == exitOK || !strings.Contains(said, "newer here") {
-		t.Errorf("exit code %d:\n%s", code, said)
-	}
-	if n, err := c.Attributes(t.Context(), "box", "a"); err != nil || n.ETag() != put.ETag {
-		t.Errorf("the newer object became %+v, %v", n, err)
-	}
-}
-
-func TestImportTiesContentEncodingToTheContent(t *testing.T) {
-	t.Parallel()
-	node, source := startSingleNode(t), fakeSource(t, func(w http.ResponseWriter, _ *http.Request, key string) bool {
-		if key == "a" {
-			w.Header().Set("Content-Encoding", "br")
-		}
-		return false
-	})
-	if code, said := runImport(t, node, source, "box"); code != exitOK {
-		t.Fatal(said)
-	}
-	n, err := clientOf(t, node).Attributes(t.Context(), "box", "a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := `{"headers":{"Content-Encoding":"br"},"etag":"` + n.ETag() + `"}`
-	if got := string(n.Xattrs["trusted.bucketdb.s3"]); got != want {
-		t.Errorf("the record is %s, want %s", got, want)
-	}
-}
 
 func TestRestoreKeepsETagsAndContentEncoding(t *testing.T) {
 	t.Parallel()

@@ -3,14 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func (a *app) versioningCommand() *cobra.Command {
@@ -24,25 +23,24 @@ func (a *app) versioningCommand() *cobra.Command {
 }
 
 func (a *app) versionsCommand() *cobra.Command {
-	var asJSON bool
 	c := &cobra.Command{
 		Use:   "versions BUCKET[/PREFIX]",
 		Short: "List the versions of objects, newest first",
 		Args:  cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			at, err := parseRemote("bucketdb versions", args[0])
+			at, err := remote.Parse(args[0])
 			if err != nil {
 				return err
 			}
-			found := at.key == "" // an empty bucket is no error
-			for o := (api.ListOptions{Prefix: at.key}); ; {
-				page, err := client.Versions(ctx, at.bucket, o)
+			found := at.Key == "" // an empty bucket is no error
+			for o := (api.ListOptions{Prefix: at.Key}); ; {
+				page, err := client.Versions(ctx, at.Bucket, o)
 				if err != nil {
 					return err
 				}
 				for _, v := range page.Versions {
 					found = true
-					if err := a.printVersion(v, asJSON); err != nil {
+					if err := a.printVersion(v); err != nil {
 						return err
 					}
 				}
@@ -51,43 +49,16 @@ func (a *app) versionsCommand() *cobra.Command {
 				}
 			}
 			if !found {
-				return errNoMatch(at)
+				return remote.NoMatch(at)
 			}
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print one line of JSON for each entry")
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each entry")
 	return c
 }
 
-// removeVersions deletes all versions and delete markers of a bucket.
-func removeVersions(ctx context.Context, client *api.Client, bucket string) error {
-	for {
-		page, err := client.Versions(ctx, bucket, api.ListOptions{})
-		for err == nil && len(page.Versions) == 0 && page.Cursor != "" {
-			page, err = client.Versions(ctx, bucket, api.ListOptions{Cursor: page.Cursor})
-		}
-		if err != nil {
-			return err
-		}
-		removed := false
-		for _, v := range slices.Backward(page.Versions) { // oldest first, so that none becomes current again
-			err := client.DeleteVersion(ctx, bucket, string(v.Object.Key), v.ID)
-			if err != nil && !object.IsKind(err, object.KindNotFound) {
-				return err
-			}
-			removed = removed || err == nil
-		}
-		if !removed {
-			return nil
-		}
-	}
-}
-
-func (a *app) printVersion(v api.Version, asJSON bool) error {
-	if asJSON {
-		return a.printJSON(v)
-	}
+func (a *app) printVersion(v api.Version) error {
 	size, latest := sizeOrType(v.Object, false), ""
 	if v.Marker {
 		size = "DELETED"
@@ -95,8 +66,7 @@ func (a *app) printVersion(v api.Version, asJSON bool) error {
 	if v.Latest {
 		latest = "*"
 	}
-	_, err := fmt.Fprintf(a.io.out, "%s  %14s  %-17s%1s  %s\n", writtenAt(v.Object).Local().Format(time.DateTime), size, v.ID, latest, quoteName(v.Object.Key))
-	return err
+	return a.printLine(v, "%s  %14s  %-17s%1s  %s", writtenAt(v.Object).Local().Format(time.DateTime), size, v.ID, latest, cli.Quote(v.Object.Key))
 }
 
 func (a *app) restoreCommand() *cobra.Command {
@@ -109,18 +79,18 @@ func (a *app) restoreCommand() *cobra.Command {
 			"kept too, and no data is moved.",
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			at, err := parseObject("bucketdb restore", args[0])
+			at, err := remote.ParseObject(args[0])
 			if err != nil {
 				return err
 			}
 			if id == "" {
-				v, err := client.VersionBefore(ctx, at.bucket, at.key)
+				v, err := client.VersionBefore(ctx, at.Bucket, at.Key)
 				if err != nil {
 					return err
 				}
 				id = v.ID
 			}
-			_, err = client.Restore(ctx, at.bucket, at.key, id)
+			_, err = client.Restore(ctx, at.Bucket, at.Key, id)
 			return err
 		}),
 	}

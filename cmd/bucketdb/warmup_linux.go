@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/warmup"
 )
@@ -23,7 +25,7 @@ import (
 const warmupRange = 8 * warmup.MaxLength
 
 func (a *app) warmupCommand() *cobra.Command {
-	var quiet, asJSON bool
+	var quiet bool
 	var jobs int
 	c := &cobra.Command{
 		Use:   "warmup PATH...",
@@ -37,23 +39,23 @@ cached unless all files fit into three quarters of --cache-size, which is what a
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if jobs < 1 {
-				return usagef(c.CommandPath(), "--jobs is %d; it must be at least 1", jobs)
+				return cli.Usagef("--jobs is %d; it must be at least 1", jobs)
 			}
 			plan, err := planWarmup(c.Context(), args)
 			if err != nil {
 				return err
 			}
-			bar := newProgress(a.io.err, "warmup", quiet || asJSON)
+			bar := cli.NewProgress(a.io.err, "warmup", quiet || a.asJSON)
 			result, err := plan.run(c.Context(), jobs, bar)
-			bar.done(err != nil)
+			bar.Done(err != nil)
 			switch {
 			case err != nil:
 				return warmupAdvice(err)
-			case asJSON:
+			case a.asJSON:
 				return a.printJSON(result)
 			case !quiet:
 				_, err = fmt.Fprintf(a.io.out, "Cached files: %d, with %s. Fetched: %s.\n",
-					result.Files, bytesText(uint64(result.Bytes)), bytesText(uint64(result.Fetched)))
+					result.Files, cli.Bytes(uint64(result.Bytes)), cli.Bytes(uint64(result.Fetched)))
 			}
 			return err
 		},
@@ -61,7 +63,7 @@ cached unless all files fit into three quarters of --cache-size, which is what a
 	f := c.Flags()
 	f.IntVarP(&jobs, "jobs", "j", 2*defaultJobs, "number of parallel transfers")
 	f.BoolVarP(&quiet, "quiet", "q", false, "show neither progress nor the result")
-	f.BoolVar(&asJSON, "json", false, "print the result as JSON")
+	f.BoolVar(&a.asJSON, "json", false, "print the result as JSON")
 	return c
 }
 
@@ -95,7 +97,7 @@ func planWarmup(ctx context.Context, paths []string) (*warmupPlan, error) {
 			return nil, err
 		}
 		if i > 0 && device != p.device {
-			return nil, usagef("bucketdb warmup", "%s and %s are on different mounts; warm up one at a time", paths[0], path)
+			return nil, cli.Usagef("%s and %s are on different mounts; warm up one at a time", paths[0], path)
 		}
 		p.device, p.capacity = device, capacity
 	}
@@ -105,7 +107,7 @@ func planWarmup(ctx context.Context, paths []string) (*warmupPlan, error) {
 		}
 	}
 	if p.footprint > p.capacity {
-		return nil, advise(fmt.Errorf("the files do not fit: they need %s, and the cache directory keeps %s", bytesText(uint64(p.footprint)), bytesText(uint64(p.capacity))),
+		return nil, cli.Advise(fmt.Errorf("the files do not fit: they need %s, and the cache directory keeps %s", cli.Bytes(uint64(p.footprint)), cli.Bytes(uint64(p.capacity))),
 			"It keeps three quarters of --cache-size, or less on a full disk. Raise that, or name fewer files.")
 	}
 	return p, nil
@@ -130,14 +132,14 @@ func cacheOf(path string) (device uint64, capacity int64, err error) {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: path, Err: err}
 	}
 	if where.Type != unix.FUSE_SUPER_MAGIC {
-		return 0, 0, advise(fmt.Errorf("%s is not on a BucketDB mount", path), "Name a path below the directory of 'bucketdb mount --cache-dir'.")
+		return 0, 0, cli.Advise(fmt.Errorf("%s is not on a BucketDB mount", path), "Name a path below the directory of 'bucketdb mount --cache-dir'.")
 	}
 	reply, err := warmup.Call(f, 0, 0)
 	switch {
 	case errors.Is(err, warmup.ErrNoCache):
-		err = advise(fmt.Errorf("the mount of %s has no cache directory", path), "Mount it with --cache-dir DIR.")
+		err = cli.Advise(fmt.Errorf("the mount of %s has no cache directory", path), "Mount it with --cache-dir DIR.")
 	case errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.ENOSYS):
-		err = advise(fmt.Errorf("%s is not on a BucketDB mount that supports warmup", path), "If an older release mounted it, mount it again.")
+		err = cli.Advise(fmt.Errorf("%s is not on a BucketDB mount that supports warmup", path), "If an older release mounted it, mount it again.")
 	}
 	return info.Sys().(*syscall.Stat_t).Dev, reply.Capacity, err
 }
@@ -154,7 +156,7 @@ func (p *warmupPlan) add(ctx context.Context, root string) error {
 			info, err = e.Info()
 		}
 		if err != nil {
-			return ignoreMissing(err)
+			return localfs.IgnoreMissing(err)
 		}
 		stat := info.Sys().(*syscall.Stat_t)
 		switch {
@@ -172,8 +174,8 @@ func (p *warmupPlan) add(ctx context.Context, root string) error {
 	})
 }
 
-func (p *warmupPlan) run(ctx context.Context, jobs int, bar *progress) (warmupResult, error) {
-	bar.expect(p.bytes)
+func (p *warmupPlan) run(ctx context.Context, jobs int, bar *cli.Progress) (warmupResult, error) {
+	bar.Expect(p.bytes)
 	var fetched atomic.Int64
 	gone := make([]atomic.Bool, len(p.files)) // removed or renamed since they were listed
 	g, gctx := errgroup.WithContext(ctx)
@@ -203,7 +205,7 @@ func (p *warmupPlan) run(ctx context.Context, jobs int, bar *progress) (warmupRe
 }
 
 // cache caches one warmupRange.
-func (w warmupFile) cache(ctx context.Context, from int64, bar *progress) (fetched int64, err error) {
+func (w warmupFile) cache(ctx context.Context, from int64, bar *cli.Progress) (fetched int64, err error) {
 	// The flags protect against a symlink or FIFO that has taken the file's name.
 	f, err := os.OpenFile(w.path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -216,7 +218,7 @@ func (w warmupFile) cache(ctx context.Context, from int64, bar *progress) (fetch
 			return fetched, err
 		}
 		fetched += reply.Fetched
-		bar.moved(min(warmup.MaxLength, end-from))
+		bar.Add(min(warmup.MaxLength, end-from))
 	}
 	return fetched, nil
 }
@@ -226,9 +228,9 @@ func warmupAdvice(err error) error {
 	switch {
 	case !errors.As(err, &failed):
 	case errors.Is(err, warmup.ErrFull):
-		return advise(fmt.Errorf("the cache directory did not accept %s", failed.Path), "Check its disk and the mount's log. Another run continues where this one ended.")
+		return cli.Advise(fmt.Errorf("the cache directory did not accept %s", failed.Path), "Check its disk and the mount's log. Another run continues where this one ended.")
 	case errors.Is(err, warmup.ErrChanged):
-		return advise(fmt.Errorf("%s has changed during the warmup", failed.Path), "Another run continues where this one ended.")
+		return cli.Advise(fmt.Errorf("%s has changed during the warmup", failed.Path), "Another run continues where this one ended.")
 	}
 	return err
 }

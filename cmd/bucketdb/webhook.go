@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -15,7 +17,7 @@ func (a *app) webhookCommand() *cobra.Command {
 	var (
 		h             api.Webhook
 		words, secret string
-		none, asJSON  bool
+		none          bool
 	)
 	c := &cobra.Command{
 		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] | [--none]",
@@ -32,14 +34,14 @@ requires the owner role on all buckets.`,
 		Args: cobra.RangeArgs(1, 2),
 	}
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-		name, sets := bucketName(args[0]), len(args) == 2 || none
+		name, sets := remote.BucketName(args[0]), len(args) == 2 || none
 		b, err := api.Bucket{}, error(nil)
 		if len(args) == 2 {
 			h.URL = args[1]
 		}
 		filtered := len(h.Events) > 0 || h.Prefix+h.Suffix+words+secret != ""
 		if none && len(args) == 2 || filtered && len(args) == 1 {
-			return usagef("bucketdb bucket webhook", "give a URL with optional filters, or --none alone")
+			return cli.Usagef("give a URL with optional filters, or --none alone")
 		}
 		if h.Authorization, err = wordIn(words); err != nil {
 			return err
@@ -52,10 +54,7 @@ requires the owner role on all buckets.`,
 		} else {
 			b, err = client.Bucket(ctx, name)
 		}
-		if err != nil || asJSON {
-			return firstError(err, func() error { return a.printJSON(b) })
-		}
-		return a.table(describeWebhook(b.Webhook))
+		return a.describe(err, b, describeWebhook(b.Webhook))
 	})
 	f := c.Flags()
 	f.StringArrayVar(&h.Events, "event", nil, "send only events with this `NAME`; can be repeated")
@@ -64,7 +63,7 @@ requires the owner role on all buckets.`,
 	f.StringVar(&words, "authorization-file", "", "`FILE` with the value of the requests' Authorization header, or a bearer token alone")
 	f.StringVar(&secret, "secret-file", "", "`FILE` with the Standard Webhooks signing key: 24 to 64 bytes in base64 (openssl rand -base64 32)")
 	f.BoolVar(&none, "none", false, "remove the webhook and discard undelivered events")
-	f.BoolVar(&asJSON, "json", false, "print JSON")
+	f.BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
 }
 
@@ -85,20 +84,13 @@ func describeWebhook(h *api.Webhook) [][2]string {
 	if h == nil {
 		return [][2]string{{"webhook", "none visible to you"}}
 	}
-	rows, with := [][2]string{{"webhook", h.URL}}, []string{}
-	for _, row := range [][2]string{{"events", strings.Join(h.Events, ", ")}, {"prefix", h.Prefix}, {"suffix", h.Suffix}} {
-		if row[1] != "" {
-			rows = append(rows, row)
-		}
-	}
+	var with []string
 	if h.Authorized {
 		with = append(with, "an authorization")
 	}
 	if h.Signed {
 		with = append(with, "a signature")
 	}
-	if len(with) > 0 {
-		rows = append(rows, [2]string{"with", strings.Join(with, " and ")})
-	}
-	return rows
+	return [][2]string{{"webhook", h.URL}, {"events", strings.Join(h.Events, ", ")}, {"prefix", h.Prefix}, {"suffix", h.Suffix},
+		{"with", strings.Join(with, " and ")}}
 }

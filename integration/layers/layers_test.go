@@ -31,7 +31,6 @@ var floors = map[string]int{
 	"internal/wait":           0,
 	"internal/warmup":         0,
 	"internal/lifecycle":      80,
-	"internal/csidriver":      80,
 
 	"storage/object":  10,
 	"storage/erasure": 20,
@@ -128,6 +127,17 @@ var floors = map[string]int{
 	"server/internal/readwire":  20,
 	"server/internal/chunkhint": 0,
 
+	"cmd/bucketdb/internal/cli":       61,
+	"cmd/bucketdb/internal/localfs":   62,
+	"cmd/bucketdb/internal/remote":    62,
+	"cmd/bucketdb/internal/filetree":  63,
+	"cmd/bucketdb/internal/top":       63,
+	"cmd/bucketdb/internal/transfer":  64,
+	"cmd/bucketdb/internal/dirsync":   65,
+	"cmd/bucketdb/internal/s3import":  65,
+	"cmd/bucketdb/internal/csidriver": 80,
+	"cmd/bucketdb/internal/testnode":  110,
+
 	"docs":         20,
 	"backup":       70,
 	"":             90, // bucketdb, the library
@@ -213,7 +223,11 @@ func violations(p pkg) (found []string) {
 
 func TestUnreachable(t *testing.T) {
 	for _, p := range list(t) {
-		for _, banned := range unreachable[relative(p.ImportPath)] {
+		all := unreachable[relative(p.ImportPath)]
+		if strings.HasPrefix(relative(p.ImportPath), "cmd/bucketdb/internal/") { // flags stay in main
+			all = append(all, "github.com/spf13/cobra", "github.com/spf13/pflag")
+		}
+		for _, banned := range all {
 			for _, dep := range p.Deps {
 				if dep == banned || strings.HasPrefix(dep, banned+"/") {
 					t.Errorf("%s reaches %s", p.ImportPath, dep)

@@ -1,0 +1,198 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/dirsync"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/s3import"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+func (a *app) cpCommand() *cobra.Command {
+	o := transfer.CopyOptions{Stdin: a.io.in, Stdout: a.io.out}
+	var quiet bool
+	c := &cobra.Command{
+		Use:   "cp SOURCE... TARGET",
+		Short: "Copy files into the store, out of it, or within it",
+		Long: `Copy files into the store, out of it, or within it. Locations in the store are written
+bd://BUCKET/KEY; "-" is standard input or output. A target that ends in / (or is a
+bucket, or an existing local directory) is a directory to copy the source into.
+
+  bucketdb cp video.mp4 bd://assets/             bd://assets/video.mp4
+  bucketdb cp -r site bd://assets/www            bd://assets/www/index.html ...
+  bucketdb cp -r site bd://assets/www/           bd://assets/www/site/index.html ...
+  bucketdb cp -r site bd://assets                bd://assets/site/index.html ...
+  bucketdb cp -r site/. bd://assets              bd://assets/index.html ...
+  bucketdb cp bd://assets/video.mp4 .            ./video.mp4
+  bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it
+
+A whole bucket as the only source means its contents, like DIR/. does. Empty
+directories are copied too, and holes stay holes. It is an error if a source does
+not exist, or if two files would get the same name. Such sources, and entries that
+cannot be read or written, are reported and skipped; the exit status is then 1.`,
+		Args: cobra.MinimumNArgs(2),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+			if o.Jobs < 1 {
+				return cli.Usagef("--jobs is %d; it must be at least 1", o.Jobs)
+			}
+			p := cli.NewProgress(a.io.err, "cp", quiet || o.Verbose)
+			err := transfer.Copy(ctx, client, args[:len(args)-1], args[len(args)-1], o, p)
+			p.Done(err != nil)
+			return err
+		}),
+	}
+	f := c.Flags()
+	f.BoolVarP(&o.Recursive, "recursive", "r", false, "copy directories recursively")
+	f.BoolVarP(&o.Preserve, "preserve", "p", false, "preserve the modes and modification times of files and directories")
+	f.BoolVarP(&o.Verbose, "verbose", "v", false, "print the name of each file")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
+	f.IntVarP(&o.Jobs, "jobs", "j", defaultJobs, "number of parallel transfers")
+	return c
+}
+
+// syncJobs is more than defaultJobs because small files wait for commits, which they share.
+const syncJobs = 32
+
+func (a *app) syncCommand() *cobra.Command {
+	var o dirsync.Options
+	var quiet, verbose bool
+	var excludeFrom []string
+	c := &cobra.Command{
+		Use:   "sync SOURCE TARGET",
+		Short: "Make a directory like another, copying only what differs",
+		Long: `Make the directory TARGET like the directory SOURCE. Either or both are in the store, written
+bd://BUCKET[/DIRECTORY]. A trailing / makes no difference.
+
+A file is copied if its size or modification time differs, or with --checksum its content. Times are
+compared as finely as the local filesystem stores them. Modes (with setuid, setgid and sticky bits),
+modification times, holes, symlinks and empty directories are kept; hard links and extended
+attributes are not, and owners only for setuid and setgid files (in a download, only by root). No
+copy is ever more accessible than its source. Between buckets no data moves.
+
+Each file appears whole. Running an interrupted sync again continues it, also within files above
+256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes
+space: as a multipart upload ('bucketdb bucket lifecycle --upload-days' expires those), or as a
+local file named .bucketdb- plus 26 random characters, which sync never uploads.
+
+--delete removes what SOURCE lacks, after the copies. It spares what could not be read in SOURCE,
+and all below it. It removes nothing if a copy could not be written, or if more files and
+directories would go than --max-delete allows. But a name whose type has changed is removed before
+its replacement is made; to or from a directory, only with --delete.
+
+What --exclude matches is neither copied nor removed. A pattern without / matches a name at any
+depth ('*.tmp'), one with / a path from the top ('/build', 'docs/**/*.pdf'), and one that ends in /
+only directories. A file of --exclude-from has a pattern on each line, except for empty lines and
+those that begin with # or ;.
+
+Entries that cannot be read or written or that vanish, devices, FIFOs, sockets and names that TARGET
+cannot hold are reported and skipped, and the exit status is then 1.`,
+		Args: cobra.ExactArgs(2),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
+			if o.Jobs < 1 {
+				return cli.Usagef("--jobs is %d; it must be at least 1", o.Jobs)
+			}
+			if o.ModifyWindow < 0 {
+				return cli.Usagef("--modify-window is %d; it must be at least 0", o.ModifyWindow)
+			}
+			for _, name := range excludeFrom {
+				text, err := a.readText(name)
+				if err != nil {
+					return fmt.Errorf("--exclude-from: %w", err)
+				}
+				if err := o.Exclude.AddFile(name, string(text)); err != nil {
+					return err
+				}
+			}
+			if verbose || o.DryRun || a.asJSON {
+				o.Report = func(c dirsync.Change) error { return a.printLine(c, "%-10s  %s", c.Action, cli.Quote(c.Path)) }
+			}
+			o.Checkpoints = transfer.Checkpoints{Dir: a.userFile("cache", "sync"), Endpoints: a.endpoints}
+			s, err := dirsync.Open(ctx, client, args[0], args[1], o)
+			if err != nil {
+				return err
+			}
+			p := cli.NewProgress(a.io.err, "sync", quiet || o.Report != nil)
+			err = s.Run(ctx, p)
+			p.Done(err != nil)
+			return err
+		}),
+	}
+	f := c.Flags()
+	f.BoolVar(&o.Delete, "delete", false, "remove from TARGET what SOURCE lacks")
+	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "print the changes without making them")
+	f.Var(&o.Exclude, "exclude", "ignore what matches this pattern; may be repeated")
+	f.StringArrayVar(&excludeFrom, "exclude-from", nil, "ignore what matches a pattern in this `FILE`, or - for standard input; may be repeated")
+	f.Var(&o.MaxDelete, "max-delete", "fail instead of removing more than this many files and directories")
+	f.Int64Var(&o.ModifyWindow, "modify-window", 0, "take times for equal that are up to this many whole `SECONDS` apart")
+	f.BoolVarP(&o.Checksum, "checksum", "c", false, "compare files by SHA-256 instead of modification time")
+	f.BoolVarP(&verbose, "verbose", "v", false, "print each change")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
+	f.BoolVar(&a.asJSON, "json", false, "print one line of JSON for each change")
+	f.IntVarP(&o.Jobs, "jobs", "j", syncJobs, "number of parallel transfers")
+	return c
+}
+
+func (a *app) importCommand() *cobra.Command {
+	var (
+		f    transfers
+		from s3import.SourceOptions
+		o    = s3import.Options{PartSize: 5 << 30}
+	)
+	c := &cobra.Command{
+		Use:   "import --from-s3 URL BUCKET [TARGET]",
+		Short: "Copy a bucket from another S3 store",
+		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into a bucket of the same name
+or TARGET, with their content types, headers, metadata, tags and times. The credentials and region
+for the source are found in the same places as for the AWS tools: AWS_ACCESS_KEY_ID,
+AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or with
+--no-sign-request, requests are anonymous.
+
+You can run it again at any time: it copies new and updated objects, and resumes an interrupted
+import. The exit code is 0 only if the copy is complete. Each incomplete object is listed with the
+cause: it failed, is newer here, has unreadable tags, or has a retention period or legal hold.`,
+		Args: cobra.RangeArgs(1, 2),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) (err error) {
+			if o.Jobs = f.jobs; o.PartSize == 0 {
+				return cli.Usagef("--parts-from is 0; give the size of a part")
+			}
+			if from.Logger, err = a.logger(a.io.err); err != nil {
+				return err
+			}
+			from.AccessKey, _ = a.env("AWS_ACCESS_KEY_ID")
+			from.SecretKey, _ = a.env("AWS_SECRET_ACCESS_KEY")
+			from.SessionToken, _ = a.env("AWS_SESSION_TOKEN")
+			source, err := s3import.OpenSource(ctx, args[0], from)
+			if err != nil {
+				return err
+			}
+			target, p := remote.BucketName(args[len(args)-1]), cli.NewProgress(a.io.err, "import", f.quiet)
+			result, err := s3import.Run(ctx, source, client, target, o, p)
+			if p.Done(err != nil); err != nil {
+				return err
+			}
+			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d already present\n", target, result.Copied, result.Present)
+			return result.Err(target)
+		}),
+	}
+	f.add(c)
+	flags := c.Flags()
+	flags.StringVar(&from.Endpoint, "from-s3", "", "`URL` of the other store, such as http://minio:9000 (default: AWS_ENDPOINT_URL, or endpoint_url of the profile)")
+	flags.StringVar(&from.Region, "region", "", "`REGION` of the bucket (default: AWS_REGION, that of the profile, or us-east-1)")
+	flags.StringVar(&from.Profile, "profile", "", "`NAME` of a profile in ~/.aws (default: AWS_PROFILE)")
+	flags.BoolVar(&from.Unsigned, "no-sign-request", false, "send anonymous requests to the other store, even if there are AWS credentials")
+	flags.StringVar(&o.Prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
+	flags.Var((*size)(&o.PartSize), "parts-from", "copy larger objects in parts of this `SIZE`, at most the node's --max-object-size")
+	flags.DurationVar(&from.RetryFor, "retry-for", 10*time.Minute, "`TIME` to wait for a source that throttles or has become unreachable")
+	flags.BoolVar(&o.NoTags, "no-tags", false, "do not read or copy tags")
+	flags.BoolVar(&o.NoLocks, "no-locks", false, "accept that retention and legal holds are not copied")
+	flags.BoolVar(&o.NoMD5, "no-md5", false, "do not compare contents with ETags, for a source whose ETags only look like MD5 sums")
+	a.endpointFlag(c)
+	return c
+}

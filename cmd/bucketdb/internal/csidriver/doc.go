@@ -1,0 +1,26 @@
+// Package csidriver serves buckets as volumes of the Container Storage Interface, on Linux.
+//
+// A restart of a container kills all of its processes, so the work is split in two:
+//
+//   - The Driver serves Kubernetes. It keeps no state: volumes are buckets, and published volumes
+//     are entries of the mount table. It can be killed at any time.
+//   - The Mounter runs in a pod of its own, and is the parent of one "bucketdb mount" for each
+//     target path. The Driver forwards NodePublishVolume to it unchanged, so their protocol is that
+//     of the specification and the two can be of different releases.
+//
+// Invariants:
+//
+//   - A bucket that the Driver creates has the owner "csi:NAME" from its first commit. The Driver
+//     adopts and deletes no other bucket. The quota is set last, so a retry after a crash finishes
+//     a bucket that has none.
+//   - A clone has the owner "csi-clone:SOURCE:NAME" instead. The cluster marks it until it is
+//     complete, so a retry resumes it and never overwrites a volume in use. The Driver deletes
+//     only the snapshots that it named: "csi-NAME", and "clone-for-BUCKET" while it clones a volume.
+//   - Only the Driver creates and removes target directories. A mount that completes after its
+//     caller gave up either finds no directory, or makes the removal fail until it is unmounted.
+//   - The Mounter never unmounts when it stops. It leaves mounts that fail with ENOTCONN, because
+//     a restarted container would write to a bare directory, on the node's disk, without an error.
+//   - Requests choose neither the cluster's address nor any local file but the target path.
+//
+// Mounting and unmounting are system calls: the image has no mount(8) or fusermount.
+package csidriver

@@ -1,0 +1,65 @@
+package dirsync
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+)
+
+// Exclusions is the flag --exclude. It is not a list flag, whose items would be split at spaces.
+type Exclusions []string
+
+// Set implements pflag.Value.
+func (x *Exclusions) Set(pattern string) error {
+	if strings.Trim(pattern, "/") == "" || !doublestar.ValidatePattern(pattern) {
+		return fmt.Errorf("%q is not a valid pattern", pattern)
+	}
+	if after, ok := strings.CutPrefix(pattern, "./"); ok {
+		pattern = "/" + after
+	}
+	*x = append(*x, pattern)
+	return nil
+}
+
+// Type implements pflag.Value.
+func (x *Exclusions) Type() string { return "PATTERN" }
+
+// String implements pflag.Value.
+func (x *Exclusions) String() string { return strings.Join(*x, " ") }
+
+// match reports whether a path of a Tree is excluded.
+func (x Exclusions) match(rel string) bool {
+	rel, isDir := strings.CutSuffix(rel, "/")
+	for _, pattern := range x {
+		pattern, onlyDirs := strings.CutSuffix(pattern, "/")
+		subject := rel
+		if !strings.Contains(pattern, "/") {
+			_, subject = path.Split(rel)
+		}
+		if (isDir || !onlyDirs) && doublestar.MatchUnvalidated(strings.TrimPrefix(pattern, "/"), subject) {
+			return true
+		}
+	}
+	return false
+}
+
+// AddFile adds the patterns in the text of a file of --exclude-from.
+func (x *Exclusions) AddFile(name, text string) (err error) {
+	for i, line := range strings.Split(text, "\n") {
+		switch line = strings.TrimSuffix(line, "\r"); {
+		case strings.TrimSpace(line) == "" || line[0] == '#' || line[0] == ';':
+		case strings.HasPrefix(line, "+ ") || line == "!":
+			err = fmt.Errorf("%q is a rule of rsync that includes files, which sync does not support", line)
+		default:
+			err = x.Set(strings.TrimPrefix(line, "- "))
+		}
+		if err != nil {
+			return cli.Usagef("%s, line %d: %v", name, i+1, err)
+		}
+	}
+	return nil
+}

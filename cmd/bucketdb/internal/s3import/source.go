@@ -1,0 +1,270 @@
+package s3import
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/logging"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+	"golang.org/x/time/rate"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+)
+
+// SourceOptions say how to reach the source. What is empty is found as AWS's tools find it.
+type SourceOptions struct {
+	Endpoint, Region, Profile          string
+	AccessKey, SecretKey, SessionToken string
+	Unsigned                           bool
+	RetryFor                           time.Duration // how long to wait for a source that throttles or is unreachable
+	Logger                             *slog.Logger
+}
+
+const (
+	readTimeout  = time.Minute // for the source to send its next byte
+	firstPause   = 100 * time.Millisecond
+	longestPause = 10 * time.Second
+	// sourceTries bounds the attempts after a failure that does not say "later", such as a 500.
+	sourceTries = 4
+)
+
+// Source is the bucket that an import copies from. It is safe for concurrent use.
+type Source struct {
+	client   *s3.Client
+	bucket   string
+	retryFor time.Duration
+	log      *slog.Logger
+	warning  rate.Sometimes
+	served   atomic.Int64 // requests that succeeded
+}
+
+// OpenSource finds the endpoint, region and credentials of the source as AWS's tools do.
+func OpenSource(ctx context.Context, bucket string, o SourceOptions) (*Source, error) {
+	options := []func(*config.LoadOptions) error{
+		config.WithRegion(o.Region), config.WithSharedConfigProfile(o.Profile), config.WithLogger(logging.Nop{}),
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithReadTimeout(readTimeout)),
+	}
+	if o.Unsigned {
+		options = append(options, config.WithCredentialsProvider(aws.AnonymousCredentials{}))
+	} else if o.AccessKey != "" && o.Profile == "" {
+		if o.SecretKey == "" {
+			return nil, errors.New("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
+		}
+		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(o.AccessKey, o.SecretKey, o.SessionToken)))
+	}
+	cfg, err := config.LoadDefaultConfig(ctx, options...)
+	if err != nil {
+		return nil, fmt.Errorf("the AWS configuration: %w", err)
+	}
+	cfg.Region = cmp.Or(cfg.Region, "us-east-1")
+	endpoint := cmp.Or(o.Endpoint, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		return nil, cli.Usagef("--from-s3 is %q; give the URL of the other store, such as http://minio:9000 or https://s3.amazonaws.com", endpoint)
+	}
+	// The SDK's last resort is the role of an EC2 instance, which is of use at Amazon only.
+	if aws.IsCredentialsProvider(cfg.Credentials, (*ec2rolecreds.Provider)(nil)) {
+		if !strings.HasSuffix(u.Hostname(), ".amazonaws.com") {
+			cfg.Credentials = aws.AnonymousCredentials{}
+		} else if _, err := cfg.Credentials.Retrieve(ctx); err != nil {
+			cfg.Credentials = aws.AnonymousCredentials{}
+		}
+	}
+	client := s3.NewFromConfig(cfg, func(o *s3.Options) {
+		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0 // request retries
+		o.BaseEndpoint, o.UsePathStyle = &endpoint, true
+		if u.Host == "s3.amazonaws.com" { // serves us-east-1 only; the SDK knows the endpoint of each region
+			o.BaseEndpoint, o.UsePathStyle = nil, false
+		}
+	})
+	return &Source{client: client, bucket: bucket, retryFor: o.RetryFor, log: o.Logger, warning: rate.Sometimes{Interval: time.Minute}}, nil
+}
+
+// deniedAdvice is the advice for a 403 from the source.
+const deniedAdvice = "The source denies access. Check the credentials in AWS_ACCESS_KEY_ID, --profile or ~/.aws; " +
+	"--no-sign-request reads a public bucket without them."
+
+// errSourceDown ends an import: the source has served no request for --retry-for.
+var errSourceDown = errors.New("the source is throttling or unreachable")
+
+// request sends one request to the source. While the source throttles or is unreachable it waits,
+// with growing pauses, for up to RetryFor.
+func request[In, Out any](ctx context.Context, s *Source, send func(context.Context, *In, ...func(*s3.Options)) (*Out, error), in *In) (*Out, error) {
+	deadline, served := time.Now().Add(s.retryFor), s.served.Load()
+	for failures, pause := 0, firstPause; ; pause = min(2*pause, longestPause) {
+		out, err := send(ctx, in)
+		if err == nil {
+			s.served.Add(1)
+			return out, nil
+		}
+		delay := pause/2 + rand.N(pause/2)
+		switch {
+		case ctx.Err() != nil:
+			return nil, err
+		case !s.isTemporary(err):
+			if failures++; failures == sourceTries || retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) != aws.TrueTernary {
+				return nil, err
+			}
+		case time.Now().Before(deadline):
+			s.warning.Do(func() { s.log.Warn("waiting for the source", "up_to", s.retryFor, "error", err) })
+			delay = min(max(delay, retryAfter(err)), time.Until(deadline))
+		case s.served.Load() == served:
+			return nil, fmt.Errorf("%w, for longer than --retry-for (%v): %w", errSourceDown, s.retryFor, err)
+		default:
+			return nil, err // other objects are being served
+		}
+		if err := wait.Sleep(ctx, delay); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// isTemporary reports whether err is throttling or an outage.
+func (s *Source) isTemporary(err error) bool {
+	switch statusOf(err) {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return s.served.Load() > 0 // before that, the address is probably wrong
+	}
+	return retry.IsErrorThrottles(retry.DefaultThrottles).IsErrorThrottle(err) == aws.TrueTernary
+}
+
+func responseOf(err error) *http.Response {
+	if e, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && e.Response != nil && e.Response.Response != nil {
+		return e.Response.Response
+	}
+	return &http.Response{}
+}
+
+// statusOf is the HTTP status of the source's response; 0: there was none.
+func statusOf(err error) int { return responseOf(err).StatusCode }
+
+func retryAfter(err error) time.Duration {
+	value := responseOf(err).Header.Get("Retry-After")
+	if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return time.Until(at)
+	}
+	return 0
+}
+
+// isAbsent reports whether the response to a request for tags or a lock means that there is none,
+// or that the source has no such thing. One that does not know the request may send the object.
+func isAbsent(err error) bool {
+	code := codeOf(err)
+	switch code {
+	case "AccessDenied", "ExpiredToken", "InvalidToken", "RequestTimeout", "NoSuchBucket":
+		return false
+	}
+	switch statusOf(err) {
+	case http.StatusBadRequest, http.StatusNotFound: // without a code, it may be a proxy's
+		return code != "" && !errors.Is(err, errSourceDown)
+	case http.StatusOK, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return !errors.Is(err, errSourceDown)
+	}
+	return false
+}
+
+// codeOf is the S3 error code in the body of the source's response; "": it has none.
+func codeOf(err error) string {
+	e, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
+		return ""
+	}
+	// For a body without a code the SDK makes one up: "UnknownError", or the text of the status.
+	status := http.StatusText(statusOf(err))
+	if e.ErrorCode() == "UnknownError" || e.ErrorCode() == strings.ReplaceAll(status, " ", "") && e.ErrorMessage() == status {
+		return ""
+	}
+	return e.ErrorCode()
+}
+
+// S3 leaves the tag count and the lock headers out of a response to a client that may not read
+// them, and some stores never send them. Their absence proves nothing, so the source is queried.
+
+// tags reads an object's tags. got is the response that carried its content.
+func (s *Source) tags(ctx context.Context, key string, got *s3.GetObjectOutput) (url.Values, error) {
+	if got.TagCount != nil && *got.TagCount == 0 {
+		return nil, nil
+	}
+	out, err := request(ctx, s, s.client.GetObjectTagging, &s3.GetObjectTaggingInput{Bucket: &s.bucket, Key: &key})
+	if got.TagCount == nil && isAbsent(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	tags := url.Values{}
+	for _, t := range out.TagSet {
+		tags.Set(aws.ToString(t.Key), aws.ToString(t.Value))
+	}
+	if announced := int(aws.ToInt32(got.TagCount)); len(tags) < announced {
+		return nil, fmt.Errorf("the source announced %d and returned %d", announced, len(tags))
+	}
+	return tags, nil
+}
+
+// mayHaveLocks is false if the source says that the bucket has no object lock.
+func (s *Source) mayHaveLocks(ctx context.Context) (bool, error) {
+	_, err := request(ctx, s, s.client.GetObjectLockConfiguration, &s3.GetObjectLockConfigurationInput{Bucket: &s.bucket})
+	if errors.Is(err, errSourceDown) {
+		return false, err
+	}
+	return !isAbsent(err), nil
+}
+
+// lock describes the retention or legal hold that protects an object; "": none does. Without query
+// it goes by the headers of got alone.
+func (s *Source) lock(ctx context.Context, key string, got *s3.GetObjectOutput, query bool) (string, error) {
+	until, hold := got.ObjectLockRetainUntilDate, got.ObjectLockLegalHoldStatus
+	if query && until == nil {
+		out, err := request(ctx, s, s.client.GetObjectRetention, &s3.GetObjectRetentionInput{Bucket: &s.bucket, Key: &key})
+		if err != nil && !isAbsent(err) {
+			return "", err
+		}
+		if err == nil && out.Retention != nil {
+			until = out.Retention.RetainUntilDate
+		}
+	}
+	if until != nil && until.After(time.Now()) {
+		return "retention until " + until.UTC().Format(time.RFC3339), nil
+	}
+	if query && hold == "" {
+		out, err := request(ctx, s, s.client.GetObjectLegalHold, &s3.GetObjectLegalHoldInput{Bucket: &s.bucket, Key: &key})
+		if err != nil && !isAbsent(err) {
+			return "", err
+		}
+		if err == nil && out.LegalHold != nil {
+			hold = out.LegalHold.Status
+		}
+	}
+	if hold == types.ObjectLockLegalHoldStatusOn {
+		return "legal hold", nil
+	}
+	return "", nil
+}

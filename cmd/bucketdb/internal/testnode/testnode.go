@@ -1,0 +1,112 @@
+// Package testnode runs a real node in a test's process, for the tests of the commands.
+package testnode
+
+import (
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Node is a running node. Its methods fail the test on an error.
+type Node struct {
+	*testing.T
+	Addr   string
+	Client *api.Client
+}
+
+// Start runs a node until the test ends. peer is its address for other nodes, or "".
+func Start(t *testing.T, peer string, o server.Options) (Node, *replication.Node) {
+	n := Node{T: t}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	n.Check(err)
+	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: peer,
+		MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 64 << 10, BufferMemory: 8 << 20})
+	n.Check(err)
+	t.Cleanup(func() { _ = node.Close() })
+	s, err := server.New(node, o)
+	n.Check(err)
+	go func() { _ = s.Serve(l) }()
+	t.Cleanup(func() { _ = s.Shutdown(t.Context()) })
+	return n.At(l.Addr().String()), node
+}
+
+// New marks the test as parallel, and starts a node with the buckets "box" and "other".
+func New(t *testing.T) Node {
+	t.Parallel()
+	n, _ := Start(t, "", server.Options{})
+	for _, name := range []string{"box", "other"} {
+		_, err := n.Client.CreateBucket(t.Context(), name, "")
+		n.Check(err)
+	}
+	return n
+}
+
+// At returns the node as it is reached at an address.
+func (n Node) At(addr string) Node {
+	client, err := api.NewClient([]string{addr}, api.ClientOptions{})
+	n.Check(err)
+	n.Cleanup(client.Close)
+	return Node{n.T, addr, client}
+}
+
+// Through returns the node behind a proxy. handle may pass a request on to the node.
+func (n Node) Through(handle func(w http.ResponseWriter, r *http.Request, node http.Handler)) Node {
+	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.Addr}) }}
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, node) }))
+	n.Cleanup(srv.Close)
+	return n.At(srv.Listener.Addr().String())
+}
+
+// Check ends the test unless err is nil.
+func (n Node) Check(err error) {
+	if n.Helper(); err != nil {
+		n.Fatal(err)
+	}
+}
+
+// Put stores objects whose content is their key, and directories for keys that end in "/".
+func (n Node) Put(bucket string, keys ...string) {
+	n.Helper()
+	for _, key := range keys {
+		content := key
+		if strings.HasSuffix(key, "/") {
+			content = ""
+		}
+		_, err := n.Client.Put(n.Context(), bucket, key, strings.NewReader(content), api.PutOptions{})
+		n.Check(err)
+	}
+}
+
+// Keys returns a bucket's first page of keys, separated by spaces. A missing bucket has none.
+func (n Node) Keys(bucket string) string {
+	page, err := n.Client.List(n.Context(), bucket, api.ListOptions{})
+	if n.Helper(); !object.IsKind(err, object.KindBucketNotFound) {
+		n.Check(err)
+	}
+	var keys []string
+	for _, obj := range page.Objects {
+		keys = append(keys, string(obj.Key))
+	}
+	return strings.Join(keys, " ")
+}
+
+// Shell runs a script in a local directory, and returns its output.
+func (n Node) Shell(dir, script string) string {
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if n.Helper(); err != nil {
+		n.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return string(out)
+}
