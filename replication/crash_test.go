@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -281,9 +282,10 @@ func crashOnce(t *testing.T, op crashOp, crashAt int) bool {
 	if _, err := op.outcome(ctx, n, tr, err); err != nil {
 		t.Fatalf("crash before entry %d: %v", crashAt, err)
 	}
-	// The same operation again must find a tree that it can work on.
+	// The same operation again must find a tree that it can work on. If it has happened, its source
+	// may be gone or a whiteout, and its target taken.
 	err = op.do(ctx, n, tr)
-	if err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindExists) {
+	if err != nil && !slices.Contains([]object.Kind{object.KindNotFound, object.KindExists, object.KindIsDirectory}, object.KindOf(err)) {
 		t.Fatalf("crash before entry %d, then again: %v", crashAt, err)
 	}
 	checkAtRest(t, n)
