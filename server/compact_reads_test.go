@@ -78,7 +78,7 @@ func TestCompactReads(t *testing.T) {
 			ctx, root := t.Context(), api.ClientOptions{Authorize: f.root.Authorize()}
 			addr, restReads := tapped(t, f.s)
 			c := clientAt(t, addr, root)
-			for _, r := range [][2]int{{0, 1}, {5, 4096}, {testChunk - 1, 2}, {9, coalesced + 1}, {0, 2 * len(content)}, {len(content) - 1, 9}, {len(content), 1}} {
+			for _, r := range [][2]int{{0, 1}, {5, 4096}, {testChunk - 1, 2}, {9, 16<<10 + 1}, {0, 2 * len(content)}, {len(content) - 1, 9}, {len(content), 1}} {
 				wantRange(ctx, t, c, file.ID, content, r[0], r[1])
 			}
 			wantRange(ctx, t, c, f.putBytes("empty", nil).ID, nil, 0, 1)

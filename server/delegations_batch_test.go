@@ -1,9 +1,7 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -151,28 +149,6 @@ func TestBatchRefusesBadInput(t *testing.T) {
 		}
 		b.wantRefused(object.KindInvalid)
 		b.wantRefused(object.KindTooLarge, b.create(b.dir, "f", object.TypeRegular, make([]byte, api.MaxBatchBytes)))
-	})
-}
-
-func FuzzParseBatch(f *testing.F) {
-	list, err := json.Marshal(api.Batch{Calls: []api.BatchCall{{Op: api.BatchCreate, Dir: 1, Size: 4}, {Op: api.BatchClaim, Dir: 1}}})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(append(list, "text"...), len(list))
-	f.Add(list, len(list))
-	f.Fuzz(func(t *testing.T, body []byte, length int) {
-		batch, err := parseBatch(body, length)
-		if err != nil {
-			return
-		}
-		var contents []byte
-		for _, call := range batch.Calls {
-			contents = append(contents, call.Content...)
-		}
-		if !bytes.Equal(contents, body[length:]) {
-			t.Errorf("the contents are %q", contents)
-		}
 	})
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -22,7 +24,7 @@ type Door struct {
 	s       *Server
 	o       DoorOptions
 	engine  *gin.Engine
-	metrics map[string]*routeMetrics
+	metrics map[string]*monitor.Route
 }
 
 // DoorOptions describe a protocol.
@@ -39,9 +41,9 @@ type DoorOptions struct {
 
 // NewDoor adds a frontend to the server. Pick, not the server, must authenticate its requests.
 func (s *Server) NewDoor(o DoorOptions) *Door {
-	d := &Door{s: s, o: o, engine: newEngine(), metrics: map[string]*routeMetrics{}}
+	d := &Door{s: s, o: o, engine: newEngine(), metrics: map[string]*monitor.Route{}}
 	for _, name := range o.Operations {
-		d.metrics[name] = s.metrics.route(o.Name, name)
+		d.metrics[name] = s.monitor.Route(o.Name, name)
 	}
 	d.engine.NoRoute(d.serve)
 	return d
@@ -71,26 +73,26 @@ func (d *Door) Authority() *auth.Authority { return d.s.authority }
 func (d *Door) MaxObjectSize() int64 { return d.s.opts.MaxObjectSize }
 
 // Bound limits the request body to limit bytes and applies the idle timeout.
-func (d *Door) Bound(c *gin.Context, limit int64) { d.s.bodyOf(c, limit) }
+func (d *Door) Bound(c *gin.Context, limit int64) { d.s.io.BoundBody(c, limit) }
 
 // BoundStranger is Bound for a body that begins with the client's credentials; call known once they
 // have arrived. It returns KindOverload if too many such requests are in flight.
 func (d *Door) BoundStranger(c *gin.Context, limit int64) (known func(), err error) {
-	return d.s.strangersBody(c, limit)
+	return d.s.io.BoundUnauthenticated(c, limit)
 }
 
 // Audit adds a field to the request's audit record. Names may repeat. It is not safe for concurrent
 // use.
-func (d *Door) Audit(c *gin.Context, name, value string) { d.s.auditDetail(c, name, value) }
+func (d *Door) Audit(c *gin.Context, name, value string) { d.s.io.AuditDetail(c, name, value) }
 
 // Answer sets the response deadlines. Call it before writing the final response.
-func (d *Door) Answer(c *gin.Context) { d.s.armAnswer(c) }
+func (d *Door) Answer(c *gin.Context) { d.s.io.BoundDrain(c) }
 
 // Writer returns a writer for a long response, which may last while the client keeps reading.
-func (d *Door) Writer(c *gin.Context) io.Writer { return responseWriter{c.Writer} }
+func (d *Door) Writer(c *gin.Context) io.Writer { return rest.ClientWriter{W: c.Writer} }
 
 // Received counts the bytes of a stored body.
-func (d *Door) Received(bytes int64) { d.s.metrics.received.Add(float64(bytes)) }
+func (d *Door) Received(bytes int64) { d.s.io.CountReceived(bytes) }
 
 // Enter records the authenticated caller for the audit log and the rate limit. It returns
 // KindOverload if the access key has exceeded its rate.
@@ -104,12 +106,12 @@ func (d *Door) serve(c *gin.Context) {
 	if tracing.On() {
 		span = d.s.trace(c, d.o.Name+"."+operation, "", id[0])
 	}
-	d.s.metrics.inFlight.Inc()
+	d.s.monitor.InFlight.Inc()
 	err := d.admit(c, h)
-	d.s.metrics.inFlight.Dec()
+	d.s.monitor.InFlight.Dec()
 	aborted := err != nil && (c.Writer.Written() || d.o.Refuse(c, err, id[0]) != nil)
 	elapsed := time.Since(start)
-	d.metrics[operation].observe(c.Writer.Status(), elapsed, c.Writer.Size())
+	d.metrics[operation].Observe(c.Writer.Status(), elapsed, c.Writer.Size())
 	d.s.recordLoad(c, start, elapsed)
 	d.s.logRequest(c, id[0], err, elapsed, span)
 	endTrace(c, span, err, aborted)

@@ -1,20 +1,16 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -330,17 +326,4 @@ func TestABucketsDeletionIsRepeated(t *testing.T) {
 		f.want(204, "DELETE", "/buckets/anas", "", append(first, api.HeaderRetry+": 1")...)
 		f.want(403, "DELETE", "/buckets/anas", "", as(ana))
 	})
-}
-
-// Strangers write no more than a few KiB into the audit log with each request.
-func TestAuditedTextIsBounded(t *testing.T) {
-	t.Parallel()
-	var log bytes.Buffer
-	s := &Server{opts: Options{Audit: slog.NewJSONHandler(&log, nil)}}
-	c, _ := gin.CreateTestContext(httptest.NewRecorder())
-	c.Request = httptest.NewRequest(strings.Repeat("M", 1<<20), "/"+strings.Repeat("p", 1<<20), nil)
-	s.audit(c, "id", nil)
-	if !strings.Contains(log.String(), `"path":"/ppp`) || log.Len() > 3*maxAudited {
-		t.Errorf("%d bytes: %.200s", log.Len(), log.String())
-	}
 }

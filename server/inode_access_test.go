@@ -312,7 +312,7 @@ func TestUsageHidesUnreadableBuckets(t *testing.T) {
 		if a := f.want(200, "GET", usage, "", as(f.root)); !strings.Contains(a.body, fmt.Sprint(quota)) {
 			t.Fatalf("the quota does not show to who may see it: %s", a.body)
 		}
-		if a := f.want(200, "GET", usage, "", as(ana), way); strings.Count(a.body, fmt.Sprint(boundless)) != 4 {
+		if a := f.want(200, "GET", usage, "", as(ana), way); strings.Count(a.body, fmt.Sprint(1<<50)) != 4 {
 			t.Errorf("she sees %s", a.body)
 		}
 		f.want(200, "GET", "/fs/usage", "", as(ana))
@@ -417,7 +417,7 @@ func TestRootListsOnlyReadableBuckets(t *testing.T) {
 		f.want(403, "GET", top+"/locks?class=flock&owner=1", "", as(ana))
 		f.want(403, "GET", top+"/content", "", as(ana))
 		f.want(403, "PATCH", "/fs/inodes/"+root.ID.String(), `{"meta":{"bucketdb-owner":"ana"}}`, as(ana))
-		if a := f.want(200, "GET", "/fs/usage?inode="+root.ID.String(), "", as(ana)); strings.Count(a.body, fmt.Sprint(boundless)) != 4 {
+		if a := f.want(200, "GET", "/fs/usage?inode="+root.ID.String(), "", as(ana)); strings.Count(a.body, fmt.Sprint(1<<50)) != 4 {
 			t.Errorf("how full the disks are: %s", a.body)
 		}
 		if after := f.want(200, "GET", top, "", as(ana)).body; after != before {

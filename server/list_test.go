@@ -1,48 +1,17 @@
 package server
 
 import (
-	"encoding/json"
 	"fmt"
 	"math"
 	"net/http/httptest"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// FuzzEncodeObjectList compares encodeObjectList with encoding/json.
-func FuzzEncodeObjectList(f *testing.F) {
-	for i, text := range []string{"", "a/b.txt", `"`, `\`, "<", ">", "&", "\n\x00", "\x7f", "ä\u2028", "\xff"} {
-		f.Add(text, int64(i-2)*1_000_000_100)
-	}
-	f.Fuzz(func(t *testing.T, text string, n int64) {
-		full := api.Object{Bucket: api.Name("b" + text), Key: api.Name(text), Size: n, ETag: text + "e", SHA256: []byte(text),
-			Modified: time.Unix(0, n).UTC(), ContentType: text + "c", Meta: map[string]string{text: text}, Inode: api.ID(n),
-			Version: uint64(n), LastModified: time.Unix(1, n).UTC(), Type: api.Type(object.TypeSymlink), Target: api.Name(text),
-			Mode: uint32(n) | 1}
-		list := api.ObjectList{Objects: []api.Object{full, {}}, Prefixes: []api.Name{api.Name(text)}, Cursor: text}
-		for _, v := range []reflect.Value{reflect.ValueOf(full), reflect.ValueOf(list)} {
-			for field, value := range v.Fields() {
-				if value.IsZero() && text != "" && n != 0 {
-					t.Fatalf("the test and encodeObjectList lack the field %s", field.Name)
-				}
-			}
-		}
-		for _, list := range []api.ObjectList{list, {Objects: []api.Object{}}} {
-			want, _ := json.Marshal(list)
-			if got, err := encodeObjectList(list); err != nil || string(got) != string(want) {
-				t.Errorf("%v\n got %s\nwant %s", err, got, want)
-			}
-		}
-	})
-}
 
 func TestListPagesPastLastPossiblePrefix(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

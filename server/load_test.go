@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
 
 func TestLoadCountsClientTraffic(t *testing.T) {
@@ -16,11 +17,15 @@ func TestLoadCountsClientTraffic(t *testing.T) {
 		f.want(201, "PUT", "/objects/assets/a", strings.Repeat("x", 100_000))
 		f.want(200, "GET", "/objects/assets/a", "")
 		eventually(t, "the upload and the download", func() bool { // they are recorded after the response
-			var history loadHistory
+			type point struct{ Requests, Sent, Received, P99 float64 }
+			var history struct {
+				Points   []point
+				Problems []string
+			}
 			if err := json.Unmarshal([]byte(f.want(200, "GET", "/cluster/load", "").body), &history); err != nil || history.Problems != nil {
 				t.Fatalf("%+v, %v", history, err)
 			}
-			var sum loadPoint
+			var sum point
 			for _, p := range history.Points {
 				sum.Requests, sum.Sent, sum.Received, sum.P99 = sum.Requests+p.Requests, sum.Sent+p.Sent, sum.Received+p.Received, sum.P99+p.P99
 			}
@@ -31,7 +36,7 @@ func TestLoadCountsClientTraffic(t *testing.T) {
 			return sum.Sent >= 4999 && sum.Received >= 4999 && sum.P99 > 0
 		})
 		for _, path := range []string{"/cluster", "/cluster/load", "/login"} {
-			if isLoad(path, counted) {
+			if isLoad(path, rest.Counted) {
 				t.Errorf("%s counts as load", path)
 			}
 		}

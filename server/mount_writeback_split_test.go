@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	machine "github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -46,7 +47,7 @@ func (l *narrowLink) ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApp
 		size += call.Size
 	}
 	if size > narrowBytes {
-		return nil, tooLarge(narrowBytes)
+		return nil, rest.TooLarge(narrowBytes)
 	}
 	if h := l.hold.Load(); h != nil && slices.ContainsFunc(b.Calls, func(c api.BatchCall) bool { return c.Name == "last" }) {
 		h.arrive()

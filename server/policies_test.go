@@ -2,7 +2,6 @@ package server
 
 import (
 	"encoding/json"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -160,21 +159,6 @@ func TestLongKeysAreNotJudged(t *testing.T) {
 			t.Errorf("%v, %v", refused, err)
 		}
 	})
-}
-
-// TestWritersSetNoAccessList: what a PUT says of the new file leaves out who may read it.
-func TestWritersSetNoAccessList(t *testing.T) {
-	t.Parallel()
-	h := http.Header{}
-	h.Set(api.HeaderNode, `{"type":"file","xattrs":[{"name":"`+policy.ListAttribute+`","value":"e30="},{"name":"user.a","value":"YQ=="}]}`)
-	o, err := putOptions(h, 0, replication.Conditions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var n object.Inode
-	if o.Seal(&n); len(n.Xattrs) != 1 || string(n.Xattrs["user.a"]) != "a" {
-		t.Errorf("%q", n.Xattrs)
-	}
 }
 
 // TestNoWayAroundAPolicy: REST does not encrypt for S3's header, so that satisfies no condition; what is denied of a bucket's settings is

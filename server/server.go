@@ -1,5 +1,5 @@
-// Package server is the HTTP face of one node: gin handlers for the contract of
-// server/api over a replication.Node, and the lifecycle around them.
+// Package server serves the REST API of server/api for one replication.Node. It holds the
+// listeners, the middleware and the wiring; the packages under internal serve the routes.
 package server
 
 import (
@@ -16,13 +16,18 @@ import (
 	"time"
 
 	"github.com/gin-gonic/gin"
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
-	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
-	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
+	"github.com/skshohagmiah/bucketdb/server/internal/compact"
+	"github.com/skshohagmiah/bucketdb/server/internal/guard"
+	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -38,10 +43,8 @@ const (
 	DefaultIdleTimeout    = 30 * time.Second
 
 	readHeaderTimeout = 10 * time.Second
-	keepAliveTimeout  = 2 * time.Minute
 	maxHeaderBytes    = 160 << 10 // user metadata of up to object.MaxXattrTotal travels in headers
 	maxHeaders        = 4096
-	maxJSONBody       = 4 << 20
 )
 
 // Options configure a Server; the zero value is good.
@@ -61,25 +64,29 @@ type Options struct {
 	// RequireAuth asks every request for credentials, but for health and the contract; without it
 	// everybody who reaches the server may do everything.
 	RequireAuth bool
-	// Rates bound the requests of each access key, through all doors that ask for one; nil: nothing does.
+	// Rates bound the requests of each access key, through all doors that ask for one; nil: nothing
+	// does.
 	Rates *auth.Rates
 	// TLS has Serve speak TLS; nil: it does not.
 	TLS *tls.Config
-	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without credentials.
+	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
+	// credentials.
 	AllowAnonymous bool
 	// AllowHosts are host names by which clients may ask for this server, besides IP addresses and
 	// loopback's names: whoever is not asked for credentials is refused under any other
-	// (KindPermission), or a web page could rebind a name of its own to the server. A port is ignored. AnyHost
-	// allows all of them; who does that must keep browsers away by other means.
+	// (KindPermission), or a web page could rebind a name of its own to the server. A port is
+	// ignored. AnyHost allows all of them; who does that must keep browsers away by other means.
 	AllowHosts []string
 	// Logger receives one line for each failed request, and at debug level one
 	// for each other; nil: nothing is logged.
 	Logger *slog.Logger
-	// Audit receives a record of every change and of every refusal, with who asked; nil: nobody does.
+	// Audit receives a record of every change and of every refusal, with who asked; nil: nobody
+	// does.
 	Audit slog.Handler
 	// Lifecycle is s3.Lifecycle(); the zero one has REST neither show nor take lifecycle rules.
 	Lifecycle Lifecycle
-	// Log and Settings go into the node's diagnosis: the end of what it logs, and what it was started with, in words for people.
+	// Log and Settings go into the node's diagnosis: the end of what it logs, and what it was
+	// started with, in words for people.
 	Log      *diagnose.Log
 	Settings string
 	// Version is shown in the Server header.
@@ -107,96 +114,73 @@ func (o Options) complete() (Options, error) {
 // Server serves one node. It is safe for concurrent use. It does not own the
 // node: close that after Shutdown.
 type Server struct {
-	backend                     // not to be used before attached
-	node      *replication.Node // likewise; only for Door.Node
-	authority *auth.Authority   // likewise
-	// attached: node, authority, clusterID and nodeTag are there.
-	attached atomic.Bool
-	opts     Options
-	log      *slog.Logger
-	engine   *gin.Engine
-	metrics  *metrics
-	ids      requestIDs
-	origins  *http.CrossOriginProtection
-	header   []string        // value of the Server header
-	names    map[string]bool // host names that clients may use
-	// clusterID is the value of the header that names the cluster.
-	clusterID []string
-	// nodeTag is the value of the header by which chunk hints name this node.
-	nodeTag []string
+	opts    Options
+	log     *slog.Logger
+	engine  *gin.Engine
+	io      *rest.IO
+	monitor *monitor.Monitor
+	compact *compact.Server
+	ids     requestIDs
+	origins *http.CrossOriginProtection
+	header  []string        // value of the Server header
+	names   map[string]bool // host names that clients may use
 
 	contract   []byte                 // the OpenAPI document
 	parameters map[string][]parameter // of queries, by operation
 
-	bucketNames cache.LRU[object.InodeID, string] // by root directory; a bucket is never renamed
+	attached  atomic.Bool // Attach has set the fields of this group
+	node      *replication.Node
+	authority *auth.Authority
+	guard     *guard.Guard
+	scope     *scope.Guard
+	families  families
+	clusterID []string // value of the header that names the cluster
+	nodeTag   []string // value of the header by which chunk hints name this node
 
-	checking chan struct{} // holds a token while a check runs
-
-	crowded     rate.Sometimes // says that there are too many connections
+	refusalLog  rate.Sometimes // limits the warnings about too many connections
 	connections atomic.Int64
 	inFlight    atomic.Int64
-	strangers   atomic.Int64 // those of inFlight whose credentials are still to come
-	zips        atomic.Int64 // those of inFlight that send a zip
 	streams     atomic.Int64
-	waits       atomic.Int64 // those streams that are waits for locks by users with a role in some buckets only
-	renewals    atomic.Int64 // those that are such users' renewals of delegations, or polls for recalls
-	filtered    atomic.Int64 // those that are such users' event streams
 
 	closing context.Context // ends when Shutdown begins
 	close   context.CancelFunc
-
-	readConns readConns
 
 	mu   sync.Mutex // guards http
 	http []*http.Server
 }
 
-// New makes a server of node. Without one (nil) it answers KindUnavailable, and says
-// what the start waits for, until Attach: a node that waits for others for long should be
-// told from one that hangs.
+// New returns a server for node. If node is nil, it responds with KindUnavailable and the reason
+// for the wait until Attach, so that a slow start can be told from a hang.
 func New(node *replication.Node, opts Options) (*Server, error) {
 	opts, err := opts.complete()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{node: node, opts: opts, log: opts.Logger.With("component", "server"), origins: http.NewCrossOriginProtection(),
-		header: []string{strings.TrimSuffix("bucketdb/"+opts.Version, "/")}, clusterID: []string{""}, checking: make(chan struct{}, 1), names: map[string]bool{},
-		bucketNames: cache.NewLRU[object.InodeID, string](maxBucketNames)}
+	s := &Server{opts: opts, log: opts.Logger.With("component", "server"), engine: newEngine(), origins: http.NewCrossOriginProtection(),
+		header: []string{strings.TrimSuffix("bucketdb/"+opts.Version, "/")}, names: map[string]bool{}}
 	for _, name := range opts.AllowHosts {
 		if name = hostOf(name); name != "" {
 			s.names[name] = true
 		}
 	}
-	if node != nil {
-		s.Attach(node)
-	}
-	s.closing, s.close = context.WithCancel(context.Background())
-	if s.ids, err = newRequestIDs(); err != nil {
-		s.close()
-		return nil, err
-	}
+	s.ids.prefix = rest.RandomHex(6) + "-"
 	if s.contract, err = openapiJSON(); err != nil {
-		s.close()
 		return nil, err
 	}
 	if s.parameters, err = queryParameters(); err != nil {
-		s.close()
 		return nil, err
 	}
-	s.crowded.Interval = time.Minute
-	s.metrics = newMetrics(s)
-	s.engine = newEngine()
+	s.closing, s.close = context.WithCancel(context.Background())
+	s.refusalLog.Interval = time.Minute
+	s.monitor = monitor.New(s.monitoredNode, opts.Log, opts.Settings)
+	s.io = &rest.IO{IdleTimeout: opts.IdleTimeout, MaxObjectSize: opts.MaxObjectSize, MaxInFlight: opts.MaxInFlight,
+		Received: s.monitor.Received, Audit: opts.Audit}
+	s.compact = &compact.Server{Handler: s.engine, Connections: &s.connections, Closing: s.closing, Log: s.log}
 	s.routes()
+	if node != nil {
+		s.Attach(node)
+	}
 	return s, nil
-}
-
-// Attach gives a server that was made without a node the one that it serves from now
-// on. Call it once.
-func (s *Server) Attach(node *replication.Node) {
-	s.backend = newBackend(node)
-	s.node, s.authority, s.clusterID = node, auth.New(node), []string{node.ClusterID()}
-	s.nodeTag = []string{chunkhint.Tag(node.NodeID())}
-	s.attached.Store(true)
 }
 
 // starting is the error of a node that does not serve yet; nil once it is there.
@@ -240,13 +224,13 @@ func (s *Server) Serve(l net.Listener) error {
 }
 
 // accept serves a handler on l until Shutdown.
-func (s *Server) accept(l net.Listener, handler http.Handler) error {
+func (s *Server) accept(l net.Listener, routes http.Handler) error {
 	h := &http.Server{
-		Handler:           handler,
-		BaseContext:       servedContext,
+		Handler:           routes,
+		BaseContext:       rest.ServedContext,
 		ConnState:         s.countConnection,
 		ReadHeaderTimeout: readHeaderTimeout,
-		IdleTimeout:       keepAliveTimeout,
+		IdleTimeout:       rest.KeepAliveTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
@@ -272,7 +256,7 @@ func (s *Server) countConnection(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		if s.connections.Add(1) > int64(s.opts.MaxConnections) {
-			s.crowded.Do(func() {
+			s.refusalLog.Do(func() {
 				s.log.Warn("refusing connections: raise --max-connections, or find out which clients hold them", "limit", s.opts.MaxConnections)
 			})
 			_ = c.Close() // it ends as any other
@@ -289,14 +273,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.close()
 	servers := s.http
 	s.mu.Unlock()
-	s.readConns.closeIdle()
+	s.compact.CloseIdle()
 	var errs []error
 	for _, h := range servers {
 		if err := h.Shutdown(ctx); err != nil {
 			errs = append(errs, object.WithOp(err, "shutdown", "", ""), h.Close())
 		}
 	}
-	return errors.Join(append(errs, s.readConns.wait(ctx))...)
+	return errors.Join(append(errs, s.compact.Wait(ctx))...)
 }
 
 // CheckListen refuses an address that is not on loopback unless that is safe, or was
@@ -327,4 +311,15 @@ func isLoopback(host string) bool {
 	}
 	ip := net.ParseIP(strings.Trim(host, "[]"))
 	return ip != nil && ip.IsLoopback()
+}
+
+// Metrics is where more metrics for GET /metrics are registered.
+func (s *Server) Metrics() prometheus.Registerer { return s.monitor.Registry }
+
+// Lifecycle converts lifecycle rules to and from the document that a bucket stores. Package s3 has
+// the only implementation.
+type Lifecycle struct {
+	Attribute string // of the bucket's root directory, which holds the document
+	Write     func([]api.LifecycleRule) ([]byte, error)
+	Read      func([]byte) ([]api.LifecycleRule, error)
 }

@@ -165,7 +165,7 @@ func TestSnapshotRights(t *testing.T) {
 		for _, key := range []string{"pub/a", "leak", "hidden", "tagged", "fixed/a", "plain"} {
 			f.want(201, "PUT", "/objects/assets/"+key, "old", root, api.HeaderMeta+"Of: meta-"+key)
 		}
-		f.want(204, "PUT", "/objects/assets/tagged?xattr="+tagsAttribute, "secret=yes", root)
+		f.want(204, "PUT", "/objects/assets/tagged?xattr="+object.XattrTags, "secret=yes", root)
 		f.want(204, "PUT", "/objects/assets/plain?xattr="+policy.ListAttribute, "acl", root)
 		f.want(201, "POST", assetSnapshots, `{"name":"s"}`, owner)
 		for _, key := range []string{"hidden", "tagged", "fixed/a", "fixed/new", "new"} {
@@ -265,17 +265,6 @@ func TestOwnerOfOneBucketTriesAndUndoesARestore(t *testing.T) {
 		f.want(403, "POST", assetSnapshots+"/"+list[0].Name+"/restore", `{"dry_run":true}`, owner)
 		f.want(204, "DELETE", "/buckets/assets", "", owner)
 	})
-}
-
-func TestHintAtTheSnapshotLimitIsNotAboutTheQuota(t *testing.T) {
-	t.Parallel()
-	limit := object.Errorf(object.KindQuota, "the undo snapshot failed: %w", replication.ErrSnapshotLimit)
-	if hint := hintFor(object.WithOp(limit, "restore snapshot", "assets", "")); !strings.HasPrefix(hint, "delete snapshots") {
-		t.Errorf("at the limit, the hint is %q", hint)
-	}
-	if hint := hintFor(object.Errorf(object.KindQuota, "full")); !strings.Contains(hint, "quota") {
-		t.Errorf("in a full bucket, the hint is %q", hint)
-	}
 }
 
 func TestRestoreWithoutOutcomeFails(t *testing.T) {

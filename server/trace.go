@@ -10,8 +10,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
-// trace begins the span of a request, below that which its traceparent names, and has the handler's context know it. The
-// attributes are OpenTelemetry's for HTTP. The query is left out, which may hold a signature, and names of objects: see logRequest.
+// trace begins the span of a request, below that which its traceparent names, and has the handler's
+// context know it. The attributes are OpenTelemetry's for HTTP. The query is left out, which may
+// hold a signature, and names of objects: see logRequest.
 func (s *Server) trace(c *gin.Context, name, route, id string) tracing.Span {
 	r := c.Request
 	ctx, span := tracing.Root(tracing.Extract(r.Context(), r.Header), tracing.Server, name)
@@ -40,7 +41,8 @@ func (s *Server) trace(c *gin.Context, name, route, id string) tracing.Span {
 	return span
 }
 
-// endTrace ends a request's span. What the client did wrong is no failure of the server's; an answer that was broken off is.
+// endTrace ends a request's span. What the client did wrong is no failure of the server's; an
+// answer that was broken off is.
 func endTrace(c *gin.Context, span tracing.Span, err error, aborted bool) {
 	if !span.Recording() {
 		return

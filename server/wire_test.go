@@ -22,6 +22,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -116,7 +117,7 @@ func TestSlowButSteadyIsServedAndStalledIsNot(t *testing.T) {
 		conn = sim.Dial(t, f.addr)
 		fmt.Fprintf(conn, "PUT /objects/assets/stalled HTTP/1.1\r\nHost: localhost\r\nContent-Length: 20\r\n\r\nxx")
 		start := time.Now()
-		if resp, took := answerOf(t, conn), time.Since(start); resp.StatusCode != 400 || took.Round(time.Second) != DefaultIdleTimeout+drainTimeout {
+		if resp, took := answerOf(t, conn), time.Since(start); resp.StatusCode != 400 || took.Round(time.Second) != DefaultIdleTimeout+time.Second {
 			t.Errorf("stalled: %d after %v", resp.StatusCode, took)
 		}
 		f.want(404, "GET", "/objects/assets/stalled", "")
@@ -251,9 +252,9 @@ func TestPanicsAndRequestIDs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.handle("GET", "/boom", exempt, nothing, func(c *gin.Context) error { panic("boom") }) // exempt: there is no node
-		s.handle("GET", "/late", exempt, nothing, func(c *gin.Context) error {
-			s.begin(c, 200, 10)
+		s.handle("GET", "/boom", rest.Exempt, rest.Public, func(c *gin.Context) error { panic("boom") }) // exempt: there is no node
+		s.handle("GET", "/late", rest.Exempt, rest.Public, func(c *gin.Context) error {
+			rest.Begin(c, 200, 10)
 			c.Writer.WriteString("part")
 			return object.Errorf(object.KindCorrupt, "a bad chunk in mid-body")
 		})

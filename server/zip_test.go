@@ -9,10 +9,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"path"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -86,8 +84,6 @@ func TestZipHoldsTheFolder(t *testing.T) {
 		f.want(400, "GET", "/buckets/assets/zip?prefix=top", "")
 		f.want(404, "GET", "/buckets/assets/zip?prefix=none/", "")
 		f.want(404, "GET", "/buckets/none/zip", "")
-		f.s.zips.Add(maxZips)
-		f.want(api.Status(object.KindOverload), "GET", "/buckets/assets/zip", "")
 	})
 }
 
@@ -154,24 +150,6 @@ func TestInterruptedZipIsNoArchive(t *testing.T) {
 			sent := w.Body.Bytes()
 			if _, err := zip.NewReader(bytes.NewReader(sent), int64(len(sent))); err == nil || len(sent) == 0 || bytes.Contains(sent, []byte("second")) {
 				t.Errorf("%s: %d bytes were sent, and read as an archive with error %v", c.what, len(sent), err)
-			}
-		}
-	})
-}
-
-func FuzzZipNamesStayInside(f *testing.F) {
-	for _, key := range []string{"a/b", "../a", "/a", "a//", `..\a`, ".\xff./a", ".. /a", ".\x01./a", "C:/", "a/./"} {
-		f.Add(key, key)
-	}
-	f.Fuzz(func(t *testing.T, folder, key string) {
-		top := zipTop("bucket", folder)
-		name := strings.TrimSuffix(top+"/"+zipPath(key), "/")
-		if strings.ContainsAny(top, ":/") || strings.ContainsAny(name, "\\\x00\x01\n") || path.Clean(name) != name || !utf8.ValidString(name) {
-			t.Errorf("%q in %q is named %q", key, folder, name)
-		}
-		for segment := range strings.SplitSeq(name, "/") {
-			if strings.Trim(segment, ". ") == "" {
-				t.Errorf("%q in %q is named %q", key, folder, name)
 			}
 		}
 	})

@@ -1,0 +1,144 @@
+package delegations
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/wire"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+var batchOps = map[string]replication.DelegatedOp{
+	api.BatchCreate: replication.DelegatedCreate, api.BatchUnlink: replication.DelegatedUnlink,
+	api.BatchRename: replication.DelegatedRename, api.BatchSetAttr: replication.DelegatedSetAttr,
+	api.BatchClaim: replication.DelegatedClaim,
+}
+
+// batch is POST /fs/delegations/batch?json=. None of its calls can reach the directory of all
+// buckets.
+func (s *Service) batch(c *gin.Context) error {
+	if _, err := requireHolder(c); err != nil {
+		return err
+	}
+	q := rest.Query(c)
+	length, err := httpx.IntParam(q, "json", 0, 1, api.MaxBatchBytes)
+	if err != nil {
+		return err
+	}
+	ctx, err := rest.Unconditional(c)
+	if err != nil {
+		return err
+	}
+	body, err := s.readBatch(c)
+	if err != nil {
+		return err
+	}
+	batch, err := parseBatch(body, int(length))
+	if err != nil {
+		return err
+	}
+	sent := len(batch.Calls)
+	authorize, err := s.Scope.BatchAuthorizer(c, batch)
+	if err != nil {
+		return err
+	}
+	for i, call := range batch.Calls {
+		if call.Op == replication.DelegatedCreate {
+			call.NewName = call.Name
+		}
+		err := authorize(call)
+		if err == nil {
+			err = s.Keys.CheckNewName(c, call.Dir, call.NewName)
+		}
+		if err != nil && i == 0 {
+			return err
+		} else if err != nil { // an error belongs to the first call, so the mount has to send this one again
+			batch.Calls, batch.Reserve = batch.Calls[:i], false
+			break
+		}
+	}
+	applied, err := s.Node.ApplyBatch(ctx, batch)
+	if err != nil {
+		return err
+	}
+	for _, call := range batch.Calls[:applied.Calls] {
+		s.IO.CountReceived(int64(len(call.Content)))
+	}
+	out := api.BatchApplied{Calls: applied.Calls, Index: applied.Index, Entry: applied.Entry}
+	if applied.Calls < sent {
+		out.Index = 0 // it stands for the whole batch
+	}
+	for _, n := range s.Scope.VisibleResults(c, batch, applied.Inodes) {
+		out.Attrs = append(out.Attrs, s.Records.WithSpace(c, n).Record())
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+func (s *Service) readBatch(c *gin.Context) ([]byte, error) {
+	body, size, err := s.IO.OpenWhole(c)
+	if err != nil {
+		return nil, err
+	}
+	buf := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), api.MaxBatchBytes)+bytes.MinRead))
+	if _, err = buf.ReadFrom(io.LimitReader(body, api.MaxBatchBytes+1)); err == nil && buf.Len() > api.MaxBatchBytes {
+		err = rest.TooLarge(api.MaxBatchBytes)
+	}
+	return buf.Bytes(), err
+}
+
+// parseBatch parses an api.Batch of the given length, followed by the contents of its files.
+func parseBatch(body []byte, length int) (out replication.DelegatedBatch, err error) {
+	errLengths := object.Errorf(object.KindInvalid, "the length of the JSON and the sizes in it do not add up to the body's %d bytes", len(body))
+	if length < 0 || length > len(body) {
+		return out, errLengths
+	}
+	var in api.Batch
+	if err := rest.DecodeJSON("batch", body[:length], &in); err != nil {
+		return out, err
+	}
+	data, names := body[length:], 0
+	for _, call := range in.Calls {
+		if call.Size < 0 || call.Size > len(data) {
+			return out, errLengths
+		}
+		if names += len(call.Names); names > api.MaxBatchNames || len(out.Calls) == api.MaxBatchCalls {
+			return out, object.Errorf(object.KindInvalid, "a batch has up to %d calls, and claims up to %d names", api.MaxBatchCalls, api.MaxBatchNames)
+		}
+		call.Content, data = data[:call.Size], data[call.Size:]
+		parsed, err := callOf(call)
+		if err != nil {
+			return out, err
+		}
+		out.Calls = append(out.Calls, parsed)
+	}
+	if out.Reserve, out.Unconditional = in.Reserve, !in.Conditional; len(data) > 0 {
+		return out, errLengths
+	}
+	return out, nil
+}
+
+func callOf(in api.BatchCall) (out replication.DelegatedCall, err error) {
+	out = replication.DelegatedCall{Op: batchOps[in.Op], Dir: object.InodeID(in.Dir), Inode: object.InodeID(in.Inode),
+		Name: string(in.Name), NewName: string(in.NewName), At: in.At, Content: in.Content,
+		SeenChange: in.Seen.Change, SeenCtime: in.Seen.Ctime}
+	if out.Op == 0 {
+		return out, object.Errorf(object.KindInvalid, "%q is not an operation of a batch: use create, unlink, rename, setattr or claim", in.Op)
+	}
+	for _, name := range in.Names {
+		out.Names = append(out.Names, string(name))
+	}
+	if in.Node != nil {
+		if out.Node, err = wire.NewNode(*in.Node); err != nil {
+			return out, err
+		}
+	}
+	out.Attr, err = wire.SetAttr(in.Attr)
+	return out, err
+}

@@ -1,0 +1,262 @@
+// Package delegations grants and renews the delegations of mounts, and applies their batches.
+package delegations
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"time"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/records"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/scope"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
+	"github.com/skshohagmiah/bucketdb/server/internal/wire"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Node is what these routes use of the node.
+type Node interface {
+	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
+	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
+	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
+	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
+	RenewDelegations(ctx context.Context, node string, req replication.DelegationRenewal) (*replication.DelegationRenewed, error)
+	RenewDelegationsWithin(ctx context.Context, node string, req replication.DelegationRenewal, authorize func([]object.InodeID) error) (*replication.DelegationRenewed, error)
+	Unclaim(ctx context.Context, claims []replication.DelegationClaim) error
+}
+
+// Service serves the routes. Its fields must be set before the first request.
+type Service struct {
+	Node    Node
+	IO      *rest.IO
+	Scope   *scope.Guard
+	Keys    snapview.Keys
+	Records records.Builder
+	Polls   *scope.StreamLimit // shared with polls for lock recalls
+}
+
+// Register declares the routes.
+func (s *Service) Register(handle rest.Router) {
+	handle("GET", "/fs/dirs/:inode/delegation", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.delegate))
+	handle("PUT", "/fs/dirs/:inode/delegation", rest.Counted, rest.Write|rest.Scoped, s.create)
+	handle("POST", rest.RenewPath, rest.Streaming, rest.Read|rest.Scoped, s.renew)
+	handle("POST", "/fs/delegations/batch", rest.Counted, rest.Write|rest.Scoped, s.batch)
+	handle("POST", "/fs/delegations/unclaim", rest.Counted, rest.Write|rest.Scoped, s.unclaim)
+}
+
+// requireHolder is Holder for the routes that need one.
+func requireHolder(c *gin.Context) (object.ClientID, error) {
+	id, err := rest.Holder(c)
+	if err == nil && id.IsZero() {
+		err = object.Errorf(object.KindInvalid, "the request needs the header %s", api.HeaderHolder)
+	}
+	return id, err
+}
+
+// delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=.
+func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
+	q := rest.Query(c)
+	limit, err := wire.DirLimit(q)
+	if err != nil {
+		return err
+	}
+	seq, err := httpx.IntParam(q, "seq", 0, 0, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	page, err := s.page(c, replication.DelegationRequest{Seq: uint64(seq), Dir: dir, Cursor: []byte(q.Get("cursor")),
+		Limit: min(limit, wire.DefaultDirLimit)})
+	if err != nil {
+		return object.WithOp(err, "readdir", "", "")
+	}
+	return s.IO.WritePage(c, page)
+}
+
+// page completes req from the request, and requests the delegation.
+func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *api.DelegatedPage, err error) {
+	if req.Holder, err = requireHolder(c); err != nil {
+		return nil, err
+	}
+	req.Client = replication.DelegationClient{User: rest.Caller(c).User, Address: c.Request.RemoteAddr}
+	if text := c.GetHeader(api.HeaderSession); text != "" {
+		if req.Client.Session, err = object.ParseClientID(text); err != nil {
+			return nil, err
+		}
+	}
+	page, err := s.authorizedPage(c, req)
+	if err != nil {
+		return nil, err
+	}
+	out := &api.DelegatedPage{Dir: api.Inode{Inode: page.Dir}.Record(), Cursor: api.Name(page.Cursor),
+		Entries: make([]api.DelegatedEntry, len(page.Entries))}
+	out.Dir.RoomIn = api.ID(s.Records.GrantBucket(c, page.Dir))
+	for i, e := range page.Entries {
+		out.Entries[i] = api.DelegatedEntry{Name: api.Name(e.Name), Attr: api.Inode{Inode: e.Attr}.Record(), Covered: e.Covered, Plain: e.Plain}
+		out.Entries[i].Attr.Keeps = e.Keeps
+	}
+	if g := page.Grant; g != nil {
+		out.Grant = &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional}
+	}
+	return out, nil
+}
+
+func leaseOf(l replication.DelegationLease) api.DelegationLease {
+	return api.DelegationLease{Partition: l.Partition, Term: l.Term, Millis: l.For.Milliseconds()}
+}
+
+// renew is POST /fs/delegations/renew.
+func (s *Service) renew(c *gin.Context) error {
+	holder, err := requireHolder(c)
+	if err != nil {
+		return err
+	}
+	_, in, err := rest.JSONMutation[api.DelegationRenewal](c, s.IO)
+	if err != nil {
+		return err
+	}
+	if in.WaitMillis < 0 || in.WaitMillis > time.Minute.Milliseconds() || len(in.Returned) > api.MaxDelegationList {
+		return object.Errorf(object.KindInvalid, "a renewal waits for up to a minute, and returns up to %d directories", api.MaxDelegationList)
+	}
+	req := replication.DelegationRenewal{Holder: holder, Epoch: in.Epoch, Seq: in.Seq, Acked: in.Acked,
+		Wait: time.Duration(in.WaitMillis) * time.Millisecond, Idle: in.Idle, End: in.End}
+	for _, dir := range in.Returned {
+		req.Returned = append(req.Returned, object.InodeID(dir))
+	}
+	resp, err := s.authorizedRenewal(c, in.Node, req)
+	if err != nil {
+		return object.WithOp(err, "renew delegations", "", "")
+	}
+	out := api.DelegationsRenewed{Ended: resp.Ended, Last: resp.Last}
+	for _, dir := range resp.Recalls {
+		out.Recalls = append(out.Recalls, api.ID(dir))
+	}
+	for _, l := range resp.Leases {
+		out.Leases = append(out.Leases, leaseOf(l))
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// create is PUT /fs/dirs/:inode/delegation?name=.
+func (s *Service) create(c *gin.Context) error {
+	ctx, in, creation, err := s.parseCreation(c)
+	if err == nil {
+		err = s.Keys.CheckNewName(c, creation.Dir, creation.Name)
+	}
+	if err != nil {
+		return err
+	}
+	n, claimed, err := s.Node.CreateDelegated(ctx, creation)
+	if err == nil {
+		err = s.Scope.MarkCreated(c, creation.Dir, creation.Name, n)
+	}
+	if err != nil {
+		return object.WithOp(err, "create", "", creation.Name)
+	}
+	s.IO.CountReceived(max(creation.Write.Size, 0))
+	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir).Record(), Claimed: claimed}
+	if n.IsDir() && in.Seq != 0 {
+		// The directory exists whether or not it can be delegated.
+		out.Page, _ = s.page(c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})
+	}
+	return s.IO.WriteJSON(c, http.StatusCreated, out)
+}
+
+func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.DelegatedCreate, out replication.DelegatedCreation, err error) {
+	if _, err = requireHolder(c); err != nil {
+		return
+	}
+	if out.Dir, out.Name, _, err = rest.DirAndName(c); err != nil {
+		return
+	}
+	if err = rest.DecodeJSON(api.HeaderNode+" header", []byte(c.GetHeader(api.HeaderNode)), &in); err != nil {
+		return
+	}
+	// Older mounts would use a claim to defer creates without --writeback. One response covers
+	// both.
+	if out.ID = object.InodeID(in.Inode); in.Conditional || !in.Claim {
+		out.Claim, out.Reserve = in.Claim, in.Reserve
+	}
+	out.SavesVersions = c.GetHeader(api.HeaderSavesVersions) == "true"
+	if out.Node, err = wire.NewNode(in.Node); err != nil {
+		return
+	}
+	if err = scope.AllowNew(c, out.Node); err != nil {
+		return
+	}
+	if out.Write.Attr, err = wire.SetAttr(in.Attr); err != nil {
+		return
+	}
+	if ctx, err = rest.Unconditional(c); err != nil {
+		return
+	}
+	if out.Body, out.Write.Size, err = s.IO.OpenWhole(c); err != nil {
+		return
+	}
+	if out.Node.Type == object.TypeDirectory && (out.Write.Size != 0 || out.ID != 0 || !in.Attr.IsZero()) {
+		err = object.Errorf(object.KindInvalid, "a new directory takes no content, inode ID or further attributes")
+	}
+	return
+}
+
+// unclaim is POST /fs/delegations/unclaim.
+func (s *Service) unclaim(c *gin.Context) error {
+	ctx, in, err := rest.JSONMutation[api.UnclaimRequest](c, s.IO)
+	if err != nil {
+		return err
+	}
+	if len(in.Claims) > api.MaxDelegationList {
+		return object.Errorf(object.KindInvalid, "the request ends %d claims; up to %d are allowed", len(in.Claims), api.MaxDelegationList)
+	}
+	var claims []replication.DelegationClaim
+	for _, claim := range in.Claims {
+		switch err := s.Scope.Authorize(c, object.InodeID(claim.Dir), auth.Write); {
+		case err == nil:
+			claims = append(claims, replication.DelegationClaim{Dir: object.InodeID(claim.Dir), Index: claim.Index})
+		case !scope.IsForbidden(err): // a forbidden directory looks like a deleted one, which has no claim
+			return err
+		}
+	}
+	err = s.Node.Unclaim(ctx, claims)
+	return s.IO.NoContent(c, object.WithOp(err, "unclaim", "", ""))
+}
+
+// authorizedPage requests a delegation, and removes what the caller may not see.
+func (s *Service) authorizedPage(c *gin.Context, req replication.DelegationRequest) (*replication.DelegationPage, error) {
+	if !scope.ReadsSome(c) {
+		return s.Node.Delegate(c.Request.Context(), req)
+	}
+	page, err := s.Node.DelegateWithin(c.Request.Context(), req, func(buckets []object.InodeID) error {
+		return s.Scope.AllowBuckets(c, req.Dir, auth.Read, buckets)
+	})
+	if err != nil {
+		return nil, err
+	}
+	page.Dir = scope.Redact(c, page.Dir)
+	for i := range page.Entries {
+		e := &page.Entries[i]
+		scope.MarkFound(c, e.Attr)
+		e.Attr = scope.Redact(c, e.Attr)
+	}
+	return page, nil
+}
+
+// authorizedRenewal renews delegations, or ends them if the caller may no longer read them all.
+func (s *Service) authorizedRenewal(c *gin.Context, node string, req replication.DelegationRenewal) (*replication.DelegationRenewed, error) {
+	if !scope.ReadsSome(c) {
+		return s.Node.RenewDelegations(c.Request.Context(), node, req)
+	}
+	defer s.Polls.Leave()
+	if err := s.Polls.Enter("renewals"); err != nil {
+		return nil, err
+	}
+	return s.Node.RenewDelegationsWithin(c.Request.Context(), node, req, func(buckets []object.InodeID) error {
+		return s.Scope.AllowBuckets(c, 0, auth.Read, buckets)
+	})
+}

@@ -1,0 +1,217 @@
+// Package monitor serves the metrics and the diagnosis of a node, even while it starts.
+package monitor
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/gin-gonic/gin"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/diagnose"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+)
+
+// Node is what the package uses of the node.
+type Node interface {
+	DelegationStats() replication.DelegationStats
+	Status(ctx context.Context) (replication.Status, error)
+	Users(ctx context.Context) (*control.Users, error)
+}
+
+// Monitor holds the server's metrics, and reads the node's when they are requested. It is safe for
+// concurrent use.
+type Monitor struct {
+	Registry *prometheus.Registry
+	Received prometheus.Counter
+	InFlight prometheus.Gauge
+
+	requests *prometheus.CounterVec
+	seconds  *prometheus.HistogramVec
+	sent     *prometheus.CounterVec
+	attached func() Node
+	log      *diagnose.Log
+	settings string
+}
+
+// New returns a Monitor. attached returns nil while the node starts. The log, which may be nil, and
+// the settings go into the diagnosis.
+func New(attached func() Node, log *diagnose.Log, settings string) *Monitor {
+	m := &Monitor{attached: attached, log: log, settings: settings,
+		Registry: prometheus.NewRegistry(),
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_http_requests_total",
+			Help: "Requests served, by method, route and status class."}, []string{"method", "route", "status"}),
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "bucketdb_http_request_seconds",
+			Help: "Time from the request's header to the end of the response.", Buckets: prometheus.ExponentialBuckets(0.0001, 4, 10)}, []string{"method", "route"}),
+		sent: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_http_sent_bytes_total",
+			Help: "Bytes of response bodies."}, []string{"method", "route"}),
+		Received: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_http_received_bytes_total", Help: "Bytes of object and file data received."}),
+		InFlight: prometheus.NewGauge(prometheus.GaugeOpts{Name: "bucketdb_http_requests_in_flight", Help: "Requests being served now."}),
+	}
+	m.Registry.MustRegister(m.requests, m.seconds, m.sent, m.Received, m.InFlight, collector{m},
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return m
+}
+
+// Route are the figures of one route, looked up once.
+type Route struct {
+	classes [6]prometheus.Counter // by first digit of the status
+	seconds prometheus.Observer
+	sent    prometheus.Counter
+}
+
+// Route returns the metrics of a route.
+func (m *Monitor) Route(method, route string) *Route {
+	r := &Route{seconds: m.seconds.WithLabelValues(method, route), sent: m.sent.WithLabelValues(method, route)}
+	for class := 1; class < len(r.classes); class++ {
+		r.classes[class] = m.requests.WithLabelValues(method, route, strconv.Itoa(class)+"xx")
+	}
+	return r
+}
+
+// Observe counts a request that has ended.
+func (r *Route) Observe(status int, took time.Duration, sent int) {
+	if class := status / 100; class > 0 && class < len(r.classes) {
+		r.classes[class].Inc()
+	}
+	r.seconds.Observe(took.Seconds())
+	if sent > 0 {
+		r.sent.Add(float64(sent))
+	}
+}
+
+// Page returns the handler of GET /metrics.
+func (m *Monitor) Page() rest.Handler {
+	page := promhttp.HandlerFor(m.Registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+	return func(c *gin.Context) error {
+		page.ServeHTTP(c.Writer, c.Request)
+		return nil
+	}
+}
+
+// collector reports the node's status.
+type collector struct{ of *Monitor }
+
+var (
+	readyDesc   = newDesc("ready", "1 when the node is serving; 0 while it starts, and from 5 s after it loses contact with the majority.")
+	recallsDesc = newDesc("delegation_recall_seconds", "Time for which changes waited for a recall on this node.")
+)
+
+func newDesc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("bucketdb_"+name, help, labels, nil)
+}
+
+// Describe implements prometheus.Collector.
+func (collector) Describe(out chan<- *prometheus.Desc) {
+	send := func(m prometheus.Metric) { out <- m.Desc() }
+	emitStatus(send, replication.Status{Stored: replication.Stored{ChunkBytes: 1}}) // so that none is omitted
+	emitDelegations(send, replication.DelegationStats{})
+}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	node := c.of.attached()
+	if node == nil {
+		out <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, 0)
+		return
+	}
+	collect := func(m prometheus.Metric) { out <- m }
+	emitDelegations(collect, node.DelegationStats())
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if st, err := node.Status(ctx); err != nil {
+		out <- prometheus.NewInvalidMetric(readyDesc, err)
+	} else {
+		emitStatus(collect, st)
+	}
+}
+
+// emitter receives the metrics of one collection.
+type emitter func(prometheus.Metric)
+
+func (e emitter) gauge(name string, v int64, help string) {
+	e(prometheus.MustNewConstMetric(newDesc(name, help), prometheus.GaugeValue, float64(v)))
+}
+
+func (e emitter) counter(name string, v int64, help string) {
+	e(prometheus.MustNewConstMetric(newDesc(name, help), prometheus.CounterValue, float64(v)))
+}
+
+// gauges emits a gauge for each value of a label.
+func (e emitter) gauges(name, label string, values map[string]int64, help string) {
+	desc := newDesc(name, help, label)
+	for value, v := range values {
+		e(prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(v), value))
+	}
+}
+
+func emitDelegations(e emitter, stats replication.DelegationStats) {
+	e(prometheus.MustNewConstSummary(recallsDesc, uint64(stats.Waits), stats.Waited.Seconds(), nil))
+	e.counter("delegation_grants_total", int64(stats.Grants), "Directories that this node has delegated to mounts.")
+	e.counter("delegation_recalls_total", int64(stats.Recalls), "Delegations that this node has recalled.")
+	e.gauge("delegated_inodes", int64(stats.Inodes), "Directories and files that this node has delegated now.")
+}
+
+func emitStatus(e emitter, st replication.Status) {
+	ready, applied := 0.0, int64(0)
+	if st.Ready {
+		ready = 1
+	}
+	for _, p := range st.Partitions {
+		applied += int64(p.Applied)
+	}
+	disks := map[string]int64{"ok": 0, "draining": 0, "failed": 0, "missing": 0, "unused": 0}
+	for _, d := range st.Disks {
+		disks[d.State]++
+	}
+	nodes := map[string]int64{"joining": 0, "up": 0, "draining": 0, "gone": 0, "removed": 0}
+	for _, n := range st.Nodes {
+		nodes[n.State]++
+	}
+	e(prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, ready))
+	if st.Stored != (replication.Stored{}) {
+		e.gauges("stored_bytes", "kind", map[string]int64{"chunks": st.Stored.ChunkBytes, "metadata": st.Stored.MetadataBytes},
+			"Bytes of this node's own files, by kind (chunks, metadata).")
+	}
+	e.gauges("capacity_bytes", "state", map[string]int64{"total": int64(st.Usage.TotalBytes), "free": int64(st.Usage.FreeBytes)},
+		"Bytes of the storage paths, by state (total, free).")
+	e.gauges("capacity_inodes", "state", map[string]int64{"total": int64(st.Usage.TotalInodes), "free": int64(st.Usage.FreeInodes)},
+		"Inodes of the storage paths, by state (total, free).")
+	e.gauges("disks", "state", disks,
+		"Data disks of this node, by state (ok, draining, failed, missing, unused).")
+	e.gauges("nodes", "state", nodes,
+		"Nodes in the cluster, by state (joining, up, draining, gone, removed).")
+	e.gauges("moves_left", "what", map[string]int64{"partitions": int64(st.Progress.PartitionsLeft), "chunk_groups": int64(st.Progress.GroupsLeft)},
+		"Items not in their planned location (partitions, chunk_groups), according to this node's map.")
+	e.gauge("partitions", int64(len(st.Partitions)), "Raft groups on this node.")
+	e.counter("applied_index_sum", applied, "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes.")
+	e.gauge("map_epoch", int64(st.Epoch), "Epoch of this node's cluster map.")
+	e.gauge("under_replicated_partitions", int64(st.Progress.UnderReplicated), "Partitions with too few healthy replicas, according to this node's map.")
+	e.gauge("short_chunk_groups", int64(st.Progress.ShortGroups), "Chunk groups with a missing or gone replica node, according to this node's map.")
+	e.gauge("under_replicated_chunks", st.Chunks.UnderReplicated, "Live chunks missing from this node at its last comparison, minus those fetched since.")
+	e.counter("corrupt_chunks_total", st.Chunks.Corrupt, "Damaged copies and shards found on this node since it started.")
+	e.gauge("lost_chunks", st.Chunks.Lost, "Live chunks for which this node found no intact copy on any node.")
+	e.counter("repaired_chunks_total", st.Chunks.Repaired, "Copies and shards that this node has fetched for repairs and moves since it started.")
+	e.counter("repairs_failed_total", st.Chunks.Failed, "Repairs on this node that failed repeatedly since it started; later comparisons retry them.")
+	e.counter("repaired_bytes_total", st.Chunks.RepairedBytes, "Bytes received over the network for repairs since this node started.")
+	e.counter("moved_chunks_total", st.Chunks.Dropped, "Chunk files that have moved off this node since it started.")
+	e.gauge("last_scrub_timestamp_seconds", st.Chunks.Scrubbed, "Unix time at which this node last finished verifying all its chunk files; 0 if never.")
+	e.gauge("dead_chunk_bytes", st.DeadChunkBytes, "Estimated bytes of stored chunks that no file uses, before replication, in the partitions that this node leads.")
+	e.gauge("chunk_bytes_to_go", st.Chunks.BytesToGo, "Bytes missing from this node, plus an estimate of those yet to move to it.")
+	e.gauge("repairs_waiting", int64(st.Chunks.Waiting), "Copies known to be missing or damaged and not yet repaired.")
+	e.gauge("lock_sessions", int64(st.Locks.Sessions), "Mounts and other clients that may hold file locks, as seen by this node.")
+	e.gauge("lock_waits", int64(st.Locks.Waiting), "Requests waiting for a lock in the partitions that this node leads.")
+	e.counter("locks_granted_total", st.Locks.Granted, "Locks granted through this node.")
+	e.counter("lock_deadlocks_total", st.Locks.Deadlocks, "Lock waits that this node aborted because of a deadlock.")
+	e.counter("lock_sessions_expired_total", st.Locks.Expired, "Sessions that this node expired, with their locks, because they were not renewed in time.")
+	e.gauge("snapshot_schedules_failing", int64(st.FailingSchedules), "Buckets whose snapshot schedule failed at its latest attempt; only the leader of the control group counts them.")
+	e.gauge("webhook_events_waiting", st.Webhooks.Waiting, "Undelivered webhook events in the partitions that this node leads.")
+	e.counter("webhook_events_delivered_total", st.Webhooks.Delivered, "Webhook events delivered by this node.")
+	e.counter("webhook_failures_total", st.Webhooks.Failed, "Failed webhook delivery attempts by this node; they are retried.")
+	e.counter("webhook_events_dropped_total", st.Webhooks.Dropped, "Webhook events that this node dropped because they were too old or too many.")
+}
