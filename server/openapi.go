@@ -21,7 +21,7 @@ import (
 )
 
 // openapiSource is the contract, written by hand; tests hold it against the
-// routes and their answers.
+// routes and their responses.
 //
 //go:embed openapi.yaml
 var openapiSource []byte

@@ -51,42 +51,37 @@ const (
 type Options struct {
 	// MaxObjectSize bounds one body, in bytes; 0: DefaultMaxObjectSize.
 	MaxObjectSize int64
-	// MaxInFlight bounds the requests that are served at once; more get
-	// KindOverload. Event streams, and who waits for a lock, count by themselves, against
-	// MaxStreams.
+	// MaxInFlight bounds the concurrent requests; more get KindOverload. Event streams and long
+	// polls count against MaxStreams instead.
 	MaxInFlight int
 	MaxStreams  int
-	// MaxConnections bounds those that are open at all doors together; more are closed at once.
+	// MaxConnections bounds the open connections of all frontends; more are closed at once.
 	MaxConnections int
 	// IdleTimeout ends a request whose body, or whose reader, makes no progress.
 	// There is no limit on the whole time of a transfer that goes on.
 	IdleTimeout time.Duration
-	// RequireAuth asks every request for credentials, but for health and the contract; without it
-	// everybody who reaches the server may do everything.
+	// RequireAuth requires credentials, except for health and the OpenAPI document. Without it,
+	// every client that reaches the server may do everything.
 	RequireAuth bool
-	// Rates bound the requests of each access key, through all doors that ask for one; nil: nothing
-	// does.
+	// Rates bound the requests of each access key, across all frontends; nil: no limit.
 	Rates *auth.Rates
 	// TLS has Serve speak TLS; nil: it does not.
 	TLS *tls.Config
 	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
 	// credentials.
 	AllowAnonymous bool
-	// AllowHosts are host names by which clients may ask for this server, besides IP addresses and
-	// loopback's names: whoever is not asked for credentials is refused under any other
-	// (KindPermission), or a web page could rebind a name of its own to the server. A port is
-	// ignored. AnyHost allows all of them; who does that must keep browsers away by other means.
+	// AllowHosts are the host names that clients may use, besides IP addresses and loopback's
+	// names. Without RequireAuth others get KindPermission, against DNS rebinding. A port is
+	// ignored. AnyHost allows all names, and browsers must then be kept away by other means.
 	AllowHosts []string
 	// Logger receives one line for each failed request, and at debug level one
 	// for each other; nil: nothing is logged.
 	Logger *slog.Logger
-	// Audit receives a record of every change and of every refusal, with who asked; nil: nobody
-	// does.
+	// Audit, if set, receives a record of every change and refusal, with its caller.
 	Audit slog.Handler
-	// Lifecycle is s3.Lifecycle(); the zero one has REST neither show nor take lifecycle rules.
+	// Lifecycle is s3.Lifecycle(); with the zero value REST has no lifecycle rules.
 	Lifecycle Lifecycle
-	// Log and Settings go into the node's diagnosis: the end of what it logs, and what it was
-	// started with, in words for people.
+	// Log and Settings go into the diagnosis: the end of the node's log, and its settings as text.
 	Log      *diagnose.Log
 	Settings string
 	// Version is shown in the Server header.
@@ -214,7 +209,7 @@ func newEngine() *gin.Engine {
 // Serve adds those.
 func (s *Server) Handler() http.Handler { return s.engine }
 
-// Serve answers on l until Shutdown, after which it returns nil, or until the
+// Serve serves on l until Shutdown, after which it returns nil, or until the
 // listener fails. l is closed. It refuses an address off loopback as CheckListen does.
 func (s *Server) Serve(l net.Listener) error {
 	if err := CheckListen(l.Addr().String(), s.opts.AllowAnonymous || s.opts.RequireAuth); err != nil {

@@ -10,9 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
-// trace begins the span of a request, below that which its traceparent names, and has the handler's
-// context know it. The attributes are OpenTelemetry's for HTTP. The query is left out, which may
-// hold a signature, and names of objects: see logRequest.
+// trace begins a request's span, with OpenTelemetry's HTTP attributes, and adds it to the context.
+// It omits the query, which may hold a signature, and the names of objects (see logRequest).
 func (s *Server) trace(c *gin.Context, name, route, id string) tracing.Span {
 	r := c.Request
 	ctx, span := tracing.Root(tracing.Extract(r.Context(), r.Header), tracing.Server, name)
@@ -41,8 +40,7 @@ func (s *Server) trace(c *gin.Context, name, route, id string) tracing.Span {
 	return span
 }
 
-// endTrace ends a request's span. What the client did wrong is no failure of the server's; an
-// answer that was broken off is.
+// endTrace ends a request's span. A client's error is not a failure, but an aborted response is.
 func endTrace(c *gin.Context, span tracing.Span, err error, aborted bool) {
 	if !span.Recording() {
 		return

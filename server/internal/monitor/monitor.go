@@ -143,7 +143,7 @@ func (e emitter) counter(name string, v int64, help string) {
 }
 
 // gauges emits a gauge for each value of a label.
-func (e emitter) gauges(name, label string, values map[string]int64, help string) {
+func (e emitter) gauges(name, label string, values map[string]uint64, help string) {
 	desc := newDesc(name, help, label)
 	for value, v := range values {
 		e(prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(v), value))
@@ -165,28 +165,26 @@ func emitStatus(e emitter, st replication.Status) {
 	for _, p := range st.Partitions {
 		applied += int64(p.Applied)
 	}
-	disks := map[string]int64{"ok": 0, "draining": 0, "failed": 0, "missing": 0, "unused": 0}
+	disks := map[string]uint64{"ok": 0, "draining": 0, "failed": 0, "missing": 0, "unused": 0}
 	for _, d := range st.Disks {
 		disks[d.State]++
 	}
-	nodes := map[string]int64{"joining": 0, "up": 0, "draining": 0, "gone": 0, "removed": 0}
+	nodes := map[string]uint64{"joining": 0, "up": 0, "draining": 0, "gone": 0, "removed": 0}
 	for _, n := range st.Nodes {
 		nodes[n.State]++
 	}
 	e(prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, ready))
 	if st.Stored != (replication.Stored{}) {
-		e.gauges("stored_bytes", "kind", map[string]int64{"chunks": st.Stored.ChunkBytes, "metadata": st.Stored.MetadataBytes},
+		e.gauges("stored_bytes", "kind", map[string]uint64{"chunks": uint64(st.Stored.ChunkBytes), "metadata": uint64(st.Stored.MetadataBytes)},
 			"Bytes of this node's own files, by kind (chunks, metadata).")
 	}
-	e.gauges("capacity_bytes", "state", map[string]int64{"total": int64(st.Usage.TotalBytes), "free": int64(st.Usage.FreeBytes)},
+	e.gauges("capacity_bytes", "state", map[string]uint64{"total": st.Usage.TotalBytes, "free": st.Usage.FreeBytes},
 		"Bytes of the storage paths, by state (total, free).")
-	e.gauges("capacity_inodes", "state", map[string]int64{"total": int64(st.Usage.TotalInodes), "free": int64(st.Usage.FreeInodes)},
+	e.gauges("capacity_inodes", "state", map[string]uint64{"total": st.Usage.TotalInodes, "free": st.Usage.FreeInodes},
 		"Inodes of the storage paths, by state (total, free).")
-	e.gauges("disks", "state", disks,
-		"Data disks of this node, by state (ok, draining, failed, missing, unused).")
-	e.gauges("nodes", "state", nodes,
-		"Nodes in the cluster, by state (joining, up, draining, gone, removed).")
-	e.gauges("moves_left", "what", map[string]int64{"partitions": int64(st.Progress.PartitionsLeft), "chunk_groups": int64(st.Progress.GroupsLeft)},
+	e.gauges("disks", "state", disks, "Data disks of this node, by state (ok, draining, failed, missing, unused).")
+	e.gauges("nodes", "state", nodes, "Nodes in the cluster, by state (joining, up, draining, gone, removed).")
+	e.gauges("moves_left", "what", map[string]uint64{"partitions": uint64(st.Progress.PartitionsLeft), "chunk_groups": uint64(st.Progress.GroupsLeft)},
 		"Items not in their planned location (partitions, chunk_groups), according to this node's map.")
 	e.gauge("partitions", int64(len(st.Partitions)), "Raft groups on this node.")
 	e.counter("applied_index_sum", applied, "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes.")

@@ -47,8 +47,8 @@ func ReceivedBytes(r *http.Request) int64 {
 	return 0
 }
 
-// body is a request's body, bounded in size and idle time, whose errors have kinds. No "100
-// Continue" is sent before the first Read.
+// body is a request's body, bounded in size and idle time, whose errors have kinds.
+// No "100 Continue" is sent before the first Read.
 type body struct {
 	r     io.Reader
 	rc    *http.ResponseController
