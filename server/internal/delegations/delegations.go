@@ -172,7 +172,8 @@ func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.Del
 	if _, err = requireHolder(c); err != nil {
 		return
 	}
-	if out.Dir, out.Name, _, err = rest.DirAndName(c); err != nil {
+	e, err := rest.ParseEntry(c)
+	if out.Dir, out.Name = e.Dir, e.Name; err != nil {
 		return
 	}
 	if err = rest.DecodeJSON(api.HeaderNode+" header", []byte(c.GetHeader(api.HeaderNode)), &in); err != nil {

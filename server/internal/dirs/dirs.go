@@ -54,32 +54,28 @@ type Service struct {
 func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/fs/dirs/:inode/entries", rest.Counted, rest.Read|rest.Scoped|rest.AtRoot, rest.With(rest.Inode, s.readDir))
 	handle("GET", "/fs/dirs/:inode/versions", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.listNoncurrent))
-	handle("GET", "/fs/dirs/:inode/entry", rest.Counted, rest.Read|rest.Scoped|rest.AtRoot, s.lookup)
-	handle("POST", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, s.create)
-	handle("PUT", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, s.createWith)
-	handle("DELETE", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, s.unlink)
+	handle("GET", "/fs/dirs/:inode/entry", rest.Counted, rest.Read|rest.Scoped|rest.AtRoot, rest.With(rest.ParseEntry, s.lookup))
+	handle("POST", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.create))
+	handle("PUT", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.createWith))
+	handle("DELETE", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.ParseEntry, s.unlink))
 	handle("POST", "/fs/dirs/:inode/tmpfile", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.tmpfile))
-	handle("POST", "/fs/dirs/:inode/link", rest.Counted, rest.Write|rest.Scoped, s.link)
+	handle("POST", "/fs/dirs/:inode/link", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.link))
 	handle("POST", "/fs/dirs/:inode/snap", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.saveVersion))
 	handle("POST", "/fs/dirs/:inode/rename", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.rename))
 }
 
 // lookup is GET /fs/dirs/:inode/entry?name=.
-func (s *Service) lookup(c *gin.Context) error {
-	dir, name, _, err := rest.DirAndName(c)
-	if err != nil {
-		return err
-	}
-	if scope.IsRestrictedRoot(c, dir) {
-		return s.lookupBucket(c, name)
+func (s *Service) lookup(c *gin.Context, e rest.Entry) error {
+	if scope.IsRestrictedRoot(c, e.Dir) {
+		return s.lookupBucket(c, e.Name)
 	}
 	ctx, err := rest.HolderContext(c)
 	if err != nil {
 		return err
 	}
-	n, err := s.Node.Lookup(ctx, dir, name)
+	n, err := s.Node.Lookup(ctx, e.Dir, e.Name)
 	scope.MarkFound(c, n)
-	return s.Records.Write(c, n, err, "lookup", name)
+	return s.Records.Write(c, n, err, "lookup", e.Name)
 }
 
 // lookupBucket is lookup in the root directory, for a caller who may read only some buckets.

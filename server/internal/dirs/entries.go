@@ -3,7 +3,6 @@ package dirs
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"slices"
 
 	"github.com/gin-gonic/gin"
@@ -17,20 +16,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// dirAndNewName is DirAndName for an entry that is about to be created.
-func (s *Service) dirAndNewName(c *gin.Context) (dir object.InodeID, name string, q url.Values, err error) {
-	if dir, name, q, err = rest.DirAndName(c); err == nil {
-		err = s.Keys.CheckNewName(c, dir, name)
+// newEntry is rest.ParseEntry for an entry that is about to be created.
+func (s *Service) newEntry(c *gin.Context) (e rest.Entry, err error) {
+	if e, err = rest.ParseEntry(c); err == nil {
+		err = s.Keys.CheckNewName(c, e.Dir, e.Name)
 	}
-	return dir, name, q, err
+	return e, err
 }
 
 // create is POST /fs/dirs/:inode/entry?name=.
-func (s *Service) create(c *gin.Context) error {
-	dir, name, q, err := s.dirAndNewName(c)
-	if err != nil {
-		return err
-	}
+func (s *Service) create(c *gin.Context, e rest.Entry) error {
 	ctx, in, err := rest.JSONMutation[api.NewNode](c, s.IO)
 	if err != nil {
 		return err
@@ -42,20 +37,20 @@ func (s *Service) create(c *gin.Context) error {
 	if err := scope.AllowNew(c, node); err != nil {
 		return err
 	}
-	n, created, err := s.Node.Create(ctx, dir, name, node, in.Exclusive)
+	n, created, err := s.Node.Create(ctx, e.Dir, e.Name, node, in.Exclusive)
 	if err == nil {
-		err = s.Scope.MarkCreated(c, dir, name, n)
+		err = s.Scope.MarkCreated(c, e.Dir, e.Name, n)
 	}
 	if err != nil {
-		return object.WithOp(err, "create", "", name)
+		return object.WithOp(err, "create", "", e.Name)
 	}
 	status := http.StatusOK
 	if created {
 		status = http.StatusCreated
 	}
 	out := api.Created{Inode: s.Records.WithSpace(c, n), Created: created}
-	if q.Has("parent") {
-		out.Parent = s.Records.Parent(c, dir)
+	if e.Query.Has("parent") {
+		out.Parent = s.Records.Parent(c, e.Dir)
 	}
 	return s.IO.WriteJSON(c, status, out)
 }
@@ -89,11 +84,7 @@ func (s *Service) tmpfile(c *gin.Context, dir object.InodeID) error {
 }
 
 // createWith is PUT /fs/dirs/:inode/entry?name=: a file with its whole content.
-func (s *Service) createWith(c *gin.Context) error {
-	dir, name, _, err := s.dirAndNewName(c)
-	if err != nil {
-		return err
-	}
+func (s *Service) createWith(c *gin.Context, e rest.Entry) error {
 	in := api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
 	if raw := c.GetHeader(api.HeaderNode); raw != "" {
 		if err := rest.DecodeJSON(api.HeaderNode+" header", []byte(raw), &in); err != nil {
@@ -111,49 +102,41 @@ func (s *Service) createWith(c *gin.Context) error {
 	if err := scope.AllowNew(c, node); err != nil {
 		return err
 	}
-	n, err := s.Node.CreateWith(ctx, dir, name, node, r, o)
+	n, err := s.Node.CreateWith(ctx, e.Dir, e.Name, node, r, o)
 	if err == nil {
-		err = s.Scope.MarkCreated(c, dir, name, n)
+		err = s.Scope.MarkCreated(c, e.Dir, e.Name, n)
 	}
 	if err != nil {
-		return object.WithOp(err, "create", "", name)
+		return object.WithOp(err, "create", "", e.Name)
 	}
 	s.IO.CountReceived(n.Size)
 	return s.IO.WriteJSON(c, http.StatusCreated, s.Records.Of(c, n))
 }
 
 // unlink is DELETE /fs/dirs/:inode/entry?name=, and with &dir an rmdir.
-func (s *Service) unlink(c *gin.Context) error {
-	dir, name, q, err := rest.DirAndName(c)
-	if err != nil {
-		return err
-	}
+func (s *Service) unlink(c *gin.Context, e rest.Entry) error {
 	ctx, err := rest.Unconditional(c)
 	if err != nil {
 		return err
 	}
-	if err := s.Guard.AllowRootChange(c, dir); err != nil {
+	if err := s.Guard.AllowRootChange(c, e.Dir); err != nil {
 		return err
 	}
 	op, remove := "unlink", s.Node.Unlink
-	if q.Has("dir") {
+	if e.Query.Has("dir") {
 		op, remove = "rmdir", s.Node.Rmdir
 	}
-	if err := remove(ctx, dir, name); err != nil {
-		return object.WithOp(err, op, "", name)
+	if err := remove(ctx, e.Dir, e.Name); err != nil {
+		return object.WithOp(err, op, "", e.Name)
 	}
-	if q.Has("parent") {
-		return s.IO.WriteJSON(c, http.StatusOK, api.Removed{Parent: s.Records.Parent(c, dir)})
+	if e.Query.Has("parent") {
+		return s.IO.WriteJSON(c, http.StatusOK, api.Removed{Parent: s.Records.Parent(c, e.Dir)})
 	}
 	return s.IO.NoContent(c, nil)
 }
 
 // link is POST /fs/dirs/:inode/link?name=.
-func (s *Service) link(c *gin.Context) error {
-	dir, name, _, err := s.dirAndNewName(c)
-	if err != nil {
-		return err
-	}
+func (s *Service) link(c *gin.Context, e rest.Entry) error {
 	ctx, in, err := rest.JSONMutation[api.LinkRequest](c, s.IO)
 	if err != nil {
 		return err
@@ -161,12 +144,12 @@ func (s *Service) link(c *gin.Context) error {
 	if in.Inode == 0 {
 		return object.Errorf(object.KindInvalid, "a link needs the inode to link to")
 	}
-	if err := s.Scope.AuthorizePair(c, dir, object.InodeID(in.Inode)); err != nil {
+	if err := s.Scope.AuthorizePair(c, e.Dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
-	n, err := s.Node.Link(ctx, object.InodeID(in.Inode), dir, name)
+	n, err := s.Node.Link(ctx, object.InodeID(in.Inode), e.Dir, e.Name)
 	if err != nil {
-		return object.WithOp(err, "link", "", name)
+		return object.WithOp(err, "link", "", e.Name)
 	}
 	return s.IO.WriteJSON(c, http.StatusCreated, s.Records.Of(c, n))
 }

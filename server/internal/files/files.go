@@ -173,7 +173,8 @@ func (s *Service) setXattr(c *gin.Context, ino object.InodeID) error {
 
 // removeXattr is DELETE /fs/inodes/:inode/xattr?name=.
 func (s *Service) removeXattr(c *gin.Context) error {
-	ino, name, _, err := rest.DirAndName(c)
+	e, err := rest.ParseEntry(c) // the name has an entry's syntax
+	ino, name := e.Dir, e.Name
 	if err != nil {
 		return err
 	}

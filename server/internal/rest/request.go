@@ -81,14 +81,21 @@ func Query(c *gin.Context) url.Values {
 	return q
 }
 
-// DirAndName returns the directory and the ?name= of an entry.
-func DirAndName(c *gin.Context) (dir object.InodeID, name string, q url.Values, err error) {
-	if dir, err = Inode(c); err != nil {
-		return
+// Entry is a name in a directory, with the query that gives the name.
+type Entry struct {
+	Dir   object.InodeID
+	Name  string
+	Query url.Values
+}
+
+// ParseEntry returns the directory in a route's path, and its ?name=.
+func ParseEntry(c *gin.Context) (e Entry, err error) {
+	if e.Dir, err = Inode(c); err != nil {
+		return e, err
 	}
-	q = Query(c)
-	name = q.Get("name")
-	return dir, name, q, httpx.CheckEntryName(name)
+	e.Query = Query(c)
+	e.Name = e.Query.Get("name")
+	return e, httpx.CheckEntryName(e.Name)
 }
 
 // Mutation returns the context of a change, which carries its token, and its conditions.
