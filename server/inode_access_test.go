@@ -106,6 +106,10 @@ func inodeRoutes() map[string]inodeRoute {
 			return fmt.Sprintf(`{"name":"%s","new_dir":"%s","new_name":"new"}`, on.name, with.dir)
 		},
 			changes: true, two: true},
+		"POST /fs/dirs/:inode/whiteout": {body: func(on, with target) string {
+			return fmt.Sprintf(`{"name":"%s","new_dir":"%s","new_name":"new"}`, on.name, with.dir)
+		},
+			changes: true, two: true},
 		"POST /fs/dirs/:inode/snap":    {body: func(on, with target) string { return fmt.Sprintf(`{"name":"%s","inode":"%s"}`, on.name, with.file) }, changes: true, two: true},
 		"POST /fs/dirs/:inode/room":    {body: text(`{"least":1,"most":1}`), changes: true},
 		"GET /fs/usage":                {query: "?inode=INODE"},

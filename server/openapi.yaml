@@ -823,6 +823,22 @@ paths:
         "200": {description: "Moved, with `Prefer`", content: {application/json: {schema: {$ref: "#/components/schemas/Renamed"}}}}
         "204": {description: Moved}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/dirs/{inode}/whiteout:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    post:
+      tags: [files]
+      operationId: whiteout
+      summary: Rename an entry, and leave a whiteout at its old name
+      description: >-
+        This is renameat2(2) with `RENAME_WHITEOUT`. The whiteout is a character device 0:0 with mode 0, and appears atomically with the
+        rename. Returns 400 with `exchange`, and 501 until every node is upgraded.
+      parameters:
+        - {name: Prefer, in: header, description: Respond with the inodes that have changed, schema: {type: string, enum: [return=representation]}}
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/WhiteoutRequest"}}}}
+      responses:
+        "200": {description: "Moved, with `Prefer`", content: {application/json: {schema: {$ref: "#/components/schemas/Renamed"}}}}
+        "204": {description: Moved}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/inodes/{inode}/locks:
     parameters: [{$ref: "#/components/parameters/inode"}]
     post:
@@ -1954,6 +1970,17 @@ components:
         new_name: {$ref: "#/components/schemas/Name"}
         no_replace: {type: boolean}
         exchange: {type: boolean}
+    WhiteoutRequest:
+      type: object
+      required: [name, new_dir, new_name]
+      properties:
+        name: {$ref: "#/components/schemas/Name"}
+        new_dir: {$ref: "#/components/schemas/ID"}
+        new_name: {$ref: "#/components/schemas/Name"}
+        no_replace: {type: boolean}
+        exchange: {type: boolean, description: must be false}
+        uid: {type: integer, description: the whiteout's owner}
+        gid: {type: integer, description: the whiteout's group}
     Lock:
       x-mount-only: true
       type: object

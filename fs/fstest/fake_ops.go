@@ -273,6 +273,8 @@ func (f *Fake) Rename(ctx context.Context, dir object.InodeID, name string, newD
 		return err
 	}
 	switch {
+	case flags.Exchange && flags.Whiteout:
+		return fail(object.KindInvalid)
 	case flags.Exchange:
 		return fail(object.KindNotSupported)
 	case old == n:
@@ -306,6 +308,9 @@ func (f *Fake) Rename(ctx context.Context, dir object.InodeID, name string, newD
 	f.changed(n, false)
 	f.touchDir(dir, name, 0)
 	f.touchDir(newDir, newName, n.ID)
+	if flags.Whiteout {
+		f.mknod(dir, name, api.NewNode{Type: api.Type(object.TypeCharDevice), UID: flags.UID, GID: flags.GID})
+	}
 	return nil
 }
 

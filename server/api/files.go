@@ -14,7 +14,13 @@ import (
 )
 
 // RenameFlags are those of renameat2.
-type RenameFlags struct{ NoReplace, Exchange bool }
+type RenameFlags struct {
+	NoReplace, Exchange bool
+	// Whiteout leaves a character device 0:0 with mode 0 at the old name, atomically. UID and GID own
+	// it. Until every node supports that, nothing is renamed, and the error is KindNotSupported.
+	Whiteout bool
+	UID, GID uint32
+}
 
 // WriteOptions go with a change of a file's content in place.
 type WriteOptions struct {

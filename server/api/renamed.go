@@ -42,5 +42,11 @@ func (c *Client) RenameAndStat(ctx context.Context, from, to object.Spot, f Rena
 
 func renameCall(from, to object.Spot, f RenameFlags) (*call, error) {
 	k := &call{op: "rename", key: from.Name, method: "POST", path: "/fs/dirs/" + from.Dir.String() + "/rename", mutation: true}
-	return k.withJSON(RenameRequest{Name: Name(from.Name), NewDir: ID(to.Dir), NewName: Name(to.Name), NoReplace: f.NoReplace, Exchange: f.Exchange})
+	req := RenameRequest{Name: Name(from.Name), NewDir: ID(to.Dir), NewName: Name(to.Name), NoReplace: f.NoReplace, Exchange: f.Exchange}
+	if !f.Whiteout {
+		return k.withJSON(req)
+	}
+	// A node of the first release ignores unknown fields, and would rename without the whiteout.
+	k.path = "/fs/dirs/" + from.Dir.String() + "/whiteout"
+	return k.withJSON(WhiteoutRequest{RenameRequest: req, UID: f.UID, GID: f.GID})
 }

@@ -321,6 +321,13 @@ type RenameRequest struct {
 	Exchange  bool `json:"exchange,omitempty"`
 }
 
+// WhiteoutRequest is a rename that leaves a whiteout, which UID and GID own, at the old name.
+type WhiteoutRequest struct {
+	RenameRequest
+	UID uint32 `json:"uid,omitempty"`
+	GID uint32 `json:"gid,omitempty"`
+}
+
 // HoldRequest names files that a session has open.
 type HoldRequest struct {
 	Session string `json:"session"`

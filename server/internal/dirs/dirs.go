@@ -62,6 +62,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/dirs/:inode/link", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.link))
 	handle("POST", "/fs/dirs/:inode/snap", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.saveVersion))
 	handle("POST", "/fs/dirs/:inode/rename", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.rename))
+	handle("POST", "/fs/dirs/:inode/whiteout", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.whiteout))
 }
 
 // lookup is GET /fs/dirs/:inode/entry?name=.

@@ -160,6 +160,20 @@ func (s *Service) rename(c *gin.Context, dir object.InodeID) error {
 	if err != nil {
 		return err
 	}
+	return s.move(ctx, c, dir, in, replication.RenameFlags{})
+}
+
+// whiteout is POST /fs/dirs/:inode/whiteout.
+func (s *Service) whiteout(c *gin.Context, dir object.InodeID) error {
+	ctx, in, err := rest.JSONMutation[api.WhiteoutRequest](c, s.IO)
+	if err != nil {
+		return err
+	}
+	return s.move(ctx, c, dir, in.RenameRequest, replication.RenameFlags{Whiteout: true, UID: in.UID, GID: in.GID})
+}
+
+// move serves a rename. It adds the request's own flags to flags.
+func (s *Service) move(ctx context.Context, c *gin.Context, dir object.InodeID, in api.RenameRequest, flags replication.RenameFlags) error {
 	for _, name := range []api.Name{in.Name, in.NewName} {
 		if err := httpx.CheckEntryName(string(name)); err != nil {
 			return err
@@ -177,9 +191,8 @@ func (s *Service) rename(c *gin.Context, dir object.InodeID) error {
 	if err := s.Keys.CheckNewName(c, object.InodeID(in.NewDir), string(in.NewName)); err != nil {
 		return err
 	}
-	err = s.Node.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName),
-		replication.RenameFlags{NoReplace: in.NoReplace, Exchange: in.Exchange})
-	if err != nil {
+	flags.NoReplace, flags.Exchange = in.NoReplace, in.Exchange
+	if err := s.Node.Rename(ctx, dir, string(in.Name), object.InodeID(in.NewDir), string(in.NewName), flags); err != nil {
 		return object.WithOp(err, "rename", "", string(in.Name))
 	}
 	if c.GetHeader(api.HeaderPrefer) == api.PreferRepresentation {
