@@ -20,7 +20,7 @@ const completeTime = 2 * time.Second
 func (a *app) completeArguments(root *cobra.Command) {
 	for line, names := range map[string]func(context.Context, *api.Client, string) ([]string, error){
 		"ls": places, "cat": places, "stat": places, "mv": places, "rm": places, "cp": places,
-		"sync": places, "du": places, "find": places, "tree": places, "share": places,
+		"sync": places, "du": places, "find": places, "tree": places, "share": places, "watch": places,
 		"versions": places, "restore": places, "rb": buckets, "storage": buckets, "bucket quota": buckets, "bucket versioning": buckets, "bucket encryption": buckets, "bucket webhook": buckets,
 		"bucket lifecycle": buckets, "snapshot create": buckets, "snapshot ls": buckets, "snapshot schedule": buckets,
 		"snapshot rm": buckets, "snapshot diff": buckets, "snapshot restore": buckets,

@@ -24,7 +24,7 @@ const defaultJobs = 8
 // objectCommands are the verbs on buckets and objects.
 func (a *app) objectCommands() []*cobra.Command {
 	commands := []*cobra.Command{a.lsCommand(), a.cpCommand(), a.mvCommand(), a.rmCommand(), a.mbCommand(), a.rbCommand(), a.storageCommand(), a.statCommand(), a.catCommand(), a.versionsCommand(), a.restoreCommand(),
-		a.syncCommand(), a.duCommand(), a.findCommand(), a.treeCommand(), a.shareCommand()}
+		a.syncCommand(), a.duCommand(), a.findCommand(), a.treeCommand(), a.shareCommand(), a.watchCommand()}
 	for _, c := range commands {
 		a.endpointFlag(c)
 	}

@@ -152,6 +152,7 @@ var floors = map[string]int{
 	"cmd/bucketdb/internal/remote":    62,
 	"cmd/bucketdb/internal/filetree":  63,
 	"cmd/bucketdb/internal/top":       63,
+	"cmd/bucketdb/internal/watch":     63,
 	"cmd/bucketdb/internal/transfer":  64,
 	"cmd/bucketdb/internal/dirsync":   65,
 	"cmd/bucketdb/internal/s3import":  65,

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// With Preserve, a directory is made no more accessible than its source before anything is put into it.
+// With Preserve, a directory is made no more accessible than its source before it is filled.
 // It gets its attributes last, because each new entry sets its time.
 
 // copiedDir is the root of a tree, and the attributes that it is to get.
@@ -98,7 +98,7 @@ func (cp *copier) finishDirs(ctx context.Context) error {
 	return nil
 }
 
-// copyObject copies one object inside the store, with its mode and mtime if they are to be preserved.
+// copyObject copies one object inside the store, with its mode and mtime under Preserve.
 func (cp *copier) copyObject(ctx context.Context, from, to remote.Location) error {
 	if !cp.Preserve {
 		_, err := cp.client.Copy(ctx, from.Bucket, from.Key, api.Target{Bucket: api.Name(to.Bucket), Key: api.Name(to.Key)}, api.Conditions{})
