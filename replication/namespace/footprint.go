@@ -83,6 +83,9 @@ func (f *footprint) addHalves(halves []Half) {
 			f.add(h.Dead.Dir)
 		case h.Raise != nil:
 			f.add(h.Raise.Inode)
+		case h.Moving != nil && h.Moving.Whiteout != nil && h.Moving.Type != object.TypeDirectory:
+			// The finish changes the file's ctime, and its new name may be in this partition.
+			f.add(h.Moving.Dir, h.Moving.Inode)
 		case h.Moving != nil:
 			f.add(h.Moving.Dir)
 		case h.Swap != nil:
