@@ -10,6 +10,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -25,8 +27,8 @@ func TestEveryKindMapsToErrno(t *testing.T) {
 		&object.Error{Kind: object.KindExists}:   syscall.EEXIST,
 		&object.Error{Kind: object.KindNotEmpty}: syscall.ENOTEMPTY,
 		&object.Error{Kind: object.KindNoAttr}:   syscall.ENODATA,
-		errInterrupted:                           syscall.EINTR,
-		errStopped:                               syscall.EIO,
+		op.ErrInterrupted:                        syscall.EINTR,
+		op.ErrStopped:                            syscall.EIO,
 		context.DeadlineExceeded:                 syscall.EIO,
 		context.Canceled:                         syscall.EINTR,
 		errors.New("anything"):                   syscall.EIO,
@@ -67,23 +69,10 @@ func FuzzFSName(f *testing.F) {
 		if name := fsName(Options{Bucket: "b", Prefix: prefix}); strings.ContainsAny(name, " ,\\\n\t") || name == "" {
 			t.Fatalf("%q", name)
 		}
-		for _, part := range splitPath(prefix) {
+		for _, part := range client.SplitPath(prefix) {
 			if part == "" || strings.Contains(part, "/") {
 				t.Fatalf("part %q of %q", part, prefix)
 			}
-		}
-	})
-}
-
-// FuzzLegalName checks that what is shown can be a path's component.
-func FuzzLegalName(f *testing.F) {
-	for _, s := range []string{"", ".", "..", "a", "a/b", "\x00", strings.Repeat("x", 256)} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, name string) {
-		bad := name == "" || name == "." || name == ".." || len(name) > 255 || strings.IndexByte(name, '/') >= 0 || strings.IndexByte(name, 0) >= 0
-		if legalName(name) == bad {
-			t.Fatalf("%q", name)
 		}
 	})
 }

@@ -61,8 +61,8 @@ func errnoOf(k object.Kind) syscall.Errno {
 
 // status converts err to a reply to the kernel.
 func status(err error) fuse.Status {
-	if err == nil {
-		return fuse.OK
+	if errno, exact := err.(syscall.Errno); exact || err == nil {
+		return fuse.Status(errno)
 	}
 	return fuse.Status(errnoOf(object.KindOf(err)))
 }
@@ -70,15 +70,10 @@ func status(err error) fuse.Status {
 // statusOfInode is status for an operation on an inode that the kernel references: a missing inode
 // is a stale handle.
 func statusOfInode(err error) fuse.Status {
-	if object.IsKind(err, object.KindNotFound) {
-		return fuse.Status(syscall.ESTALE)
+	if object.IsKind(err, object.KindNotFound) && err != syscall.ENOENT {
+		return statusStale
 	}
 	return status(err)
 }
 
-func isGone(err error) bool {
-	return object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindStale)
-}
-
-var errLocksLost = object.Errorf(object.KindSessionEnded,
-	"the mount's session expired and its locks were released; reopen the file, lock it again and check its content")
+const statusStale = fuse.Status(syscall.ESTALE)

@@ -62,17 +62,17 @@ func (m IDMap) stored(id uint32) (uint32, bool) {
 }
 
 // owner returns the user to show for a file.
-func (am *attrManager) owner(n *object.Inode) uint32 {
-	if am.opts.Owner != nil {
-		return *am.opts.Owner
+func (o *Options) owner(n *object.Inode) uint32 {
+	if o.Owner != nil {
+		return *o.Owner
 	}
-	return am.opts.UIDs.local(n.UID)
+	return o.UIDs.local(n.UID)
 }
 
 // group returns the group to show for a file.
-func (am *attrManager) group(n *object.Inode) uint32 {
-	if am.opts.Group != nil {
-		return *am.opts.Group
+func (o *Options) group(n *object.Inode) uint32 {
+	if o.Group != nil {
+		return *o.Group
 	}
-	return am.opts.GIDs.local(n.GID)
+	return o.GIDs.local(n.GID)
 }

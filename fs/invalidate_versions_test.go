@@ -30,8 +30,7 @@ type cachedFile struct {
 }
 
 func openCached(t *testing.T) *cachedFile {
-	dir, fake, s := mount(t, slowWriteback)
-	fs.AwaitResponsesForever(s)
+	dir, fake, s := mount(t, func(o *fs.Options) { slowWriteback(o); fs.AwaitResponsesForever(o) })
 	f, ino := openLog(t, dir, fake, bytes.Repeat([]byte("."), cachedSize), os.O_RDWR)
 	c := &cachedFile{f, t, ino, fake, s}
 	c.settle()

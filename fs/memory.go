@@ -1,10 +1,14 @@
 package fs
 
 import (
+	"fmt"
+	"os"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/history"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -28,27 +32,40 @@ func (s *Server) MemoryNeed() int64 {
 	if s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) {
 		return 2 * memory
 	}
-	return 2*memory + max(0, int64(s.fs.nodes.Len())*nodeBytes-memory/4) +
+	return 2*memory + max(0, int64(s.fs.client.Inodes.Len())*nodeBytes-memory/4) +
 		max(0, int64(s.fs.snapshotNodes.len())*snapshotNodeBytes-memory/8)
 }
 
 // trim drops idle prefetched data and asks the kernel to evict excess inodes, until the mount ends.
 // Older kernels evict only under memory pressure.
-func (f *filesystem) trim(kernel *fuse.Server) {
-	prunes := kernel.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE)
-	for wait.Sleep(f.ctx, trimEvery) == nil {
-		if used, _ := f.reader.budget.Stats(); used > 0 {
+func (f *filesystem) trim(server *fuse.Server) {
+	prunes := server.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE)
+	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
+		if f.client.Prefetched() > 0 {
 			for _, h := range f.handles.files() {
-				h.prefetch.DropIdle()
+				h.DropIdle()
 			}
-			for _, h := range handlesOf[*snapshotFile](f.handles) {
-				h.prefetch.DropIdle()
+			for _, h := range handlesOf[*history.File](&f.handles) {
+				h.DropIdle()
 			}
 		}
 		if prunes {
 			// Inodes that stay are retried in the next round.
-			kernel.PruneNotify(f.nodes.Excess(int(f.opts.MemoryBytes/4/nodeBytes), pruneBatch))
-			kernel.PruneNotify(f.snapshotNodes.excess(int(f.opts.MemoryBytes/8/snapshotNodeBytes), pruneBatch))
+			server.PruneNotify(f.client.Inodes.Excess(int(f.opts.MemoryBytes/4/nodeBytes), pruneBatch))
+			server.PruneNotify(f.snapshotNodes.excess(int(f.opts.MemoryBytes/8/snapshotNodeBytes), pruneBatch))
 		}
+	}
+}
+
+// raiseReadAhead raises the kernel's readahead from 128 KiB to a whole request. That needs root;
+// otherwise sequential reads are smaller requests, served by the mount's own prefetch.
+func (f *filesystem) raiseReadAhead(dir string) {
+	var st unix.Statx_t // DONT_SYNC avoids a request to this mount
+	if os.Geteuid() != 0 || unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st) != nil {
+		return
+	}
+	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", st.Dev_major, st.Dev_minor)
+	if err := os.WriteFile(path, []byte(fmt.Sprint(maxRequest>>10)), 0o644); err != nil {
+		f.kernel.Log.Debug("the kernel's read-ahead stays at its default", "error", err)
 	}
 }

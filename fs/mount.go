@@ -8,12 +8,14 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -121,6 +123,8 @@ type Options struct {
 	exitTimeout time.Duration
 	// withoutExpiry treats the kernel as one that cannot expire names.
 	withoutExpiry bool
+	// responseWait is client.Options.ResponseWait.
+	responseWait time.Duration
 }
 
 // complete fills in defaults and validates the options.
@@ -184,15 +188,11 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
-	root, snapshot, err := findMounted(ctx, o)
+	target, err := client.Find(ctx, o.Backend, o.Bucket, o.Prefix, o.OpTimeout)
 	if err != nil {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
-	o.ReadOnly = o.ReadOnly || snapshot != nil
-	who, err := whoAmI(ctx, o.Backend)
-	if err != nil {
-		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
-	}
+	o.ReadOnly = o.ReadOnly || target.Snapshot != nil
 	if err := checkMountPoint(ctx, o); err != nil {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
@@ -200,28 +200,22 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
-	raw := newFilesystem(o, root.ID, who)
-	raw.reader.useDisk(disk)
-	raw.attrs.lastRoot.Store(root)
-	if u, err := o.Backend.StatFS(ctx, root.ID); err == nil { // a fallback for the first df
-		raw.lastUsage.Store(&u)
-	}
+	raw := newFilesystem(o, target, disk)
 	options := mountOptions(o)
-	options.EnableSymlinkCaching = !raw.cache.ChecksNames() // only READLINK shows that a walk follows a link
-	if raw.inval.tracksPages {
+	options.EnableSymlinkCaching = raw.kernel.CachesLinks()
+	if raw.kernel.TracksPages {
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
-	srv, err := fuse.NewServer(readOnlyGuard{withSnapshots(raw.core, withVersions(raw), snapshot), snapshot != nil}, o.Dir, options)
+	srv, err := fuse.NewServer(readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil}, o.Dir, options)
 	if err != nil {
-		raw.stop()
+		raw.client.Stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
 	}
-	kernel := srv.KernelSettings()
-	raw.mapsDirect = kernel.Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
-	if !o.withoutExpiry {
-		raw.inval.device = expiryDevice(srv)
-	}
+	raw.mapsDirect = srv.KernelSettings().Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
+	raw.kernel.Attach(srv, !o.withoutExpiry)
 	s := &Server{fs: raw, fuse: srv, dir: o.Dir, done: make(chan struct{})}
+	raw.kernel.Start()
+	raw.client.Start()
 	go s.serve()
 	if !o.Dedicated { // on Linux the mount exists once NewServer returns
 		if err := srv.WaitMount(); err != nil {
@@ -229,16 +223,18 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		}
 	}
 	raw.raiseReadAhead(o.Dir)
-	raw.start()
-	raw.wg.Go(func() { raw.trim(srv) })
 	o.Logger.Info("mounted", "dir", o.Dir, "bucket", o.Bucket, "prefix", o.Prefix)
 	return s, nil
 }
 
 func (s *Server) serve() {
+	var trimming sync.WaitGroup
+	trimming.Go(func() { s.fs.trim(s.fuse) })
 	s.fuse.Serve()
-	s.err = s.fs.writeback.flushAll(context.Background())
-	s.fs.stop()
+	s.err = s.fs.client.SyncAll(context.Background())
+	s.fs.client.Stop()
+	s.fs.kernel.Stop()
+	trimming.Wait()
 	close(s.done)
 }
 
@@ -250,7 +246,7 @@ func (s *Server) Wait() error {
 
 // Sync makes everything written so far durable, and reports changes that were lost since the last
 // call.
-func (s *Server) Sync(ctx context.Context) error { return s.fs.writeback.flushAll(ctx) }
+func (s *Server) Sync(ctx context.Context) error { return s.fs.client.SyncAll(ctx) }
 
 // Unmount flushes everything, unmounts, and reports what could not be flushed. If the mount is in
 // use it fails with KindBusy and stays mounted.
@@ -261,41 +257,12 @@ func (s *Server) Unmount() error {
 	default:
 	}
 	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
-	ferr := s.fs.writeback.eachFile(func(fl *file) error { return s.fs.writeback.flush(context.Background(), fl) })
+	ferr := s.fs.client.Writer.FlushAll(s.fs.client.Ops.Context)
 	if err := s.fuse.Unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)
 	}
 	return s.Wait()
-}
-
-// findRoot resolves the directory to mount.
-func findRoot(ctx context.Context, o Options) (*object.Inode, error) {
-	ctx, cancel := context.WithTimeout(ctx, o.OpTimeout)
-	defer cancel()
-	if o.Bucket == "" {
-		return o.Backend.GetAttr(ctx, object.RootInode) // fail early if the cluster is unreachable
-	}
-	dir := &object.Inode{ID: object.RootInode}
-	for i, name := range append([]string{o.Bucket}, splitPath(o.Prefix)...) {
-		n, err := o.Backend.Lookup(ctx, dir.ID, name)
-		switch {
-		case err != nil && (object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindBucketNotFound)) && i == 0:
-			return nil, object.Errorf(object.KindBucketNotFound, "there is no bucket %q; make it with: bucketdb mb %s", name, name)
-		case object.IsKind(err, object.KindNotFound):
-			return nil, object.Errorf(object.KindNotFound, "there is no directory %q in bucket %q; mount the bucket and make it", o.Prefix, o.Bucket)
-		case err != nil:
-			return nil, err
-		case !n.IsDir():
-			return nil, object.Errorf(object.KindNotDirectory, "%q is not a directory", name)
-		}
-		dir = n
-	}
-	return dir, nil
-}
-
-func splitPath(p string) []string {
-	return strings.FieldsFunc(p, func(r rune) bool { return r == '/' })
 }
 
 // Remount sets ReadOnly, Sync, NoExec, NoSymfollow, AllowSuid and AllowDev on the mount at o.Dir,

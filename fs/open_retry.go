@@ -48,7 +48,7 @@ func (r *openRetries) begin(thread uint32, ttl time.Duration) {
 // noteStatus records the status of a request that may belong to an open: ESTALE uses up the
 // kernel's retry.
 func (r *openRetries) noteStatus(thread uint32, st *fuse.Status) {
-	if *st == fuse.Status(syscall.ESTALE) && r.canRetry(thread) {
+	if *st == statusStale && r.canRetry(thread) {
 		r.begin(thread, 0)
 	}
 }
@@ -83,21 +83,20 @@ func (r *openRetries) found(thread uint32, ino object.InodeID) bool {
 // returns ENOENT if the name is gone again. The kernel assumes that the file is new and checks no
 // permissions, so it must be a plain file owned by the caller, to whom no ACL applies. Any other
 // file gets ESTALE, which makes the kernel look it up and check.
-func (ft *fileTable) openExisting(ctx context.Context, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	dir, stamp := ft.inodeID(in.NodeId), ft.cache.Stamp()
-	n, err := ft.backend.Lookup(ctx, dir, name)
+func (f *filesystem) openExisting(ctx context.Context, in *fuse.CreateIn, at object.Spot, out *fuse.CreateOut) fuse.Status {
+	n, usable, reference, err := f.client.Existing(ctx, at)
 	if err != nil {
 		return status(err)
 	}
 	// A security module would refuse the open only after the truncation.
 	cuts := in.Flags&syscall.O_TRUNC != 0 && n.Size > 0
-	if cuts || n.Type != object.TypeRegular || ft.attrs.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || n.Keeps || ft.nodes.NamesOnly {
-		ft.retries.begin(in.Pid, ft.opts.CacheTTL)
-		return fuse.Status(syscall.ESTALE)
+	if cuts || n.Type != object.TypeRegular || f.opts.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || !usable {
+		f.retries.begin(in.Pid, f.opts.CacheTTL)
+		return statusStale
 	}
-	st := ft.open(ctx, n.ID, &fuse.OpenIn{InHeader: in.InHeader, Flags: in.Flags}, openAttempt{linked: true}, &out.OpenOut)
+	st := f.open(ctx, in.Pid, openAttempt{ino: n.ID, flags: in.Flags, linked: true}, &out.OpenOut)
 	if st == fuse.OK {
-		ft.attrs.fillEntry(&out.EntryOut, n, stamp, dir, name)
+		f.fillEntry(&out.EntryOut, reference())
 	}
 	return st
 }

@@ -2,38 +2,24 @@ package fs
 
 import (
 	"context"
-	"strings"
-	"time"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/icache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// versionsName is an unlisted directory in every directory, holding noncurrent versions as
-// .versions/NAME/TIME-ID. A real entry of that name takes precedence.
-const versionsName = ".versions"
-
-// versionTime formats the time, in UTC, at which a version got its name, so that names sort by it.
-const versionTime = "20060102T150405.000000000Z"
 
 // versionsFS adds the .versions directories to a filesystem.
 type versionsFS struct {
 	*filesystem
-	known *nodeTable[versionPath, versionNode]
+	known *nodeTable[history.VersionPath, versionNode]
 }
 
-// versionPath is a location inside .versions.
-type versionPath struct {
-	dir     object.InodeID // the parent of .versions
-	name    string         // a file that has versions; "" for .versions itself
-	version string         // one version; "" for the directory of all
-}
-
-// versionNode is a versionPath that the kernel references.
+// versionNode is a path that the kernel references.
 type versionNode struct {
-	versionPath
+	history.VersionPath
 	ino object.InodeID // of the version, or else dir
 }
 
@@ -42,7 +28,7 @@ func withVersions(f *filesystem) fuse.RawFileSystem {
 	if !f.opts.Versions {
 		return f
 	}
-	return &versionsFS{f, newNodeTable[versionPath, versionNode](firstVersionNode, firstSnapshotNode)}
+	return &versionsFS{f, newNodeTable[history.VersionPath, versionNode](firstVersionNode, firstSnapshotNode)}
 }
 
 // Forget drops kernel references.
@@ -55,19 +41,21 @@ func (v *versionsFS) Forget(id, nlookup uint64) {
 // Lookup resolves .versions, unless a real entry has that name, and its contents.
 func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	n, ok := v.known.get(in.NodeId)
-	p := versionPath{dir: n.dir, name: n.name, version: name}
+	p := history.VersionPath{Dir: n.Dir, Name: n.Name, Version: name}
 	switch {
 	case !ok:
-		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != versionsName {
+		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != history.VersionsDir {
 			return st
 		}
-		*out, p = fuse.EntryOut{}, versionPath{dir: v.inodeID(in.NodeId)}
-	case n.name == "":
-		p = versionPath{dir: n.dir, name: name}
+		*out, p = fuse.EntryOut{}, history.VersionPath{Dir: v.inodeID(in.NodeId)}
+	case n.Name == "":
+		p = history.VersionPath{Dir: n.Dir, Name: name}
 	}
-	ctx, done := v.begin(caller{cancel, in.Pid})
+	r := v.request(cancel, in)
+	defer r.end()
+	ctx, done := v.client.Ops.Begin(r)
 	defer done()
-	ino, err := v.find(ctx, p)
+	ino, err := v.client.Versions.Find(ctx, p)
 	if err == nil {
 		err = v.versionAttr(ctx, p, ino, &out.Attr)
 	}
@@ -76,58 +64,18 @@ func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	}
 	out.NodeId, out.Generation = v.known.remember(p, versionNode{p, ino}), v.known.generation
 	out.Ino = out.NodeId
-	out.SetEntryTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
-	out.SetAttrTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
+	out.SetEntryTimeout(min(v.opts.CacheTTL, metacache.ShortTTL))
+	out.SetAttrTimeout(min(v.opts.CacheTTL, metacache.ShortTTL))
 	return fuse.OK
 }
 
-// find returns the inode at a path, or KindNotFound.
-func (v *versionsFS) find(ctx context.Context, p versionPath) (object.InodeID, error) {
-	missing := object.Errorf(object.KindNotFound, "there is no such version")
-	switch {
-	case p.name == "":
-		_, _, err := v.backend.EarlierFiles(ctx, p.dir, "", 1)
-		return p.dir, err
-	case p.version == "":
-		list, _, err := v.backend.EarlierVersions(ctx, p.dir, p.name, "", 1)
-		if err == nil && len(list) == 0 {
-			err = missing
-		}
-		return p.dir, err
+func (v *versionsFS) versionAttr(ctx context.Context, p history.VersionPath, ino object.InodeID, a *fuse.Attr) error {
+	n, err := v.client.VersionAttr(ctx, p, ino)
+	if err == nil {
+		v.opts.convertAttr(a, n)
+		a.Nlink = n.Nlink
 	}
-	_, id, _ := strings.Cut(p.version, "-")
-	if id == "" {
-		return 0, missing
-	}
-	n, err := v.backend.EarlierVersion(ctx, p.dir, p.name, id)
-	if err == nil && versionName(n, id) != p.version {
-		err = missing
-	}
-	if err != nil {
-		return 0, err
-	}
-	return n.ID, nil
-}
-
-// versionName returns the file name of a version.
-func versionName(n *object.Inode, id string) string {
-	return time.Unix(0, n.Btime).UTC().Format(versionTime) + "-" + id
-}
-
-// versionAttr fills in a path's attributes. A version has its own permissions, and the listings
-// have those of the real directory, so that deleting a hidden name does not expose it.
-func (v *versionsFS) versionAttr(ctx context.Context, p versionPath, ino object.InodeID, a *fuse.Attr) error {
-	n, err := v.attrs.getattr(ctx, ino)
-	if err != nil {
-		return err
-	}
-	v.attrs.fillAttr(a, n)
-	a.Mode &^= 0o7222
-	a.Nlink = 1
-	if p.version == "" {
-		a.Nlink, a.Size, a.Blocks = 2, 0, 0
-	}
-	return nil
+	return err
 }
 
 // GetAttr implements stat(2).
@@ -136,13 +84,13 @@ func (v *versionsFS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	if !ok {
 		return v.filesystem.GetAttr(cancel, in, out)
 	}
-	ctx, done := v.begin(caller{cancel, in.Pid})
-	defer done()
-	if err := v.versionAttr(ctx, n.versionPath, n.ino, &out.Attr); err != nil {
+	r := v.request(cancel, &in.InHeader)
+	defer r.end()
+	if err := v.versionAttr(r, n.VersionPath, n.ino, &out.Attr); err != nil {
 		return statusOfInode(err)
 	}
 	out.Ino = in.NodeId
-	out.SetTimeout(min(v.opts.CacheTTL, icache.ShortTTL))
+	out.SetTimeout(min(v.opts.CacheTTL, metacache.ShortTTL))
 	return fuse.OK
 }
 
@@ -152,35 +100,15 @@ func (v *versionsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.
 	if !ok {
 		return v.filesystem.OpenDir(cancel, in, out)
 	}
-	d := &dirHandle{ino: object.InodeID(in.NodeId), fetch: func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
-		return v.list(ctx, n.versionPath, cursor, limit)
-	}}
-	if d.parent = n.dir; n.name != "" {
-		d.parent = object.InodeID(v.known.idOf(versionPath{dir: n.dir}))
+	parent := n.Dir
+	if n.Name != "" {
+		parent = object.InodeID(v.known.idOf(history.VersionPath{Dir: n.Dir}))
 	}
-	v.dirs.rewind(d)
-	out.Fh = v.handles.add(d)
+	fetch := func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
+		return v.client.Versions.ReadDir(ctx, n.VersionPath, cursor, limit)
+	}
+	out.Fh = v.handles.add(dirHandle{Dir: v.client.OpenSyntheticDir(object.InodeID(in.NodeId), parent, fetch)})
 	return fuse.OK
-}
-
-// list returns one page of a directory, without attributes.
-func (v *versionsFS) list(ctx context.Context, p versionPath, cursor string, limit int) (shown []object.DirEntry, next string, err error) {
-	var all []object.DirEntry
-	if p.name == "" {
-		all, next, err = v.backend.EarlierFiles(ctx, p.dir, cursor, limit)
-	} else {
-		all, next, err = v.backend.EarlierVersions(ctx, p.dir, p.name, cursor, limit)
-	}
-	for _, e := range all {
-		entry := object.DirEntry{Dentry: object.Dentry{Name: e.Name, Type: object.TypeDirectory}}
-		if p.name != "" {
-			entry.Name, entry.Type = versionName(e.Attr, e.Name), e.Attr.Type
-		}
-		if legalName(entry.Name) {
-			shown = append(shown, entry)
-		}
-	}
-	return shown, next, err
 }
 
 // Open opens a version for reading. The kernel drops its pages each time, because page versions are
@@ -190,14 +118,13 @@ func (v *versionsFS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	if !ok {
 		return v.filesystem.Open(cancel, in, out)
 	}
-	ctx, done := v.begin(caller{cancel, in.Pid})
-	defer done()
-	n, err := v.backend.GetAttr(ctx, p.ino)
+	r := v.request(cancel, &in.InHeader)
+	defer r.end()
+	opened, err := v.client.OpenVersion(r, p.ino)
 	if err != nil {
 		return statusOfInode(err)
 	}
-	h := v.files.newHandle(n, in.Flags)
-	out.Fh, out.OpenFlags = v.handles.add(h), out.OpenFlags|h.openFlags()
+	v.fillOpen(out, v.newHandle(opened, in.Pid, in.Flags|syscall.O_NOATIME))
 	return fuse.OK
 }
 
@@ -213,7 +140,7 @@ func (v *versionsFS) realHeader(in *fuse.InHeader) *fuse.InHeader {
 		return in
 	}
 	of := *in
-	of.NodeId = v.nodeID(n.ino)
+	of.NodeId = v.kernel.NodeID(n.ino)
 	return &of
 }
 

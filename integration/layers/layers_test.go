@@ -101,16 +101,27 @@ var floors = map[string]int{
 
 	"replication/internal/delegations/model": 0,
 
-	"fs/diskcache":           30,
-	"fs/internal/membuf":     0,
-	"fs/internal/procfs":     20,
-	"fs/internal/icache":     20,
-	"fs/internal/lease":      20,
-	"fs/internal/readahead":  20,
-	"fs/internal/delegation": 65,
-	"fs/internal/dirty":      65,
-	"fs":                     70,
-	"fs/fstest":              80,
+	"fs/diskcache":          30,
+	"fs/internal/membuf":    0,
+	"fs/internal/procfs":    20,
+	"fs/internal/inodes":    20,
+	"fs/internal/op":        30,
+	"fs/internal/session":   20,
+	"fs/internal/cluster":   61,
+	"fs/internal/queue":     62,
+	"fs/internal/space":     62,
+	"fs/internal/metacache": 63,
+	"fs/internal/events":    64,
+	"fs/internal/history":   64,
+	"fs/internal/pipeline":  64,
+	"fs/internal/content":   66,
+	"fs/internal/locks":     67,
+	"fs/internal/client":    68,
+	"fs/internal/kernel":    68,
+	"fs/internal/readahead": 20,
+	"fs/internal/dirty":     65,
+	"fs":                    70,
+	"fs/fstest":             80,
 
 	"server/auth/policy": 20,
 	"server/auth/sigv4":  20,
@@ -194,10 +205,11 @@ const (
 
 // unreachable names what a package must not import, not even through others.
 var unreachable = map[string][]string{
-	"fs":         {"github.com/dgraph-io/badger", "github.com/hashicorp/raft", "github.com/gin-gonic/gin", otelSDK, otelExporters},
-	"server/api": {"github.com/dgraph-io/badger", "github.com/hashicorp/raft", "github.com/gin-gonic/gin", "github.com/hanwen/go-fuse", otelSDK, otelExporters},
-	"":           {"github.com/gin-gonic/gin", "github.com/hanwen/go-fuse", "github.com/spf13/cobra", otelSDK, otelExporters},
-	"server":     {"github.com/hanwen/go-fuse", "github.com/spf13/cobra", otelSDK, otelExporters},
+	"fs":                 {"github.com/dgraph-io/badger", "github.com/hashicorp/raft", "github.com/gin-gonic/gin", otelSDK, otelExporters},
+	"fs/internal/client": {"github.com/hanwen/go-fuse", module + "/fs/internal/procfs"},
+	"server/api":         {"github.com/dgraph-io/badger", "github.com/hashicorp/raft", "github.com/gin-gonic/gin", "github.com/hanwen/go-fuse", otelSDK, otelExporters},
+	"":                   {"github.com/gin-gonic/gin", "github.com/hanwen/go-fuse", "github.com/spf13/cobra", otelSDK, otelExporters},
+	"server":             {"github.com/hanwen/go-fuse", "github.com/spf13/cobra", otelSDK, otelExporters},
 }
 
 // pkg is what `go list -json` tells of one package.

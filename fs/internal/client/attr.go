@@ -1,0 +1,194 @@
+package client
+
+import (
+	"context"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// view returns n, just received from the cluster, with this client's pending changes applied.
+func (c *Client) view(n *object.Inode) *object.Inode { return c.atimes.overlay(c.Files.Overlay(n)) }
+
+// show returns a view as programs see it through stat(2).
+func (c *Client) show(n *object.Inode) *object.Inode {
+	c.reader.NoteSmallFile(n)
+	return c.Inodes.Show(n, true)
+}
+
+// GetAttr implements stat(2), and says for how long the frontend may cache the result. A directory or
+// FIFO that is gone at the cluster, but still in use here, has its last attributes and no links.
+func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
+	if n, left := c.cachedAttr(ino); n != nil {
+		return c.show(c.atimes.overlay(n)), left, nil
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, err := c.rootOr(ctx, ino, c.getattr)
+	if err == nil {
+		return c.show(n), c.Cache.TTL(), nil
+	}
+	if last := c.Inodes.LastAttr(ino); last != nil && cluster.IsGone(err) {
+		n = new(*last)
+		n.Nlink = 0
+		return n, c.Cache.TTL(), nil
+	}
+	return nil, 0, err
+}
+
+// cachedAttr returns the cached attributes of a directory or a clean open file, and their remaining
+// TTL, or nil.
+func (c *Client) cachedAttr(ino object.InodeID) (*object.Inode, time.Duration) {
+	n, left := c.Cache.Get(ino)
+	if n == nil || n.IsDir() {
+		return n, left
+	}
+	if fl := c.Files.Get(ino); fl != nil && !fl.State().Dirty {
+		return fl.View(), left
+	}
+	return nil, 0
+}
+
+func (c *Client) getattr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	if fl := c.Files.Get(ino); fl != nil {
+		if n := c.Writer.Stat(ctx, fl); n != nil {
+			return c.atimes.overlay(n), nil
+		}
+	}
+	n, err := c.pipeline.GetAttr(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	return c.view(n), nil
+}
+
+// AttrChange is a call of chmod, chown, truncate or utimens. An empty one is chown(path, -1, -1).
+type AttrChange struct {
+	api.SetAttr
+	Handle *Handle // the writable handle that it came through, or nil
+	// KillSuid says that the caller may not keep the setuid and setgid bits of a file that it
+	// changes.
+	KillSuid bool
+}
+
+// SetAttr changes attributes. An ftruncate, and any change to a file with unflushed writes, is sent
+// with the next flush.
+func (c *Client) SetAttr(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (n *object.Inode, err error) {
+	a, h := change.SetAttr, change.Handle
+	switch {
+	case a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize):
+		err = syscall.EFBIG
+	case h != nil:
+		err = c.Writer.Check(h)
+	case a.Size != nil: // truncate(2) by name is synchronous
+		err = c.flush(caller, ino)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	if a.Size != nil && (h == nil || h.File.State().Stored.Size > *a.Size) {
+		if err := c.pipeline.AwaitSuccess(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if a.Atime != nil {
+		if c.Inodes.FullyCachedVersion(ino) != 0 {
+			c.Inodes.AdvancePages(ino, 0, 0) // the next read must reach the client to update the atime
+		}
+		if err := c.atimes.forget(ctx, ino); err != nil {
+			return nil, err
+		}
+	}
+	if a.Mode == nil && (a.UID != nil || a.GID != nil || change.KillSuid || a.IsZero()) {
+		if a.Mode, err = c.modeAfter(ctx, ino, who, a.IsZero()); err != nil {
+			return nil, err
+		}
+	}
+	n, err = c.setattr(ctx, ino, a, h != nil)
+	if err == nil && a.Mode != nil && n.Xattrs[object.XattrACL] != nil {
+		err = c.flush(caller, ino) // the frontend checks the ACL, which the cluster derives from the mode
+	}
+	if err != nil {
+		return nil, err
+	}
+	if h != nil && change.KillSuid {
+		c.Writer.KillSuid(h.File, who) // again, in case the response shows a mode set by another client
+	}
+	return c.Inodes.Show(n, false), nil
+}
+
+// setattr buffers a if a flush is due anyway, and otherwise sends it to the cluster.
+func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr, throughHandle bool) (*object.Inode, error) {
+	if fl := c.Files.Get(ino); fl != nil {
+		if n, err := c.Writer.SetAttr(ctx, fl, a, throughHandle); n != nil || err != nil {
+			return n, err
+		}
+	}
+	if a.Size != nil && !throughHandle {
+		if err := c.saveVersionOfClosed(ctx, ino); err != nil {
+			return nil, err
+		}
+	}
+	stamp := c.Cache.Stamp()
+	n, err := c.pipeline.SetAttr(ctx, ino, a)
+	if err != nil {
+		c.invalidateAttrs()
+		return nil, err
+	}
+	if n.IsDir() {
+		c.Cache.Put(n, stamp)
+	}
+	c.Events.NoteOwn(n)
+	if a.Size != nil {
+		c.Inodes.AdvancePages(ino, 0, 0)
+	}
+	return c.view(n), nil
+}
+
+// modeAfter returns a file's mode after a change of owner or size, or nil if it stays. The kernel
+// sends an empty change (idle) before a write, and for chown(path, -1, -1) without checking
+// permission.
+func (c *Client) modeAfter(ctx context.Context, ino object.InodeID, who op.Caller, idle bool) (_ *uint32, err error) {
+	var n *object.Inode
+	if fl := c.Files.Get(ino); fl != nil {
+		n, idle = fl.View(), idle && fl.State().Writers == 0
+	} else if n, err = c.pipeline.GetAttr(ctx, ino); err != nil {
+		return nil, err
+	}
+	if n.IsDir() {
+		return nil, nil
+	}
+	switch mode := content.ModeWithoutSuid(n, who); {
+	case mode == n.Mode:
+		return nil, nil
+	case idle && !who.IsRoot() && !who.Owns(n):
+		return nil, syscall.EPERM
+	default:
+		return &mode, nil
+	}
+}
+
+// VersionAttr returns the attributes of a path in .versions, whose inode is ino. A version has its
+// own permissions, and the listings have those of the real directory, so that deleting a hidden
+// name does not expose it.
+func (c *Client) VersionAttr(caller context.Context, p history.VersionPath, ino object.InodeID) (*object.Inode, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, err := c.getattr(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	n = new(*n)
+	if n.Mode, n.Nlink = n.Mode&^0o7222, 1; p.Version == "" {
+		n.Nlink, n.Size, n.Blocks = 2, 0, 0
+	}
+	return n, nil
+}

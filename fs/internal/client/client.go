@@ -1,0 +1,222 @@
+// Package client is a filesystem on a cluster, without FUSE. It has one method for each filesystem
+// call, which a frontend such as package fs calls for programs. The frontend checks permissions, maps
+// user IDs, and keeps its own caches coherent. fs/DESIGN.md follows a write through the parts.
+package client
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/events"
+	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/locks"
+	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Frontend is what the client needs from whatever serves programs and caches on their behalf. No
+// method but Revalidate may block.
+type Frontend interface {
+	// InvalidateName says that a name has changed. removed is the file that it led to, if that is
+	// known to have no other name, and otherwise 0.
+	InvalidateName(at object.Spot, removed object.InodeID)
+	// InvalidateInode says that an inode's attributes, and perhaps its content, have changed with the
+	// log entry at an index, which may be events.Always.
+	InvalidateInode(ino object.InodeID, content bool, index uint64)
+	// InvalidateAll says that events are late or lost, so that nothing may be cached for longer than
+	// metacache.ShortTTL.
+	InvalidateAll()
+	// Revalidate precedes the grant of a lock on n. It returns once the frontend caches no name that
+	// may have changed, and nothing of that file that is older than n.
+	Revalidate(ctx context.Context, n *object.Inode) error
+	// NamesOf returns the names by which programs may have reached an inode lately.
+	NamesOf(ino object.InodeID) []object.Spot
+}
+
+// Options configure a Client. fs.Options documents those that it shares; here none has a default.
+type Options struct {
+	Frontend Frontend
+	Log      *slog.Logger
+	// Dir is where programs see the root, for the log.
+	Dir string
+
+	ReadOnly, NoAtime, NoDirAtime, StrictAtime bool
+	NoDelegations, Writeback                   bool
+
+	MemoryBytes int64
+	Disk        *diskcache.Cache // nil if there is none; the Client closes it
+
+	CacheTTL, OpTimeout, WritebackDelay, OverwriteDelay, HoldRenew time.Duration
+
+	// Only tests set these. Clock replaces session.SinceBoot, and ResponseWait the default of that
+	// option of package events.
+	Clock        func() time.Duration
+	ResponseWait time.Duration
+}
+
+// responseWait is the default of Options.ResponseWait.
+const responseWait = 300 * time.Millisecond
+
+// Client is one client of a cluster. It is safe for concurrent use.
+//
+// Each call takes the context of its caller, which only says when that stops waiting. The client adds
+// OpTimeout, except while it waits for a flush. Errors are *object.Error, or a syscall.Errno that
+// programs must get as it is.
+type Client struct {
+	Target
+	// A frontend with caches of its own uses these to keep them coherent.
+	Ops    *op.Runner
+	Inodes *inodes.Table
+	Cache  *metacache.Cache
+	Events *events.Follower
+	Files  *content.Table
+	Writer *content.Writer
+
+	Snapshots *history.Snapshots // nil if the cluster has none
+	Versions  *history.Versions
+	Metrics   *Metrics
+
+	opts       Options
+	pipeline   *pipeline.Pipeline
+	session    *session.Session
+	references *session.References
+	space      *space.Reserver
+	reader     *content.Reader
+	locks      *locks.Manager
+	atimes     *atimeBatcher
+	dirs       *dirLister
+	silly      *sillyNames // nil unless the user lacksLabels
+
+	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
+	lastUsage atomic.Pointer[api.Usage]
+
+	quit context.CancelFunc
+	wg   sync.WaitGroup
+}
+
+// New returns a client of a target. Call Start.
+func New(t Target, o Options) *Client {
+	c := &Client{Target: t, opts: o, Inodes: inodes.New()}
+	b, secret, clock := t.Backend, space.NewSecret(), o.Clock
+	if clock == nil {
+		clock = session.SinceBoot
+	}
+	c.lastRoot.Store(t.Root)
+	c.lastUsage.Store(t.Usage)
+	c.Inodes.Remember(t.Root.ID) // frontends reference it without a lookup, and never forget it
+
+	ctx, quit := context.WithCancel(api.WithGrant(context.Background(), secret))
+	if c.Inodes.PathHints = isRestricted(t.User); c.Inodes.PathHints {
+		ctx = api.WithTickets(api.WithWays(ctx, c.Inodes.Hints), c.ticketOf)
+	}
+	c.quit, c.Metrics = quit, newMetrics()
+	c.session = session.New(b, o.Log, clock, c.revokeAll, c.afterRevoke)
+	// A stale lease expires first, for example after the machine was suspended.
+	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Before: func() { c.session.Current() }, After: c.Metrics.observe}
+	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
+	c.Cache = metacache.New(metacache.Options{
+		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 4, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
+		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
+		Writeback: o.Writeback && !lacksLabels(t.User), Losses: &queue.Losses{}, ReserveFile: c.space.ReserveFile,
+		PathOf: c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed,
+		Keep: func(ctx context.Context) (context.Context, func()) {
+			ctx, token := b.Keep(api.WithGrant(ctx, secret))
+			return ctx, token.Done
+		},
+	})
+	c.pipeline = pipeline.New(b, c.Cache)
+	c.Events = events.New(events.Options{Context: ctx, Open: b.Events, GetAttr: c.pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
+		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
+	c.references = session.NewReferences(referenceBackend{b, c.pipeline, t.User, c.openFile}, o.Log)
+	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
+	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
+		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay})
+	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
+		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
+	c.locks = locks.New(locks.Options{Pipeline: c.pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
+		Cover: c.Cache.Cover, Revalidate: c.revalidate})
+	if b, ok := b.(session.RecallBackend); ok && c.Cache.Client != nil {
+		c.locks.Recalls = session.NewRecalls(b)
+	}
+	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
+		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
+	c.dirs = &dirLister{source: c.pipeline, cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
+	c.Versions = &history.Versions{Backend: b, Drain: c.pipeline.Drain}
+	if source, ok := b.(history.Source); ok {
+		c.Snapshots = &history.Snapshots{Source: source, Live: c.pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,
+			Bucket: t.Bucket, Root: t.Root.ID}
+	}
+	if lacksLabels(t.User) {
+		c.silly = newSillyNames(c.pipeline, c.Inodes, c.Ops, o.Log, t.User)
+	}
+	c.registerGauges()
+	return c
+}
+
+// delegator returns the Backend if the client asks it for delegations, and otherwise nil.
+func (c *Client) delegator() metacache.Client {
+	b, ok := c.Backend.(metacache.Client)
+	switch {
+	case !ok || c.opts.NoDelegations:
+		return nil
+	case getsOnlyNames(c.User):
+		return noSmallFiles{b}
+	}
+	return b
+}
+
+// Start launches the background work.
+func (c *Client) Start() {
+	ctx := c.Ops.Context
+	for _, run := range []func(){c.Events.Run, c.Writer.Run, c.atimes.run, c.space.Run, c.silly.run,
+		func() { c.references.Run(ctx, c.opts.HoldRenew, c.Ops.Background) }, func() { c.session.Run(ctx) }} {
+		c.wg.Go(run)
+	}
+	if recalls := c.locks.Recalls; recalls != nil {
+		c.wg.Go(func() { recalls.Run(ctx) })
+	}
+}
+
+// Stop returns what the cluster has lent the client, and ends it. Call SyncAll first: unflushed
+// changes are lost.
+func (c *Client) Stop() {
+	c.atimes.flush(atimeShutdownWait)
+	c.references.ReleaseAll(c.Ops.Shutdown)
+	c.silly.removeAll()
+	c.Cache.Close()
+	c.space.ReturnGrants()
+	c.session.Close(c.Ops.Shutdown)
+	c.quit()
+	c.wg.Wait()
+	if c.opts.Disk == nil {
+		return
+	}
+	if err := c.opts.Disk.Close(); err != nil { // its content stays for the next client
+		c.opts.Log.Warn("cannot close the cache directory", "error", err)
+	}
+}
+
+func (c *Client) openFile(ino object.InodeID) *content.File { return c.Files.Get(ino) }
+
+// unsent is that of space.Options. Data moves from files to the queue, so it is counted in that
+// order.
+func (c *Client) unsent(in object.InodeID, growth bool) space.Amount {
+	buffered := c.Files.Unsent(in, growth)
+	bytes, files := c.Cache.Queued(in)
+	return space.Amount{Bytes: buffered + bytes, Files: files}
+}

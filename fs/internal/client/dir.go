@@ -1,0 +1,113 @@
+package client
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// OpenDir opens a listing without fetching it.
+func (c *Client) OpenDir(ino object.InodeID) *Dir { return c.OpenSyntheticDir(ino, 0, nil) }
+
+// OpenSyntheticDir opens a listing of package history. ino and parent are what "." and ".." show.
+func (c *Client) OpenSyntheticDir(ino, parent object.InodeID, fetch PageFunc) *Dir {
+	d := &Dir{ino: ino, parent: parent, fetch: fetch}
+	d.callsSeen.Store(c.Cache.Losses.Count())
+	c.dirs.rewind(d)
+	return d
+}
+
+// ReleaseDir closes a listing.
+func (c *Client) ReleaseDir(d *Dir) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c.dirs.rewind(d)
+}
+
+// Listed is an entry of a listing.
+type Listed struct {
+	*object.DirEntry
+	Next uint64 // the position after it
+	page *dirPage
+}
+
+// Listing says what ReadDir lists.
+type Listing struct {
+	From    uint64 // 0, or a Listed.Next
+	Attrs   bool   // the frontend wants attributes, so that find and ls -l need no lookup per file
+	NoAtime bool
+}
+
+// ReadDir calls add for the next entries, "." and ".." first, until that returns false. It may stop
+// sooner, but adds no entry only at the end.
+//
+// The first page always has attributes. Later pages have them only after a lookup in the directory,
+// so that listing a large one for its names stays cheap. To provoke that lookup, the first entry of
+// a directory with several pages has none.
+func (c *Client) ReadDir(caller context.Context, d *Dir, l Listing, add func(Listed) bool) error {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if l.From == 0 {
+		c.dirs.rewind(d) // rewinddir sees the current entries
+		if n := c.Inodes.LastAttr(d.ino); n != nil && d.fetch == nil && !l.NoAtime && !c.opts.NoDirAtime {
+			c.atimes.noteRead(n)
+		}
+	}
+	addDot := func(name string, ino object.InodeID, pos uint64) bool {
+		return add(Listed{DirEntry: &object.DirEntry{Dentry: object.Dentry{Name: name, Inode: ino, Type: object.TypeDirectory}}, Next: pos})
+	}
+	if l.From < posDot && !addDot(".", d.ino, posDot) || l.From < posDotDot && !addDot("..", c.parentOf(ctx, d), posDotDot) {
+		return nil
+	}
+	number, i := 0, 0
+	if l.From >= firstEntry {
+		number, i = int((l.From-firstEntry)/pageSize), int((l.From-firstEntry)%pageSize)+1
+	}
+	for added, first := false, number; ; number, i = number+1, 0 {
+		page, err := c.dirs.page(ctx, d, number, l.Attrs && (number == 0 || c.dirs.usesAttrs(d)))
+		switch {
+		case err != nil && added:
+			return nil // the next call returns the error
+		case page == nil:
+			return err
+		}
+		for ; i < len(page.entries); i++ {
+			if !add(Listed{&page.entries[i], firstEntry + uint64(number)*pageSize + uint64(i), page}) {
+				return nil
+			}
+			added = true
+		}
+		if added && (d.short[number] || number-first+1 >= keepPages) {
+			// The frontend may come back for any entry of this call, so its page must stay cached.
+			return nil
+		}
+	}
+}
+
+// Reference is Lookup for an entry that ReadDir is adding, if that needs no request. Listings omit
+// extended attributes, including ACLs, so entries that have any are left to a lookup.
+func (c *Client) Reference(d *Dir, l Listed) (_ Entry, ok bool) {
+	if l.Attr == nil || !l.Plain || l.DirEntry == l.page.probe || !c.Cache.Fresh(l.page.stamp) {
+		return Entry{}, false
+	}
+	return c.reference(object.Spot{Dir: d.ino, Name: l.Name}, l.Attr, l.page.stamp, false), true
+}
+
+// parentOf returns the inode of "..". The root is its own parent, as on other filesystems. So is a
+// directory that cannot be fetched; its listing reports the error.
+func (c *Client) parentOf(ctx context.Context, d *Dir) object.InodeID {
+	if d.fetch != nil || d.ino == c.Root.ID {
+		return cmp.Or(d.parent, d.ino)
+	}
+	parent, renames := c.Inodes.Parent(d.ino)
+	if parent == 0 {
+		if n, err := c.pipeline.GetAttr(ctx, d.ino); err == nil {
+			parent = n.Parent
+			c.Inodes.SetParent(d.ino, parent, renames)
+		}
+	}
+	return cmp.Or(parent, d.ino)
+}

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The calls in this file take an open file.
+
+// Reading says what Read reads.
+type Reading struct {
+	Off int64
+	// Direct says that the frontend has not checked the file's size.
+	Direct, NoAtime bool
+}
+
+// Read fills buf up to the end of the file.
+func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) (int, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct)
+	if err != nil {
+		return 0, err
+	}
+	if c.Metrics.Read.Add(float64(n)); !r.NoAtime {
+		c.atimes.noteRead(h.File.View())
+	}
+	return n, nil
+}
+
+// Write buffers data. Close, Sync or a timer flushes it.
+func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (content.Written, error) {
+	out, err := c.Writer.Write(caller, h, w)
+	if err == nil {
+		c.Metrics.written.Add(float64(len(w.Data)))
+	}
+	return out, err
+}
+
+// Close implements close(2) of one descriptor, whose POSIX locks belong to owner. Earlier writes are
+// durable when it succeeds, or with Options.Writeback at least queued.
+func (c *Client) Close(caller context.Context, who op.Caller, h *Handle, owner uint64) error {
+	err := c.Writer.Close(caller, who, h)
+	return cmp.Or(err, c.locks.Close(caller, h, owner))
+}
+
+// Release ends a handle after its last Close.
+func (c *Client) Release(h *Handle) { c.locks.Release(h) }
+
+// Allocate implements fallocate(2).
+func (c *Client) Allocate(caller context.Context, who op.Caller, h *Handle, a content.Allocation) error {
+	return c.Writer.Allocate(caller, who, h, a, c.reader.IsCurrent)
+}
+
+// Copy implements copy_file_range(2), from src at from.Off.
+func (c *Client) Copy(caller context.Context, who op.Caller, src *Handle, from Reading, dst *Handle, off, length int64) (int64, error) {
+	copied, err := c.Writer.Copy(caller, who, src, from.Off, dst, off, length)
+	if copied > 0 && !from.NoAtime {
+		c.atimes.noteRead(src.File.View())
+	}
+	return copied, err
+}
+
+// Seek finds the next hole or data, or fails with KindRange. Only the cluster knows the holes, so it
+// flushes first.
+func (c *Client) Seek(caller context.Context, h *Handle, off int64, hole bool) (int64, error) {
+	if off < 0 || off > object.MaxFileSize {
+		return 0, &object.Error{Kind: object.KindRange}
+	}
+	if err := c.Writer.Await(caller, h.File); err != nil {
+		return 0, err
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	return c.pipeline.Seek(ctx, h.File.ID, off, cluster.DiskBlock, hole)
+}
+
+// Warm puts a range of a file into Options.Disk, and returns how many bytes it had to fetch.
+func (c *Client) Warm(caller context.Context, h *Handle, off, length int64) (int64, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	return c.reader.Warm(ctx, h, off, length)
+}
+
+// Prefetched returns the bytes that were read ahead.
+func (c *Client) Prefetched() int64 {
+	used, _ := c.reader.Budget.Stats()
+	return used
+}
+
+// Poll invalidates an open file's pages if it has changed, for when events are late.
+func (c *Client) Poll(ctx context.Context, fl *content.File) error {
+	n, err := c.pipeline.GetAttr(ctx, fl.ID)
+	if err != nil || n.Version <= c.Inodes.PageVersion(fl.ID) {
+		return err
+	}
+	if fl.Update(n); fl.Polled.Swap(n.Version) != n.Version {
+		c.Cache.NoteChange(fl.ID, n.Change, metacache.Listings)
+		c.Inodes.NoteEvent(fl.ID, n.Change)
+		c.Events.DistrustPages(fl.ID)
+	}
+	return nil
+}

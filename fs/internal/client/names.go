@@ -1,0 +1,194 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The calls in this file change names. Every client sees the change once the call returns: O_EXCL and
+// lock files depend on that.
+
+// Make creates an inode that is not opened at once. A directory at the root of all buckets is a
+// bucket.
+func (c *Client) Make(caller context.Context, at object.Spot, node api.NewNode) (Entry, error) {
+	if len(node.Target) > object.MaxSymlink {
+		return Entry{}, syscall.ENAMETOOLONG
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, stamp, err := c.create(ctx, at, node, false)
+	if err != nil {
+		return Entry{}, err
+	}
+	return c.reference(at, n, stamp, false), nil
+}
+
+// create creates an inode under a new name. With mayQueue, Options.Writeback may put its commit off.
+func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, mayQueue bool) (*object.Inode, metacache.Stamp, error) {
+	stamp := c.Cache.Stamp()
+	if len(at.Name) > object.MaxName {
+		return nil, stamp, syscall.ENAMETOOLONG
+	}
+	undo := c.Events.Announce(at, false)
+	made, err := c.pipeline.Create(ctx, at, node, mayQueue)
+	if err != nil {
+		c.invalidateAttrs()
+		undo()
+		return nil, stamp, err
+	}
+	c.cacheParent(made.Parent, stamp)
+	c.Events.NoteOwn(made.Inode)
+	return made.Inode, stamp, nil
+}
+
+// Link adds a name to a file. It flushes first, because programs use link to publish a finished file.
+func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot) (Entry, error) {
+	if len(at.Name) > object.MaxName {
+		return Entry{}, syscall.ENAMETOOLONG
+	}
+	if err := c.flush(caller, ino); err != nil {
+		return Entry{}, err
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	undo, stamp := c.Events.Announce(at, false), c.Cache.Stamp()
+	n, err := c.pipeline.Link(ctx, ino, at)
+	if c.invalidateAttrs(); err != nil {
+		undo()
+		return Entry{}, err
+	}
+	c.Events.NoteOwn(n)
+	return c.reference(at, n, stamp, false), nil
+}
+
+// Unlink removes a name.
+func (c *Client) Unlink(caller context.Context, at object.Spot) error {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	if err := c.protectOpenFile(ctx, at, true); err != nil {
+		return err
+	}
+	undo, stamp := c.Events.Announce(at, true), c.Cache.Stamp()
+	parent, err := c.pipeline.Unlink(ctx, at)
+	c.space.NoteFreed()
+	c.Cache.Invalidate(metacache.Listings, metacache.FileAttrs)
+	if c.cacheParent(parent, stamp); err != nil {
+		undo()
+	}
+	return err
+}
+
+// Rmdir removes an empty directory or, at the root of all buckets, a bucket.
+func (c *Client) Rmdir(caller context.Context, at object.Spot) error {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	undo, since := c.Events.Announce(at, true), time.Now()
+	err := c.pipeline.Rmdir(ctx, at)
+	for c.silly.retriesRmdir(ctx, err, since) {
+		err = c.pipeline.Rmdir(ctx, at)
+	}
+	if c.invalidateAttrs(); err != nil {
+		undo()
+	}
+	return err
+}
+
+// Rename moves a file or directory. It flushes the file first; otherwise a crash could leave neither
+// the old content nor the new.
+func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.RenameFlags) error {
+	if len(to.Name) > object.MaxName {
+		return syscall.ENAMETOOLONG
+	}
+	if err := c.flushRenamed(caller, from, to, f.Exchange); err != nil {
+		return err
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
+		return err
+	}
+	undoFrom, undoTo := c.Events.Announce(from, !f.Exchange), c.Events.Announce(to, false)
+	if c.Inodes.PathHints {
+		c.Inodes.BeginRename(from, to, f.Exchange)
+	}
+	merged, err := c.pipeline.Rename(ctx, from, to, f)
+	if merged { // the cluster never has the old name
+		c.Events.Withdraw(from, false)
+		c.Events.Withdraw(from, true)
+	}
+	if c.invalidateAttrs(); from.Dir != to.Dir {
+		c.Inodes.InvalidateParents()
+	}
+	if err == nil {
+		c.Inodes.Rename(from, to, f.Exchange)
+		return nil
+	}
+	undoFrom()
+	undoTo()
+	if object.IsKind(err, object.KindNotSupported) {
+		return syscall.EINVAL // renameat2's error for an unsupported flag
+	}
+	return err
+}
+
+// flushRenamed flushes the files that a rename will move, which costs a lookup while any file is
+// dirty. Lack of space does not block a rename to an unused name, so that logs can still be rotated.
+func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exchange bool) error {
+	if !slices.ContainsFunc(c.Files.All(), func(fl *content.File) bool { return fl.State().Dirty }) {
+		return nil
+	}
+	find := func(at object.Spot) (*object.Inode, error) {
+		ctx, done := c.Ops.Begin(caller)
+		defer done()
+		return c.pipeline.Lookup(ctx, at.Dir, at.Name)
+	}
+	n, err := find(from)
+	if err == nil {
+		err = c.flush(caller, n.ID)
+	}
+	switch {
+	case err == nil && exchange:
+		return c.flushRenamed(caller, to, from, false)
+	case cluster.IsNoSpace(err):
+		if _, there := find(to); cluster.IsGone(there) {
+			return nil
+		}
+	}
+	return err
+}
+
+// protectOpenFile lets an open file survive a change to its name. It registers the open files with
+// the cluster, unless a delegation shows that the name leads to none of them.
+func (c *Client) protectOpenFile(ctx context.Context, at object.Spot, removes bool) error {
+	if ino, ok := c.Cache.Resolve(ctx, at); !ok || c.Inodes.IsOpen(ino) {
+		if err := c.references.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	if !removes {
+		return nil
+	}
+	return c.silly.protect(ctx, at)
+}
+
+// invalidateAttrs follows a change whose response does not name every inode that it affects.
+func (c *Client) invalidateAttrs() {
+	c.Cache.Invalidate(metacache.Listings, metacache.FileAttrs, metacache.DirAttrs)
+}
+
+// cacheParent caches a directory after a local change to it. parent is nil if no response carried it.
+func (c *Client) cacheParent(parent *object.Inode, stamp metacache.Stamp) {
+	if parent == nil {
+		c.invalidateAttrs()
+	} else {
+		c.Cache.Put(parent, stamp)
+	}
+}

@@ -1,0 +1,173 @@
+package client
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Handle is one open of a file.
+type Handle = content.Handle
+
+// Opening is a file that is about to be opened. In between, the frontend can check its permissions,
+// and the path that has led to it.
+type Opening struct {
+	Inode *object.Inode // as the cluster has it
+	Flags uint32        // of open(2)
+	stamp metacache.Stamp
+	whole []byte // its content, if that came with it
+}
+
+// writes reports whether the flags of an open(2) modify the file. O_TRUNC does even with O_RDONLY.
+func writes(flags uint32) bool { return flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != syscall.O_RDONLY }
+
+// BeginOpen fetches a file for open(2) with some flags, which provides close-to-open consistency. The
+// same response carries the content if the file is small, opened for reading, and in neither the page
+// cache nor the disk cache.
+func (c *Client) BeginOpen(caller context.Context, ino object.InodeID, flags uint32) (o Opening, err error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	o = Opening{Flags: flags, stamp: c.Cache.Stamp()}
+	switch {
+	case writes(flags):
+		o.Inode, err = c.pipeline.GetRoom(ctx, ino)
+	case c.opts.CacheTTL == 0:
+		o.Inode, err = c.pipeline.GetAttr(ctx, ino)
+	default:
+		known := c.Inodes.FullyCachedVersion(ino)
+		if known == 0 {
+			known = c.reader.VersionOnDisk(ino)
+		}
+		o.Inode, o.whole, err = c.pipeline.Open(ctx, ino, readahead.SmallFile, known)
+	}
+	return o, err
+}
+
+// Open opens a file. killSuid is as in content.Write, for O_TRUNC.
+func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*Handle, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, truncates := o.Inode, o.Flags&syscall.O_TRUNC != 0
+	if truncates && n.Size > 0 {
+		if err := c.pipeline.AwaitSuccess(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if writes(o.Flags) {
+		if err := c.saveVersion(ctx, n.ID, n.Keeps); err != nil {
+			return nil, err
+		}
+	}
+	h := c.reader.Open(n, o.whole, writes(o.Flags))
+	if c.Cache.Put(n, o.stamp); truncates {
+		c.Writer.Empty(h.File, killSuid)
+	}
+	return h, nil
+}
+
+// KeepPages reports whether the frontend may keep its cached content of a file that it has opened.
+// Its cache is of that version from then on.
+func (c *Client) KeepPages(o Opening) bool {
+	same := c.Inodes.KeepPages(o.Inode.ID, o.Inode.Version)
+	if c.Cache.Outdated(o.Inode, o.stamp) { // its event came before the file was open
+		c.Events.DistrustPages(o.Inode.ID)
+	}
+	return same && !c.opts.StrictAtime
+}
+
+// Create creates and opens a regular file, or fails with KindExists.
+func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode, flags uint32) (*Handle, Entry, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, stamp, err := c.create(ctx, at, node, flags&syscall.O_ACCMODE != syscall.O_RDONLY)
+	if err != nil {
+		return nil, Entry{}, err
+	}
+	return c.openNew(n, flags), c.reference(at, n, stamp, true), nil
+}
+
+// Tmpfile creates and opens an unnamed regular file. It can be linked unless flags has O_EXCL.
+func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.NewNode, flags uint32) (*Handle, Entry, error) {
+	if lacksLabels(c.User) { // programs fall back to creating and unlinking a name
+		return nil, Entry{}, object.Errorf(object.KindNotSupported, "O_TMPFILE needs the write role on all buckets until every node is upgraded")
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	node.Exclusive = flags&syscall.O_EXCL != 0
+	stamp := c.Cache.Stamp()
+	n, err := c.pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Tmpfile(ctx, dir, node) })
+	if err != nil {
+		return nil, Entry{}, err
+	}
+	c.Events.NoteOwn(n)
+	defer c.references.MarkRegistered(n.ID)
+	return c.openNew(n, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
+}
+
+func (c *Client) openNew(n *object.Inode, flags uint32) *Handle {
+	h := c.reader.Open(n, nil, writes(flags))
+	c.Inodes.KeepPages(n.ID, n.Version)
+	return h
+}
+
+// Existing looks up, past the TTL, a name that a Create has found taken. reference returns its entry.
+// usable is false if only a Lookup makes the file usable for writing.
+func (c *Client) Existing(caller context.Context, at object.Spot) (n *object.Inode, usable bool, reference func() Entry, err error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	stamp := c.Cache.Stamp()
+	n, err = c.pipeline.Lookup(ctx, at.Dir, at.Name)
+	return n, err == nil && !n.Keeps && !lacksLabels(c.User), func() Entry { return c.reference(at, n, stamp, true) }, err
+}
+
+// OpenVersion opens a noncurrent version for reading.
+func (c *Client) OpenVersion(caller context.Context, ino object.InodeID) (*Handle, error) {
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	n, err := c.pipeline.GetAttr(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	return c.reader.Open(n, nil, false), nil
+}
+
+// saveVersionOfClosed is saveVersion for a file that was not opened, and whose create may be queued.
+func (c *Client) saveVersionOfClosed(ctx context.Context, ino object.InodeID) error {
+	if _, versioned := c.Inodes.LastName(ino); versioned || !c.opts.Writeback {
+		return c.saveVersion(ctx, ino, false)
+	}
+	n, err := c.pipeline.GetRoom(ctx, ino)
+	if err != nil {
+		return err
+	}
+	return c.saveVersion(ctx, ino, n.Keeps)
+}
+
+// saveVersion saves a file's content as a version before it is modified, if its bucket is versioned.
+// keeps is Inode.Keeps, if the caller has just read it.
+func (c *Client) saveVersion(ctx context.Context, ino object.InodeID, keeps bool) error {
+	at, versioned := c.Inodes.LastName(ino)
+	if at == nil && keeps { // the client has not known that: the create was queued, or the setting is new
+		if names := c.opts.Frontend.NamesOf(ino); len(names) > 0 {
+			at = &names[len(names)-1]
+		}
+	}
+	if at == nil || !versioned && !keeps {
+		return nil
+	}
+	_, err := c.pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
+	})
+	if cluster.IsGone(err) {
+		return nil // its directory was removed or moved; the new name starts a new history
+	}
+	return err
+}

@@ -1,0 +1,122 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file makes changes durable, and handles the outcomes of queued calls, which arrive after the
+// calls have returned.
+
+var errCallFailed = object.Errorf(object.KindInternal, "an earlier call could not be committed; the mount's log has its path")
+
+// flush flushes an inode if it is open.
+func (c *Client) flush(caller context.Context, ino object.InodeID) error {
+	return c.Writer.Await(caller, c.Files.Get(ino))
+}
+
+// Sync makes a file's content and attributes durable, and reports the lost calls that concern it.
+func (c *Client) Sync(caller context.Context, who op.Caller, h *Handle) error {
+	err := c.Writer.Sync(caller, who, h)
+	if object.IsKind(err, object.KindCanceled) {
+		return err
+	}
+	return cmp.Or(c.reportLostCalls(h.File.ID, h.File.View().Ctime, &h.CallsSeen), err)
+}
+
+// SyncDir makes a directory durable. It needs only the queued calls: all other names are durable when
+// their call returns.
+func (c *Client) SyncDir(caller context.Context, d *Dir) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
+	if err := c.pipeline.Drain(ctx); err != nil {
+		return err
+	}
+	return c.reportLostCalls(d.ino, 0, &d.callsSeen)
+}
+
+// SyncRoot is SyncDir, and also flushes every file. Its caller may ignore the result, so it clears no
+// report of SyncAll. If own is not nil, only the errors of those files are returned.
+func (c *Client) SyncRoot(caller context.Context, d *Dir, own map[*content.File]bool) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
+	err := c.Writer.SyncFiles(ctx, own)
+	if ctx.Err() != nil {
+		return err
+	}
+	return errors.Join(err, c.reportLostCalls(d.ino, 0, &d.callsSeen))
+}
+
+// SyncAll makes everything written so far durable, and reports changes that were lost since the last
+// call.
+func (c *Client) SyncAll(caller context.Context) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
+	return c.Writer.SyncAll(ctx)
+}
+
+// reportLostCalls returns the error that an fsync of a file or directory owes for queued calls. seen
+// belongs to its descriptor, and ctime is 0 for a directory.
+func (c *Client) reportLostCalls(ino object.InodeID, ctime int64, seen *atomic.Uint64) error {
+	if c.Cache.Losses.Count() > 0 && c.Cache.Losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen) {
+		return errCallFailed
+	}
+	return nil
+}
+
+// callsApplied replaces provisional inodes.
+func (c *Client) callsApplied(results []metacache.Applied) {
+	for _, r := range results {
+		if r.Own {
+			c.Events.NoteOwn(r.Inode)
+			c.Inodes.KeepCtime(r.Inode, r.ShownCtime)
+		}
+		if fl := c.Files.Get(r.Inode.ID); fl != nil {
+			fl.Update(r.Inode)
+		}
+	}
+}
+
+// callFailed records a queued call that the cluster has refused, and makes the frontend forget it.
+func (c *Client) callFailed(f queue.Failed) {
+	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)
+	where := path.Join(f.DirPath, string(f.Name))
+	if f.Withheld {
+		c.opts.Log.Error("an unlink that had returned is undone, because an earlier call was lost", "path", where)
+	} else {
+		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",
+			"call", f.Op, "path", where, "error", f.Cause)
+	}
+	// The cause's own kind, such as EEXIST, would make no sense from fsync.
+	c.Files.NoteLoss(object.Errorf(object.KindInternal, "%s %s: %v", f.Op, where, f.Cause))
+	c.Cache.Losses.Add(f)
+	if fl := c.Files.Get(ino); fl != nil && f.Node != nil {
+		c.Writer.FailCreate(fl, errCallFailed)
+	}
+	c.Cache.Drop(dir, metacache.Listings)
+	c.Events.DropAttrs(dir)
+	for _, name := range []string{string(f.Name), string(f.NewName)} {
+		if at := (object.Spot{Dir: dir, Name: name}); name != "" {
+			c.Events.Withdraw(at, name == string(f.Name) && f.Node == nil)
+			c.opts.Frontend.InvalidateName(at, 0)
+		}
+	}
+}
+
+// pathOf returns a directory's path under the mount point, for the log.
+func (c *Client) pathOf(dir object.InodeID) string {
+	from, below := c.Inodes.Path(dir, c.Root.ID)
+	if from != c.Root.ID {
+		return path.Join("inode "+from.String(), below)
+	}
+	return path.Join(c.opts.Dir, below)
+}

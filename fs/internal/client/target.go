@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Target is what a client serves, and as whom.
+type Target struct {
+	Backend cluster.Backend
+	Bucket  string // "" for all of them
+	Root    *object.Inode
+	// Snapshot is the root if that lies in a snapshot. Root is then the bucket's, and serves only
+	// StatFS.
+	Snapshot *history.Node
+	User     api.Login
+	Usage    *api.Usage // nil if unknown
+}
+
+// Find resolves a directory of a bucket, within a timeout. An empty prefix is the bucket itself.
+func Find(ctx context.Context, b cluster.Backend, bucket, prefix string, timeout time.Duration) (t Target, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	t = Target{Backend: b, Bucket: bucket}
+	if t.Root, t.Snapshot, err = findRoot(ctx, b, bucket, prefix); err != nil {
+		return t, err
+	}
+	if t.User, err = whoAmI(ctx, b); err != nil {
+		return t, err
+	}
+	if u, err := b.StatFS(ctx, t.Root.ID); err == nil { // a fallback for the first df
+		t.Usage = &u
+	}
+	return t, nil
+}
+
+func findRoot(ctx context.Context, b cluster.Backend, bucket, prefix string) (dir *object.Inode, _ *history.Node, err error) {
+	if bucket == "" {
+		dir, err = b.GetAttr(ctx, object.RootInode) // fail early if the cluster is unreachable
+		return dir, nil, err
+	}
+	dir, names := &object.Inode{ID: object.RootInode}, append([]string{bucket}, SplitPath(prefix)...)
+	for i, name := range names {
+		n, err := b.Lookup(ctx, dir.ID, name)
+		source, hasSnapshots := b.(history.Source)
+		switch {
+		case i == 0 && cluster.IsMissing(err):
+			err = object.Errorf(object.KindBucketNotFound, "there is no bucket %q; make it with: bucketdb mb %s", name, name)
+		case i == 1 && name == api.SnapshotsDir && hasSnapshots && object.IsKind(err, object.KindNotFound): // a real entry wins
+			snapshot, err := history.FindPath(ctx, source, bucket, dir.ID, names[2:])
+			return dir, snapshot, err
+		case object.IsKind(err, object.KindNotFound):
+			err = object.Errorf(object.KindNotFound, "there is no directory %q in bucket %q; mount the bucket and make it", prefix, bucket)
+		case err == nil && !n.IsDir():
+			err = object.Errorf(object.KindNotDirectory, "%q is not a directory", name)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		dir = n
+	}
+	return dir, nil, nil
+}
+
+// SplitPath returns the names of a path.
+func SplitPath(p string) []string {
+	return strings.FieldsFunc(p, func(r rune) bool { return r == '/' })
+}
+
+// whoAmI returns the user's role on all buckets, if the Backend can report it.
+func whoAmI(ctx context.Context, b cluster.Backend) (l api.Login, err error) {
+	who, ok := b.(interface {
+		WhoAmI(ctx context.Context) (api.Login, error)
+	})
+	if !ok {
+		return l, nil
+	}
+	if l, err = who.WhoAmI(ctx); object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindNotSupported) {
+		return api.Login{}, nil // an older node, which admits only users with a role on all buckets
+	}
+	return l, err
+}

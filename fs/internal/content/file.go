@@ -1,0 +1,274 @@
+// Package content has the bytes of open files: unflushed changes over the cluster's version. A
+// Writer buffers and flushes changes, and a Reader serves reads.
+package content
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Table has the files that are open or have unsent changes. It is safe for concurrent use.
+type Table struct {
+	inodes     *inodes.Table
+	references *session.References
+	memory     *membuf.Limiter // for dirty and flushing layers
+	dropped    droppedFiles
+
+	mu   sync.Mutex // guards byID; taken before File.mu
+	byID map[object.InodeID]*File
+}
+
+// NewTable returns an empty table, whose files buffer up to a number of bytes.
+func NewTable(t *inodes.Table, refs *session.References, memory int64) *Table {
+	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), byID: map[object.InodeID]*File{}}
+}
+
+// File is the state of an inode that is open or has unsent changes. It follows the inode through
+// renames. Reads see dirty over flushing over draft over base.
+type File struct {
+	ID object.InodeID
+	// Ticket is the last Inode.Ticket that was not 0.
+	Ticket atomic.Uint64
+	// GrownSize is the size when it last grew beyond the page cache, remotely or by an append.
+	GrownSize atomic.Int64
+	// Polled is the latest version for which a poll dropped the pages.
+	Polled atomic.Uint64
+
+	flushWaiters atomic.Int32 // while nonzero, writes start no spill
+	// drops counts the calls of NoteDropped. checked is its value when base was last fetched for
+	// that.
+	drops, checked atomic.Uint64
+	waitingSince   atomic.Pointer[time.Time] // since when FlushMapped has had no success
+
+	mu   sync.Mutex // guards the fields below; never held during a request
+	base *object.Inode
+	// the directory at which to reserve space; 0 until a response reports a quota or low space
+	reserveIn  object.InodeID
+	granted    bool // a quota is the only reason for that
+	uncovered  bool // the reservation may lack bytes that overwrite
+	handles    []*Handle
+	writers    int
+	unclosed   int  // writers with no descriptor closed yet, whose close will flush
+	reported   bool // a program has seen an error from close or fsync since the last write
+	mapped     bool // written through a mapping
+	dirty      *dirty.Layer
+	dirtyAt    time.Time    // when the flush timer started
+	flushing   *dirty.Layer // being sent; not modified meanwhile
+	inFlight   *flushJob    // the job that sends flushing
+	draft      *dirty.Draft // staged at the cluster, not yet visible
+	spilled    int64        // bytes spilled since dirtyAt was last reset
+	unresolved *sender      // the sender of flushing, if one of its requests is indeterminate
+	// non-nil while a change waits for appends to be sent; blocks new appends
+	draining     chan struct{}
+	lost         error  // the cause of the latest loss of changes that will not be retried
+	losses       uint64 // counts such losses; each handle tracks how many it has reported
+	lossesAtOpen uint64 // the initial lossesSeen of a new handle
+	lossesSeen   uint64 // losses that a program, Sync or an unmount is known to have seen
+
+	suidKiller suidKiller
+}
+
+// Handle is one open of a file.
+type Handle struct {
+	File     *File
+	Writable bool
+	// CallsSeen is for queue.Losses.Report.
+	CallsSeen atomic.Uint64
+
+	lost       atomic.Bool // a lock or written data was lost, so every further operation fails
+	unclosed   bool        // counted in File.unclosed; guarded by File.mu
+	lossesSeen uint64      // losses that fsync has reported on this handle; guarded by File.mu
+	prefetch   *readahead.Reader
+}
+
+// MarkLost fails all further use of the handle.
+func (h *Handle) MarkLost() { h.lost.Store(true) }
+
+// open adds a handle to n, whose reads prefetch through the result of a function.
+func (t *Table) open(n *object.Inode, write bool, prefetch func(*File) *readahead.Reader) *Handle {
+	t.mu.Lock()
+	fl := t.byID[n.ID]
+	if fl == nil {
+		fl = &File{ID: n.ID, dirty: dirty.NewLayer()}
+		t.byID[n.ID] = fl
+		t.inodes.Open(n.ID)
+		t.references.Add(n.ID)
+	}
+	fl.mu.Lock()
+	t.mu.Unlock()
+	defer fl.mu.Unlock()
+	fl.update(n)
+	fl.noteSpaceLocked(n)
+	// As with errseq_t, a new handle reports a loss that nobody has seen.
+	h := &Handle{File: fl, Writable: write, unclosed: write, lossesSeen: fl.lossesAtOpen, prefetch: prefetch(fl)}
+	if fl.handles = append(fl.handles, h); write {
+		fl.writers++
+		fl.unclosed++
+	}
+	return h
+}
+
+// close removes a handle; the last drops the file. It refuses the last (closed is false) while there
+// are unsent changes, which may have arrived after a flush. If flushErr says why they cannot be sent,
+// it drops and returns them instead.
+func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool) {
+	fl := h.File
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if len(fl.handles) == 1 && fl.isDirty() && flushErr == nil {
+		return nil, false
+	}
+	if h.Writable {
+		fl.writers--
+	}
+	i := slices.Index(fl.handles, h)
+	if fl.handles = slices.Delete(fl.handles, i, i+1); len(fl.handles) > 0 {
+		return nil, true
+	}
+	t.references.Remove(fl.ID)
+	switch {
+	case fl.reported:
+	case fl.isDirty():
+		t.dropped.add(flushErr)
+	case fl.losses > fl.lossesSeen:
+		t.dropped.add(fl.lost)
+	}
+	if fl.unresolved != nil && fl.inFlight == nil {
+		t.memory.Release(fl.requeue(fl.unresolved))
+	}
+	if !fl.dirty.Empty() || fl.draft != nil {
+		lost = fl.dirty
+		t.memory.Release(lost.Memory)
+		fl.dirty = dirty.NewLayer()
+		if fl.draft != nil {
+			lost.Bytes += fl.draft.Shape.Bytes
+		}
+	}
+	delete(t.byID, fl.ID)
+	t.inodes.Close(fl.ID, lost != nil)
+	return lost, true
+}
+
+// Get returns the state of an open or unflushed file, or nil.
+func (t *Table) Get(ino object.InodeID) *File {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byID[ino]
+}
+
+// All returns every open or unflushed file.
+func (t *Table) All() []*File {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Values(t.byID))
+}
+
+// Memory returns the current and the peak bytes of unflushed writes.
+func (t *Table) Memory() (used, peak int64) { return t.memory.Stats() }
+
+// Overlay returns n, just received from the cluster, with this client's pending changes applied.
+func (t *Table) Overlay(n *object.Inode) *object.Inode {
+	fl := t.Get(n.ID)
+	if fl == nil {
+		return n
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.update(n)
+	return fl.view()
+}
+
+// Update adopts n as the cluster's state, unless the file has one that is as new.
+func (fl *File) Update(n *object.Inode) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.update(n)
+}
+
+// update is Update for a caller that holds fl.mu.
+func (fl *File) update(n *object.Inode) {
+	if n.Ticket != 0 {
+		fl.Ticket.Store(n.Ticket)
+	}
+	// The provisional states of a queued file share a Change.
+	if fl.base != nil && cmp.Or(cmp.Compare(n.Change, fl.base.Change), cmp.Compare(n.Ctime, fl.base.Ctime)) <= 0 {
+		return // an equal one may come from a listing, without extended attributes
+	}
+	if fl.base != nil {
+		defer func(before int64) {
+			if size := fl.view().Size; size > before {
+				fl.GrownSize.Store(size)
+			}
+		}(fl.view().Size)
+	}
+	fl.base = n
+	fl.noteSpaceLocked(n)
+}
+
+// view returns the inode with this client's unpublished changes applied. The caller holds fl.mu.
+func (fl *File) view() *object.Inode {
+	n := *fl.base
+	if fl.draft != nil {
+		fl.draft.Shape.Apply(&n)
+	}
+	if fl.flushing != nil {
+		fl.flushing.Apply(&n)
+	}
+	fl.dirty.Apply(&n)
+	return &n
+}
+
+// isDirty reports whether there is anything to send. The caller holds fl.mu.
+func (fl *File) isDirty() bool { return fl.flushing != nil || fl.draft != nil || !fl.dirty.Empty() }
+
+// View returns the inode with this client's unpublished changes applied.
+func (fl *File) View() *object.Inode {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.view()
+}
+
+// State is a file at one moment.
+type State struct {
+	Stored  *object.Inode // the last known at the cluster; it must not be modified
+	Dirty   bool          // there is something to send
+	Handles int
+	Writers int
+	// Draining says that a change waits for appends to be sent.
+	Draining bool
+}
+
+// State returns the file's state.
+func (fl *File) State() State {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return State{fl.base, fl.isDirty(), len(fl.handles), fl.writers, fl.draining != nil}
+}
+
+// NoteDropped makes the next read fetch the inode first. A frontend that gets no attributes between
+// dropping its pages and reading them again calls it.
+func (fl *File) NoteDropped() { fl.drops.Add(1) }
+
+// NoteAccess applies an access time that the cluster has taken.
+func (fl *File) NoteAccess(a api.Access) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.base.Atime == a.Was {
+		fl.base = new(*fl.base)
+		fl.base.Atime = a.At
+	}
+}

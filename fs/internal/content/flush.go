@@ -1,0 +1,295 @@
+package content
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/events"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// WriterOptions configure a Writer. All are required.
+type WriterOptions struct {
+	Files    *Table
+	Pipeline *pipeline.Pipeline
+	Ops      *op.Runner
+	Space    *space.Reserver
+	Session  *session.Session
+	// A flush tells these which version it has made, so that the page cache survives it.
+	Events *events.Follower
+	Inodes *inodes.Table
+	Cache  *metacache.Cache
+	Log    *slog.Logger
+	// AppendDelay is how long added data may stay unflushed, and OverwriteDelay other changes.
+	AppendDelay, OverwriteDelay time.Duration
+}
+
+// Writer buffers changes to files and flushes them. It is safe for concurrent use.
+type Writer struct {
+	WriterOptions
+	pieces    membuf.Pool
+	sending   chan struct{}             // semaphore: write requests in flight
+	turn      chan struct{}             // semaphore: held by the next writer to get memory
+	queued    atomic.Int32              // writers waiting for memory
+	sentAt    atomic.Pointer[time.Time] // when the cluster last accepted data
+	bodyLimit atomic.Int64              // the most bytes per write request
+	failures  atomic.Uint64             // failed flushes
+	ranges    rangeRoute
+}
+
+// NewWriter returns a Writer. Call Run.
+func NewWriter(o WriterOptions) *Writer {
+	w := &Writer{WriterOptions: o, pieces: membuf.Pool{Size: dirty.PieceSize}, sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
+	w.bodyLimit.Store(dirty.PieceSize)
+	w.ranges.supported = o.Pipeline.WritesRanges()
+	return w
+}
+
+// maxSending bounds the write requests in flight, across all files.
+const maxSending = 8
+
+// flushJob is one flush of one file. It runs in its own goroutine, so a signal ends the wait for it
+// but never tears a write.
+type flushJob struct {
+	done    chan struct{}
+	err     error      // valid after done
+	resolve bool       // only resolves an indeterminate request; the next job sends the dirty data
+	more    bool       // the response requires another change; valid after done
+	spill   bool       // only frees memory, without publishing
+	copy    *draftCopy // with spill: a copy to perform afterwards
+	// its changes were discarded, so no request may start; guarded by Session.Fence and file.mu
+	canceled bool
+}
+
+// Flush sends everything that is dirty at the call, and returns once it is durable. The caller must
+// hold no lock. If ctx ends, the wait ends but the flush continues.
+func (w *Writer) Flush(ctx context.Context, fl *File) error {
+	fl.flushWaiters.Add(1)
+	defer fl.flushWaiters.Add(-1)
+	for since, renewed := time.Now(), false; ; {
+		fl.mu.Lock()
+		job, ours := fl.inFlight, false
+		if job == nil {
+			if !fl.isDirty() {
+				fl.mu.Unlock()
+				return nil
+			}
+			job, ours = w.launchAll(fl), true
+		}
+		fl.mu.Unlock()
+		select {
+		case <-job.done:
+			if ours && object.IsKind(job.err, object.KindNoSpace) && w.Space.AwaitReclaim(ctx, since) {
+				continue
+			}
+			// Otherwise they were dropped, and a second flush would report success.
+			if ours && object.IsKind(job.err, object.KindQuota) && !renewed && fl.dirtyBytes() > 0 {
+				renewed = true
+				if _, growth := w.reserveAgain(ctx, fl); growth {
+					continue
+				}
+			}
+			if ours && (job.err != nil || !job.resolve && !job.more) {
+				return job.err
+			}
+			// Whatever another caller's job failed to send is dirty again, so retry.
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// dirtyBytes returns how many bytes await a flush.
+func (fl *File) dirtyBytes() int64 {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.dirty.Bytes
+}
+
+// bufferedBytes returns how many bytes await a flush or are being sent. The caller holds fl.mu.
+func (fl *File) bufferedBytes() int64 {
+	if fl.flushing != nil {
+		return fl.dirty.Bytes + fl.flushing.Bytes
+	}
+	return fl.dirty.Bytes
+}
+
+// launchAll starts a flush of the whole dirty layer or, if a request is indeterminate, a job that
+// only resolves it. The caller holds fl.mu, and no job is in flight.
+func (w *Writer) launchAll(fl *File) *flushJob {
+	if s := fl.unresolved; s != nil {
+		job := &flushJob{done: make(chan struct{}), resolve: true}
+		fl.inFlight = job
+		go func() {
+			end := w.Events.BeginWrite(fl.ID)
+			job.err = s.resolve()
+			end()
+			w.finish(fl, s, job)
+		}()
+		return job
+	}
+	l := fl.dirty
+	fl.dirty = dirty.NewLayer()
+	return w.launch(fl, l, &flushJob{})
+}
+
+// launch starts a flush of l, which has been detached from the dirty layer.
+func (w *Writer) launch(fl *File, l *dirty.Layer, job *flushJob) *flushJob {
+	job.done = make(chan struct{})
+	fl.flushing, fl.inFlight = l, job
+	base := fl.base
+	go func() {
+		s := &sender{w: w, fl: fl, layer: l, job: job, base: base, sent: make([]bool, len(l.Extents))}
+		end := w.Events.BeginWrite(fl.ID)
+		job.err = s.run()
+		end()
+		if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
+			// The draft is gone, and the rest of the change is meaningless without it.
+			w.DropChanges(fl, job.err, isWritable)
+		}
+		w.finish(fl, s, job)
+	}()
+	return job
+}
+
+// finish drops the layer that was sent, or merges its unsent part back under newer writes. After an
+// indeterminate request the layer stays in place until the next flush resolves it.
+func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
+	fl.mu.Lock()
+	fl.inFlight = nil
+	var freed, sent int64
+	again := len(fl.handles) > 0 && !job.canceled
+	switch {
+	case s.pending != nil && again:
+		fl.unresolved, fl.dirtyAt = s, time.Now() // retried after another delay
+	case (job.err != nil || job.resolve) && again:
+		freed = fl.requeue(s)
+	default:
+		freed, sent = fl.flushing.Memory, fl.flushing.Bytes
+		for _, e := range fl.flushing.Extents {
+			w.pieces.Put(e.Data) // readers copy under fl.mu, and the requests have ended
+		}
+		fl.flushing, fl.unresolved = nil, nil
+		if s.pending != nil {
+			s.pending.token.Done()
+		}
+	}
+	if job.err == nil {
+		fl.waitingSince.Store(nil)
+	}
+	job.more = job.err == nil && w.killSuidAgain(fl) && !job.spill
+	if job.spill && job.err == nil {
+		// The writer is still busy.
+		if fl.spilled += sent; fl.spilled >= dirty.PieceSize || job.copy != nil {
+			fl.spilled, fl.dirtyAt = 0, time.Now()
+		}
+	}
+	if s.lost != nil {
+		fl.lost = s.lost
+		fl.losses++
+	}
+	fl.mu.Unlock()
+	w.Files.memory.Release(freed)
+	if job.more {
+		// The kernel may have cached the mode that another client set.
+		w.Events.DropAttrs(fl.ID)
+	}
+	if s.lost != nil {
+		w.Events.DistrustPages(fl.ID) // the page cache may hold bytes that the file lacks
+		w.Log.Error("an append may not have reached the file and will not be retried; check the end of the file",
+			"inode", fl.ID, "error", s.lost)
+	}
+	if job.err != nil {
+		w.failures.Add(1)
+		w.Log.Warn("a flush failed; retrying until the file is closed", "inode", fl.ID, "error", job.err)
+	}
+	close(job.done)
+}
+
+// requeue merges the unsent part of the flushing layer back under the dirty layer, and returns the
+// memory saved. The caller holds fl.mu.
+func (fl *File) requeue(s *sender) (freed int64) {
+	l := fl.flushing
+	fl.flushing, fl.unresolved = nil, nil
+	if s.pending != nil {
+		s.pending.token.Done()
+	}
+	if s.all {
+		return l.Memory
+	}
+	for i := range l.Extents {
+		l.Extents[i].Sent = s.sent[i]
+	}
+	if p := s.partial; p.bytes > 0 {
+		l.Extents[p.extent] = l.Extents[p.extent].Rest(p.bytes)
+	}
+	if s.cutDone {
+		l.Cut = -1 // repeating the cut would destroy later writes by other clients
+	}
+	if s.punched {
+		l.Holes = nil
+	}
+	if s.grown {
+		l.Grow = 0
+	}
+	before := l.Memory + fl.dirty.Memory
+	fl.dirty = l.Merge(fl.dirty)
+	fl.dirtyAt = time.Now()
+	return before - fl.dirty.Memory
+}
+
+// Run flushes changes once they reach their delay, so that other clients see a file that stays
+// open.
+func (w *Writer) Run() {
+	tick := time.NewTicker(max(min(w.AppendDelay, w.OverwriteDelay)/4, 10*time.Millisecond))
+	defer tick.Stop()
+	for {
+		select {
+		case <-w.Ops.Context.Done():
+			return
+		case now := <-tick.C:
+			for _, fl := range w.Files.All() {
+				fl.mu.Lock()
+				delay := w.AppendDelay
+				if fl.overwrites() {
+					delay = w.OverwriteDelay
+				}
+				if fl.inFlight == nil && fl.isDirty() && now.Sub(fl.dirtyAt) >= delay {
+					w.launchAll(fl)
+				}
+				fl.mu.Unlock()
+			}
+		}
+	}
+}
+
+// Stalled returns how long the cluster has accepted no data, counting from since at the earliest.
+func (w *Writer) Stalled(since time.Time) time.Duration {
+	if at := w.sentAt.Load(); at != nil && at.After(since) {
+		since = *at
+	}
+	return time.Since(since)
+}
+
+// Await is Flush for a caller's context, which lacks the values that requests need. fl may be nil.
+func (w *Writer) Await(caller context.Context, fl *File) error {
+	if fl == nil {
+		return nil
+	}
+	ctx, stop := w.Ops.Wait(caller)
+	defer stop()
+	return w.Flush(ctx, fl)
+}
+
+// Failures counts the flushes that have failed.
+func (w *Writer) Failures() uint64 { return w.failures.Load() }

@@ -1,0 +1,103 @@
+package content
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// discard drops all unsent changes, because their locks or their draft are gone, and records the
+// loss. It returns the memory freed. The caller holds Session.Fence and fl.mu.
+func (fl *File) discard(why error) (freed int64) {
+	if !fl.isDirty() {
+		return 0
+	}
+	freed = fl.dirty.Memory
+	fl.dirty, fl.draft = dirty.NewLayer(), nil
+	if fl.inFlight != nil {
+		fl.inFlight.canceled = true
+	} else if fl.unresolved != nil {
+		freed += fl.flushing.Memory
+		fl.unresolved.pending.token.Done()
+		fl.flushing, fl.unresolved = nil, nil
+	}
+	fl.lost = why
+	fl.losses++
+	return freed
+}
+
+func isWritable(h *Handle) bool { return h.Writable }
+
+// DropChanges discards a file's unsent changes, and fails all further use of the handles that
+// counted selects. counted must not use the file.
+func (w *Writer) DropChanges(fl *File, why error, counted func(*Handle) bool) {
+	w.Session.Fence.Lock()
+	fl.mu.Lock()
+	for _, h := range fl.handles {
+		if counted(h) {
+			h.MarkLost()
+		}
+	}
+	w.Files.memory.Release(fl.discard(why))
+	fl.mu.Unlock()
+	w.Session.Fence.Unlock()
+	w.Events.DistrustPages(fl.ID)
+	w.Log.Error("changes since the last flush could not be stored and were dropped; reopen the file and write them again", "inode", fl.ID, "error", why)
+}
+
+// DiscardAll discards the unsent changes of all files, and returns those that had any. The caller
+// holds Session.Fence.
+func (t *Table) DiscardAll(why error) (changed []object.InodeID) {
+	for _, fl := range t.All() {
+		fl.mu.Lock()
+		if fl.isDirty() {
+			changed = append(changed, fl.ID)
+		}
+		t.memory.Release(fl.discard(why))
+		fl.mu.Unlock()
+	}
+	return changed
+}
+
+// FailCreate fails an open file whose queued create is lost.
+func (w *Writer) FailCreate(fl *File, why error) {
+	w.DropChanges(fl, why, isWritable)
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.lost, fl.losses = why, fl.losses+1 // also if it had no content
+}
+
+// NoteLoss records a lost change for the next SyncAll.
+func (t *Table) NoteLoss(cause error) { t.dropped.add(cause) }
+
+// droppedFiles counts files whose changes were dropped although no close or fsync had reported an
+// error for them. It is safe for concurrent use; its lock is taken last.
+type droppedFiles struct {
+	mu    sync.Mutex
+	count int
+	cause error // of the first
+}
+
+func (d *droppedFiles) add(cause error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.count++; d.count == 1 {
+		d.cause = cause
+	}
+}
+
+// report returns an error for the files dropped since the count was last reset, or nil.
+func (d *droppedFiles) report(reset bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.count == 0 {
+		return nil
+	}
+	err := fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", d.count, d.cause)
+	if reset {
+		d.count, d.cause = 0, nil
+	}
+	return err
+}

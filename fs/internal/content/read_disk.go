@@ -1,0 +1,106 @@
+package content
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/internal/warmup"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// DiskKey returns the cache key of an inode's current version. The times distinguish clusters,
+// which all count from 1, and a store from an older copy of itself.
+func DiskKey(n *object.Inode) diskcache.Content {
+	return diskcache.Content{Inode: uint64(n.ID), Version: n.Version, Size: n.Size, Born: n.Btime, Mtime: n.Mtime}
+}
+
+// readDisk fills a prefix of dst from the disk cache and returns its length. It returns 0 if the
+// version is no longer current; the cluster then refuses that version and the read restarts.
+// Without this check a mapping, for which the kernel requests only pages, would get stale bytes
+// forever.
+func (r *Reader) readDisk(ctx context.Context, fl *File, of *object.Inode, off int64, dst []byte) int {
+	if r.Disk == nil {
+		return 0
+	}
+	n := r.Disk.Read(DiskKey(of), off, dst)
+	if n == 0 || !r.IsCurrent(ctx, fl, of) {
+		return 0
+	}
+	return n
+}
+
+// IsCurrent reports whether an open file still has the given version. It uses the attribute cache,
+// or else fetches the inode.
+func (r *Reader) IsCurrent(ctx context.Context, fl *File, of *object.Inode) bool {
+	if cached, _ := r.Cache.Get(of.ID); cached != nil { // no other client has changed it
+		return fl.State().Stored.Version == of.Version
+	}
+	stamp := r.Cache.Stamp()
+	n, err := r.Pipeline.GetAttr(ctx, of.ID)
+	if err != nil || n.Version != of.Version {
+		return false
+	}
+	fl.Update(n)
+	r.Cache.Put(n, stamp)
+	return true
+}
+
+// evictionWait is how long a warmup waits for the cache directory to accept a range.
+const evictionWait = 20 * time.Second
+
+// Warm puts a range of a file's committed content into the disk cache, and returns how many bytes
+// it had to fetch.
+func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64, error) {
+	base := h.File.State().Stored
+	if length = min(length, base.Size-off); length <= 0 || base.Version == 0 {
+		return 0, nil
+	}
+	r.NoteSmallFile(base)
+	key, data := DiskKey(base), make([]byte, length)
+	if r.Disk.Holds(key, off, data) {
+		return 0, nil
+	}
+	var err error
+	if base.Size <= readahead.SmallFile {
+		err = h.prefetch.Read(ctx, off, data, base) // it has probably arrived with the open
+	} else {
+		_, err = fileSource{r, h.File}.Fetch(ctx, off, data, base)
+	}
+	if object.IsKind(err, object.KindPrecondition) {
+		return 0, warmup.ErrChanged
+	} else if err != nil {
+		return 0, err
+	}
+	// Write drops the data while the cache is full, or while another process updates its usage.
+	scratch, start := make([]byte, length), time.Now()
+	for pause := time.Duration(0); !r.Disk.Holds(key, off, scratch); pause = min(2*pause+time.Millisecond, time.Second) {
+		if time.Since(start) > evictionWait || wait.Sleep(ctx, pause) != nil {
+			return 0, warmup.ErrFull
+		}
+		r.Disk.Write(key, off, data)
+	}
+	return length, nil
+}
+
+// NoteSmallFile records what VersionOnDisk needs, whenever the frontend gets an inode's attributes.
+func (r *Reader) NoteSmallFile(n *object.Inode) {
+	if r.Disk != nil && n.Type == object.TypeRegular && 0 < n.Size && n.Size <= readahead.SmallFile {
+		r.Inodes.NoteContent(n)
+	}
+}
+
+// VersionOnDisk returns the version of a small file that is in the disk cache, or 0. An open need
+// not fetch the content of that version.
+func (r *Reader) VersionOnDisk(ino object.InodeID) uint64 {
+	if r.Disk == nil {
+		return 0
+	}
+	n := r.Inodes.LastContent(ino)
+	if n == nil || !r.Disk.HasBegun(DiskKey(n)) {
+		return 0
+	}
+	return n.Version
+}

@@ -1,0 +1,379 @@
+package content
+
+import (
+	"context"
+	"math/bits"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// sender sends one layer. base is the latest known inode at the cluster.
+type sender struct {
+	w     *Writer
+	fl    *File
+	layer *dirty.Layer
+	job   *flushJob
+	base  *object.Inode
+	sent  []bool
+	// how much of a split append was stored before a part was refused
+	partial struct{ extent, bytes int }
+	punched bool  // the cluster has made the layer's holes
+	cutDone bool  // the cluster has made the layer's cut
+	grown   bool  // the cluster has extended the file to the layer's Grow
+	all     bool  // the cluster has everything
+	split   bool  // the layer is one extent, but too large for one request
+	lost    error // the error of an append with an unknown outcome
+	pending *indeterminate
+	// The latest publication only ends the draft. Parallel requests clear this.
+	discarding atomic.Bool
+}
+
+// indeterminate is a request that sets the size and may or may not have happened. Repeating it
+// could truncate what other clients have appended since.
+type indeterminate struct {
+	token cluster.Kept
+	done  *bool // the sender's flag to set if it happened
+}
+
+// sendDirect sends the layer without a draft: the cut, the positional extents in parallel, then the
+// appended extents in order. The last request carries the attributes.
+func (s *sender) sendDirect() error {
+	attr := s.layer.PendingAttr()
+	if cut := s.layer.Cut; cut >= 0 && len(s.layer.Extents) == 0 && s.layer.End == cut {
+		attr.Size = &cut
+		return s.resize(attr, &s.all)
+	}
+	whole, err := s.cut()
+	if err != nil {
+		return err
+	}
+	reach := s.base.Size
+	var plain, tails []int
+	for i, e := range s.layer.Extents {
+		if e.Appended {
+			tails = append(tails, i)
+		} else {
+			plain = append(plain, i)
+			reach = max(reach, e.End())
+		}
+	}
+	size := s.layer.Grow
+	grow := !whole && size > reach
+	last := -1 // the extent that carries the attributes
+	switch {
+	case len(tails) > 0:
+		last, tails = tails[len(tails)-1], tails[:len(tails)-1]
+	case len(plain) > 0 && !grow:
+		last, plain = plain[len(plain)-1], plain[:len(plain)-1]
+	}
+	if err := op.Parallel(maxSending, plain, func(i int) error { return s.write(i, api.WriteOptions{}, false) }); err != nil {
+		return err
+	}
+	if grow && last < 0 && s.layer.Cut >= 0 {
+		attr.Size = &size
+	} else if grow {
+		if err := s.extend(size); err != nil {
+			return err
+		}
+	}
+	if err := s.writeAppends(tails); err != nil {
+		return err
+	}
+	if last >= 0 {
+		alone := len(plain)+len(tails) == 0
+		return s.write(last, api.WriteOptions{Attr: attr, Truncate: whole}, alone)
+	}
+	switch {
+	case attr.Size != nil:
+		return s.resize(attr, &s.all)
+	case attr.IsZero():
+		return nil
+	}
+	return s.request(func(ctx context.Context) error { return s.setAttr(ctx, attr) })
+}
+
+// request sends a request that is safe to repeat.
+func (s *sender) request(send func(ctx context.Context) error) error {
+	ctx, done := s.w.Ops.Background()
+	defer done()
+	ctx, token, err := s.newToken(ctx)
+	if err != nil {
+		return err
+	}
+	defer token.Done()
+	return send(ctx)
+}
+
+// newToken returns an idempotency token, unless the job was canceled. The check and the token are
+// one step under the fence, so discarded changes are never sent under a new session.
+func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, error) {
+	s.w.Session.Fence.RLock()
+	defer s.w.Session.Fence.RUnlock()
+	if s.job.canceled {
+		return nil, nil, session.ErrLocksLost
+	}
+	ctx, token := s.w.Pipeline.Keep(ctx)
+	return ctx, token, nil
+}
+
+// cut truncates the file at the layer's cut, or returns whole if the layer's one write will do
+// that. It ignores the cached size, because other clients may have written since.
+func (s *sender) cut() (whole bool, err error) {
+	if s.layer.Cut < 0 {
+		return false, nil
+	}
+	if s.layer.TruncatesByWrite() {
+		return true, nil
+	}
+	size := s.layer.Cut
+	return false, s.resize(api.SetAttr{Size: &size}, &s.cutDone)
+}
+
+func (s *sender) setAttr(ctx context.Context, a api.SetAttr) error {
+	n, err := s.w.Pipeline.SetAttr(ctx, s.fl.ID, a)
+	if err != nil {
+		return err
+	}
+	s.applyResult(n, 0)
+	return nil
+}
+
+// resize is setAttr with a size. done is as for sendOnce.
+func (s *sender) resize(a api.SetAttr, done *bool) error {
+	return s.sendOnce(done, func(ctx context.Context) error { return s.setAttr(ctx, a) })
+}
+
+// extend makes the file at least size bytes long. Other clients may have made it longer.
+func (s *sender) extend(size int64) error {
+	return s.request(func(ctx context.Context) error {
+		n, err := s.w.punch(ctx, s.fl.ID, size, 0, true)
+		if s.grown = err == nil; s.grown {
+			s.applyResult(n, 0)
+		}
+		return err
+	})
+}
+
+// sendOnce sends a request that must not happen twice. If the outcome is unknown it keeps the token
+// for resolve. It sets done once the request is known to have happened.
+func (s *sender) sendOnce(done *bool, send func(ctx context.Context) error) error {
+	ctx, end := s.w.Ops.Background()
+	defer end()
+	ctx, token, err := s.newToken(ctx)
+	if err != nil {
+		return err
+	}
+	err = send(ctx)
+	// Evaluated at apply time, so it covers earlier attempts too.
+	refused := object.IsKind(err, object.KindPrecondition)
+	if err != nil && !refused && (cluster.OutcomeUnknown(err) || token.Unheard()) {
+		s.pending = &indeterminate{token: token, done: done}
+		return err
+	}
+	token.Done()
+	*done = err == nil
+	return err
+}
+
+// resolve determines the outcome of the indeterminate request. It carries no data, so it works on a
+// full disk.
+func (s *sender) resolve() error {
+	ctx, end := s.w.Ops.Background()
+	defer end()
+	n, _, happened, err := s.pending.token.Settle(ctx, s.fl.ID)
+	if err != nil {
+		return err
+	}
+	s.pending.token.Done()
+	*s.pending.done, s.pending = happened, nil
+	if happened {
+		s.applyResult(n, 0)
+	}
+	return nil
+}
+
+// withSlot calls send once the client has fewer than maxSending requests in flight.
+func (s *sender) withSlot(send func() error) error {
+	select {
+	case s.w.sending <- struct{}{}:
+	case <-s.w.Ops.Context.Done():
+		return op.ErrStopped
+	}
+	defer func() { <-s.w.sending }()
+	err := send()
+	if now := time.Now(); err == nil {
+		s.w.sentAt.Store(&now)
+	}
+	return err
+}
+
+// writeAppends sends appended extents in order.
+func (s *sender) writeAppends(extents []int) error {
+	for _, i := range extents {
+		if err := s.write(i, api.WriteOptions{}, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write sends one extent. alone says that it is the layer's only request. Only then can If-Match
+// prove that no other client wrote, without waiting for events.
+func (s *sender) write(i int, o api.WriteOptions, alone bool) error {
+	return s.withSlot(func() error { return s.writeNow(i, o, alone) })
+}
+
+func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
+	e := s.layer.Extents[i]
+	// A truncating write has a known offset: the old end of the file.
+	o.Append = e.Appended && !o.Truncate
+	from := uint64(0)
+	if alone && s.base.Version != 0 && s.w.Inodes.PageVersion(s.fl.ID) == s.base.Version {
+		from, o.Cond.IfMatch = s.base.Version, []string{s.base.ETag()}
+	}
+	n, at, sent, unanswered, err := s.put(e, o, &from)
+	switch {
+	case err == nil:
+		s.sent[i] = true
+	case o.Append && (cluster.OutcomeUnknown(err) || unanswered):
+		// A retry could append the data twice, so report the loss instead.
+		s.sent[i], s.lost = true, err
+		return err
+	case o.Append && sent > 0:
+		s.partial.extent, s.partial.bytes = i, sent
+	default:
+		return err
+	}
+	s.applyResult(n, from)
+	if at != e.Off {
+		s.w.Events.DistrustPages(s.fl.ID) // another client appended too
+	}
+	return err
+}
+
+// put sends an extent, in parts if it is too large; the last part carries the options. n is the
+// inode after the last successful part, and sent counts the bytes up to there. unanswered means
+// that the failed part may have been written. at is -1 if appended parts did not land where
+// expected. from is cleared if the condition in o fails.
+func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, unanswered bool, err error) {
+	at = e.Off
+	sent, err = s.w.sendInParts(e, func(part dirty.Extent, last bool) (repeatable bool, err error) {
+		po := o
+		if !last {
+			// The mode may clear setuid.
+			po = api.WriteOptions{Append: o.Append, Cond: o.Cond, Attr: api.SetAttr{Mode: o.Attr.Mode}}
+		}
+		var after *object.Inode
+		var partAt int64
+		after, partAt, unanswered, err = s.putPart(part, po)
+		if *from != 0 && s.pending == nil && object.IsKind(err, object.KindPrecondition) {
+			// Another client wrote too; the last writer wins.
+			*from, o.Cond.IfMatch, po.Cond.IfMatch = 0, nil, nil
+			again := false
+			after, partAt, again, err = s.putPart(part, po)
+			unanswered = unanswered || again
+		}
+		if err == nil {
+			n = after
+		}
+		if err == nil && partAt != part.Off {
+			at = -1
+		}
+		if err == nil && !last && *from != 0 {
+			o.Cond.IfMatch = []string{n.ETag()}
+		}
+		// A layer that must apply atomically is retried through a draft instead; see run.
+		return !unanswered && s.pending == nil && !s.oneRequest(), err
+	})
+	return n, at, sent, unanswered, err
+}
+
+// oneRequest reports whether the layer is sent as one request, and so needs no draft.
+func (s *sender) oneRequest() bool {
+	return !s.split && s.layer.OffsetsKnown() && s.layer.SingleRequest()
+}
+
+// putPart sends one write request. A truncating write is the layer's last request. unanswered means
+// that some attempt got no response, whatever the last one returned.
+func (s *sender) putPart(e dirty.Extent, o api.WriteOptions) (n *object.Inode, at int64, unanswered bool, err error) {
+	send := func(ctx context.Context) (err error) {
+		n, at, err = s.w.Pipeline.Write(ctx, s.fl.ID, e.Off, e.Data, o)
+		return err
+	}
+	if o.Truncate {
+		err = s.sendOnce(&s.all, send)
+		return n, at, false, err
+	}
+	ctx, end := s.w.Ops.Background()
+	defer end()
+	ctx, token, err := s.newToken(ctx)
+	if err != nil {
+		return nil, 0, false, err
+	}
+	defer token.Done()
+	err = send(ctx)
+	return n, at, token.Unheard(), err
+}
+
+// applyResult records the inode returned by one of the sender's requests. from is the previous
+// version if that is certain, and otherwise 0.
+func (s *sender) applyResult(n *object.Inode, from uint64) {
+	if !s.discarding.Swap(false) { // or n shows the latest change, by any client
+		s.w.Events.NoteWritten(n, from)
+	}
+	// Otherwise a remote change in between would go unnoticed.
+	if from != 0 && from == s.baseVersion() || s.w.Cache.StreamOpen.Load() {
+		s.w.Inodes.NoteFlush(n, s.layer.Ctime)
+	}
+	s.fl.mu.Lock()
+	before := s.fl.base.Version
+	if n.Blocks < s.fl.base.Blocks || n.Version != before && s.fl.draft != nil && s.fl.overwrites() {
+		s.w.Space.NoteFreed()
+	}
+	s.fl.update(n)
+	s.fl.draft = nil // while a draft exists, only its publication modifies the file
+	if s.base.Change <= n.Change {
+		s.base = n
+	}
+	s.fl.mu.Unlock()
+}
+
+// baseVersion returns the version of base, which parallel requests update.
+func (s *sender) baseVersion() uint64 {
+	s.fl.mu.Lock()
+	defer s.fl.mu.Unlock()
+	return s.base.Version
+}
+
+// sendInParts sends an extent in as many requests as the body limit requires, in order. A proxy or
+// node may have a limit below dirty.PieceSize: after a 413 the parts are halved, and the first size
+// that passes becomes the client's limit. It returns the bytes sent.
+//
+// send reports whether a failed part may be retried in smaller parts.
+func (w *Writer) sendInParts(e dirty.Extent, send func(part dirty.Extent, last bool) (repeatable bool, err error)) (sent int, err error) {
+	for limit, lowered := int(w.bodyLimit.Load()), false; ; {
+		end := e.PartEnd(sent, limit)
+		size := end - sent
+		repeatable, err := send(dirty.Extent{Off: e.Off + int64(sent), Data: e.Data[sent:end], Appended: e.Appended}, end == len(e.Data))
+		switch {
+		case repeatable && object.IsKind(err, object.KindTooLarge) && size > dirty.MinRequest:
+			limit, lowered = 1<<(bits.Len(uint(size-1))-1), true // the next power of two below
+			continue
+		case err != nil:
+			return sent, err
+		}
+		if old := w.bodyLimit.Load(); lowered && int64(limit) < old && w.bodyLimit.CompareAndSwap(old, int64(limit)) {
+			w.Log.Warn("a proxy or node rejects large requests, so writes are split and slower; raise its limit to 4 MiB and remount", "bytes", limit)
+		}
+		if sent = end; sent == len(e.Data) {
+			return sent, nil
+		}
+	}
+}

@@ -1,0 +1,220 @@
+package content
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has the calls that ask for durability, and decides which of them reports a loss.
+
+// Check fails if a lock taken through the handle, or data written through it, was lost.
+func (w *Writer) Check(h *Handle) error {
+	if w.Session.Current(); h.lost.Load() { // Current expires a lease that is too old
+		return session.ErrLocksLost
+	}
+	return nil
+}
+
+// Close flushes a file when a descriptor of the handle is closed. With the cache's Writeback its
+// data may only be queued. It need not be the last descriptor, but no further close can be expected.
+func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
+	seen := h.noteClose()
+	if err := w.Check(h); err != nil {
+		h.File.noteReported(who)
+		return err
+	}
+	if !h.Writable {
+		return nil
+	}
+	// A child that inherited the descriptor also flushes when it exits, and ignores the result. So
+	// this works on a copy of lossesSeen.
+	return w.commit(caller, who, h.File, &seen, false)
+}
+
+func (h *Handle) noteClose() (lossesSeen uint64) {
+	h.File.mu.Lock()
+	defer h.File.mu.Unlock()
+	if h.unclosed {
+		h.unclosed = false
+		h.File.unclosed--
+	}
+	return h.lossesSeen
+}
+
+// Sync makes a file's content and attributes durable.
+func (w *Writer) Sync(caller context.Context, who op.Caller, h *Handle) error {
+	if err := w.Check(h); err != nil {
+		h.File.noteReported(who)
+		return err
+	}
+	return w.commit(caller, who, h.File, &h.lossesSeen, true)
+}
+
+// commit flushes a file, and with durable also waits for the queue.
+func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *uint64, durable bool) error {
+	ctx, stop := w.Ops.Wait(caller)
+	defer stop()
+	err := w.flushAndReport(ctx, fl, seen)
+	if err == nil && durable {
+		err = w.Pipeline.Drain(ctx)
+		err = cmp.Or(fl.takeLoss(seen), err) // its queued create may have failed meanwhile
+	}
+	if err != nil && ctx.Err() == nil {
+		fl.noteReported(who)
+	}
+	return err
+}
+
+// flushAndReport is flush for callers that ask for durability. It also reports, once, a loss in an
+// earlier flush that nobody may have waited for. seen is the caller's count of reported losses,
+// guarded by fl.mu; as with the kernel's errseq_t, every handle sees every loss.
+func (w *Writer) flushAndReport(ctx context.Context, fl *File, seen *uint64) error {
+	err := w.Flush(ctx, fl)
+	if lost := fl.takeLoss(seen); lost != nil {
+		return lost
+	}
+	return err
+}
+
+// takeLoss returns a loss that seen does not count yet, and counts it.
+func (fl *File) takeLoss(seen *uint64) error {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.losses > *seen {
+		*seen, fl.lossesAtOpen = fl.losses, fl.losses
+		return fl.lost
+	}
+	return nil
+}
+
+// noteReported records that a call returns an error, if the program is sure to see it. An error says
+// nothing to the other processes that share a mapping.
+func (fl *File) noteReported(who op.Caller) {
+	if !who.SeesErrors() {
+		return
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if !fl.mapped {
+		fl.reported, fl.lossesSeen = true, fl.losses
+	}
+}
+
+// Release drops a handle. It flushes too, because pages of a shared mapping may arrive after the last
+// Close, and then calls unlock. Errors are logged, and reported by the next SyncAll.
+func (w *Writer) Release(h *Handle, unlock func()) {
+	h.prefetch.Drop()
+	h.noteClose()
+	var err error
+	if h.Writable && h.File.needsReleaseFlush() {
+		err = w.Flush(context.Background(), h.File)
+	}
+	unlock()
+	lost, closed := w.Files.close(h, err)
+	for !closed {
+		err = w.Flush(context.Background(), h.File)
+		lost, closed = w.Files.close(h, err)
+	}
+	if lost != nil {
+		w.Log.Error("unflushed changes to a closed file were lost; write them again", "inode", h.File.ID,
+			"bytes", lost.Bytes, "attributes", !lost.Attr.IsZero(), "error", err)
+	}
+}
+
+// needsReleaseFlush reports whether the file has changes that may belong to the writer being
+// released. RELEASE arrives after close(2) has returned, so they may be the next writer's.
+func (fl *File) needsReleaseFlush() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.isDirty() && (fl.writers == 1 || fl.mapped)
+}
+
+// FlushMapped stores pages of a mapping that has outlived its descriptors. The kernel waits for
+// this reply in munmap, exit and umount, but never for the RELEASE that follows.
+//
+// No signal ends that wait. So once the cluster has accepted no data for limit, this stops
+// waiting, for the file's later pages too, and leaves them to the flush at RELEASE.
+func (w *Writer) FlushMapped(fl *File, limit time.Duration) error {
+	now := time.Now()
+	fl.waitingSince.CompareAndSwap(nil, &now)
+	since := &now
+	if first := fl.waitingSince.Load(); first != nil {
+		since = first
+	}
+	for {
+		left := min(w.Ops.Timeout, limit) - w.Stalled(*since)
+		if left <= 0 {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(w.Ops.Context, left)
+		err := w.Flush(ctx, fl)
+		timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
+		cancel()
+		if err == nil {
+			fl.waitingSince.Store(nil)
+		}
+		if err == nil || !timedOut {
+			return err
+		}
+	}
+}
+
+// SyncFiles is SyncAll for a caller that may ignore the result, so it clears no report. If own is
+// not nil, only the errors of those files are returned.
+func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
+	err := w.eachFile(func(fl *File) error {
+		err := w.Flush(ctx, fl)
+		if own != nil && !own[fl] && ctx.Err() == nil {
+			return nil
+		}
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		if fl.losses > fl.lossesSeen {
+			return fl.lost
+		}
+		return err
+	})
+	if err = errors.Join(err, w.Pipeline.Drain(ctx)); own != nil || ctx.Err() != nil { // a flush may only queue its data
+		return err
+	}
+	return errors.Join(err, w.reportDropped(false))
+}
+
+// reportDropped returns an error for all changes that were dropped, queued calls among them.
+func (w *Writer) reportDropped(reset bool) error {
+	defer w.Cache.Losses.ReportAll(w.Cache.Losses.Count())
+	return w.Files.dropped.report(reset)
+}
+
+// SyncAll sends the changes of all files. It also reports, once, changes that were dropped
+// without any program getting an error.
+func (w *Writer) SyncAll(ctx context.Context) error {
+	err := w.eachFile(func(fl *File) error { return w.flushAndReport(ctx, fl, &fl.lossesSeen) })
+	if err = errors.Join(err, w.Pipeline.Drain(ctx)); ctx.Err() != nil {
+		return err // the caller has left, so the next one gets the report
+	}
+	return errors.Join(err, w.reportDropped(true))
+}
+
+// FlushAll flushes every file, and reports no earlier loss.
+func (w *Writer) FlushAll(ctx context.Context) error {
+	return w.eachFile(func(fl *File) error { return w.Flush(ctx, fl) })
+}
+
+// eachFile flushes all open files, several at a time, and returns the first error.
+func (w *Writer) eachFile(do func(*File) error) error {
+	g := errgroup.Group{}
+	g.SetLimit(maxSending)
+	for _, fl := range w.Files.All() {
+		g.Go(func() error { return object.WithOp(do(fl), "flush", "", fl.ID.String()) })
+	}
+	return g.Wait()
+}

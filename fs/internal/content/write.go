@@ -1,0 +1,241 @@
+package content
+
+import (
+	"context"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// spillAt is the dirty size at which a file's whole pieces are spilled while the program keeps
+// writing.
+const spillAt = 2 * dirty.PieceSize
+
+// Write is data for a file.
+type Write struct {
+	Off  int64 // ignored for an append
+	Data []byte
+	// Append puts it at the end of the file. Mapped says that it is a page of a shared mapping.
+	Append, Mapped bool
+	// KillSuid is the writer if that may not keep the file's setuid and setgid bits, or nil.
+	KillSuid op.Caller
+	// Admit, if not nil, is called in one step with the write, so that no read or write of the file
+	// comes between them. It gets the file's size, and returns a part of the write to skip.
+	Admit func(size int64) (skip dirty.Span)
+}
+
+// Written is the result of a Write.
+type Written struct {
+	Off         int64 // where the data is, until another client appends too
+	ModeChanged bool
+	// AfterClose says that a mapping has outlived its descriptors, so that no Close will follow.
+	AfterClose bool
+}
+
+// Write buffers data in the dirty layer. It waits for memory, for space at the cluster, and for
+// appends that are in its way.
+func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written, err error) {
+	fl, length := h.File, int64(len(in.Data))
+	if err := w.Check(h); err != nil {
+		return out, err
+	}
+	if in.Off < 0 || in.Off > object.MaxFileSize-length {
+		return out, syscall.EFBIG
+	}
+	fl.mu.Lock()
+	held := fl.dirty.Cost(in.Off, len(in.Data), in.Append)
+	fl.mu.Unlock()
+	if w.queued.Load() > 0 || !w.Files.memory.TryAcquire(held) {
+		if err := w.waitForMemory(caller, held); err != nil {
+			return out, err
+		}
+	}
+	defer func() { w.Files.memory.Release(held) }()
+	taken, err := w.reserveWrite(caller, fl, in.Off, length, in.Append)
+	defer taken()
+	if err == nil {
+		err = w.admit(caller, fl, in.Off+length, in.Append)
+	}
+	if err != nil {
+		return out, err
+	}
+	defer fl.mu.Unlock()
+	size := fl.view().Size
+	if out.Off = in.Off; in.Append {
+		out.Off = size
+	}
+	switch {
+	case h.lost.Load(): // lost while waiting: do not add to changes that were discarded
+		return out, session.ErrLocksLost
+	case out.Off > object.MaxFileSize-length:
+		return out, syscall.EFBIG
+	}
+	out.ModeChanged = in.KillSuid != nil && w.killSuid(fl, in.KillSuid)
+	fl.mapped, fl.reported = fl.mapped || in.Mapped, false
+	out.AfterClose = in.Mapped && fl.unclosed == 0
+	parts := [2]dirty.Span{{From: out.Off, To: out.Off + length}}
+	if in.Admit != nil {
+		if skip := in.Admit(size).Intersect(parts[0]); !skip.Empty() {
+			parts = [2]dirty.Span{{From: out.Off, To: skip.From}, {From: skip.To, To: out.Off + length}}
+		}
+	}
+	for _, s := range parts {
+		if !s.Empty() {
+			held -= w.put(fl, s.From, in.Data[s.From-out.Off:s.To-out.Off], in.Append)
+		}
+	}
+	return out, nil
+}
+
+// changeLocked applies a change that allocates no memory to the dirty layer. It returns the
+// resulting inode, or nil if the file was closed meanwhile and would never be flushed. The caller
+// holds fl.mu.
+func (w *Writer) changeLocked(fl *File, do func(l *dirty.Layer, now int64)) *object.Inode {
+	if len(fl.handles) == 0 {
+		return nil
+	}
+	now := time.Now()
+	if fl.dirty.Empty() {
+		fl.dirtyAt = now
+	}
+	before := fl.dirty.Memory
+	do(fl.dirty, now.UnixNano())
+	w.Files.memory.Release(before - fl.dirty.Memory)
+	return fl.view()
+}
+
+// mayChange reports whether an append, or a positional change that ends at offset to, can enter the
+// dirty layer now. A change at or past unsent appends cannot, because their offset is not known
+// yet. The caller holds fl.mu.
+func (fl *File) mayChange(to int64, appended bool) bool {
+	if appended {
+		return fl.draining == nil
+	}
+	return to <= fl.dirty.AppendOffset() && (fl.flushing == nil || to <= fl.flushing.AppendOffset())
+}
+
+// admit waits until mayChange holds, and returns with fl.mu held. It flushes the appends in the
+// way, and blocks new ones meanwhile so that it makes progress. If they fail or are lost, in any
+// flush, or if caller ends, it returns an error without the lock.
+func (w *Writer) admit(caller context.Context, fl *File, to int64, appended bool) error {
+	if fl.mu.Lock(); fl.mayChange(to, appended) {
+		return nil
+	}
+	ctx, stop := w.Ops.Wait(caller)
+	defer stop()
+	losses := fl.losses
+	for !fl.mayChange(to, appended) {
+		if others := fl.draining; others != nil {
+			fl.mu.Unlock()
+			select {
+			case <-others:
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+			fl.mu.Lock()
+			continue
+		}
+		fl.draining = make(chan struct{})
+		fl.mu.Unlock()
+		err := w.Flush(ctx, fl)
+		fl.mu.Lock()
+		close(fl.draining)
+		fl.draining = nil
+		if err == nil && fl.losses != losses && !appended {
+			err = fl.lost // lost by a flush that was already running
+		}
+		if err != nil {
+			fl.mu.Unlock()
+			return err
+		}
+	}
+	return nil
+}
+
+// put writes to the dirty layer, spills if enough has accumulated, and returns the memory added.
+// The caller holds fl.mu.
+func (w *Writer) put(fl *File, off int64, data []byte, appended bool) int64 {
+	now := time.Now()
+	if fl.dirty.Empty() {
+		fl.dirtyAt = now
+	}
+	fl.dirty.Pool = &w.pieces
+	before := fl.dirty.Memory
+	fl.dirty.Write(off, data, appended, now.UnixNano())
+	grown := fl.dirty.Memory - before
+	if (fl.dirty.Bytes >= spillAt || len(fl.dirty.Extents) >= maxDraftSpans) && fl.inFlight == nil && fl.flushWaiters.Load() == 0 {
+		w.spill(fl, false)
+	}
+	return grown
+}
+
+// waitForMemory spills all files and acquires n bytes of memory. It waits beyond OpTimeout only
+// while the cluster accepts data and no flush fails. Writers are served in order, so that small
+// writes cannot starve a large one.
+func (w *Writer) waitForMemory(by context.Context, n int64) error {
+	ctx, done := w.Ops.Wait(by)
+	defer done()
+	since, failures := time.Now(), w.failures.Load()
+	w.queued.Add(1)
+	defer w.queued.Add(-1)
+	select {
+	case w.turn <- struct{}{}: // writers ahead have waited longer, so they time out sooner
+		defer func() { <-w.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for !w.Files.memory.TryAcquire(n) {
+		waited := w.Stalled(since)
+		if w.failures.Load() != failures {
+			waited = time.Since(since)
+		}
+		if waited >= w.Ops.Timeout {
+			return context.DeadlineExceeded
+		}
+		w.spillAll()
+		while, stop := context.WithTimeout(ctx, space.Retry) // a job may fail or free too little
+		err := w.Files.memory.Acquire(while, n)
+		if stop(); err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Empty truncates a file for O_TRUNC. It discards unsent appends too, so that a full disk can be
+// emptied. killSuid is as in Write.
+func (w *Writer) Empty(fl *File, killSuid op.Caller) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	w.changeLocked(fl, func(l *dirty.Layer, now int64) { l.Truncate(0, now) })
+	if killSuid != nil {
+		w.killSuid(fl, killSuid)
+	}
+}
+
+// spillAll moves the dirty bytes of all files out of memory, and returns the jobs that are running.
+func (w *Writer) spillAll() (jobs []*flushJob) {
+	for _, fl := range w.Files.All() {
+		fl.mu.Lock()
+		if fl.inFlight == nil && (fl.dirty.Bytes > 0 || fl.unresolved != nil) {
+			w.spill(fl, true)
+		}
+		if fl.inFlight != nil {
+			jobs = append(jobs, fl.inFlight)
+		}
+		fl.mu.Unlock()
+	}
+	return jobs
+}
+
+// Spill frees the memory of all files, as a writer that lacks some does, and waits for the attempt.
+func (w *Writer) Spill() {
+	for _, job := range w.spillAll() {
+		<-job.done
+	}
+}

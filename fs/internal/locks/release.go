@@ -1,0 +1,187 @@
+package locks
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Unlock flushes the file and then releases the owner's locks in a range. If the flush fails, the
+// locks stay.
+func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) error {
+	fl := m.fileOf(h.File, false)
+	if err := m.Writer.Check(h); err != nil || fl == nil {
+		return err
+	}
+	ctx, done := m.Ops.Begin(by)
+	err := fl.awaitLockOps(ctx, l.Owner)
+	if done(); err != nil || !fl.holdsLock(l) {
+		return err
+	}
+	if err := m.Writer.Await(by, fl.content); err != nil {
+		return err
+	}
+	ctx, done = m.Ops.Begin(by)
+	defer done()
+	if cached, _ := m.unlockCached(ctx, fl, l); cached { // otherwise release goes on trying
+		return nil
+	}
+	return awaitUnlock(ctx, releaseAsync(fl, l, m.release))
+}
+
+func awaitUnlock(ctx context.Context, result <-chan error) error {
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// releaseAsync runs release in the background, so that the lock is released even if the program
+// stops waiting.
+func releaseAsync(fl *file, l object.Lock, release func(*file, object.Lock) error) <-chan error {
+	result := make(chan error, 1)
+	wait, done := fl.enqueueLockOp(l.Owner)
+	go func() {
+		defer done()
+		wait()
+		result <- release(fl, l)
+	}()
+	return result
+}
+
+// release releases the owner's locks in a range, retrying until that succeeds or the session ends.
+// It fails with KindNoLocks if it would split a lock on a file that is at the limit.
+func (m *Manager) release(fl *file, l object.Lock) error {
+	fl.returnCache(l.Owner)
+	if !fl.forgetLock(l) {
+		return nil
+	}
+	ls := m.Session.Peek()
+	if ls == nil {
+		return nil
+	}
+	err := m.send(ls, m.Pipeline, fl.ino, l, sendUnlock)
+	if err != nil {
+		fl.restoreLock(l)
+	}
+	return err
+}
+
+// lockSender sends a request that cannot conflict.
+type lockSender func(context.Context, cluster.Locking) error
+
+func sendUnlock(ctx context.Context, request cluster.Locking) error { return request.Unlock(ctx) }
+
+// send repeats a request until it takes effect, the cluster refuses it, or the session, the file or
+// the client is gone. Only a refusal is an error.
+func (m *Manager) send(ls *session.Lease, b requester, ino object.InodeID, l object.Lock, do lockSender) error {
+	for {
+		switch happened, err := m.sendOnce(ls, b, ino, l, do); {
+		case happened, object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindStale):
+			return nil
+		case isRefusal(err):
+			return err
+		}
+	}
+}
+
+// sendOnce sends a request and resolves its outcome. If it has not happened, it never will.
+func (m *Manager) sendOnce(ls *session.Lease, b requester, ino object.InodeID, l object.Lock, do lockSender) (happened bool, err error) {
+	request := m.beginLocking(ls, b, ino, l)
+	if request == nil {
+		return false, session.ErrLocksLost
+	}
+	defer request.Done()
+	if m.Ops.Context.Err() != nil {
+		return false, session.ErrLocksLost
+	}
+	ctx, done := m.Ops.Background()
+	err = do(ctx, request)
+	done()
+	return err == nil || !isRefusal(err) && m.resolve(ls, request), err
+}
+
+// releaseAtClose is release for a close, which cannot keep the lock. It flushes first, even if the
+// program was killed. If that fails under a write lock it drops the changes, which could otherwise
+// overwrite the next owner's.
+func (m *Manager) releaseAtClose(fl *file, l object.Lock) error {
+	if !fl.holdsLock(l) {
+		return nil
+	}
+	if err := m.Writer.Flush(m.Ops.Context, fl.content); err != nil {
+		fl.mu.Lock()
+		wrote := slices.ContainsFunc(fl.held, func(o object.Lock) bool { return o.Mine(&l) && o.Exclusive })
+		lockers := map[*content.Handle]bool{}
+		for ch, h := range fl.handles {
+			lockers[ch] = ch.Writable && len(h.owners) > 0
+		}
+		if fl.mu.Unlock(); wrote {
+			m.Writer.DropChanges(fl.content, err, func(h *content.Handle) bool { return lockers[h] })
+		}
+	}
+	return m.release(fl, l)
+}
+
+// Close releases an owner's POSIX locks when it closes any descriptor of the file.
+func (m *Manager) Close(by context.Context, ch *content.Handle, owner uint64) error {
+	fl := m.fileOf(ch.File, false)
+	if fl == nil {
+		return nil
+	}
+	fl.mu.Lock()
+	none, h := len(fl.held) == 0 && len(fl.pending) == 0, fl.handles[ch]
+	if h != nil && h.owners != nil {
+		delete(h.owners, owner) // its later locks belong to another descriptor
+		defer func() { h.flushed.Store(time.Now().UnixNano()) }()
+	}
+	if fl.mu.Unlock(); none {
+		return nil
+	}
+	ctx, stop := m.Ops.Wait(by)
+	defer stop()
+	return awaitUnlock(ctx, releaseAsync(fl, wholeFile(object.LockPOSIX, owner), m.releaseAtClose))
+}
+
+// Release ends a handle: it flushes the file, and then releases the handle's flock and OFD locks. A
+// frontend does not name OFD owners then, so the handle remembers them. Meanwhile local requests see
+// the locks as being released.
+func (m *Manager) Release(ch *content.Handle) {
+	defer m.forgetIfClosed(ch.File)
+	h := m.handleOf(ch, false)
+	if h == nil {
+		m.Writer.Release(ch, func() {})
+		return
+	}
+	fl, owners := h.file, h.lockOwners()
+	waits, dones := make([]func(), len(owners)), make([]func(), len(owners))
+	for i, o := range owners {
+		waits[i], dones[i] = fl.enqueueLockOp(o)
+	}
+	fl.mu.Lock()
+	delete(fl.handles, ch)
+	fl.mu.Unlock()
+	close(h.released)
+	m.Writer.Release(ch, func() {
+		for i, o := range owners {
+			waits[i]()
+			for _, class := range []object.LockClass{object.LockFlock, object.LockPOSIX} {
+				if err := m.releaseAtClose(fl, wholeFile(class, o)); err != nil {
+					m.Log.Error("a closed file stays locked until the mount ends", "inode", fl.ino, "error", err)
+				}
+			}
+			dones[i]()
+		}
+		fl.mu.Lock()
+		c := fl.cache
+		if fl.mu.Unlock(); c != nil {
+			fl.returnCache(c.scope.Owner)
+		}
+	})
+}

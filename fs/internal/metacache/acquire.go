@@ -1,0 +1,244 @@
+package metacache
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// pageSize is how many entries an acquisition lists, unless the kernel asks for the page.
+	pageSize = 1000
+	// maxDemands bounds the undelegated directories whose use is tracked.
+	maxDemands = 4096
+	// A directory that was refused is not asked for during a pause that doubles between these.
+	minPause, maxPause = 250 * time.Millisecond, 16 * time.Second
+	// unsupportedPause is how long delegations are off after a node did not know them.
+	unsupportedPause = 30 * time.Second
+)
+
+// acquisitions is the state of asking for delegations.
+type acquisitions struct {
+	acquiring map[object.InodeID]chan struct{} // closed when the directory's request has ended
+	watches   []*watch
+	demand    *simplelru.LRU[object.InodeID, *demand]
+	offUntil  time.Duration
+	granted   bool // the last acquisition was granted
+	supported bool // one ever was, so every node accepts the name of a holder
+	// conditional says that the cluster evaluates the conditions of queued calls.
+	conditional bool
+}
+
+// demand describes the use of an undelegated directory.
+type demand struct {
+	misses     int
+	pause      time.Duration
+	pauseUntil time.Duration
+}
+
+// watch records what may have outdated the response to a request in flight: recalls, which can
+// overtake it, and this client's own changes.
+type watch struct {
+	touched map[object.InodeID]bool
+	spoiled bool
+	seq     uint64
+	sent    time.Duration
+}
+
+func (c *Cache) beginWatch() *watch {
+	c.seq++
+	w := &watch{touched: map[object.InodeID]bool{}, seq: c.seq, sent: c.Now()}
+	for id := range c.changing {
+		w.touched[id] = true
+	}
+	for id := range c.queue.Pending() {
+		w.touched[id] = true
+	}
+	c.watches = append(c.watches, w)
+	return w
+}
+
+func (c *Cache) endWatch(w *watch) {
+	c.watches = slices.DeleteFunc(c.watches, func(other *watch) bool { return other == w })
+}
+
+func (w *watch) outdated(id object.InodeID) bool { return w.spoiled || w.touched[id] }
+
+func (c *Cache) touch(id object.InodeID) {
+	for _, w := range c.watches {
+		w.touched[id] = true
+	}
+}
+
+func (c *Cache) spoilWatches() {
+	for _, w := range c.watches {
+		w.spoiled = true
+	}
+}
+
+func (c *Cache) demandOf(id object.InodeID) *demand {
+	d, ok := c.demand.Get(id)
+	if !ok {
+		d = &demand{}
+		c.demand.Add(id, d)
+	}
+	return d
+}
+
+// enabled reports whether the cluster is assumed to know delegations.
+func (c *Cache) enabled() bool { return c.Client != nil && !c.closed && c.Now() >= c.offUntil }
+
+// noteUnsupported turns delegations off for a while if err says that the node has none for this
+// client, and reports that. Such a request has done nothing.
+func (c *Cache) noteUnsupported(err error) bool {
+	unsupported := object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindVersion)
+	if unsupported {
+		c.offUntil = c.Now() + unsupportedPause
+	}
+	return unsupported
+}
+
+// mayAcquire reports whether asking for a directory is likely to be of use.
+func (c *Cache) mayAcquire(id object.InodeID) bool {
+	_, busy := c.acquiring[id]
+	if d, ok := c.demand.Peek(id); busy || ok && c.Now() < d.pauseUntil {
+		return false
+	}
+	// A stalled node's grant would be as useless as the one that it replaces.
+	if d := c.dirs[id]; d != nil && d.channel.stalled {
+		return false
+	}
+	return id.Partition() != object.Control && c.changing[id] == nil && c.queue.Pending()[id] == 0 && c.enabled()
+}
+
+// awaitAcquisition waits for a directory's request in flight, releasing mu meanwhile.
+func (c *Cache) awaitAcquisition(ctx context.Context, id object.InodeID) {
+	if done, busy := c.acquiring[id]; busy {
+		c.wait(ctx, done)
+	}
+}
+
+// acquire lists a page and asks for the delegation, releasing mu meanwhile. The page is valid
+// whether or not it was granted. The caller has checked mayAcquire.
+func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, limit int) (*api.DelegatedPage, error) {
+	done := make(chan struct{})
+	c.acquiring[id] = done
+	for _, ch := range c.channels {
+		delete(ch.returned, id)
+	}
+	w := c.beginWatch()
+	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
+	c.mu.Unlock()
+	page, err := c.Client.Delegate(ctx, id, w.seq, cursor, limit)
+	c.mu.Lock()
+	delete(c.acquiring, id)
+	close(done)
+	c.endWatch(w)
+	if err != nil {
+		c.noteUnsupported(err)
+	} else {
+		c.granted = page.Grant != nil
+	}
+	if err == nil && c.install(page, cursor, w) != nil {
+		c.demand.Remove(id)
+		return page, nil
+	}
+	d := c.demandOf(id)
+	d.misses, d.pause = 0, min(max(2*d.pause, minPause), maxPause)
+	d.pauseUntil = c.Now() + d.pause
+	return page, err
+}
+
+// install caches a page that was requested under w, and returns its directory if that is delegated.
+func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *record {
+	id, g := object.InodeID(page.Dir.ID), page.Grant
+	if g == nil || w.spoiled || c.closed {
+		return nil
+	}
+	// The node has begun a lease, so its recalls need an answer even if the page is outdated.
+	ch := c.channelOf(g, id)
+	c.supported, c.conditional = true, c.conditional || g.Conditional
+	c.activate(ch, c.Now())
+	if w.outdated(id) {
+		return nil
+	}
+	c.adopt(ch, g.Lease, w.seq, w.sent)
+	d := c.dirs[id]
+	if d != nil && (d.channel != ch || d.term != g.Lease.Term) {
+		c.drop(d)
+		d = nil
+	}
+	if d == nil {
+		d = c.addDir(id, ch, g.Lease.Term)
+		d.entries = make(map[string]*entry, len(page.Entries))
+	}
+	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
+	c.chargeAttr(d, &d.attrBytes, d.attr)
+	c.merge(d, page, cursor, w)
+	c.trim()
+	return c.dirs[id]
+}
+
+// merge takes a page's entries, which are all that follow cursor up to the page's own.
+func (c *Cache) merge(d *record, page *api.DelegatedPage, cursor string, w *watch) {
+	end := string(page.Cursor)
+	for name := range d.unknown {
+		if name > cursor && (end == "" || name+"/" <= end) {
+			c.markKnown(d, name)
+		}
+	}
+	for _, e := range page.Entries {
+		n, name := e.Attr.Inode(), string(e.Name)
+		covered := n
+		if !e.Covered || w.outdated(n.ID) {
+			covered = nil
+		}
+		c.markKnown(d, name)
+		c.put(d, name, n.ID, n.Type, covered).coverable = e.Covered
+	}
+	if cursor == "" && end == "" { // the page is the whole directory
+		c.charge(d, -hashBytes*int64(len(d.evicted)))
+		d.evicted = nil
+	}
+	if !d.complete && cursor <= d.filled {
+		d.filled, d.complete = max(d.filled, end), end == ""
+	}
+}
+
+// isFull reports whether a directory has its share of the memory, so that the rest of a large one
+// is not cached.
+func (c *Cache) isFull(d *record) bool { return d.bytes > c.MemoryBytes/2 }
+
+// noteMiss counts a request that a delegation would have saved. Once they have cost about as much
+// as a listing, it acquires one, releasing mu meanwhile. It reports whether it did.
+func (c *Cache) noteMiss(ctx context.Context, id object.InodeID) bool {
+	cursor := ""
+	switch d := c.dirs[id]; {
+	case c.Client == nil:
+		return false
+	case d == nil:
+		demand := c.demandOf(id)
+		if demand.misses++; demand.misses < 2 {
+			return false
+		}
+	case d.complete && len(d.entries) > pageSize, d.evicted != nil, !d.complete && c.isFull(d):
+		return false
+	default:
+		if d.misses++; d.misses < 2+len(d.entries)/16 {
+			return false
+		}
+		if !d.complete {
+			cursor = d.filled
+		}
+	}
+	if !c.mayAcquire(id) {
+		return false
+	}
+	_, err := c.acquire(ctx, id, cursor, pageSize)
+	return err == nil
+}

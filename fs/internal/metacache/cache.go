@@ -1,0 +1,409 @@
+// Package metacache is the client's one cache of names and attributes. A record is valid under a
+// delegation, and then answers exactly as the cluster would, or until a deadline, which an event may
+// bring forward. replication/internal/delegations/DESIGN.md has the protocol of delegations.
+//
+// One mutex guards the cache and its queue. It is never held during a request, and nothing here
+// calls the frontend, so a recall waits for no lock of the kernel.
+package metacache
+
+import (
+	"container/list"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"hash/maphash"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Client is the part of api.Client that a Cache uses.
+type Client interface {
+	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
+	Delegate(ctx context.Context, dir object.InodeID, seq uint64, cursor string, limit int) (*api.DelegatedPage, error)
+	RenewDelegations(ctx context.Context, near object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error)
+	CreateDelegated(ctx context.Context, dir object.InodeID, name string, in api.DelegatedCreate, content []byte) (*api.DelegatedCreated, error)
+	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
+	RenameAndStat(ctx context.Context, from, to object.Spot, f api.RenameFlags) (*api.Renamed, error)
+	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
+	SmallFiles(ctx context.Context, inos []object.InodeID, most int) ([]api.SmallFile, error)
+}
+
+// Options configure a Cache.
+type Options struct {
+	// Client is nil if the cache must not ask for delegations.
+	Client Client
+	Log    *slog.Logger
+	// MemoryBytes bounds the records, the prefetched files and the queued calls together.
+	MemoryBytes int64
+	// MaxTTL is how long a record without a delegation is valid. NamesOnly says that events report
+	// only changes to names. LacksLabels says that the user relies on no events, as it may get none.
+	MaxTTL                 time.Duration
+	NamesOnly, LacksLabels bool
+	// Now reads a clock that counts suspension.
+	Now func() time.Duration
+	// Begin returns the context of a request that no program waits for.
+	Begin func() (context.Context, func())
+	// CachedVersion returns the version of a file that the frontend has cached whole, or 0.
+	CachedVersion func(object.InodeID) uint64
+
+	// Writeback lets calls in claimed directories return before their commit.
+	Writeback bool
+	Losses    *queue.Losses
+	// Keep returns a context with an idempotency token, and the function that ends the token. PathOf
+	// returns a directory's path. Neither may call the Cache.
+	Keep   func(context.Context) (context.Context, func())
+	PathOf func(object.InodeID) string
+	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
+	// perhaps under the Cache's lock, once Queued counts the file or never will.
+	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
+	// OnApplied is called when queued calls were committed, and OnFailed when one never will be. No
+	// later change is sent until they return.
+	OnApplied func([]Applied)
+	OnFailed  func(queue.Failed)
+}
+
+// Cache is safe for concurrent use. The inodes that it returns under a delegation are the caller's,
+// but for their extended attributes. The others must not be modified.
+type Cache struct {
+	Options
+	StreamOpen    atomic.Bool // the event stream is open
+	StreamCurrent atomic.Bool // it has delivered within ShortTTL, and its node is not behind
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	mu       sync.Mutex // guards the fields below, and all that they point to
+	closed   bool
+	holder   string
+	seq      uint64
+	channels map[channelID]*channel
+	idleSeq  map[string]uint64 // by node: the request that last gave up its leases
+
+	dirs, timed      map[object.InodeID]*record // under a delegation, and with a deadline
+	recent, expiring list.List                  // of those, the last used first
+	files            map[object.InodeID]*entry  // those that a delegation covers
+	bytes            int64                      // of all records
+	timedBytes       int64                      // of those with a deadline
+	grants           uint64
+
+	acquisitions
+	changeLog
+	changing map[object.InodeID]*flux
+	changed  recentFiles
+	exclusive
+	queue *queue.Queue
+	deferral
+	prefetcher
+}
+
+// record is what is cached of one inode: its attributes and, for a directory, entries.
+type record struct {
+	id     object.InodeID
+	recent *list.Element
+	bytes  int64
+
+	attr      *object.Inode // nil if unknown
+	attrBytes int64
+	entries   map[string]*entry
+	listing   *listing // nil when outdated
+
+	// Exactly one of these is set, and says for how long the record is valid.
+	*delegation
+	*deadline
+}
+
+// delegation makes a directory's record exact, for as long as its channel has a lease.
+type delegation struct {
+	channel *channel
+	term    uint64
+	grant   uint64         // numbers the delegations of the client
+	quotaIn object.InodeID // its bucket, if that has a quota
+
+	// evicted has the hashes of the names that were dropped from entries to save memory.
+	evicted map[uint64]struct{}
+	// unknown has the names that this client has changed with an unknown result, and counts the
+	// changes in flight.
+	unknown map[string]int
+	// Every name up to the cursor filled, or every name if complete, is in entries or in one of
+	// those.
+	filled   string
+	complete bool
+	misses   int // requests that a refresh would have saved
+
+	claim claimState
+	walk  walkState
+}
+
+// isUnlisted reports whether d has no record of a name, which then does not exist if d is complete.
+func (d *record) isUnlisted(name string) bool {
+	_, unknown := d.unknown[name]
+	return !unknown && d.entries[name] == nil && !d.wasEvicted(name)
+}
+
+// wasEvicted may also report a name that was never in d, or that has been cached again.
+func (d *record) wasEvicted(name string) bool {
+	_, evicted := d.evicted[maphash.String(nameSeed, name)]
+	return evicted
+}
+
+var nameSeed = maphash.MakeSeed()
+
+// entry is a name in a directory.
+type entry struct {
+	parent *record
+	name   string
+	id     object.InodeID
+	typ    object.FileType
+	attr   *object.Inode // if known; under a delegation, only of a covered file
+	// coverable is set unless the leader has declined to cover the file.
+	coverable bool
+	marked    bool // its removal may be queued under a claim
+	attrBytes int64
+	queuedAt  time.Duration // when its create was queued, or 0
+}
+
+// entryBytes is the approximate size of an entry with attributes, without its texts, and hashBytes
+// that of an evicted one.
+const entryBytes, hashBytes = 640, 32
+
+// New returns an empty cache.
+func New(o Options) *Cache {
+	c := &Cache{Options: o, holder: newHolder(), channels: map[channelID]*channel{}, idleSeq: map[string]uint64{},
+		dirs: map[object.InodeID]*record{}, timed: map[object.InodeID]*record{}, files: map[object.InodeID]*entry{}, changing: map[object.InodeID]*flux{}}
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	c.acquiring = map[object.InodeID]chan struct{}{}
+	c.demand, _ = simplelru.NewLRU[object.InodeID, *demand](maxDemands, nil) // the size is valid
+	c.claims, c.ranges = map[object.InodeID]claim{}, map[object.PartitionID]*queue.IDs{}
+	c.queue = queue.New(queue.Options{Lock: &c.mu, Cluster: o.Client, Cache: outcomes{c}, Losses: o.Losses, MemoryBytes: o.MemoryBytes,
+		Context: c.ctx, Go: c.background, Begin: c.begin, Keep: o.Keep})
+	c.contents, _ = simplelru.NewLRU(maxContents, func(_ object.InodeID, f api.SmallFile) { c.contentBytes -= int64(f.Size) })
+	return c
+}
+
+func newHolder() string {
+	var id object.ClientID
+	rand.Read(id[:]) // never fails
+	return hex.EncodeToString(id[:])
+}
+
+// closeWait bounds how long Close waits for the cluster, which forgets a silent holder by itself.
+const closeWait = 2 * time.Second
+
+// Close returns all claims and delegations. Call Drain first.
+func (c *Cache) Close() {
+	defer time.AfterFunc(closeWait, c.stop).Stop()
+	c.returnClaims(0)
+	c.mu.Lock()
+	c.reset()
+	c.closed = true
+	c.mu.Unlock()
+	c.wg.Wait()
+	c.stop()
+}
+
+// background runs work in a goroutine, unless the cache is closed. The caller holds mu.
+func (c *Cache) background(work func()) bool {
+	if !c.closed {
+		c.wg.Go(work)
+	}
+	return !c.closed
+}
+
+// begin is Begin for a request that Close ends.
+func (c *Cache) begin() (context.Context, func()) {
+	ctx, done := c.Begin()
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(c.ctx, cancel)
+	return ctx, func() { stop(); cancel(); done() }
+}
+
+// Directories returns how many directories are delegated.
+func (c *Cache) Directories() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.dirs)
+}
+
+// reset drops everything and continues as a new holder, so that a change of the old one that is
+// still in flight recalls like anybody's.
+func (c *Cache) reset() {
+	c.queue.Seal()
+	for _, ch := range c.channels {
+		c.endChannel(ch)
+	}
+	c.spoilWatches()
+	c.holder = newHolder()
+	clear(c.ranges)
+}
+
+// asHolder returns the context of a request that must not end this holder's claims.
+func (c *Cache) asHolder(ctx context.Context) context.Context {
+	if c.Client == nil {
+		return ctx
+	}
+	return api.WithHolder(ctx, &api.Holder{ID: c.holder})
+}
+
+func (c *Cache) holds(d *record) bool { return c.dirs[d.id] == d }
+
+// drop forgets a record.
+func (c *Cache) drop(d *record) {
+	if d.deadline != nil {
+		delete(c.timed, d.id)
+		c.expiring.Remove(d.recent)
+		c.charge(d, -d.bytes)
+		return
+	}
+	if !c.holds(d) {
+		return
+	}
+	for _, e := range d.entries {
+		c.uncover(e)
+	}
+	delete(c.dirs, d.id)
+	delete(d.channel.dirs, d.id)
+	c.recent.Remove(d.recent)
+	c.bytes -= d.bytes
+	if _, claimed := c.claims[d.id]; claimed {
+		c.sweepWithin(claimReturn)
+	}
+	if c.queue.Pending()[d.id] > 0 {
+		c.orphan(d)
+	}
+}
+
+// addDir records the delegation of a directory, of which nothing is known yet.
+func (c *Cache) addDir(id object.InodeID, ch *channel, term uint64) *record {
+	c.grants++
+	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{channel: ch, term: term, grant: c.grants, unknown: map[string]int{}}}
+	d.recent = c.recent.PushFront(d)
+	c.dirs[id], ch.dirs[id] = d, d
+	c.charge(d, 2*entryBytes)
+	return d
+}
+
+// giveUp drops a directory that was not recalled.
+func (c *Cache) giveUp(d *record) {
+	if _, busy := c.acquiring[d.id]; !busy {
+		d.channel.returned[d.id] = true
+	}
+	c.drop(d)
+}
+
+// trim drops the records that have expired, and the least recently used beyond the memory limit, of
+// which those with a deadline get a quarter at most. A large directory that a program is filling
+// loses only its entries.
+func (c *Cache) trim() {
+	for c.expiring.Len() > 0 {
+		d := c.expiring.Back().Value.(*record)
+		if c.timedBytes <= c.MemoryBytes/4 && time.Since(d.usedAt) <= c.MaxTTL {
+			break
+		}
+		c.drop(d)
+	}
+	for c.bytes+c.queue.Bytes() > c.MemoryBytes-c.contentLimit() && c.recent.Len() > 0 {
+		if d := c.recent.Back().Value.(*record); d.complete && d.claim.held && len(d.entries) > pageSize {
+			c.evictEntries(d)
+		} else {
+			c.giveUp(d)
+		}
+	}
+}
+
+// evictEntries replaces a directory's entries by the hashes of their names. Those still show that
+// a new name is free, which is all that a queued create needs.
+func (c *Cache) evictEntries(d *record) {
+	if d.evicted == nil {
+		d.evicted = map[uint64]struct{}{}
+	}
+	before := len(d.evicted)
+	for name := range d.entries {
+		d.evicted[maphash.String(nameSeed, name)] = struct{}{}
+		c.forget(d, name)
+	}
+	d.entries = map[string]*entry{} // an emptied map keeps its table
+	c.charge(d, hashBytes*int64(len(d.evicted)-before))
+}
+
+func (c *Cache) charge(d *record, bytes int64) {
+	d.bytes += bytes
+	c.bytes += bytes
+	if d.deadline != nil {
+		c.timedBytes += bytes
+	}
+}
+
+// put sets a name. attr is its inode's, or nil. Under a delegation it must be a covered file's.
+func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileType, attr *object.Inode) *entry {
+	c.forget(d, name)
+	e := &entry{parent: d, name: name, id: id, typ: typ}
+	d.entries[name] = e
+	c.charge(d, entryBytes+int64(len(name)))
+	if attr == nil {
+		return e
+	}
+	if d.delegation != nil {
+		if other := c.files[id]; other != nil {
+			c.uncover(other)
+		}
+		c.files[id] = e
+	}
+	e.attr = cacheable(attr, nil)
+	c.chargeAttr(d, &e.attrBytes, attr)
+	return e
+}
+
+// chargeAttr replaces the charge for the texts of an inode that is cached in d.
+func (c *Cache) chargeAttr(d *record, charged *int64, n *object.Inode) {
+	bytes := int64(len(n.Target) + len(n.ContentType) + object.AttributeBytes(n.Xattrs, nil))
+	c.charge(d, bytes-*charged)
+	*charged = bytes
+}
+
+// forget removes a name, and what is known of its file.
+func (c *Cache) forget(d *record, name string) {
+	if e := d.entries[name]; e != nil {
+		c.uncover(e)
+		delete(d.entries, name)
+		c.charge(d, -entryBytes-int64(len(name))-e.attrBytes)
+	}
+	d.listing = nil
+}
+
+func (c *Cache) uncover(e *entry) {
+	if c.files[e.id] == e {
+		delete(c.files, e.id)
+	}
+	e.attr = nil
+}
+
+// cacheable copies an inode without what is true only at the time of its response. old is the
+// cached state that it replaces, or nil.
+func cacheable(n, old *object.Inode) *object.Inode {
+	kept := *n
+	kept.Room, kept.RoomIn, kept.Meta = nil, 0, nil
+	// The node that responded may not know of versioning yet. A change of it ends the delegation.
+	kept.Keeps = n.Keeps || old != nil && old.Keeps
+	return &kept
+}
+
+// wait releases mu until event is closed or ctx ends, and reports whether the former happened.
+func (c *Cache) wait(ctx context.Context, event <-chan struct{}) bool {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	select {
+	case <-event:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,224 @@
+package metacache
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// flux describes this client's changes to an inode that are in flight. Meanwhile its attributes are
+// not served.
+type flux struct {
+	changes int
+	unknown bool          // one has ended without returning the inode, so the others' results may be old
+	latest  *object.Inode // of their results
+}
+
+// Change is one of this client's own changes, from BeginChange until End. It recalls no delegation of
+// this holder, so it must name everything that it may change.
+type Change struct {
+	cache  *Cache
+	holder *api.Holder
+	inodes []object.InodeID
+	names  []changedName
+	// Set these from the response, before End.
+	results []*object.Inode
+	parent  *object.Inode
+}
+
+type changedName struct {
+	dir    *record // nil if it is not delegated
+	name   string
+	before *entry
+	known  bool // before is certain
+
+	resolved bool // the result is certain: after, or no entry
+	after    *object.Inode
+	covered  bool
+}
+
+// BeginChange commits what is queued, and begins a change to an inode, or 0, and names.
+// Send its one request with the returned context.
+func (c *Cache) BeginChange(ctx context.Context, ino object.InodeID, names ...object.Spot) (context.Context, *Change, error) {
+	var inodes []object.InodeID
+	if ino != 0 {
+		inodes = append(inodes, ino)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.awaitCommitted(ctx, inodes, names...); err != nil {
+		return nil, nil, err
+	}
+	ch := c.beginChange(c.holder, inodes, names...)
+	return ch.requestContext(ctx), ch, nil
+}
+
+// awaitCommitted is awaitTurn, after which no queued call changes these inodes or names.
+func (c *Cache) awaitCommitted(ctx context.Context, inodes []object.InodeID, names ...object.Spot) error {
+	err := c.queue.AwaitTurn(ctx)
+	for err == nil && c.isPending(inodes, names) { // other programs have queued more meanwhile
+		err = c.queue.AwaitTurn(ctx)
+	}
+	return err
+}
+
+// requestContext names the holder, unless the change goes through an alias. It then changes another
+// name, so it must recall the directory.
+func (ch *Change) requestContext(ctx context.Context) context.Context {
+	if !ch.cache.supported || len(ch.inodes) == 0 || slices.ContainsFunc(ch.names, func(n changedName) bool { return isAlias(n.name) }) {
+		return ctx
+	}
+	return api.WithHolder(ctx, ch.holder)
+}
+
+// isPending reports whether a queued call changes one of the inodes, or the directory of a name.
+func (c *Cache) isPending(inodes []object.InodeID, names []object.Spot) bool {
+	return slices.ContainsFunc(inodes, func(id object.InodeID) bool { return c.queue.Pending()[id] > 0 }) ||
+		slices.ContainsFunc(names, func(at object.Spot) bool { return c.queue.Pending()[at.Dir] > 0 })
+}
+
+func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...object.Spot) *Change {
+	ch := &Change{cache: c, holder: &api.Holder{ID: holder}, inodes: inodes}
+	for _, at := range names {
+		if !slices.Contains(ch.inodes, at.Dir) {
+			ch.inodes = append(ch.inodes, at.Dir)
+		}
+		n := changedName{dir: c.dirs[at.Dir], name: at.Name}
+		if d := n.dir; d != nil {
+			changes, unknown := d.unknown[at.Name]
+			n.before = d.entries[at.Name]
+			n.known = !unknown && n.before != nil || d.complete && d.isUnlisted(at.Name)
+			c.forget(d, at.Name)
+			if d.unknown[at.Name] = changes + 1; !unknown {
+				c.charge(d, entryBytes)
+			}
+		}
+		ch.names = append(ch.names, n)
+	}
+	for _, id := range ch.inodes {
+		if c.changing[id] == nil {
+			c.changing[id] = &flux{}
+		}
+		c.changing[id].changes++
+		c.touch(id)
+	}
+	return ch
+}
+
+func (c *Cache) markKnown(d *record, name string) {
+	if _, unknown := d.unknown[name]; unknown {
+		delete(d.unknown, name)
+		c.charge(d, -entryBytes)
+	}
+}
+
+// Returned records an inode as the change left it. n may be nil.
+func (ch *Change) Returned(n *object.Inode) {
+	if n != nil {
+		ch.results = append(ch.results, n)
+	}
+}
+
+// Linked records that the change's name leads to n now, or to nothing if n is nil. parent is its
+// directory afterwards, without extended attributes, or nil.
+func (ch *Change) Linked(n, parent *object.Inode) {
+	ch.names[0].resolved, ch.names[0].after, ch.parent = true, n, parent
+}
+
+// End applies what was recorded, unless the request failed with err.
+func (ch *Change) End(err error) {
+	c := ch.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch.end(err)
+}
+
+func (ch *Change) end(err error) {
+	c := ch.cache
+	if err != nil {
+		ch.results, ch.parent = nil, nil
+	}
+	for _, n := range ch.names {
+		if n.dir != nil && c.holds(n.dir) {
+			c.endName(n, err == nil)
+		}
+	}
+	for _, id := range ch.inodes {
+		c.endFlux(id, ch.resultFor(id))
+	}
+	if len(ch.inodes) > 0 && ch.indeterminate(err) && ch.holder.ID == c.holder {
+		c.reset()
+	}
+	c.trim()
+}
+
+// indeterminate reports whether a change that failed with err may still be applied.
+func (ch *Change) indeterminate(err error) bool {
+	switch object.KindOf(err) {
+	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled:
+		return err != nil
+	}
+	return err != nil && ch.holder.Retried.Load()
+}
+
+func (c *Cache) endName(n changedName, succeeded bool) {
+	d := n.dir
+	if d.unknown[n.name]--; !succeeded || !n.resolved || c.changedMeanwhile(d, n.name) {
+		return
+	}
+	c.markKnown(d, n.name)
+	if n.after == nil {
+		return
+	}
+	var attr *object.Inode
+	if n.covered {
+		attr = n.after
+	}
+	c.put(d, n.name, n.after.ID, n.after.Type, attr).coverable = true
+}
+
+// changedMeanwhile reports whether changes to a name overlap, which the kernel's lock on the
+// directory all but rules out. Their order is then unknown, so the directory is given up.
+func (c *Cache) changedMeanwhile(d *record, name string) bool {
+	overlap := d.unknown[name] > 0
+	if overlap {
+		c.giveUp(d)
+	}
+	return overlap
+}
+
+// resultFor returns the whole state in which the change left an inode, or nil if that is unknown.
+func (ch *Change) resultFor(id object.InodeID) *object.Inode {
+	for _, n := range ch.results {
+		if n.ID == id {
+			return n
+		}
+	}
+	d := ch.cache.dirs[id]
+	if ch.parent == nil || ch.parent.ID != id || d == nil || d.attr == nil ||
+		len(d.attr.Xattrs) > 0 && ch.cache.changing[id].changes > 1 { // a chmod changes the ACL
+		return nil
+	}
+	n := *ch.parent
+	n.Xattrs = d.attr.Xattrs
+	return &n
+}
+
+func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {
+	f := c.changing[id]
+	if f.unknown = f.unknown || result == nil; !f.unknown {
+		c.lowSpace = c.lowSpace || result.Room != nil
+		if f.latest == nil || f.latest.Change <= result.Change {
+			f.latest = result
+		}
+		c.setAttr(f.latest) // a rename uncovers its file until it ends
+		c.changed.add(result)
+	} else {
+		c.forgetAttr(id)
+	}
+	if f.changes--; f.changes == 0 {
+		delete(c.changing, id)
+	}
+}

@@ -1,0 +1,254 @@
+package metacache
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// pollWait is how long a renewal waits for a recall. A lease lasts more than twice as long.
+	pollWait = 200 * time.Millisecond
+	// pollTimeout bounds a renewal.
+	pollTimeout = 3 * time.Second
+	// idleAfter is how long the leases are renewed after their last use.
+	idleAfter = time.Second
+	// leaseWait is how long an operation waits for a renewal before it sends its own request.
+	leaseWait = 250 * time.Millisecond
+)
+
+// channelID names the record that a node keeps of a holder.
+type channelID struct {
+	node  string
+	epoch uint64
+}
+
+// channel has the delegations that one node has granted, and polls it while they are in use.
+type channel struct {
+	channelID
+	holder   string
+	near     object.InodeID // in a partition that the node leads
+	dirs     map[object.InodeID]*record
+	leases   map[object.PartitionID]partitionLease
+	returned map[object.InodeID]bool // given up, without the node knowing yet
+	recalled uint64                  // the last recall that was processed
+
+	usedAt  time.Duration
+	polling bool
+	cancel  context.CancelFunc // of the renewal in flight
+	urgent  bool               // the next renewal must not wait
+	stalled bool               // an operation has waited for it in vain
+	renewed chan struct{}      // closed and replaced after each renewal
+}
+
+type partitionLease struct {
+	term  uint64
+	until time.Duration
+}
+
+// channelOf returns the channel of a grant.
+func (c *Cache) channelOf(g *api.Delegation, near object.InodeID) *channel {
+	id := channelID{g.Node, g.Epoch}
+	ch := c.channels[id]
+	if ch == nil {
+		ch = &channel{channelID: id, holder: c.holder, dirs: map[object.InodeID]*record{}, renewed: make(chan struct{}),
+			leases: map[object.PartitionID]partitionLease{}, returned: map[object.InodeID]bool{}}
+		c.channels[id] = ch
+	}
+	ch.near = near
+	return ch
+}
+
+// adopt takes the lease in the response to request seq, which was sent at the given time.
+func (c *Cache) adopt(ch *channel, l api.DelegationLease, seq uint64, sent time.Duration) {
+	if seq < c.idleSeq[ch.node] {
+		return
+	}
+	until := sent + time.Duration(l.Millis)*time.Millisecond*7/8
+	if old := ch.leases[l.Partition]; l.Term > old.term || l.Term == old.term && until > old.until {
+		ch.leases[l.Partition] = partitionLease{l.Term, until}
+	}
+}
+
+// leased reports whether a directory may be used at the given time, which counts as a use.
+func (c *Cache) leased(d *record, at time.Duration) bool {
+	c.activate(d.channel, at)
+	l := d.channel.leases[d.id.Partition()]
+	return l.term == d.term && at < l.until
+}
+
+// activate keeps a channel's leases renewed.
+func (c *Cache) activate(ch *channel, at time.Duration) {
+	if ch.usedAt = at; !ch.polling {
+		ch.urgent = true
+		ch.polling = c.background(func() { c.poll(ch) })
+	}
+}
+
+// use returns a delegated directory with a lease, or nil. It may release mu to wait for a renewal.
+func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
+	for renewals := 0; ; renewals++ {
+		d := c.dirs[id]
+		if d == nil {
+			return nil
+		}
+		if c.leased(d, c.Now()) {
+			c.recent.MoveToFront(d.recent)
+			return d
+		}
+		ch := d.channel
+		switch {
+		case ch.stalled:
+			return nil
+		// The first renewal may be an old one, and the second may only acknowledge recalls.
+		case renewals == 3 || ch.leases[id.Partition()].term > d.term:
+			c.giveUpTerm(ch, id.Partition(), d.term)
+			return nil
+		}
+		ch.urgent = true
+		limit, cancel := context.WithTimeout(ctx, leaseWait)
+		renewed := c.wait(limit, ch.renewed)
+		if cancel(); !renewed {
+			ch.stalled = true
+			return nil
+		}
+	}
+}
+
+// giveUpTerm gives up the directories of a partition that the node no longer leads in that term.
+func (c *Cache) giveUpTerm(ch *channel, id object.PartitionID, term uint64) {
+	for _, d := range ch.dirs {
+		if d.id.Partition() == id && d.term == term {
+			c.giveUp(d)
+		}
+	}
+}
+
+// poll renews a channel until it is idle or closed.
+func (c *Cache) poll(ch *channel) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer func() { ch.polling = false }()
+	for acked := uint64(0); c.channels[ch.channelID] == ch; {
+		if c.sendRecalled() {
+			acked = ch.recalled
+		}
+		if c.channels[ch.channelID] != ch {
+			return
+		}
+		req, sent := c.nextRenewal(ch, acked), c.Now()
+		resp, err := c.renew(ch, req)
+		close(ch.renewed)
+		ch.renewed, ch.stalled = make(chan struct{}), false
+		switch {
+		case c.channels[ch.channelID] != ch:
+		case err != nil || resp.Ended:
+			c.Log.Debug("the delegations of a node have ended", "node", ch.node, "error", err)
+			c.closeChannel(ch)
+		default:
+			c.applyRenewal(ch, req, resp, sent)
+		}
+		if req.Idle && ch.usedAt < sent {
+			return
+		}
+	}
+}
+
+func (c *Cache) nextRenewal(ch *channel, acked uint64) api.DelegationRenewal {
+	c.seq++
+	req := api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, Acked: acked}
+	for id := range ch.returned {
+		if len(req.Returned) == api.MaxDelegationList {
+			break
+		}
+		if c.queue.Pending()[id] == 0 {
+			req.Returned = append(req.Returned, api.ID(id))
+		}
+	}
+	switch {
+	case c.Now()-ch.usedAt > idleAfter && c.queue.IsEmpty():
+		req.Idle, c.idleSeq[ch.node] = true, c.seq
+		for _, same := range c.channels {
+			if same.node == ch.node {
+				clear(same.leases)
+			}
+		}
+	case !ch.urgent:
+		req.WaitMillis = pollWait.Milliseconds()
+	}
+	ch.urgent = false
+	return req
+}
+
+// renew sends a renewal, releasing mu meanwhile.
+func (c *Cache) renew(ch *channel, req api.DelegationRenewal) (*api.DelegationsRenewed, error) {
+	// A deadline would make the client avoid the endpoint, although the fault may be the leader's.
+	ctx, cancel := context.WithCancel(api.WithHolder(c.ctx, &api.Holder{ID: ch.holder}))
+	defer cancel()
+	defer time.AfterFunc(pollTimeout, cancel).Stop()
+	ch.cancel = cancel
+	near := ch.near
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	return c.Client.RenewDelegations(ctx, near, req)
+}
+
+// applyRenewal processes the recalls of a response before its leases.
+func (c *Cache) applyRenewal(ch *channel, req api.DelegationRenewal, resp *api.DelegationsRenewed, sent time.Duration) {
+	for _, id := range req.Returned {
+		delete(ch.returned, object.InodeID(id))
+	}
+	for _, id := range resp.Recalls {
+		c.touch(object.InodeID(id))
+		if d := ch.dirs[object.InodeID(id)]; d != nil {
+			c.drop(d)
+		}
+	}
+	ch.recalled = max(ch.recalled, resp.Last)
+	for _, l := range resp.Leases {
+		c.adopt(ch, l, req.Seq, sent)
+	}
+}
+
+// closeChannel forgets a channel and its directories, and the recalls that may concern grants in
+// flight.
+func (c *Cache) closeChannel(ch *channel) {
+	delete(c.channels, ch.channelID)
+	for _, d := range ch.dirs {
+		c.drop(d)
+	}
+	c.spoilWatches()
+	if ch.cancel != nil {
+		ch.cancel()
+	}
+	close(ch.renewed)
+	ch.renewed = make(chan struct{})
+}
+
+// endChannel closes a channel of a holder that ends, and tells the node.
+func (c *Cache) endChannel(ch *channel) {
+	c.closeChannel(ch)
+	c.background(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.sendRecalled() { // otherwise the lease runs out
+			c.seq++
+			_, _ = c.renew(ch, api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, End: true})
+		}
+	})
+}
+
+// sendRecalled waits for the calls whose delegation is gone, and reports whether recalls may be
+// acknowledged. It waits only briefly, because the lease needs renewing meanwhile.
+func (c *Cache) sendRecalled() bool {
+	if c.queue.Has(c.recalled) {
+		ctx, cancel := context.WithTimeout(c.ctx, pollWait)
+		defer cancel()
+		if c.queue.Await(ctx, c.recalled) != nil && c.queue.Has(c.recalled) {
+			c.wait(ctx, nil) // a failure must not turn the renewals into a busy loop
+		}
+	}
+	return !c.queue.Has(c.recalled)
+}

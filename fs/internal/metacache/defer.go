@@ -1,0 +1,415 @@
+package metacache
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The functions here apply a call to the cache and queue it. Each returns nil, or false, without an
+// error if the caller must send the call itself.
+
+const (
+	// maxQueuedContent is the most content that a queued create carries.
+	maxQueuedContent = api.MaxBatchBytes * 3 / 4
+	// Queued directories share their parent's partition. One mkdir in spreadEvery is sent instead,
+	// so that a tree is spread over the cluster.
+	spreadEvery = 32
+	// Programs that work in two partitions at once end a batch at every switch between them. Each
+	// switch puts the next such mkdir off by switchCost others, up to maxSpreadDelay.
+	switchCost, maxSpreadDelay = 4, 1024
+	// emptyETag is the MD5 of nothing.
+	emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
+	// A claim marks names in a directory with minMarked to maxMarked entries. With fewer it saves
+	// nothing, and with more, choosing the names costs too much.
+	minMarked, maxMarked = 3, 16 << 10
+)
+
+// deferral is the state of answering calls from the cache.
+type deferral struct {
+	// Recalls are not acknowledged until the batches up to this number have ended.
+	recalled uint64
+	late     lateCalls
+	mkdirs   int           // counts up to spreadEvery
+	unlinked time.Duration // when this client last removed a file
+}
+
+// writable returns a directory in which calls could be queued under a claim, or nil. Its attributes
+// may be unknown, as they are after an rmdir in it. It may release mu.
+func (c *Cache) writable(ctx context.Context, id object.InodeID) (*record, error) {
+	if !c.mayClaim() || c.dirs[id] == nil {
+		return nil, nil
+	}
+	if err := c.queue.AwaitRoom(ctx); err != nil {
+		return nil, err
+	}
+	if d := c.use(ctx, id); d != nil && c.changing[id] == nil && d.complete && !d.claim.refused && !c.lowSpace {
+		return d, nil
+	}
+	return nil, nil
+}
+
+func (d *record) lacks(name string) bool { return d.isUnlisted(name) && !isAlias(name) }
+
+// makeRoomToRemove tries to make room for one more call and a mark, if a name's file is born in the
+// open batch.
+func (c *Cache) makeRoomToRemove(d *record, name string) {
+	if e := d.entries[name]; e != nil && c.queue.Born(e.id) != nil {
+		c.queue.MakeRoom(queue.RemovalCalls, queue.RemovalBytes)
+	}
+}
+
+// frees reports whether a queued call removes a name. If that call fails, a create under the name
+// fails too, and loses its content.
+func (c *Cache) frees(at object.Spot) bool {
+	for k := range c.queue.All() {
+		if k.Directory() == at.Dir && string(k.Name) == at.Name && (k.Op == api.BatchUnlink || k.Op == api.BatchRename) {
+			return true
+		}
+	}
+	return false
+}
+
+// push queues a call.
+func (c *Cache) push(k *queue.Call) {
+	if last := c.queue.Last(); last != nil && last.Dir == k.Dir {
+		k.DirPath = last.DirPath
+	} else {
+		k.DirPath = c.PathOf(k.Directory())
+	}
+	if c.queue.Push(c.holder, k) {
+		c.mkdirs = max(c.mkdirs-switchCost, -maxSpreadDelay)
+	}
+	if c.touch(k.Directory()); k.Inode != 0 {
+		c.touch(object.InodeID(k.Inode))
+	}
+}
+
+// stamp returns a time after an inode's ctime, which orders its provisional states.
+func stamp(n *object.Inode) int64 { return max(time.Now().UnixNano(), n.Ctime+1) }
+
+// queueIn queues a call that changes the entries of d.
+func (c *Cache) queueIn(d *record, k api.BatchCall) {
+	k.Dir, k.At = api.ID(d.id), cmp.Or(k.At, time.Now().UnixNano())
+	c.changeEntries(d, k.At)
+	c.push(&queue.Call{BatchCall: k, QuotaIn: d.quotaIn})
+}
+
+// changeEntries sets the times of d for a call that changes its entries.
+func (c *Cache) changeEntries(d *record, at int64) {
+	if d.attr != nil { // callers only ever get copies
+		d.attr.Mtime, d.attr.Ctime, d.attr.Implicit = at, stamp(d.attr), false
+	}
+	d.claim.createdAt = c.Now()
+	c.useClaim(d.id)
+}
+
+// provisional returns a new inode in d, as the cluster will make it. An ID must be left.
+func (c *Cache) provisional(d *record, node api.NewNode) *object.Inode {
+	r, at := c.ranges[d.id.Partition()], time.Now().UnixNano()
+	n := &object.Inode{ID: r.Next, Type: object.FileType(node.Type), Mode: node.Mode, UID: node.UID, GID: node.GID, Nlink: 1,
+		Atime: at, Mtime: at, Ctime: at, Btime: at, Version: r.Next.Born(), Change: r.Next.Born(), ETagValue: emptyETag}
+	n.Inherit(d.attr, node.Umasked)
+	n.RoomIn = d.quotaIn
+	r.Next++
+	r.Left--
+	return n
+}
+
+// seen returns the condition that an inode is as it is cached.
+func seen(n *object.Inode) api.SeenState { return api.SeenState{Change: n.Change, Ctime: n.Ctime} }
+
+// mayCreate reports whether the client has the claim and the inode ID to queue a create in d.
+func (c *Cache) mayCreate(d *record, isDir bool) bool {
+	return d.claim.held && (!isDir || d.claim.batched) && c.idsLeft(d.id.Partition()) > 0
+}
+
+// queueCreate creates a provisional file or directory. In a series of creates it first gets the
+// claim and the IDs that it lacks, so that the calls that follow on the new inode are queued too.
+func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
+	isDir, partition := node.Type == api.Type(object.TypeDirectory), at.Dir.Partition()
+	inSeries := c.isCreating()
+	if c.createdAt = c.Now(); isDir {
+		if c.mkdirs++; c.mkdirs == spreadEvery {
+			c.mkdirs = 0
+			return nil, nil
+		}
+	} else {
+		c.awaitLateCalls(ctx)
+	}
+	quotaIn, done := c.reserveFile(ctx, at.Dir, inSeries)
+	defer done()
+	if r := c.ranges[partition]; r != nil && r.Left == 0 && r.Requested {
+		if err := c.queue.Drain(ctx); err != nil {
+			return nil, queue.NotSent(err)
+		}
+	}
+	d, err := c.writable(ctx, at.Dir)
+	if d == nil || d.attr == nil || !d.lacks(at.Name) || !isDir && !c.spaceKnown {
+		return nil, err
+	}
+	if !c.mayCreate(d, isDir) && (inSeries || isDir && d.claim.held) {
+		c.claimNames(ctx, d, nil, true)
+		d, err = c.writable(ctx, at.Dir)
+	}
+	if d == nil || d.attr == nil || !d.lacks(at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
+		return nil, err
+	}
+	n := c.provisional(d, node)
+	c.queueIn(d, api.BatchCall{Op: api.BatchCreate, Name: api.Name(at.Name), Inode: api.ID(n.ID), At: n.Mtime, Node: &node,
+		Attr: api.SetAttr{Atime: new(n.Atime), Mtime: new(n.Mtime)}})
+	if r := c.ranges[partition]; !r.Requested {
+		c.queue.Refill(r)
+	}
+	if isDir {
+		n.Nlink, n.Parent = 2, d.id
+		d.attr.Nlink++
+		c.put(d, at.Name, n.ID, n.Type, nil)
+		born := c.addDir(n.ID, d.channel, d.term)
+		born.quotaIn = d.quotaIn
+		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true, made: true}
+	} else {
+		e := c.put(d, at.Name, n.ID, n.Type, n)
+		e.coverable, e.queuedAt = true, c.Now()
+		c.changed.add(n)
+	}
+	out := &Created{Inode: n, Parent: new(*d.attr)}
+	c.trim()
+	return out, nil
+}
+
+// QueueWrite adds a file's first write, which starts at offset 0, to its queued create.
+func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, data []byte, o api.WriteOptions) (*object.Inode, error) {
+	if !c.Writeback || !joinsCreate(o) {
+		return nil, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.queue.Born(ino) != nil && !c.queue.Fits(0, len(data)) {
+		if err := c.queue.AwaitRoom(ctx); err != nil {
+			return nil, err
+		}
+		c.queue.MakeRoom(0, int(o.Size))
+	}
+	k, n := c.queue.Born(ino), c.cachedAttr(ino)
+	if k == nil || n == nil || n.IsDir() || n.Size > 0 {
+		return nil, nil
+	}
+	c.queue.Amend(k, func() { k.Content, k.Size = bytes.Clone(data), len(data) })
+	n.Size, n.Blocks, n.ETagValue = o.Size, o.Size, ""
+	o.Attr.Mtime = cmp.Or(o.Attr.Mtime, new(time.Now().UnixNano()))
+	setProvisional(n, &k.Attr, o.Attr)
+	out := new(*n)
+	c.trim()
+	return out, nil
+}
+
+// joinsCreate reports whether a write to an empty file can be part of its queued create.
+func joinsCreate(o api.WriteOptions) bool {
+	cond, a := o.Cond, o.Attr
+	matches := len(cond.IfMatch) == 0 || slices.Contains(cond.IfMatch, emptyETag)
+	return matches && len(cond.IfNoneMatch) == 0 && cond.IfUnmodifiedSince.IsZero() && o.SHA256 == nil &&
+		0 < o.Size && o.Size <= maxQueuedContent && a.Size == nil && a.ContentType == nil && a.Meta == nil
+}
+
+// QueueSetAttr changes the attributes of a file that is born in the open batch, or of a claimed
+// directory.
+func (c *Cache) QueueSetAttr(ctx context.Context, ino object.InodeID, a api.SetAttr) (*object.Inode, error) {
+	if !c.Writeback || a.Size != nil || a.ContentType != nil || a.Meta != nil {
+		return nil, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isClaimed(ino) {
+		return c.queueDirAttr(ctx, ino, a)
+	}
+	k, n := c.queue.Born(ino), c.cachedAttr(ino)
+	if k == nil || n == nil || n.IsDir() {
+		return nil, nil
+	}
+	c.queue.Amend(k, func() { setProvisional(n, &k.Attr, a) })
+	return new(*n), nil
+}
+
+// queueDirAttr changes a directory's times or, if this client has just made it, any attributes.
+func (c *Cache) queueDirAttr(ctx context.Context, id object.InodeID, a api.SetAttr) (*object.Inode, error) {
+	d, err := c.writable(ctx, id)
+	if d == nil || d.attr == nil || !d.claim.held || !d.claim.made && (a.Mode != nil || a.UID != nil || a.GID != nil) {
+		return nil, err
+	}
+	// The calls in it depend on its mode, and change its times.
+	k := c.queue.Last()
+	if k == nil || k != c.queue.Born(id) && (k.Op != api.BatchSetAttr || k.Directory() != id) {
+		k = &queue.Call{BatchCall: api.BatchCall{Op: api.BatchSetAttr, Dir: api.ID(id), Seen: seen(d.attr)}}
+		c.push(k)
+	}
+	c.useClaim(id)
+	setProvisional(d.attr, &k.Attr, a)
+	return new(*d.attr), nil
+}
+
+// setProvisional applies a to a cached inode, and adds it to the attributes of its call.
+func setProvisional(n *object.Inode, queued *api.SetAttr, a api.SetAttr) {
+	if a.Mode != nil {
+		n.Xattrs = maps.Clone(n.Xattrs) // copies of the inode share them
+		n.Chmod(*a.Mode)
+	}
+	setIf(&n.Mode, &queued.Mode, a.Mode)
+	setIf(&n.UID, &queued.UID, a.UID)
+	setIf(&n.GID, &queued.GID, a.GID)
+	setIf(&n.Atime, &queued.Atime, a.Atime)
+	setIf(&n.Mtime, &queued.Mtime, a.Mtime)
+	n.Ctime = stamp(n)
+}
+
+func setIf[T uint32 | int64](field *T, queued **T, value *T) {
+	if value != nil {
+		*field, *queued = *value, new(*value)
+	}
+}
+
+// QueueUnlink removes a file that is born in the open batch, or whose name is marked. parent is the
+// directory afterwards, or nil.
+func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object.Inode, queued bool, err error) {
+	if !c.Writeback {
+		return nil, false, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	inSeries := c.Now()-c.unlinked < claimIdle
+	c.unlinked = c.Now()
+	d, err := c.writable(ctx, at.Dir)
+	if d != nil && inSeries && c.coveredFile(d, at.Name) != nil && !c.mayUnlink(d, at.Name) {
+		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || d.entries[at.Name].marked {
+			c.claimNames(ctx, d, names, false)
+			d, err = c.writable(ctx, at.Dir)
+		}
+	}
+	if d != nil {
+		c.makeRoomToRemove(d, at.Name)
+	}
+	if d == nil || !c.mayUnlink(d, at.Name) || !c.queue.MayDestroy() {
+		return nil, false, err
+	}
+	if c.queueUnlink(d, d.entries[at.Name]); d.attr != nil {
+		parent = new(*d.attr)
+	}
+	return parent, true, nil
+}
+
+// coveredFile returns the entry of a file whose attributes are cached, or nil.
+func (c *Cache) coveredFile(d *record, name string) *entry {
+	if e := d.entries[name]; e != nil && c.fileAttr(e) != nil {
+		return e
+	}
+	return nil
+}
+
+func (c *Cache) mayUnlink(d *record, name string) bool {
+	e := c.coveredFile(d, name)
+	return e != nil && d.claim.held && (e.marked || c.queue.Born(e.id) != nil && c.queue.Fits(queue.RemovalCalls, queue.RemovalBytes))
+}
+
+func (c *Cache) queueUnlink(d *record, e *entry) {
+	if !e.marked {
+		c.queue.Mark(e.id, e.name)
+	}
+	c.queueIn(d, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id), Seen: seen(e.attr)})
+	c.forget(d, e.name)
+}
+
+// namesToMark returns a file's name and those that a program that empties d may remove next.
+func (c *Cache) namesToMark(d *record, first string) []api.Name {
+	if len(d.entries) > maxMarked || d.walk.listedAt == 0 && !d.claim.held {
+		return nil
+	}
+	names, size, l := []api.Name{api.Name(first)}, 0, d.sorted()
+	rest := l.after(first)
+	for _, e := range slices.Concat(rest, l.entries[:len(l.entries)-len(rest)]) {
+		if e.marked || e.name == first || c.coveredFile(d, e.name) == nil {
+			continue
+		}
+		if size += queue.NameBytes * len(e.name); len(names) == api.MaxBatchNames || size > api.MaxBatchBytes/2 {
+			break
+		}
+		names = append(names, api.Name(e.name))
+	}
+	return names
+}
+
+// claimNames claims d for batches and marks names in it, releasing mu meanwhile. With needsIDs it
+// reserves inode IDs if none are left. That changes nothing that programs see, so it may overtake
+// calls elsewhere, and a failure only costs speed.
+func (c *Cache) claimNames(ctx context.Context, d *record, names []api.Name, needsIDs bool) {
+	if c.queue.DrainFor(ctx, d.id) != nil || !c.holds(d) { // the cluster must know the names
+		return
+	}
+	entries := make([]*entry, len(names))
+	for i, name := range names {
+		entries[i] = d.entries[string(name)]
+	}
+	partition := d.id.Partition()
+	r := c.rangeOf(partition)
+	reserve := needsIDs && c.idsLeft(partition) == 0 && !r.Requested
+	r.Requested = r.Requested || reserve
+	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
+	c.mu.Unlock()
+	resp, err := c.Client.ApplyBatch(ctx, api.Batch{Conditional: true, Reserve: reserve,
+		Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.id), Names: names}}})
+	c.mu.Lock()
+	if r.Requested = r.Requested && !reserve; err != nil || resp.Index == 0 {
+		d.claim.refused = true
+		return
+	}
+	if reserve {
+		*r = queue.ReservedBy(partition, resp.Index)
+	}
+	d.claim.held, d.claim.batched = true, true
+	c.noteClaim(d.id, resp.Index)
+	for _, e := range entries {
+		if e != nil {
+			e.marked = true
+		}
+	}
+}
+
+// QueueRename renames a file that is born in the open batch within its directory, if the new name
+// is unused. A replacement would take two calls, which a batch may send apart. merged means that
+// the file is created under its new name instead, so that the cluster never has the old one.
+func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (queued, merged bool, _ error) {
+	if !c.Writeback || from.Dir != to.Dir || from == to || f.Exchange {
+		return false, false, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d, err := c.writable(ctx, from.Dir)
+	if d == nil || !d.claim.held || !d.lacks(to.Name) {
+		return false, false, err
+	}
+	c.makeRoomToRemove(d, from.Name)
+	e := c.coveredFile(d, from.Name)
+	if e == nil || c.queue.Born(e.id) == nil {
+		return false, false, nil
+	}
+	k := c.queue.Born(e.id)
+	if merged = k == c.queue.Last() && !c.frees(to); merged {
+		c.queue.Amend(k, func() { k.Name, k.At = api.Name(to.Name), time.Now().UnixNano() })
+		c.changeEntries(d, k.At)
+	} else {
+		c.queue.Mark(e.id, e.name)
+		c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id),
+			Seen: seen(e.attr)})
+	}
+	n := e.attr
+	n.Ctime = stamp(n)
+	c.forget(d, from.Name)
+	c.put(d, to.Name, n.ID, n.Type, n).coverable = true
+	return true, merged, nil
+}

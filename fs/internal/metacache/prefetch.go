@@ -1,0 +1,215 @@
+package metacache
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// walkPause is the longest time between two listings of one walk.
+	walkPause = 2 * time.Second
+	// dirsAhead is how many subdirectories, and how many later siblings, a listing prefetches.
+	dirsAhead = 8
+	// maxQueuedDirs bounds the directories that wait to be prefetched, by at most maxPrefetchers.
+	maxQueuedDirs  = 256
+	maxPrefetchers = 4
+
+	// firstBatch is how many small files the first prefetch in a directory reads.
+	firstBatch = 16
+	// batchBytes bounds one request for small files, and maxContents the files that wait for their
+	// open.
+	batchBytes  = 1 << 20
+	maxContents = 1024
+)
+
+// prefetcher is the state of reading ahead of a program that walks a tree.
+type prefetcher struct {
+	toFetch      []object.InodeID // the next directory last
+	workers      int
+	contents     *simplelru.LRU[object.InodeID, api.SmallFile]
+	contentBytes int64
+	inOrder      bool // the last small file that was opened followed the one before it
+}
+
+// walkState describes how programs have read a directory.
+type walkState struct {
+	listedAt time.Duration // when it, or a directory in it, was last listed
+	position int           // of that one among the subdirectories
+	opened   string        // the small file that was opened last
+	batch    int           // small files in the last request
+}
+
+func (w *walkState) isWalking(now time.Duration) bool {
+	return w.listedAt != 0 && now-w.listedAt < walkPause
+}
+
+func (c *Cache) contentLimit() int64 { return c.MemoryBytes / 8 }
+
+// noteListing prefetches the directories that a depth-first walk lists next, if the directory's
+// parent was listed a moment ago.
+func (c *Cache) noteListing(id object.InodeID) {
+	d := c.dirs[id]
+	if d == nil || d.attr == nil {
+		return
+	}
+	d.walk.listedAt, d.walk.position = c.Now(), 0
+	parent := c.dirs[d.attr.Parent]
+	if parent == nil || !parent.walk.isWalking(c.Now()) {
+		return
+	}
+	parent.walk.listedAt = d.walk.listedAt
+	// Sorting again after each change would cost a program that removes a tree more than it saves.
+	if parent.listing != nil || len(parent.entries) <= pageSize {
+		siblings := parent.sorted().subdirs
+		from := min(parent.walk.position, len(siblings))
+		if i := slices.Index(siblings[from:], id); i >= 0 {
+			parent.walk.position = from + i
+			c.enqueue(siblings[from+i+1:])
+		}
+	}
+	c.enqueue(d.sorted().subdirs)
+}
+
+// enqueue prefetches the first of these directories, before those that wait already.
+func (c *Cache) enqueue(ids []object.InodeID) {
+	for _, id := range slices.Backward(ids[:min(len(ids), dirsAhead)]) {
+		if c.dirs[id] == nil && c.mayAcquire(id) {
+			c.toFetch = append(c.toFetch, id)
+		}
+	}
+	c.toFetch = c.toFetch[max(0, len(c.toFetch)-maxQueuedDirs):]
+	for c.workers < min(maxPrefetchers, len(c.toFetch)) && c.background(c.prefetchDirs) {
+		c.workers++
+	}
+}
+
+func (c *Cache) prefetchDirs() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.toFetch) > 0 {
+		id := c.toFetch[len(c.toFetch)-1]
+		c.toFetch = c.toFetch[:len(c.toFetch)-1]
+		c.mu.Unlock()
+		ctx, done := c.begin()
+		c.mu.Lock()
+		if c.dirs[id] == nil && c.mayAcquire(id) {
+			_, _ = c.acquire(ctx, id, "", pageSize) // the walker's own request reports an error
+		}
+		done()
+	}
+	c.workers--
+}
+
+// Open returns a covered file, with its content if that has 1 to most bytes and is not of the known
+// version. It returns nil if the caller must send a request. A file that this client has just changed
+// comes without content: programs open such a file to set its attributes or to fsync it.
+func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n = c.attr(ctx, ino)
+	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) || c.queue.Born(ino) != nil {
+		return n, nil
+	}
+	inOrder := c.noteOpen(c.files[ino], most)
+	if content = c.takeContent(n); content == nil && inOrder {
+		c.readBatch(ctx, c.files[ino], most)
+		content = c.takeContent(n)
+	}
+	if content == nil {
+		return nil, nil
+	}
+	return n, content
+}
+
+// recentFiles has the files that this client has changed last.
+type recentFiles struct {
+	ids  [8]object.InodeID
+	next int
+}
+
+func (r *recentFiles) has(id object.InodeID) bool { return slices.Contains(r.ids[:], id) }
+
+func (r *recentFiles) add(n *object.Inode) {
+	if !n.IsDir() && !r.has(n.ID) {
+		r.ids[r.next], r.next = n.ID, (r.next+1)%len(r.ids)
+	}
+}
+
+func isSmall(n *object.Inode, most int) bool {
+	return n.Type == object.TypeRegular && 0 < n.Size && n.Size <= int64(most)
+}
+
+// takeContent removes a prefetched file, and returns its content if that is of n's version.
+func (c *Cache) takeContent(n *object.Inode) []byte {
+	f, ok := c.contents.Peek(n.ID)
+	if c.contents.Remove(n.ID); !ok || f.Version != n.Version || int64(f.Size) != n.Size {
+		return nil
+	}
+	return f.Content
+}
+
+// noteOpen records that a small file's content is needed, and reports whether it is the next such
+// file of a program that reads them in order.
+func (c *Cache) noteOpen(e *entry, most int) (inOrder bool) {
+	d, last := e.parent, e.parent.walk.opened
+	if d.listing == nil && len(d.entries) > pageSize && !d.walk.isWalking(c.Now()) {
+		return false // not worth a sort
+	}
+	d.walk.opened = e.name
+	next := c.smallAfter(d, last, most, 1)
+	inOrder = len(next) > 0 && next[0].ID == e.id
+	// The first file of a directory counts if the one opened before it was in order too.
+	walking := last != "" || c.inOrder
+	if c.inOrder = inOrder; !inOrder {
+		d.walk.batch = 0
+	}
+	return inOrder && walking
+}
+
+// smallAfter returns up to limit small files that follow a name closely.
+func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []object.Inode) {
+	rest := d.sorted().after(name)
+	for _, e := range rest[:min(len(rest), 4*api.MaxSmallFiles)] {
+		if n := c.fileAttr(e.entry); n != nil && isSmall(n, most) {
+			if files = append(files, *n); len(files) == limit {
+				break
+			}
+		}
+	}
+	return files
+}
+
+// readBatch reads a small file and those that follow it in one request, releasing mu meanwhile.
+// Each batch in a directory is twice the last.
+func (c *Cache) readBatch(ctx context.Context, first *entry, most int) {
+	d := first.parent
+	d.walk.batch = min(max(2*d.walk.batch, firstBatch), api.MaxSmallFiles)
+	following := c.smallAfter(d, first.name, most, d.walk.batch-1)
+	room := min(batchBytes, c.contentLimit()/2) - first.attr.Size
+	c.mu.Unlock()
+	ids := []object.InodeID{first.id}
+	for _, f := range following {
+		if room -= f.Size; room >= 0 && c.CachedVersion(f.ID) != f.Version {
+			ids = append(ids, f.ID)
+		}
+	}
+	var files []api.SmallFile
+	if len(ids) > 1 {
+		files, _ = c.Client.SmallFiles(ctx, ids, most) // the caller's own request reports an error
+	}
+	c.mu.Lock()
+	for _, f := range slices.Backward(files) {
+		f.Content = slices.Clone(f.Content) // or one file would keep the whole response
+		c.contents.Remove(object.InodeID(f.Inode))
+		c.contents.Add(object.InodeID(f.Inode), f)
+		for c.contentBytes += int64(f.Size); c.contentBytes > c.contentLimit(); {
+			c.contents.RemoveOldest()
+		}
+	}
+}

@@ -1,0 +1,331 @@
+package metacache
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A cached listing omits the attributes that no delegation covers, and the kernel looks those names
+// up. With more of them than these, one request is cheaper.
+const maxMissingFiles, maxMissingDirs = 4, 32
+
+// isAlias reports whether only the cluster can tell which entry a name stands for.
+func isAlias(name string) bool {
+	_, _, ok := escape.AliasStem(name)
+	return ok
+}
+
+// Reading returns the context for a read that the cache could not answer, which must not end this
+// holder's claims. It first commits all queued calls: the response may show the inodes in a
+// directory too.
+func (c *Cache) Reading(ctx context.Context) (context.Context, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.queue.Drain(ctx)
+	return c.asHolder(ctx), err
+}
+
+// open returns a delegated directory with a lease, or nil. It waits for an acquisition in flight.
+func (c *Cache) open(ctx context.Context, id object.InodeID) *record {
+	c.awaitAcquisition(ctx, id)
+	return c.use(ctx, id)
+}
+
+// hasAllNames reports whether all names of a directory are cached, or at least their hashes.
+func (c *Cache) hasAllNames(ctx context.Context, id object.InodeID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := c.open(ctx, id)
+	if (d == nil || !d.complete) && c.noteMiss(ctx, id) {
+		d = c.use(ctx, id)
+	}
+	return d != nil && d.complete
+}
+
+// Lookup resolves a name if the cache can. n is nil if the name does not exist.
+func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *object.Inode, ok bool) {
+	if isAlias(name) {
+		return nil, false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for refreshed := false; ; refreshed = true {
+		d := c.open(ctx, id)
+		if d == nil {
+			return nil, false
+		}
+		e := d.entries[name]
+		switch {
+		case e == nil && d.isUnlisted(name):
+			return nil, d.complete
+		case e != nil && e.typ == object.TypeDirectory:
+			// As at a node, the attributes are read after the name.
+			n = c.subdirAttr(ctx, d, e.id)
+			return n, n != nil
+		case e != nil && c.fileAttr(e) != nil:
+			return new(*e.attr), true
+		case refreshed || e != nil && !e.coverable || !c.noteMiss(ctx, id):
+			return nil, false
+		}
+	}
+}
+
+// fileAttr returns an entry's cached attributes, or nil.
+func (c *Cache) fileAttr(e *entry) *object.Inode {
+	if c.changing[e.id] != nil {
+		return nil
+	}
+	return e.attr
+}
+
+// dirAttr is fileAttr for a directory, which may be nil.
+func (c *Cache) dirAttr(d *record) *object.Inode {
+	if d == nil || c.changing[d.id] != nil {
+		return nil
+	}
+	return d.attr
+}
+
+// DirAttr returns a directory's attributes if they are cached and need no renewal, or nil.
+func (c *Cache) DirAttr(id object.InodeID) *object.Inode {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := c.dirs[id]; c.dirAttr(d) != nil && c.leased(d, c.Now()) {
+		return new(*d.attr)
+	}
+	return nil
+}
+
+// subdirAttr returns the attributes of a directory in parent, or nil. They need its own delegation.
+func (c *Cache) subdirAttr(ctx context.Context, parent *record, id object.InodeID) *object.Inode {
+	d := c.open(ctx, id)
+	switch {
+	case d != nil:
+	case parent.walk.isWalking(c.Now()) && c.mayAcquire(id):
+		if page, err := c.acquire(ctx, id, "", pageSize); err == nil {
+			return page.Dir.Inode()
+		}
+	case c.noteMiss(ctx, id):
+		d = c.use(ctx, id)
+	}
+	if n := c.dirAttr(d); n != nil {
+		return new(*n)
+	}
+	return nil
+}
+
+// GetAttr returns an inode, from the cache or else from fetch.
+func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*object.Inode, error)) (*object.Inode, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := c.attr(ctx, ino); n != nil {
+		return n, nil
+	}
+	if err := c.queue.DrainFor(ctx, ino); err != nil {
+		return nil, err
+	}
+	d, e := c.dirs[ino], c.files[ino]
+	var w *watch
+	if d != nil || e != nil {
+		w = c.beginWatch()
+		defer c.endWatch(w)
+	}
+	c.mu.Unlock()
+	n, err := fetch()
+	c.mu.Lock()
+	if err == nil && w != nil && !w.outdated(ino) && d == c.dirs[ino] && e == c.files[ino] {
+		c.setAttr(n)
+		c.trim()
+	}
+	return n, err
+}
+
+// attr returns a copy of an inode's cached attributes, or nil. It may release mu.
+func (c *Cache) attr(ctx context.Context, ino object.InodeID) *object.Inode {
+	var n *object.Inode
+	if e := c.files[ino]; e == nil {
+		n = c.dirAttr(c.use(ctx, ino))
+	} else if c.use(ctx, e.parent.id) == e.parent {
+		n = c.fileAttr(e)
+	}
+	if n == nil {
+		return nil
+	}
+	return new(*n)
+}
+
+// cachedAttr returns the cached attributes themselves, with or without a lease, or nil.
+func (c *Cache) cachedAttr(ino object.InodeID) *object.Inode {
+	if d := c.dirs[ino]; d != nil {
+		return d.attr
+	}
+	if e := c.files[ino]; e != nil {
+		return e.attr
+	}
+	return nil
+}
+
+func (c *Cache) forgetAttr(ino object.InodeID) {
+	if d := c.dirs[ino]; d != nil {
+		d.attr = nil
+	} else if e := c.files[ino]; e != nil {
+		e.attr = nil
+	}
+}
+
+// setAttr caches a state of a delegated directory or a covered file, unless a newer one is cached.
+func (c *Cache) setAttr(n *object.Inode) {
+	if d := c.dirs[n.ID]; d != nil && (d.attr == nil || d.attr.Change <= n.Change) {
+		d.attr, d.quotaIn = cacheable(n, d.attr), cmp.Or(n.RoomIn, d.quotaIn) // the page's node may not have known the quota
+		c.chargeAttr(d, &d.attrBytes, n)
+	}
+	switch e := c.files[n.ID]; {
+	case e == nil:
+	case n.Nlink != 1:
+		c.uncover(e)
+	case e.attr == nil || e.attr.Change <= n.Change:
+		e.attr = cacheable(n, e.attr)
+		c.chargeAttr(e.parent, &e.attrBytes, n)
+	}
+}
+
+// Accessed applies access times that the cluster has taken. They recall no delegation.
+func (c *Cache) Accessed(reads []api.Access) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, a := range reads {
+		if n := c.cachedAttr(object.InodeID(a.Inode)); n != nil && n.Atime == a.Was {
+			n.Atime = a.At // callers only ever get copies
+		}
+	}
+}
+
+// listing has a directory's entries in the cluster's order.
+type listing struct {
+	entries []listed
+	subdirs []object.InodeID
+}
+
+type listed struct {
+	key string // the name, with a slash after a directory's
+	*entry
+}
+
+func (d *record) sorted() *listing {
+	if d.listing != nil {
+		return d.listing
+	}
+	l := &listing{entries: make([]listed, 0, len(d.entries))}
+	for name, e := range d.entries {
+		if e.typ == object.TypeDirectory {
+			name += "/"
+		}
+		l.entries = append(l.entries, listed{name, e})
+	}
+	slices.SortFunc(l.entries, func(a, b listed) int { return cmp.Compare(a.key, b.key) })
+	for _, e := range l.entries {
+		if e.typ == object.TypeDirectory {
+			l.subdirs = append(l.subdirs, e.id)
+		}
+	}
+	d.listing = l
+	return l
+}
+
+// after returns the entries that follow a cursor.
+func (l *listing) after(cursor string) []listed {
+	return l.entries[sort.Search(len(l.entries), func(i int) bool { return l.entries[i].key > cursor }):]
+}
+
+// Page is a page of a directory, as api.Client.ReadDir returns it.
+type Page struct {
+	Entries []object.DirEntry
+	Next    string
+}
+
+// ReadDir returns a page of a directory, from the cache or with a request for its delegation. It
+// returns nil if the caller must read the page itself.
+func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, limit int, plus bool) (*Page, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cursor == "" {
+		defer c.noteListing(id)
+	}
+	d := c.open(ctx, id)
+	if d != nil && d.evicted != nil && !d.claim.held && cursor == "" { // it is no longer being filled
+		c.giveUp(d)
+		d = nil
+	}
+	if page := c.cachedPage(d, cursor, limit, plus); page != nil {
+		return page, nil
+	}
+	if !c.queue.IsEmpty() { // the page may show directories that they change
+		if err := c.queue.Drain(ctx); err != nil {
+			return nil, err
+		}
+		d = c.dirs[id]
+	}
+	adds := d != nil && d.evicted == nil && (d.complete || cursor <= d.filled && !c.isFull(d))
+	if cursor != "" && !adds || !c.mayAcquire(id) {
+		return nil, nil
+	}
+	acquired, err := c.acquire(ctx, id, cursor, limit)
+	if err != nil {
+		if c.noteUnsupported(err) || object.IsKind(err, object.KindPermission) {
+			return nil, nil
+		}
+		return nil, err
+	}
+	page := &Page{Entries: make([]object.DirEntry, len(acquired.Entries)), Next: string(acquired.Cursor)}
+	for i, e := range acquired.Entries {
+		n := e.Attr.Inode()
+		page.Entries[i] = object.DirEntry{Dentry: object.Dentry{Name: string(e.Name), Inode: n.ID, Type: n.Type}, Attr: n, Plain: e.Plain}
+	}
+	return page, nil
+}
+
+// cachedPage returns a page of d, which may be nil, if the cache has it.
+func (c *Cache) cachedPage(d *record, cursor string, limit int, plus bool) *Page {
+	if d == nil || !d.complete || len(d.unknown) > 0 || d.evicted != nil {
+		return nil
+	}
+	entries, page := d.sorted().after(cursor), &Page{}
+	if len(entries) > limit {
+		entries, page.Next = entries[:limit], entries[limit-1].key
+	}
+	page.Entries = make([]object.DirEntry, len(entries))
+	var attrs []object.Inode
+	if plus {
+		attrs = make([]object.Inode, len(entries))
+	}
+	at, missingFiles, missingDirs := c.Now(), 0, 0
+	for i, e := range entries {
+		page.Entries[i].Dentry = object.Dentry{Name: e.name, Inode: e.id, Type: e.typ}
+		var n *object.Inode
+		switch sub := c.dirs[e.id]; {
+		case !plus:
+		case e.typ != object.TypeDirectory:
+			if n = c.fileAttr(e.entry); n == nil {
+				missingFiles++
+			}
+		case sub == nil:
+			missingDirs++
+		case c.leased(sub, at):
+			n = c.dirAttr(sub)
+		}
+		if n != nil {
+			attrs[i] = *n
+			page.Entries[i].Attr, page.Entries[i].Plain = &attrs[i], len(n.Xattrs) == 0
+		}
+	}
+	if missingFiles > maxMissingFiles || missingDirs > maxMissingDirs {
+		return nil
+	}
+	return page
+}

@@ -1,0 +1,175 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// sendBatches sends the sealed batches, one request at a time.
+func (q *Queue) sendBatches() {
+	q.Lock.Lock()
+	defer q.Lock.Unlock()
+	for len(q.batches) > 0 && q.batches[0].born == nil {
+		b := q.batches[0]
+		if q.failure = q.sendBatch(b); len(b.calls) == 0 {
+			if b.reserve != nil {
+				b.reserve.Requested = false
+			}
+			q.batches = slices.Delete(q.batches, 0, 1)
+		}
+		close(q.tried)
+		q.tried = make(chan struct{})
+		if q.failure != nil {
+			q.Lock.Unlock()
+			_ = wait.Sleep(q.Context, retryDelay) // sendBatch checks the context
+			q.Lock.Lock()
+		}
+	}
+	q.sending = false
+}
+
+// sendBatch makes one attempt, releasing the lock meanwhile, and removes the calls that have ended.
+// It returns an error if the attempt must be repeated.
+func (q *Queue) sendBatch(b *batch) error {
+	if q.Context.Err() != nil {
+		b.discarded = object.Errorf(object.KindUnavailable, "the mount ended before the cluster responded")
+	}
+	if b.discarded != nil {
+		b.endRequest()
+		q.fail(b, len(b.calls), b.discarded)
+	}
+	if len(b.calls) == 0 {
+		return nil
+	}
+	resp, err := q.request(b)
+	if isTransient(err) {
+		return err
+	}
+	b.endRequest()
+	sent := min(b.limit, len(b.calls))
+	switch kind := object.KindOf(err); {
+	case err == nil:
+		q.applied(b, resp)
+	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
+		return err
+	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && sent > 1:
+		b.limit = sent / 2 // the first call may not be the cause
+	default:
+		q.fail(b, 1, err)
+	}
+	return nil
+}
+
+// isTransient reports whether a request that failed with err may have been applied, or may succeed
+// later.
+func isTransient(err error) bool {
+	switch object.KindOf(err) {
+	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled, object.KindOverload:
+		return err != nil
+	}
+	return false
+}
+
+func (b *batch) endRequest() {
+	if b.token != nil {
+		b.tokenDone()
+		b.token = nil
+	}
+}
+
+// request sends a batch's request, releasing the lock meanwhile. The response counts no marks as
+// calls.
+func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
+	if b.token == nil { // under the lock, so that a discarded batch gets none of a later session
+		b.token, b.tokenDone = q.Keep(context.Background())
+	}
+	req := api.Batch{Conditional: true, Reserve: b.reserve != nil && len(b.calls) <= b.limit}
+	var starts []int // of each call in the request
+	for _, k := range b.calls[:min(b.limit, len(b.calls))] {
+		starts = append(starts, len(req.Calls))
+		if req.Calls = append(req.Calls, k.BatchCall); k.mark != "" {
+			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Names: []api.Name{k.mark}})
+		}
+	}
+	ctx, cancel := context.WithCancel(api.WithHolder(b.token, &api.Holder{ID: b.holder}))
+	defer cancel()
+	q.Lock.Unlock()
+	defer q.Lock.Lock()
+	limit, done := q.Begin()
+	defer done()
+	defer context.AfterFunc(limit, cancel)()
+	resp, err := q.Cluster.ApplyBatch(ctx, req)
+	if err == nil {
+		resp.Calls, _ = slices.BinarySearch(starts, resp.Calls)
+	} else if ctx.Err() != nil {
+		err = object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
+	}
+	return resp, err
+}
+
+// applied ends the calls that a response confirms.
+func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
+	commit := Commit{BatchApplied: resp, Done: b.calls[:resp.Calls], Changed: map[object.InodeID]int{}}
+	for _, k := range commit.Done {
+		for _, id := range k.changes() {
+			commit.Changed[id]++
+		}
+	}
+	q.Cache.Committing(commit)
+	for _, k := range commit.Done {
+		q.forgetCall(b, k)
+	}
+	b.calls = b.calls[resp.Calls:]
+	q.advanceConditions(commit, q.Cache.Committed(commit))
+	if b.reserve != nil && len(b.calls) == 0 && resp.Index != 0 {
+		*b.reserve = ReservedBy(b.partition, resp.Index)
+	}
+}
+
+// advanceConditions makes the calls that are still queued expect what an entry has committed: they
+// saw it as provisional states.
+func (q *Queue) advanceConditions(commit Commit, exact map[object.InodeID]api.SeenState) {
+	for k := range q.All() {
+		id := cmp.Or(object.InodeID(k.Inode), k.Directory())
+		if commit.Changed[id] == 0 || k.Seen.Change == 0 {
+			continue
+		}
+		k.Seen.Change = max(k.Seen.Change, commit.Entry)
+		if state, ok := exact[id]; ok {
+			k.Seen = state
+		}
+	}
+}
+
+// fail reports the first calls of a batch as lost, and with them every queued unlink, which may
+// remove the only other copy of their data.
+func (q *Queue) fail(first *batch, calls int, cause error) {
+	q.Seal()
+	lost := map[*Call]bool{}
+	var reports []Failed
+	for _, b := range q.batches {
+		for i, k := range b.calls {
+			if refused := b == first && i < calls; refused || k.Op == api.BatchUnlink {
+				lost[k] = true
+				reports = append(reports, Failed{BatchCall: k.BatchCall, DirPath: k.DirPath, Holder: b.holder, Cause: cause, Withheld: !refused})
+			}
+		}
+	}
+	q.failing = true
+	q.Cache.Failed(reports)
+	q.failing = false
+	q.refusals++
+	for _, b := range q.batches {
+		b.calls = slices.DeleteFunc(b.calls, func(k *Call) bool {
+			if lost[k] {
+				q.forgetCall(b, k)
+			}
+			return lost[k]
+		})
+	}
+}

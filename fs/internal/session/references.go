@@ -1,0 +1,233 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// ReferenceDelay is how long a file is open before it is registered. Most files are closed by then
+// and cost no request. A leader leaves garbage alone for 2 s, so a file that another client unlinks
+// meanwhile is still registered in time.
+const ReferenceDelay = 250 * time.Millisecond
+
+// referenceBatch bounds the files per request, to keep requests small and fast.
+const referenceBatch = 1000
+
+// References maintains the client's open-file references, which keep a file alive at the cluster
+// after its last name is removed. It is safe for concurrent use.
+type References struct {
+	backend ReferenceBackend
+	log     *slog.Logger
+
+	requesting chan struct{} // semaphore: one request at a time
+	resend     atomic.Bool   // the session has changed, so every reference must be sent again
+
+	mu   sync.Mutex // guards the fields below
+	open map[object.InodeID]bool
+	// references that were requested; false if the file no longer exists
+	held map[object.InodeID]bool
+}
+
+// ReferenceBackend is the part of the cluster that References uses.
+type ReferenceBackend interface {
+	Hold(ctx context.Context, inos []object.InodeID) error
+	Release(ctx context.Context, inos []object.InodeID) error
+	Endpoint() string
+}
+
+// NewReferences returns an empty set of references.
+func NewReferences(b ReferenceBackend, log *slog.Logger) *References {
+	return &References{backend: b, log: log, requesting: make(chan struct{}, 1), open: map[object.InodeID]bool{}, held: map[object.InodeID]bool{}}
+}
+
+// Resend makes the next round send every reference again, for a new session.
+func (r *References) Resend() { r.resend.Store(true) }
+
+// Add records that a file is open.
+func (r *References) Add(ino object.InodeID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.open[ino] = true
+}
+
+// MarkRegistered records that the cluster already has a reference to an open file.
+func (r *References) MarkRegistered(ino object.InodeID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.held[ino] = true
+}
+
+// Remove records that a file is closed.
+func (r *References) Remove(ino object.InodeID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.open, ino)
+}
+
+// diff returns the references to take and to release.
+func (r *References) diff() (hold, release []object.InodeID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for ino := range r.open {
+		if _, requested := r.held[ino]; !requested {
+			hold = append(hold, ino)
+		}
+	}
+	for ino := range r.held {
+		if !r.open[ino] {
+			release = append(release, ino)
+		}
+	}
+	return hold, release
+}
+
+// Sync returns once the cluster has a reference to every file that was open at the call. Call it
+// before removing a name.
+func (r *References) Sync(ctx context.Context) error {
+	if hold, _ := r.diff(); len(hold) == 0 {
+		return nil
+	}
+	select {
+	case r.requesting <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	defer func() { <-r.requesting }()
+	hold, _ := r.diff()
+	return r.hold(ctx, hold)
+}
+
+// hold takes references; a failed batch does not stop the others. The caller holds requesting.
+func (r *References) hold(ctx context.Context, inos []object.InodeID) error {
+	var errs []error
+	for batch := range slices.Chunk(inos, referenceBatch) {
+		errs = append(errs, r.request(ctx, batch))
+	}
+	return errors.Join(errs...)
+}
+
+// request sends one batch. The cluster stops at the first missing file, so this bisects to find it,
+// registers the rest, and does not request that file again.
+func (r *References) request(ctx context.Context, inos []object.InodeID) error {
+	err := r.backend.Hold(ctx, inos)
+	switch half := len(inos) / 2; {
+	case err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindStale):
+		return err
+	case err != nil && half > 0:
+		return errors.Join(r.request(ctx, inos[:half]), r.request(ctx, inos[half:]))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, ino := range inos {
+		r.held[ino] = err == nil
+	}
+	return nil
+}
+
+// renew sends all references again. They expire after one client lease, and a restarted or
+// different node has none.
+func (r *References) renew(ctx context.Context) error {
+	r.mu.Lock()
+	var inos []object.InodeID
+	for ino, there := range r.held {
+		if there && r.open[ino] {
+			inos = append(inos, ino)
+		}
+	}
+	r.mu.Unlock()
+	return r.hold(ctx, inos)
+}
+
+// Run takes, renews and releases references until ctx ends.
+func (r *References) Run(ctx context.Context, renewEvery time.Duration, begin BeginFunc) {
+	tick := time.NewTicker(ReferenceDelay)
+	defer tick.Stop()
+	old, renewed := map[object.InodeID]bool{}, time.Now()
+	endpoint := r.backend.Endpoint() // the node that has the references
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			at := r.backend.Endpoint()
+			resend := r.resend.Swap(false)
+			renew := now.Sub(renewed) >= renewEvery || at != endpoint || resend
+			if err := r.step(begin, old, renew); err != nil {
+				r.resend.Store(resend || r.resend.Load())
+				r.log.Warn("cannot register open files; they may be lost if another client unlinks them", "error", err)
+			} else if renew {
+				renewed, endpoint = now, at
+			}
+		}
+	}
+}
+
+// step runs one round. It registers the files that were already open in the previous round.
+func (r *References) step(begin BeginFunc, old map[object.InodeID]bool, renew bool) error {
+	hold, release := r.diff()
+	var due []object.InodeID
+	for _, ino := range hold {
+		if old[ino] {
+			due = append(due, ino)
+		}
+	}
+	clear(old)
+	for _, ino := range hold {
+		old[ino] = true
+	}
+	r.mu.Lock()
+	renew = renew && len(r.held) > 0
+	r.mu.Unlock()
+	if len(due) == 0 && len(release) == 0 && !renew {
+		return nil
+	}
+	ctx, done := begin()
+	defer done()
+	r.requesting <- struct{}{}
+	defer func() { <-r.requesting }()
+	var err error
+	if renew {
+		err = r.renew(ctx)
+	}
+	return errors.Join(err, r.hold(ctx, due), r.release(ctx))
+}
+
+// release drops the references to closed files. The caller holds requesting, which orders releases
+// with holds.
+func (r *References) release(ctx context.Context) error {
+	_, inos := r.diff()
+	if len(inos) == 0 {
+		return nil
+	}
+	r.mu.Lock()
+	for _, ino := range inos {
+		delete(r.held, ino) // a file reopened from now on is registered again afterwards
+	}
+	r.mu.Unlock()
+	return r.backend.Release(ctx, inos)
+}
+
+// ReleaseAll drops every reference at the end of the client.
+func (r *References) ReleaseAll(begin BeginFunc) {
+	r.mu.Lock()
+	clear(r.open)
+	r.mu.Unlock()
+	ctx, done := begin()
+	defer done()
+	select {
+	case r.requesting <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	defer func() { <-r.requesting }()
+	if err := r.release(ctx); err != nil {
+		r.log.Warn("cannot release open files; they will be released when the client lease expires", "error", err)
+	}
+}

@@ -1,0 +1,203 @@
+package fs
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// signalAfter is the age at which a wait starts checking for signals.
+	signalAfter = 50 * time.Millisecond
+	// interruptGrace is how long a request continues after a terminating signal. The response may
+	// be in flight, and the outcome of an abandoned mkdir is unknown.
+	interruptGrace = time.Second
+	// signalPoll is how often an interrupted thread is inspected. The kernel reports only its first
+	// signal.
+	signalPoll = 200 * time.Millisecond
+	// exitGap is the longest expected time between two closes of an exiting process.
+	exitGap = time.Second
+)
+
+// request is the caller of one FUSE request: its identity, and a context that ends after a signal
+// that should end the call. Most requests never wait, so it watches for signals only once something
+// does.
+type request struct {
+	f           *filesystem
+	caller      fuse.Caller
+	interrupted <-chan struct{} // closed at the thread's first signal
+	// closing says that the thread may be exiting. It then closes its files one by one, and no
+	// signal can interrupt it any more.
+	closing bool
+
+	once  sync.Once
+	watch atomic.Pointer[signalWatch]
+}
+
+type signalWatch struct {
+	context.Context
+	stop func()
+}
+
+// request returns the caller of a request. Call end afterwards.
+func (f *filesystem) request(cancel <-chan struct{}, in *fuse.InHeader) *request {
+	return &request{f: f, caller: in.Caller, interrupted: cancel}
+}
+
+func (r *request) end() {
+	r.once.Do(func() {})
+	if w := r.watch.Load(); w != nil {
+		w.stop()
+	}
+}
+
+// context returns the context of the watch, or one that never ends if there is none.
+func (r *request) context() context.Context {
+	if w := r.watch.Load(); w != nil {
+		return w
+	}
+	return context.Background()
+}
+
+func (r *request) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (r *request) Value(key any) any           { return r.context().Value(key) }
+
+func (r *request) Done() <-chan struct{} {
+	r.once.Do(r.beginWatch)
+	return r.context().Done()
+}
+
+func (r *request) Err() error {
+	select {
+	case <-r.interrupted:
+		r.once.Do(r.beginWatch)
+	default:
+	}
+	return r.context().Err()
+}
+
+// beginWatch starts watching for signals. An exiting process is released once its flush stalls, and
+// then does not wait for its other files.
+func (r *request) beginWatch() {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	f, thread := r.f, r.caller.Pid
+	if r.closing && f.exits.has(thread) && procfs.Exiting(thread) {
+		cancel(op.ErrInterrupted)
+	}
+	since, failures := time.Now(), f.client.Writer.Failures()
+	timer := time.AfterFunc(signalAfter, func() {
+		go r.awaitSignal(ctx, cancel)
+		for r.closing && wait.Sleep(ctx, signalPoll) == nil {
+			if f.client.Writer.Stalled(since) >= f.opts.exitTimeout && procfs.Exiting(thread) {
+				cancel(op.ErrInterrupted)
+			}
+		}
+	})
+	r.watch.Store(&signalWatch{ctx, func() {
+		timer.Stop()
+		timedOut := f.client.Writer.Failures() != failures && f.client.Writer.Stalled(since) >= f.opts.OpTimeout
+		if r.closing && (timedOut || ctx.Err() != nil) && procfs.Exiting(thread) {
+			f.exits.add(thread)
+		}
+		cancel(nil)
+	}})
+}
+
+// awaitSignal cancels ctx after a signal that should end the operation.
+func (r *request) awaitSignal(ctx context.Context, stop context.CancelCauseFunc) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-r.interrupted:
+	}
+	since, again := time.Now(), time.NewTimer(signalAfter)
+	defer again.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-again.C:
+		}
+		if ends, killed := procfs.PendingSignals(r.caller.Pid); killed || ends && time.Since(since) >= interruptGrace {
+			stop(op.ErrInterrupted)
+			return
+		}
+		again.Reset(signalPoll)
+	}
+}
+
+// untilSignal returns the context of a wait that the program requested, which any signal ends at
+// once.
+func (r *request) untilSignal() (context.Context, func()) {
+	ctx, stop := context.WithCancelCause(context.Background())
+	go func() {
+		select {
+		case <-r.interrupted:
+			stop(op.ErrInterrupted)
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, func() { stop(nil) }
+}
+
+// IsRoot implements op.Caller. FUSE does not pass on capabilities.
+func (r *request) IsRoot() bool { return r.caller.Uid == 0 }
+
+// Owns implements op.Caller.
+func (r *request) Owns(n *object.Inode) bool { return r.caller.Uid == r.f.opts.owner(n) }
+
+// InGroupOf implements op.Caller. FUSE passes only the primary group.
+func (r *request) InGroupOf(n *object.Inode) bool {
+	gid := r.f.opts.group(n)
+	return r.caller.Gid == gid || slices.Contains(strings.Fields(procfs.Status(r.caller.Pid)["Groups"]), strconv.FormatUint(uint64(gid), 10))
+}
+
+// SeesErrors implements op.Caller. The kernel discards the result of the FLUSH at exit, and an exit
+// cannot be recognized in a thread that is not visible.
+func (r *request) SeesErrors() bool {
+	return procfs.Visible(r.caller.Pid) && !procfs.Exiting(r.caller.Pid)
+}
+
+// killsSuid returns the caller if the kernel says that it may not keep setuid and setgid, or nil.
+// The mount clears those itself (HANDLE_KILLPRIV_V2). Otherwise the kernel would send a GETATTR
+// before each chown and a GETXATTR before each write.
+func (r *request) killsSuid(flag uint32) op.Caller {
+	if flag == 0 {
+		return nil
+	}
+	return r
+}
+
+// exits tracks the exiting threads that have stopped waiting. It is safe for concurrent use.
+type exits struct {
+	mu   sync.Mutex
+	last map[uint32]time.Time // when each thread's last wait ended
+}
+
+func (e *exits) add(thread uint32) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.last == nil {
+		e.last = map[uint32]time.Time{}
+	}
+	maps.DeleteFunc(e.last, func(_ uint32, at time.Time) bool { return time.Since(at) > exitGap })
+	e.last[thread] = time.Now()
+}
+
+func (e *exits) has(thread uint32) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return time.Since(e.last[thread]) <= exitGap
+}
