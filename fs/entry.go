@@ -161,12 +161,19 @@ func (f *filesystem) remove(cancel <-chan struct{}, in *fuse.InHeader, name stri
 
 // Rename moves a file or directory.
 func (f *filesystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
-	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
-		return fuse.EINVAL // RENAME_WHITEOUT is not supported
+	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE|unix.RENAME_WHITEOUT) != 0 {
+		return fuse.EINVAL
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
 	flags := api.RenameFlags{NoReplace: in.Flags&unix.RENAME_NOREPLACE != 0, Exchange: in.Flags&unix.RENAME_EXCHANGE != 0}
+	if in.Flags&unix.RENAME_WHITEOUT != 0 {
+		node, err := f.opts.newNode(in.Caller, object.TypeCharDevice, 0, 0)
+		if err != nil {
+			return status(err)
+		}
+		flags.Whiteout, flags.UID, flags.GID = true, node.UID, node.GID
+	}
 	from, to := f.dentry(&in.InHeader, name), object.Spot{Dir: f.inodeID(in.Newdir), Name: newName}
 	err := f.client.Rename(r, from, to, flags)
 	if err == nil {

@@ -34,7 +34,8 @@ func POSIX(t *testing.T, dir string) {
 		run  func(t *testing.T, dir string)
 	}{
 		{"create", create}, {"truncate", truncate}, {"append", appending}, {"holes", holes}, {"rename", rename},
-		{"rename directory", renameDir}, {"open unlinked", openUnlinked}, {"open replaced", openReplaced}, {"hard link", hardLink},
+		{"rename directory", renameDir}, {"rename with whiteout", renameWhiteout},
+		{"open unlinked", openUnlinked}, {"open replaced", openReplaced}, {"hard link", hardLink},
 		{"symlink", symlink}, {"times", times}, {"modes", modes}, {"special files", special}, {"directories", directories},
 		{"large directory", largeDir}, {"seek in directory", seekDir}, {"xattr", xattr}, {"mmap", mapped},
 		{"copy file range", copyRange}, {"concurrent", concurrent}, {"names", names}, {"statfs", statfs}, {"fallocate", fallocate},
@@ -230,6 +231,30 @@ func renameDir(t *testing.T, dir string) {
 	has(t, filepath.Join(dir, "y", "f"), "deep")
 	if up, here := stat(t, filepath.Join(dir, "y", "..")), stat(t, dir); up.Ino != here.Ino {
 		t.Fatal(".. of a moved directory is not its new parent")
+	}
+}
+
+func renameWhiteout(t *testing.T, dir string) {
+	rename := func(from, to string, flags uint) error {
+		return unix.Renameat2(unix.AT_FDCWD, filepath.Join(dir, from), unix.AT_FDCWD, filepath.Join(dir, to), unix.RENAME_WHITEOUT|flags)
+	}
+	ok(t, os.WriteFile(filepath.Join(dir, "new"), []byte("N"), 0o600))
+	ok(t, rename("new", "a", unix.RENAME_NOREPLACE))
+	ok(t, os.WriteFile(filepath.Join(dir, "b"), []byte("B"), 0o600))
+	ok(t, os.Mkdir(filepath.Join(dir, "d"), 0o700))
+	is(t, rename("a", "b", unix.RENAME_NOREPLACE), syscall.EEXIST)
+	is(t, rename("a", "b", unix.RENAME_EXCHANGE), syscall.EINVAL)
+	ok(t, rename("a", "b", 0))
+	ok(t, rename("b", "d/b", 0))
+	ok(t, rename("d", "e", 0))
+	has(t, filepath.Join(dir, "e", "b"), "N")
+	for _, name := range []string{"new", "a", "b", "d"} {
+		if st := stat(t, filepath.Join(dir, name)); st.Mode != syscall.S_IFCHR || st.Rdev != 0 || int(st.Uid) != os.Geteuid() {
+			t.Fatalf("%s has mode %o, device %x and owner %d", name, st.Mode, st.Rdev, st.Uid)
+		}
+	}
+	if list, err := os.ReadDir(dir); err != nil || len(list) != 5 {
+		t.Fatalf("the directory has %v: %v", list, err)
 	}
 }
 

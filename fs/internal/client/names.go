@@ -115,7 +115,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
 		return err
 	}
-	undoFrom, undoTo := c.Events.Announce(from, !f.Exchange), c.Events.Announce(to, false)
+	undoFrom, undoTo := c.Events.Announce(from, !f.Exchange && !f.Whiteout), c.Events.Announce(to, false)
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
 	}

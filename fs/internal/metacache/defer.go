@@ -384,7 +384,7 @@ func (c *Cache) claimNames(ctx context.Context, d *record, names []api.Name, nee
 // is unused. A replacement would take two calls, which a batch may send apart. merged means that
 // the file is created under its new name instead, so that the cluster never has the old one.
 func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (queued, merged bool, _ error) {
-	if !c.Writeback || from.Dir != to.Dir || from == to || f.Exchange {
+	if !c.Writeback || from.Dir != to.Dir || from == to || f.Exchange || f.Whiteout {
 		return false, false, nil
 	}
 	c.mu.Lock()

@@ -38,6 +38,9 @@ func (c *Cache) Rename(ctx context.Context, from, to object.Spot, f api.RenameFl
 		if !f.Exchange && from != to {
 			ch.moved(resp.Attr.Inode(), covered)
 		}
+		if f.Whiteout { // the old name is not free, and the response lacks its inode
+			ch.names[0].resolved = false
+		}
 	}
 	ch.end(err)
 	return err
