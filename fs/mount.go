@@ -306,6 +306,8 @@ func mountOptions(o Options) *fuse.MountOptions {
 		MaxBackground: int(min(max(o.MemoryBytes/4/maxRequest, 8), 64)),
 		DirectMount:   os.Geteuid() == 0,
 		EnableAcl:     true,
+		// It takes the caller's IDs out of most requests, and only other users need it.
+		IDMappedMount: o.AllowOther,
 		EnableLocks:   !o.LocalLocks,
 		// For data in memory, splice costs three system calls and saves nothing.
 		DisableSplice: true,

@@ -3,9 +3,8 @@ package fs
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -152,16 +151,31 @@ func (r *request) untilSignal() (context.Context, func()) {
 	return ctx, func() { stop(nil) }
 }
 
+// unknownID stands for the caller's IDs where a mount allows ID-mapped binds, in every request that
+// creates no inode.
+const unknownID = math.MaxUint32
+
+// uid returns the caller's user ID, or unknownID if neither FUSE nor /proc has it.
+func (r *request) uid() uint32 {
+	if r.caller.Uid == unknownID {
+		if ids, ok := procfs.IDsOf(r.caller.Pid); ok {
+			return ids.UID
+		}
+	}
+	return r.caller.Uid
+}
+
 // IsRoot implements op.Caller. FUSE does not pass on capabilities.
-func (r *request) IsRoot() bool { return r.caller.Uid == 0 }
+func (r *request) IsRoot() bool { return r.uid() == 0 }
 
 // Owns implements op.Caller.
-func (r *request) Owns(n *object.Inode) bool { return r.caller.Uid == r.f.opts.owner(n) }
+func (r *request) Owns(n *object.Inode) bool { return r.uid() == r.f.opts.owner(n) }
 
-// InGroupOf implements op.Caller. FUSE passes only the primary group.
+// InGroupOf implements op.Caller. FUSE passes at most the primary group.
 func (r *request) InGroupOf(n *object.Inode) bool {
+	ids, _ := procfs.IDsOf(r.caller.Pid)
 	gid := r.f.opts.group(n)
-	return r.caller.Gid == gid || slices.Contains(strings.Fields(procfs.Status(r.caller.Pid)["Groups"]), strconv.FormatUint(uint64(gid), 10))
+	return r.caller.Gid == gid || slices.Contains(ids.Groups, gid)
 }
 
 // SeesErrors implements op.Caller. The kernel discards the result of the FLUSH at exit, and an exit

@@ -2,6 +2,7 @@ package fs
 
 import (
 	"encoding/binary"
+	"slices"
 	"sort"
 	"strings"
 	"syscall"
@@ -57,11 +58,12 @@ func (o *Options) replyValue(all map[string][]byte, name string, dest []byte) (u
 }
 
 // replyNames replies with the names of the extended attributes that the caller may see. Only root
-// sees trusted.*.
+// sees trusted.*, and an unknown caller, who may be root making a backup. The kernel guards the
+// values.
 func (r *request) replyNames(all map[string][]byte, dest []byte) (uint32, fuse.Status) {
 	var names []string
 	for name := range all {
-		if client.CheckXattrName(name) == nil && (!strings.HasPrefix(name, "trusted.") || r.IsRoot()) {
+		if client.CheckXattrName(name) == nil && (!strings.HasPrefix(name, "trusted.") || slices.Contains([]uint32{0, unknownID}, r.uid())) {
 			names = append(names, name+"\x00")
 		}
 	}

@@ -31,12 +31,12 @@ var (
 // PostgreSQL uses SIGALRM, SIGURG and SIGUSR1, and shuts down if fsync fails. So only signals that
 // end the program, or ask it to end, count. For a thread that is not visible, any signal does.
 func PendingSignals(thread uint32) (ends, killed bool) {
-	status := Status(thread)
-	if len(status) == 0 {
+	fields := status(thread)
+	if len(fields) == 0 {
 		return true, false
 	}
 	sets := map[string]uint64{}
-	for name, value := range status {
+	for name, value := range fields {
 		if strings.HasPrefix(name, "Sig") || name == "ShdPnd" {
 			sets[name], _ = strconv.ParseUint(value, 16, 64) // SigQ is not a set, and is unused
 		}
@@ -45,8 +45,34 @@ func PendingSignals(thread uint32) (ends, killed bool) {
 	return pending&^sets["SigCgt"]&^harmless != 0 || pending&terminating != 0, pending&signals(syscall.SIGKILL) != 0
 }
 
-// Status returns the fields of proc_pid_status(5), or none if the thread is not visible.
-func Status(thread uint32) map[string]string {
+// IDs are those with which a thread accesses files.
+type IDs struct {
+	UID    uint32
+	Groups []uint32 // the primary one first
+}
+
+// IDsOf returns a thread's IDs, unless it is not visible. A kernel thread, such as an NFS server's,
+// acts for users that /proc does not show.
+func IDsOf(thread uint32) (_ IDs, ok bool) {
+	const filesystemID = 3 // after the real, the effective and the saved one
+	fields := status(thread)
+	uids, gids := strings.Fields(fields["Uid"]), strings.Fields(fields["Gid"])
+	if len(uids) <= filesystemID || len(gids) <= filesystemID || fields["Kthread"] == "1" {
+		return IDs{}, false
+	}
+	var ids []uint32
+	for _, text := range append([]string{uids[filesystemID], gids[filesystemID]}, strings.Fields(fields["Groups"])...) {
+		id, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			return IDs{}, false
+		}
+		ids = append(ids, uint32(id))
+	}
+	return IDs{ids[0], ids[1:]}, true
+}
+
+// status returns the fields of proc_pid_status(5), or none if the thread is not visible.
+func status(thread uint32) map[string]string {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
 	fields := map[string]string{}
 	for line := range strings.Lines(string(text)) {
