@@ -16,7 +16,7 @@ import (
 
 // GetXAttr reads an extended attribute.
 func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
-	if err := client.CheckXattrName(name); err != nil || in.NodeId == statsNode {
+	if in.NodeId == statsNode || client.CheckXattrName(name) != nil {
 		return f.opts.replyValue(nil, name, dest)
 	}
 	r := f.request(cancel, in)

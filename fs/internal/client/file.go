@@ -95,7 +95,9 @@ func (c *Client) Prefetched() int64 {
 }
 
 // Poll invalidates an open file's pages if it has changed, for when events are late.
-func (c *Client) Poll(ctx context.Context, fl *content.File) error {
+func (c *Client) Poll(caller context.Context, fl *content.File) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
 	n, err := c.pipeline.GetAttr(ctx, fl.ID)
 	if err != nil || n.Version <= c.Inodes.PageVersion(fl.ID) {
 		return err

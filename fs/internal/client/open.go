@@ -67,7 +67,10 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 		}
 	}
 	h := c.reader.Open(n, o.whole, writes(o.Flags))
-	if c.Cache.Put(n, o.stamp); truncates {
+	if c.Cache.Put(n, o.stamp); h.Writable {
+		c.Cache.PutXattrs(n, o.stamp, true) // for aclAsMode
+	}
+	if truncates {
 		c.Writer.Empty(h.File, killSuid)
 	}
 	return h, nil

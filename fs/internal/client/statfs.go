@@ -30,12 +30,12 @@ func lastKnown[T any](ctx context.Context, last *atomic.Pointer[T], request func
 	return result, nil
 }
 
-// rootOr returns the root's last known attributes, or those of any other inode from get.
+// rootOr gets an inode, and for the root falls back to its last known attributes.
 func (c *Client) rootOr(ctx context.Context, ino object.InodeID, get func(context.Context, object.InodeID) (*object.Inode, error)) (*object.Inode, error) {
 	if ino != c.Root.ID {
 		return get(ctx, ino)
 	}
-	return lastKnown(ctx, &c.lastRoot, func(ctx context.Context) (*object.Inode, error) { return c.getattr(ctx, ino) })
+	return lastKnown(ctx, &c.lastRoot, func(ctx context.Context) (*object.Inode, error) { return get(ctx, ino) })
 }
 
 // StatFS reports the cluster's capacity, or the quota of an inode's bucket.

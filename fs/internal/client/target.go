@@ -23,12 +23,12 @@ type Target struct {
 	Usage    *api.Usage // nil if unknown
 }
 
-// Find resolves a directory of a bucket, within a timeout. An empty prefix is the bucket itself.
+// Find resolves a directory of a bucket, with a timeout for that. An empty prefix is the bucket itself.
 func Find(ctx context.Context, b cluster.Backend, bucket, prefix string, timeout time.Duration) (t Target, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	limit, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	t = Target{Backend: b, Bucket: bucket}
-	if t.Root, t.Snapshot, err = findRoot(ctx, b, bucket, prefix); err != nil {
+	if t.Root, t.Snapshot, err = findRoot(limit, b, bucket, prefix); err != nil {
 		return t, err
 	}
 	if t.User, err = whoAmI(ctx, b); err != nil {

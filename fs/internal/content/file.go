@@ -86,6 +86,8 @@ type Handle struct {
 	Writable bool
 	// CallsSeen is for queue.Losses.Report.
 	CallsSeen atomic.Uint64
+	// Locked says that a lock was taken through it at some time.
+	Locked atomic.Bool
 
 	lost       atomic.Bool // a lock or written data was lost, so every further operation fails
 	unclosed   bool        // counted in File.unclosed; guarded by File.mu

@@ -17,7 +17,10 @@ import (
 
 // Check fails if a lock taken through the handle, or data written through it, was lost.
 func (w *Writer) Check(h *Handle) error {
-	if w.Session.Current(); h.lost.Load() { // Current expires a lease that is too old
+	if h.Locked.Load() {
+		w.Session.Current() // expires the lease if it is too old
+	}
+	if h.lost.Load() {
 		return session.ErrLocksLost
 	}
 	return nil

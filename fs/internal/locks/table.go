@@ -84,6 +84,7 @@ func (h *handle) addLock(l object.Lock) {
 		h.owners = map[uint64]struct{}{}
 	}
 	h.owners[l.Owner] = struct{}{}
+	h.content.Locked.Store(true)
 }
 
 // addLateLock records a lock that was granted after its program got an error. The lock stays if it

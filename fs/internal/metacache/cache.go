@@ -7,7 +7,6 @@
 package metacache
 
 import (
-	"container/list"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -184,7 +183,7 @@ func New(o Options) *Cache {
 	c.demand, _ = simplelru.NewLRU[object.InodeID, *demand](maxDemands, nil) // the size is valid
 	c.claims, c.ranges = map[object.InodeID]claim{}, map[object.PartitionID]*queue.IDs{}
 	c.queue = queue.New(queue.Options{Lock: &c.mu, Cluster: o.Client, Cache: outcomes{c}, Losses: o.Losses, MemoryBytes: o.MemoryBytes,
-		Context: c.ctx, Go: c.background, Begin: c.begin, Keep: o.Keep})
+		Now: o.Now, Context: c.ctx, Go: c.background, Begin: c.begin, Keep: o.Keep})
 	c.contents, _ = simplelru.NewLRU(maxContents, func(_ object.InodeID, f api.SmallFile) { c.contentBytes -= int64(f.Size) })
 	return c
 }

@@ -61,7 +61,7 @@ func (c *Cache) rangeOf(id object.PartitionID) *queue.IDs {
 // idsLeft returns how many reserved IDs can be used in a partition.
 func (c *Cache) idsLeft(id object.PartitionID) int {
 	r := c.ranges[id]
-	if r == nil || time.Since(r.Reserved) > rangeLife {
+	if r == nil || c.Now()-r.Reserved > rangeLife {
 		return 0
 	}
 	return r.Left
@@ -181,7 +181,7 @@ func (c *Cache) createFile(ctx context.Context, d *record, name string, node api
 	}
 	if resp.Claimed && in.Reserve {
 		inUse := r.InUse
-		*r = queue.ReservedBy(partition, index)
+		*r = queue.ReservedBy(partition, index, c.Now())
 		r.InUse = inUse
 	}
 	d.claim.refused = (in.Claim || in.Reserve) && !resp.Claimed && !ch.holder.Retried.Load()

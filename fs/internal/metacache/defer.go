@@ -369,7 +369,7 @@ func (c *Cache) claimNames(ctx context.Context, d *record, names []api.Name, nee
 		return
 	}
 	if reserve {
-		*r = queue.ReservedBy(partition, resp.Index)
+		*r = queue.ReservedBy(partition, resp.Index, c.Now())
 	}
 	d.claim.held, d.claim.batched = true, true
 	c.noteClaim(d.id, resp.Index)

@@ -21,8 +21,7 @@ type outcomes struct{ cache *Cache }
 // Committing reports the committed inodes, while changes to them still wait for the queue.
 func (o outcomes) Committing(commit queue.Commit) {
 	c, results := o.cache, make([]Applied, len(commit.Attrs))
-	for i, r := range commit.Attrs {
-		n := r.Inode()
+	for i, n := range commit.Inodes {
 		results[i] = Applied{Inode: n, Own: n.Change == commit.Index}
 		if shown := c.cachedAttr(n.ID); shown != nil && c.queue.Pending()[n.ID] == commit.Changed[n.ID] {
 			results[i].ShownCtime = shown.Ctime
@@ -51,8 +50,7 @@ func (o outcomes) Committed(commit queue.Commit) map[object.InodeID]api.SeenStat
 			d.attr.Change = max(d.attr.Change, commit.Entry)
 		}
 	}
-	for _, r := range commit.Attrs {
-		n := r.Inode()
+	for _, n := range commit.Inodes {
 		// An access time can raise a directory's Change at any moment, and then only its ctime
 		// counts.
 		if d := c.dirs[n.ID]; n.Change == commit.Entry || d != nil && c.leased(d, c.Now()) {

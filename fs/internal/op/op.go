@@ -154,15 +154,17 @@ func (o *operation) arm() *armedOperation {
 	if a := o.armed.Load(); a != nil {
 		return a
 	}
-	ctx, cancel := context.WithCancelCause(o.parent)
-	if o.caller.Err() != nil {
-		cancel(context.Cause(o.caller))
-	}
-	detach := context.AfterFunc(o.caller, func() { cancel(context.Cause(o.caller)) })
-	a := &armedOperation{ctx, func() { detach(); cancel(nil) }}
+	a := &armedOperation{o.parent, func() {}}
 	if o.timeout > 0 {
-		ctx, expire := context.WithDeadline(ctx, o.start.Add(o.timeout))
-		a.Context, a.stop = ctx, func() { detach(); expire(); cancel(nil) }
+		a.Context, a.stop = context.WithDeadline(o.parent, o.start.Add(o.timeout))
+	}
+	if o.timeout == 0 || o.caller.Done() != nil {
+		ctx, cancel := context.WithCancelCause(a.Context)
+		if o.caller.Err() != nil {
+			cancel(context.Cause(o.caller))
+		}
+		detach, expire := context.AfterFunc(o.caller, func() { cancel(context.Cause(o.caller)) }), a.stop
+		a.Context, a.stop = ctx, func() { detach(); cancel(nil); expire() }
 	}
 	if o.ended.Load() {
 		a.stop()

@@ -37,6 +37,8 @@ type Options struct {
 	Losses *Losses
 	// MemoryBytes is the memory that the queue shares with the cache.
 	MemoryBytes int64
+	// Now reads a clock that counts suspension.
+	Now func() time.Duration
 	// Context ends the sending. Go starts a goroutine, unless the client has ended. Begin returns the
 	// context of one attempt. Keep returns one with an idempotency token, and the function that ends
 	// the token.
@@ -60,6 +62,7 @@ type Cache interface {
 // Commit is the result of one request.
 type Commit struct {
 	*api.BatchApplied
+	Inodes  []*object.Inode // of its Attrs
 	Done    []*Call
 	Changed map[object.InodeID]int // how many of those calls change an inode
 }
@@ -90,14 +93,14 @@ func New(o Options) *Queue {
 type IDs struct {
 	Next      object.InodeID
 	Left      int
-	Reserved  time.Time
-	Requested bool // by a request in flight, or by a batch
-	InUse     bool // by a create in flight; the cluster takes the IDs only in order
+	Reserved  time.Duration // when, by Options.Now
+	Requested bool          // by a request in flight, or by a batch
+	InUse     bool          // by a create in flight; the cluster takes the IDs only in order
 }
 
 // ReservedBy returns the IDs that the entry at an index has reserved.
-func ReservedBy(partition object.PartitionID, index uint64) IDs {
-	return IDs{Next: object.NewInodeID(partition, index, 1), Left: object.MaxBirths - 1, Reserved: time.Now()}
+func ReservedBy(partition object.PartitionID, index uint64, now time.Duration) IDs {
+	return IDs{Next: object.NewInodeID(partition, index, 1), Left: object.MaxBirths - 1, Reserved: now}
 }
 
 // batch is a run of calls in one partition, which the cluster applies as one entry.

@@ -120,6 +120,9 @@ func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
 			commit.Changed[id]++
 		}
 	}
+	for _, r := range resp.Attrs {
+		commit.Inodes = append(commit.Inodes, r.Inode())
+	}
 	q.Cache.Committing(commit)
 	for _, k := range commit.Done {
 		q.forgetCall(b, k)
@@ -127,7 +130,7 @@ func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
 	b.calls = b.calls[resp.Calls:]
 	q.advanceConditions(commit, q.Cache.Committed(commit))
 	if b.reserve != nil && len(b.calls) == 0 && resp.Index != 0 {
-		*b.reserve = ReservedBy(b.partition, resp.Index)
+		*b.reserve = ReservedBy(b.partition, resp.Index, q.Now())
 	}
 }
 

@@ -223,7 +223,7 @@ func (s *Session) Close(begin BeginFunc) {
 	if err := s.backend.CloseLease(ctx); err != nil {
 		s.log.Warn("cannot close the mount's session; its locks will be released when the client lease expires", "error", err)
 	}
-	if err := s.backend.NewSession(); err != nil { // the client may outlive the client
+	if err := s.backend.NewSession(); err != nil { // the backend may outlive the client
 		s.log.Warn("cannot start a new client session", "error", err)
 	}
 }
