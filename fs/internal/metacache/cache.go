@@ -7,6 +7,7 @@
 package metacache
 
 import (
+	"container/list"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
