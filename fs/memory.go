@@ -24,7 +24,7 @@ const (
 )
 
 // MemoryNeed returns the Go memory that the mount currently needs, for debug.SetMemoryLimit. That
-// is twice MemoryBytes: beyond the buffers, a quarter for inodes, a quarter for delegations, an
+// is twice MemoryBytes: beyond the buffers, a quarter for inodes, three eighths for metadata, an
 // eighth for listings, and the rest for requests in flight and garbage. Before Linux 6.18 the
 // kernel cannot be asked to evict inodes, so the result grows with their number.
 func (s *Server) MemoryNeed() int64 {

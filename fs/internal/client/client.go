@@ -130,7 +130,7 @@ func New(t Target, o Options) *Client {
 	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Before: func() { c.session.Current() }, After: c.Metrics.observe}
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	c.Cache = metacache.New(metacache.Options{
-		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 4, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
+		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 		Writeback: o.Writeback && !lacksLabels(t.User), Losses: &queue.Losses{}, ReserveFile: c.space.ReserveFile,
 		PathOf: c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed,

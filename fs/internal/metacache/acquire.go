@@ -201,10 +201,6 @@ func (c *Cache) merge(d *record, page *api.DelegatedPage, cursor string, w *watc
 		c.markKnown(d, name)
 		c.put(d, name, n.ID, n.Type, covered).coverable = e.Covered
 	}
-	if cursor == "" && end == "" { // the page is the whole directory
-		c.charge(d, -hashBytes*int64(len(d.evicted)))
-		d.evicted = nil
-	}
 	if !d.complete && cursor <= d.filled {
 		d.filled, d.complete = max(d.filled, end), end == ""
 	}
@@ -212,7 +208,7 @@ func (c *Cache) merge(d *record, page *api.DelegatedPage, cursor string, w *watc
 
 // isFull reports whether a directory has its share of the memory, so that the rest of a large one
 // is not cached.
-func (c *Cache) isFull(d *record) bool { return d.bytes > c.MemoryBytes/2 }
+func (c *Cache) isFull(d *record) bool { return d.packedBytes > c.limit()*13/16 }
 
 // noteMiss counts a request that a delegation would have saved. Once they have cost about as much
 // as a listing, it acquires one, releasing mu meanwhile. It reports whether it did.
@@ -226,10 +222,10 @@ func (c *Cache) noteMiss(ctx context.Context, id object.InodeID) bool {
 		if demand.misses++; demand.misses < 2 {
 			return false
 		}
-	case d.complete && len(d.entries) > pageSize, d.evicted != nil, !d.complete && c.isFull(d):
+	case d.complete && d.count() > pageSize, !d.complete && c.isFull(d):
 		return false
 	default:
-		if d.misses++; d.misses < 2+len(d.entries)/16 {
+		if d.misses++; d.misses < 2+d.count()/16 {
 			return false
 		}
 		if !d.complete {

@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"hash/maphash"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -97,6 +96,7 @@ type Cache struct {
 
 	acquisitions
 	changeLog
+	packing
 	changing map[object.InodeID]*flux
 	changed  recentFiles
 	exclusive
@@ -113,8 +113,8 @@ type record struct {
 
 	attr      *object.Inode // nil if unknown
 	attrBytes int64
-	entries   map[string]*entry
-	listing   *listing // nil when outdated
+	entries   map[string]*entry // those that are not packed
+	listing   *listing          // nil when outdated
 
 	// Exactly one of these is set, and says for how long the record is valid.
 	*delegation
@@ -128,13 +128,12 @@ type delegation struct {
 	grant   uint64         // numbers the delegations of the client
 	quotaIn object.InodeID // its bucket, if that has a quota
 
-	// evicted has the hashes of the names that were dropped from entries to save memory.
-	evicted map[uint64]struct{}
+	packedDir
 	// unknown has the names that this client has changed with an unknown result, and counts the
 	// changes in flight.
 	unknown map[string]int
-	// Every name up to the cursor filled, or every name if complete, is in entries or in one of
-	// those.
+	// Every name up to the cursor filled, or every name if complete, is in entries, in a block or
+	// in unknown.
 	filled   string
 	complete bool
 	misses   int // requests that a refresh would have saved
@@ -144,18 +143,10 @@ type delegation struct {
 }
 
 // isUnlisted reports whether d has no record of a name, which then does not exist if d is complete.
-func (d *record) isUnlisted(name string) bool {
+func (c *Cache) isUnlisted(d *record, name string) bool {
 	_, unknown := d.unknown[name]
-	return !unknown && d.entries[name] == nil && !d.wasEvicted(name)
+	return !unknown && c.entry(d, name) == nil
 }
-
-// wasEvicted may also report a name that was never in d, or that has been cached again.
-func (d *record) wasEvicted(name string) bool {
-	_, evicted := d.evicted[maphash.String(nameSeed, name)]
-	return evicted
-}
-
-var nameSeed = maphash.MakeSeed()
 
 // entry is a name in a directory.
 type entry struct {
@@ -171,9 +162,13 @@ type entry struct {
 	queuedAt  time.Duration // when its create was queued, or 0
 }
 
-// entryBytes is the approximate size of an entry with attributes, without its texts, and hashBytes
-// that of an evicted one.
-const entryBytes, hashBytes = 640, 32
+// The approximate sizes of a loose entry without its name, of attributes without their texts, of both
+// together, and of a delegated directory's record.
+const (
+	entryBytes, inodeBytes = 200, 440
+	fileBytes              = entryBytes + inodeBytes
+	delegationBytes        = 720
+)
 
 // New returns an empty cache.
 func New(o Options) *Cache {
@@ -272,7 +267,7 @@ func (c *Cache) drop(d *record) {
 	delete(c.dirs, d.id)
 	delete(d.channel.dirs, d.id)
 	c.recent.Remove(d.recent)
-	c.bytes -= d.bytes
+	c.bytes, c.looseFiles, c.packedFiles = c.bytes-d.bytes, c.looseFiles-d.loose, c.packedFiles-d.files
 	if _, claimed := c.claims[d.id]; claimed {
 		c.sweepWithin(claimReturn)
 	}
@@ -287,7 +282,7 @@ func (c *Cache) addDir(id object.InodeID, ch *channel, term uint64) *record {
 	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{channel: ch, term: term, grant: c.grants, unknown: map[string]int{}}}
 	d.recent = c.recent.PushFront(d)
 	c.dirs[id], ch.dirs[id] = d, d
-	c.charge(d, 2*entryBytes)
+	c.charge(d, delegationBytes)
 	return d
 }
 
@@ -299,9 +294,13 @@ func (c *Cache) giveUp(d *record) {
 	c.drop(d)
 }
 
-// trim drops the records that have expired, and the least recently used beyond the memory limit, of
-// which those with a deadline get a quarter at most. A large directory that a program is filling
-// loses only its entries.
+// limit returns the memory for records and queued calls, and used how much of it they take.
+func (c *Cache) limit() int64 { return c.MemoryBytes - c.contentLimit() }
+func (c *Cache) used() int64  { return c.bytes + c.queue.Bytes() }
+
+// trim drops the records that have expired, of which those with a deadline get a quarter of the memory
+// at most. Beyond the limit it packs the least recently used directories, and then gives them up. A
+// large one that a program is filling first loses only its attributes.
 func (c *Cache) trim() {
 	for c.expiring.Len() > 0 {
 		d := c.expiring.Back().Value.(*record)
@@ -310,28 +309,15 @@ func (c *Cache) trim() {
 		}
 		c.drop(d)
 	}
-	for c.bytes+c.queue.Bytes() > c.MemoryBytes-c.contentLimit() && c.recent.Len() > 0 {
-		if d := c.recent.Back().Value.(*record); d.complete && d.claim.held && len(d.entries) > pageSize {
-			c.evictEntries(d)
-		} else {
+	for c.used() > c.limit() && c.recent.Len() > 0 {
+		switch d := c.recent.Back().Value.(*record); {
+		case int64(c.looseFiles)*fileBytes > c.limit()/8 && c.packOldest(c.limit()*15/16):
+		case d.complete && d.claim.held && d.count() > pageSize && !d.namesOnly:
+			c.keepNamesOnly(d)
+		default:
 			c.giveUp(d)
 		}
 	}
-}
-
-// evictEntries replaces a directory's entries by the hashes of their names. Those still show that
-// a new name is free, which is all that a queued create needs.
-func (c *Cache) evictEntries(d *record) {
-	if d.evicted == nil {
-		d.evicted = map[uint64]struct{}{}
-	}
-	before := len(d.evicted)
-	for name := range d.entries {
-		d.evicted[maphash.String(nameSeed, name)] = struct{}{}
-		c.forget(d, name)
-	}
-	d.entries = map[string]*entry{} // an emptied map keeps its table
-	c.charge(d, hashBytes*int64(len(d.evicted)-before))
 }
 
 func (c *Cache) charge(d *record, bytes int64) {
@@ -345,36 +331,55 @@ func (c *Cache) charge(d *record, bytes int64) {
 // put sets a name. attr is its inode's, or nil. Under a delegation it must be a covered file's.
 func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileType, attr *object.Inode) *entry {
 	c.forget(d, name)
-	e := &entry{parent: d, name: name, id: id, typ: typ}
-	d.entries[name] = e
-	c.charge(d, entryBytes+int64(len(name)))
-	if attr == nil {
-		return e
+	e := &entry{name: name, id: id, typ: typ}
+	if attr != nil {
+		e.attr = cacheable(attr, nil)
 	}
-	if d.delegation != nil {
-		if other := c.files[id]; other != nil {
-			c.uncover(other)
-		}
-		c.files[id] = e
-	}
-	e.attr = cacheable(attr, nil)
-	c.chargeAttr(d, &e.attrBytes, attr)
+	c.insert(d, e)
 	return e
 }
 
-// chargeAttr replaces the charge for the texts of an inode that is cached in d.
+// insert adds a loose entry under a name that d does not have.
+func (c *Cache) insert(d *record, e *entry) {
+	e.parent, d.entries[e.name] = d, e
+	c.charge(d, entryBytes+int64(len(e.name)))
+	c.countLoose(d, e, +1)
+	if e.attr == nil {
+		return
+	}
+	if c.chargeAttr(d, &e.attrBytes, e.attr); d.delegation != nil {
+		if other := c.files[e.id]; other != nil {
+			c.uncover(other)
+		}
+		c.files[e.id] = e
+	}
+}
+
+// remove undoes insert.
+func (c *Cache) remove(d *record, e *entry) {
+	c.uncover(e)
+	delete(d.entries, e.name)
+	c.charge(d, -entryBytes-int64(len(e.name))-e.attrBytes)
+	c.countLoose(d, e, -1)
+}
+
+func (c *Cache) countLoose(d *record, e *entry, by int) {
+	if d.delegation != nil && e.typ != object.TypeDirectory {
+		d.loose, c.looseFiles = d.loose+by, c.looseFiles+by
+	}
+}
+
+// chargeAttr replaces the charge for an inode that is cached in d.
 func (c *Cache) chargeAttr(d *record, charged *int64, n *object.Inode) {
-	bytes := int64(len(n.Target) + len(n.ContentType) + object.AttributeBytes(n.Xattrs, nil))
+	bytes := int64(inodeBytes + len(n.Target) + len(n.ContentType) + object.AttributeBytes(n.Xattrs, nil))
 	c.charge(d, bytes-*charged)
 	*charged = bytes
 }
 
 // forget removes a name, and what is known of its file.
 func (c *Cache) forget(d *record, name string) {
-	if e := d.entries[name]; e != nil {
-		c.uncover(e)
-		delete(d.entries, name)
-		c.charge(d, -entryBytes-int64(len(name))-e.attrBytes)
+	if e := c.entry(d, name); e != nil {
+		c.remove(d, e)
 	}
 	d.listing = nil
 }

@@ -88,8 +88,8 @@ func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...obj
 		n := changedName{dir: c.dirs[at.Dir], name: at.Name}
 		if d := n.dir; d != nil {
 			changes, unknown := d.unknown[at.Name]
-			n.before = d.entries[at.Name]
-			n.known = !unknown && n.before != nil || d.complete && d.isUnlisted(at.Name)
+			n.before = c.entry(d, at.Name)
+			n.known = !unknown && n.before != nil || d.complete && c.isUnlisted(d, at.Name)
 			c.forget(d, at.Name)
 			if d.unknown[at.Name] = changes + 1; !unknown {
 				c.charge(d, entryBytes)
@@ -103,6 +103,7 @@ func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...obj
 		}
 		c.changing[id].changes++
 		c.touch(id)
+		c.amend(id, amendment{})
 	}
 	return ch
 }

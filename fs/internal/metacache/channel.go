@@ -90,6 +90,7 @@ func (c *Cache) activate(ch *channel, at time.Duration) {
 // use returns a delegated directory with a lease, or nil. It may release mu to wait for a renewal.
 func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
 	for renewals := 0; ; renewals++ {
+		c.trim() // the last use may have unpacked files
 		d := c.dirs[id]
 		if d == nil {
 			return nil

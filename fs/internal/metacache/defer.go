@@ -56,12 +56,12 @@ func (c *Cache) writable(ctx context.Context, id object.InodeID) (*record, error
 	return nil, nil
 }
 
-func (d *record) lacks(name string) bool { return d.isUnlisted(name) && !isAlias(name) }
+func (c *Cache) lacks(d *record, name string) bool { return c.isUnlisted(d, name) && !isAlias(name) }
 
 // makeRoomToRemove tries to make room for one more call and a mark, if a name's file is born in the
 // open batch.
 func (c *Cache) makeRoomToRemove(d *record, name string) {
-	if e := d.entries[name]; e != nil && c.queue.Born(e.id) != nil {
+	if e := c.entry(d, name); e != nil && c.queue.Born(e.id) != nil {
 		c.queue.MakeRoom(queue.RemovalCalls, queue.RemovalBytes)
 	}
 }
@@ -152,14 +152,14 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		}
 	}
 	d, err := c.writable(ctx, at.Dir)
-	if d == nil || d.attr == nil || !d.lacks(at.Name) || !isDir && !c.spaceKnown {
+	if d == nil || d.attr == nil || !c.lacks(d, at.Name) || !isDir && !c.spaceKnown {
 		return nil, err
 	}
 	if !c.mayCreate(d, isDir) && (inSeries || isDir && d.claim.held) {
 		c.claimNames(ctx, d, nil, true)
 		d, err = c.writable(ctx, at.Dir)
 	}
-	if d == nil || d.attr == nil || !d.lacks(at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
+	if d == nil || d.attr == nil || !c.lacks(d, at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
 		return nil, err
 	}
 	n := c.provisional(d, node)
@@ -287,7 +287,7 @@ func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object
 	c.unlinked = c.Now()
 	d, err := c.writable(ctx, at.Dir)
 	if d != nil && inSeries && c.coveredFile(d, at.Name) != nil && !c.mayUnlink(d, at.Name) {
-		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || d.entries[at.Name].marked {
+		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || c.entry(d, at.Name).marked {
 			c.claimNames(ctx, d, names, false)
 			d, err = c.writable(ctx, at.Dir)
 		}
@@ -298,7 +298,7 @@ func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object
 	if d == nil || !c.mayUnlink(d, at.Name) || !c.queue.MayDestroy() {
 		return nil, false, err
 	}
-	if c.queueUnlink(d, d.entries[at.Name]); d.attr != nil {
+	if c.queueUnlink(d, c.entry(d, at.Name)); d.attr != nil {
 		parent = new(*d.attr)
 	}
 	return parent, true, nil
@@ -306,7 +306,7 @@ func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object
 
 // coveredFile returns the entry of a file whose attributes are cached, or nil.
 func (c *Cache) coveredFile(d *record, name string) *entry {
-	if e := d.entries[name]; e != nil && c.fileAttr(e) != nil {
+	if e := c.entry(d, name); e != nil && c.fileAttr(e) != nil {
 		return e
 	}
 	return nil
@@ -327,7 +327,7 @@ func (c *Cache) queueUnlink(d *record, e *entry) {
 
 // namesToMark returns a file's name and those that a program that empties d may remove next.
 func (c *Cache) namesToMark(d *record, first string) []api.Name {
-	if len(d.entries) > maxMarked || d.walk.listedAt == 0 && !d.claim.held {
+	if d.count() > maxMarked || d.walk.listedAt == 0 && !d.claim.held {
 		return nil
 	}
 	names, size, l := []api.Name{api.Name(first)}, 0, d.sorted()
@@ -353,7 +353,7 @@ func (c *Cache) claimNames(ctx context.Context, d *record, names []api.Name, nee
 	}
 	entries := make([]*entry, len(names))
 	for i, name := range names {
-		entries[i] = d.entries[string(name)]
+		entries[i] = c.entry(d, string(name))
 	}
 	partition := d.id.Partition()
 	r := c.rangeOf(partition)
@@ -390,7 +390,7 @@ func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.Ren
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d, err := c.writable(ctx, from.Dir)
-	if d == nil || !d.claim.held || !d.lacks(to.Name) {
+	if d == nil || !d.claim.held || !c.lacks(d, to.Name) {
 		return false, false, err
 	}
 	c.makeRoomToRemove(d, from.Name)

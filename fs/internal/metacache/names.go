@@ -28,10 +28,10 @@ func (c *Cache) Resolve(ctx context.Context, at object.Spot) (ino object.InodeID
 	if d == nil || isAlias(at.Name) {
 		return 0, false
 	}
-	if e := d.entries[at.Name]; e != nil {
+	if e := c.entry(d, at.Name); e != nil {
 		return e.id, true
 	}
-	return 0, d.complete && d.isUnlisted(at.Name)
+	return 0, d.complete && c.isUnlisted(d, at.Name)
 }
 
 // Resolving is Reading for a lookup that Resolve could not answer. It commits the queued calls only

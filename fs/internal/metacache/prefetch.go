@@ -49,7 +49,7 @@ func (w *walkState) isWalking(now time.Duration) bool {
 	return w.listedAt != 0 && now-w.listedAt < walkPause
 }
 
-func (c *Cache) contentLimit() int64 { return c.MemoryBytes / 8 }
+func (c *Cache) contentLimit() int64 { return c.MemoryBytes / 12 }
 
 // noteListing prefetches the directories that a depth-first walk lists next, if the directory's
 // parent was listed a moment ago.

@@ -37,7 +37,7 @@ func (c *Cache) open(ctx context.Context, id object.InodeID) *record {
 	return c.use(ctx, id)
 }
 
-// hasAllNames reports whether all names of a directory are cached, or at least their hashes.
+// hasAllNames reports whether all names of a directory are cached.
 func (c *Cache) hasAllNames(ctx context.Context, id object.InodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,9 +60,9 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 		if d == nil {
 			return nil, false
 		}
-		e := d.entries[name]
+		e := c.entry(d, name)
 		switch {
-		case e == nil && d.isUnlisted(name):
+		case e == nil && c.isUnlisted(d, name):
 			return nil, d.complete
 		case e != nil && e.typ == object.TypeDirectory:
 			// As at a node, the attributes are read after the name.
@@ -203,6 +203,7 @@ func (c *Cache) Accessed(reads []api.Access) {
 		if n := c.cachedAttr(object.InodeID(a.Inode)); n != nil && n.Atime == a.Was {
 			n.Atime = a.At // callers only ever get copies
 		}
+		c.amend(object.InodeID(a.Inode), amendment{a.Was, a.At})
 	}
 }
 
@@ -217,6 +218,9 @@ type listed struct {
 	*entry
 }
 
+func (a listed) compare(b listed) int { return cmp.Compare(a.key, b.key) }
+
+// sorted returns the listing of the loose entries.
 func (d *record) sorted() *listing {
 	if d.listing != nil {
 		return d.listing
@@ -228,7 +232,7 @@ func (d *record) sorted() *listing {
 		}
 		l.entries = append(l.entries, listed{name, e})
 	}
-	slices.SortFunc(l.entries, func(a, b listed) int { return cmp.Compare(a.key, b.key) })
+	slices.SortFunc(l.entries, listed.compare)
 	for _, e := range l.entries {
 		if e.typ == object.TypeDirectory {
 			l.subdirs = append(l.subdirs, e.id)
@@ -239,8 +243,11 @@ func (d *record) sorted() *listing {
 }
 
 // after returns the entries that follow a cursor.
-func (l *listing) after(cursor string) []listed {
-	return l.entries[sort.Search(len(l.entries), func(i int) bool { return l.entries[i].key > cursor }):]
+func (l *listing) after(cursor string) []listed { return l.entries[l.index(cursor):] }
+
+// index returns how many entries do not follow a cursor.
+func (l *listing) index(cursor string) int {
+	return sort.Search(len(l.entries), func(i int) bool { return l.entries[i].key > cursor })
 }
 
 // Page is a page of a directory, as api.Client.ReadDir returns it.
@@ -258,7 +265,7 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 		defer c.noteListing(id)
 	}
 	d := c.open(ctx, id)
-	if d != nil && d.evicted != nil && !d.claim.held && cursor == "" { // it is no longer being filled
+	if d != nil && d.namesOnly && !d.claim.held && cursor == "" { // it is no longer being filled
 		c.giveUp(d)
 		d = nil
 	}
@@ -271,7 +278,7 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 		}
 		d = c.dirs[id]
 	}
-	adds := d != nil && d.evicted == nil && (d.complete || cursor <= d.filled && !c.isFull(d))
+	adds := d != nil && !d.namesOnly && (d.complete || cursor <= d.filled && !c.isFull(d))
 	if cursor != "" && !adds || !c.mayAcquire(id) {
 		return nil, nil
 	}
@@ -292,9 +299,10 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 
 // cachedPage returns a page of d, which may be nil, if the cache has it.
 func (c *Cache) cachedPage(d *record, cursor string, limit int, plus bool) *Page {
-	if d == nil || !d.complete || len(d.unknown) > 0 || d.evicted != nil {
+	if d == nil || !d.complete || len(d.unknown) > 0 {
 		return nil
 	}
+	c.unpackPage(d, cursor, limit)
 	entries, page := d.sorted().after(cursor), &Page{}
 	if len(entries) > limit {
 		entries, page.Next = entries[:limit], entries[limit-1].key

@@ -12,7 +12,7 @@ import (
 func (c *Cache) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags, send func(context.Context) (*api.Renamed, error)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if d := c.dirs[from.Dir]; d != nil && c.beginLate(d.entries[from.Name]) {
+	if d := c.dirs[from.Dir]; d != nil && c.beginLate(c.entry(d, from.Name)) {
 		defer c.endLate()
 	}
 	if err := c.awaitCommitted(ctx, nil, from, to); err != nil {
@@ -21,8 +21,8 @@ func (c *Cache) Rename(ctx context.Context, from, to object.Spot, f api.RenameFl
 	// The leader covers a file for the directory in which it has found it.
 	var covered *object.Inode
 	var inodes []object.InodeID
-	if d := c.dirs[from.Dir]; d != nil && from.Dir == to.Dir && d.entries[from.Name] != nil {
-		if covered = d.entries[from.Name].attr; covered != nil {
+	if d := c.dirs[from.Dir]; d != nil && from.Dir == to.Dir && c.entry(d, from.Name) != nil {
+		if covered = c.entry(d, from.Name).attr; covered != nil {
 			inodes = append(inodes, covered.ID)
 		}
 	}

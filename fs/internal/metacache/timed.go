@@ -12,8 +12,8 @@ import (
 const ShortTTL = time.Second
 
 const (
-	// deadlineBytes is the approximate size of a record with a deadline, without entries.
-	deadlineBytes = 400
+	// deadlineBytes is the approximate size of a record with a deadline, without attributes and entries.
+	deadlineBytes = 260
 	// maxChanges bounds each half of a changeLog.
 	maxChanges = 1 << 12
 )

@@ -15,12 +15,12 @@ import (
 const (
 	// maxInodes bounds the directories and files that a node has delegated, maxHolderInodes those
 	// of one holder, and maxHolders the holders.
-	maxInodes       = 1 << 20
-	maxHolderInodes = maxInodes / 4
+	maxInodes       = 2 << 20
+	maxHolderInodes = maxInodes * 5 / 8
 	maxHolders      = 1024
 	// Once a holder has spanAfter inodes, new files in a directory with spanFiles form a span.
-	spanAfter = maxHolderInodes * 3 / 4
-	spanFiles = maxHolderInodes / 8
+	spanAfter = 192 << 10
+	spanFiles = 32 << 10
 	// holderIdle is how long a holder keeps its delegations without a request.
 	holderIdle = 10 * time.Minute
 
