@@ -83,13 +83,13 @@ func (t *table) isInherited(id object.PartitionID, tenure group.Tenure, claim na
 	return old || p.carried[claim.Holder] == tenure.Term
 }
 
-// lapsedHolders returns the holders whose lease in a partition has just run out, and which reached
-// this node through another one. It may be that node which has failed.
+// lapsedHolders returns the holders whose lease in a partition has just run out, perhaps only because
+// another node has failed.
 func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[namespace.HolderID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.partitions[id].shares {
-		if since := now.Sub(s.until); since >= 0 && since < claimGrace && s.until.Sub(s.holder.relayedAt) < relayMemory {
+		if since := now.Sub(s.until); since >= 0 && since < s.grace() {
 			if lapsed == nil {
 				lapsed = map[namespace.HolderID]bool{}
 			}
@@ -97,6 +97,19 @@ func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[
 		}
 	}
 	return lapsed
+}
+
+// grace returns for how long after the lease the holder's claims keep other clients out.
+func (s *share) grace() time.Duration {
+	switch h := s.holder; {
+	// It is alive, but its queue is stuck, as it is behind a batch for a partition without a leader.
+	case len(h.recalls) > 0 && !h.recalls[0].deliveredAt.IsZero() && h.lastSeen.Sub(h.recalls[0].deliveredAt) >= recallGrace:
+		return claimGrace - recallGrace
+	// Its renewals need another node: one that relays them, or one that authorizing them reads from.
+	case h.scope != nil || s.until.Sub(h.relayedAt) < relayMemory:
+		return claimGrace
+	}
+	return 0
 }
 
 // noteRelayed records that another node has relayed a holder's request.

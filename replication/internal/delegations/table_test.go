@@ -143,6 +143,38 @@ func TestHolderThatIgnoresARecallLosesItsLease(t *testing.T) {
 	})
 }
 
+func TestClaimsOutlastALeaseThatAnotherNodeMayHaveCost(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(b *bench)
+		want    time.Duration // from another client's change until the claims end
+	}{
+		"silent":     {func(*bench) {}, testLease},
+		"relayed":    {func(b *bench) { b.noteRelayed(mount) }, testLease + claimGrace},
+		"restricted": {func(b *bench) { b.holders[mount].scope = &Scope{} }, testLease + claimGrace},
+		"stuck": {func(b *bench) {
+			go func() {
+				for tick := time.Tick(10 * time.Millisecond); b.Context().Err() == nil; <-tick {
+					b.poll(Renewal{})
+				}
+			}()
+		}, testLease + claimGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBench(t, func(b *bench) {
+				b.mustAcquire()
+				c.prepare(b)
+				start := time.Now()
+				for b.write(testDir); b.lapsedHolders(1, time.Now())[mount]; {
+					time.Sleep(gracePoll)
+				}
+				if got := time.Since(start); (got - c.want).Abs() > 2*gracePoll {
+					b.Errorf("the claims lasted for %v, want %v", got, c.want)
+				}
+			})
+		})
+	}
+}
+
 func TestIdleHolderDelaysNobodyUnlessTheRequestIsLate(t *testing.T) {
 	onBench(t, func(b *bench) {
 		b.mustAcquire()
