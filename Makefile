@@ -2,6 +2,7 @@
 
 GO      ?= go
 BUDGET  ?= 45m
+SEARCH  ?= integration/simulate fs/internal/client/simulate
 
 # The settings of `make build`, so that all targets share its compiled packages, in every clone.
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
@@ -76,11 +77,11 @@ full-nemesis full-exercise: go setup
 full-rest: go setup-ecosystem
 	@$(SOAK) -part rest
 
-## simulate: search simulated clusters for bugs, for BUDGET; SEED repeats one scenario
+## simulate: search simulated clusters and clients for bugs, for BUDGET; SEARCH and SEED repeat one scenario
 simulate: go
-	@$(STATIC) test -vet=off -count=1 -timeout=0 ./integration/simulate -v -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED))
+	@$(STATIC) test -vet=off -count=1 -timeout=0 -p 2 $(addprefix ./,$(SEARCH)) -v -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED))
 
-## simulate-planted: plant three bugs, and fail unless the search finds each within five minutes
+## simulate-planted: plant bugs, and fail unless a search finds each within five minutes
 simulate-planted: go
 	@$(STATIC) run ./integration/internal/planted
 

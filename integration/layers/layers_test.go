@@ -177,6 +177,7 @@ var floors = map[string]int{
 	"examples/go":  120,
 	"examples/s3":  120,
 
+	"fs/internal/client/simulate":   120,
 	"integration/simulate":          120,
 	"integration/workload":          90,
 	"integration/internal/planted":  120,

@@ -33,7 +33,7 @@ const (
 type scenario struct {
 	seed        uint64
 	description string
-	log         logBuffer
+	log         sim.Log // of all nodes, with the faults between
 	run         *workload.Run
 	length      time.Duration // in simulated time
 	operations  int

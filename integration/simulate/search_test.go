@@ -79,7 +79,7 @@ func (s *scenario) runAndCheck(t *testing.T) {
 		}
 		if t.Failed() {
 			must(t, s.save(dir))
-			t.Logf("%s\n%s\nThe history and the logs are in %s. Try again with: make simulate SEED=%d",
+			t.Logf("%s\n%s\nThe history and the logs are in %s. Try again with: make simulate SEARCH=integration/simulate SEED=%d",
 				s.description, s.run.Summary(), dir, s.seed)
 		}
 	}()
@@ -90,26 +90,7 @@ func (s *scenario) save(dir string) error {
 	var history bytes.Buffer
 	return errors.Join(os.MkdirAll(dir, 0o755), s.run.History.Write(&history),
 		os.WriteFile(filepath.Join(dir, "history.ndjson"), history.Bytes(), 0o644),
-		os.WriteFile(filepath.Join(dir, "nodes.log"), s.log.bytes(), 0o644))
-}
-
-// logBuffer collects the logs of all nodes, and the faults between them.
-type logBuffer struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-func (l *logBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.text = append(l.text, b...)
-	return len(b), nil
-}
-
-func (l *logBuffer) bytes() []byte {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text
+		os.WriteFile(filepath.Join(dir, "nodes.log"), s.log.Bytes(), 0o644))
 }
 
 func must(t testing.TB, err error) {

@@ -1,0 +1,174 @@
+package simulate
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// sharedNames is how many names all programs compete for in each directory.
+	sharedNames = 6
+	subdir      = "sub"
+	counter     = "counter"
+	// maxFailures is after how many unknown outcomes a program stops. Each doubles the model's work.
+	maxFailures = 2
+)
+
+// program is a process that does random tasks in the directories of a history.
+type program struct {
+	*process
+	id     string
+	rng    *rand.Rand
+	dirs   []object.InodeID
+	serial int
+}
+
+// A task is what one command would do to some of the shared names.
+type task func(p *program, names []object.Spot)
+
+func each(do func(p *program, at object.Spot)) task {
+	return func(p *program, names []object.Spot) {
+		for _, at := range names {
+			if p.failures < maxFailures {
+				do(p, at)
+			}
+		}
+	}
+}
+
+var (
+	createFiles = each(func(p *program, at object.Spot) { p.createFile(at, p.newData()) })
+	overwrite   = each(func(p *program, at object.Spot) {
+		if !p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) { d.write(opReplace, p.newData(), p.oneIn(4)) }) {
+			p.createFile(at, p.newData())
+		}
+	})
+	appendTo = each(func(p *program, at object.Spot) {
+		p.open(at, syscall.O_WRONLY|syscall.O_APPEND, func(d descriptor) { d.write(opAppend, p.newData(), p.oneIn(4)) })
+	})
+	saveByRename = each(func(p *program, at object.Spot) {
+		if temporary := (object.Spot{Dir: at.Dir, Name: p.unique()}); p.createFile(temporary, p.newData()) {
+			if p.oneIn(3) { // so that the rename is not merged into the create
+				p.createFile(object.Spot{Dir: at.Dir, Name: p.unique()}, p.newData())
+			}
+			p.rename(temporary, at)
+		}
+	})
+	// A rename within a directory could be merged into a create, and so skip a name that is taken.
+	moveToOtherDir = each(func(p *program, at object.Spot) {
+		if to := p.anyName(); to.Dir != at.Dir {
+			p.rename(at, to)
+		}
+	})
+	readFiles = each(func(p *program, at object.Spot) { p.read(at) })
+	truncate  = each(func(p *program, at object.Spot) { p.truncate(at) })
+	syncFiles = each(func(p *program, at object.Spot) { p.open(at, syscall.O_RDONLY, func(d descriptor) { _ = d.sync() }) })
+	increment = each(func(p *program, _ object.Spot) {
+		p.open(object.Spot{Dir: p.dirs[1], Name: counter}, syscall.O_RDWR, func(d descriptor) { d.increment(object.LockPOSIX) })
+	})
+)
+
+func syncDir(p *program, names []object.Spot) { p.syncDir(names[0].Dir) }
+
+func remove(p *program, names []object.Spot) {
+	p.list(names[0].Dir)
+	each(func(p *program, at object.Spot) { p.unlink(at) })(p, names)
+}
+
+// copyAndRemove removes the files that it has copied, as mv does between filesystems.
+func copyAndRemove(p *program, names []object.Spot) {
+	contents := map[object.Spot]string{}
+	each(func(p *program, at object.Spot) { contents[at], _ = p.read(at) })(p, names)
+	p.list(names[0].Dir)
+	each(func(p *program, at object.Spot) {
+		if contents[at] != "" && p.createFile(p.anyName(), contents[at]) {
+			p.unlink(at)
+		}
+	})(p, names)
+}
+
+// useSubdir makes and fills a directory, or empties and removes it.
+func useSubdir(p *program, names []object.Spot) {
+	at, fill := object.Spot{Dir: names[0].Dir, Name: subdir}, p.oneIn(2)
+	if fill {
+		p.mkdir(at)
+	}
+	dir := p.lookup(at)
+	inside := []object.Spot{{Dir: dir, Name: "0"}, {Dir: dir, Name: "1"}}
+	switch {
+	case dir == 0:
+	case fill:
+		createFiles(p, inside[:p.rng.IntN(3)])
+	default:
+		remove(p, inside)
+		p.rmdir(at)
+	}
+}
+
+var (
+	// queuedTasks are those whose calls Writeback can queue.
+	queuedTasks = []task{createFiles, saveByRename, remove, remove, copyAndRemove, useSubdir}
+	allTasks    = append([]task{createFiles, overwrite, overwrite, appendTo, moveToOtherDir, readFiles, readFiles, truncate, syncFiles, syncDir, increment}, queuedTasks...)
+)
+
+// run does some tasks, with pauses of up to a limit.
+func (p *program) run(tasks []task, count int, pause time.Duration) {
+	for ; count > 0 && p.failures < maxFailures; count-- {
+		pick(p.rng, tasks...)(p, p.someNames())
+		p.forget()
+		time.Sleep(upTo(p.rng, pause))
+	}
+}
+
+// populate creates the counter, and most names of the first directory.
+func (p *program) populate() {
+	p.create(object.Spot{Dir: p.dirs[1], Name: counter}, func(descriptor) {})
+	for _, i := range p.rng.Perm(sharedNames)[2:] {
+		p.createFile(object.Spot{Dir: p.dirs[0], Name: fmt.Sprint(i)}, p.newData())
+	}
+	p.syncAll()
+	p.forget()
+}
+
+// readTree reads all that is below a directory.
+func (p *process) readTree(dir object.InodeID) {
+	for name, ino := range p.list(dir) {
+		if name == subdir {
+			p.readTree(ino)
+		} else {
+			p.read(object.Spot{Dir: dir, Name: name})
+		}
+	}
+}
+
+func (p *program) createFile(at object.Spot, data string) bool {
+	return p.create(at, func(d descriptor) { d.write(opWrite, data, p.oneIn(12)) })
+}
+
+func (p *program) oneIn(n int) bool { return p.rng.IntN(n) == 0 }
+
+func (p *program) unique() string {
+	p.serial++
+	return fmt.Sprint(p.id, ".", p.serial)
+}
+
+// newData returns data that no other write has. Some is too large to be stored in its inode.
+func (p *program) newData() string {
+	return strings.Repeat(p.unique()+" ", pick(p.rng, 1, 1, 1, 1, 1, 1, 2, 3000))
+}
+
+func (p *program) anyName() object.Spot { return p.someNames()[0] }
+
+// someNames returns shared names of one directory, usually the first.
+func (p *program) someNames() (names []object.Spot) {
+	dir := p.dirs[pick(p.rng, 0, 0, 0, 1)]
+	for _, i := range p.rng.Perm(sharedNames)[:1+p.rng.IntN(sharedNames-1)] {
+		names = append(names, object.Spot{Dir: dir, Name: fmt.Sprint(i)})
+	}
+	return names
+}
