@@ -200,7 +200,7 @@ func (b *bench) anywhere(ours, others []*place, pages int64) error {
 				}
 			}
 			var err error
-			if rates[p], err = b.pageRate(p, pages, m.clients, 3*time.Second, m.do); err != nil {
+			if rates[p], err = b.pageRate(p, pages, smallSize, m.clients, 3*time.Second, m.do); err != nil {
 				return fmt.Errorf("%s on %s: %w", m.name, p.name, err)
 			}
 		}
@@ -213,24 +213,24 @@ func (b *bench) anywhere(ours, others []*place, pages int64) error {
 	return nil
 }
 
-// pageOp reads or writes the 4 KiB at an offset, with a buffer that holds noise at first.
+// pageOp reads or writes the page at an offset, with a buffer that holds noise at first.
 type pageOp func(f *os.File, buf []byte, at int64) error
 
 // pageRate applies do to scattered pages of the large file, and returns the pages per second. It
 // ends early when every page has been visited: a second visit would hit a cache.
-func (b *bench) pageRate(p *place, pages int64, clients int, d time.Duration, do pageOp) (float64, error) {
+func (b *bench) pageRate(p *place, pages, size int64, clients int, d time.Duration, do pageOp) (float64, error) {
 	const stride = 7919 // a prime, so that no page repeats and consecutive ones are far apart
 	f, err := os.OpenFile(filepath.Join(p.dir, "big"), os.O_RDWR, 0)
 	if err != nil {
 		return 0, err
 	}
-	bufs := slices.Collect(slices.Chunk(noise(clients*smallSize), smallSize))
+	bufs := slices.Collect(slices.Chunk(noise(clients*int(size)), int(size)))
 	rate, err := b.load(clients, d, func(w, i int) error {
 		n := int64(i*clients + w)
 		if n >= pages {
 			return errExhausted
 		}
-		return do(f, bufs[w], n*stride%pages*smallSize)
+		return do(f, bufs[w], n*stride%pages*size)
 	})
 	return rate, errors.Join(err, b.within(operationTime, f.Close))
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +24,7 @@ type place struct {
 	name    string
 	dir     string
 	backing string // the directory that stores its data
+	cached  bool   // its next mount has a --cache-dir, in backing
 	// mount and unmount start and end the process that serves dir; nil for a plain directory.
 	mount, unmount func() error
 	peakMemory     int64 // the most that one of its ended mount processes had used
@@ -92,6 +94,10 @@ func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints
 	}
 	p := &place{name: name, dir: dir, backing: d.dir}
 	p.mount = func() error {
+		flags := flags
+		if p.cached {
+			flags = append(slices.Clip(flags), "--cache-dir", filepath.Join(p.backing, "cache-"+bucket))
+		}
 		m, err := harness.StartMount(b.ctx, d.binary, strings.Join(endpoints, ","), bucket, dir, flags...)
 		if err == nil {
 			p.unmount = func() error {

@@ -91,10 +91,14 @@ func (c *comparison) allMountLines() []line {
 		{row: timed("rm -rf"), samples: 1, prepare: steps(c.needTree, c.expireCaches), measure: c.deleteTree},
 		{row: row{"mount: sequential write + fsync", mibPerSecond}, samples: 1, prepare: c.untimed(`rm -f "$1/big"`), measure: c.writeFile},
 		{row: row{"mount: sequential read, cold", mibPerSecond}, samples: 1, prepare: coldLarge, measure: c.readFile},
-		{row: rate("random 4 KiB reads, cold, 1 thread"), samples: 2, prepare: coldLarge, measure: c.pages(1, c.verifyPage)},
-		{row: rate("random 4 KiB reads, cold, 16 threads"), samples: 2, prepare: coldLarge, measure: c.pages(readers, c.verifyPage)},
+		{row: rate("random 4 KiB reads, cold, 1 thread"), samples: 2, prepare: coldLarge, measure: c.pages(smallSize, 1, c.verifyPage)},
+		{row: rate("random 4 KiB reads, cold, 16 threads"), samples: 2, prepare: coldLarge, measure: c.pages(smallSize, readers, c.verifyPage)},
+		{row: rate("random 128 KiB reads, cold"), samples: 2, prepare: coldLarge, measure: c.pages(128<<10, 1, c.verifyPage)},
+		c.rereading(row{"mount: sequential read from --cache-dir", mibPerSecond}, c.readFile),
+		c.rereading(rate("random 128 KiB reads from --cache-dir"), c.pages(128<<10, 1, c.verifyPage)),
+		c.rereading(rate("random 4 KiB reads from --cache-dir"), c.pages(smallSize, 1, c.verifyPage)),
 		// This changes the large file, so it follows the lines that verify its content.
-		{row: rate("4 KiB write + fsync"), samples: 2, prepare: c.needLarge, measure: c.pages(1, writePage)},
+		{row: rate("4 KiB write + fsync"), samples: 2, prepare: c.needLarge, measure: c.pages(smallSize, 1, writePage)},
 		{row: rate("SQLite transactions"), samples: 1, prepare: c.untimed(`rm -f "$1/db"; sqlite3 "$1/db" 'create table t(v)'`), measure: c.sqlite},
 		{row: rate("two mounts write in one directory"), samples: 2, cluster: true, prepare: c.untimed(`mkdir -p "$1/shared"`), measure: c.twoMounts},
 		{row: rate("S3 PUT into a listed directory"), samples: 2, cluster: true, prepare: steps(c.untimed(`mkdir -p "$1/listed"`), steps(c.needAPI(s3API), c.shareWithS3)), measure: c.putWhileListing},
@@ -106,6 +110,16 @@ func (c *comparison) allMountLines() []line {
 		}
 	}
 	return lines
+}
+
+// rereading returns a line that reads the large file from a cache directory, none of which is in memory.
+func (c *comparison) rereading(r row, measure func(*target) (float64, error)) line {
+	fillCache := func(t *target) error {
+		t.cached = true
+		defer func() { t.cached = false }()
+		return steps(steps(c.makeCold, c.untimed(`cmp "$3" "$1/big" >&2`)), c.makeCold)(t)
+	}
+	return line{row: r, samples: 2, optional: true, prepare: steps(c.needLarge, fillCache), measure: measure}
 }
 
 func steps(first, second func(*target) error) func(*target) error {
@@ -222,15 +236,15 @@ func (c *comparison) readFile(t *target) (float64, error) {
 	return 1e3 * float64(c.fileMiB) / ms, err
 }
 
-func (c *comparison) pages(threads int, do pageOp) func(*target) (float64, error) {
+func (c *comparison) pages(size int64, threads int, do pageOp) func(*target) (float64, error) {
 	return func(t *target) (float64, error) {
-		return c.pageRate(t.place, int64(c.fileMiB)<<20/smallSize, threads, c.window, do)
+		return c.pageRate(t.place, int64(c.fileMiB)<<20/size, size, threads, c.window, do)
 	}
 }
 
 func (c *comparison) verifyPage(f *os.File, buf []byte, at int64) error {
 	err := readPage(f, buf, at)
-	if err == nil && !bytes.Equal(buf, c.in.content[at:at+smallSize]) {
+	if err == nil && !bytes.Equal(buf, c.in.content[at:at+int64(len(buf))]) {
 		err = fmt.Errorf("wrong content at offset %d", at)
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	gofs "github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
@@ -52,6 +53,7 @@ func reference(kind, arg string) error {
 		second := time.Second
 		o := &gofs.Options{AttrTimeout: &second, EntryTimeout: &second}
 		o.MaxWrite, o.DirectMount, o.Options = 1<<20, true, []string{"default_permissions"}
+		o.DisabledCapabilities = fuse.CAP_PASSTHROUGH // with it, reads and writes would not go through FUSE
 		s, err := gofs.Mount(filepath.Join(arg, "mnt"), root, o)
 		if err != nil {
 			return err
