@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,9 +27,9 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	defer r.end()
 	// Use the request's flags, since fcntl(F_SETFL) can change them after the open.
 	reading := client.Reading{Off: int64(in.Offset), Direct: h.direct, NoAtime: isSynthetic(in.NodeId) || in.Flags&syscall.O_NOATIME != 0}
-	reply, err := f.kernel.Read(h.cached, in, func() ([]byte, error) {
-		n, err := f.client.Read(r, h.Handle, reading, buf[:min(len(buf), int(in.Size))])
-		return buf[:n], err
+	reply, err := f.kernel.Read(h.cached, in, buf, func(buf []byte, loan *readahead.Loan) (int, error) {
+		reading.Loan = loan
+		return f.client.Read(r, h.Handle, reading, buf)
 	})
 	return reply, statusOfInode(err)
 }

@@ -75,7 +75,8 @@ func TestCompactReads(t *testing.T) {
 	t.Run("results and errors are those of REST", func(t *testing.T) {
 		sim.Run(t, func(t *testing.T) {
 			f, file, content := fileOnANode(t)
-			ctx, root := t.Context(), api.ClientOptions{Authorize: f.root.Authorize()}
+			// A mount's contexts all have its grant.
+			ctx, root := api.WithGrant(t.Context(), strings.Repeat("a", 32)), api.ClientOptions{Authorize: f.root.Authorize()}
 			addr, restReads := tapped(t, f.s)
 			c := clientAt(t, addr, root)
 			for _, r := range [][2]int{{0, 1}, {5, 4096}, {testChunk - 1, 2}, {9, 16<<10 + 1}, {0, 2 * len(content)}, {len(content) - 1, 9}, {len(content), 1}} {

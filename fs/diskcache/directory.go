@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -22,6 +24,7 @@ var (
 type directory struct {
 	cache    *Cache
 	root     *os.Root
+	self     *os.File // root again, for openBlock
 	usage    usage
 	sweeping *os.File // locked by the process that sweeps
 
@@ -43,6 +46,9 @@ func (c *Cache) openDirectory() (*directory, error) {
 		return nil, err
 	}
 	d := &directory{cache: c, root: root, wake: wait.NewSignal(), quit: make(chan struct{}), done: make(chan struct{})}
+	if d.self, err = root.Open("."); err != nil {
+		return nil, errors.Join(err, d.closeFiles())
+	}
 	for name, f := range map[string]**os.File{"usage": &d.usage.f, "sweeping": &d.sweeping} {
 		if *f, err = root.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 			return nil, errors.Join(err, d.closeFiles())
@@ -92,7 +98,7 @@ func (d *directory) close() error {
 }
 
 func (d *directory) closeFiles() error {
-	_, _ = d.usage.f.Close(), d.sweeping.Close() // one that was never opened says so
+	_, _, _ = d.self.Close(), d.usage.f.Close(), d.sweeping.Close() // one that was never opened says so
 	return d.root.Close()
 }
 
@@ -122,10 +128,29 @@ func (d *directory) probe() error {
 	return d.root.WriteFile(name, make([]byte, pageSize), 0o600)
 }
 
+// openBlock opens a block, and has the disk fetch some pages and their sums at the same time, and nothing
+// else. It needs fewer system calls than os.Root.
+func (d *directory) openBlock(b block, off int64, length int) (*os.File, error) {
+	self, err := d.self.SyscallConn()
+	fd := -1
+	if err == nil && self.Control(func(dir uintptr) {
+		fd, err = unix.Openat(int(dir), b.name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	}) != nil {
+		err = os.ErrClosed
+	}
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: b.name, Err: err}
+	}
+	dataAt, _ := b.places(off)
+	_ = unix.Fadvise(fd, 0, headSize, unix.FADV_WILLNEED) // the reads report any error
+	_ = unix.Fadvise(fd, dataAt, int64(length), unix.FADV_WILLNEED)
+	return os.NewFile(uintptr(fd), b.name), nil
+}
+
 // read reads and checks the whole pages of a block from off on, and returns how many bytes of them
 // there are without a gap.
 func (d *directory) read(b block, off int64, pages []byte) (int, error) {
-	f, err := d.root.Open(b.name)
+	f, err := d.openBlock(b, off, len(pages))
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	} else if err != nil {

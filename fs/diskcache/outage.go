@@ -45,6 +45,11 @@ func (c *Cache) begin() *directory {
 	select {
 	case c.calls <- struct{}{}:
 		return d
+	default: // starting a timer can wake another thread
+	}
+	select {
+	case c.calls <- struct{}{}:
+		return d
 	case <-time.After(c.opts.Timeout):
 		return nil // the calls ahead decide whether it is hung
 	}

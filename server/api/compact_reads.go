@@ -73,6 +73,7 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 		return nil, true, err
 	}
 	delete(req.Header, "Range")
+	delete(req.Header, HeaderGrant)  // a read spends none
 	delete(req.Header, "User-Agent") // that of the upgrade applies
 	message := *k.read
 	message.Header = req.Header

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,13 +19,16 @@ type Reading struct {
 	Off int64
 	// Direct says that the frontend has not checked the file's size.
 	Direct, NoAtime bool
+	// Loan, if not nil, may get the bytes in place of buf, which saves a copy. Return it even after an
+	// error.
+	Loan *readahead.Loan
 }
 
 // Read fills buf up to the end of the file.
 func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) (int, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct)
+	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct, r.Loan)
 	if err != nil {
 		return 0, err
 	}

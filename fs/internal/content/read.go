@@ -53,7 +53,8 @@ func (h *Handle) DropIdle() { h.prefetch.DropIdle() }
 
 // Read serves unflushed changes first, then prefetched data, then the cluster. Beneath the changes,
 // one call sees one version. direct says that the frontend has not checked the file's size.
-func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, direct bool) (int, error) {
+// loan is as for readahead.Reader.Read.
+func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, direct bool, loan *readahead.Loan) (int, error) {
 	end := off + int64(len(buf))
 	if direct && !h.Writable && h.File.hasAppendsBefore(end) {
 		_ = r.writer.Flush(ctx, h.File) // as a stat would; errors belong to the writer
@@ -68,7 +69,7 @@ func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, dir
 			}
 		}
 	}
-	n, err := r.read(ctx, h, off, buf)
+	n, err := r.read(ctx, h, off, buf, loan)
 	if err != nil {
 		return 0, err
 	}
@@ -150,7 +151,7 @@ func (fl *File) appendsOverlap(to int64) bool {
 	return false
 }
 
-func (r *Reader) read(ctx context.Context, h *Handle, off int64, buf []byte) (int, error) {
+func (r *Reader) read(ctx context.Context, h *Handle, off int64, buf []byte, loan *readahead.Loan) (int, error) {
 	for try := 1; ; try++ {
 		if h.File.appendsOverlap(off + int64(len(buf))) {
 			if err := r.writer.Flush(ctx, h.File); err != nil {
@@ -173,8 +174,11 @@ func (r *Reader) read(ctx context.Context, h *Handle, off int64, buf []byte) (in
 			return r.readAnyVersion(ctx, h.File, off, buf[:got], missing)
 		}
 		var err error
+		if missing[0] != (dirty.Span{From: off, To: off + int64(got)}) {
+			loan = nil // buf has some of the bytes
+		}
 		for _, s := range missing {
-			if err = h.prefetch.Read(ctx, s.From, buf[s.From-off:s.To-off], base); err != nil {
+			if err = h.prefetch.Read(ctx, s.From, buf[s.From-off:s.To-off], base, loan); err != nil {
 				break
 			}
 			if s.To == base.Size {

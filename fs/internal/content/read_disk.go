@@ -65,7 +65,7 @@ func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64,
 	}
 	var err error
 	if base.Size <= readahead.SmallFile {
-		err = h.prefetch.Read(ctx, off, data, base) // it has probably arrived with the open
+		err = h.prefetch.Read(ctx, off, data, base, nil) // it has probably arrived with the open
 	} else {
 		_, err = fileSource{r, h.File}.Fetch(ctx, off, data, base)
 	}

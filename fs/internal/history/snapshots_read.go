@@ -105,7 +105,7 @@ func (s *Snapshots) Read(caller context.Context, h *File, off int64, buf []byte)
 	buf = buf[:max(0, min(int64(len(buf)), h.node.Inode.Size-off))]
 	_, err := s.Validity(ctx, h.node)
 	if err == nil && len(buf) > 0 {
-		err = h.Read(ctx, off, buf, h.node.Inode)
+		err = h.Read(ctx, off, buf, h.node.Inode, nil)
 	}
 	return len(buf), err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -70,23 +71,31 @@ func (fl *File) AddReader(thread uint32) { fl.pages.addReader(thread) }
 // NoteGrown records that the kernel's size of a file is at least size.
 func (k *Kernel) NoteGrown(fl *File, size int64) { k.table.raiseSize(fl.ID, size) }
 
-// Read calls read for the bytes of a READ, and returns the reply.
-func (k *Kernel) Read(fl *File, in *fuse.ReadIn, read func() ([]byte, error)) (fuse.ReadResult, error) {
-	var r *pageRead
+// Read calls read for the bytes of a READ, which are in buf unless they are lent, and returns the reply.
+func (k *Kernel) Read(fl *File, in *fuse.ReadIn, buf []byte, read func([]byte, *readahead.Loan) (int, error)) (fuse.ReadResult, error) {
+	r := &pageRead{span: dirty.Span{From: int64(in.Offset), To: int64(in.Offset) + int64(in.Size)}}
 	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // only direct reads carry a lock owner
-		r = fl.pages.beginRead(dirty.Span{From: int64(in.Offset), To: int64(in.Offset) + int64(in.Size)}, in.Pid)
+		fl.pages.beginRead(r, in.Pid)
 	}
-	data, err := read()
-	if err == nil && len(data) < int(in.Size) {
-		k.table.noteShortRead(fl.ID, int64(in.Offset)+int64(len(data)))
+	n, err := read(buf[:min(len(buf), int(in.Size))], &r.loan)
+	if err != nil {
+		n = 0
+	} else if n < int(in.Size) {
+		k.table.noteShortRead(fl.ID, int64(in.Offset)+int64(n))
 	}
-	switch {
-	case r != nil && r.setData(data):
+	if r.data = buf[:n]; r.loan.Data != nil {
+		r.data = r.loan.Data[:n]
+	}
+	if r.tracker != nil && n < int(in.Size) {
+		r.tracker.noteTail()
+	}
+	if n > 0 {
 		return r, nil
-	case err != nil:
+	}
+	if r.Done(); err != nil { // go-fuse would not call Done for an empty reply
 		return nil, err
 	}
-	return fuse.ReadResultData(data), nil
+	return fuse.ReadResultData(nil), nil
 }
 
 // Write is one WRITE, from the kernel's side.

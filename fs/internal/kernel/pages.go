@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 )
 
 // The page cache can miss a write in two ways. Both are repaired before the write's reply.
@@ -70,24 +71,13 @@ type pageReader struct {
 	single dirty.Span
 }
 
-// pageRead is a READ into the page cache, and its reply.
+// pageRead is a READ and its reply.
 type pageRead struct {
-	tracker *pageTracker
+	tracker *pageTracker // nil if it bypasses the page cache
 	span    dirty.Span
 	data    []byte
+	loan    readahead.Loan // of data, if that is lent
 	ended   chan struct{}
-}
-
-// setData stores the reply and reports whether it has any bytes. An empty read ends here, because
-// go-fuse would not call Done.
-func (r *pageRead) setData(data []byte) bool {
-	if r.data = data; r.span.From+int64(len(data)) < r.span.To {
-		r.tracker.noteTail()
-	}
-	if len(data) == 0 {
-		r.Done()
-	}
-	return len(data) > 0
 }
 
 // Size, Bytes and Done implement fuse.ReadResult. Because of Slices, go-fuse calls Done only after
@@ -99,6 +89,9 @@ func (r *pageRead) Bytes([]byte) ([]byte, fuse.Status) { return r.data, fuse.OK 
 func (r *pageRead) Slices() ([][]byte, fuse.Status) { return [][]byte{r.data}, fuse.OK }
 
 func (r *pageRead) Done() {
+	if r.loan.Return(); r.tracker == nil {
+		return
+	}
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()
 	delete(r.tracker.fetches, r)
@@ -106,8 +99,9 @@ func (r *pageRead) Done() {
 }
 
 // beginRead records a read into the page cache. Call it before fetching the bytes.
-func (pt *pageTracker) beginRead(s dirty.Span, thread uint32) *pageRead {
-	r := &pageRead{tracker: pt, span: s, ended: make(chan struct{})}
+func (pt *pageTracker) beginRead(r *pageRead, thread uint32) {
+	s := r.span
+	r.tracker, r.ended = pt, make(chan struct{})
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
 	if pt.fetches == nil {
@@ -119,7 +113,6 @@ func (pt *pageTracker) beginRead(s dirty.Span, thread uint32) *pageRead {
 		s = dirty.Span{} // readahead, which the reply itself completes
 	}
 	pt.addReaderLocked(thread, s)
-	return r
 }
 
 // mayDrop reports whether the kernel may have pages, and no read holds the lock of one.

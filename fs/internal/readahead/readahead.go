@@ -112,22 +112,38 @@ func (p *Reader) Seed(content []byte, version uint64, ttl time.Duration) {
 	p.streams = append(p.streams, &stream{segs: []*segment{s}})
 }
 
-// Read fills dst from offset off of the inode's version. dst must not extend past its size.
-func (p *Reader) Read(ctx context.Context, off int64, dst []byte, of *object.Inode) error {
+// Loan is prefetched bytes that a read has not copied. The zero Loan has none.
+type Loan struct {
+	Data   []byte // must not be modified
+	reader *Reader
+	seg    *segment
+}
+
+// Return ends the use of Data.
+func (l *Loan) Return() {
+	if l.seg != nil {
+		l.reader.release(l.seg)
+		*l = Loan{}
+	}
+}
+
+// Read fills dst from offset off of the inode's version. dst must not extend past its size. If loan is
+// not nil and one segment has all of those bytes, Read lends them instead.
+func (p *Reader) Read(ctx context.Context, off int64, dst []byte, of *object.Inode, loan *Loan) error {
 	p.advance(off, int64(len(dst)), of)
 	for len(dst) > 0 {
-		n, err := p.readSome(ctx, off, dst, of)
+		n, err := p.readSome(ctx, off, dst, of, loan)
 		if err != nil {
 			return err
 		}
-		off, dst = off+n, dst[n:]
+		off, dst, loan = off+n, dst[n:], nil
 	}
 	return nil
 }
 
 // readSome fills a prefix of dst, from one segment or up to the next, and returns its length. 0
 // means retry.
-func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object.Inode) (n int64, err error) {
+func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object.Inode, loan *Loan) (n int64, err error) {
 	p.mu.Lock()
 	seg, until := p.find(off, off+int64(len(dst)), of.Version)
 	if seg != nil {
@@ -142,9 +158,9 @@ func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object
 		return until - off, err
 	}
 	defer func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.unref(seg)
+		if loan == nil || loan.seg == nil {
+			p.release(seg)
+		}
 	}()
 	if !seg.seeded && !p.src.IsCurrent(ctx, of) {
 		p.Drop() // the cluster will refuse the version, and the caller restarts
@@ -155,8 +171,12 @@ func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
-	if seg.err == nil {
-		n = int64(copy(dst, seg.data[off-seg.off:]))
+	switch rest := seg.data[off-seg.off:]; {
+	case seg.err != nil:
+	case loan != nil && len(rest) >= len(dst):
+		n, *loan = int64(len(dst)), Loan{rest[:len(dst)], p, seg}
+	default:
+		n = int64(copy(dst, rest))
 	}
 	if seg.err != nil || seg.seeded && off+n == seg.end() {
 		p.discard(seg)
@@ -164,7 +184,14 @@ func (p *Reader) readSome(ctx context.Context, off int64, dst []byte, of *object
 	return n, nil
 }
 
-// unref drops one reference to a segment. The caller holds the lock.
+// release drops one reference to a segment.
+func (p *Reader) release(s *segment) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unref(s)
+}
+
+// unref is release for a caller that holds the lock.
 func (p *Reader) unref(s *segment) {
 	if s.refs--; s.refs == 0 {
 		p.budget.pool(cap(s.data)).Put(s.data)

@@ -18,7 +18,9 @@ func measure(t *testing.T, size int64, do func(read func(off, n int64))) (reques
 	r, inode := NewReader(budget, src), &object.Inode{ID: 42, Version: 1, Change: 1, Size: size}
 	buf := make([]byte, maxRead)
 	do(func(off, n int64) {
-		if err := r.Read(t.Context(), off, buf[:min(n, size-off)], inode); err != nil {
+		var loan Loan
+		defer loan.Return()
+		if err := r.Read(t.Context(), off, buf[:min(n, size-off)], inode, &loan); err != nil {
 			t.Fatalf("%d bytes at %d: %v", n, off, err)
 		}
 		ahead := 0
@@ -131,3 +133,23 @@ func (*countingSource) BeginPrefetch() (context.Context, func()) {
 }
 func (*countingSource) Store(*object.Inode, int64, []byte)            {}
 func (*countingSource) IsCurrent(context.Context, *object.Inode) bool { return true }
+
+// Lent bytes stay valid, and their memory counts, until they are returned.
+func TestLoanOutlivesItsSegment(t *testing.T) {
+	budget, inode := NewBudget(1<<20), &object.Inode{ID: 42, Version: 1, Size: 8}
+	r := NewReader(budget, &countingSource{})
+	r.Seed([]byte("01234567"), inode.Version, time.Hour)
+	var loan Loan
+	buf := []byte("....")
+	if err := r.Read(t.Context(), 4, buf, inode, &loan); err != nil || string(buf) != "...." {
+		t.Fatalf("the read has copied %q: %v", buf, err)
+	}
+	r.Drop()
+	if used, _ := budget.Stats(); string(loan.Data) != "4567" || used == 0 {
+		t.Errorf("%q is lent, in %d bytes", loan.Data, used)
+	}
+	loan.Return()
+	if used, _ := budget.Stats(); used != 0 {
+		t.Errorf("%d bytes are left", used)
+	}
+}
