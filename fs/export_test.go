@@ -101,3 +101,9 @@ func Spill(s *Server) { s.fs.client.Writer.Spill() }
 
 // AwaitResponsesForever lets events wait for the responses of local writes, however slow the test.
 func AwaitResponsesForever(o *Options) { o.responseWait = time.Hour }
+
+// EvictAll asks the kernel to forget every inode that is not in use.
+func EvictAll(s *Server) { s.fuse.PruneNotify(s.fs.client.Inodes.Excess(0, pruneBatch)) }
+
+// PauseReplay keeps the changes of other clients queued.
+func PauseReplay(s *Server) (resume func()) { return s.replayer.Pause() }

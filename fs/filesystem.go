@@ -46,7 +46,7 @@ func newFilesystem(o Options, t client.Target, disk *diskcache.Cache) *filesyste
 	k.TracksPages = o.CacheTTL >= metacache.ShortTTL && !o.DirectIO && !c.Cache.NamesOnly
 	k.BeforeEntry(t.Root.ID, object.Spot{}, time.Time{}, 0) // the kernel never forgets its root
 	return &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), opts: o, client: c, kernel: k, disk: disk,
-		snapshotNodes: newNodeTable[snapshotPath, *history.Node](firstSnapshotNode, statsNode)}
+		snapshotNodes: newNodeTable[snapshotPath, *history.Node](firstSnapshotNode, firstPlaceholder)}
 }
 
 func (f *filesystem) String() string { return "bucketdb" }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -93,6 +94,9 @@ type Options struct {
 	// Versions adds an unlisted, read-only .versions to every directory, with the noncurrent
 	// versions of its files.
 	Versions bool
+	// Notify makes inotify report the changes of other clients. A thread of this process replays them
+	// as system calls on Dir that change nothing. It needs Linux 5.6, and excludes ReadOnly.
+	Notify bool
 
 	// CacheTTL is how long names and attributes are cached; a negative value disables caching. File
 	// content is revalidated at each open, and so is its path unless this is above one second.
@@ -179,6 +183,8 @@ type Server struct {
 	dir  string
 	done chan struct{} // closed when the mount is gone and everything is flushed
 	err  error         // of the last flush; valid after done
+
+	replayer *notify.Replayer // nil without Options.Notify
 }
 
 // Mount mounts the filesystem and returns once it is usable. ctx bounds only this call; Unmount or
@@ -193,6 +199,9 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
 	o.ReadOnly = o.ReadOnly || target.Snapshot != nil
+	if o.Notify && o.ReadOnly {
+		return nil, object.WithOp(object.Errorf(object.KindInvalid, "notify needs a writable mount, because the kernel refuses its calls on any other; omit it, or use 'bucketdb watch'"), "mount", o.Bucket, o.Prefix)
+	}
 	if err := checkMountPoint(ctx, o); err != nil {
 		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 	}
@@ -206,19 +215,25 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	if raw.kernel.TracksPages {
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
-	srv, err := fuse.NewServer(readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil}, o.Dir, options)
+	handler, replayer := withNotify(raw, readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil})
+	srv, err := fuse.NewServer(handler, o.Dir, options)
 	if err != nil {
 		raw.client.Stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
 	}
 	raw.mapsDirect = srv.KernelSettings().Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
 	raw.kernel.Attach(srv, !o.withoutExpiry)
-	s := &Server{fs: raw, fuse: srv, dir: o.Dir, done: make(chan struct{})}
+	s := &Server{fs: raw, fuse: srv, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
 	raw.kernel.Start()
 	raw.client.Start()
 	go s.serve()
 	if !o.Dedicated { // on Linux the mount exists once NewServer returns
 		if err := srv.WaitMount(); err != nil {
+			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
+		}
+	}
+	if replayer != nil {
+		if err := startNotify(ctx, replayer, raw.client.Events); err != nil {
 			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
 		}
 	}
@@ -231,6 +246,9 @@ func (s *Server) serve() {
 	var trimming sync.WaitGroup
 	trimming.Go(func() { s.fs.trim(s.fuse) })
 	s.fuse.Serve()
+	if s.replayer != nil {
+		s.replayer.Stop()
+	}
 	s.err = s.fs.client.SyncAll(context.Background())
 	s.fs.client.Stop()
 	s.fs.kernel.Stop()
@@ -258,6 +276,9 @@ func (s *Server) Unmount() error {
 	}
 	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
 	ferr := s.fs.client.Writer.FlushAll(s.fs.client.Ops.Context)
+	if s.replayer != nil {
+		defer s.replayer.Pause()()
+	}
 	if err := s.fuse.Unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)

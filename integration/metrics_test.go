@@ -23,7 +23,7 @@ func TestMetricsCatalogue(t *testing.T) {
 	n := startNode(t)
 	address, err := harness.FreeAddress()
 	check(t, err)
-	m := mount(t, n, "", "--cache-dir", t.TempDir(), "--metrics", address)
+	m := mount(t, n, "", "--cache-dir", t.TempDir(), "--notify", "--metrics", address)
 	sh(t, m.Dir, `mkdir box && echo hello > box/f`)
 	shown := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "$1/metrics"`, n.URL()))
 	ofMount := metricLines(t, sh(t, m.Dir, `cat .stats`))

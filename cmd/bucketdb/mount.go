@@ -41,7 +41,7 @@ const (
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, allowOther, allowSuid, allowDev, noSuid, noDev                                 bool
-	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback                    bool
+	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify            bool
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
@@ -130,6 +130,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.writeback, "writeback", false, "let close and other calls return before they are durable, as on a local disk; only fsync and unmount wait")
 	f.BoolVar(&m.directIO, "direct-io", false, "bypass the kernel's page cache")
 	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read-only, under the unlisted DIR/.versions/NAME/TIME-ID")
+	f.BoolVar(&m.notify, "notify", false, "make inotify report the changes of other clients; excludes --read-only")
 	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` to cache names and attributes without a delegation, and in the kernel; 0 disables that")
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation with no response fails with EIO")
 	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` after which overwritten data is flushed without fsync or close")
@@ -144,7 +145,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
-		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback,
+		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}

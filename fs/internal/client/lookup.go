@@ -65,6 +65,15 @@ func (c *Client) Resolve(caller context.Context, at object.Spot) (object.InodeID
 	return c.pipeline.Resolve(ctx, at)
 }
 
+// Reader reads names and attributes as this client sees them, and gives the frontend no references.
+type Reader interface {
+	metacache.Source
+	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
+}
+
+// Reader returns the client's Reader. Its contexts must come from Ops.
+func (c *Client) Reader() Reader { return c.pipeline }
+
 // Forget drops references to an inode.
 func (c *Client) Forget(ino object.InodeID, count uint64) { c.Inodes.Forget(ino, count) }
 

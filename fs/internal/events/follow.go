@@ -63,6 +63,12 @@ type Options struct {
 // Follower is safe for concurrent use.
 type Follower struct {
 	Options
+	// Observe, if set before Run, gets each event after its invalidations, and a gap for each
+	// reconnection. own says that the event is known to be this client's. It must not block.
+	Observe func(e api.Event, own bool)
+
+	attempted  chan struct{}       // closed once the first attempt to open the stream has ended
+	checking   atomic.Int32        // the checks in dropEntry
 	listening  atomic.Bool         // the stream is open, of either kind
 	begun      atomic.Bool         // the stream has been open at some time
 	linkChecks *semaphore.Weighted // bounds the checks in dropEntry
@@ -77,13 +83,13 @@ type Follower struct {
 // New returns a Follower. Call Run.
 func New(o Options) *Follower {
 	own, _ := simplelru.NewLRU[logEntry, struct{}](maxOwnChanges, nil) // the size is valid
-	return &Follower{Options: o, ownChanges: own, announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked)}
+	return &Follower{Options: o, attempted: make(chan struct{}), ownChanges: own, announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked)}
 }
 
 // Run follows the event stream, and reconnects when it breaks.
 func (f *Follower) Run() {
-	for f.Context.Err() == nil {
-		err, delay := f.follow(), reconnectDelay
+	for first := true; f.Context.Err() == nil; first = false {
+		err, delay := f.follow(first), reconnectDelay
 		if err != nil && f.Context.Err() == nil {
 			f.Log.Debug("the event stream broke; names and attributes expire by TTL until it reconnects", "error", err)
 		}
@@ -94,13 +100,21 @@ func (f *Follower) Run() {
 	}
 }
 
-func (f *Follower) follow() error {
+// Attempted is closed once the stream is open, or the first attempt to open it has failed.
+func (f *Follower) Attempted() <-chan struct{} { return f.attempted }
+
+func (f *Follower) follow(first bool) error {
 	stream, err := f.Open(f.Context)
+	if f.listening.Store(err == nil); first {
+		close(f.attempted)
+	}
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	f.listening.Store(true)
+	if f.Observe != nil && !first {
+		f.Observe(api.Event{Kind: api.EventGap}, false)
+	}
 	defer f.listening.Store(false)
 	if f.Cache.NamesOnly {
 		return f.followNames(stream)
@@ -140,7 +154,9 @@ func (f *Follower) followNames(stream cluster.EventStream) error {
 		case e.Kind == api.EventEntry:
 			f.Handle(e)
 		case e.Kind == api.EventGap:
-			f.forgetAnnounced()
+			if f.forgetAnnounced(); f.Observe != nil {
+				f.Observe(e, false)
+			}
 		}
 	}
 }
@@ -165,6 +181,9 @@ func (f *Follower) Handle(e api.Event) {
 	if e.Kind == api.EventEntry {
 		found = ino != 0 && f.Inodes.HasDentry(ino, at)
 		own = f.consume(nameChange{at, ino == 0}) || own
+	}
+	if f.Observe != nil {
+		defer f.Observe(e, own)
 	}
 	survive := e.Kind == api.EventInode && f.pagesSurvive(e) // local events count too
 	switch {
@@ -215,7 +234,9 @@ func (f *Follower) dropEntry(at object.Spot, removed, unlinked object.InodeID) {
 		f.Frontend.InvalidateName(at, removed)
 		return
 	}
+	f.checking.Add(1)
 	go func() {
+		defer f.checking.Add(-1)
 		defer f.linkChecks.Release(1)
 		ctx, cancel := context.WithTimeout(f.Context, unlinkWait)
 		defer cancel()
@@ -232,6 +253,9 @@ func (f *Follower) dropEntry(at object.Spot, removed, unlinked object.InodeID) {
 		f.Frontend.InvalidateName(at, removed)
 	}()
 }
+
+// IsIdle reports whether the frontend has been given the invalidations of all events so far.
+func (f *Follower) IsIdle() bool { return f.checking.Load() == 0 }
 
 // streamStalled is called when events stop arriving on time.
 func (f *Follower) streamStalled() {

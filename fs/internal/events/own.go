@@ -72,6 +72,11 @@ func (f *Follower) IsOwnVersion(n *object.Inode) bool {
 	return f.isOwn(logEntry{n.ID.Partition(), n.Version})
 }
 
+// IsOwnEntry is IsOwnVersion for an entry of a partition's log.
+func (f *Follower) IsOwnEntry(p object.PartitionID, index uint64) bool {
+	return f.isOwn(logEntry{p, index})
+}
+
 // Withdraw ends an announcement for which no event will come.
 func (f *Follower) Withdraw(at object.Spot, removed bool) { f.consume(nameChange{at, removed}) }
 

@@ -83,6 +83,13 @@ func (t *Table) EndWrite(ino object.InodeID) (stale bool) {
 	return n.versions.writing == 0 && n.concede()
 }
 
+// IsWriting reports whether a local write is between BeginWrite and EndWrite.
+func (t *Table) IsWriting(ino object.InodeID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.m[ino] != nil && t.m[ino].versions.writing > 0
+}
+
 // NoteLocalVersion records a version that a local write made, and that the page cache reflects.
 // previous is the version that it replaced, or 0 if that is unknown.
 func (t *Table) NoteLocalVersion(ino object.InodeID, previous, version uint64) {

@@ -163,7 +163,9 @@ func (k *Kernel) sendNext() bool {
 func (k *Kernel) send(n invalidation) {
 	switch {
 	case n.removed != 0: // wakes inotify watchers of the file
+		end := k.Gate.pass(n.ino, n.removed)
 		k.server.DeleteNotify(k.NodeID(n.ino), k.NodeID(n.removed), n.name)
+		end()
 		// In case the kernel has another inode under the name.
 		k.ExpireName(object.Spot{Dir: n.ino, Name: n.name})
 	case n.name != "":

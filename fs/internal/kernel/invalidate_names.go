@@ -16,6 +16,9 @@ import (
 // Dropping a name from the kernel's cache detaches the mounts on and below it, and breaks getcwd
 // there. From Linux 6.5 a name can be expired instead, so that the next lookup decides.
 
+// anyInode, in a link, stands for every inode.
+const anyInode = ^object.InodeID(0)
+
 // expiryDevice returns the server's /dev/fuse if the kernel can expire names, or nil. go-fuse has no
 // method for that message and does not export the device. TestInvalidationKeepsMountsBelow detects a
 // release that keeps it elsewhere.
@@ -38,6 +41,7 @@ func (k *Kernel) CanExpire() bool { return k.device != nil }
 // ExpireName makes the kernel look a name up again. It takes the lock of the directory. On older
 // kernels it drops the name, so the caller must know that the name has changed.
 func (k *Kernel) ExpireName(at object.Spot) {
+	defer k.Gate.pass(at.Dir)()
 	if !k.CanExpire() {
 		k.server.EntryNotify(k.NodeID(at.Dir), at.Name)
 		return
@@ -51,6 +55,17 @@ func (k *Kernel) ExpireName(at object.Spot) {
 	message = append(append(message, at.Name...), 0)
 	// It fails only if the name is not cached, or the mount has ended.
 	_ = k.device.Control(func(fd uintptr) { _, _ = syscall.Write(int(fd), message) })
+}
+
+// ExpireMissing returns once the kernel would look up a name again, unless that name exists.
+func (k *Kernel) ExpireMissing(ctx context.Context, at object.Spot) error {
+	return k.expireNow(ctx, []link{{Spot: at, Inode: anyInode}})
+}
+
+// Evict asks the kernel to drop an inode and its names unless they are in use, and reports whether
+// it can do that.
+func (k *Kernel) Evict(ino object.InodeID) bool {
+	return k.server.PruneNotify([]uint64{k.NodeID(ino)}) == fuse.OK
 }
 
 // expireNow returns once the kernel uses none of these links, unless it is valid.
@@ -69,7 +84,7 @@ func (k *Kernel) expireNow(ctx context.Context, links []link) error {
 		}
 		done <- op.Parallel(maxChecks, links, func(l link) error {
 			ino, err := k.Resolve(ctx, l.Spot)
-			if err == nil && ino != l.Inode {
+			if err == nil && ino != l.Inode && (ino == 0 || l.Inode != anyInode) {
 				k.ExpireName(l.Spot)
 			}
 			return err

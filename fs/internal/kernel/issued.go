@@ -128,6 +128,13 @@ func (k *Kernel) Renamed(from, to object.Spot, exchange bool) {
 	}
 }
 
+// Moved records that the kernel is about to move an inode's dentry, which has no TTL, to a name.
+func (k *Kernel) Moved(ino object.InodeID, to object.Spot) {
+	k.table.mu.Lock()
+	defer k.table.mu.Unlock()
+	k.table.record(ino, issuedName{to, k.table.now()})
+}
+
 // index adds a name to its directory. The caller holds the lock.
 func (t *table) index(at object.Spot, e issuedInode) {
 	d := t.issuedIn[at.Dir]

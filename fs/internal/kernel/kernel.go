@@ -45,6 +45,8 @@ type Kernel struct {
 	// TracksPages says that the mount, and not the kernel, decides when cached pages are stale. That
 	// needs events, and a TTL that allows for the time it takes to notice their absence.
 	TracksPages bool
+	// Gate is needed if a thread of this process makes calls on the mount, and is otherwise nil.
+	Gate *Gate
 	// NoRecalls is for tests, which a recall of everything would disturb.
 	NoRecalls atomic.Bool
 

@@ -75,7 +75,7 @@ var (
 	allowedSwitches = []string{"ro", "rw", "sync", "noexec", "nosuid", "nodev", "nosymfollow",
 		"noatime", "nodiratime", "relatime", "strictatime", "read-only", "no-exec", "no-symfollow",
 		"no-atime", "no-dir-atime", "strict-atime", "allow-other", "hard", "direct-io", "local-locks",
-		"no-delegations", "no-leader-hints", "sync-create", "versions", "writeback"}
+		"no-delegations", "no-leader-hints", "notify", "sync-create", "versions", "writeback"}
 	allowedSettings = []string{"uid", "gid", "uid-map", "gid-map", "cache-ttl", "op-timeout",
 		"overwrite-delay", "memory"}
 	settingValue = regexp.MustCompile(`^[0-9][0-9A-Za-z.:]*$`)
