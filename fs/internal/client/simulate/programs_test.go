@@ -113,7 +113,10 @@ func useSubdir(p *program, names []object.Spot) {
 var (
 	// queuedTasks are those whose calls Writeback can queue.
 	queuedTasks = []task{createFiles, saveByRename, remove, remove, copyAndRemove, useSubdir}
-	allTasks    = append([]task{createFiles, overwrite, overwrite, appendTo, moveToOtherDir, readFiles, readFiles, truncate, syncFiles, syncDir, increment}, queuedTasks...)
+	// Rounds with only these leave files that one mount removes while another changes them.
+	removingTasks, changingTasks = []task{remove, copyAndRemove}, []task{overwrite, appendTo, readFiles}
+
+	allTasks = append([]task{createFiles, overwrite, overwrite, appendTo, moveToOtherDir, readFiles, readFiles, truncate, syncFiles, syncDir, increment}, queuedTasks...)
 )
 
 // run does some tasks, with pauses of up to a limit.

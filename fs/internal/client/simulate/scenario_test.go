@@ -126,8 +126,12 @@ func (s *scenario) round(f fault) {
 
 	var programs sync.WaitGroup
 	defer programs.Wait()
-	// A victim gets the claims for queueing only while it is alone, so most others wait for the fault.
-	struck, due := make(chan struct{}), s.startVictim(&programs, victim)
+	victimTasks, otherTasks := queuedTasks, allTasks
+	if s.rng.IntN(3) == 0 {
+		victimTasks, otherTasks = removingTasks, changingTasks
+	}
+	// A victim gets the claims for queueing only while it is alone, so the others usually wait.
+	struck, due, waits := make(chan struct{}), s.startVictim(&programs, victim, victimTasks), s.rng.IntN(6) > 0
 	for _, m := range s.mounts {
 		count := 1
 		if m == victim {
@@ -137,12 +141,12 @@ func (s *scenario) round(f fault) {
 			count++
 		}
 		for range count {
-			p, waits := s.newProgram(m), s.rng.IntN(8) > 0
+			p := s.newProgram(m)
 			programs.Go(func() {
 				if waits {
 					<-struck
 				}
-				p.run(allTasks, 6, 300*time.Millisecond)
+				p.run(otherTasks, 6, 300*time.Millisecond)
 			})
 		}
 	}
@@ -159,7 +163,7 @@ func (s *scenario) round(f fault) {
 
 // startVictim starts a program, and returns a channel that is closed when the fault is due: after
 // some of its changes. It goes on with more of those, and then with all tasks.
-func (s *scenario) startVictim(programs *sync.WaitGroup, m *mount) <-chan struct{} {
+func (s *scenario) startVictim(programs *sync.WaitGroup, m *mount, tasks []task) <-chan struct{} {
 	p, due, left := s.newProgram(m), make(chan struct{}), 1+s.rng.IntN(10)
 	strike := sync.OnceFunc(func() {
 		close(due)
@@ -171,7 +175,7 @@ func (s *scenario) startVictim(programs *sync.WaitGroup, m *mount) <-chan struct
 		}
 	}
 	programs.Go(func() {
-		p.run(queuedTasks, 5, 20*time.Millisecond)
+		p.run(tasks, 5, 20*time.Millisecond)
 		strike()
 		p.run(allTasks, 8, 300*time.Millisecond)
 	})

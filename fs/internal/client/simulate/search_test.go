@@ -49,6 +49,9 @@ func TestClientsMatchTheModel(t *testing.T) {
 		run(2)
 	}
 	workers.Wait()
+	if sum.scenarios.Load() >= 10 && *fixedSeed == 0 && sum.losses.Load() == 0 { // most scenarios have some
+		t.Error("no queued call was refused, so the search has shown little")
+	}
 	fmt.Printf("%d scenarios, %d calls, %d lost calls, %v of simulated time\n",
 		sum.scenarios.Load(), sum.calls.Load(), sum.losses.Load(), time.Duration(sum.simulated.Load()).Round(time.Second))
 }
