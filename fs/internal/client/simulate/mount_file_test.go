@@ -27,7 +27,6 @@ const owner = 1
 
 // create opens a name with O_EXCL, and reports whether it has called use.
 func (p *process) create(at object.Spot, use func(descriptor)) bool {
-	p.find(at) // whatever that finds, so that the client has to refuse a name that is taken
 	var h *client.Handle
 	c, unlock := &call{op: opCreate, at: at}, p.lock(at.Dir)
 	p.do(c, func() (err error) {

@@ -131,7 +131,7 @@ func (p *program) run(tasks []task, count int, pause time.Duration) {
 // populate creates the counter, and most names of the first directory.
 func (p *program) populate() {
 	p.create(object.Spot{Dir: p.dirs[1], Name: counter}, func(descriptor) {})
-	for _, i := range p.rng.Perm(sharedNames)[2:] {
+	for _, i := range p.rng.Perm(sharedNames)[1:] {
 		p.createFile(object.Spot{Dir: p.dirs[0], Name: fmt.Sprint(i)}, p.newData())
 	}
 	p.syncAll()
@@ -149,7 +149,11 @@ func (p *process) readTree(dir object.InodeID) {
 	}
 }
 
+// createFile sometimes tries a name that is taken, as a kernel does whose lookup was too early.
 func (p *program) createFile(at object.Spot, data string) bool {
+	if p.find(at) != 0 && !p.oneIn(4) {
+		return false
+	}
 	return p.create(at, func(d descriptor) { d.write(opWrite, data, p.oneIn(12)) })
 }
 

@@ -111,7 +111,7 @@ func (s *scenario) newProgram(m *mount) *program {
 // round lets the mounts compete in two new directories during a fault.
 func (s *scenario) round(f fault) {
 	s.remount()
-	h, victim := &history{fault: f, exposed: map[*mount]bool{}}, s.mounts[pick(s.rng, 0, 0, 0, 0, 1, 2)]
+	h, victim := &history{fault: f, exposed: map[*mount]bool{}}, s.mounts[pick(s.rng, 0, 0, 0, 0, 0, 0, 1, 2)]
 	for i := range 2 {
 		dir, _, err := s.admin.Make(s.t.Context(), s.root, fmt.Sprint(len(s.histories), "-", i), api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
 		must(s.t, err)
@@ -127,7 +127,7 @@ func (s *scenario) round(f fault) {
 	var programs sync.WaitGroup
 	defer programs.Wait()
 	victimTasks, otherTasks := queuedTasks, allTasks
-	if s.rng.IntN(3) == 0 {
+	if s.rng.IntN(5) < 2 {
 		victimTasks, otherTasks = removingTasks, changingTasks
 	}
 	// A victim gets the claims for queueing only while it is alone, so the others usually wait.
@@ -164,7 +164,7 @@ func (s *scenario) round(f fault) {
 // startVictim starts a program, and returns a channel that is closed when the fault is due: after
 // some of its changes. It goes on with more of those, and then with all tasks.
 func (s *scenario) startVictim(programs *sync.WaitGroup, m *mount, tasks []task) <-chan struct{} {
-	p, due, left := s.newProgram(m), make(chan struct{}), 1+s.rng.IntN(10)
+	p, due, left := s.newProgram(m), make(chan struct{}), 2+s.rng.IntN(9)
 	strike := sync.OnceFunc(func() {
 		close(due)
 		time.Sleep(time.Microsecond)
