@@ -3,11 +3,18 @@ package integration
 import (
 	"context"
 	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -134,35 +141,64 @@ func replaying(t *testing.T, m *harness.Mount) *harness.Mount {
 	return m
 }
 
-func TestNotifyMountEndsDuringReplays(t *testing.T) {
+// The replay holds a directory's lock while it waits for a lookup, and invalidations of that
+// directory are due. Neither may keep the killed process from exiting.
+func TestNotifyMountExitsWhenKilled(t *testing.T) {
+	need.FUSE(t)
+	need.Root(t)
+	n := startNode(t, "-require-auth") // as a node behind a proxy must
+	c, keyFile := client(t, n, api.ClientOptions{Authorize: rootOf(t, n).Authorize()}), filepath.Join(t.TempDir(), "key")
+	check(t, os.WriteFile(keyFile, []byte(rootOf(t, n).Text()), 0o600))
+	_, err := c.CreateBucket(t.Context(), "box", "")
+	check(t, err)
+	node, err := url.Parse(n.URL())
+	check(t, err)
+	var held atomic.Bool
+	forward := httputil.NewSingleHostReverseProxy(node)
+	forward.ErrorLog = log.New(io.Discard, "", 0)
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.RequestURI, "unanswered") {
+			held.Store(true)
+			<-r.Context().Done()
+			return
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	t.Cleanup(front.Close)
+	m, err := harness.StartMount(t.Context(), bin(t), front.URL, "box", filepath.Join(t.TempDir(), "m"),
+		"--credentials-file", keyFile, "--notify", "--no-delegations", "--no-leader-hints")
+	check(t, err)
+	t.Cleanup(func() { _ = m.Detach() }) // it reports the signal
+	put := func(key string) {
+		_, err := c.Put(t.Context(), "box", key, strings.NewReader("text"), api.PutOptions{})
+		check(t, err)
+	}
+	put("unanswered")
+	eventually(t, "the replay waits", held.Load)
+	for i := range 20 {
+		put(fmt.Sprint(i))
+	}
+	exited := make(chan error, 1)
+	go func() { exited <- m.Kill() }()
+	select {
+	case err := <-exited:
+		check(t, err)
+	case <-time.After(20 * time.Second):
+		t.Fatalf("the killed mount does not exit; aborting its connection: %v", unix.Unmount(m.Dir, unix.MNT_FORCE|unix.MNT_DETACH))
+	}
+}
+
+func TestNotifyMountUnmountsDuringReplays(t *testing.T) {
 	need.FUSE(t)
 	need.Root(t)
 	n := startNode(t)
 	cli(t, n, "mb", "box")
 	flood(t, n)
-	for range need.Size(8, 100) {
-		m, err := harness.StartMount(t.Context(), bin(t), n.URL(), "box", filepath.Join(t.TempDir(), "m"), "--notify")
-		check(t, err)
-		t.Cleanup(func() { _ = m.Detach() }) // it reports the signal
-		replaying(t, m)
-		exited := make(chan error, 1)
-		go func() { exited <- m.Kill() }()
-		select {
-		case err := <-exited:
-			check(t, err)
-		case <-time.After(20 * time.Second):
-			t.Fatalf("the killed mount does not exit; aborting its connection: %v", unix.Unmount(m.Dir, unix.MNT_FORCE|unix.MNT_DETACH))
-		}
-		check(t, harness.Detach(m.Dir))
-	}
 	for range 2 {
 		check(t, replaying(t, mount(t, n, "box", "--notify")).Unmount())
 		cli(t, n, "umount", replaying(t, mount(t, n, "box", "--notify")).Dir)
 	}
 
 	t.Log("in a PID namespace of its own")
-	m, err := harness.StartMountApart(t.Context(), bin(t), n.URL(), "box", filepath.Join(t.TempDir(), "m"), "--notify")
-	check(t, err)
-	defer m.Detach()
-	check(t, replaying(t, m).Unmount())
+	check(t, replaying(t, mountBy(t, harness.StartMountApart, n, "box", "--notify")).Unmount())
 }
