@@ -3,6 +3,7 @@ package kernel
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -12,7 +13,11 @@ import (
 // thread's request would never end. A nil Gate lets all notifications pass.
 type Gate struct{ stripes [gateStripes]sync.RWMutex }
 
-const gateStripes = 251
+const (
+	gateStripes = 251
+	// gateRetry is the delay of a queued invalidation that has found the gate closed.
+	gateRetry = time.Millisecond
+)
 
 // Exclude returns once no notification needs the locks of these inodes, and holds back new ones.
 func (g *Gate) Exclude(inos ...object.InodeID) (end func()) {
@@ -25,6 +30,18 @@ func (g *Gate) pass(inos ...object.InodeID) (end func()) {
 		return func() {}
 	}
 	return g.lock(inos, (*sync.RWMutex).RLock, (*sync.RWMutex).RUnlock)
+}
+
+// isClosed reports whether pass would wait.
+func (g *Gate) isClosed(inos ...object.InodeID) bool {
+	return g != nil && slices.ContainsFunc(inos, func(ino object.InodeID) bool {
+		stripe := &g.stripes[ino%gateStripes]
+		if !stripe.TryRLock() {
+			return true
+		}
+		stripe.RUnlock()
+		return false
+	})
 }
 
 // lock takes the stripes of some inodes in ascending order.

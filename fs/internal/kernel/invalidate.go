@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -118,14 +119,9 @@ func (k *Kernel) sendNext() bool {
 	found, later := false, time.Duration(0)
 	for next, index := range k.queue {
 		found = next.name != "" || index > k.Inodes.Refreshed(next.ino)
-		if found && next.name == "" {
-			if left := k.table.quietFor(next.ino); left > 0 {
-				if later == 0 || left < later {
-					later = left
-				}
-				found = false
-				continue
-			}
+		if left := k.heldBack(next); found && left > 0 {
+			later, found = min(cmp.Or(later, left), left), false
+			continue
 		}
 		delete(k.queue, next)
 		if found {
@@ -157,6 +153,17 @@ func (k *Kernel) sendNext() bool {
 	k.mu.Unlock()
 	close(now.done)
 	return true
+}
+
+// heldBack returns how long an invalidation must stay queued. Waiting at the gate would delay all others.
+func (k *Kernel) heldBack(n invalidation) time.Duration {
+	switch {
+	case n.name == "":
+		return k.table.quietFor(n.ino)
+	case k.Gate.isClosed(n.ino, cmp.Or(n.removed, n.ino)):
+		return gateRetry
+	}
+	return 0
 }
 
 // send notifies the kernel. ENOENT means that nothing was cached.

@@ -131,7 +131,9 @@ func (c *Cache) pack(d *record) {
 			part := run[:len(run)/parts]
 			b := encode(part, !d.namesOnly)
 			for _, e := range part {
-				delete(c.amendments, e.id)
+				if e.attr != nil { // otherwise another of its names may be packed, and need the amendment
+					delete(c.amendments, e.id)
+				}
 				c.remove(d, e)
 			}
 			c.countBlock(d, b, +1)

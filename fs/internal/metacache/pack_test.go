@@ -188,3 +188,29 @@ func TestPackedFilesFollowOwnChanges(t *testing.T) {
 		c.mu.Unlock()
 	}
 }
+
+func TestLinkMakesAPackedFileUnknown(t *testing.T) {
+	file := func(dir, i int) (string, *object.Inode) {
+		return fmt.Sprint(i), &object.Inode{ID: object.NewInodeID(1, uint64(100+dir), uint8(1+i)), Type: object.TypeRegular, Nlink: 1}
+	}
+	c, _ := newTree(t, 1<<20, 3, file)
+	pack := func(dir int) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.pack(c.dirs[dirID(dir)])
+	}
+	for dir := range 2 {
+		listAll(t, c, dir, pageSize, func(object.DirEntry) {})
+	}
+	pack(0)
+	name, n := file(0, 1)
+	_, change, _ := c.BeginChange(t.Context(), n.ID, object.Spot{Dir: dirID(1), Name: "link"})
+	n.Nlink = 2
+	change.Returned(n)
+	change.Linked(n, nil)
+	change.End(nil)
+	pack(1)
+	if got, _ := c.Lookup(t.Context(), dirID(0), name); got != nil && got.Nlink != 2 {
+		t.Errorf("the cache has %d links", got.Nlink)
+	}
+}

@@ -102,12 +102,12 @@ func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[
 // grace returns for how long after the lease the holder's claims keep other clients out.
 func (s *share) grace() time.Duration {
 	switch h := s.holder; {
-	// It is alive, but its queue is stuck, as it is behind a batch for a partition without a leader.
-	case len(h.recalls) > 0 && !h.recalls[0].deliveredAt.IsZero() && h.lastSeen.Sub(h.recalls[0].deliveredAt) >= recallGrace:
-		return claimGrace - recallGrace
 	// Its renewals need another node: one that relays them, or one that authorizing them reads from.
 	case h.scope != nil || s.until.Sub(h.relayedAt) < relayMemory:
 		return claimGrace
+	// It is alive, but its queue is stuck, as it is behind a batch for a partition without a leader.
+	case len(h.recalls) > 0 && !h.recalls[0].deliveredAt.IsZero() && h.lastSeen.Sub(h.recalls[0].deliveredAt) >= recallGrace:
+		return claimGrace - recallGrace
 	}
 	return 0
 }
