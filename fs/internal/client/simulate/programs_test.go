@@ -25,6 +25,7 @@ type program struct {
 	id     string
 	rng    *rand.Rand
 	dirs   []object.InodeID
+	reach  int // how many of the shared names it uses
 	serial int
 }
 
@@ -174,7 +175,7 @@ func (p *program) anyName() object.Spot { return p.someNames()[0] }
 // someNames returns shared names of one directory, usually the first.
 func (p *program) someNames() (names []object.Spot) {
 	dir := p.dirs[pick(p.rng, 0, 0, 0, 1)]
-	for _, i := range p.rng.Perm(sharedNames)[:1+p.rng.IntN(sharedNames-1)] {
+	for _, i := range p.rng.Perm(p.reach)[:1+p.rng.IntN(p.reach)] {
 		names = append(names, object.Spot{Dir: dir, Name: fmt.Sprint(i)})
 	}
 	return names

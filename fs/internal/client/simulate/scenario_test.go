@@ -104,7 +104,7 @@ func (s *scenario) unmount(i int) {
 
 func (s *scenario) newProgram(m *mount) *program {
 	h := m.history.Load()
-	return &program{process: &process{mount: m, ctx: s.t.Context()}, id: fmt.Sprint("p", h.tick()), dirs: h.dirs,
+	return &program{process: &process{mount: m, ctx: s.t.Context()}, id: fmt.Sprint("p", h.tick()), dirs: h.dirs, reach: sharedNames,
 		rng: rand.New(rand.NewPCG(s.rng.Uint64(), 0))}
 }
 
@@ -126,7 +126,8 @@ func (s *scenario) round(f fault) {
 
 	var programs sync.WaitGroup
 	defer programs.Wait()
-	victimTasks, otherTasks := queuedTasks, allTasks
+	// If the others change every name, no call behind a refused one can succeed.
+	victimTasks, otherTasks, reach := queuedTasks, allTasks, pick(s.rng, 2, 2, sharedNames)
 	if s.rng.IntN(5) < 2 {
 		victimTasks, otherTasks = removingTasks, changingTasks
 	}
@@ -142,6 +143,7 @@ func (s *scenario) round(f fault) {
 		}
 		for range count {
 			p := s.newProgram(m)
+			p.reach = reach
 			programs.Go(func() {
 				if waits {
 					<-struck
