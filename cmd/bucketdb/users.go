@@ -203,7 +203,7 @@ func (a *app) credentials() (_ *api.Credentials, path string, _ error) {
 // userFile returns the path of a name in the user's XDG directory of a kind, which is "config" or
 // "cache". It returns "" for a user without a home directory.
 func (a *app) userFile(kind, name string) string {
-	if dir, _ := a.env("XDG_" + strings.ToUpper(kind) + "_HOME"); filepath.IsAbs(dir) {
+	if dir, _ := a.env(map[string]string{"config": "XDG_CONFIG_HOME", "cache": "XDG_CACHE_HOME"}[kind]); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "bucketdb", name)
 	}
 	if home, _ := a.env(localfs.HomeVariable); home != "" {
