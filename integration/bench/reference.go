@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"os"
@@ -54,6 +56,8 @@ func reference(kind, arg string) error {
 		o := &gofs.Options{AttrTimeout: &second, EntryTimeout: &second}
 		o.MaxWrite, o.DirectMount, o.Options = 1<<20, true, []string{"default_permissions"}
 		o.DisabledCapabilities = fuse.CAP_PASSTHROUGH // with it, reads and writes would not go through FUSE
+		// go-fuse logs each reply that is too large to splice, and then sends it as a copy.
+		o.MountOptions.Logger = log.New(io.Discard, "", 0)
 		s, err := gofs.Mount(filepath.Join(arg, "mnt"), root, o)
 		if err != nil {
 			return err
