@@ -29,10 +29,21 @@ const (
 
 const forever = math.MaxInt64
 
+// part says how much of a call a step is. Without space for both versions of a file, a mount
+// flushes an O_TRUNC before it writes, so other clients' calls can come between the two.
+type part int
+
+const (
+	wholeCall part = iota
+	truncation
+	writeAfterTruncation
+)
+
 // step is a call as the model takes it.
 type step struct {
 	*call
 	ino       object.InodeID // the call's, unless that is a create without a response
+	part      part
 	fate      fate
 	deadline  int64
 	position  int  // among the queued calls of its mount
@@ -50,6 +61,11 @@ func (h *history) check() error {
 			s.fate = void
 		case r == failed, r == reported:
 			s.fate, s.deadline = unknown, forever
+		}
+		if c.op == opReplace && h.fault.name == fullDisks.name {
+			first := *s
+			first.part, s.part = truncation, writeAfterTruncation
+			byMount[c.mount] = append(byMount[c.mount], &first)
 		}
 		byMount[c.mount] = append(byMount[c.mount], s)
 	}

@@ -42,6 +42,13 @@ var (
 		}
 		victim.crash()
 	}}
+	fullDisks = fault{"all disks are full", everybody, true, func(s *scenario, _ *mount) {
+		for _, n := range s.cluster.Nodes {
+			n.Disk.SetFull(true)
+			defer n.Disk.SetFull(false)
+		}
+		s.sleep(time.Second, 8*time.Second)
+	}}
 )
 
 // faults are the rounds of each scenario.
@@ -69,13 +76,7 @@ var faults = []fault{
 	}},
 	{"a node loses its power", nobody, false, func(s *scenario, _ *mount) { s.cutPower(s.anyNode()) }},
 	{"all nodes lose their power", everybody, true, func(s *scenario, _ *mount) { s.cutPower(s.cluster.Nodes...) }},
-	{"all disks are full", everybody, true, func(s *scenario, _ *mount) {
-		for _, n := range s.cluster.Nodes {
-			n.Disk.SetFull(true)
-			defer n.Disk.SetFull(false)
-		}
-		s.sleep(time.Second, 8*time.Second)
-	}},
+	fullDisks,
 }
 
 func (s *scenario) sleep(least, most time.Duration) { time.Sleep(least + upTo(s.rng, most-least)) }

@@ -2,14 +2,16 @@ package simulate
 
 import (
 	"maps"
+	"testing"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // tree is the model: a local filesystem, on which each call is atomic.
 type tree struct {
-	names  map[object.Spot]object.InodeID
-	inodes map[object.InodeID]inode
+	names     map[object.Spot]object.InodeID
+	inodes    map[object.InodeID]inode
+	truncated map[*call]bool // the calls that are between their two parts
 }
 
 type inode struct {
@@ -19,17 +21,20 @@ type inode struct {
 }
 
 func newTree(dirs []object.InodeID) tree {
-	t := tree{map[object.Spot]object.InodeID{}, map[object.InodeID]inode{}}
+	t := tree{map[object.Spot]object.InodeID{}, map[object.InodeID]inode{}, map[*call]bool{}}
 	for _, dir := range dirs {
 		t.inodes[dir] = inode{}
 	}
 	return t
 }
 
-func (t tree) clone() tree { return tree{maps.Clone(t.names), maps.Clone(t.inodes)} }
+func (t tree) clone() tree {
+	return tree{maps.Clone(t.names), maps.Clone(t.inodes), maps.Clone(t.truncated)}
+}
 
 func (t tree) equal(other tree) bool {
-	return maps.Equal(t.names, other.names) && maps.Equal(t.inodes, other.inodes)
+	return maps.Equal(t.names, other.names) && maps.Equal(t.inodes, other.inodes) &&
+		maps.Equal(t.truncated, other.truncated)
 }
 
 func (t tree) isLinked(ino object.InodeID) bool {
@@ -57,7 +62,19 @@ func (t tree) apply(s step) result {
 	if !ok || n.removed && s.result() == gone { // the cluster may have reclaimed it
 		return gone
 	}
-	switch s.op {
+	op := s.op
+	switch s.part {
+	case truncation:
+		t.truncated[s.call], n.data = true, ""
+		return t.change(s, s.ino, n)
+	case writeAfterTruncation:
+		if !t.truncated[s.call] {
+			return never
+		}
+		delete(t.truncated, s.call)
+		op = opWrite
+	}
+	switch op {
 	case opOpen:
 		return succeeded
 	case opList:
@@ -130,4 +147,30 @@ func successIf(ok bool) result {
 		return succeeded
 	}
 	return never
+}
+
+func TestOnlyFullDisksSplitAReplacement(t *testing.T) {
+	const dir, file = 1, 2
+	for _, c := range []struct {
+		fault fault
+		read  string
+		fits  bool
+	}{
+		{fullDisks, "short", true},
+		{fullDisks, "short one", true},
+		{fullDisks, "", false},
+		{stall, "short", true},
+		{stall, "short one", false},
+	} {
+		h, a, b := &history{fault: c.fault, dirs: []object.InodeID{dir}}, &mount{}, &mount{}
+		create := &call{mount: a, op: opCreate, at: object.Spot{Dir: dir, Name: "f"}, ino: file, start: h.tick(), end: h.tick()}
+		outer := &call{mount: a, op: opReplace, ino: file, data: "short", start: h.tick()}
+		inner := &call{mount: b, op: opReplace, ino: file, data: "other one", start: h.tick(), end: h.tick()}
+		outer.end = h.tick()
+		read := &call{mount: b, op: opRead, ino: file, data: c.read, start: h.tick(), end: h.tick()}
+		h.calls = []*call{create, outer, inner, read}
+		if err := h.check(); (err == nil) != c.fits {
+			t.Errorf("%s, and %q is read: the check returns %v", c.fault.name, c.read, err)
+		}
+	}
 }
