@@ -21,6 +21,7 @@ var floors = map[string]int{
 	"internal/inject":         0,
 	"internal/sim":            25,
 	"internal/sim/simcluster": 110,
+	"internal/iobuf":          0,
 	"internal/isolate":        0,
 	"internal/pace":           0,
 	"internal/socket":         0,

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -82,12 +83,12 @@ func (s *Store) askBatch(ctx context.Context, node string, wants []want, k *sink
 		return err
 	}
 	defer resp.Body.Close()
-	buf := s.frames.Get().(*[]byte)
-	defer s.frames.Put(buf)
+	buf := iobuf.Get(chunk.FrameSize)
+	defer iobuf.Put(buf)
 	at := 0
 	for _, w := range wants {
 		for left := int(w.len); left > 0; {
-			b, err := readFrame(resp.Body, *buf, left)
+			b, err := readFrame(resp.Body, buf, left)
 			if err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -130,10 +131,10 @@ func (s *Store) readAt(ctx context.Context, node string, w want, begin func(int6
 	if err := begin(length); err != nil {
 		return err
 	}
-	buf := s.frames.Get().(*[]byte)
-	defer s.frames.Put(buf)
+	buf := iobuf.Get(chunk.FrameSize)
+	defer iobuf.Put(buf)
 	for off, end := w.off, min(w.off+w.len, length); off < end; {
-		b, err := readFrame(resp.Body, *buf, int(min(end-off, chunk.FrameSize)))
+		b, err := readFrame(resp.Body, buf, int(min(end-off, chunk.FrameSize)))
 		if err != nil {
 			if ctx.Err() != nil {
 				err = context.Cause(ctx)

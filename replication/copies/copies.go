@@ -105,7 +105,6 @@ type Store struct {
 	local  *semaphore.Weighted // bytes
 	reads  *semaphore.Weighted
 	code   *semaphore.Weighted // bytes
-	frames sync.Pool           // *[]byte of one frame
 
 	lastPut atomic.Int64 // when our disks finished one, in ms since 1970
 
@@ -153,7 +152,6 @@ func New(o Options) (*Store, error) {
 		pace:   NewPacer(o.RepairRate),
 	}
 	s.speed.tokens = hedgeBurst
-	s.frames.New = func() any { b := make([]byte, chunk.FrameSize); return &b }
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, nil
 }

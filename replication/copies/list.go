@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -317,9 +318,9 @@ func (s *Store) listAt(ctx context.Context, node string, sel Selection, fn func(
 		return err
 	}
 	defer resp.Body.Close()
-	buf := s.frames.Get().(*[]byte)
-	defer s.frames.Put(buf)
-	err = readList(resp.Body, *buf, dog.moved, fn)
+	buf := iobuf.Get(chunk.FrameSize)
+	defer iobuf.Put(buf)
+	err = readList(resp.Body, buf, dog.moved, fn)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -85,16 +86,15 @@ func (s *Store) servePut(w http.ResponseWriter, r *http.Request, ask want) error
 	}
 	defer s.served.release(peer, n)
 	var pieces [][]byte
-	var buffers []*[]byte
 	defer func() {
-		for _, buf := range buffers {
-			s.frames.Put(buf)
+		for _, piece := range pieces {
+			iobuf.Put(piece)
 		}
 	}()
 	crc, err := s.receive(w, r, func(size int64) []byte {
-		buf := s.frames.Get().(*[]byte)
-		buffers, pieces = append(buffers, buf), append(pieces, (*buf)[:size])
-		return (*buf)[:size]
+		piece := iobuf.Get(chunk.FrameSize)[:size]
+		pieces = append(pieces, piece)
+		return piece
 	})
 	if err != nil {
 		return err
@@ -182,9 +182,9 @@ func (s *Store) receive(w http.ResponseWriter, r *http.Request, next func(size i
 
 // drain discards a request's body.
 func (s *Store) drain(w http.ResponseWriter, r *http.Request) error {
-	buf := s.frames.Get().(*[]byte)
-	defer s.frames.Put(buf)
-	_, err := s.receive(w, r, func(size int64) []byte { return (*buf)[:size] })
+	buf := iobuf.Get(chunk.FrameSize)
+	defer iobuf.Put(buf)
+	_, err := s.receive(w, r, func(size int64) []byte { return buf[:size] })
 	return err
 }
 
@@ -310,10 +310,10 @@ func (s *Store) eachFrame(ctx context.Context, id object.ChunkID, sha [32]byte, 
 	span.Int("bucketdb.length", n)
 	var failed error // of the disk, not of fn
 	defer func() { span.End(failed) }()
-	buf := s.frames.Get().(*[]byte)
-	defer s.frames.Put(buf)
+	buf := iobuf.Get(chunk.FrameSize)
+	defer iobuf.Put(buf)
 	for n > 0 {
-		b := (*buf)[:min(n, chunk.FrameSize-off%chunk.FrameSize)]
+		b := buf[:min(n, chunk.FrameSize-off%chunk.FrameSize)]
 		if _, failed = s.o.Local.ReadAt(ctx, id, sha, off, b); failed != nil {
 			return failed
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -71,21 +72,12 @@ type Source interface {
 // Budget is the memory that a mount's Readers share. They stop prefetching when it is used up.
 type Budget struct {
 	*membuf.Limiter
-	segments, longSegments membuf.Pool
-	limit                  int64
+	limit int64
 }
 
 // NewBudget returns a budget of the given size.
 func NewBudget(bytes int64) *Budget {
-	return &Budget{membuf.NewLimiter(bytes), membuf.Pool{Size: segmentSize}, membuf.Pool{Size: longSegment}, bytes}
-}
-
-// pool returns the pool for segments of n bytes.
-func (b *Budget) pool(n int) *membuf.Pool {
-	if n > segmentSize {
-		return &b.longSegments
-	}
-	return &b.segments
+	return &Budget{membuf.NewLimiter(bytes), bytes}
 }
 
 // isAmple reports whether long segments would leave enough for other streams.
@@ -194,7 +186,7 @@ func (p *Reader) release(s *segment) {
 // unref is release for a caller that holds the lock.
 func (p *Reader) unref(s *segment) {
 	if s.refs--; s.refs == 0 {
-		p.budget.pool(cap(s.data)).Put(s.data)
+		iobuf.Put(s.data)
 		p.budget.Release(int64(cap(s.data)))
 	}
 }
@@ -273,7 +265,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 		if n < whole && at-st.next >= min(st.run, maxWindow/2) {
 			return // prefer a whole segment later to a small one now
 		}
-		if !p.budget.TryAcquire(int64(p.budget.pool(int(n)).Capacity(int(n)))) {
+		if !p.budget.TryAcquire(int64(iobuf.Capacity(int(n)))) {
 			return
 		}
 		st.segs = append(st.segs, p.fetch(at, n, of))
@@ -283,7 +275,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 
 func (p *Reader) fetch(off, n int64, of *object.Inode) *segment {
 	ctx, done := p.src.BeginPrefetch()
-	s := &segment{off: off, version: of.Version, data: p.budget.pool(int(n)).Get(int(n)), done: make(chan struct{}), cancel: done, refs: 2}
+	s := &segment{off: off, version: of.Version, data: iobuf.Get(int(n)), done: make(chan struct{}), cancel: done, refs: 2}
 	go func() {
 		defer done()
 		fresh, err := p.src.Fetch(ctx, off, s.data, of)

@@ -2,12 +2,12 @@ package content
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,11 +23,9 @@ const readBufferSize = 1 << 20
 // budget first and then takes pieces one by one, so an unused reservation costs no memory. A caller
 // that waits while holding pieces must be able to proceed without more, or to give up those it has.
 type bufferPool struct {
-	total    int64               // in pieces
-	sem      *semaphore.Weighted // counts pieces
-	pool     sync.Pool
-	waiters  atomic.Int64
-	readPool sync.Pool // *[readBufferSize]byte, bounded only by the requests in flight
+	total   int64               // in pieces
+	sem     *semaphore.Weighted // counts pieces
+	waiters atomic.Int64
 }
 
 // bufferTimeout bounds the wait for buffer memory. After it the client must retry.
@@ -36,9 +34,7 @@ const bufferTimeout = 20 * time.Second
 // newBufferPool returns a pool of total bytes, but of at least two chunks.
 func newBufferPool(total, chunk int64) *bufferPool {
 	total = max(total/pieceSize, 2*piecesFor(chunk))
-	b := &bufferPool{total: total, sem: semaphore.NewWeighted(total)}
-	b.pool.New = func() any { return new([pieceSize]byte) }
-	return b
+	return &bufferPool{total: total, sem: semaphore.NewWeighted(total)}
 }
 
 // piecesFor returns the number of pieces needed to store bytes.
@@ -69,31 +65,12 @@ func (b *bufferPool) release(n int64) { b.sem.Release(n) }
 func (b *bufferPool) hasWaiters() bool { return b.waiters.Load() > 0 }
 
 // take returns one reserved piece.
-func (b *bufferPool) take() []byte { return b.pool.Get().(*[pieceSize]byte)[:] }
+func (b *bufferPool) take() []byte { return iobuf.Get(pieceSize) }
 
-// put returns pieces to the pool and releases their reservation.
+// put returns pieces and releases their reservation.
 func (b *bufferPool) put(pieces ...[]byte) {
 	for _, p := range pieces {
-		b.pool.Put((*[pieceSize]byte)(p[:pieceSize]))
+		iobuf.Put(p)
 	}
 	b.sem.Release(int64(len(pieces)))
-}
-
-// getReadBuffer returns n uninitialized bytes, at most readBufferSize. Large buffers are pooled
-// because allocating one costs more than reading into it.
-func (b *bufferPool) getReadBuffer(n int64) []byte {
-	if n <= readBufferSize/2 {
-		return make([]byte, n)
-	}
-	if used, ok := b.readPool.Get().(*[readBufferSize]byte); ok {
-		return used[:n]
-	}
-	return make([]byte, n, readBufferSize)
-}
-
-// putReadBuffer recycles a buffer from getReadBuffer.
-func (b *bufferPool) putReadBuffer(buf []byte) {
-	if cap(buf) == readBufferSize {
-		b.readPool.Put((*[readBufferSize]byte)(buf[:readBufferSize]))
-	}
 }

@@ -5,10 +5,15 @@ import (
 	"context"
 	"io"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// readPipe overlaps reading the next segment with writing the previous one.
+// readDepth is how many buffers of one range are read or written at a time. One read at a time
+// would leave a disk or a network idle for most of each round trip.
+const readDepth = 4
+
+// readPipe reads the next segments concurrently, while it writes the previous one.
 type readPipe struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -16,16 +21,22 @@ type readPipe struct {
 	w      io.Writer
 	queue  chan segment
 	done   chan error
-	free   chan []byte
 
 	sent     int64 // the file offset up to which everything was sent
 	gathered gathered
 }
 
+// segment is data, a read in progress, or else a hole.
 type segment struct {
-	data   []byte
-	pooled bool  // data must be returned to readPipe.free
-	zeros  int64 // the length of a hole, if data is nil
+	data  []byte
+	read  chan filledBuffer
+	zeros int64 // the length of the hole
+}
+
+// filledBuffer is the result of a read. Its receiver returns data to iobuf.
+type filledBuffer struct {
+	data []byte
+	err  error
 }
 
 func newReadPipe(ctx context.Context, r *Reader, w io.Writer, off int64) *readPipe {
@@ -36,32 +47,39 @@ func newReadPipe(ctx context.Context, r *Reader, w io.Writer, off int64) *readPi
 
 // start launches the writing goroutine, which only extents larger than one buffer need.
 func (p *readPipe) start() {
-	p.queue, p.done, p.free = make(chan segment, 1), make(chan error, 1), make(chan []byte, 3)
+	p.queue, p.done = make(chan segment, readDepth-1), make(chan error, 1)
 	go func() {
 		var err error
 		for q := range p.queue {
 			if err == nil {
-				if err = writeSegment(p.w, q); err != nil {
+				if err = p.write(q); err != nil {
 					p.cancel()
 				}
-			}
-			if q.pooled {
-				p.free <- q.data[:cap(q.data)]
+			} else if q.read != nil {
+				iobuf.Put((<-q.read).data)
 			}
 		}
 		p.done <- err
 	}()
-	for range cap(p.free) {
-		p.free <- nil
-	}
 }
 
-func writeSegment(w io.Writer, q segment) error {
-	if q.data == nil {
-		return writeZeros(w, q.zeros)
+func (p *readPipe) write(q segment) error {
+	switch {
+	case q.read != nil:
+		return p.writeBuffer(<-q.read)
+	case q.data == nil:
+		return writeZeros(p.w, q.zeros)
 	}
-	_, err := w.Write(q.data)
+	_, err := p.w.Write(q.data)
 	return err
+}
+
+func (p *readPipe) writeBuffer(b filledBuffer) error {
+	defer iobuf.Put(b.data)
+	if b.err == nil {
+		_, b.err = p.w.Write(b.data)
+	}
+	return b.err
 }
 
 func (p *readPipe) send(q segment) error {
@@ -102,38 +120,25 @@ func (p *readPipe) sendExtent(e object.Extent) error {
 		return p.sendBytes(e.Data)
 	}
 	if p.queue == nil && e.Length <= readBufferSize {
-		buf := p.r.store.bufs.getReadBuffer(e.Length)
-		defer p.r.store.bufs.putReadBuffer(buf)
-		if err := p.read(e, 0, buf); err != nil {
-			return err
-		}
-		_, err := p.w.Write(buf)
-		return err
+		return p.writeBuffer(p.fill(e, 0))
 	}
 	if p.queue == nil {
 		p.start()
 	}
-	for done := int64(0); done < e.Length; {
-		var buf []byte
-		select {
-		case buf = <-p.free:
-		case <-p.ctx.Done():
-			return p.ctx.Err()
-		}
-		if buf == nil {
-			buf = p.r.store.bufs.getReadBuffer(readBufferSize)
-		}
-		buf = buf[:min(readBufferSize, e.Length-done)]
-		if err := p.read(e, done, buf); err != nil {
-			p.free <- buf[:cap(buf)]
+	for skip := int64(0); skip < e.Length; skip += readBufferSize {
+		read := make(chan filledBuffer, 1)
+		if err := p.send(segment{read: read}); err != nil {
 			return err
 		}
-		done += int64(len(buf))
-		if err := p.send(segment{data: buf, pooled: true}); err != nil {
-			return err
-		}
+		go func() { read <- p.fill(e, skip) }()
 	}
 	return nil
+}
+
+// fill reads one buffer of an extent, after skip bytes.
+func (p *readPipe) fill(e object.Extent, skip int64) filledBuffer {
+	data := iobuf.Get(int(min(readBufferSize, e.Length-skip)))
+	return filledBuffer{data, p.read(e, skip, data)}
 }
 
 func (p *readPipe) read(e object.Extent, skip int64, dst []byte) error {
@@ -167,9 +172,6 @@ func (p *readPipe) close(err error) error {
 		close(p.queue)
 		if werr := <-p.done; werr != nil {
 			err = werr
-		}
-		for len(p.free) > 0 {
-			p.r.store.bufs.putReadBuffer(<-p.free)
 		}
 	}
 	p.cancel()

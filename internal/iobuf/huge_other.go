@@ -1,0 +1,5 @@
+//go:build !linux
+
+package iobuf
+
+func useHugePages([]byte) {}
