@@ -128,43 +128,39 @@ func (d *directory) probe() error {
 	return d.root.WriteFile(name, make([]byte, pageSize), 0o600)
 }
 
-// openBlock opens a block, and has the disk fetch some pages and their sums at the same time, and nothing
-// else. It needs fewer system calls than os.Root.
-func (d *directory) openBlock(b block, off int64, length int) (*os.File, error) {
+// openBlock opens a block for reading, with fewer system calls than os.Root and os.File need.
+func (d *directory) openBlock(b block) (fd int, err error) {
 	self, err := d.self.SyscallConn()
-	fd := -1
 	if err == nil && self.Control(func(dir uintptr) {
 		fd, err = unix.Openat(int(dir), b.name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	}) != nil {
 		err = os.ErrClosed
 	}
 	if err != nil {
-		return nil, &os.PathError{Op: "open", Path: b.name, Err: err}
+		return -1, &os.PathError{Op: "open", Path: b.name, Err: err}
 	}
-	dataAt, _ := b.places(off)
-	_ = unix.Fadvise(fd, 0, headSize, unix.FADV_WILLNEED) // the reads report any error
-	_ = unix.Fadvise(fd, dataAt, int64(length), unix.FADV_WILLNEED)
-	return os.NewFile(uintptr(fd), b.name), nil
+	return fd, nil
 }
 
 // read reads and checks the whole pages of a block from off on, and returns how many bytes of them
 // there are without a gap.
 func (d *directory) read(b block, off int64, pages []byte) (int, error) {
-	f, err := d.openBlock(b, off, len(pages))
+	fd, err := d.openBlock(b)
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
 	}
-	defer f.Close()
-	good, err := b.load(f, off, pages)
+	defer unix.Close(fd)
+	good, err := b.load(fd, off, pages)
 	if err != nil {
 		d.cache.damaged.Add(1)
 		d.cache.opts.Logger.Debug("a cached block is corrupt and will be fetched again", "block", b.name, "error", err)
 		_ = d.root.Remove(b.name)
 		return 0, nil
 	}
-	if info, err := f.Stat(); err == nil && good > 0 && time.Since(info.ModTime()) > touchAfter {
+	var stat unix.Stat_t
+	if good > 0 && unix.Fstat(fd, &stat) == nil && time.Since(time.Unix(stat.Mtim.Unix())) > touchAfter {
 		now := time.Now()
 		_ = d.root.Chtimes(b.name, now, now)
 	}

@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -75,7 +75,6 @@ type Cache struct {
 	outage    atomic.Pointer[outage]    // nil while it works
 	recovered atomic.Pointer[time.Time] // when the last outage ended
 	calls     chan struct{}             // semaphore: calls on the disk, including abandoned ones
-	buffers   *sync.Pool                // of *[blockSize]byte
 	failure   wait.Signal               // an outage has begun
 	quit      chan struct{}
 	closed    chan error
@@ -99,7 +98,6 @@ func OpenWith(o Options) (*Cache, error) {
 		o.Timeout = DefaultTimeout
 	}
 	c := &Cache{opts: o, calls: make(chan struct{}, maxCalls), failure: wait.NewSignal(), quit: make(chan struct{}), closed: make(chan error, 1)}
-	c.buffers = &sync.Pool{New: func() any { return new([blockSize]byte) }}
 	if err := c.locate(); err != nil {
 		return nil, err
 	}
@@ -188,16 +186,23 @@ func (c *Cache) readPrefix(of Content, off int64, dst []byte) int {
 // read is Read within a block. It goes by way of a buffer, because a call that was abandoned may still fill that.
 func (c *Cache) read(b block, off int64, dst []byte) int {
 	from, to := off-off%pageSize, min(roundUp(off+int64(len(dst))), b.end())
-	var buf *[blockSize]byte
+	var buf []byte
 	var good int
+	var ended atomic.Bool
+	end := func() { // of the call or of this wait; the later one returns the buffer
+		if ended.Swap(true) {
+			iobuf.Put(buf)
+		}
+	}
+	defer end()
 	if !c.call(func(d *directory) (err error) {
-		buf = c.buffers.Get().(*[blockSize]byte)
-		good, err = d.read(b, from, buf[:to-from])
+		defer end()
+		buf = iobuf.Get(int(to - from))
+		good, err = d.read(b, from, buf)
 		return err
 	}) {
 		return 0
 	}
-	defer c.buffers.Put(buf)
 	return copy(dst, buf[min(good, int(off-from)):good])
 }
 
@@ -229,10 +234,10 @@ func (c *Cache) write(b block, off int64, pages []byte) bool {
 	if d == nil {
 		return false
 	}
-	buf := c.buffers.Get().(*[blockSize]byte)
-	own := buf[:copy(buf[:], pages)]
+	own := iobuf.Get(len(pages))
+	copy(own, pages)
 	return c.finish(d, func(d *directory) error {
-		defer c.buffers.Put(buf)
+		defer iobuf.Put(own)
 		return d.write(b, off, own)
 	})
 }

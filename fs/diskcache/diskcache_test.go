@@ -2,6 +2,7 @@ package diskcache
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -13,8 +14,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 )
 
@@ -293,5 +296,43 @@ func TestConcurrentUse(t *testing.T) {
 	all.Wait()
 	if n := caches[0].Read(of, 0, make([]byte, len(body))); n != len(body) {
 		t.Errorf("%d bytes are there in the end", n)
+	}
+}
+
+// Blocks that come from the disk are checked like others, and take no memory in the kernel.
+func TestColdBlocksBypassThePageCache(t *testing.T) {
+	c := open(t, t.TempDir(), MinSize)
+	of, body := made(1, 2*blockSize)
+	c.Write(of, 0, body)
+	dst := iobuf.Get(blockSize)
+	defer iobuf.Put(dst)
+	for _, damaged := range []bool{false, true} {
+		off := int64(0)
+		if damaged {
+			off = blockSize
+		}
+		f, err := c.dir.Load().root.OpenFile(of.block(off).name, os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if damaged {
+			_, err = f.WriteAt([]byte{^body[off+9]}, headSize+9)
+		}
+		fd := int(f.Fd())
+		if err := errors.Join(err, f.Sync(), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)); err != nil {
+			t.Fatal(err)
+		}
+		if !iobuf.IsWorthReadingDirect(fd, dst, headSize) {
+			need.Skip(t, "this kernel and temporary directory allow no direct reads")
+		}
+		switch n := c.Read(of, off, dst); {
+		case damaged && (n != 0 || c.Stats().Damaged != 1):
+			t.Errorf("%d bytes of a damaged block, %+v", n, c.Stats())
+		case !damaged && !bytes.Equal(dst[:n], body[:blockSize]):
+			t.Errorf("%d bytes that differ", n)
+		case !damaged && !iobuf.IsWorthReadingDirect(fd, dst, headSize):
+			t.Error("the block is in the page cache")
+		}
 	}
 }

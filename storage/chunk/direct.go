@@ -22,6 +22,9 @@ func (p *packed) writeDirect(f vfs.File) (written int64, err error) {
 	return writeParts(f, parts, p.dataOffset()), setDirect(f, false)
 }
 
+// minDirectRead is the length of the shortest read that may bypass the page cache.
+const minDirectRead = 128 << 10
+
 // wholePages returns the longest prefix of parts that consists of whole pages of memory.
 func wholePages(parts [][]byte) (prefix [][]byte) {
 	for _, part := range parts {

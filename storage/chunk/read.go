@@ -57,7 +57,9 @@ func (s *Store) ReadAt(ctx context.Context, id object.ChunkID, want [32]byte, of
 		}
 		size := int(min(int64(len(dst)), max(0, f.length-off)))
 		eof = size < len(dst)
-		n, err = s.readFrames(f, off, dst[:size])
+		if n = size; !f.readDirect(off, dst[:size]) {
+			n, err = s.readFrames(f, off, dst[:size])
+		}
 		return err
 	})
 	s.stats.reads.Add(1)

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package chunk
+
+func (*chunkFile) readDirect(int64, []byte) bool { return false }
