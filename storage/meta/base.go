@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"bytes"
+	"hash/maphash"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -10,6 +13,32 @@ type base struct {
 	ranger
 	counted *atomic.Int64 // of openViews
 	refs    atomic.Int32
+	recent  [32]atomic.Pointer[lookup] // by the hash of the key
+}
+
+// lookup is the result of reading a key. A base never changes, so it stays true.
+type lookup struct {
+	key, value []byte
+	found      bool
+}
+
+// maxRecentValue bounds the values that a base remembers, in bytes.
+const maxRecentValue = 1 << 10
+
+var recentSeed = maphash.MakeSeed()
+
+// get reads a key, which it keeps. Requests repeat a few keys, such as a bucket's or an open file's
+// inode, and Badger searches all its levels for each.
+func (b *base) get(key []byte) (value []byte, found bool, err error) {
+	slot := &b.recent[maphash.Bytes(recentSeed, key)%uint64(len(b.recent))]
+	if l := slot.Load(); l != nil && bytes.Equal(l.key, key) {
+		return l.value, l.found, nil
+	}
+	if value, found, err = b.ranger.get(key); err == nil && len(value) <= maxRecentValue {
+		value = slices.Clip(value)
+		slot.Store(&lookup{key, value, found})
+	}
+	return value, found, err
 }
 
 func (b *base) release() {
