@@ -57,7 +57,7 @@ run() {
 # run_all PARALLEL: all but the ecosystem's tests, in two parts at once. The first waits for real
 # processes most of the time, PARALLEL tests at a time, and the second fills the processors.
 run_all() {
-  local first=(./integration ./fs ./integration/posix ./storage/...) # their temporary directory is on the disk
+  local first=(./integration ./fs ./fs/diskcache ./integration/posix ./storage/...) # their temporary directory is on the disk
   local in_check=(./integration/layers ./integration/internal/apigate)
   local longest=(./replication ./server ./cmd/bucketdb) # these start first, or they would end the run by themselves
   local named others status=0
