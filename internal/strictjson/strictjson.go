@@ -55,7 +55,7 @@ func check(raw []byte, t reflect.Type, foldAll bool) ([]byte, error) {
 	}
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
-	return raw, checkNames(d, func() reflect.Type { return t }, foldAll)
+	return raw, checkNames(d, func() reflect.Type { return t }, foldAll, members{})
 }
 
 // checkSurrogates rejects a \u escape that is half of a UTF-16 pair. raw must be valid JSON.
@@ -84,7 +84,7 @@ func checkSurrogates(raw []byte) error {
 
 // checkNames reads one value and rejects repeated names. typeOf yields the value's Go type, or nil
 // if that is unknown; it is called only for objects and arrays, since finding it is slow.
-func checkNames(d *json.Decoder, typeOf func() reflect.Type, foldAll bool) error {
+func checkNames(d *json.Decoder, typeOf func() reflect.Type, foldAll bool, known members) error {
 	open, err := d.Token()
 	if _, nested := open.(json.Delim); err != nil || !nested {
 		return err
@@ -113,7 +113,7 @@ func checkNames(d *json.Decoder, typeOf func() reflect.Type, foldAll bool) error
 			}
 			seen[key] = name
 		}
-		if err := checkNames(d, func() reflect.Type { return memberType(t, name) }, foldAll); err != nil {
+		if err := checkNames(d, func() reflect.Type { return known.typeOf(t, name) }, foldAll, known); err != nil {
 			return err
 		}
 	}
@@ -130,6 +130,26 @@ func fold(r rune) rune {
 		}
 		r = next
 	}
+}
+
+// members has the results of memberType, which the elements of an array share.
+type members map[member]reflect.Type
+
+type member struct {
+	of   reflect.Type
+	name string
+}
+
+func (known members) typeOf(t reflect.Type, name string) reflect.Type {
+	if t == nil || t.Kind() != reflect.Struct {
+		return memberType(t, name)
+	}
+	found, ok := known[member{t, name}]
+	if !ok {
+		found = memberType(t, name)
+		known[member{t, name}] = found
+	}
+	return found
 }
 
 // memberType is the type of t's elements, or of its field with the given JSON name; nil if unknown.
