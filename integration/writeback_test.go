@@ -153,8 +153,8 @@ func TestWritebackRequestCounts(t *testing.T) {
 	}
 	sh(t, other.Dir, `diff -r "$1" $2/tree`, src, dir)
 
-	t.Log("their removal: for each directory a claim, a batch and the rmdir")
-	expectAtMost(t, 100, func() map[string]int {
+	t.Log("their removal")
+	expectAtMost(t, 40, func() map[string]int {
 		dir = q.newDir(t)
 		copyTree()
 		return requestsOf(t, q.node, func() { sh(t, q.path(dir), `rm -rf tree`) })
@@ -241,7 +241,7 @@ func TestWritebackCommits(t *testing.T) {
 	for name, commit := range map[string]func(dir string) error{
 		"fsync of its directory": func(dir string) error { return syncPath(q.path(dir, "sub")) },
 		"fsync of the root":      func(string) error { return syncPath(q.mount.Dir) },
-		"a call that waits":      func(dir string) error { return os.Symlink("f", q.path(dir, "link")) },
+		"a call that waits":      func(dir string) error { return syscall.Mkfifo(q.path(dir, "fifo"), 0o644) },
 		"fsync of a later file": func(dir string) error {
 			f, err := os.Create(q.path(dir, "later"))
 			check(t, err)

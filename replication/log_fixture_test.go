@@ -102,6 +102,7 @@ func recordFixture(t *testing.T) {
 	owner.lock(locked, marker(1, 7))
 	useSnapshots(t, n)
 	useWhiteouts(t, n)
+	useTrees(t, n, root)
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

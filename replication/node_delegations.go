@@ -33,6 +33,8 @@ const (
 	DelegatedRename  = delegations.OpRename
 	DelegatedSetAttr = delegations.OpSetAttr
 	DelegatedClaim   = delegations.OpClaim
+	DelegatedRmdir   = delegations.OpRmdir
+	DelegatedFill    = delegations.OpFill
 )
 
 // WithHolder says that the requests made with ctx come from a holder of delegations.
@@ -70,6 +72,12 @@ func (n *Node) CreateDelegated(ctx context.Context, c DelegatedCreation) (_ *obj
 // ApplyBatch applies a prefix of the calls that the holder of ctx has queued.
 func (n *Node) ApplyBatch(ctx context.Context, b DelegatedBatch) (DelegatedApplied, error) {
 	return n.delegations.ApplyBatch(ctx, mutationOf(ctx), b)
+}
+
+// ReplayBatch returns what an earlier attempt of ApplyBatch with the same token has applied, which
+// may be nothing.
+func (n *Node) ReplayBatch(ctx context.Context, b DelegatedBatch) (DelegatedApplied, error) {
+	return n.delegations.ReplayBatch(ctx, mutationOf(ctx), b)
 }
 
 // Unclaim ends claims that the holder of ctx has on directories.

@@ -2055,7 +2055,7 @@ components:
         grant:
           type: object
           required: [node, epoch, lease]
-          properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}}
+          properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}}
     DelegationLease:
       x-mount-only: true
       type: object

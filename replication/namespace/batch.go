@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -9,6 +10,10 @@ import (
 // ConditionProtocol is the version of the node protocol from which a queued call applies only to
 // the state that its mount saw.
 const ConditionProtocol = 13
+
+// TreeProtocol is the version of the node protocol from which a mount may queue an rmdir, a
+// symbolic link or a Fill. The lookups of earlier nodes ignore the mark on a directory's name.
+const TreeProtocol = 16
 
 // MaxSteps bounds a Batch. Each step may leave one piece of garbage, whose ordinal is a byte.
 const MaxSteps = 128
@@ -45,9 +50,13 @@ type Step struct {
 	Claim   *ClaimNames `cbor:"14,keyasint,omitempty"`
 	// Rmdir removes an empty directory that lives in its parent's partition. Since protocol 12.
 	Rmdir *DropDentry `cbor:"15,keyasint,omitempty"`
+	// Fill writes the first content of the file that Named leads to, and ends its mark. Since
+	// TreeProtocol.
+	Fill *Splice `cbor:"16,keyasint,omitempty"`
 }
 
-// ClaimNames claims a directory for batches, and marks the files that the holder may unlink.
+// ClaimNames claims a directory for batches, and marks the names that the holder may remove. That of
+// a directory ends with a slash.
 type ClaimNames struct {
 	Dir   object.InodeID `cbor:"1,keyasint"`
 	Names []string       `cbor:"2,keyasint,omitempty"`
@@ -141,6 +150,8 @@ func (s *state) operate(c *Step) *Result {
 		return s.claimNames(c.Claim)
 	case c.Rmdir != nil:
 		return s.rmdir(c.Rmdir)
+	case c.Fill != nil && c.Named != nil && c.Named.Inode == c.Fill.Inode:
+		return s.fill(c.Named, c.Fill)
 	}
 	return failf(object.KindVersion, "a batch has an unknown operation: upgrade this node")
 }
@@ -192,6 +203,27 @@ func (s *state) rmdir(c *DropDentry) *Result {
 	return r
 }
 
+func (c *Batch) fills() bool {
+	return slices.ContainsFunc(c.Steps, func(step Step) bool { return step.Fill != nil })
+}
+
+// fill applies a Fill. The name leads to the file. Its footprint is the directory, which covers only
+// files with one link.
+func (s *state) fill(name *Named, c *Splice) *Result {
+	if r := s.inode(c.Inode); r != nil && (r.I.Size != 0 || r.I.Nlink != 1) {
+		return failf(object.KindConflict, "another client has changed the file since the call was queued")
+	}
+	out := s.splice(c)
+	if out.Failed {
+		return out
+	}
+	if e := s.dentry(name.Dir, name.Name); e.Marked {
+		e.Marked = false
+		s.store(dentryKey(name.Dir, name.Name), e)
+	}
+	return out
+}
+
 func (s *state) claimNames(c *ClaimNames) *Result {
 	dir, bad := s.openDir(c.Dir)
 	if bad != nil {
@@ -225,6 +257,8 @@ func (f *footprint) addBatch(c *Batch) {
 			f.add(step.Move.Dir, step.Move.NewDir)
 		case step.Claim != nil:
 			f.add(step.Claim.Dir)
+		case step.Fill != nil && step.Named != nil:
+			f.add(step.Named.Dir)
 		case step.Rmdir != nil:
 			f.add(step.Rmdir.Dir, step.Rmdir.Inode)
 		default:
@@ -248,11 +282,12 @@ func (c *Command) Creates() (puts []*Put) {
 	return puts
 }
 
-// RemovedDirs returns the directories that a command removes without a transaction.
+// RemovedDirs returns the directories that a command removes without a transaction, other than by a
+// queued call.
 func (c *Command) RemovedDirs() (dirs []object.InodeID) {
 	if c.Batch != nil {
 		for _, step := range c.Batch.Steps {
-			if step.Rmdir != nil {
+			if step.Rmdir != nil && step.Named == nil {
 				dirs = append(dirs, step.Rmdir.Inode)
 			}
 		}

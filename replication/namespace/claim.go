@@ -35,6 +35,8 @@ type DelegatedPut struct {
 	Reserve bool `cbor:"4,keyasint,omitempty"`
 	// Batched means that the holder has shown the content already, as the version of the ID's birth.
 	Batched bool `cbor:"5,keyasint,omitempty"`
+	// Unfilled marks the name, because the holder may queue a Fill. Since TreeProtocol.
+	Unfilled bool `cbor:"6,keyasint,omitempty"`
 }
 
 // NewAttr are attributes that were set between a file's creation and its commit.
@@ -157,13 +159,13 @@ func (v *View) Claim(dir object.InodeID) (Claim, error) {
 }
 
 // ClaimOver returns the claim under which a holder may have queued calls on an inode: a directory's
-// own, or that on the directory in which a file is marked.
+// own, or that on the directory in which the inode is marked.
 func (v *View) ClaimOver(ino object.InodeID) (Claim, error) {
 	var r struct {
 		Claim    Claim          `cbor:"12,keyasint"`
 		MarkedIn object.InodeID `cbor:"16,keyasint"`
 	}
-	if _, err := v.load(inodeKey(ino), &r); err != nil || r.MarkedIn == 0 {
+	if _, err := v.load(inodeKey(ino), &r); err != nil || r.MarkedIn == 0 || r.Claim.Index != 0 {
 		return r.Claim, err
 	}
 	return v.Claim(r.MarkedIn)

@@ -211,7 +211,7 @@ func (c *Command) Repeatable() bool {
 func (c *Command) Grows() bool {
 	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
 		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows() ||
-		len(c.Creates()) > 0 || c.Catalog != nil && c.Catalog.Begin != nil
+		len(c.Creates()) > 0 || c.Batch != nil && c.Batch.fills() || c.Catalog != nil && c.Catalog.Begin != nil
 }
 
 func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } // a hole frees
@@ -762,6 +762,11 @@ func (c *Command) sizeHint() int {
 		size := head + each*len(c.Batch.Steps)
 		for _, put := range c.Creates() {
 			size += (&Command{Put: put}).sizeHint() - each
+		}
+		for _, step := range c.Batch.Steps {
+			if step.Fill != nil {
+				size += (&Command{Splice: step.Fill}).sizeHint()
+			}
 		}
 		return size
 	}

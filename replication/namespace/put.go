@@ -55,7 +55,7 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
 	}
-	s.putDentry(dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type}, old)
+	s.putDentry(dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type, Marked: c.Delegated != nil && c.Delegated.Unfilled}, old)
 	s.touchDir(dir, 0, c.Mount)
 	if old != nil && c.Inode == 0 { // else the transaction's hold takes the link off
 		s.unlinked(old)

@@ -141,7 +141,7 @@ func (v *View) LookupOne(dir object.InodeID, name string, isDir bool) (*Entry, e
 	switch {
 	case err == nil && e == nil:
 		err = v.dirThere(dir)
-	case err == nil && isDir && e.Tx == nil:
+	case err == nil && isDir && e.Tx == nil && !e.Marked: // a marked name needs a look at the claim
 		v.names.keep(v.round, spot{dir, name}, e.Inode)
 	}
 	return e, err

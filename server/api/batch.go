@@ -24,7 +24,9 @@ const (
 	BatchUnlink  = "unlink"  // Name, if it leads to Inode
 	BatchRename  = "rename"  // Name, if it leads to Inode, to the unused NewName in Dir
 	BatchSetAttr = "setattr" // Attr of Dir itself
-	BatchClaim   = "claim"   // Dir for batches, and the files Names for unlinking
+	BatchClaim   = "claim"   // Dir for batches, and the files Names and the directories Subdirs for removal
+	BatchRmdir   = "rmdir"   // Name, if it leads to the empty directory Inode; needs Delegation.Trees
+	BatchFill    = "fill"    // the empty file Inode, which Name must lead to, with Content and Attr; needs Delegation.Trees
 )
 
 // Batch is a run of a holder's calls in directories of one partition.
@@ -42,13 +44,16 @@ type BatchCall struct {
 	Name    Name     `json:"name,omitempty"`
 	NewName Name     `json:"new_name,omitempty"`
 	Names   []Name   `json:"names,omitempty"`
+	Subdirs []Name   `json:"subdirs,omitempty"` // needs Delegation.Trees
 	Inode   ID       `json:"inode,omitzero"`
 	At      int64    `json:"at,string,omitempty"` // Dir's new mtime, if its entries change
 	Node    *NewNode `json:"node,omitempty"`
 	Attr    SetAttr  `json:"attr,omitzero"`
 	Size    int      `json:"size,omitempty"` // of Content
 	Content []byte   `json:"-"`
-	// Seen, if set, makes an unlink, rename or setattr conditional on that state of its inode. It
+	// Unfilled marks a new file's name until its BatchFill. It needs Delegation.Trees.
+	Unfilled bool `json:"unfilled,omitempty"`
+	// Seen, if set, makes an unlink, rename, fill or setattr conditional on that state of its inode. It
 	// needs Delegation.Conditional.
 	Seen SeenState `json:"seen,omitzero"`
 }

@@ -53,6 +53,8 @@ type Delegation struct {
 	Claim uint64          `json:"claim,omitempty"` // the index of the holder's claim on the directory
 	// Conditional says that every node evaluates the conditions of queued calls.
 	Conditional bool `json:"conditional,omitempty"`
+	// Trees says that a batch may remove directories, create symbolic links and fill files.
+	Trees bool `json:"trees,omitempty"`
 }
 
 // DelegationLease allows the use of the delegations granted in one term of a partition.

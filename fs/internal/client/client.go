@@ -133,7 +133,7 @@ func New(t Target, o Options) *Client {
 		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 		Writeback: o.Writeback && !lacksLabels(t.User), Losses: &queue.Losses{}, ReserveFile: c.space.ReserveFile,
-		PathOf: c.pathOf, OnApplied: c.callsApplied, OnFailed: c.callFailed,
+		PathOf: c.pathOf, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
 		Keep: func(ctx context.Context) (context.Context, func()) {
 			ctx, token := b.Keep(api.WithGrant(ctx, secret))
 			return ctx, token.Done

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -80,6 +81,9 @@ func (c *Client) callsApplied(results []metacache.Applied) {
 			c.Events.NoteOwn(r.Inode)
 			c.Inodes.KeepCtime(r.Inode, r.ShownCtime)
 		}
+		if r.Filled {
+			c.Inodes.NoteLocalVersion(r.Inode.ID, r.Inode.ID.Born(), r.Inode.Version)
+		}
 		if fl := c.Files.Get(r.Inode.ID); fl != nil {
 			fl.Update(r.Inode)
 		}
@@ -91,7 +95,7 @@ func (c *Client) callFailed(f queue.Failed) {
 	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)
 	where := path.Join(f.DirPath, string(f.Name))
 	if f.Withheld {
-		c.opts.Log.Error("an unlink that had returned is undone, because an earlier call was lost", "path", where)
+		c.opts.Log.Error("a removal that had returned is undone, because an earlier call was lost", "path", where)
 	} else {
 		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",
 			"call", f.Op, "path", where, "error", f.Cause)
@@ -101,6 +105,11 @@ func (c *Client) callFailed(f queue.Failed) {
 	c.Cache.Losses.Add(f)
 	if fl := c.Files.Get(ino); fl != nil && f.Node != nil {
 		c.Writer.FailCreate(fl, errCallFailed)
+	}
+	if f.Op == api.BatchFill { // the name stays
+		c.Writer.FailFill(ino, errCallFailed)
+		c.Cache.Drop(ino, metacache.Listings)
+		return
 	}
 	c.Cache.Drop(dir, metacache.Listings)
 	c.Events.DropAttrs(dir)

@@ -69,6 +69,20 @@ func (w *Writer) FailCreate(fl *File, why error) {
 	fl.lost, fl.losses = why, fl.losses+1 // also if it had no content
 }
 
+// FailFill empties a file again whose queued first content is lost, and fails it if it is open.
+func (w *Writer) FailFill(ino object.InodeID, why error) {
+	if fl := w.Files.Get(ino); fl != nil {
+		fl.mu.Lock()
+		if fl.base.Version == ino.Born() {
+			fl.base = new(*fl.base)
+			fl.base.Size, fl.base.Blocks, fl.base.Ctime = 0, 0, 0 // any state from the cluster replaces it
+		}
+		fl.mu.Unlock()
+		w.FailCreate(fl, why)
+	}
+	w.Events.DistrustPages(ino)
+}
+
 // NoteLoss records a lost change for the next SyncAll.
 func (t *Table) NoteLoss(cause error) { t.dropped.add(cause) }
 

@@ -30,8 +30,9 @@ type acquisitions struct {
 	offUntil  time.Duration
 	granted   bool // the last acquisition was granted
 	supported bool // one ever was, so every node accepts the name of a holder
-	// conditional says that the cluster evaluates the conditions of queued calls.
-	conditional bool
+	// conditional says that the cluster evaluates the conditions of queued calls, and trees that it
+	// takes an rmdir or a symbolic link as one.
+	conditional, trees bool
 }
 
 // demand describes the use of an undelegated directory.
@@ -162,7 +163,7 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	}
 	// The node has begun a lease, so its recalls need an answer even if the page is outdated.
 	ch := c.channelOf(g, id)
-	c.supported, c.conditional = true, c.conditional || g.Conditional
+	c.supported, c.conditional, c.trees = true, c.conditional || g.Conditional, c.trees || g.Trees
 	c.activate(ch, c.Now())
 	if w.outdated(id) {
 		return nil

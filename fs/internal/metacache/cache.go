@@ -60,6 +60,8 @@ type Options struct {
 	// returns a directory's path. Neither may call the Cache.
 	Keep   func(context.Context) (context.Context, func())
 	PathOf func(object.InodeID) string
+	// IsOpen reports whether a program has a file open. It must not call the Cache.
+	IsOpen func(object.InodeID) bool
 	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
 	// perhaps under the Cache's lock, once Queued counts the file or never will.
 	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
@@ -158,6 +160,8 @@ type entry struct {
 	// coverable is set unless the leader has declined to cover the file.
 	coverable bool
 	marked    bool // its removal may be queued under a claim
+	// fillsIn is the claimState.round in which its first content may be queued, or 0.
+	fillsIn   uint32
 	attrBytes int64
 	queuedAt  time.Duration // when its create was queued, or 0
 }
@@ -279,7 +283,8 @@ func (c *Cache) drop(d *record) {
 // addDir records the delegation of a directory, of which nothing is known yet.
 func (c *Cache) addDir(id object.InodeID, ch *channel, term uint64) *record {
 	c.grants++
-	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{channel: ch, term: term, grant: c.grants, unknown: map[string]int{}}}
+	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{channel: ch, term: term, grant: c.grants, unknown: map[string]int{},
+		claim: claimState{round: 1}}}
 	d.recent = c.recent.PushFront(d)
 	c.dirs[id], ch.dirs[id] = d, d
 	c.charge(d, delegationBytes)

@@ -48,6 +48,7 @@ func (c *Cache) BeginChange(ctx context.Context, ino object.InodeID, names ...ob
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.neverFill(ino)
 	if err := c.awaitCommitted(ctx, inodes, names...); err != nil {
 		return nil, nil, err
 	}

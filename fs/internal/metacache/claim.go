@@ -49,6 +49,7 @@ type claimState struct {
 	requested bool // by a create in flight
 	refused   bool
 	createdAt time.Duration
+	round     uint32 // counts from 1, and rises when the claim is returned
 }
 
 func (c *Cache) rangeOf(id object.PartitionID) *queue.IDs {
@@ -72,12 +73,12 @@ type Created struct {
 	Inode, Parent *object.Inode
 }
 
-// Create creates a directory or a regular file. mayQueue says that the file is about to be written
-// and closed. It returns nil if the caller must send an ordinary request.
+// Create creates an inode. mayQueue says that it is a regular file that is about to be written and
+// closed. It returns nil if the caller must send an ordinary request.
 func (c *Cache) Create(ctx context.Context, at object.Spot, node api.NewNode, mayQueue bool) (*Created, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.Writeback && (mayQueue || node.Type == api.Type(object.TypeDirectory)) {
+	if c.Writeback && (mayQueue || node.Type == api.Type(object.TypeDirectory) || node.Type == api.Type(object.TypeSymlink) && c.trees) {
 		if created, err := c.queueCreate(ctx, at, node); created != nil || err != nil {
 			return created, err
 		}
@@ -107,6 +108,16 @@ func (c *Cache) Create(ctx context.Context, at object.Spot, node api.NewNode, ma
 		return nil, nil
 	}
 	return out, err
+}
+
+// NoteSpace takes what the response to an ordinary create says of the disks. n may be nil. Once they
+// are no longer low, the next create that could be queued checks that again.
+func (c *Cache) NoteSpace(n *object.Inode) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lowSpace && n != nil && n.Type == object.TypeRegular && n.Room == nil {
+		c.lowSpace, c.spaceKnown = false, false
+	}
 }
 
 // isCreating reports whether programs are in a series of creates.
@@ -244,6 +255,7 @@ func (c *Cache) returnClaims(idle time.Duration) {
 		}
 		if d := c.dirs[id]; d != nil {
 			d.claim.held, d.claim.batched, d.claim.made = false, false, false
+			d.claim.round++
 		}
 		delete(c.claims, id)
 		ended = append(ended, api.DirectoryClaim{Dir: api.ID(id), Index: claim.index})

@@ -1,11 +1,9 @@
 package metacache
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
@@ -17,19 +15,14 @@ import (
 // error if the caller must send the call itself.
 
 const (
-	// maxQueuedContent is the most content that a queued create carries.
-	maxQueuedContent = api.MaxBatchBytes * 3 / 4
-	// Queued directories share their parent's partition. One mkdir in spreadEvery is sent instead,
-	// so that a tree is spread over the cluster.
-	spreadEvery = 32
+	// Queued directories share their parent's partition. After spreadAfter creates the next mkdir is
+	// sent instead, so that a large tree is spread over the cluster.
+	spreadAfter = 1024
 	// Programs that work in two partitions at once end a batch at every switch between them. Each
-	// switch puts the next such mkdir off by switchCost others, up to maxSpreadDelay.
-	switchCost, maxSpreadDelay = 4, 1024
+	// switch puts the next such mkdir off by switchCost creates, up to maxSpreadDelay.
+	switchCost, maxSpreadDelay = 128, 32 << 10
 	// emptyETag is the MD5 of nothing.
 	emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
-	// A claim marks names in a directory with minMarked to maxMarked entries. With fewer it saves
-	// nothing, and with more, choosing the names costs too much.
-	minMarked, maxMarked = 3, 16 << 10
 )
 
 // deferral is the state of answering calls from the cache.
@@ -37,8 +30,8 @@ type deferral struct {
 	// Recalls are not acknowledged until the batches up to this number have ended.
 	recalled uint64
 	late     lateCalls
-	mkdirs   int           // counts up to spreadEvery
-	unlinked time.Duration // when this client last removed a file
+	creates  int // counts up to spreadAfter
+	removals removals
 }
 
 // writable returns a directory in which calls could be queued under a claim, or nil. Its attributes
@@ -70,7 +63,7 @@ func (c *Cache) makeRoomToRemove(d *record, name string) {
 // fails too, and loses its content.
 func (c *Cache) frees(at object.Spot) bool {
 	for k := range c.queue.All() {
-		if k.Directory() == at.Dir && string(k.Name) == at.Name && (k.Op == api.BatchUnlink || k.Op == api.BatchRename) {
+		if k.Directory() == at.Dir && string(k.Name) == at.Name && (k.IsRemoval() || k.Op == api.BatchRename) {
 			return true
 		}
 	}
@@ -85,7 +78,7 @@ func (c *Cache) push(k *queue.Call) {
 		k.DirPath = c.PathOf(k.Directory())
 	}
 	if c.queue.Push(c.holder, k) {
-		c.mkdirs = max(c.mkdirs-switchCost, -maxSpreadDelay)
+		c.creates = max(c.creates-switchCost, -maxSpreadDelay)
 	}
 	if c.touch(k.Directory()); k.Inode != 0 {
 		c.touch(object.InodeID(k.Inode))
@@ -116,6 +109,9 @@ func (c *Cache) provisional(d *record, node api.NewNode) *object.Inode {
 	r, at := c.ranges[d.id.Partition()], time.Now().UnixNano()
 	n := &object.Inode{ID: r.Next, Type: object.FileType(node.Type), Mode: node.Mode, UID: node.UID, GID: node.GID, Nlink: 1,
 		Atime: at, Mtime: at, Ctime: at, Btime: at, Version: r.Next.Born(), Change: r.Next.Born(), ETagValue: emptyETag}
+	if n.Type == object.TypeSymlink {
+		n.Target, n.Size, n.ETagValue = string(node.Target), int64(len(node.Target)), ""
+	}
 	n.Inherit(d.attr, node.Umasked)
 	n.RoomIn = d.quotaIn
 	r.Next++
@@ -131,17 +127,17 @@ func (c *Cache) mayCreate(d *record, isDir bool) bool {
 	return d.claim.held && (!isDir || d.claim.batched) && c.idsLeft(d.id.Partition()) > 0
 }
 
-// queueCreate creates a provisional file or directory. In a series of creates it first gets the
-// claim and the IDs that it lacks, so that the calls that follow on the new inode are queued too.
+// queueCreate creates a provisional inode. In a series of creates it first gets the claim and the
+// IDs that it lacks, so that the calls that follow on the new inode are queued too.
 func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
 	isDir, partition := node.Type == api.Type(object.TypeDirectory), at.Dir.Partition()
 	inSeries := c.isCreating()
-	if c.createdAt = c.Now(); isDir {
-		if c.mkdirs++; c.mkdirs == spreadEvery {
-			c.mkdirs = 0
-			return nil, nil
-		}
-	} else {
+	c.createdAt, c.creates = c.Now(), min(c.creates+1, spreadAfter)
+	if isDir && c.creates == spreadAfter {
+		c.creates = 0
+		return nil, nil
+	}
+	if !isDir {
 		c.awaitLateCalls(ctx)
 	}
 	quotaIn, done := c.reserveFile(ctx, at.Dir, inSeries)
@@ -156,7 +152,7 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		return nil, err
 	}
 	if !c.mayCreate(d, isDir) && (inSeries || isDir && d.claim.held) {
-		c.claimNames(ctx, d, nil, true)
+		c.claimDirs(ctx, []marking{{dir: d}}, true)
 		d, err = c.writable(ctx, at.Dir)
 	}
 	if d == nil || d.attr == nil || !c.lacks(d, at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
@@ -174,49 +170,18 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 		c.put(d, at.Name, n.ID, n.Type, nil)
 		born := c.addDir(n.ID, d.channel, d.term)
 		born.quotaIn = d.quotaIn
-		born.attr, born.complete, born.claim = cacheable(n, nil), true, claimState{held: true, batched: true, made: true}
+		born.attr, born.complete = cacheable(n, nil), true
+		born.claim.held, born.claim.batched, born.claim.made = true, true, true
 	} else {
 		e := c.put(d, at.Name, n.ID, n.Type, n)
-		e.coverable, e.queuedAt = true, c.Now()
+		if e.coverable, e.queuedAt = true, c.Now(); c.trees && n.Type == object.TypeRegular {
+			e.fillsIn = d.claim.round
+		}
 		c.changed.add(n)
 	}
 	out := &Created{Inode: n, Parent: new(*d.attr)}
 	c.trim()
 	return out, nil
-}
-
-// QueueWrite adds a file's first write, which starts at offset 0, to its queued create.
-func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, data []byte, o api.WriteOptions) (*object.Inode, error) {
-	if !c.Writeback || !joinsCreate(o) {
-		return nil, nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.queue.Born(ino) != nil && !c.queue.Fits(0, len(data)) {
-		if err := c.queue.AwaitRoom(ctx); err != nil {
-			return nil, err
-		}
-		c.queue.MakeRoom(0, int(o.Size))
-	}
-	k, n := c.queue.Born(ino), c.cachedAttr(ino)
-	if k == nil || n == nil || n.IsDir() || n.Size > 0 {
-		return nil, nil
-	}
-	c.queue.Amend(k, func() { k.Content, k.Size = bytes.Clone(data), len(data) })
-	n.Size, n.Blocks, n.ETagValue = o.Size, o.Size, ""
-	o.Attr.Mtime = cmp.Or(o.Attr.Mtime, new(time.Now().UnixNano()))
-	setProvisional(n, &k.Attr, o.Attr)
-	out := new(*n)
-	c.trim()
-	return out, nil
-}
-
-// joinsCreate reports whether a write to an empty file can be part of its queued create.
-func joinsCreate(o api.WriteOptions) bool {
-	cond, a := o.Cond, o.Attr
-	matches := len(cond.IfMatch) == 0 || slices.Contains(cond.IfMatch, emptyETag)
-	return matches && len(cond.IfNoneMatch) == 0 && cond.IfUnmodifiedSince.IsZero() && o.SHA256 == nil &&
-		0 < o.Size && o.Size <= maxQueuedContent && a.Size == nil && a.ContentType == nil && a.Meta == nil
 }
 
 // QueueSetAttr changes the attributes of a file that is born in the open batch, or of a claimed
@@ -275,109 +240,12 @@ func setIf[T uint32 | int64](field *T, queued **T, value *T) {
 	}
 }
 
-// QueueUnlink removes a file that is born in the open batch, or whose name is marked. parent is the
-// directory afterwards, or nil.
-func (c *Cache) QueueUnlink(ctx context.Context, at object.Spot) (parent *object.Inode, queued bool, err error) {
-	if !c.Writeback {
-		return nil, false, nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	inSeries := c.Now()-c.unlinked < claimIdle
-	c.unlinked = c.Now()
-	d, err := c.writable(ctx, at.Dir)
-	if d != nil && inSeries && c.coveredFile(d, at.Name) != nil && !c.mayUnlink(d, at.Name) {
-		if names := c.namesToMark(d, at.Name); len(names) >= minMarked || c.entry(d, at.Name).marked {
-			c.claimNames(ctx, d, names, false)
-			d, err = c.writable(ctx, at.Dir)
-		}
-	}
-	if d != nil {
-		c.makeRoomToRemove(d, at.Name)
-	}
-	if d == nil || !c.mayUnlink(d, at.Name) || !c.queue.MayDestroy() {
-		return nil, false, err
-	}
-	if c.queueUnlink(d, c.entry(d, at.Name)); d.attr != nil {
-		parent = new(*d.attr)
-	}
-	return parent, true, nil
-}
-
 // coveredFile returns the entry of a file whose attributes are cached, or nil.
 func (c *Cache) coveredFile(d *record, name string) *entry {
 	if e := c.entry(d, name); e != nil && c.fileAttr(e) != nil {
 		return e
 	}
 	return nil
-}
-
-func (c *Cache) mayUnlink(d *record, name string) bool {
-	e := c.coveredFile(d, name)
-	return e != nil && d.claim.held && (e.marked || c.queue.Born(e.id) != nil && c.queue.Fits(queue.RemovalCalls, queue.RemovalBytes))
-}
-
-func (c *Cache) queueUnlink(d *record, e *entry) {
-	if !e.marked {
-		c.queue.Mark(e.id, e.name)
-	}
-	c.queueIn(d, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id), Seen: seen(e.attr)})
-	c.forget(d, e.name)
-}
-
-// namesToMark returns a file's name and those that a program that empties d may remove next.
-func (c *Cache) namesToMark(d *record, first string) []api.Name {
-	if d.count() > maxMarked || d.walk.listedAt == 0 && !d.claim.held {
-		return nil
-	}
-	names, size, l := []api.Name{api.Name(first)}, 0, d.sorted()
-	rest := l.after(first)
-	for _, e := range slices.Concat(rest, l.entries[:len(l.entries)-len(rest)]) {
-		if e.marked || e.name == first || c.coveredFile(d, e.name) == nil {
-			continue
-		}
-		if size += queue.NameBytes * len(e.name); len(names) == api.MaxBatchNames || size > api.MaxBatchBytes/2 {
-			break
-		}
-		names = append(names, api.Name(e.name))
-	}
-	return names
-}
-
-// claimNames claims d for batches and marks names in it, releasing mu meanwhile. With needsIDs it
-// reserves inode IDs if none are left. That changes nothing that programs see, so it may overtake
-// calls elsewhere, and a failure only costs speed.
-func (c *Cache) claimNames(ctx context.Context, d *record, names []api.Name, needsIDs bool) {
-	if c.queue.DrainFor(ctx, d.id) != nil || !c.holds(d) { // the cluster must know the names
-		return
-	}
-	entries := make([]*entry, len(names))
-	for i, name := range names {
-		entries[i] = c.entry(d, string(name))
-	}
-	partition := d.id.Partition()
-	r := c.rangeOf(partition)
-	reserve := needsIDs && c.idsLeft(partition) == 0 && !r.Requested
-	r.Requested = r.Requested || reserve
-	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
-	c.mu.Unlock()
-	resp, err := c.Client.ApplyBatch(ctx, api.Batch{Conditional: true, Reserve: reserve,
-		Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.id), Names: names}}})
-	c.mu.Lock()
-	if r.Requested = r.Requested && !reserve; err != nil || resp.Index == 0 {
-		d.claim.refused = true
-		return
-	}
-	if reserve {
-		*r = queue.ReservedBy(partition, resp.Index, c.Now())
-	}
-	d.claim.held, d.claim.batched = true, true
-	c.noteClaim(d.id, resp.Index)
-	for _, e := range entries {
-		if e != nil {
-			e.marked = true
-		}
-	}
 }
 
 // QueueRename renames a file that is born in the open batch within its directory, if the new name

@@ -13,6 +13,7 @@ type Applied struct {
 	Inode      *object.Inode
 	Own        bool  // its last change is the batch
 	ShownCtime int64 // of the provisional inode that it replaces, or 0
+	Filled     bool  // the batch has made its version, from the one of its birth
 }
 
 // outcomes is the cache as its queue sees it.
@@ -23,6 +24,9 @@ func (o outcomes) Committing(commit queue.Commit) {
 	c, results := o.cache, make([]Applied, len(commit.Attrs))
 	for i, n := range commit.Inodes {
 		results[i] = Applied{Inode: n, Own: n.Change == commit.Index}
+		results[i].Filled = n.Version == commit.Entry && slices.ContainsFunc(commit.Done, func(k *queue.Call) bool {
+			return k.Op == api.BatchFill && object.InodeID(k.Inode) == n.ID
+		})
 		if shown := c.cachedAttr(n.ID); shown != nil && c.queue.Pending()[n.ID] == commit.Changed[n.ID] {
 			results[i].ShownCtime = shown.Ctime
 		}
@@ -39,6 +43,9 @@ func (o outcomes) Committed(commit queue.Commit) map[object.InodeID]api.SeenStat
 		if k.Op == api.BatchCreate && k.Node.Type == api.Type(object.TypeDirectory) && commit.Index != 0 {
 			c.noteClaim(object.InodeID(k.Inode), commit.Index)
 		}
+		if k.Op == api.BatchRmdir {
+			c.forgetRemoved(object.InodeID(k.Inode))
+		}
 		if k.IsMarked() && commit.Index != 0 { // it has renewed the claim
 			c.noteClaim(k.Directory(), commit.Index)
 		}
@@ -46,7 +53,7 @@ func (o outcomes) Committed(commit queue.Commit) map[object.InodeID]api.SeenStat
 	for id := range commit.Changed {
 		if d := c.dirs[id]; c.queue.Pending()[id] == 0 {
 			c.forgetAttr(id)
-		} else if d != nil && d.attr != nil { // the condition of the calls to come
+		} else if d != nil && d.attr != nil && commit.Stamped[id] { // the condition of the calls to come
 			d.attr.Change = max(d.attr.Change, commit.Entry)
 		}
 	}

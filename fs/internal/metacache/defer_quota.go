@@ -33,8 +33,11 @@ func (c *Cache) Queued(bucket object.InodeID) (bytes, files int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for k := range c.queue.All() {
-		if k.QuotaIn == bucket && k.Op == api.BatchCreate {
-			bytes, files = bytes+int64(len(k.Content)), files+1
+		if k.QuotaIn != bucket {
+			continue
+		}
+		if bytes += int64(len(k.Content)); k.Op == api.BatchCreate {
+			files++
 		}
 	}
 	return bytes, files

@@ -175,3 +175,23 @@ func TestBatchesOfSeveralProgramsEndAtAPrefix(t *testing.T) {
 		copyFiles(t, copiers, 1600)
 	}
 }
+
+func TestQueueingResumesOnceTheDisksHaveSpace(t *testing.T) {
+	c := New(Options{Writeback: true, Now: session.SinceBoot})
+	c.conditional = true
+	file := &object.Inode{ID: object.NewInodeID(1, 2, 0), Type: object.TypeRegular, Room: new(int64(1))}
+	_, change, err := c.BeginChange(t.Context(), file.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	change.Returned(file)
+	change.End(nil)
+	for _, n := range []*object.Inode{nil, file, {Type: object.TypeFIFO}} {
+		if c.NoteSpace(n); c.mayClaim() {
+			t.Fatalf("calls are queued again after the create of %+v", n)
+		}
+	}
+	if c.NoteSpace(&object.Inode{Type: object.TypeRegular}); !c.mayClaim() {
+		t.Error("no calls are queued although the disks have space again")
+	}
+}

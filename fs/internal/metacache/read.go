@@ -204,6 +204,7 @@ func (c *Cache) Accessed(reads []api.Access) {
 			n.Atime = a.At // callers only ever get copies
 		}
 		c.amend(object.InodeID(a.Inode), amendment{a.Was, a.At})
+		c.neverFill(object.InodeID(a.Inode))
 	}
 }
 

@@ -24,6 +24,7 @@ func (p *Pipeline) Create(ctx context.Context, at object.Spot, node api.NewNode,
 	return made, p.do(ctx, Op{Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) (err error) {
 		made.Inode, made.Parent, err = p.backend.Make(ctx, at.Dir, at.Name, node)
 		change.Linked(made.Inode, made.Parent)
+		p.cache.NoteSpace(made.Inode)
 		return err
 	})
 }
@@ -80,6 +81,9 @@ func (p *Pipeline) Unlink(ctx context.Context, at object.Spot) (parent *object.I
 
 // Rmdir removes a directory. An empty one has no data, so a refusal matters only if it lost the name.
 func (p *Pipeline) Rmdir(ctx context.Context, at object.Spot) error {
+	if queued, err := p.cache.QueueRmdir(ctx, at); queued || err != nil {
+		return err
+	}
 	if _, err := p.awaitNames(ctx, at); err != nil {
 		return err
 	}

@@ -54,6 +54,7 @@ func (p *Pipeline) Open(ctx context.Context, ino object.InodeID, most int, known
 // The others need only that the cluster knows the file.
 
 func (p *Pipeline) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	p.cache.NeverFill(ino)
 	if err := p.drainFor(ctx, ino); err != nil {
 		return nil, err
 	}

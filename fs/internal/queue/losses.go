@@ -17,6 +17,7 @@ const maxLostCalls = 4096
 type lostCall struct {
 	ino   object.InodeID
 	at    object.Spot // the name that it made or removed; only Dir for a directory's attributes
+	made  bool        // it was to create ino
 	cause bool        // it was refused for a reason of its own, not because of an earlier loss
 
 	number            uint64
@@ -42,10 +43,11 @@ func (l *Losses) Count() uint64 { return l.count.Load() }
 
 // Add records a lost call.
 func (l *Losses) Add(f Failed) {
-	call := lostCall{ino: object.InodeID(f.Inode), at: object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))}, cause: !f.Withheld}
+	call := lostCall{ino: object.InodeID(f.Inode), at: object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))},
+		made: f.Node != nil, cause: !f.Withheld}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if slices.ContainsFunc(l.calls, func(earlier lostCall) bool { return earlier.ino == call.at.Dir }) {
+	if slices.ContainsFunc(l.calls, func(earlier lostCall) bool { return earlier.made && earlier.ino == call.at.Dir }) {
 		call.cause = false // its directory is lost, which nobody can fsync
 	}
 	if len(l.calls) == maxLostCalls {

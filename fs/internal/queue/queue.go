@@ -51,6 +51,8 @@ type Options struct {
 // Cache shows the effects of queued calls, and so must learn their outcomes. No later call is sent
 // until its methods return.
 type Cache interface {
+	// Sealing reports a create that can no longer be amended. It may set Unfilled.
+	Sealing(*Call)
 	// Committing precedes the removal of committed calls from the queue. It may release the lock.
 	Committing(Commit)
 	// Committed follows it, and returns the states that later calls may expect.
@@ -65,6 +67,9 @@ type Commit struct {
 	Inodes  []*object.Inode // of its Attrs
 	Done    []*Call
 	Changed map[object.InodeID]int // how many of those calls change an inode
+	// Stamped has the inodes whose Change is the entry: those of Changed, but for a directory in which
+	// files were only filled.
+	Stamped map[object.InodeID]bool
 }
 
 // Queue has the calls that have returned but are not committed.
@@ -139,8 +144,14 @@ type Call struct {
 // Directory returns the directory of the call.
 func (k *Call) Directory() object.InodeID { return object.InodeID(k.Dir) }
 
+// IsRemoval reports whether the call is an unlink or rmdir.
+func (k *Call) IsRemoval() bool { return k.Op == api.BatchUnlink || k.Op == api.BatchRmdir }
+
 func (k *Call) bytes() int {
 	bytes := CallBytes + NameBytes*(len(k.Name)+len(k.NewName)) + len(k.Content)
+	if k.Node != nil {
+		bytes += NameBytes * len(k.Node.Target)
+	}
 	if k.mark != "" {
 		bytes += CallBytes + NameBytes*len(k.mark)
 	}
@@ -161,7 +172,7 @@ type Failed struct {
 	DirPath string
 	Holder  string
 	Cause   error
-	// Withheld means that it is an unlink, and was not sent because an earlier call had failed.
+	// Withheld means that it is an unlink or rmdir, and was not sent because an earlier call had failed.
 	Withheld bool
 }
 
@@ -323,6 +334,11 @@ func (q *Queue) forgetCall(b *batch, k *Call) {
 // Seal closes the open batch, if there is one, and has it sent.
 func (q *Queue) Seal() {
 	if b := q.openBatch(); b != nil {
+		for _, k := range b.calls {
+			if k.Op == api.BatchCreate {
+				q.Cache.Sealing(k)
+			}
+		}
 		b.born = nil
 		b.timer.Stop()
 		q.sending = q.sending || q.Go(q.sendBatches)

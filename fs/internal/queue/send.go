@@ -114,10 +114,12 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 
 // applied ends the calls that a response confirms.
 func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
-	commit := Commit{BatchApplied: resp, Done: b.calls[:resp.Calls], Changed: map[object.InodeID]int{}}
+	commit := Commit{BatchApplied: resp, Done: b.calls[:resp.Calls], Changed: map[object.InodeID]int{}, Stamped: map[object.InodeID]bool{}}
 	for _, k := range commit.Done {
 		for _, id := range k.changes() {
-			commit.Changed[id]++
+			if commit.Changed[id]++; k.Op != api.BatchFill || id != k.Directory() {
+				commit.Stamped[id] = true
+			}
 		}
 	}
 	for _, r := range resp.Attrs {
@@ -139,7 +141,7 @@ func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
 func (q *Queue) advanceConditions(commit Commit, exact map[object.InodeID]api.SeenState) {
 	for k := range q.All() {
 		id := cmp.Or(object.InodeID(k.Inode), k.Directory())
-		if commit.Changed[id] == 0 || k.Seen.Change == 0 {
+		if !commit.Stamped[id] || k.Seen.Change == 0 {
 			continue
 		}
 		k.Seen.Change = max(k.Seen.Change, commit.Entry)
@@ -150,14 +152,14 @@ func (q *Queue) advanceConditions(commit Commit, exact map[object.InodeID]api.Se
 }
 
 // fail reports the first calls of a batch as lost, and with them every queued unlink, which may
-// remove the only other copy of their data.
+// remove the only other copy of their data, and every rmdir, which depends on those.
 func (q *Queue) fail(first *batch, calls int, cause error) {
 	q.Seal()
 	lost := map[*Call]bool{}
 	var reports []Failed
 	for _, b := range q.batches {
 		for i, k := range b.calls {
-			if refused := b == first && i < calls; refused || k.Op == api.BatchUnlink {
+			if refused := b == first && i < calls; refused || k.IsRemoval() {
 				lost[k] = true
 				reports = append(reports, Failed{BatchCall: k.BatchCall, DirPath: k.DirPath, Holder: b.holder, Cause: cause, Withheld: !refused})
 			}

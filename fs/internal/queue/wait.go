@@ -68,6 +68,20 @@ func (q *Queue) DrainFor(ctx context.Context, inos ...object.InodeID) error {
 	return q.Drain(ctx)
 }
 
+// AwaitBirth returns once the create of an inode has ended, if that is in a sealed batch.
+func (q *Queue) AwaitBirth(ctx context.Context, id object.InodeID) error {
+	if q.pending[id] == 0 {
+		return nil
+	}
+	for _, b := range q.batches {
+		creates := func(k *Call) bool { return k.Op == api.BatchCreate && object.InodeID(k.Inode) == id }
+		if b.born == nil && slices.ContainsFunc(b.calls, creates) {
+			return q.Await(ctx, b.number)
+		}
+	}
+	return nil
+}
+
 // AwaitTurn is Drain for a change that is sent by itself. Its errors wrap cluster.ErrNotSent.
 func (q *Queue) AwaitTurn(ctx context.Context) error {
 	if err := q.Drain(ctx); err != nil {

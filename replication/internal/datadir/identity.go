@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 13 // the newest that this release supports
+	FormatNewest     = 14 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -26,6 +26,7 @@ const (
 	formatConditions = 11 // would replay queued calls that their conditions refused
 	formatTenants    = 12 // would ignore bucket labels and quota grants
 	formatWhiteouts  = 13 // would replay a rename without its whiteout
+	formatTrees      = 14 // would not replay the queued content of a file
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -97,6 +98,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= namespace.TreeProtocol:
+		return formatTrees
 	case s.Floor.Version >= namespace.WhiteoutProtocol:
 		return formatWhiteouts
 	case s.Floor.Version >= namespace.TenantProtocol:

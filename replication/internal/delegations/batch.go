@@ -29,21 +29,24 @@ const (
 	OpUnlink                // of Name, which must lead to Inode
 	OpRename                // of Name, which must lead to Inode, to the unused NewName in Dir
 	OpSetAttr               // of Dir itself
-	OpClaim                 // of Dir, marking Names
+	OpClaim                 // of Dir, marking Names and Subdirs
+	OpRmdir                 // of Name, which must lead to the empty directory Inode
+	OpFill                  // of the empty file Inode, which Name must lead to, with Content and Attr
 )
 
 // Call is one call that a holder has queued.
 type Call struct {
-	Op            Op
-	Dir, Inode    object.InodeID
-	Name, NewName string
-	Names         []string
-	At            int64
-	Node          types.NewNode
-	Attr          types.SetAttr // mode, owner, group and times
-	Content       []byte
+	Op             Op
+	Dir, Inode     object.InodeID
+	Name, NewName  string
+	Names, Subdirs []string
+	At             int64
+	Node           types.NewNode
+	Attr           types.SetAttr // mode, owner, group and times
+	Content        []byte
+	Unfilled       bool // of a new file: its name is marked until an OpFill
 	// SeenChange and SeenCtime, unless 0, make the call conditional on that state of the inode that
-	// it unlinks, renames or sets attributes of.
+	// it unlinks, renames, fills or sets attributes of.
 	SeenChange uint64
 	SeenCtime  int64
 }
@@ -85,15 +88,37 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 			return Applied{}, err
 		}
 	}
+	if slices.ContainsFunc(b.Calls, Call.needsTrees) {
+		if err := svc.Coord.RequireProtocol(ctx, namespace.TreeProtocol); err != nil {
+			return Applied{}, err
+		}
+	}
 	mut = mut.In(b.Calls[0].Dir)
 	r, err := svc.Coord.StoredResult(ctx, mut)
 	if err == nil && r == nil {
 		r, err = svc.applyCalls(ctx, mut, b)
 	}
-	if err == nil {
-		err = r.Err()
-	}
 	if err != nil {
+		return Applied{}, err
+	}
+	return svc.outcome(ctx, b, r)
+}
+
+// ReplayBatch returns what an earlier attempt with the same token has applied, if anything.
+func (svc *Service) ReplayBatch(ctx context.Context, mut coord.Mutation, b Batch) (Applied, error) {
+	if b.check() != nil {
+		return Applied{}, nil
+	}
+	r, err := svc.Coord.StoredResult(ctx, mut.In(b.Calls[0].Dir))
+	if err != nil || r == nil {
+		return Applied{}, err
+	}
+	return svc.outcome(ctx, b, r)
+}
+
+// outcome interprets the result of a batch's entry.
+func (svc *Service) outcome(ctx context.Context, b Batch, r *namespace.Result) (Applied, error) {
+	if err := r.Err(); err != nil {
 		return Applied{}, err
 	}
 	// The result of a call that was applied alone has no length.
@@ -105,14 +130,18 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 	return out, nil
 }
 
+func (c Call) needsTrees() bool {
+	return c.Op == OpRmdir || c.Op == OpFill || c.Unfilled || len(c.Subdirs) > 0 || c.Node.Type == object.TypeSymlink
+}
+
 func (b Batch) check() error {
 	if len(b.Calls) == 0 || len(b.Calls) > namespace.MaxSteps {
 		return object.Errorf(object.KindInvalid, "a batch has 1 to %d calls", namespace.MaxSteps)
 	}
 	for _, c := range b.Calls {
-		names := c.Names
+		names := slices.Concat(c.Names, c.Subdirs)
 		switch c.Op {
-		case OpCreate, OpUnlink:
+		case OpCreate, OpUnlink, OpRmdir, OpFill:
 			names = []string{c.Name}
 		case OpRename:
 			names = []string{c.Name, c.NewName}
@@ -122,7 +151,7 @@ func (b Batch) check() error {
 				return err
 			}
 		}
-		a, isFile := c.Attr, c.Node.Type == object.TypeRegular
+		a, isFile, isLink := c.Attr, c.Node.Type == object.TypeRegular, c.Node.Type == object.TypeSymlink
 		switch id := c.Dir.Partition(); {
 		case id == object.Control || id != b.Calls[0].Dir.Partition():
 			return object.Errorf(object.KindInvalid, "the directories of a batch must be in one data partition")
@@ -130,9 +159,13 @@ func (b Batch) check() error {
 			return object.Errorf(object.KindInvalid, "the call on %q needs an inode ID in its directory's partition", c.Name)
 		case a.Size != nil || a.ContentType != nil || a.Meta != nil || len(c.Node.Xattrs) > 0 || c.Node.ETag != "":
 			return object.Errorf(object.KindInvalid, "a batch can set only the mode, owner, group and times")
-		case c.Op == OpCreate && !isFile && c.Node.Type != object.TypeDirectory:
-			return object.Errorf(object.KindInvalid, "a batch creates only regular files and directories")
-		case len(c.Content) > 0 && (c.Op != OpCreate || !isFile):
+		case c.Op == OpCreate && !isFile && !isLink && c.Node.Type != object.TypeDirectory:
+			return object.Errorf(object.KindInvalid, "a batch creates only regular files, directories and symbolic links")
+		case isLink && (c.Node.Target == "" || len(c.Node.Target) > object.MaxSymlink):
+			return object.Errorf(object.KindInvalid, "a symlink target must have 1 to %d bytes", object.MaxSymlink)
+		case c.Op == OpFill && len(c.Content) == 0:
+			return object.Errorf(object.KindInvalid, "the call that fills %q has no content", c.Name)
+		case c.Op != OpFill && (len(c.Content) > 0 || c.Unfilled) && (c.Op != OpCreate || !isFile):
 			return object.Errorf(object.KindInvalid, "only a new regular file has content")
 		}
 	}
@@ -182,12 +215,18 @@ func (svc *Service) commitCalls(
 		if claim := batch.Steps[i].Claim; claim != nil {
 			claim.Inodes = svc.Cluster.HasFloor(namespace.ConditionProtocol)
 		}
-		if put := batch.Steps[i].Put; put != nil && !put.Node.IsDir() {
+		if put := batch.Steps[i].Put; put != nil && put.Node.Type == object.TypeRegular {
 			g.Go(func() (err error) {
 				bodies[i], err = svc.Files.ReceiveNew(ctx, like[c.Dir], ciphers[like[c.Dir]], &put.Node, bytes.NewReader(c.Content), int64(len(c.Content)))
 				if err == nil {
 					put.Body = bodies[i].Body
 				}
+				return err
+			})
+		}
+		if c.Op == OpFill {
+			g.Go(func() (err error) {
+				batch.Steps[i].Fill, bodies[i], err = svc.Files.ReceiveFill(ctx, like[c.Dir], c.Inode, c.Content, c.Attr)
 				return err
 			})
 		}
@@ -233,10 +272,10 @@ func (svc *Service) ciphersFor(
 	return ciphers, nil
 }
 
-// step returns the call's step, without a new file's content.
+// step returns the call's step, without a new file's content or a Fill.
 func (c Call) step() namespace.Step {
 	step, a := namespace.Step{At: c.At}, c.Attr
-	if c.Op == OpUnlink || c.Op == OpRename {
+	if c.Op == OpUnlink || c.Op == OpRename || c.Op == OpFill {
 		step.Named = &namespace.Named{Dir: c.Dir, Name: c.Name, Inode: c.Inode}
 	}
 	switch seen := (namespace.Seen{Inode: c.Inode, Change: c.SeenChange, Ctime: c.SeenCtime}); {
@@ -250,7 +289,7 @@ func (c Call) step() namespace.Step {
 	switch c.Op {
 	case OpCreate:
 		step.Put = &namespace.Put{Dir: c.Dir, Name: c.Name, Node: dentries.NewInode(c.Node.Type, c.Node), Umasked: c.Node.Umasked,
-			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Batched: true,
+			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Batched: true, Unfilled: c.Unfilled,
 				Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}}
 	case OpUnlink:
 		step.Unlink = &namespace.Unlink{Dir: c.Dir, Name: c.Name, Mount: true}
@@ -259,7 +298,13 @@ func (c Call) step() namespace.Step {
 	case OpSetAttr:
 		step.SetAttr = &namespace.SetAttr{Inode: c.Dir, Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
 	case OpClaim:
-		step.Claim = &namespace.ClaimNames{Dir: c.Dir, Names: c.Names}
+		step.Claim = &namespace.ClaimNames{Dir: c.Dir, Names: slices.Clone(c.Names)}
+		for _, name := range c.Subdirs {
+			step.Claim.Names = append(step.Claim.Names, name+"/")
+		}
+	case OpRmdir:
+		step.Named = &namespace.Named{Dir: c.Dir, Name: c.Name + "/", Inode: c.Inode}
+		step.Rmdir = &namespace.DropDentry{Dir: c.Dir, Name: c.Name, Inode: c.Inode, Mount: true}
 	}
 	return step
 }
@@ -268,7 +313,7 @@ func (c Call) step() namespace.Step {
 // since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
 	step := c.step()
-	if step.Named != nil {
+	if step.Named != nil && c.Op != OpRmdir {
 		n, err := svc.Paths.Lookup(ctx, c.Dir, c.Name)
 		if err != nil {
 			return err
@@ -290,8 +335,13 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
 		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
 		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, namespace.DelegatedPut{ID: c.Inode})
-	case c.Op == OpCreate:
+	case c.Op == OpCreate && c.Node.Type == object.TypeDirectory:
 		err = svc.Files.MkdirReserved(ctx, mut, step)
+	case c.Op == OpCreate, c.Op == OpRmdir, c.Op == OpFill: // only a batch does these, and the protocol is recent enough
+		var r *namespace.Result
+		if r, err = svc.commitSpending(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: c.Dir}, false); err == nil {
+			err = r.Err()
+		}
 	case c.Op == OpUnlink:
 		err = svc.Files.UnlinkIf(ctx, mut, c.Dir, c.Name, step.Named, step.Seen)
 	case c.Op == OpRename:
@@ -306,7 +356,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 func (svc *Service) readChanged(ctx context.Context, calls []Call) (inodes []*object.Inode) {
 	var ids []object.InodeID
 	for _, c := range calls {
-		if ids = append(ids, c.Dir); c.Op == OpCreate || c.Op == OpRename {
+		if ids = append(ids, c.Dir); c.Op == OpCreate || c.Op == OpRename || c.Op == OpFill {
 			ids = append(ids, c.Inode)
 		}
 	}

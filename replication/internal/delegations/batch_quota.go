@@ -9,12 +9,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// underOneQuota returns the calls before the first create that a second quota limits, because an
-// entry spends one grant. like maps each directory to one that exists.
+// underOneQuota returns the calls before the first create or fill that a second quota limits, because
+// an entry spends one grant. like maps each directory to one that exists.
 func (svc *Service) underOneQuota(ctx context.Context, calls []Call, like map[object.InodeID]object.InodeID) ([]Call, quota.Growth, error) {
 	g, limiting := quota.Growth{Exempt: true, Accepted: true}, object.InodeID(0)
 	for i, c := range calls {
-		if c.Op != OpCreate {
+		if c.Op != OpCreate && c.Op != OpFill {
 			continue
 		}
 		q, limited, err := svc.Files.Quota.QuotaAt(ctx, like[c.Dir])
@@ -23,7 +23,9 @@ func (svc *Service) underOneQuota(ctx context.Context, calls []Call, like map[ob
 			return calls[:i], g, err
 		case limited:
 			limiting, g.In, g.Exempt = q.Bucket, like[c.Dir], false
-			g.Bytes, g.Inodes = g.Bytes+int64(len(c.Content)), g.Inodes+1
+			if g.Bytes += int64(len(c.Content)); c.Op == OpCreate {
+				g.Inodes++
+			}
 		}
 	}
 	return calls, g, nil

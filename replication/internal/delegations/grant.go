@@ -57,6 +57,8 @@ type Grant struct {
 	Claim uint64 `cbor:"4,keyasint,omitempty"`
 	// Conditional says that every node evaluates the conditions of queued calls.
 	Conditional bool `cbor:"5,keyasint,omitempty"`
+	// Trees says that every node speaks namespace.TreeProtocol.
+	Trees bool `cbor:"6,keyasint,omitempty"`
 }
 
 // window records what may have changed in a partition while a grant reads it.
@@ -96,6 +98,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	}
 	if page.Grant != nil {
 		page.Grant.Node, page.Grant.Conditional = svc.Cluster.NodeID, svc.Cluster.HasFloor(namespace.ConditionProtocol)
+		page.Grant.Trees = svc.Cluster.HasFloor(namespace.TreeProtocol)
 		if claim.Holder == req.Holder {
 			page.Grant.Claim = claim.Index
 		}

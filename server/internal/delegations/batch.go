@@ -2,6 +2,7 @@ package delegations
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 
@@ -18,7 +19,8 @@ import (
 var batchOps = map[string]replication.DelegatedOp{
 	api.BatchCreate: replication.DelegatedCreate, api.BatchUnlink: replication.DelegatedUnlink,
 	api.BatchRename: replication.DelegatedRename, api.BatchSetAttr: replication.DelegatedSetAttr,
-	api.BatchClaim: replication.DelegatedClaim,
+	api.BatchClaim: replication.DelegatedClaim, api.BatchRmdir: replication.DelegatedRmdir,
+	api.BatchFill: replication.DelegatedFill,
 }
 
 // batch is POST /fs/delegations/batch?json=. None of its calls can reach the directory of all
@@ -44,27 +46,7 @@ func (s *Service) batch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	sent := len(batch.Calls)
-	authorize, err := s.Scope.BatchAuthorizer(c, batch)
-	if err != nil {
-		return err
-	}
-	for i, call := range batch.Calls {
-		if call.Op == replication.DelegatedCreate {
-			call.NewName = call.Name
-		}
-		err := authorize(call)
-		if err == nil {
-			err = s.Keys.CheckNewName(c, call.Dir, call.NewName)
-		}
-		if err != nil && i == 0 {
-			return err
-		} else if err != nil { // an error belongs to the first call, so the mount has to send this one again
-			batch.Calls, batch.Reserve = batch.Calls[:i], false
-			break
-		}
-	}
-	applied, err := s.Node.ApplyBatch(ctx, batch)
+	applied, err := s.applyAllowed(ctx, c, batch)
 	if err != nil {
 		return err
 	}
@@ -72,13 +54,45 @@ func (s *Service) batch(c *gin.Context) error {
 		s.IO.CountReceived(int64(len(call.Content)))
 	}
 	out := api.BatchApplied{Calls: applied.Calls, Index: applied.Index, Entry: applied.Entry}
-	if applied.Calls < sent {
+	if applied.Calls < len(batch.Calls) {
 		out.Index = 0 // it stands for the whole batch
 	}
 	for _, n := range s.Scope.VisibleResults(c, batch, applied.Inodes) {
 		out.Attrs = append(out.Attrs, s.Records.WithSpace(c, n).Record())
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// applyAllowed applies the calls before the first that the caller may not make. An error belongs to
+// the first call, so the mount has to send that one again.
+func (s *Service) applyAllowed(ctx context.Context, c *gin.Context, batch replication.DelegatedBatch) (none replication.DelegatedApplied, _ error) {
+	authorize, err := s.Scope.BatchAuthorizer(c, batch)
+	if err != nil {
+		return none, err
+	}
+	for i, call := range batch.Calls {
+		if call.Op == replication.DelegatedCreate {
+			call.NewName = call.Name
+		}
+		refusal := authorize(call)
+		if refusal == nil {
+			refusal = s.Keys.CheckNewName(c, call.Dir, call.NewName)
+		}
+		if refusal == nil {
+			continue
+		}
+		if object.IsKind(refusal, object.KindStale) { // an earlier attempt may have removed the directory
+			if applied, err := s.Node.ReplayBatch(ctx, batch); err != nil || applied.Calls > 0 {
+				return applied, err
+			}
+		}
+		if i == 0 {
+			return none, refusal
+		}
+		batch.Calls, batch.Reserve = batch.Calls[:i], false
+		break
+	}
+	return s.Node.ApplyBatch(ctx, batch)
 }
 
 func (s *Service) readBatch(c *gin.Context) ([]byte, error) {
@@ -108,7 +122,7 @@ func parseBatch(body []byte, length int) (out replication.DelegatedBatch, err er
 		if call.Size < 0 || call.Size > len(data) {
 			return out, errLengths
 		}
-		if names += len(call.Names); names > api.MaxBatchNames || len(out.Calls) == api.MaxBatchCalls {
+		if names += len(call.Names) + len(call.Subdirs); names > api.MaxBatchNames || len(out.Calls) == api.MaxBatchCalls {
 			return out, object.Errorf(object.KindInvalid, "a batch has up to %d calls, and claims up to %d names", api.MaxBatchCalls, api.MaxBatchNames)
 		}
 		call.Content, data = data[:call.Size], data[call.Size:]
@@ -127,12 +141,15 @@ func parseBatch(body []byte, length int) (out replication.DelegatedBatch, err er
 func callOf(in api.BatchCall) (out replication.DelegatedCall, err error) {
 	out = replication.DelegatedCall{Op: batchOps[in.Op], Dir: object.InodeID(in.Dir), Inode: object.InodeID(in.Inode),
 		Name: string(in.Name), NewName: string(in.NewName), At: in.At, Content: in.Content,
-		SeenChange: in.Seen.Change, SeenCtime: in.Seen.Ctime}
+		SeenChange: in.Seen.Change, SeenCtime: in.Seen.Ctime, Unfilled: in.Unfilled}
 	if out.Op == 0 {
-		return out, object.Errorf(object.KindInvalid, "%q is not an operation of a batch: use create, unlink, rename, setattr or claim", in.Op)
+		return out, object.Errorf(object.KindInvalid, "%q is not an operation of a batch: use create, fill, unlink, rmdir, rename, setattr or claim", in.Op)
 	}
 	for _, name := range in.Names {
 		out.Names = append(out.Names, string(name))
+	}
+	for _, name := range in.Subdirs {
+		out.Subdirs = append(out.Subdirs, string(name))
 	}
 	if in.Node != nil {
 		if out.Node, err = wire.NewNode(*in.Node); err != nil {

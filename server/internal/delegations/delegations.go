@@ -24,6 +24,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
+	ReplayBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
 	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
 	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
@@ -102,7 +103,7 @@ func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *ap
 		out.Entries[i].Attr.Keeps = e.Keeps
 	}
 	if g := page.Grant; g != nil {
-		out.Grant = &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional}
+		out.Grant = &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees}
 	}
 	return out, nil
 }

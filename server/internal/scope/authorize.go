@@ -226,12 +226,20 @@ func (g *Guard) BatchAuthorizer(c *gin.Context, b replication.DelegatedBatch) (f
 	}
 	var dirs []object.InodeID
 	for _, call := range b.Calls {
-		dirs = append(dirs, call.Dir)
+		if dirs = append(dirs, call.Dir); reachesInode(call) {
+			dirs = append(dirs, call.Inode)
+		}
 	}
 	born := map[object.InodeID]bool{}
 	return func(call replication.DelegatedCall) error {
 		if call.Op == replication.DelegatedCreate && call.Node.Type == object.TypeDirectory && call.Inode != call.Dir {
 			defer func() { born[call.Inode] = true }()
+		}
+		if reachesInode(call) && st.buckets[call.Inode] == nil {
+			st.hints[call.Inode] = []object.Spot{{Dir: call.Dir, Name: call.Name}}
+			if err := g.Authorize(c, call.Inode, auth.Write); err != nil {
+				return err
+			}
 		}
 		// A create fails unless its ID is reserved for the holder, and with it all later calls.
 		if st.buckets[call.Dir] != nil || born[call.Dir] && st.labels[call.Dir].Inode == nil {
@@ -239,4 +247,10 @@ func (g *Guard) BatchAuthorizer(c *gin.Context, b replication.DelegatedBatch) (f
 		}
 		return g.Authorize(c, call.Dir, auth.Write)
 	}, g.readLabels(c, slices.Compact(dirs)...)
+}
+
+// reachesInode reports whether a call uses its inode before the log checks that its name leads there:
+// to recall its delegations, or to encrypt for it.
+func reachesInode(call replication.DelegatedCall) bool {
+	return call.Op == replication.DelegatedRmdir || call.Op == replication.DelegatedFill
 }

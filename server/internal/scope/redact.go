@@ -129,9 +129,9 @@ func (g *Guard) VisibleResults(c *gin.Context, b replication.DelegatedBatch, ino
 	for _, call := range b.Calls {
 		st.hints[call.Inode] = []object.Spot{{Dir: call.Dir, Name: cmp.Or(call.NewName, call.Name)}}
 	}
-	marks := st.labels[b.Calls[0].Dir].Marks // of the batch's one partition
+	marks := st.labels[b.Calls[0].Dir].Marks // of the batch's one partition; nil if a replayed batch has removed the directory
 	return slices.DeleteFunc(inodes, func(n *object.Inode) bool {
-		if marks.Trusts(n) && n.Names() > 0 && st.allowed[n.Home()] > 0 {
+		if marks != nil && marks.Trusts(n) && n.Names() > 0 && st.allowed[n.Home()] > 0 {
 			MarkFound(c, n)
 			return false
 		}

@@ -51,7 +51,7 @@ func checkLosses(steps []*step, losses []loss) error {
 			return fmt.Errorf("no call that has succeeded matches this loss: %v", l)
 		}
 		l.takeOut(s, steps)
-		inLostDir := slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Inode == l.Dir })
+		inLostDir := slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Op == api.BatchCreate && r.Inode == l.Dir })
 		refusals = append(refusals, &refusal{loss: l, from: s.start, blocks: !l.Withheld && !inLostDir})
 	}
 	for _, s := range steps {
@@ -76,14 +76,17 @@ func checkLosses(steps []*step, losses []loss) error {
 	return nil
 }
 
-// find returns the call that is lost. Queued unlinks are lost together, and are the latest.
+// find returns the call that is lost. Queued removals are lost together, and are the latest.
 func (l loss) find(steps []*step) *step {
 	at := object.Spot{Dir: object.InodeID(l.Dir), Name: string(l.Name)}
 	for _, s := range slices.Backward(steps) {
 		switch {
+		case l.Op == api.BatchFill && s.op == opWrite && s.ino == object.InodeID(l.Inode): // its fsync may have failed
+			return s
 		case s.start > l.time || s.err != nil && s.err != errCrashed:
 		case l.Op == api.BatchCreate && (s.op == opCreate || s.op == opMkdir) && s.ino == object.InodeID(l.Inode),
 			l.Op == api.BatchRename && s.op == opRename && s.at == at,
+			l.Op == api.BatchRmdir && s.op == opRmdir && s.at == at && !s.lost,
 			l.Op == api.BatchUnlink && s.op == opUnlink && s.at == at && !s.lost:
 			return s
 		}

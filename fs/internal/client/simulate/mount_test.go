@@ -240,11 +240,15 @@ func (p *process) list(dir object.InodeID) map[string]object.InodeID {
 }
 
 func (p *process) mkdir(at object.Spot) {
+	p.make(opMkdir, at, api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+}
+
+func (p *process) make(o op, at object.Spot, node api.NewNode) {
 	p.find(at)
 	defer p.lock(at.Dir)()
-	c := &call{op: opMkdir, at: at}
+	c := &call{op: o, at: at}
 	p.do(c, func() error {
-		e, err := p.core.Make(p.ctx, at, api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+		e, err := p.core.Make(p.ctx, at, node)
 		if err == nil {
 			c.ino = p.reference(e)
 		}

@@ -2,11 +2,14 @@ package simulate
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,6 +18,7 @@ const (
 	sharedNames = 6
 	subdir      = "sub"
 	counter     = "counter"
+	link        = "link"
 	// maxFailures is after how many unknown outcomes a program stops. Each doubles the model's work.
 	maxFailures = 2
 )
@@ -111,11 +115,85 @@ func useSubdir(p *program, names []object.Spot) {
 	}
 }
 
+// createTogether has all its files open before it writes any, as npm does. The pause may end their batch.
+func createTogether(p *program, names []object.Spot) {
+	if len(names) == 0 || p.failures >= maxFailures {
+		time.Sleep(pick(p.rng, 0, 300*time.Millisecond, 300*time.Millisecond))
+		return
+	}
+	at := names[0]
+	if p.find(at) != 0 {
+		at.Name = p.unique()
+	}
+	p.create(at, func(d descriptor) {
+		createTogether(p, names[1:min(len(names), 3)])
+		d.write(opWrite, p.newData(), p.oneIn(12))
+	})
+}
+
+// useLink makes or removes a symbolic link.
+func useLink(p *program, names []object.Spot) {
+	if at := (object.Spot{Dir: names[0].Dir, Name: link}); p.lookup(at) == 0 {
+		p.make(opCreate, at, api.NewNode{Type: api.Type(object.TypeSymlink), Mode: 0o777, Target: counter})
+	} else {
+		p.unlink(at)
+	}
+}
+
+// makeTree adds directories to the subdirectory, and a file to most of them.
+func makeTree(p *program, names []object.Spot) {
+	top := object.Spot{Dir: names[0].Dir, Name: subdir}
+	if p.find(top) == 0 {
+		p.mkdir(top)
+	}
+	dir := p.lookup(top)
+	for i := 0; i < 4 && dir != 0 && p.failures < maxFailures; i++ {
+		at := object.Spot{Dir: dir, Name: fmt.Sprint(subdir, i)}
+		if p.find(at) == 0 {
+			p.mkdir(at)
+		}
+		if inner := p.lookup(at); inner != 0 && !p.oneIn(3) {
+			p.createFile(object.Spot{Dir: inner, Name: "0"}, p.newData())
+		}
+	}
+}
+
+// removeTree is rm -rf of the subdirectory.
+func removeTree(p *program, names []object.Spot) {
+	p.list(names[0].Dir)
+	p.removeAll(object.Spot{Dir: names[0].Dir, Name: subdir})
+}
+
+func (p *program) removeAll(at object.Spot) {
+	if !strings.HasPrefix(at.Name, subdir) {
+		p.unlink(at)
+		return
+	}
+	if dir := p.lookup(at); dir != 0 {
+		for _, name := range slices.Sorted(maps.Keys(p.list(dir))) {
+			if p.failures < maxFailures {
+				p.removeAll(object.Spot{Dir: dir, Name: name})
+			}
+		}
+		p.rmdir(at)
+	}
+}
+
+func readTree(p *program, names []object.Spot) {
+	if dir := p.lookup(object.Spot{Dir: names[0].Dir, Name: subdir}); dir != 0 {
+		p.readTree(dir)
+	}
+}
+
 var (
 	// queuedTasks are those whose calls Writeback can queue.
-	queuedTasks = []task{createFiles, saveByRename, remove, remove, copyAndRemove, useSubdir}
+	queuedTasks = []task{createFiles, saveByRename, remove, remove, copyAndRemove, useSubdir, createTogether, useLink, removeTree}
 	// Rounds with only these leave files that one mount removes while another changes them.
 	removingTasks, changingTasks = []task{remove, copyAndRemove}, []task{overwrite, appendTo, readFiles}
+	// And these, directories that one mount removes while another uses them.
+	pruningTasks, growingTasks = []task{removeTree, removeTree, makeTree}, []task{makeTree, readTree, readTree}
+	// And these, new files that one mount writes while another uses them.
+	fillingTasks = []task{createTogether, createTogether, remove}
 
 	allTasks = append([]task{createFiles, overwrite, overwrite, appendTo, moveToOtherDir, readFiles, readFiles, truncate, syncFiles, syncDir, increment}, queuedTasks...)
 )
@@ -129,11 +207,14 @@ func (p *program) run(tasks []task, count int, pause time.Duration) {
 	}
 }
 
-// populate creates the counter, and most names of the first directory.
-func (p *program) populate() {
+// populate creates the counter, most names of the first directory, and perhaps a tree there.
+func (p *program) populate(withTree bool) {
 	p.create(object.Spot{Dir: p.dirs[1], Name: counter}, func(descriptor) {})
 	for _, i := range p.rng.Perm(sharedNames)[1:] {
 		p.createFile(object.Spot{Dir: p.dirs[0], Name: fmt.Sprint(i)}, p.newData())
+	}
+	if withTree {
+		makeTree(p, []object.Spot{{Dir: p.dirs[0]}})
 	}
 	p.syncAll()
 	p.forget()
@@ -142,10 +223,13 @@ func (p *program) populate() {
 // readTree reads all that is below a directory.
 func (p *process) readTree(dir object.InodeID) {
 	for name, ino := range p.list(dir) {
-		if name == subdir {
+		switch at := (object.Spot{Dir: dir, Name: name}); {
+		case strings.HasPrefix(name, subdir):
 			p.readTree(ino)
-		} else {
-			p.read(object.Spot{Dir: dir, Name: name})
+		case name == link:
+			p.lookup(at)
+		default:
+			p.read(at)
 		}
 	}
 }

@@ -122,15 +122,20 @@ func (s *scenario) round(f fault) {
 		m.history.Store(h)
 		h.exposed[m] = m.writeback && (f.exposes == everybody || f.exposes == theVictim && m == victim)
 	}
-	s.newProgram(victim).populate()
-
 	var programs sync.WaitGroup
 	defer programs.Wait()
 	// If the others change every name, no call behind a refused one can succeed.
 	victimTasks, otherTasks, reach := queuedTasks, allTasks, pick(s.rng, 2, 2, sharedNames)
-	if s.rng.IntN(5) < 2 {
+	kind := s.rng.IntN(8)
+	switch kind {
+	case 0, 1:
 		victimTasks, otherTasks = removingTasks, changingTasks
+	case 2, 3:
+		victimTasks, otherTasks = pruningTasks, growingTasks
+	case 4:
+		victimTasks, otherTasks, reach = fillingTasks, changingTasks, sharedNames
 	}
+	s.newProgram(victim).populate(2 <= kind && kind != 4)
 	// A victim gets the claims for queueing only while it is alone, so the others usually wait.
 	struck, due, waits := make(chan struct{}), s.startVictim(&programs, victim, victimTasks), s.rng.IntN(6) > 0
 	for _, m := range s.mounts {

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"bytes"
 	"context"
 	"io"
 
@@ -54,6 +55,33 @@ func (svc *Service) ReceiveNew(
 		rec.ETagValue, rec.SSE = etag(), c.SSE()
 	}
 	return rc, err
+}
+
+// ReceiveFill stores the first content of a file in dir, or in a directory like it, and returns the
+// splice for a batch's Fill.
+func (svc *Service) ReceiveFill(
+	ctx context.Context, dir, ino object.InodeID, data []byte, a types.SetAttr,
+) (*namespace.Splice, *content.Received, error) {
+	c, err := svc.Encryption.ForInode(ctx, ino)
+	if err != nil {
+		return nil, nil, err
+	}
+	size := int64(len(data))
+	body, etag := svc.hashWrite(ctx, 0, bytes.NewReader(data), types.WriteOptions{Size: size})
+	rc, err := svc.Content.Receive(ctx, dir.Partition(), dir, body, size, svc.ChunkSize*namespace.MaxExtents, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	sp := &namespace.Splice{Inode: ino, Length: size, Grow: true, Content: types.NewContentID(), Extents: rc.Body.Extents,
+		Attr: setAttr(ino, a), ETag: etag()}
+	if rc.Body.Staged {
+		svc.Content.Discard(rc)
+		return nil, nil, object.Errorf(object.KindTooLarge, "the content has more chunks than one log entry takes")
+	}
+	if len(sp.Extents) == 0 {
+		sp.Data = rc.Body.Inline
+	}
+	return sp, rc, nil
 }
 
 // MkdirReserved is Mkdir for a step that creates a directory with a reserved inode ID.

@@ -20,6 +20,9 @@ type claimCheck struct {
 	recalled bool
 }
 
+// isMissingOrMarked reports whether a queued call may have changed a name.
+func isMissingOrMarked(e *namespace.Entry) bool { return e == nil || e.Marked }
+
 // look checks for another client's claim, in the view that shows a name missing or marked, or
 // lists dir.
 func (c *claimCheck) look(ctx context.Context, v *namespace.View) error {

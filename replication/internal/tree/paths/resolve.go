@@ -6,6 +6,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -216,7 +217,7 @@ func (res *Resolver) Entry(
 	claims := claimCheck{coord: res.Coord, dir: dir, onlyBatched: isDir}
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
-			if e, err = v.LookupOne(dir, name, isDir); err == nil && (e == nil || e.Marked) {
+			if e, err = v.LookupOne(dir, name, isDir); err == nil && isMissingOrMarked(e) {
 				err = claims.look(ctx, v)
 			}
 			if err != nil || claims.found || e == nil || e.Tx != nil || visit == nil {
@@ -246,7 +247,7 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 	claims := claimCheck{coord: res.Coord, dir: dir}
 	for attempt := 0; ; attempt++ {
 		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
-			if file, sub, err = v.Lookup(dir, name); err == nil && sub == nil && (file == nil || file.Marked) {
+			if file, sub, err = v.Lookup(dir, name); err == nil && isMissingOrMarked(cmp.Or(sub, file)) {
 				return claims.look(ctx, v)
 			}
 			return err
