@@ -122,6 +122,10 @@ func ProblemKinds() []ProblemKind { return check.ProblemKinds() }
 // one that the caller knows by then, or nil. It is not for parts of a multipart upload.
 func Unsummed(r io.Reader, sum func() []byte) io.Reader { return content.Unsummed(r, sum) }
 
+// Verified wraps a body whose reader itself computes the SHA-256, and fails before its last bytes
+// unless that is sum. The node stores sum unchecked, so with any other reader data is lost.
+func Verified(r io.Reader, sum [32]byte) io.Reader { return content.Verified(r, sum) }
+
 // VersionTime returns when a version was created, or zero for NullVersion.
 func VersionTime(id string) time.Time { return versions.VersionTime(id) }
 

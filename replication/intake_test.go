@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // roomyNode has memory for eight chunks of 1 MiB.
@@ -164,3 +165,44 @@ func TestUnsummed(t *testing.T) {
 }
 
 func sum256(b []byte) []byte { s := sha256.Sum256(b); return s[:] }
+
+// Each chunk has its own SHA-256, whether that of the verified body served for it or not.
+func TestVerifiedBodyMakesSoundChunks(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx, owners := roomyNode(t), t.Context(), map[object.PartitionID]bool{}
+		for _, size := range []int{100_000, 1 << 20, 1<<20 + 1} {
+			body := randomBytes(1, size)
+			for _, declared := range []int64{-1, int64(size)} {
+				obj, err := n.Put(ctx, "box", fmt.Sprint(size, declared), Verified(bytes.NewReader(body), sha256.Sum256(body)), PutOptions{Size: declared})
+				if err != nil || !bytes.Equal(obj.Inode.SHA256, sum256(body)) {
+					t.Fatalf("%d of %d bytes: %v", declared, size, err)
+				}
+				owners[obj.Inode.ID.Partition()] = true
+			}
+		}
+		chunks := 0
+		for owner := range owners {
+			err := n.chunks.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
+				chunks++
+				return n.chunks.Verify(ctx, id)
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		if chunks != 8 {
+			t.Errorf("%d chunks were verified", chunks)
+		}
+	})
+}
+
+// A wrong hash shows that the node has not computed one of its own.
+func TestVerifiedBodyOfOneChunkIsNotHashed(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, claimed := roomyNode(t), [sha256.Size]byte{7}
+		obj, err := n.Put(t.Context(), "box", "k", Verified(bytes.NewReader(randomBytes(1, 1<<20)), claimed), PutOptions{Size: 1 << 20})
+		if err != nil || !bytes.Equal(obj.Inode.SHA256, claimed[:]) {
+			t.Errorf("%+v, %v", obj, err)
+		}
+	})
+}

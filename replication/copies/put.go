@@ -52,7 +52,8 @@ type load struct {
 	id       object.ChunkID
 	scheme   Scheme
 	whole    *content
-	contents []*content // one for all copies, or one for each shard
+	contents []*content      // one for all copies, or one for each shard
+	givenSHA func() [32]byte // the caller's hash of whole, or nil
 	refs     atomic.Int32
 	release  func()
 }
@@ -80,8 +81,15 @@ func (l *load) drop() {
 // made again. KindUnavailable: too few holders answered in time; KindNoSpace: too
 // few had room; KindConflict: the id has another content.
 func (s *Store) PutPieces(ctx context.Context, id object.ChunkID, scheme Scheme, pieces [][]byte, release func()) (Chunk, error) {
+	return s.PutPiecesHash(ctx, id, scheme, pieces, nil, release)
+}
+
+// PutPiecesHash is PutPieces for a caller that has computed the pieces' SHA-256, unless sha is nil.
+func (s *Store) PutPiecesHash(
+	ctx context.Context, id object.ChunkID, scheme Scheme, pieces [][]byte, sha func() [32]byte, release func(),
+) (Chunk, error) {
 	release = sync.OnceFunc(release)
-	l, err := s.load(ctx, id, scheme, pieces, release)
+	l, err := s.load(ctx, id, scheme, pieces, sha, release)
 	if err != nil {
 		release()
 		return Chunk{}, object.WithOp(err, "chunk.put", "", id.String())
@@ -99,14 +107,17 @@ func (s *Store) PutPieces(ctx context.Context, id object.ChunkID, scheme Scheme,
 }
 
 // load checks what is put, and encodes it where the scheme says so.
-func (s *Store) load(ctx context.Context, id object.ChunkID, scheme Scheme, pieces [][]byte, release func()) (*load, error) {
+func (s *Store) load(ctx context.Context, id object.ChunkID, scheme Scheme, pieces [][]byte, sha func() [32]byte, release func()) (*load, error) {
 	if err := scheme.check(); err != nil {
 		return nil, err
 	}
 	if err := checkPieces(pieces); err != nil {
 		return nil, err
 	}
-	l := &load{id: id, scheme: scheme, whole: newContent(pieces), release: release}
+	l := &load{id: id, scheme: scheme, whole: newContent(pieces), givenSHA: sha, release: release}
+	if sha != nil {
+		l.whole.sha = sha
+	}
 	l.refs.Store(1)
 	if !scheme.Coded() {
 		return l, nil
@@ -170,7 +181,7 @@ func (s *Store) deliver(ctx context.Context, l *load) (Chunk, error) {
 // or to wait for, there is nothing to do beside it, and one hash. A disk of ours
 // that hangs holds the caller, who would have nowhere else to go.
 func (s *Store) putAlone(ctx context.Context, l *load, epoch uint64) (Chunk, error) {
-	t := s.take(ctx, l.id, l.scheme, epoch, l.whole.pieces, nil)
+	t := s.take(ctx, l.id, l.scheme, epoch, l.whole.pieces, l.givenSHA)
 	if t.err != nil {
 		return Chunk{}, t.err
 	}

@@ -201,10 +201,11 @@ func fits(algorithm, value string) bool {
 // body is a request's, out of its chunks. When it was read to its end, all that the client and its signature say of it holds.
 type body struct {
 	io.Reader
-	size     int64
-	md5      hash.Hash
-	sums     map[string]hash.Hash // by algorithm
-	declared declared
+	size      int64
+	md5       hash.Hash
+	sums      map[string]hash.Hash // by algorithm
+	declared  declared
+	signedSum []byte // the SHA-256 that Reader verifies, if any
 }
 
 // body opens the request's body of up to limit bytes. Of the algorithms in keep, and of the client's, the checksums
@@ -239,6 +240,7 @@ func (x *call) body(limit int64, keep []string) (*body, error) {
 		return nil, tell(fail(codeTooLarge, "%d bytes; the limit for one request is %d", b.size, limit),
 			"ProposedSize", strconv.FormatInt(b.size, 10), "MaxSizeAllowed", strconv.FormatInt(limit, 10))
 	}
+	b.signedSum = x.signed.SHA256()
 	b.Reader, err = sigv4.Ending(plain, b.size, b.see, func() error { return b.judge(wantMD5, plain) })
 	return b, err
 }
@@ -289,8 +291,13 @@ func (b *body) sum(algorithm string) string {
 
 func (b *body) etag() string { return hex.EncodeToString(b.md5.Sum(nil)) }
 
-// unsummed keeps the engine from hashing the whole body once more: it is told the SHA-256 where the signature has it.
-func (x *call) unsummed(b *body) io.Reader { return replication.Unsummed(b, x.signed.SHA256) }
+// unsummed keeps the engine from hashing the whole body once more: it gets the SHA-256 where the signature has it.
+func (b *body) unsummed() io.Reader {
+	if len(b.signedSum) == sha256.Size {
+		return replication.Verified(b, [sha256.Size]byte(b.signedSum))
+	}
+	return replication.Unsummed(b, func() []byte { return nil })
+}
 
 // joined is the checksum of an object of parts.
 type joined struct {

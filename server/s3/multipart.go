@@ -132,7 +132,7 @@ func (x uploadCall) uploadPart() error {
 	if err != nil {
 		return err
 	}
-	p, err := x.storePart(up, n, x.unsummed(b), b, keep, key)
+	p, err := x.storePart(up, n, b.unsummed(), b, keep, key)
 	if err != nil {
 		return err
 	}

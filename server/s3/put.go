@@ -64,7 +64,7 @@ func (x objectCall) store(b *body, d *description, algorithm string, cond replic
 		d.record.ETag, d.record.Checksum, d.record.Whole = n.ETagValue, telling(d.key(), algorithm+":"+b.sum(algorithm)), true
 		d.seal(n)
 	}}
-	obj, err := x.node.Put(x.ctx, x.bucket, x.key, x.unsummed(b), o)
+	obj, err := x.node.Put(x.ctx, x.bucket, x.key, b.unsummed(), o)
 	if err != nil {
 		return nil, x.conditional(err, cond)
 	}

@@ -45,6 +45,7 @@ type intake struct {
 	size, max int64
 	inMemory  bool // reading the body never blocks
 	sum       func() []byte
+	verified  bool      // sum is certain once the whole body has arrived
 	bodyHash  hash.Hash // nil unless hashPending needs it
 
 	empty  chan []byte     // empty pieces for the reader
@@ -79,7 +80,7 @@ func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max i
 	case *bytes.Buffer, *bytes.Reader, *strings.Reader:
 		in.inMemory = true
 	case *unsummed:
-		in.sum = r.sum
+		in.sum, in.verified = r.sum, r.verified
 	}
 	in.r = io.MultiReader(bytes.NewReader(head), r)
 	return in
@@ -286,7 +287,13 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	}
 	e := &object.Extent{Offset: in.total - length, Length: length, ChunkLength: length, Scheme: in.rc.scheme,
 		Chunk: object.ChunkID{Owner: in.rc.Owner, Upload: in.rc.upload, Ordinal: in.rc.first + in.ordinal}}
-	in.hashPending(end)
+	// Many readers report the end only after their last bytes, when the chunk is already cut.
+	single := (end || in.total == in.size) && in.ordinal == 0
+	in.hashPending(single)
+	var sha func() [32]byte
+	if single && in.verified && in.rc.Cipher == nil {
+		sha = func() [32]byte { return [32]byte(in.sum()) }
+	}
 	if in.rc.Cipher != nil {
 		e.Cipher = in.rc.Cipher.key.New()
 	}
@@ -300,7 +307,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 				s.Apply(p)
 			}
 		}
-		c, err := in.store.Copies.PutPieces(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, func() {
+		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, sha, func() {
 			in.store.bufs.put(pieces...)
 		})
 		e.SHA256 = c.SHA256
@@ -345,11 +352,9 @@ func (in *intake) awaitWriters(ctx context.Context) ([]object.Extent, error) {
 }
 
 // hashPending adds the pending pieces to the body's hash. It skips an unencrypted body of one
-// chunk, whose chunk hash serves, and an Unsummed body of several.
-func (in *intake) hashPending(end bool) {
-	// Many readers report the end only after their last bytes, when the chunk is already cut.
-	single := (end || in.total == in.size) && in.ordinal == 0
-	if single && in.rc.Cipher == nil || !single && in.sum != nil {
+// chunk, whose chunk hash serves, an Unsummed body of several, and a Verified one.
+func (in *intake) hashPending(single bool) {
+	if single && in.rc.Cipher == nil || !single && in.sum != nil || in.verified {
 		return
 	}
 	if in.bodyHash == nil {

@@ -29,11 +29,18 @@ type Received struct {
 // Unsummed wraps a body so that its SHA-256 is not computed, unless it has only one chunk. sum is
 // called at the end of the body and returns the hash if the caller knows it, or nil. Do not use it
 // for parts of a multipart upload, whose ETag derives from the hash.
-func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{r, sum} }
+func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{r, sum, false} }
+
+// Verified wraps a body whose reader fails before its last bytes unless they have the given SHA-256.
+// A body of one chunk then needs no hashing at all. With a wrong hash, its chunk would be corrupt.
+func Verified(r io.Reader, sum [sha256.Size]byte) io.Reader {
+	return &unsummed{r, func() []byte { return sum[:] }, true}
+}
 
 type unsummed struct {
 	io.Reader
-	sum func() []byte
+	sum      func() []byte
+	verified bool
 }
 
 // Receive reads a body to its end. It keeps a small body in memory for the log entry, and stores a

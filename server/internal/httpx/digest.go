@@ -176,14 +176,12 @@ func VerifyWhole(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return replication.Unsummed(checked, func() []byte {
-		for _, d := range digests {
-			if len(d.want) == sha256.Size { // no other supported digest has this length
-				return d.want
-			}
+	for _, d := range digests {
+		if len(d.want) == sha256.Size { // no other supported digest has this length
+			return replication.Verified(checked, [sha256.Size]byte(d.want)), nil
 		}
-		return nil
-	}), nil
+	}
+	return replication.Unsummed(checked, func() []byte { return nil }), nil
 }
 
 func (v *verifier) Read(b []byte) (int, error) {
