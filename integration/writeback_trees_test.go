@@ -11,9 +11,9 @@ import (
 )
 
 // The calls are those of npm, which opens many files before it writes any, and of rm -rf. The user
-// has one bucket, with a quota and versions.
-func TestWritebackQueuesAPackageTreeAndItsRemoval(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
-	const packages = 60
+// has one bucket, with a quota and versions. fs/internal/client/simulate counts the requests.
+func TestWritebackInstallsAndRemovesAPackageTree(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
+	const packages = 50
 	n := startWithAuth(t)
 	as := deployBucket(t, n, harness.Tenancy(), "box")
 	m, other := mount(t, n, "box", as, "--writeback"), mount(t, n, "box", as)
@@ -34,25 +34,16 @@ func TestWritebackQueuesAPackageTreeAndItsRemoval(t *testing.T) { // not in para
 		}
 		check(t, syncPath(root))
 	}
-	want, tree, trees := t.TempDir(), "", 0
+	want := t.TempDir()
 	install(want)
-	installNext := func() {
-		trees++
-		tree = fmt.Sprint("tree", trees)
-		install(filepath.Join(m.Dir, tree))
-	}
-
-	t.Log("180 files, 120 directories and 60 links; without the queue each costs a request")
-	expectAtMost(t, 40, func() map[string]int { return requestsOf(t, n, installNext) })
+	install(filepath.Join(m.Dir, "read"))
 	for _, dir := range []string{m.Dir, other.Dir} {
-		sh(t, dir, `diff -r --no-dereference "$1" $2`, want, tree)
+		sh(t, dir, `diff -r --no-dereference "$1" read`, want)
 	}
 
-	expectAtMost(t, 40, func() map[string]int {
-		installNext()
-		return requestsOf(t, n, func() { sh(t, m.Dir, `rm -rf $1; sync .`, tree) })
-	})
-	sh(t, other.Dir, `[ ! -e $1 ]`, tree)
+	install(filepath.Join(m.Dir, "unread"))
+	sh(t, m.Dir, `rm -rf read unread; sync .`)
+	sh(t, other.Dir, `[ -z "$(ls)" ]`)
 	cli(t, n, "cluster", "check")
 	check(t, m.Unmount())
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,9 @@ import (
 
 const opTimeout = 30 * time.Second
 
+// periodic has the last segments of the routes that a mount calls on its own schedule.
+var periodic = []string{"renew", "unclaim", "accessed", "room", "hold", "release"}
+
 var errCrashed = errors.New("the mount has crashed")
 
 // mount is a client on a machine of its own, under a frontend that stands in for the kernel. That
@@ -38,6 +42,7 @@ type mount struct {
 
 	history atomic.Pointer[history]
 	crashed atomic.Bool
+	changes atomic.Int64 // requests that are not reads, or sent by the clock
 
 	// moving is held by a rename, which flushes its file, and from an O_TRUNC until the write. The
 	// model takes those two for one change.
@@ -59,7 +64,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	}
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", name), user.Authorize()
 	logAndSign := func(r *http.Request) error {
-		log.Info(r.Method, "url", r.URL)
+		if log.Info(r.Method, "url", r.URL); r.Method != http.MethodGet && !slices.Contains(periodic, path.Base(r.URL.Path)) {
+			m.changes.Add(1)
+		}
 		return sign(r)
 	}
 	var err error
