@@ -18,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -37,25 +38,15 @@ func flipByte(t testing.TB, path string, rng *rand.Rand, lo, hi int64) {
 	check(t, err)
 }
 
-// damageChunks changes a byte in so many random chunk files of a stopped node.
+// damageChunks changes a byte in so many random chunks of a stopped node.
 func damageChunks(t testing.TB, n *harness.Node, rng *rand.Rand, count int) {
 	t.Helper()
-	sums, err := chunkSums(n)
-	check(t, err)
-	names := make([]string, 0, len(sums))
-	for name := range sums {
-		names = append(names, name)
+	list, err := chunktest.List(n.Storage())
+	if check(t, err); len(list) < count {
+		t.Fatalf("node %s has %d chunks, fewer than %d", n.ID, len(list), count)
 	}
-	if len(names) < count {
-		t.Fatalf("node %s has %d chunk files, fewer than %d", n.ID, len(names), count)
-	}
-	slices.Sort(names)
-	rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	for _, name := range names[:count] {
-		path := filepath.Join(n.Storage(), "chunks", name)
-		info, err := os.Stat(path)
-		check(t, err)
-		flipByte(t, path, rng, 0, info.Size())
+	for _, i := range rng.Perm(len(list))[:count] {
+		check(t, list[i].Flip(rng.Int64N(list[i].Size), byte(1+rng.IntN(255))))
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,28 +25,28 @@ import (
 // Reading the object is an error that the client notices, also when the answer
 // has begun; never does one wrong byte come. Everything else goes on as before.
 func TestDamagedChunk(t *testing.T) {
-	flip := func(path string) error {
-		raw, err := os.ReadFile(path)
-		if err == nil {
-			raw[len(raw)/2] ^= 0x10
-			err = os.WriteFile(path, raw, 0o600)
-		}
-		return err
-	}
+	flip := func(c chunktest.Chunk) error { return c.Flip(c.Size/2, 0x10) }
 	for _, c := range []struct {
 		name   string
 		chunk  int // of two
-		damage func(path string) error
+		packed bool
+		damage func(chunktest.Chunk) error
 		status int
 	}{
-		{"first missing", 0, os.Remove, http.StatusInternalServerError},
-		{"second missing", 1, os.Remove, http.StatusOK},
-		{"first flipped", 0, flip, http.StatusInternalServerError},
-		{"second flipped", 1, flip, http.StatusOK},
+		{"first missing", 0, true, chunktest.Chunk.Lose, http.StatusInternalServerError},
+		{"second file missing", 1, false, chunktest.Chunk.Lose, http.StatusOK},
+		{"first file flipped", 0, false, flip, http.StatusInternalServerError},
+		{"second flipped", 1, true, flip, http.StatusOK},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n, large := filled(t)
+			if !c.packed {
+				check(t, chunktest.Unpack(n.Storage()))
+			}
 			bad := chunksOf(t, n)[c.chunk]
+			if bad.Packed() != c.packed {
+				t.Fatalf("the chunk is in %s", bad.Path)
+			}
 			check(t, c.damage(bad))
 			check(t, n.Start(t.Context()))
 			for range 2 { // also when the damage is known
@@ -53,7 +54,7 @@ func TestDamagedChunk(t *testing.T) {
 			}
 			wantOthersFine(t, n, c.chunk, large)
 			// The node knows it too: the log names the object, a flipped chunk is kept for a person to look at.
-			wantWords(t, n.Log(64<<10), "level=ERROR", "path=/objects/box/large", filepath.Base(bad))
+			wantWords(t, n.Log(64<<10), "level=ERROR", "path=/objects/box/large", bad.ID.String())
 			kept, err := filepath.Glob(n.Storage() + "/quarantine/*")
 			check(t, err)
 			if missing := strings.HasSuffix(c.name, "missing"); missing != (len(kept) == 0) {
@@ -63,7 +64,7 @@ func TestDamagedChunk(t *testing.T) {
 			if err == nil {
 				t.Error("the checker finds nothing")
 			}
-			wantWords(t, out, "1 problem", "missing-data", filepath.Base(bad), "What to do")
+			wantWords(t, out, "1 problem", "missing-data", bad.ID.String(), "What to do")
 		})
 	}
 }
@@ -127,7 +128,8 @@ func wantOthersFine(t *testing.T, n *harness.Node, damaged int, large string) {
 // with findings, and where it cannot be run.
 func TestClusterCheck(t *testing.T) {
 	n, large := filled(t)
-	files := chunksOf(t, n)
+	check(t, chunktest.Unpack(n.Storage())) // files can come and go behind a running node's back
+	file := chunksOf(t, n)[0].Path
 	check(t, n.Start(t.Context()))
 	wantWords(t, cli(t, n, "cluster", "check"), "every invariant holds", "2 chunks", "node         n1")
 	var r api.CheckResult
@@ -139,14 +141,14 @@ func TestClusterCheck(t *testing.T) {
 	// A file that nobody knows, and one that is gone: both while the node serves,
 	// for at its start it drops what nobody knows.
 	backup := filepath.Join(n.Dir, "backup")
-	stray := strings.TrimSuffix(files[0], "0") + "7"
-	check(t, os.Link(files[0], stray))
-	check(t, os.Rename(files[0], backup))
+	stray := strings.TrimSuffix(file, "0") + "7"
+	check(t, os.Link(file, stray))
+	check(t, os.Rename(file, backup))
 	code, out := exitCode(t, n, "cluster", "check")
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantWords(t, out, "2 problems", "missing-data (1)", "chunk "+filepath.Base(files[0])+" is missing on disk", "backup",
+	wantWords(t, out, "2 problems", "missing-data (1)", "chunk "+filepath.Base(file)+" is missing on disk", "backup",
 		"stray-data (1)", "chunk "+filepath.Base(stray)+" is on disk but has no record", "bucketdb: the store of node n1 is inconsistent")
 	code, out = exitCode(t, n, "cluster", "check", "--json")
 	check(t, json.NewDecoder(strings.NewReader(out)).Decode(&r))
@@ -159,7 +161,7 @@ func TestClusterCheck(t *testing.T) {
 	}
 	// The advice helps: the audit takes the one away, the backup brings the other.
 	check(t, n.Stop())
-	check(t, os.Rename(backup, files[0]))
+	check(t, os.Rename(backup, file))
 	check(t, n.Start(t.Context()))
 	check(t, harness.Poll(t.Context(), time.Minute, func() error {
 		code, out := exitCode(t, n, "cluster", "check")

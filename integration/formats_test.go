@@ -20,6 +20,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -168,7 +169,10 @@ func TestMemberOfANewerFormat(t *testing.T) {
 func TestNewerChunkIsRefused(t *testing.T) {
 	n, large := filled(t)
 	first := chunksOf(t, n)[0]
-	undo := rewrite(t, first, checksummed(96, endian.BigEndian, func(b []byte) { endian.BigEndian.PutUint16(b[8:], 200) }))
+	sound, err := first.Read()
+	check(t, err)
+	raise := checksummed(96, endian.BigEndian, func(b []byte) { endian.BigEndian.PutUint16(b[8:], 200) })
+	check(t, first.WriteAt(raise(slices.Clone(sound)), 0))
 	check(t, n.Start(t.Context()))
 	resp, err := http.Get(n.URL() + "/objects/box/large")
 	check(t, err)
@@ -185,7 +189,7 @@ func TestNewerChunkIsRefused(t *testing.T) {
 		t.Errorf("the other object is %q", got)
 	}
 	check(t, n.Stop())
-	undo() // it was not put into quarantine, or this would make a second file
+	check(t, first.WriteAt(sound, 0))
 	check(t, n.Start(t.Context()))
 	if got := cli(t, n, "cat", "box/large"); got != large {
 		t.Fatal("the object differs")
@@ -242,15 +246,12 @@ func merged[K comparable, V any](a, b map[K]V) map[K]V {
 	return all
 }
 
-// chunksOf lists the chunk files of a node that holds one object of several
-// chunks, in the object's order.
-func chunksOf(t *testing.T, n *harness.Node) []string {
+// chunksOf lists the chunks of a node that holds one object of several chunks, in the object's order.
+func chunksOf(t *testing.T, n *harness.Node) []chunktest.Chunk {
 	t.Helper()
-	files, err := filepath.Glob(n.Storage() + "/chunks/*/*/*")
-	check(t, err)
-	if len(files) < 2 {
-		t.Fatalf("there are %d chunk files", len(files))
+	list, err := chunktest.List(n.Storage()) // IDs of one upload end in the ordinal
+	if check(t, err); len(list) < 2 {
+		t.Fatalf("there are %d chunks", len(list))
 	}
-	slices.Sort(files) // ids of one upload end in the ordinal
-	return files
+	return list
 }

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +21,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -192,12 +191,12 @@ func TestNodeKilledUnderLoad(t *testing.T) {
 	repaired(t, c.Nodes)
 }
 
-// keeps reports whether a chunk file of the node has these bytes, which do not compress.
+// keeps reports whether a chunk of the node has these bytes, which do not compress.
 func keeps(t testing.TB, n *harness.Node, content []byte) bool {
-	files, err := filepath.Glob(chunksBelow(n) + "/*/*/*")
+	list, err := chunktest.List(n.Storage())
 	check(t, err)
-	return slices.ContainsFunc(files, func(path string) bool {
-		b, _ := os.ReadFile(path) // the load deletes some meanwhile
+	return slices.ContainsFunc(list, func(c chunktest.Chunk) bool {
+		b, _ := c.Read() // the load deletes some meanwhile
 		return bytes.HasSuffix(b, content)
 	})
 }
@@ -213,7 +212,7 @@ func repaired(t testing.TB, nodes []*harness.Node) {
 		check(t, n.Start(t.Context()))
 	}
 	check(t, harness.Poll(t.Context(), settleTime, func() error {
-		holders, sums := map[string][]string{}, map[string][32]byte{}
+		holders, sums := map[object.ChunkID][]string{}, map[object.ChunkID][32]byte{}
 		for _, n := range nodes {
 			chunks, err := chunkSums(n)
 			if err != nil {
@@ -253,21 +252,18 @@ func noneShort(t testing.TB, nodes []*harness.Node) {
 	}))
 }
 
-// chunkSums are the digests of the node's chunk files by name.
-func chunkSums(n *harness.Node) (map[string][32]byte, error) {
-	chunks := map[string][32]byte{}
-	root := filepath.Join(n.Storage(), "chunks") // not what is uploaded or in quarantine
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return ignoreGone(err)
+// chunkSums are the digests of the node's chunks.
+func chunkSums(n *harness.Node) (map[object.ChunkID][32]byte, error) {
+	sums := map[object.ChunkID][32]byte{}
+	list, err := chunktest.List(n.Storage())
+	for _, c := range list {
+		if b, err := c.Read(); err == nil {
+			sums[c.ID] = sha256.Sum256(b)
+		} else if ignoreGone(err) != nil {
+			return nil, err
 		}
-		b, err := os.ReadFile(path)
-		if err == nil {
-			chunks[strings.TrimPrefix(path, root+"/")] = sha256.Sum256(b)
-		}
-		return ignoreGone(err)
-	})
-	return chunks, err
+	}
+	return sums, err
 }
 
 // ignoreGone drops the error of a file that went while we looked.

@@ -7,12 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -21,8 +17,10 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const stillBucket = "still"
@@ -30,11 +28,11 @@ const stillBucket = "still"
 // still is data that nobody changes: each of its chunks has three copies, all the time.
 type still struct {
 	t      testing.TB
-	sums   map[string][32]byte // of its chunk files, by name
-	bodies map[string][32]byte // of its objects, by key
-	bytes  int64               // of one copy of all
+	sums   map[object.ChunkID][32]byte // of its chunks
+	bodies map[string][32]byte         // of its objects, by key
+	bytes  int64                       // of one copy of all
 	// arrived has the size of every chunk that watch saw at its last node. Some are deleted since.
-	arrived map[string]int64
+	arrived map[object.ChunkID]int64
 }
 
 // keepStill writes it, and waits until each chunk has its copies.
@@ -94,29 +92,34 @@ func (s *still) watch(nodes []*harness.Node) (done func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wg sync.WaitGroup
 	rounds, compared := 0, map[string]bool{}
-	s.arrived = map[string]int64{}
+	s.arrived = map[object.ChunkID]int64{}
 	look := func() error {
-		at, err := holders(nodes)
-		if err != nil {
-			return err
+		stored, at := map[*harness.Node]map[object.ChunkID]chunktest.Chunk{}, map[object.ChunkID][]*harness.Node{}
+		for _, n := range nodes {
+			list, err := chunktest.List(n.Storage())
+			if err != nil {
+				return err
+			}
+			stored[n] = map[object.ChunkID]chunktest.Chunk{}
+			for _, c := range list {
+				stored[n][c.ID], at[c.ID] = c, append(at[c.ID], n)
+			}
 		}
-		sizes, err := chunkSizes(nodes[len(nodes)-1])
-		if err != nil {
-			return err
+		for id, c := range stored[nodes[len(nodes)-1]] {
+			s.arrived[id] = c.Size
 		}
-		maps.Copy(s.arrived, sizes)
 		for name, sum := range s.sums {
 			if len(at[name]) < 3 {
 				return fmt.Errorf("only %d nodes have chunk %s", len(at[name]), name)
 			}
 			gone := slices.ContainsFunc(before[name], func(n *harness.Node) bool { return !slices.Contains(at[name], n) })
 			for _, n := range at[name] {
-				id := n.ID + "/" + name
+				id := n.ID + "/" + name.String()
 				if !gone || compared[id] || slices.Contains(before[name], n) {
 					continue
 				}
 				compared[id] = true
-				if b, err := os.ReadFile(filepath.Join(chunksBelow(n), name)); err != nil || sha256.Sum256(b) != sum {
+				if b, err := stored[n][name].Read(); err != nil || sha256.Sum256(b) != sum {
 					return fmt.Errorf("an old copy of chunk %s is gone, and the new one at %s differs: %w", name, n.ID, err)
 				}
 			}
@@ -149,9 +152,9 @@ func (s *still) watch(nodes []*harness.Node) (done func()) {
 	}
 }
 
-// holders are the nodes that have each chunk file, in the order of nodes.
-func holders(nodes []*harness.Node) (map[string][]*harness.Node, error) {
-	at := map[string][]*harness.Node{}
+// holders are the nodes that have each chunk, in the order of nodes.
+func holders(nodes []*harness.Node) (map[object.ChunkID][]*harness.Node, error) {
+	at := map[object.ChunkID][]*harness.Node{}
 	for _, n := range nodes {
 		list, err := chunkSizes(n)
 		if err != nil {
@@ -179,23 +182,14 @@ func (s *still) whole(n *harness.Node) {
 	}
 }
 
-func chunksBelow(n *harness.Node) string { return filepath.Join(n.Storage(), "chunks") }
-
-// chunkSizes are the sizes of a node's chunk files by name.
-func chunkSizes(n *harness.Node) (map[string]int64, error) {
-	list := map[string]int64{}
-	root := chunksBelow(n)
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return ignoreGone(err)
-		}
-		info, err := d.Info()
-		if err == nil {
-			list[strings.TrimPrefix(path, root+"/")] = info.Size()
-		}
-		return ignoreGone(err)
-	})
-	return list, err
+// chunkSizes are the sizes of a node's chunks.
+func chunkSizes(n *harness.Node) (map[object.ChunkID]int64, error) {
+	sizes := map[object.ChunkID]int64{}
+	list, err := chunktest.List(n.Storage())
+	for _, c := range list {
+		sizes[c.ID] = c.Size
+	}
+	return sizes, err
 }
 
 // share judges what moved when a node joined, by what that takes at the least: the newcomer's

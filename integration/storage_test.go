@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,29 +13,20 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// chunkBytes is what the chunk files of a cluster take.
+// chunkBytes is what the chunks of a cluster take.
 func chunkBytes(t testing.TB, c *harness.Cluster) (sum int64) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		err := filepath.WalkDir(chunksBelow(n), func(_ string, d fs.DirEntry, err error) error {
-			if os.IsNotExist(err) {
-				return nil // it went while we looked
-			}
-			if err == nil && d.Type().IsRegular() {
-				var i fs.FileInfo
-				if i, err = d.Info(); err == nil {
-					sum += i.Size()
-				}
-			}
-			return ignoreGone(err)
-		})
+		bytes, err := chunktest.Bytes(n.Storage())
 		check(t, err)
+		sum += bytes
 	}
 	return sum
 }
@@ -193,13 +181,13 @@ func TestCompressionOfABucket(t *testing.T) {
 	eventually(t, "the copy that was missed", kept)
 }
 
-// compressionsAt counts a node's chunk files by the compression that their headers name (storage/chunk/format.go).
+// compressionsAt counts a node's chunks by the compression that their headers name (storage/chunk/format.go).
 func compressionsAt(t testing.TB, n *harness.Node) map[chunk.Compression]int {
 	count := map[chunk.Compression]int{}
-	files, err := filepath.Glob(chunksBelow(n) + "/*/*/*")
+	list, err := chunktest.List(n.Storage())
 	check(t, err)
-	for _, path := range files {
-		if b, err := os.ReadFile(path); err == nil {
+	for _, c := range list {
+		if b, err := c.Read(); err == nil {
 			count[chunk.Compression(b[10])]++
 		}
 	}

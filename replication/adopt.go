@@ -48,8 +48,8 @@ func (n *Node) adoptState() {
 		n.cluster.NearFirst(s, table[id])
 	}
 	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
-	if n.dir.AllowsJournal() {
-		n.chunks.EnableJournal()
+	if n.dir.AllowsPacks() {
+		n.chunks.EnablePacks()
 	}
 	if n.dir.AllowsPages() {
 		n.chunks.EnablePages()

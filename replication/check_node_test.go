@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/check"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -100,11 +99,12 @@ func TestDamageOfARealStore(t *testing.T) {
 		for _, kind := range []string{"d", "f"} {
 			forget(t, n, b.Partition(), kind)
 		}
-		files := chunkFilesOf(t, cfg.StoragePaths[0])
-		lost, stray := files[len(files)-1], files[0][:len(files[0])-1]+"9"
-		if err := os.Rename(lost, stray); err != nil {
-			t.Fatal(err)
-		}
+		stored := storedChunks(t, cfg.StoragePaths[0])
+		lost, stray := stored[len(stored)-1].ID, stored[0].ID
+		stray.Ordinal += 9
+		_, err = n.chunks.Put(t.Context(), stray, []byte("stray"))
+		must(t, err)
+		must(t, n.chunks.Delete(t.Context(), lost))
 		want, err := n.Check(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -114,9 +114,9 @@ func TestDamageOfARealStore(t *testing.T) {
 				t.Errorf("no problem of kind %s: %v", k, want.Problems)
 			}
 		}
-		for _, path := range []string{lost, stray} {
-			if !slices.ContainsFunc(want.Problems, func(p Problem) bool { return strings.Contains(p.Text, filepath.Base(path)) }) {
-				t.Errorf("%s is not in %v", path, want.Problems)
+		for _, id := range []object.ChunkID{lost, stray} {
+			if !slices.ContainsFunc(want.Problems, func(p Problem) bool { return strings.Contains(p.Text, id.String()) }) {
+				t.Errorf("%s is not in %v", id, want.Problems)
 			}
 		}
 		for _, limits := range []check.Limits{smallCheck, {Sums: 2, Rows: 5}, {Sums: 1 << 10, Rows: 3}} {
@@ -128,16 +128,12 @@ func TestDamageOfARealStore(t *testing.T) {
 	})
 }
 
-func chunkFilesOf(t *testing.T, dir string) (list []string) {
+// storedChunks lists the chunks in a storage path, which must have some.
+func storedChunks(t *testing.T, dir string) []chunktest.Chunk {
 	t.Helper()
-	err := filepath.WalkDir(filepath.Join(dir, "chunks"), func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			list = append(list, path)
-		}
-		return err
-	})
+	list, err := chunktest.List(dir)
 	if err != nil || len(list) == 0 {
-		t.Fatalf("%d chunk files, %v", len(list), err)
+		t.Fatalf("%d chunks, %v", len(list), err)
 	}
 	return list
 }

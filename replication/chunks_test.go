@@ -5,12 +5,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -202,24 +201,14 @@ func TestThreeCopies(t *testing.T) {
 	})
 }
 
-// damageChunks flips a bit in the middle of every file of a node's chunks.
-func damageChunks(t *testing.T, dir string) (files []string) {
+// damageChunks flips a bit in the middle of each of a node's chunks.
+func damageChunks(t *testing.T, dir string) []chunktest.Chunk {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "chunks", "*", "*", "*"))
-	if err != nil || len(files) == 0 {
-		t.Fatal("no chunks", err)
+	list := storedChunks(t, dir)
+	for _, c := range list {
+		must(t, c.Flip(c.Size/2, 8))
 	}
-	for _, name := range files {
-		b, err := os.ReadFile(name)
-		if err == nil {
-			b[len(b)/2] ^= 8
-			err = os.WriteFile(name, b, 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return files
+	return list
 }
 
 // TestBadCopiesAreReadElsewhereAndMended: damaged ones, then missing ones.
@@ -233,7 +222,7 @@ func TestBadCopiesAreReadElsewhereAndMended(t *testing.T) {
 		for _, h := range []*holder{tr.b, tr.c} {
 			waitFor(t, "all copies", func() bool { return good(t, h.local, list) })
 		}
-		var files []string
+		var files []chunktest.Chunk
 		for round := int64(1); round <= 2; round++ {
 			files = damageChunks(t, cfg.StoragePaths[0])
 			if round == 1 && !bytes.Equal(mustGet(t, tr.Node, "k"), body) {
@@ -267,16 +256,10 @@ func TestBadCopiesAreReadElsewhereAndMended(t *testing.T) {
 
 // lose removes files of chunks behind the store's back, as a lost disk
 // does; what it has open goes, too.
-func lose(t *testing.T, tr *trio, files []string) (removed int) {
+func lose(t *testing.T, tr *trio, files []chunktest.Chunk) (removed int) {
 	t.Helper()
-	for _, name := range files {
-		id, err := object.ParseChunkID(filepath.Base(name))
-		if err == nil {
-			err = tr.chunks.Delete(t.Context(), id)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, c := range files {
+		must(t, tr.chunks.Delete(t.Context(), c.ID))
 		removed++
 	}
 	return removed

@@ -2,10 +2,7 @@ package replication
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -31,27 +29,13 @@ func nodesOf(t testing.TB, count, rf, partitions int) []*Node {
 	return nodes
 }
 
-// diskBytes is what the chunk files of nodes take.
+// diskBytes is what the chunks of nodes take.
 func diskBytes(t testing.TB, nodes []*Node) (sum int64) {
 	t.Helper()
 	for _, n := range nodes {
 		for _, dir := range n.cfg.StoragePaths {
-			err := filepath.WalkDir(filepath.Join(dir, "chunks"), func(_ string, e fs.DirEntry, err error) error {
-				if errors.Is(err, fs.ErrNotExist) { // it went meanwhile
-					return nil
-				}
-				if err != nil || e.IsDir() {
-					return err
-				}
-				i, err := e.Info()
-				if errors.Is(err, fs.ErrNotExist) {
-					return nil
-				}
-				if err == nil {
-					sum += i.Size()
-				}
-				return err
-			})
+			bytes, err := chunktest.Bytes(dir)
+			sum += bytes
 			if err != nil {
 				t.Fatal(err)
 			}

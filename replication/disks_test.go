@@ -212,7 +212,7 @@ func TestDrainDoesNotTrustAnEarlierCopy(t *testing.T) {
 			_, err := ChangeDisks(t.Context(), cfg, change)
 			must(t, err)
 		}
-		if got, want := len(chunkFilesOf(t, first)), len(chunkFilesOf(t, second.dir)); got < want {
+		if got, want := len(storedChunks(t, first)), len(storedChunks(t, second.dir)); got < want {
 			t.Errorf("the drain left %d of %d chunks", got, want)
 		}
 	})
@@ -251,7 +251,7 @@ func TestClusterRepairsAFailedDisk(t *testing.T) {
 		} {
 			fail()
 			awaitDisks(t, nodes[i], "ok", []string{"failed", "missing", "failed"}[i])
-			waitFor(t, "all chunks on the good disk", func() bool { return len(chunkFilesOf(t, nodes[i].cfg.StoragePaths[0])) >= 24 })
+			waitFor(t, "all chunks on the good disk", func() bool { return len(storedChunks(t, nodes[i].cfg.StoragePaths[0])) >= 24 })
 			wantSpread(t, nodes[i], "first", 1)
 		}
 		must(t, putAgain(t, nodes[0], "box", "second", manyChunks(2)))

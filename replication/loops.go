@@ -3,6 +3,7 @@ package replication
 import (
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -30,6 +31,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.repair.RunScrub)
 	n.background.Go(n.repair.RunCompare)
 	n.background.Go(n.repair.RunDrop)
+	n.background.Go(n.compactPacks)
 	n.background.Go(n.labels.Run)
 	n.background.Go(n.rewriter.RunWalks)
 	n.background.Go(n.rewriter.RunReencoding)
@@ -61,6 +63,26 @@ func (n *Node) watchLog() {
 			}
 		}
 	}
+}
+
+const (
+	// compactEvery is how often the packs are checked for dead space, which reads no pack.
+	compactEvery = time.Second
+	compactRetry = 10 * time.Second
+)
+
+// compactPacks rewrites packs with much dead space, at the rate that all rewriting shares.
+func (n *Node) compactPacks() {
+	n.background.Every(compactEvery, func() {
+		if n.cluster.GCPaused() { // somebody may be copying the packs
+			return
+		}
+		ctx := n.background.Context()
+		if err := n.chunks.Compact(ctx, n.content.RewritePacer.Wait); err != nil {
+			n.background.LogFailure("compacting packs", err)
+			_ = wait.Sleep(ctx, compactRetry) // it fails only when the node closes
+		}
+	})
 }
 
 // janitorEvery is how often abandoned sessions, webhooks and multipart uploads are removed.

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -322,7 +321,7 @@ func checkDrop(t *testing.T, nodes []*Node, c namespace.ChunkRef) {
 	if err := in[0].chunks.Delete(t.Context(), c.ID); err != nil {
 		t.Fatal(err)
 	}
-	damageFile(t, in[1], c.ID) // one of three is good now
+	damageChunk(t, in[1], c.ID) // one of three is good now
 	if _, err := out.repair.DropMoved(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -493,7 +492,7 @@ func TestCorruptFilesRepaired(t *testing.T) {
 		testrand.New(t).Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		list = list[:min(len(list), need.Size(60, 1000))]
 		for _, c := range list {
-			damageFile(t, nodes[1], c.ID)
+			damageChunk(t, nodes[1], c.ID)
 		}
 		if err := missingAt(list[:1], nodes[1].repair.Placement, nodes[1:2]); err == nil {
 			t.Fatal("the damage did nothing")
@@ -505,20 +504,14 @@ func TestCorruptFilesRepaired(t *testing.T) {
 	})
 }
 
-func chunkPath(n *Node, id object.ChunkID) string {
-	return filepath.Join(n.cfg.StoragePaths[0], "chunks", fmt.Sprintf("%04x", uint16(id.Owner)), fmt.Sprintf("%02x", id.Upload[0]), id.String())
-}
-
-// damageFile flips a bit somewhere in a chunk's file.
-func damageFile(t testing.TB, n *Node, id object.ChunkID) {
+// damageChunk flips a bit somewhere in a chunk.
+func damageChunk(t testing.TB, n *Node, id object.ChunkID) {
 	t.Helper()
-	path := chunkPath(n, id)
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+	c, err := chunktest.Find(n.cfg.StoragePaths[0], id)
+	if err == nil {
+		err = c.Flip(rand.Int64N(c.Size), 1<<rand.IntN(8))
 	}
-	b[rand.IntN(len(b))] ^= 1 << rand.IntN(8)
-	if err := os.WriteFile(path, b, 0o600); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 }

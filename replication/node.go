@@ -44,7 +44,7 @@ type Node struct {
 	keys    *sse.File
 	meta    *meta.DB
 	wal     *wal.Log
-	chunks  *chunk.Store  // the chunk files of this node
+	chunks  *chunk.Store  // the chunks of this node
 	diskSet *disks.Set    // the disks that they are on
 	copies  *copies.Store // chunks at all their replica nodes
 	pins    *pins.Table

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"os"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -33,7 +33,7 @@ func TestScrubGoesOn(t *testing.T) {
 			n = openNode(t, cfg)
 		}
 		list := liveChunks(t, n)
-		damageFile(t, n, list[len(list)-1].ID)
+		damageChunk(t, n, list[len(list)-1].ID)
 		cfg.RepairRate = 1024 // minutes for a chunk
 		restart()
 		n.repair.ScrubSoon()
@@ -46,25 +46,36 @@ func TestScrubGoesOn(t *testing.T) {
 	})
 }
 
-// badSector is a disk that cannot read one file, whatever its name.
+// badSector is a disk that cannot read the last byte of one stored chunk.
 type badSector struct {
 	vfs.FS
-	file *atomic.Value // fs.FileInfo
+	chunk *atomic.Pointer[chunktest.Chunk]
+}
+
+type badSectorFile struct {
+	vfs.File
+	chunk *atomic.Pointer[chunktest.Chunk]
 }
 
 func (b badSector) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	if bad, ok := b.file.Load().(fs.FileInfo); ok {
-		if info, err := os.Stat(name); err == nil && os.SameFile(info, bad) {
-			return nil, &fs.PathError{Op: "read", Path: name, Err: syscall.EIO}
-		}
+	f, err := b.FS.OpenFile(op, name, flag, perm)
+	if err != nil {
+		return nil, err
 	}
-	return b.FS.OpenFile(op, name, flag, perm)
+	return badSectorFile{f, b.chunk}, nil
 }
 
-// TestUnreadableChunk: a file that the disk cannot read is replaced, and those behind it are scrubbed all the same.
+func (f badSectorFile) ReadAt(b []byte, off int64) (int, error) {
+	if c := f.chunk.Load(); c != nil && c.Path == f.Name() && off < c.Offset+c.Size && off+int64(len(b)) >= c.Offset+c.Size {
+		return 0, &fs.PathError{Op: "read", Path: c.Path, Err: syscall.EIO}
+	}
+	return f.File.ReadAt(b, off)
+}
+
+// TestUnreadableChunk: a chunk that the disk cannot read is replaced, and those behind it are scrubbed all the same.
 func TestUnreadableChunk(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		var bad atomic.Value
+		var bad atomic.Pointer[chunktest.Chunk]
 		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.FS = badSector{cfg.FS, &bad} })
 		n := nodes[0]
 		if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -74,12 +85,12 @@ func TestUnreadableChunk(t *testing.T) {
 		mustPut(t, n, "a", make([]byte, 300_000))
 		complete(t, nodes)
 		list := liveChunks(t, n)
-		info, err := os.Stat(chunkPath(n, list[0].ID))
+		first, err := chunktest.Find(n.cfg.StoragePaths[0], list[0].ID)
 		if err != nil {
 			t.Fatal(err)
 		}
-		bad.Store(info)
-		damageFile(t, n, list[len(list)-1].ID)
+		bad.Store(&first)
+		damageChunk(t, n, list[len(list)-1].ID)
 		if err := n.repair.ScrubChunks(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}

@@ -127,7 +127,7 @@ func (n *Node) wireCoordinator() error {
 	return nil
 }
 
-// wireChunks builds what looks after this node's chunk files.
+// wireChunks builds what looks after this node's chunks.
 func (n *Node) wireChunks() (err error) {
 	n.orphans = &orphans.Auditor{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -41,8 +42,8 @@ func chunkFiles(t *testing.T, dir string) (files []string) {
 func TestCheck(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		dir := t.TempDir()
-		f := newFixture(t, Options{}, realFilesIn(dir))
-		f.want(201, "PUT", "/objects/assets/dir/large", strings.Repeat("0123456789abcdef", 50000))
+		f := newFixture(t, Options{}, realFilesIn(dir), func(c *replication.Config) { c.ChunkSize = 2 << 20 }) // too large for packs
+		f.want(201, "PUT", "/objects/assets/dir/large", strings.Repeat("0123456789abcdef", 8<<20/16))
 		f.want(201, "PUT", "/objects/assets/small", "inline")
 		r := checked(f)
 		if !r.OK || len(r.Findings) != 0 || r.Inodes < 3 || r.Dentries < 3 || r.Chunks != 4 || r.Extents != 4 || r.Node == "" || r.Truncated {

@@ -4,15 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +18,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
@@ -147,21 +146,12 @@ func TestReaderThatStallsIsCut(t *testing.T) {
 // damage flips a bit in the middle of every chunk file.
 func damage(t *testing.T, dir string) {
 	t.Helper()
-	n := 0
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		raw, err := os.ReadFile(path)
-		if err != nil || len(raw) < 1000 {
-			return err
-		}
-		raw[len(raw)/2] ^= 1
-		n++
-		return os.WriteFile(path, raw, 0o600)
-	})
-	if err != nil || n == 0 {
-		t.Fatalf("%d chunks damaged, %v", n, err)
+	list, err := chunktest.List(dir)
+	for _, c := range list {
+		err = errors.Join(err, c.Flip(c.Size/2, 1))
+	}
+	if err != nil || len(list) == 0 {
+		t.Fatalf("%d chunks damaged, %v", len(list), err)
 	}
 }
 

@@ -29,7 +29,7 @@ the kinds under "findings":
   missing-data  a chunk is recorded, but its file is not on disk
   references    a chunk's reference count is wrong
   names         names, inodes, types and link counts are inconsistent
-  stray-data    a chunk file is on disk but not recorded; harmless, and the node deletes it
+  stray-data    a chunk is on disk but not recorded; harmless, and the node deletes it
   not-checked   a node did not respond, so its data was not checked
   locks         the locks on a file are inconsistent
   usage         a bucket's recorded usage is wrong

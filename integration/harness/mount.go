@@ -142,13 +142,13 @@ func (m *Mount) Log(last int) string {
 	return string(raw[max(0, len(raw)-last):])
 }
 
-// diskUsage is the space that the files below dir take, in bytes.
+// diskUsage is the space that the files below dir take, in bytes, without their holes.
 func diskUsage(dir string) (total int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			var info fs.FileInfo
 			if info, err = d.Info(); err == nil {
-				total += info.Size()
+				total += min(info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512)
 			}
 		}
 		if errors.Is(err, fs.ErrNotExist) { // it went while we looked

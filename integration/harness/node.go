@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -269,5 +270,9 @@ func (n *Node) Log(last int) string {
 	return string(raw[max(0, len(raw)-last):])
 }
 
-// ChunkBytes is the space that chunk files take.
-func (n *Node) ChunkBytes() (int64, error) { return diskUsage(filepath.Join(n.Storage(), "chunks")) }
+// ChunkBytes is the space that chunk files and packs take.
+func (n *Node) ChunkBytes() (int64, error) {
+	files, err1 := diskUsage(filepath.Join(n.Storage(), "chunks"))
+	packs, err2 := diskUsage(filepath.Join(n.Storage(), "packs"))
+	return files + packs, errors.Join(err1, err2)
+}

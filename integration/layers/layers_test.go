@@ -17,6 +17,7 @@ const module = "github.com/skshohagmiah/bucketdb"
 // package declares its floor here.
 var floors = map[string]int{
 	"internal/cache":          0,
+	"internal/chunktest":      20,
 	"internal/escape":         0,
 	"internal/inject":         0,
 	"internal/sim":            25,

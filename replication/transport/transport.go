@@ -47,10 +47,10 @@ const (
 // 8: Last-Modified, ETags, ownership and shared versions, as in replication/namespace/DESIGN.md. 9: leader leases.
 // 10: delegations. 11: snapshots. 12: paged chunks. 13: conditional queued calls.
 // 14: bucket labels, quota grants, and versions and events in batches. 15: renames that leave a whiteout.
-// 16: rmdir, symbolic links and the first content of a file as queued calls.
+// 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
 const (
 	MinVersion = 3
-	MaxVersion = 16
+	MaxVersion = 17
 )
 
 // Peer is the other end of a connection, as authenticated.

@@ -2,22 +2,27 @@ package chunk
 
 import (
 	"errors"
+	"io"
 	"sync"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
+
+// imageReader reads the bytes of a chunk file, wherever they are kept.
+type imageReader interface {
+	io.ReaderAt
+	io.Closer
+}
 
 // chunkFile is an open chunk with its parsed header. Chunks are immutable, so
 // one may be shared and kept for as long as the file is.
 type chunkFile struct {
-	vfs.File
+	imageReader
 	header
 	checksums
 	disk *disk
-	path string
 
 	users  int  // guarded by the cache's mu
 	cached bool // likewise

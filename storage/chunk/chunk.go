@@ -1,5 +1,6 @@
-// Package chunk stores immutable chunks on one node's disks. Each chunk is a file, and is durable
-// before Put returns. Every byte is verified before it is returned. See storage/DESIGN.md.
+// Package chunk stores immutable chunks on one node's disks. Each chunk is a file or a record in a
+// pack, and is durable before Put returns. Every byte is verified before it is returned. See
+// storage/DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package chunk
@@ -35,12 +36,29 @@ const (
 	OpAbandon    vfs.Op = "chunk.abandon"         // of a temporary file whose Put failed
 	OpQuarantine vfs.Op = "chunk.quarantine.move" //
 
-	OpJournalCreate vfs.Op = "chunk.journal.create" // a new segment, through vfs.WriteFile
-	OpJournal       vfs.Op = "chunk.journal"        // opening a segment; its writes are vfs.WriteOp(OpJournal)
-	OpJournalSync   vfs.Op = "chunk.journal.sync"   // of a segment
-	OpJournalRemove vfs.Op = "chunk.journal.remove" // of an empty or replayed segment
-	OpCheckpoint    vfs.Op = "chunk.checkpoint"     // the sync of a journaled chunk's file
+	OpPack       vfs.Op = "chunk.pack"        // creating a pack; its appends are vfs.WriteOp(OpPack)
+	OpPackSync   vfs.Op = "chunk.pack.sync"   // of appended records
+	OpPackRemove vfs.Op = "chunk.pack.remove" // of an emptied pack
+	OpErase      vfs.Op = "chunk.erase"       // opening a pack; zeroing a marker is vfs.WriteOp(OpErase)
+	OpEraseSync  vfs.Op = "chunk.erase.sync"  //
+	OpCompact    vfs.Op = "chunk.compact"     // opening a pack to move its records
+	OpRecover    vfs.Op = "chunk.recover"     // listing, opening and syncing packs to update the index
+
+	OpIndex       vfs.Op = "chunk.index"        // creating a run or a manifest
+	OpIndexSync   vfs.Op = "chunk.index.sync"   //
+	OpIndexRename vfs.Op = "chunk.index.rename" // of the manifest
+	OpIndexRemove vfs.Op = "chunk.index.remove" //
+	OpIndexRead   vfs.Op = "chunk.index.open"   // of what an earlier process wrote
+	OpNote        vfs.Op = "chunk.note"         // creating a file of deletion notes
+	OpNoteSync    vfs.Op = "chunk.note.sync"    //
+
+	OpJournalSync   vfs.Op = "chunk.journal.sync"   // of a segment, before its replay
+	OpJournalRemove vfs.Op = "chunk.journal.remove" // of a replayed segment
+	OpCheckpoint    vfs.Op = "chunk.checkpoint"     // the sync of a replayed chunk's file
 	OpReplay        vfs.Op = "chunk.replay"         // reading a segment and rewriting its chunks
+
+	// Deprecated: no journal is written, so no call has these labels.
+	OpJournalCreate, OpJournal vfs.Op = "chunk.journal.create", "chunk.journal"
 )
 
 // Defaults of Options.
@@ -106,7 +124,6 @@ type Store struct {
 	files   *fileCache
 	buffers sync.Pool // *[]byte with room for one frame, compressed or not
 	bodies  sync.Pool // *[]byte of a compressed chunk
-	records sync.Pool // *[maxRecord]byte
 	temps   atomic.Uint64
 	stats   counters
 	sizes   sizes
@@ -114,12 +131,13 @@ type Store struct {
 	attaching sync.Mutex // held while attached is replaced
 	attached  atomic.Pointer[[]*disk]
 
-	journaling atomic.Bool // see EnableJournal
-	paging     atomic.Bool // see EnablePages
+	limits  packLimits
+	packing atomic.Bool // see EnablePacks
+	paging  atomic.Bool // see EnablePages
 }
 
-// Open opens or makes the store. It replays the journal and drops the temporary files that a crash
-// left.
+// Open opens or makes the store. It recovers the packs, replays any journal, and drops the temporary
+// files that a crash left.
 func Open(opts Options) (*Store, error) {
 	if len(opts.Dirs) == 0 {
 		return nil, object.Errorf(object.KindInvalid, "no storage path is given: name at least one directory")
@@ -130,7 +148,7 @@ func Open(opts Options) (*Store, error) {
 	}
 	for _, dir := range s.opts.Dirs {
 		if err := s.Attach(dir, nil); err != nil {
-			return nil, err
+			return nil, errors.Join(err, s.Close())
 		}
 	}
 	return s, nil
@@ -142,22 +160,22 @@ func New(opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		opts:  opts,
-		log:   opts.Logger.With("component", "chunk"),
-		codec: newCodec(),
-		files: newFileCache(opts.OpenFiles),
+		opts:   opts,
+		log:    opts.Logger.With("component", "chunk"),
+		codec:  newCodec(),
+		limits: defaultPackLimits(),
+		files:  newFileCache(opts.OpenFiles),
 	}
 	s.buffers.New = func() any { b := make([]byte, 0, maxEncoded()); return &b }
 	s.bodies.New = func() any { return new([]byte) }
-	s.records.New = func() any { return new([maxRecord]byte) }
 	s.attached.Store(new([]*disk))
 	return s, nil
 }
 
-// Close empties the journal and closes the cached files. Calls must have ended before.
+// Close writes the indexes and closes the cached files. Calls must have ended before.
 func (s *Store) Close() error {
 	for _, d := range s.disks() {
-		d.journal.close()
+		d.packs.close()
 	}
 	return s.files.close()
 }
@@ -195,7 +213,7 @@ type counters struct {
 type Stats struct {
 	Puts, PutBytes, StoredBytes int64 // new chunks; logical and stored bytes
 	Reads, ReadBytes            int64 // calls, and logical bytes given out
-	Deletes                     int64 // files removed
+	Deletes                     int64 // files and records removed
 	Corrupt                     int64 // chunks quarantined
 	Mismatched                  int64 // reads that asked for another SHA-256 than the chunk's
 	DirSyncs, DirSyncRequests   int64 // the latter share the former

@@ -180,7 +180,7 @@ func TestRepairFromTheCallback(t *testing.T) {
 
 // Every call of a Put may fail, with a full disk or a broken one.
 func TestPutFaults(t *testing.T) {
-	ops := []vfs.Op{OpMkdir, OpCreate, vfs.WriteOp(OpCreate), OpSync, OpRename, OpDirSync, OpStat, OpUsage, OpList}
+	ops := []vfs.Op{OpMkdir, OpCreate, vfs.WriteOp(OpCreate), OpSync, OpRename, OpDirSync, OpRead, OpUsage, OpList}
 	for _, op := range ops {
 		for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 			t.Run(fmt.Sprint(op, cause), func(t *testing.T) {

@@ -1,6 +1,8 @@
 package chunk
 
 import (
+	"os"
+	"syscall"
 	"unsafe"
 
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -13,13 +15,33 @@ import (
 // writeDirect writes a prefix of the chunk's data past the page cache, and returns its length. That
 // is 0 where the filesystem or the alignment of the memory does not allow it. The caller writes the
 // rest in the usual way, and so meets any lasting error of the disk.
-func (p *packed) writeDirect(f vfs.File) (written int64, err error) {
+func (p *encoded) writeDirect(f vfs.File) (written int64, err error) {
 	parts := wholePages(p.parts)
 	if !p.paged || len(parts) == 0 || setDirect(f, true) != nil {
 		return 0, nil
 	}
 	preallocate(f, p.fileSize())
 	return writeParts(f, parts, p.dataOffset()), setDirect(f, false)
+}
+
+// openDirect opens a new pack once more, for writes past the page cache, or returns nil. The kernel
+// fails the next sync if a dirty part of its cache overlaps such a write. So pages must be blocks, and
+// nobody may read ahead, which caches several pages as one.
+func (d *disk) openDirect(pack packFile) vfs.File {
+	if _, isOS := pack.File.(syscall.Conn); !isOS || os.Getpagesize() != blockSize {
+		return nil
+	}
+	f, err := d.fs.OpenFile(OpPack, pack.Name(), os.O_WRONLY, 0)
+	if err != nil {
+		return nil
+	}
+	if setDirect(f, true) != nil {
+		_ = f.Close() // nothing was written
+		return nil
+	}
+	forbidReadAhead(pack.File)
+	d.packs.direct.Store(pack.name.number)
+	return f
 }
 
 // minDirectRead is the length of the shortest read that may bypass the page cache.

@@ -4,6 +4,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // pageCacheDoor is shared by all stores, as the page cache is.
@@ -17,14 +18,19 @@ func (f *chunkFile) readDirect(off int64, dst []byte) (verified bool) {
 		return false
 	}
 	at, worth := f.dataOffset()+off, false
-	_ = control(f.File, func(fd uintptr) error {
+	file, _ := f.imageReader.(vfs.File)
+	if record, ok := f.imageReader.(*recordImage); ok {
+		_, start, _ := record.Outer()
+		file, at = record.pack, start+at
+	}
+	_ = control(file, func(fd uintptr) error {
 		worth = iobuf.IsWorthReadingDirect(int(fd), dst, at)
 		return nil
 	})
 	if !worth || pageCacheDoor.admits(f.id, off) {
 		return false
 	}
-	fd, err := unix.Open(f.path, unix.O_RDONLY|unix.O_CLOEXEC, 0) // f's descriptor is shared
+	fd, err := unix.Open(file.Name(), unix.O_RDONLY|unix.O_CLOEXEC, 0) // f's descriptor is shared
 	if err != nil {
 		return false
 	}

@@ -70,3 +70,20 @@ func TestDirectReadFindsDamage(t *testing.T) {
 		t.Errorf("the read returned %d bytes and %v", n, err)
 	}
 }
+
+func TestRecordIsReadPastThePageCache(t *testing.T) {
+	s, _, _, _ := coldChunk(t)
+	s.EnablePacks()
+	data := noise(1<<20, 2)
+	mustPut(t, s, id(2), []byte("first in the pack"))
+	_, err := s.PutPieces(t.Context(), id(3), framesOf(data, -1))
+	must(t, err)
+	f, err := s.find(id(3))
+	must(t, err)
+	defer f.Close()
+	dst := iobuf.Get(coldLength)
+	defer iobuf.Put(dst)
+	if !f.readDirect(coldLength, dst) || !bytes.Equal(dst, data[coldLength:][:coldLength]) {
+		t.Error("the record was not written and read directly")
+	}
+}

@@ -28,11 +28,10 @@ func framesOf(data []byte, misaligned int) (pieces [][]byte) {
 func TestDirectWritesMakeTheSameFile(t *testing.T) {
 	t.Parallel()
 	onDisk := func() Options { return Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}} }
-	plain, journaled, inMemory := openPaged(t, onDisk()), openPaged(t, onDisk()), openPaged(t, Options{})
-	journaled.EnableJournal()
+	plain, packed, inMemory := openPaged(t, onDisk()), openPacked(t, onDisk()), openPaged(t, Options{})
 	for i, c := range []struct{ size, misaligned, direct int }{
 		{minPaged, -1, minPaged},
-		{maxJournaled, -1, maxJournaled},
+		{maxPacked, -1, maxPacked},
 		{2<<20 + pageSize + 1, -1, 2<<20 + pageSize},
 		{2<<20 + 1, -1, 2 << 20},
 		{minPaged, 2, 2 * FrameSize},
@@ -40,7 +39,7 @@ func TestDirectWritesMakeTheSameFile(t *testing.T) {
 	} {
 		data := noise(c.size, int64(i))
 		pieces := framesOf(data, c.misaligned)
-		for _, s := range []*Store{inMemory, plain, journaled} {
+		for _, s := range []*Store{inMemory, plain, packed} {
 			_, err := s.PutPieces(t.Context(), id(i), pieces)
 			must(t, err)
 			wantChunk(t, s, id(i), data)
@@ -54,7 +53,7 @@ func TestDirectWritesMakeTheSameFile(t *testing.T) {
 		if err := setDirect(f, true); err != nil {
 			need.Skip(t, "the temporary directory takes no direct writes: %v", err)
 		}
-		p := &packed{header: header{paged: true, length: int64(c.size), stored: int64(c.size)}, parts: pieces}
+		p := &encoded{header: header{paged: true, length: int64(c.size), stored: int64(c.size)}, parts: pieces}
 		if n, err := p.writeDirect(f); err != nil || n != int64(c.direct) {
 			t.Errorf("%+v: %d bytes were written directly, %v", c, n, err)
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -21,9 +22,11 @@ import (
 // disk is one of a store's directories:
 //
 //	chunks/<partition, 4 hex>/<first byte of the upload id, 2 hex>/<chunk id>
+//	packs/       small chunks
+//	index/       where they are in the packs
 //	tmp/         files being written; emptied by Open
 //	quarantine/  files that failed a check; kept for a person to look at
-//	journal.<n>  segments of the journal; replayed and removed by Open
+//	journal.<n>  segments of an older build's journal; replayed and removed by Open
 //
 // The first byte of the upload id (random) spreads the uploads, keeps one
 // upload's chunks together, so that their directory syncs can be shared, and
@@ -33,11 +36,9 @@ type disk struct {
 	fs               vfs.FS
 	log              *slog.Logger
 	syncs            *syncGroup // of directories
-	journalSyncs     *syncGroup
-	journal          *journal
+	packs            *packSet
 	device, capacity uint64        // as of open
 	weight           atomic.Uint64 // its part of the capacity; at least 1
-	puts             atomic.Int32  // in progress
 
 	writing  wait.RWMutex                 // held shared by each put, so that drain can wait for them
 	draining atomic.Bool                  // it takes no new chunks
@@ -49,13 +50,15 @@ type disk struct {
 	usageAt time.Time
 }
 
-func newDisk(dir string, fsys vfs.FS, log *slog.Logger) *disk {
+func newDisk(dir string, fsys vfs.FS, log *slog.Logger, limits packLimits) *disk {
 	d := &disk{dir: dir, fs: fsys, log: log, settled: map[string]bool{}}
-	d.syncs, d.journalSyncs, d.journal = newSyncGroup(d), newSyncGroup(d), newJournal(d)
+	d.syncs, d.packs = newSyncGroup(d), newPackSet(d, limits)
 	return d
 }
 
 func (d *disk) chunks() string     { return filepath.Join(d.dir, "chunks") }
+func (d *disk) packsDir() string   { return filepath.Join(d.dir, "packs") }
+func (d *disk) indexDir() string   { return filepath.Join(d.dir, "index") }
 func (d *disk) tmp() string        { return filepath.Join(d.dir, "tmp") }
 func (d *disk) quarantine() string { return filepath.Join(d.dir, "quarantine") }
 
@@ -70,15 +73,20 @@ func (d *disk) leaf(id object.ChunkID) string {
 
 func (d *disk) path(id object.ChunkID) string { return filepath.Join(d.leaf(id), id.String()) }
 
-// open makes the directories, replays the journal and drops what a crash left half-written.
+// open makes the directories, replays any journal, drops what a crash left half-written, and loads
+// the packs.
 func (d *disk) open() error {
 	made := missingParents(d.fs, d.dir)
-	for _, dir := range []string{d.chunks(), d.tmp(), d.quarantine()} {
+	dirs := []string{d.chunks(), d.tmp(), d.quarantine()}
+	if _, err := d.fs.Stat(OpOpen, d.packsDir()); err == nil {
+		dirs, made = append(dirs, d.indexDir()), append(made, d.packsDir())
+	}
+	for _, dir := range dirs {
 		if err := d.fs.MkdirAll(OpOpen, dir, 0o755); err != nil {
 			return err
 		}
 	}
-	if err := d.journal.replay(); err != nil {
+	if err := d.replayJournal(); err != nil {
 		return err
 	}
 	for _, dir := range append(made, d.dir) {
@@ -97,7 +105,10 @@ func (d *disk) open() error {
 	}
 	u, err := d.space()
 	d.device, d.capacity = u.Device, u.TotalBytes
-	return err
+	if err != nil {
+		return err
+	}
+	return d.packs.load()
 }
 
 // missingParents lists the directories that must be synced once dir is made:
@@ -141,24 +152,23 @@ func (d *disk) filled() {
 	d.usageAt = time.Time{}
 }
 
-// writable returns the bytes above the reserve that a chunk of n bytes would leave, or why the disk
-// does not take it.
-func (d *disk) writable(n, reserve int64) (spare uint64, err error) {
+// writable returns why the disk does not take a chunk of n bytes, or nil.
+func (d *disk) writable(n, reserve int64) error {
 	if err := d.failure(); err != nil {
-		return 0, err
+		return err
 	}
 	if d.draining.Load() {
-		return 0, object.Errorf(object.KindNoSpace, "%s is being drained", d.dir)
+		return object.Errorf(object.KindNoSpace, "%s is being drained", d.dir)
 	}
 	u, err := d.space()
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if u.FreeBytes < uint64(n+reserve) {
-		return 0, object.Errorf(object.KindNoSpace,
+		return object.Errorf(object.KindNoSpace,
 			"%s has %d bytes free, and %d are reserved: delete data or add a disk", d.dir, u.FreeBytes, reserve)
 	}
-	return u.FreeBytes - uint64(n+reserve), nil
+	return nil
 }
 
 // failure is nil, or the error that writes to the disk get.
@@ -183,8 +193,8 @@ func (d *disk) sync(ctx context.Context, dir string) error {
 	return d.syncs.sync(ctx, dir, func() error { return d.fs.SyncDir(OpDirSync, dir) })
 }
 
-// settleChunk makes the name of a chunk durable whose bytes are. Bytes are synced,
-// in the file or the journal, before a file gets its name, so a name needs no more than this.
+// settleChunk makes the name of a chunk durable whose bytes are. Bytes are synced
+// before a file gets its name, so a name needs no more than this.
 func (d *disk) settleChunk(ctx context.Context, id object.ChunkID) error {
 	if err := d.sync(ctx, d.leaf(id)); err != nil {
 		return err
@@ -242,9 +252,25 @@ func (d *disk) unsettle(id object.ChunkID) {
 	delete(d.settled, d.partition(id.Owner))
 }
 
-// has reports whether the chunk's file is on this disk.
-func (d *disk) has(id object.ChunkID) (bool, error) {
-	_, err := d.fs.Stat(OpStat, d.path(id))
+// writeSynced writes a file and makes its content durable, but not its name. After an error it
+// removes the file.
+func (d *disk) writeSynced(create, sync vfs.Op, path string, b []byte) error {
+	f, err := d.fs.OpenFile(create, path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(b); err == nil {
+		err = f.Sync(sync)
+	}
+	if closeWith(f, &err); err != nil {
+		_ = d.fs.Remove(OpAbandon, path) // if it stays, nothing reads it
+	}
+	return err
+}
+
+// hasFile reports whether the chunk has a file of its own on this disk.
+func (d *disk) hasFile(op vfs.Op, id object.ChunkID) (bool, error) {
+	_, err := d.fs.Stat(op, d.path(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}

@@ -1,10 +1,12 @@
 package chunk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -24,10 +26,10 @@ func (s *Store) diskAt(dir string) *disk {
 	return nil
 }
 
-// Attach adds a disk, and replays its journal. If readOnly is set, or the disk cannot be written,
+// Attach adds a disk, and recovers it from a crash. If readOnly is set, or the disk cannot be written,
 // it is attached as failed, provided that it can be read and another disk takes the writes.
 func (s *Store) Attach(dir string, readOnly error) error {
-	d := newDisk(filepath.Clean(dir), s.opts.FS, s.log)
+	d := newDisk(filepath.Clean(dir), s.opts.FS, s.log, s.limits)
 	err := readOnly
 	if err == nil {
 		err = d.open()
@@ -38,13 +40,16 @@ func (s *Store) Attach(dir string, readOnly error) error {
 			return object.WithOp(fmt.Errorf("storage path %s: %w", dir, err), "chunk.open", "", "")
 		}
 		d.fail(err)
+		if err := d.packs.load(); err != nil {
+			return object.WithOp(fmt.Errorf("storage path %s: %w", dir, err), "chunk.open", "", "")
+		}
 	}
 	s.changeDisks(func(list []*disk) []*disk { return append(list, d) })
 	return nil
 }
 
-// Detach stops using a disk, and waits for its puts. Pass the cause if the disk has failed: its
-// journal then stays for the next Attach.
+// Detach stops using a disk, and waits for its puts. Pass the cause if the disk has failed:
+// nothing more is then written to it.
 func (s *Store) Detach(dir string, cause error) {
 	d := s.diskAt(dir)
 	if d == nil {
@@ -56,7 +61,8 @@ func (s *Store) Detach(dir string, cause error) {
 	s.changeDisks(func(list []*disk) []*disk { return slices.DeleteFunc(list, func(x *disk) bool { return x == d }) })
 	_ = s.files.close() // they were only read
 	d.drain()
-	d.journal.close()
+	d.packs.detached.Store(true)
+	d.packs.close()
 }
 
 // changeDisks replaces the list, and gives every disk its part of the capacity. Directories on one
@@ -149,6 +155,10 @@ func (s *Store) Evacuate(ctx context.Context, dir string, proceed func() error) 
 			return unreadable, err
 		}
 	}
+	n, err := s.copyPacks(ctx, d, proceed)
+	if unreadable += n; err != nil {
+		return unreadable, err
+	}
 	partitions, err := d.fs.ReadDir(OpList, d.chunks())
 	if err != nil {
 		return unreadable, err
@@ -184,11 +194,80 @@ func (s *Store) Evacuate(ctx context.Context, dir string, proceed func() error) 
 	return unreadable, nil
 }
 
-// copyJournal copies the live records of a failed disk. It could neither replay nor checkpoint them,
-// so their files may be missing or incomplete.
+// copyPacks copies the chunks in a disk's packs.
+func (s *Store) copyPacks(ctx context.Context, d *disk, proceed func() error) (unreadable int, err error) {
+	// These come first, because a record may enter the index meanwhile.
+	for _, p := range d.packs.index.Load().packsWhere(func(packInfo) bool { return true }) {
+		if p.suspect || p.live != 0 && d.packs.statPack(p.number) != nil {
+			n, err := s.copyUnindexed(ctx, d, p.number, proceed)
+			if unreadable += n; err != nil {
+				return unreadable, err
+			}
+		}
+	}
+	owners, err := d.packs.partitions()
+	if err != nil {
+		return unreadable + 1, nil
+	}
+	for _, owner := range owners {
+		var copyErr error
+		err := merge([]source{d.packs.chunksFrom(object.ChunkID{Owner: owner})}, func(e entry) error {
+			readable, err := s.copyChunk(ctx, e.id, func() (*chunkFile, error) { return s.openOn(d, e.id) }, proceed)
+			if copyErr = failed("chunk.evacuate", e.id, err); err == nil && !readable {
+				unreadable++
+			}
+			return copyErr
+		})
+		if copyErr != nil {
+			return unreadable, copyErr
+		}
+		if err != nil {
+			unreadable++
+		}
+	}
+	if d.packs.closed.Load() { // it was detached, and so seemed empty
+		return unreadable, d.packs.errClosed()
+	}
+	return unreadable, nil
+}
+
+// copyUnindexed copies the chunks that a scan of a pack finds. What it cannot scan counts as one.
+func (s *Store) copyUnindexed(ctx context.Context, d *disk, number uint32, proceed func() error) (unreadable int, err error) {
+	f, err := d.packs.index.Load().openPack(OpRead, number, os.O_RDONLY)
+	if err != nil {
+		return 1, nil
+	}
+	defer f.Close()
+	found, err := f.scan(0)
+	if err != nil || found.unreadable != nil {
+		unreadable++
+	}
+	for _, m := range found.markers {
+		readable, err := s.copyChunk(ctx, m.id, func() (*chunkFile, error) {
+			if live, err := f.isLive(m.entry); !live {
+				return nil, cmp.Or(err, notHere())
+			}
+			image, err := d.packs.openRecord(m.entry)
+			if err != nil {
+				return nil, err
+			}
+			return s.parseOrClose(d, m.id, image, image.Size())
+		}, proceed)
+		if err != nil {
+			return unreadable, failed("chunk.evacuate", m.id, err)
+		}
+		if !readable {
+			unreadable++
+		}
+	}
+	return unreadable, nil
+}
+
+// copyJournal copies the live records of a failed disk's journal. It could not replay them, so their
+// files may be missing or incomplete.
 func (s *Store) copyJournal(ctx context.Context, d *disk, proceed func() error) (unreadable int, err error) {
-	for i := range d.journal.segments {
-		records, err := d.peekSegment(d.journal.segments[i].path)
+	for i := range journalSegments {
+		records, err := d.peekSegment(d.segmentPath(i))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			unreadable++
 		}
@@ -219,7 +298,7 @@ func (s *Store) copyChunk(ctx context.Context, id object.ChunkID, open func() (*
 	for _, other := range s.disks() {
 		if other.takesWrites() {
 			if _, err := s.check(ctx, other, id); err == nil {
-				return true, other.settleChunk(ctx, id)
+				return true, other.settleCopy(ctx, id)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -43,7 +44,7 @@ func TestOneIOErrorFailsADiskUnlessItIsTheLast(t *testing.T) {
 func TestEvacuationMissesNoConcurrentPut(t *testing.T) {
 	disk := vfs.NewPowerCut()
 	s := openStore(t, Options{FS: disk, Dirs: []string{"/a", "/b"}})
-	s.EnableJournal()
+	s.EnablePacks()
 	const chunks = 200
 	var g errgroup.Group
 	g.SetLimit(8)
@@ -71,14 +72,9 @@ func TestEvacuationMissesNoConcurrentPut(t *testing.T) {
 
 // A disk that comes back read-only after a power cut cannot replay its journal.
 func TestEvacuationCopiesWhatOnlyTheJournalHas(t *testing.T) {
-	disk := vfs.NewPowerCut()
-	s := openJournaled(t, Options{FS: disk, Dirs: []string{"/a"}})
-	contents := [][]byte{{1}, text(100<<10, 1), noise(100<<10, 2), noise(maxJournaled, 3)}
-	for n, data := range contents {
-		mustPut(t, s, id(n), data)
-	}
-	disk = disk.Crash(nil)
-	s = openStore(t, Options{FS: disk, Dirs: []string{"/b"}})
+	contents := [][]byte{{1}, text(100<<10, 1), noise(100<<10, 2), noise(1<<20, 3)}
+	disk := diskWithSegment(t, "/a", segmentOf(t, contents...))
+	s := openStore(t, Options{FS: disk, Dirs: []string{"/b"}})
 	must(t, s.Attach("/a", syscall.EROFS))
 	if unreadable, err := s.Evacuate(ctx, "/a", func() error { return nil }); unreadable > 0 || err != nil {
 		t.Fatal(unreadable, err)
@@ -87,4 +83,29 @@ func TestEvacuationCopiesWhatOnlyTheJournalHas(t *testing.T) {
 	for n, data := range contents {
 		wantChunk(t, s, id(n), data)
 	}
+}
+
+// A disk that comes back read-only after a power cut is recovered in memory.
+func TestEvacuationCopiesThePacksOfAReadOnlyDisk(t *testing.T) {
+	disk := vfs.NewPowerCut()
+	s := openPacked(t, Options{FS: disk, Dirs: []string{"/a"}})
+	for n := range 20 {
+		if mustPut(t, s, id(n), small(n)); n == 9 {
+			checkpoint(s)
+		}
+	}
+	must(t, s.DeleteAll(ctx, []object.ChunkID{id(0), id(19)}))
+	disk = disk.Crash(nil)
+	s = openPacked(t, Options{FS: disk, Dirs: []string{"/b"}})
+	disk.OnOp(func(_ int, op vfs.Op, name string) {
+		if strings.HasPrefix(name, "/a") {
+			t.Errorf("%s changes %s", op, name)
+		}
+	})
+	must(t, s.Attach("/a", syscall.EROFS))
+	if unreadable, err := s.Evacuate(ctx, "/a", func() error { return nil }); unreadable > 0 || err != nil {
+		t.Fatal(unreadable, err)
+	}
+	must(t, s.Close())
+	wantExactly(t, openStore(t, Options{FS: disk.Crash(nil), Dirs: []string{"/b"}}), 20, func(n int) bool { return n != 0 && n != 19 })
 }

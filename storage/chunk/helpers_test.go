@@ -7,6 +7,8 @@ import (
 	"math/rand"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
@@ -117,5 +119,46 @@ func wantChunk(t testing.TB, s *Store, id object.ChunkID, data []byte) {
 	must(t, err)
 	if string(got) != string(data) {
 		t.Fatal("another content came back")
+	}
+}
+
+func openPacked(t testing.TB, o Options) *Store {
+	t.Helper()
+	s := openStore(t, o)
+	s.EnablePacks()
+	s.EnablePages()
+	return s
+}
+
+func mustPut(t testing.TB, s *Store, id object.ChunkID, data []byte) {
+	t.Helper()
+	_, err := s.Put(ctx, id, data)
+	must(t, err)
+}
+
+// block holds the calls of op until the returned function is called or the test ends.
+func block(t *testing.T, faulty *vfs.Faulty, op vfs.Op) (unblock func()) {
+	gate := make(chan struct{})
+	faulty.Set(op, vfs.Rule{Block: gate})
+	unblock = sync.OnceFunc(func() { close(gate) })
+	t.Cleanup(unblock)
+	return unblock
+}
+
+func syncCount(faulty *vfs.Faulty) (n int) {
+	for op, calls := range faulty.Ops() {
+		if strings.HasSuffix(string(op), "sync") {
+			n += calls
+		}
+	}
+	return n
+}
+
+// eachCrash calls check with several states that a power cut could leave now.
+func eachCrash(t *testing.T, disk *vfs.PowerCut, check func(s *Store)) {
+	t.Helper()
+	check(openStore(t, Options{FS: disk.Crash(nil)}))
+	for seed := range int64(8) {
+		check(openStore(t, Options{FS: disk.Crash(rand.New(rand.NewSource(seed)))}))
 	}
 }

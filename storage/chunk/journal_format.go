@@ -2,14 +2,13 @@ package chunk
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/binary"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A journal segment is a header followed by records. Each starts at a multiple of blockSize, so
-// that writing one cannot tear another. Integers are big-endian.
+// Older builds write journals. A segment is a header followed by records, each of which starts at a
+// multiple of blockSize. Integers are big-endian.
 //
 //	header, 36 bytes, of which the first 16 have this form in every version:
 //	   0  8  magic
@@ -30,41 +29,10 @@ const (
 	saltOffset     = 16
 	saltSize       = 16
 	segmentHead    = saltOffset + saltSize + 4
-	blockSize      = 4 << 10
 
-	// maxJournaled is the largest chunk that goes through the journal, in logical bytes.
-	maxJournaled = 1 << 20
-	maxRecord    = maxJournaled + 2*blockSize // a page of header and table, and the salt
-	segmentSize  = blockSize + 4*maxRecord
+	journalSegments = 8
+	segmentSize     = blockSize + 4*(1<<20+2*blockSize)
 )
-
-type salt [saltSize]byte
-
-func newSalt() (s salt) {
-	rand.Read(s[:]) // never fails
-	return s
-}
-
-func segmentHeader(s salt) []byte {
-	b := binary.BigEndian.AppendUint16([]byte(journalMagic), journalVersion)
-	b = append(b, 0, 0)
-	b = binary.BigEndian.AppendUint32(b, castagnoli(b))
-	return binary.BigEndian.AppendUint32(append(b, s[:]...), castagnoli(s[:]))
-}
-
-func roundToBlock(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
-
-// encodeRecord builds a chunk's record in buf, except for the salt. image is the part of the record
-// that is the chunk file.
-func encodeRecord(buf *[maxRecord]byte, p *packed) (record, image []byte) {
-	b := appendHeader(buf[:saltSize], p.header, p.checksums)
-	for _, part := range p.parts {
-		b = append(b, part...)
-	}
-	record = b[:roundToBlock(int64(len(b)))]
-	clear(record[len(b):])
-	return record, b[saltSize:]
-}
 
 // journaled is the content of a live record.
 type journaled struct {

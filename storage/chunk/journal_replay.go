@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,15 +14,22 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// replay restores the chunk files of all live records durably, and removes the segments. The caller
-// must sync the disk's directory before it changes any chunk.
-func (j *journal) replay() error {
-	for i := range j.segments {
-		path := j.segments[i].path
-		if _, err := j.disk.fs.Stat(OpReplay, path); errors.Is(err, fs.ErrNotExist) {
+// EnableJournal does nothing.
+//
+// Deprecated: journals are only replayed. Use EnablePacks.
+func (s *Store) EnableJournal() {}
+
+func (d *disk) segmentPath(i int) string { return filepath.Join(d.dir, fmt.Sprint("journal.", i)) }
+
+// replayJournal restores the chunk files of all live records durably, and removes the segments. The
+// caller must sync the disk's directory before it changes any chunk.
+func (d *disk) replayJournal() error {
+	for i := range journalSegments {
+		path := d.segmentPath(i)
+		if _, err := d.fs.Stat(OpReplay, path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := j.disk.replaySegment(path); err != nil {
+		if err := d.replaySegment(path); err != nil {
 			return fmt.Errorf("replaying %s, which may have the only copy of recent chunks and must not be deleted: %w", path, err)
 		}
 	}
@@ -35,7 +43,7 @@ func (d *disk) replaySegment(path string) error {
 	}
 	records, bad, err := parseSegment(segment)
 	if object.IsKind(err, object.KindCorrupt) {
-		return d.quarantineSegment(path, err)
+		return d.quarantineFile(path, err)
 	}
 	if err != nil {
 		return err
@@ -58,17 +66,22 @@ func (d *disk) replaySegment(path string) error {
 	return d.fs.Remove(OpJournalRemove, path)
 }
 
-// quarantineSegment keeps a segment whose live records cannot be told from its dead ones.
-func (d *disk) quarantineSegment(path string, cause error) error {
-	to, err := d.quarantineName(filepath.Base(path))
-	if err != nil {
-		return err
+// syncChunks makes the content of files and the names of ids durable. It closes the files.
+func (d *disk) syncChunks(files []vfs.File, ids []object.ChunkID) (err error) {
+	for _, f := range files {
+		if err == nil {
+			err = f.Sync(OpCheckpoint)
+		}
+		closeWith(f, &err)
 	}
-	if err := d.fs.Rename(OpQuarantine, path, to); err != nil {
-		return err
+	synced := map[string]bool{}
+	for _, id := range ids {
+		if leaf := d.leaf(id); err == nil && !synced[leaf] {
+			synced[leaf] = true
+			err = d.settleChunk(context.Background(), id)
+		}
 	}
-	d.log.Error("a journal file was quarantined, and recent chunks may be missing: run 'bucketdb cluster check'", "file", to, "err", cause)
-	return d.fs.SyncDir(OpReplay, d.quarantine())
+	return err
 }
 
 // readSegment returns a segment's bytes. It syncs them first, because a killed process may have
@@ -100,22 +113,18 @@ func (d *disk) peekSegment(path string) ([]journaled, error) {
 	return records, err
 }
 
-// open returns the record as a chunk file that can only be read and closed.
+// open returns the record as a chunk.
 func (r journaled) open() (f *chunkFile, err error) {
-	f = &chunkFile{File: imageFile{image: bytes.NewReader(r.image)}}
+	f = &chunkFile{imageReader: memoryImage{bytes.NewReader(r.image)}}
 	if f.header, err = parseHeader(r.image); err == nil {
 		f.checksums, err = parseTable(f.header, r.image[headerSize:f.dataOffset()])
 	}
 	return f, err
 }
 
-type imageFile struct {
-	vfs.File // nil
-	image    *bytes.Reader
-}
+type memoryImage struct{ *bytes.Reader }
 
-func (f imageFile) ReadAt(b []byte, off int64) (int, error) { return f.image.ReadAt(b, off) }
-func (f imageFile) Close() error                            { return nil }
+func (memoryImage) Close() error { return nil }
 
 // restore writes a chunk's file and returns it unsynced. It overwrites in place, to need as
 // little space as possible. It does so even if the file looks right: after a failed sync, the page

@@ -14,6 +14,23 @@ import (
 
 // Partitions lists the partitions that own chunks here, or did, in order.
 func (s *Store) Partitions() ([]object.PartitionID, error) {
+	list, err := s.filePartitions()
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range s.disks() {
+		owners, err := d.packs.partitions()
+		if err != nil && !s.absorb(d, err) {
+			return nil, object.WithOp(err, "chunk.partitions", "", "")
+		}
+		list = append(list, owners...)
+	}
+	slices.Sort(list)
+	return slices.Compact(list), nil
+}
+
+// filePartitions is Partitions for the chunks that have files of their own.
+func (s *Store) filePartitions() ([]object.PartitionID, error) {
 	var list []object.PartitionID
 	for _, d := range s.disks() {
 		entries, err := d.fs.ReadDir(OpList, d.chunks())
@@ -34,56 +51,80 @@ func (s *Store) Partitions() ([]object.PartitionID, error) {
 // Each calls fn with the id of every chunk of a partition behind after (zero:
 // from the first on), in id order, until fn fails. Chunks that come or go
 // meanwhile may be seen or not. It holds the names of one directory (1/256 of
-// the partition's uploads) at a time, and no lock.
+// the partition's uploads) and a page of each index at a time, and no lock.
 func (s *Store) Each(ctx context.Context, p object.PartitionID, after object.ChunkID, fn func(object.ChunkID) error) error {
-	first := 0
-	if after != (object.ChunkID{}) {
-		if after.Owner > p {
-			return nil
-		}
-		if after.Owner == p {
-			first = int(after.Upload[0])
-		}
+	if after.Owner > p {
+		return nil
 	}
-	exists, err := s.leaves(p)
+	from := object.ChunkID{Owner: p}
+	if after.Owner == p {
+		from = after
+	}
+	files, err := s.filesFrom(ctx, from)
 	if err != nil {
 		return object.WithOp(err, "chunk.list", "", "")
 	}
-	for leaf := first; leaf < len(exists); leaf++ {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		if !exists[leaf] {
-			continue
-		}
-		ids, err := s.leafIDs(p, byte(leaf))
-		if err != nil {
-			return object.WithOp(err, "chunk.list", "", "")
-		}
-		for _, id := range ids {
-			if id.Compare(after) <= 0 && after != (object.ChunkID{}) {
-				continue
+	sources := []source{files}
+	for _, d := range s.disks() {
+		next := d.packs.chunksFrom(from)
+		sources = append(sources, func() ([]entry, error) {
+			if err := ctx.Err(); err != nil {
+				return nil, err
 			}
-			if err := fn(id); err != nil {
-				return err
+			list, err := next()
+			if err != nil && !s.absorb(d, err) {
+				return nil, object.WithOp(err, "chunk.list", "", "")
 			}
-		}
+			return list, nil
+		})
 	}
-	return nil
+	return merge(sources, func(e entry) error {
+		if e.id.Compare(after) <= 0 && after != (object.ChunkID{}) {
+			return nil
+		}
+		return fn(e.id)
+	})
 }
 
-// Has tells whether a disk has the chunk's file, without opening it. A file on a failed disk does
-// not count while another disk could take a new copy.
+// filesFrom returns the chunk files of a partition, from the directory of an ID on.
+func (s *Store) filesFrom(ctx context.Context, from object.ChunkID) (source, error) {
+	exists, err := s.leaves(from.Owner)
+	leaf := int(from.Upload[0])
+	return func() (list []entry, _ error) {
+		for ; leaf < len(exists) && len(list) == 0; leaf++ {
+			if err := ctx.Err(); err != nil {
+				return nil, err
+			}
+			if !exists[leaf] {
+				continue
+			}
+			ids, err := s.leafIDs(from.Owner, byte(leaf))
+			if err != nil {
+				return nil, object.WithOp(err, "chunk.list", "", "")
+			}
+			for _, id := range ids {
+				list = append(list, entry{id: id})
+			}
+		}
+		return list, nil
+	}, err
+}
+
+// Has tells whether a disk has the chunk, without reading it. A copy on a failed disk does not
+// count while another disk could take a new one.
 func (s *Store) Has(id object.ChunkID) (bool, error) {
 	for _, d := range s.rank(id) {
 		if s.bypassed(d) {
 			continue
 		}
-		_, err := d.fs.Stat(OpList, d.path(id))
-		if err == nil {
+		has, err := d.packs.has(id)
+		if err == nil && !has {
+			has, err = d.hasFile(OpList, id)
+		}
+		if has {
 			return true, nil
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !s.absorb(d, err) {
+		if err != nil && !s.absorb(d, err) {
 			return false, object.WithOp(err, "chunk.has", "", "")
 		}
 	}

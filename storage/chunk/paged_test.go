@@ -6,14 +6,12 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-func openPaged(t *testing.T, o Options) *Store {
+func openPaged(t testing.TB, o Options) *Store {
 	s := openStore(t, o)
 	s.EnablePages()
 	return s
@@ -111,9 +109,9 @@ func TestFormatVersion2IsStable(t *testing.T) {
 	wantChunk(t, openStore(t, Options{FS: s.opts.FS}), id(0), data)
 }
 
-func TestJournalSkipsTornPagedRecord(t *testing.T) {
+func TestTornPagedRecordIsRefused(t *testing.T) {
 	t.Parallel()
-	s, data := openPaged(t, Options{}), noise(maxJournaled, 1)
+	s, data := openPaged(t, Options{}), noise(maxPacked, 1)
 	mustPut(t, s, id(0), data)
 	image := fileOf(t, s, id(0))
 	if _, ok := parseImage(image); !ok {
@@ -122,28 +120,5 @@ func TestJournalSkipsTornPagedRecord(t *testing.T) {
 	image[len(image)-1] ^= 1
 	if _, ok := parseImage(image); ok {
 		t.Error("a torn record is accepted")
-	}
-}
-
-// Behind two other puts a large chunk is written once, and a smaller one still shares their sync.
-func TestLargeChunksSkipABusyJournal(t *testing.T) {
-	t.Parallel()
-	faulty := vfs.NewFaulty(vfs.NewPowerCut())
-	s := openJournaled(t, Options{FS: faulty})
-	finish := putDuringSync(t, s, faulty, 2, nil)
-	mustPut(t, s, id(8), noise(maxJournaled/2+1, 1))
-	var small sync.WaitGroup
-	small.Go(func() {
-		if _, err := s.Put(ctx, id(9), noise(maxJournaled/2, 1)); err != nil {
-			t.Error(err)
-		}
-	})
-	eventually(t, func() bool { return faulty.Count(vfs.WriteOp(OpJournal)) == 3 })
-	for _, err := range finish() {
-		must(t, err)
-	}
-	small.Wait()
-	if direct := faulty.Count(OpSync); direct != 1 {
-		t.Errorf("%d chunks were written without the journal", direct)
 	}
 }

@@ -3,6 +3,7 @@ package chunk
 import (
 	"errors"
 	"math/rand"
+	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,7 +24,7 @@ func newLedger() *ledger {
 }
 
 // script puts, puts again and deletes chunks, then closes the store, until the power goes.
-func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
+func script(t *testing.T, disk *vfs.PowerCut, packs bool) *ledger {
 	l := newLedger()
 	s, err := Open(Options{FS: disk, Dirs: []string{"/deep/er/disk"}, Compression: S2, Logger: quiet()})
 	if err != nil {
@@ -31,8 +32,8 @@ func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
 		return l
 	}
 	defer func() { must(t, s.Close()) }()
-	if journal {
-		s.EnableJournal()
+	if packs {
+		s.EnablePacks()
 	}
 	s.EnablePages()
 	put := func(n int, data []byte) bool {
@@ -60,7 +61,7 @@ func script(t *testing.T, disk *vfs.PowerCut, journal bool) *ledger {
 		}
 		l.deleted[n] = true
 	}
-	put(8, noise(5000, 8)) // over the dead records of a journal
+	put(8, noise(5000, 8))
 	return l
 }
 
@@ -84,6 +85,11 @@ func (l *ledger) check(t *testing.T, s *Store) {
 	}
 	for n, data := range l.put {
 		got, err := s.ReadAll(ctx, id(n), [32]byte{})
+		has, hasErr := s.Has(id(n))
+		listed := slices.Contains(collect(t, s, id(n).Owner, object.ChunkID{}), id(n))
+		if must(t, hasErr); has != (err == nil) || listed != has {
+			t.Fatalf("chunk %d: Has is %t, listed is %t, and reading it gives %v", n, has, listed, err)
+		}
 		switch {
 		case err == nil && string(got) != string(data):
 			t.Fatalf("chunk %d: other bytes", n)
@@ -105,18 +111,18 @@ func (l *ledger) check(t *testing.T, s *Store) {
 	}
 }
 
-func TestPowerCutAtEveryCall(t *testing.T)            { cutAtEveryCall(t, false) }
-func TestPowerCutAtEveryCallWithJournal(t *testing.T) { cutAtEveryCall(t, true) }
+func TestPowerCutAtEveryCall(t *testing.T)          { cutAtEveryCall(t, false) }
+func TestPowerCutAtEveryCallWithPacks(t *testing.T) { cutAtEveryCall(t, true) }
 
-func cutAtEveryCall(t *testing.T, journal bool) {
+func cutAtEveryCall(t *testing.T, packs bool) {
 	t.Parallel()
 	dry := vfs.NewPowerCut()
-	script(t, dry, journal)
+	script(t, dry, packs)
 	total := len(dry.Calls())
 	for n := 1; n <= total+1; n++ {
 		disk := vfs.NewPowerCut()
 		disk.CutAt(n)
-		l := script(t, disk, journal)
+		l := script(t, disk, packs)
 		l.audit(t, disk.Crash(nil))
 		for seed := range int64(4) {
 			l.audit(t, disk.Crash(rand.New(rand.NewSource(seed*1000+int64(n)))))

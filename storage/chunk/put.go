@@ -1,6 +1,7 @@
 package chunk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,14 +78,9 @@ func (g *grip) putAgain(ctx context.Context, sum func() [32]byte) (ref Ref, foun
 		if !d.takesWrites() && g.hasWritableBesides(d) {
 			continue
 		}
-		if has, err := d.has(g.id); err != nil && !g.absorb(d, err) {
-			return Ref{}, false, err
-		} else if !has {
-			continue
-		}
 		info, err := g.check(ctx, d, g.id)
 		switch {
-		case g.absorb(d, err):
+		case object.IsKind(err, object.KindNotFound), g.absorb(d, err):
 			continue
 		case object.IsKind(err, object.KindCorrupt):
 			if err := g.moveAway(ctx, d, err); err != nil {
@@ -96,42 +92,42 @@ func (g *grip) putAgain(ctx context.Context, sum func() [32]byte) (ref Ref, foun
 		case info.SHA256 != sum():
 			return Ref{}, true, object.Errorf(object.KindConflict, "the chunk already exists with different content")
 		}
-		if err := d.settleChunk(ctx, g.id); !g.absorb(d, err) {
+		if err := d.settleCopy(ctx, g.id); !g.absorb(d, err) {
 			return info.Ref, true, err
 		}
 	}
 	return Ref{}, false, nil
 }
 
+// settleCopy makes sure that the disk's copy of a chunk is durable. A record in the index is.
+func (d *disk) settleCopy(ctx context.Context, id object.ChunkID) error {
+	if has, err := d.packs.has(id); err != nil || has {
+		return cmp.Or(err, d.failure())
+	}
+	return d.settleChunk(ctx, id)
+}
+
 // putNew writes the chunk to the first disk, in the order of rank, that takes it.
 func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum func() [32]byte) (Ref, error) {
-	for _, d := range s.disks() { // a failed put may have left a record, perhaps of other content
-		if err := d.journal.retire(ctx, id); err != nil && !s.absorb(d, err) {
-			return Ref{}, err
-		}
-	}
-	packed, err := s.pack(data, s.compressionFor(id))
+	enc, err := s.encode(data, s.compressionFor(id))
 	if err != nil {
 		return Ref{}, err
 	}
-	defer packed.release()
+	defer enc.release()
 	var failures []error
 	for _, d := range s.rank(id) {
 		if err := ctx.Err(); err != nil {
 			return Ref{}, err
 		}
-		named, err := s.putOn(ctx, d, id, packed, sum)
-		if named {
-			s.sizes.add(id, packed.fileSize())
-		}
+		named, err := s.putOn(ctx, d, id, enc, sum)
 		if err == nil {
 			if slices.ContainsFunc(s.disks(), s.bypassed) {
 				s.files.evict(id) // which may be a damaged copy there
 			}
 			s.stats.puts.Add(1)
 			s.stats.putBytes.Add(data.length)
-			s.stats.storedBytes.Add(packed.stored)
-			return Ref{SHA256: sum(), Length: data.length, Stored: packed.stored}, nil
+			s.stats.storedBytes.Add(enc.stored)
+			return Ref{SHA256: sum(), Length: data.length, Stored: enc.stored}, nil
 		}
 		if s.absorb(d, err) {
 			continue // its error would hide that the others are full
@@ -144,28 +140,24 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 	return Ref{}, noDisk(failures)
 }
 
-// putOn makes a chunk durable on one disk. named reports that its file has its name, even after an
-// error.
-func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed, sum func() [32]byte) (named bool, err error) {
+// putOn makes a chunk durable on one disk. named reports that its file has its name, or that the
+// index has its record, even after an error.
+func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *encoded, sum func() [32]byte) (named bool, err error) {
 	d.writing.RLock()
 	defer d.writing.RUnlock()
-	spare, err := d.writable(p.fileSize(), s.opts.Reserve)
-	// Clients are promised the free space above the reserve, so the journal leaves before that runs
-	// out. It returns only with room to grow, or it would come and go with every put.
-	if spare < journalBytes && d.journal.release() {
-		d.filled()
-		spare, err = d.writable(p.fileSize(), s.opts.Reserve)
-	}
-	if err != nil {
+	if err := d.writable(p.fileSize(), s.opts.Reserve); err != nil {
 		return false, err
 	}
 	defer d.filled()
-	concurrent := d.puts.Add(1)
-	defer d.puts.Add(-1)
-	if worthJournaling(p.length, concurrent) && spare >= 2*journalBytes && s.journaling.Load() {
-		if used, err := s.putJournaled(d, id, p, sum); used {
-			return err == nil, err
-		}
+	old, err := d.packs.lookup(id) // its pack is missing, or an evacuation replaces it
+	if err != nil {
+		return false, err
+	}
+	if old.exists() {
+		defer s.files.evict(id)
+	}
+	if p.length <= maxPacked && s.packing.Load() {
+		return d.packs.append(p.record(id, old.location, sum))
 	}
 	f, err := s.createTemp(d, id)
 	if err != nil {
@@ -178,7 +170,11 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *packed
 	if err := d.publish(f.Name(), id, err); err != nil {
 		return false, err
 	}
-	return true, d.settleChunk(ctx, id)
+	s.sizes.add(id, p.fileSize())
+	if err = d.settleChunk(ctx, id); err == nil && old.exists() {
+		_, err = d.packs.remove([]entry{old}, discard)
+	}
+	return true, err
 }
 
 // noDisk sums up why no disk took a chunk: KindNoSpace when all are full.

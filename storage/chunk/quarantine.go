@@ -79,11 +79,17 @@ func (s *Store) Quarantine(ctx context.Context, id object.ChunkID, reason error)
 		if s.bypassed(d) {
 			continue
 		}
-		if err := d.journal.retire(ctx, id); err != nil { // a failed put may have left a record but no file
-			return failed("chunk.quarantine", id, err)
+		e, err := d.packs.lookup(id)
+		if err == nil && e.exists() {
+			err = g.moveAway(ctx, d, reason)
+		} else if err == nil && s.packing.Load() {
+			err = d.failure() // a put whose sync failed may have left a record
 		}
-		has, err := d.has(id)
-		if err == nil && has {
+		has := false
+		if err == nil {
+			has, err = d.hasFile(OpStat, id)
+		}
+		if has {
 			err = g.moveAway(ctx, d, reason)
 		}
 		if err != nil && !s.absorb(d, err) {
@@ -93,29 +99,49 @@ func (s *Store) Quarantine(ctx context.Context, id object.ChunkID, reason error)
 	return nil
 }
 
-// moveAway moves the chunk's file on d to quarantine, durably.
+// moveAway moves the chunk's record on d to quarantine, or else its file, durably.
 func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
-	if err := d.journal.retire(ctx, g.id); err != nil {
-		return err
-	}
-	to, err := d.quarantineName(g.id.String())
+	e, err := d.packs.lookup(g.id)
 	if err != nil {
 		return err
 	}
-	size := d.fileSize(g.id)
-	if err := d.fs.Rename(OpQuarantine, d.path(g.id), to); err != nil {
+	var to string
+	if e.exists() {
+		to, err = d.packs.quarantine(e)
+	} else if to, err = d.quarantineName(g.id.String()); err == nil {
+		size := d.fileSize(g.id)
+		if err = d.fs.Rename(OpQuarantine, d.path(g.id), to); err == nil {
+			g.sizes.add(g.id, -size)
+		}
+	}
+	if err != nil {
 		return err
 	}
-	g.sizes.add(g.id, -size)
 	g.files.evict(g.id)
 	g.stats.corrupt.Add(1)
 	g.findings = append(g.findings, cause)
 	g.log.Error("a chunk failed a check and was quarantined", "chunk", g.id.String(), "file", to, "err", cause)
+	if e.exists() {
+		return nil
+	}
 	// The new name first: a crash in between may leave both, never none.
 	if err := d.sync(ctx, d.quarantine()); err != nil {
 		return err
 	}
 	return d.sync(ctx, d.leaf(g.id))
+}
+
+// quarantineFile keeps a pack or a journal segment whose live records cannot all be found.
+func (d *disk) quarantineFile(path string, cause error) error {
+	to, err := d.quarantineName(filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	if err := d.fs.Rename(OpQuarantine, path, to); err != nil {
+		return err
+	}
+	d.log.Error("a file of chunks was quarantined, and some may be missing: run 'bucketdb cluster check'", "file", to, "err", cause)
+	return d.sync(context.Background(), d.quarantine())
 }
 
 // quarantineName is a free name: one id may be found damaged more than once.

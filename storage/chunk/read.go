@@ -125,7 +125,9 @@ func (s *Store) Verify(ctx context.Context, id object.ChunkID) error {
 		if err != nil {
 			return failed("chunk.verify", id, err)
 		}
-		found = true // it was sound when looked at again
+		if _, err := s.check(ctx, d, id); !object.IsKind(err, object.KindNotFound) { // else it was being deleted
+			found = true // it was sound when looked at again
+		}
 	}
 	if !found {
 		return failed("chunk.verify", id, cmp.Or(unreadable, notHere()))
@@ -150,8 +152,8 @@ type mismatch struct{ error }
 func (m *mismatch) Unwrap() error { return m.error }
 
 // reading runs use on the open chunk. Damage sends the chunk to quarantine; if
-// it turns out sound there (a bit that fell over in memory, a file that was
-// replaced meanwhile), use runs once more.
+// it turns out sound there (a bit that fell over in memory, a chunk that was
+// replaced or moved meanwhile), use runs once more.
 func (s *Store) reading(ctx context.Context, op string, id object.ChunkID, use func(*chunkFile) error) error {
 	err := s.readOnce(ctx, id, use)
 	var m *mismatch
@@ -201,28 +203,53 @@ func (s *Store) find(id object.ChunkID) (*chunkFile, error) {
 }
 
 // openOn opens a chunk and parses its header.
-func (s *Store) openOn(d *disk, id object.ChunkID) (_ *chunkFile, err error) {
-	file, err := d.fs.OpenFile(OpRead, d.path(id), os.O_RDONLY, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, notHere()
-	}
+func (s *Store) openOn(d *disk, id object.ChunkID) (*chunkFile, error) {
+	image, size, err := d.openImage(id)
 	if err != nil {
 		return nil, err
 	}
-	f := &chunkFile{File: file, disk: d, path: d.path(id)}
-	if err := s.parse(f, id); err != nil {
-		file.Close()
+	return s.parseOrClose(d, id, image, size)
+}
+
+func (s *Store) parseOrClose(d *disk, id object.ChunkID, image imageReader, size int64) (*chunkFile, error) {
+	f := &chunkFile{imageReader: image, disk: d}
+	if err := s.parse(f, id, size); err != nil {
+		image.Close()
 		return nil, err
 	}
 	return f, nil
 }
 
-// parse reads header and frame table of f, which is to be id.
-func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
+// openImage opens a chunk's record, or else its file.
+func (d *disk) openImage(id object.ChunkID) (_ imageReader, size int64, _ error) {
+	if record, err := d.packs.open(id); err != nil {
+		return nil, 0, err
+	} else if record != nil {
+		return record, record.Size(), nil
+	}
+	file, err := d.fs.OpenFile(OpRead, d.path(id), os.O_RDONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, notHere()
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		file.Close()
+		return nil, 0, err
+	}
+	return file, info.Size(), nil
+}
+
+// usualHead covers the header and the table of a chunk of up to 7 MiB.
+const usualHead = 8 << 10
+
+// parse reads header and frame table of f, which is to be id and has size bytes.
+func (s *Store) parse(f *chunkFile, id object.ChunkID, size int64) error {
 	buf := s.buffers.Get().(*[]byte)
 	defer s.buffers.Put(buf)
-	const usual = 8 << 10 // header and table of a chunk of up to 7 MiB
-	b := (*buf)[:usual]
+	b := (*buf)[:usualHead]
 	n, err := f.ReadAt(b, 0)
 	if err != nil && err != io.EOF {
 		return err
@@ -245,11 +272,10 @@ func (s *Store) parse(f *chunkFile, id object.ChunkID) error {
 	if f.checksums, err = parseTable(f.header, b[headerSize:min(n, end)]); err != nil {
 		return err
 	}
-	st, err := f.File.Stat()
-	if err == nil && st.Size() != f.fileSize() {
-		err = damaged("the file has %d bytes, its header says %d", st.Size(), f.fileSize())
+	if size != f.fileSize() {
+		return damaged("the file has %d bytes, its header says %d", size, f.fileSize())
 	}
-	return err
+	return nil
 }
 
 // readFrames fills dst (within the chunk) from off on, and returns how many

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -13,7 +14,7 @@ func (s *Store) Delete(ctx context.Context, id object.ChunkID) error {
 	return s.DeleteAll(ctx, []object.ChunkID{id})
 }
 
-// DeleteAll removes chunks durably; each directory is synced once. It goes on
+// DeleteAll removes chunks durably, and lets them share syncs. It goes on
 // after an error, and may be called again with the same ids: what an earlier
 // call removed without making it durable is made durable then.
 func (s *Store) DeleteAll(ctx context.Context, ids []object.ChunkID) error {
@@ -23,15 +24,17 @@ func (s *Store) DeleteAll(ctx context.Context, ids []object.ChunkID) error {
 	}
 	var errs []error
 	leaves := map[place]bool{}
-	for _, id := range ids {
+	for batch := range slices.Chunk(sortedIDs(ids), maxLocked) {
 		if err := ctx.Err(); err != nil {
 			errs = append(errs, err)
 			break
 		}
-		errs = append(errs, failed("chunk.delete", id, s.remove(ctx, id)))
+		errs = append(errs, s.remove(ctx, batch))
 		for _, d := range s.disks() {
-			if !s.bypassed(d) {
-				leaves[place{d, d.leaf(id)}] = true
+			for _, id := range batch {
+				if !s.bypassed(d) {
+					leaves[place{d, d.leaf(id)}] = true
+				}
 			}
 		}
 	}
@@ -51,33 +54,54 @@ func (d *disk) syncIfThere(ctx context.Context, dir string) error {
 	return d.sync(ctx, dir)
 }
 
-// remove drops a chunk's name on every disk.
-func (s *Store) remove(ctx context.Context, id object.ChunkID) error {
-	g, err := s.hold(ctx, id)
+// remove erases the records of chunks and drops the names of their files, on every disk.
+func (s *Store) remove(ctx context.Context, ids []object.ChunkID) error {
+	unlock, err := s.locks.lockAll(ctx, ids)
 	if err != nil {
-		return err
+		return object.WithOp(err, "chunk.delete", "", "")
 	}
-	defer g.release()
-	defer s.files.evict(id)
+	defer unlock()
 	var errs []error
 	for _, d := range s.disks() {
-		if s.bypassed(d) {
-			continue // if the disk recovers, the orphan audit finds the file
-		}
-		if err := d.journal.retire(ctx, id); err != nil {
-			if !s.absorb(d, err) {
-				errs = append(errs, err)
+		report := func(id object.ChunkID, err error) {
+			if err != nil && !s.absorb(d, err) {
+				errs = append(errs, failed("chunk.delete", id, err))
 			}
-			continue
 		}
-		size := d.fileSize(id)
-		err := d.fs.Remove(OpRemove, d.path(id))
-		if err == nil {
-			s.sizes.add(id, -size)
-			s.stats.deletes.Add(1)
-		} else if !errors.Is(err, fs.ErrNotExist) && !s.absorb(d, err) {
-			errs = append(errs, err)
+		var records []entry
+		for _, id := range ids {
+			if s.bypassed(d) {
+				break // if the disk recovers, the orphan audit finds the chunks
+			}
+			e, err := d.packs.lookup(id)
+			if report(id, err); e.exists() {
+				records = append(records, e)
+			}
+			report(id, s.removeFile(d, id))
+		}
+		if len(records) > 0 {
+			n, err := d.packs.remove(records, discard)
+			s.stats.deletes.Add(int64(n))
+			report(records[0].id, err)
+		} else if s.packing.Load() {
+			report(ids[0], d.failure()) // a put whose sync failed may have left a record
 		}
 	}
+	for _, id := range ids {
+		s.files.evict(id)
+	}
 	return errors.Join(errs...)
+}
+
+func (s *Store) removeFile(d *disk, id object.ChunkID) error {
+	size := d.fileSize(id)
+	err := d.fs.Remove(OpRemove, d.path(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		s.sizes.add(id, -size)
+		s.stats.deletes.Add(1)
+	}
+	return err
 }

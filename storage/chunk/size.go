@@ -16,14 +16,18 @@ type sizes struct {
 
 func (z *sizes) add(id object.ChunkID, bytes int64) { z.parts[id.Upload[0]].Add(bytes) }
 
-// Size returns the bytes of all chunk files, without reading a disk. It is unknown until Measure
-// has succeeded.
+// Size returns the bytes of all chunk files and live records, without reading a disk. It is unknown
+// until Measure has succeeded.
 func (s *Store) Size() (bytes int64, known bool) {
 	if !s.sizes.measured.Load() {
 		return 0, false
 	}
 	for i := range s.sizes.parts {
 		bytes += s.sizes.parts[i].Load()
+	}
+	for _, d := range s.disks() {
+		live, _ := d.packs.index.Load().totals()
+		bytes += live
 	}
 	return max(bytes, 0), true
 }
@@ -47,7 +51,7 @@ func (s *Store) Measure(ctx context.Context) error {
 
 // measurePart sums the chunk files whose upload IDs begin with leaf.
 func (s *Store) measurePart(ctx context.Context, leaf byte) (bytes int64, err error) {
-	partitions, err := s.Partitions()
+	partitions, err := s.filePartitions()
 	if err != nil {
 		return 0, err
 	}

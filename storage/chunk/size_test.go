@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -31,6 +32,13 @@ func TestSizeMatchesTheChunkFiles(t *testing.T) {
 				return err
 			}))
 		}
+		for _, d := range s.disks() {
+			records, err := d.packs.list(object.ChunkID{}, 100)
+			must(t, err)
+			for _, e := range records {
+				want += e.span()
+			}
+		}
 		if got, known := s.Size(); !known || got != want || want == 0 {
 			t.Errorf("%s: Size is %d, %t; the files have %d bytes", when, got, known, want)
 		}
@@ -48,11 +56,12 @@ func TestSizeMatchesTheChunkFiles(t *testing.T) {
 	must(t, s.Measure(ctx))
 	check(s, "after Measure")
 	put(2, 6)
-	s.EnableJournal()
+	s.EnablePacks()
 	put(6, 9)
 	check(s, "after new and repeated puts")
 	must(t, s.Delete(ctx, id(1)))
 	must(t, s.Delete(ctx, id(1)))
+	must(t, s.Delete(ctx, id(7)))
 	must(t, s.Quarantine(ctx, id(2), errors.New("test")))
 	check(s, "after deletions")
 	must(t, os.Remove(someFile))

@@ -46,6 +46,28 @@ func preallocate(f vfs.File, size int64) {
 	_ = control(f, func(fd uintptr) error { return unix.Fallocate(int(fd), 0, 0, size) })
 }
 
+// punchHole frees the blocks of a range, which then reads as zeros. It reports whether it could.
+func punchHole(f vfs.File, off, n int64) bool {
+	return control(f, func(fd uintptr) error {
+		return unix.Fallocate(int(fd), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)
+	}) == nil
+}
+
+// dropCache has the kernel forget the clean pages of a file from an offset on.
+func dropCache(f vfs.File, off int64) {
+	_ = control(f, func(fd uintptr) error { return unix.Fadvise(int(fd), off, 0, unix.FADV_DONTNEED) })
+}
+
+// forbidReadAhead has the kernel read no more of a file than it is asked for, in single pages.
+func forbidReadAhead(f vfs.File) {
+	_ = control(f, func(fd uintptr) error { return unix.Fadvise(int(fd), 0, 0, unix.FADV_RANDOM) })
+}
+
+// prefetch has the kernel begin to read a range, and nothing beyond it.
+func prefetch(f vfs.File, off, n int64) {
+	_ = control(f, func(fd uintptr) error { return unix.Fadvise(int(fd), off, n, unix.FADV_WILLNEED) })
+}
+
 // control runs fn on the descriptor of a file of the operating system.
 func control(f vfs.File, fn func(fd uintptr) error) error {
 	c, ok := f.(syscall.Conn)

@@ -1,4 +1,4 @@
-// Package chunks keeps this node's chunk files complete and in the right place. It takes over
+// Package chunks keeps this node's chunks complete and in the right place. It takes over
 // chunk groups that move here, repairs missing and damaged chunks, drops those that moved away,
 // and scrubs the disks.
 package chunks

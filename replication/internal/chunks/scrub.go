@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// Every chunk file is read in full once per scrubInterval, at RepairRate/ScrubRateDivisor. At 16 MiB/s
+// Every chunk is read in full once per scrubInterval, at RepairRate/ScrubRateDivisor. At 16 MiB/s
 // that covers 10 TB a week.
 const (
 	scrubInterval    = 7 * 24 * time.Hour
@@ -88,7 +88,7 @@ func (mgr *Manager) RunScrub() {
 	}
 }
 
-// ScrubChunks verifies this node's chunk files, starting with those of the owner from. Damaged
+// ScrubChunks verifies this node's chunks, starting with those of the owner from. Damaged
 // chunks are quarantined and fetched again by RunRepair or, if its queue overflows, by the
 // comparison that follows.
 func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) error {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 14 // the newest that this release supports
+	FormatNewest     = 15 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -27,6 +27,7 @@ const (
 	formatTenants    = 12 // would ignore bucket labels and quota grants
 	formatWhiteouts  = 13 // would replay a rename without its whiteout
 	formatTrees      = 14 // would not replay the queued content of a file
+	formatPacks      = 15 // would not find the chunks in packs
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -89,15 +90,17 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 	return nil
 }
 
-// AllowsJournal reports whether the stored format keeps out builds that ignore the chunk journal.
-// Calls must not overlap with AdoptFormat.
-func (d *Dir) AllowsJournal() bool { return d.adopted >= formatJournal }
+// AllowsPacks reports whether the stored format keeps out builds that ignore packs. Calls must not
+// overlap with AdoptFormat.
+func (d *Dir) AllowsPacks() bool { return d.adopted >= formatPacks }
 
-// AllowsPages is AllowsJournal for paged chunks.
+// AllowsPages is AllowsPacks for paged chunks.
 func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= types.PackProtocol:
+		return formatPacks
 	case s.Floor.Version >= namespace.TreeProtocol:
 		return formatTrees
 	case s.Floor.Version >= namespace.WhiteoutProtocol:

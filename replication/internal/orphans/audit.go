@@ -36,7 +36,7 @@ const (
 	incarnationOffset = 10
 )
 
-// Auditor audits this node's chunk files and tracks its uploads. It is safe for concurrent use.
+// Auditor audits this node's chunks and tracks its uploads. It is safe for concurrent use.
 type Auditor struct {
 	Background *background.Runner
 	Cluster    *cluster.Member
@@ -44,7 +44,7 @@ type Auditor struct {
 	Log        *slog.Logger
 	Store      *chunk.Store
 
-	// DeleteLocal deletes chunk files on this node.
+	// DeleteLocal deletes chunks on this node.
 	DeleteLocal func(context.Context, []object.ChunkID) error
 	// Wake requests an audit.
 	Wake wait.Signal
@@ -95,7 +95,7 @@ func ProcessEnded(self control.NodeID, old, s *control.State) bool {
 	return false
 }
 
-// AuditOnce audits every chunk file on this node, unless garbage collection is paused.
+// AuditOnce audits every chunk on this node, unless garbage collection is paused.
 func (au *Auditor) AuditOnce(ctx context.Context) error {
 	if au.Cluster.GCPaused() {
 		return nil

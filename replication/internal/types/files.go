@@ -67,3 +67,6 @@ const DraftsProtocol = 7
 // PageProtocol is the version of the node protocol from which nodes write paged chunks, and may
 // remove a directory with one log entry.
 const PageProtocol = 12
+
+// PackProtocol is the version of the node protocol from which nodes write small chunks into packs.
+const PackProtocol = 17

@@ -109,7 +109,7 @@ func finding(kind replication.ProblemKind) api.Finding {
 			"damaged copy. Otherwise restore the file from a backup, or upload the objects again: the node's log names " +
 			"each object that failed to read."
 	case replication.ProblemStray:
-		f.Meaning = "An orphan chunk file is using space. No data is affected."
+		f.Meaning = "An orphan chunk is using space. No data is affected."
 		f.Advice = "Nothing: the node audits its chunks at startup and every hour, and deletes orphans. Report it if it is still there after two hours. Do not delete files by hand."
 	case replication.ProblemUnchecked:
 		f.Meaning = "A node did not respond, so its copies and shards were not checked. Data is not necessarily affected: problems on the other nodes are listed separately."

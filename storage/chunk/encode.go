@@ -63,17 +63,17 @@ func hashing(data content) func() [32]byte {
 	return func() [32]byte { <-done; return sum }
 }
 
-// packed is a chunk in the form in which its frames are stored.
-type packed struct {
+// encoded is a chunk in the form in which its frames are stored.
+type encoded struct {
 	header
 	checksums
 	parts   [][]byte // the frames' stored bytes
 	release func()   // gives parts back
 }
 
-// pack cuts data into frames and compresses them where that saves enough.
-func (s *Store) pack(data content, kind Compression) (*packed, error) {
-	p := &packed{release: func() {}}
+// encode cuts data into frames and compresses them where that saves enough.
+func (s *Store) encode(data content, kind Compression) (*encoded, error) {
+	p := &encoded{release: func() {}}
 	p.length = data.length
 	p.frames = make([]frame, frameCount(p.length))
 	if err := s.compressInto(p, data, kind); err != nil {
@@ -102,7 +102,7 @@ func (s *Store) pack(data content, kind Compression) (*packed, error) {
 }
 
 // compressInto compresses data if the chunk as a whole gets smaller.
-func (s *Store) compressInto(p *packed, data content, kind Compression) error {
+func (s *Store) compressInto(p *encoded, data content, kind Compression) error {
 	if kind == None {
 		return nil
 	}
@@ -154,7 +154,7 @@ func (s *Store) promising(kind Compression, scratch []byte, data content) (bool,
 
 // writeTo writes the file: first the frames, so that the hash is ready by the
 // time the header needs it.
-func (p *packed) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte) error {
+func (p *encoded) writeTo(f vfs.File, id object.ChunkID, sum func() [32]byte) error {
 	direct, err := p.writeDirect(f)
 	if err != nil {
 		return err
