@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -308,10 +309,26 @@ func (s *segment) preallocate(span int64) error {
 	if end+batchHead <= s.allocated || span >= largeBatch {
 		return nil
 	}
-	n, err := s.file.WriteAt(zeros[:min(end, maxPreallocation, s.size-end)], end)
+	n, err := writeForOverwriting(s.file, zeros[:min(end, maxPreallocation, s.size-end)], end)
 	s.allocated = end + int64(n)
 	if object.IsKind(err, object.KindNoSpace) {
 		return nil // the batch itself had room
 	}
 	return err
+}
+
+// writeForOverwriting writes b, which small writes will replace. Linux caches one large write in
+// large folios, and then handles and accounts a whole folio for every byte that changes in it. So a
+// file of the operating system gets b page by page.
+func writeForOverwriting(f vfs.File, b []byte, off int64) (written int, err error) {
+	if _, cached := f.(syscall.Conn); !cached {
+		return f.WriteAt(b, off)
+	}
+	for page := os.Getpagesize(); written < len(b) && err == nil; {
+		var n int
+		at := off + int64(written)
+		n, err = f.WriteAt(b[written:min(len(b), written+page-int(at%int64(page)))], at)
+		written += n
+	}
+	return written, err
 }
