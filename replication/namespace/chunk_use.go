@@ -3,6 +3,7 @@ package namespace
 import (
 	"bytes"
 	"encoding/binary"
+	"maps"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -14,6 +15,10 @@ type ChunkUse struct {
 	Length  int64 // of the chunk
 	Used    int64 // the sum of the extents' lengths
 	Extents int64
+	Retired int64 // the content's replaced extents in it, which await reclaiming
+	Span    Piece // from the start of the first extent to the end of the last
+	// ContentUsed is the sum of Used over all chunks of the content, also those that it uses whole.
+	ContentUsed int64
 }
 
 // PartlyUsedChunks scans the extents from a cursor on (nil: the first), and lists the chunks of
@@ -21,14 +26,18 @@ type ChunkUse struct {
 // extents; next is the cursor to go on from, or nil at the end.
 func (v *View) PartlyUsedChunks(cursor []byte, limit int) (list []ChunkUse, next []byte, err error) {
 	var content object.ContentID
+	var used int64
 	uses := map[object.ChunkID]ChunkUse{}
-	endContent := func() {
+	endContent := func() error {
+		maps.DeleteFunc(uses, func(_ object.ChunkID, u ChunkUse) bool { return u.Used >= u.Length })
+		err := v.countRetired(content, uses)
 		for _, u := range uses {
-			if u.Used < u.Length {
-				list = append(list, u)
-			}
+			u.ContentUsed = used
+			list = append(list, u)
 		}
 		clear(uses)
+		used = 0
+		return err
 	}
 	if cursor == nil {
 		cursor = []byte{keyExtent}
@@ -40,7 +49,9 @@ func (v *View) PartlyUsedChunks(cursor []byte, limit int) (list []ChunkUse, next
 				next = bytes.Clone(key)
 				return false, nil
 			}
-			endContent()
+			if err := endContent(); err != nil {
+				return false, err
+			}
 			content = id
 		}
 		read++
@@ -49,13 +60,38 @@ func (v *View) PartlyUsedChunks(cursor []byte, limit int) (list []ChunkUse, next
 			return false, object.Errorf(object.KindCorrupt, "extent record %x cannot be read: %w", key, err)
 		}
 		if e.Data == nil {
-			u := uses[e.Chunk]
-			uses[e.Chunk] = ChunkUse{Content: content, Chunk: e.Chunk, Length: e.ChunkLength, Used: u.Used + e.Length, Extents: u.Extents + 1}
+			u, seen := uses[e.Chunk]
+			if !seen {
+				u = ChunkUse{Content: content, Chunk: e.Chunk, Length: e.ChunkLength, Span: Piece{From: e.Offset}}
+			}
+			u.Used, u.Extents, u.Span.To = u.Used+e.Length, u.Extents+1, e.End()
+			uses[e.Chunk], used = u, used+e.Length
 		}
 		return true, nil
 	})
-	endContent()
+	if err == nil {
+		err = endContent()
+	}
 	return list, next, err
+}
+
+// countRetired sets Retired in the uses of a content.
+func (v *View) countRetired(content object.ContentID, uses map[object.ChunkID]ChunkUse) error {
+	if len(uses) == 0 {
+		return nil
+	}
+	prefix := retiredPrefix(content)
+	return v.snap.Ascend(prefix, after(prefix), func(key, value []byte) (bool, error) {
+		var e retiredRec
+		if err := codec.dec.Unmarshal(value, &e); err != nil {
+			return false, object.Errorf(object.KindCorrupt, "extent record %x cannot be read: %w", key, err)
+		}
+		if u, found := uses[e.Chunk]; found {
+			u.Retired++
+			uses[e.Chunk] = u
+		}
+		return true, nil
+	})
 }
 
 // ChunkReferences counts the references to a chunk that this partition accounts for. At the owner

@@ -8,19 +8,19 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxInlineRanges is the most data of one scattered write that travels in its log entry. A chunk
+// MaxInlineRanges is the most data of one scattered write that travels in its log entry. A chunk
 // costs several syncs more.
-const maxInlineRanges = 64 << 10
+const MaxInlineRanges = 64 << 10
 
 // ReceiveRanges is Receive for a body of size bytes that holds the given ranges of a file back to
 // back. The ranges share chunks. The extents of the result have the file's offsets.
 func (store *Store) ReceiveRanges(
 	ctx context.Context, ino object.InodeID, r io.Reader, ranges []namespace.Piece, size int64, c *Cipher,
 ) (*Received, error) {
-	if size <= maxInlineRanges {
+	if size <= MaxInlineRanges && !store.diverts(ino, size) {
 		return store.receiveInlineRanges(ino, r, ranges, size, c)
 	}
-	rc, err := store.Receive(ctx, ino.Partition(), ino, Unsummed(r, func() []byte { return nil }), size, size, c)
+	rc, err := store.receive(ctx, ino.Partition(), ino, Unsummed(r, func() []byte { return nil }), size, size, c, true)
 	if err != nil {
 		return nil, err
 	}

@@ -51,6 +51,13 @@ type unsummed struct {
 // An in-memory body is cut only at the chunk size; others may be cut short when memory is scarce.
 func (store *Store) Receive(
 	ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher,
+) (*Received, error) {
+	return store.receive(ctx, owner, like, r, size, max, c, store.diverts(like, size))
+}
+
+// receive is Receive. With toChunk, a body of known size becomes a chunk even if it is small.
+func (store *Store) receive(
+	ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher, toChunk bool,
 ) (_ *Received, err error) {
 	if size > max {
 		return nil, errTooLarge(max)
@@ -71,7 +78,7 @@ func (store *Store) Receive(
 		return nil, errTooLarge(max)
 	case end && size >= 0 && int64(got) < size:
 		return nil, errIncomplete(int64(got), size)
-	case end && got <= object.MaxInline:
+	case end && got <= object.MaxInline && !toChunk:
 		sum := sha256.Sum256(small[:got])
 		rc.SHA256, rc.Body = sum[:], namespace.Body{Size: int64(got), Inline: small[:got]}
 		// Inline bytes are changed in place, which would mix keystreams, so use an extent.

@@ -49,7 +49,7 @@ func New(d Deps, bufferMemory, rewriteRate int64) *Store {
 		Deps:          d,
 		RewritePacer:  copies.NewPacer(rewriteRate),
 		bufs:          newBufferPool(bufferMemory, d.ChunkSize),
-		fragmentation: fragmentation{count: cache.NewLRU[object.InodeID, int](10_000)},
+		fragmentation: fragmentation{files: cache.NewLRU[object.InodeID, smallWrites](10_000)},
 		compressions:  compressionCache{byRoot: cache.NewLRU[object.InodeID, cachedCompression](maxCachedCompressions)},
 		extents:       cache.NewLRU[window, windowExtents](maxWindows),
 		compacting:    make(chan struct{}, maxCompactions),

@@ -15,6 +15,8 @@ import (
 const (
 	// cleanerIdleFactor is the pause after a round, as a multiple of the time its scans took.
 	cleanerIdleFactor = 50
+	// deadPerScanSecond is how many bytes must die to justify a second of scanning beyond that.
+	deadPerScanSecond = 32 << 20
 	// cleanerPage is how many records one view reads.
 	cleanerPage = 4096
 	// cleanerBatch bounds the chunks that one round rewrites in a partition, and with them memory.
@@ -31,16 +33,30 @@ type chunkSurvey struct {
 	unfinished bool
 }
 
+// usedBytes has, for some chunks, how much of each a content uses.
+type usedBytes map[object.ChunkID]int64
+
 // victims lists, for each content, the chunks to move it out of.
-type victims map[object.ContentID]map[object.ChunkID]bool
+type victims map[object.ContentID]usedBytes
 
 // RunCleaner rewrites mostly dead chunks until the node closes.
 func (rw *Rewriter) RunCleaner() {
+	last := time.Now()
 	for pause := rw.ReclaimInterval; rw.Background.Sleep(pause); {
+		began, dead := time.Now(), rw.DeadBytes.Load()
 		scanned, err := rw.CleanOnce(rw.Background.Context())
 		rw.Background.LogFailure("rewriting mostly dead chunks", err)
-		pause = max(rw.ReclaimInterval, cleanerIdleFactor*scanned)
+		change := rw.DeadBytes.Load() - dead
+		pause = max(rw.ReclaimInterval, cleanerPause(scanned, began.Sub(last), max(change, -change)))
+		last = began
 	}
+}
+
+// cleanerPause is the pause after a round that scanned for so long, and found that the dead bytes
+// had changed by change in the period since the round before.
+func cleanerPause(scanned, period time.Duration, change int64) time.Duration {
+	factor := period.Seconds() * deadPerScanSecond / float64(change+1)
+	return time.Duration(float64(scanned) * min(factor, cleanerIdleFactor))
 }
 
 // CleanOnce cleans every partition that has changed, and returns the time that it spent scanning.
@@ -53,7 +69,7 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 		}
 		s, surveyed := rw.lastSurveys[p.ID]
 		if !surveyed || s.unfinished || s.applied != r.Machine.Applied() {
-			var files map[object.InodeID]map[object.ChunkID]bool
+			var files map[object.InodeID]usedBytes
 			var cleanErr error
 			s, files, cleanErr = rw.surveyChunks(ctx, p.ID, r)
 			scanned += s.took
@@ -74,7 +90,7 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 // surveyChunks scans a partition, and returns the chunks to move each file out of.
 func (rw *Rewriter) surveyChunks(
 	ctx context.Context, id object.PartitionID, r *coord.Replica,
-) (s chunkSurvey, files map[object.InodeID]map[object.ChunkID]bool, err error) {
+) (s chunkSurvey, files map[object.InodeID]usedBytes, err error) {
 	s.applied = r.Machine.Applied()
 	selected, count := victims{}, 0
 	for cursor, more := []byte(nil), true; more; more = cursor != nil {
@@ -95,25 +111,49 @@ func (rw *Rewriter) surveyChunks(
 		if err != nil {
 			return s, nil, err
 		}
-		for i, u := range uses {
-			// Assume that the other references use as much of the chunk as this content's do.
-			all := max(refs[i], u.Extents)
-			dead := max(0, u.Length-u.Used*all/u.Extents)
-			s.deadBytes += dead * u.Extents / all
-			s.unfinished = s.unfinished || 2*u.Used < u.Length
-			if 2*dead > u.Length && count < cleanerBatch {
-				if selected[u.Content] == nil {
-					selected[u.Content] = map[object.ChunkID]bool{}
-				}
-				selected[u.Content][u.Chunk] = true
-				count++
+		for _, u := range s.victims(uses, refs, rw.Content.ChunkSize) {
+			if count++; count > cleanerBatch {
+				break
 			}
+			if selected[u.Content] == nil {
+				selected[u.Content] = usedBytes{}
+			}
+			selected[u.Content][u.Chunk] = u.Used
 		}
 	}
 	start := time.Now()
 	files, err = selected.byFile(ctx, r)
 	s.took += time.Since(start)
 	return s, files, err
+}
+
+// victims adds the partly used chunks of some contents to the survey, and returns those to vacate.
+// refs has the references to each. See ../content/DESIGN.md, "Mostly dead chunks".
+func (s *chunkSurvey) victims(uses []namespace.ChunkUse, refs []int64, chunkSize int64) (list []namespace.ChunkUse) {
+	var deferred []namespace.ChunkUse
+	remaining := map[object.ContentID]int64{} // the dead bytes outside list
+	for i, u := range uses {
+		// Assume that the other references use as much of the chunk as this content's do.
+		all := max(refs[i]-u.Retired, u.Extents)
+		dead := max(0, u.Length-u.Used*all/u.Extents)
+		share := dead * u.Extents / all
+		s.deadBytes += share
+		s.unfinished = s.unfinished || 2*u.Used < u.Length && all > u.Extents
+		if 2*dead > u.Length && dead >= chunkSize/8 && u.Span.To-u.Span.From <= 2*u.Length {
+			list = append(list, u)
+			continue
+		}
+		if remaining[u.Content] += share; 2*dead > u.Length {
+			deferred = append(deferred, u)
+		}
+	}
+	for _, u := range deferred {
+		if remaining[u.Content] > u.ContentUsed {
+			list = append(list, u)
+		}
+	}
+	s.unfinished = s.unfinished || len(list) > 0
+	return list
 }
 
 // addRemoteReferences adds to refs the owners' reference counts for chunks of other partitions.
@@ -158,8 +198,8 @@ func addReferences(v *namespace.View, uses []namespace.ChunkUse, refs []int64, w
 
 // byFile maps the selected contents to their files. It skips a content without a file, which is
 // garbage, a draft or an upload part.
-func (selected victims) byFile(ctx context.Context, r *coord.Replica) (map[object.InodeID]map[object.ChunkID]bool, error) {
-	files := map[object.InodeID]map[object.ChunkID]bool{}
+func (selected victims) byFile(ctx context.Context, r *coord.Replica) (map[object.InodeID]usedBytes, error) {
+	files := map[object.InodeID]usedBytes{}
 	for next, more := object.InodeID(0), true; more && len(files) < len(selected); more = next != 0 {
 		err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
 			next, err = v.EachFileContent(next, cleanerPage, func(file object.InodeID, content object.ContentID) {
@@ -177,7 +217,7 @@ func (selected victims) byFile(ctx context.Context, r *coord.Replica) (map[objec
 }
 
 // rewriteFiles moves each file out of its chunks. It continues after errors and returns the first.
-func (rw *Rewriter) rewriteFiles(ctx context.Context, files map[object.InodeID]map[object.ChunkID]bool) (first error) {
+func (rw *Rewriter) rewriteFiles(ctx context.Context, files map[object.InodeID]usedBytes) (first error) {
 	for file, chunks := range files {
 		if ctx.Err() != nil || rw.Cluster.GCPaused() { // a GC pause would retain the old chunks too
 			break
@@ -189,14 +229,18 @@ func (rw *Rewriter) rewriteFiles(ctx context.Context, files map[object.InodeID]m
 	return first
 }
 
-func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks map[object.ChunkID]bool) error {
+func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks usedBytes) error {
 	if !rw.Content.TryLockFile(file) {
 		return nil // it is being compacted
 	}
 	defer rw.Content.UnlockFile(file)
-	pick := func(_ *object.Inode, e object.Extent) bool {
+	pick := func(_ *object.Inode, e object.Extent) int64 {
 		// A small piece may end up inline, which every replica has to store.
-		return chunks[e.Chunk] && (e.Length > object.MaxInline || !rw.anyReplicaFull(file.Partition()))
+		if chunks[e.Chunk] == 0 || e.Length <= object.MaxInline && rw.anyReplicaFull(file.Partition()) {
+			return 0
+		}
+		// Its share of the chunk, and a quarter more for the luck of where writes fell.
+		return e.Length * e.ChunkLength / chunks[e.Chunk] * 5 / 4
 	}
 	for offset := int64(0); offset >= 0; {
 		var err error

@@ -137,8 +137,11 @@ func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 	defer rw.Content.UnlockFile(s.Inode)
 	for off := int64(0); off >= 0; {
 		var err error
-		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) bool {
-			return e.Scheme != file.Scheme
+		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) int64 {
+			if e.Scheme == file.Scheme {
+				return 0
+			}
+			return e.Length
 		})
 		if object.IsKind(err, object.KindStale) {
 			break // the file was deleted

@@ -141,7 +141,7 @@ func (svc *Service) changeRanges(
 		n, err = coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		return n, 0, err
 	}
-	if inlineBytes(w.extents()) > 0 {
+	if w.bytes <= content.MaxInlineRanges {
 		for range w.extents() {
 			svc.Content.RecordSmallWrite(n)
 		}

@@ -66,7 +66,7 @@ func (svc *Service) Write(
 	if err != nil {
 		return nil, 0, err
 	}
-	if sp.Data != nil || len(sp.Extents) == 1 && sp.Extents[0].Data != nil {
+	if sp.Length > 0 && sp.Length <= object.MaxInline {
 		svc.Content.RecordSmallWrite(r.Inode)
 	}
 	return r.Inode, r.Offset, nil
