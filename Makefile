@@ -106,13 +106,13 @@ check-static: check-vet
 check-gates: check-vet
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
-## bench: this build beside the latest release, as a tenant, on one node and on three, in under five minutes; ARGS are flags
+## bench: this build beside the latest release, go-fuse's loopback and installed peers, as a tenant, on one node and on three; ARGS are flags
 bench: go setup
-	@$(STATIC) run ./integration/bench -quick $(ARGS)
-
-## bench-full: ratios against the bare disk, gin, net/http and go-fuse's loopback, and MinIO and SeaweedFS where they are installed
-bench-full: go setup
 	@$(STATIC) run ./integration/bench $(ARGS)
+
+## bench-full: the same with the optional lines, and also beside the bare disk, bare HTTP servers and the first release
+bench-full: go setup
+	@$(STATIC) run ./integration/bench -all -no-delay -beside release,first,loopback,disk,http,minio,weed $(ARGS)
 
 ## docker: an image FROM scratch around the static binary
 docker: build

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -14,28 +15,28 @@ import (
 type deployment struct {
 	*harness.Cluster
 	setup
-	keys   map[string]api.Credentials // of the clients, by their first bucket
+	keys   map[string]api.Credentials // of the clients, by their bucket
 	binary string
 	dir    string   // holds the directories of the nodes
 	s3     []string // the S3 address of each node
 }
 
-// deploy starts a deployment for anonymous clients.
-func (b *bench) deploy(name, binary string, nodes int) (*deployment, error) {
-	return b.deployFor(setup{}, name, binary, nodes)
-}
+const (
+	clusterNodes = 3
+	settleTime   = 5 * time.Minute
+)
 
-// deployFor starts a deployment and returns when it has settled.
-func (b *bench) deployFor(s setup, name, binary string, nodes int) (*deployment, error) {
-	dir, err := b.sub(name)
+// deploy starts a deployment and returns when it has settled.
+func (b *bench) deploy(binary string, s setup, nodes int) (*deployment, error) {
+	dir, err := os.MkdirTemp(b.dir, "nodes-")
 	if err != nil {
 		return nil, err
 	}
 	args := []string{"--log-level", "warn"}
-	if b.quick && b.short {
+	if b.short {
 		args = append(args, "--partitions", "8") // they settle sooner
 	}
-	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: binary, Dir: dir, Nodes: nodes, Args: args, Auth: s.auth})
+	c, err := harness.NewCluster(b.ctx, harness.ClusterOptions{Binary: binary, Dir: dir, Nodes: nodes, Args: args, Auth: true})
 	if err != nil {
 		return nil, err
 	}
@@ -79,10 +80,7 @@ func (b *bench) awaitSettled(c *harness.Cluster) error {
 	if _, err := client.Configure(b.ctx, api.SettingsChange{Moves: new(moves), MovesPerNode: new(moves)}); err != nil {
 		return err
 	}
-	var ids []string
-	for _, n := range c.Nodes {
-		ids = append(ids, n.ID)
-	}
+	ids := nodeIDs(c)
 	var last []int
 	var since time.Time
 	err = harness.Poll(b.ctx, settleTime, func() error {
@@ -112,21 +110,21 @@ func (b *bench) awaitSettled(c *harness.Cluster) error {
 	return err
 }
 
-// cpuTime is the CPU time that all nodes have used.
-func (d *deployment) cpuTime() (sum time.Duration, err error) {
-	for _, n := range d.Nodes {
-		used, err := n.CPUTime()
-		if err != nil {
-			return 0, err
+// each returns a figure of every node.
+func (d *deployment) each(figure func(*harness.Node) (int64, error)) ([]int64, error) {
+	list := make([]int64, len(d.Nodes))
+	for i, n := range d.Nodes {
+		var err error
+		if list[i], err = figure(n); err != nil {
+			return nil, err
 		}
-		sum += used
 	}
-	return sum, nil
+	return list, nil
 }
 
-func createBucket(url, name string) error {
-	c := browser()
-	defer c.CloseIdleConnections()
-	_, err := ask(c, "POST", url+"/buckets", []byte(`{"name":"`+name+`"}`))
-	return err
+func nodeIDs(c *harness.Cluster) (ids []string) {
+	for _, n := range c.Nodes {
+		ids = append(ids, n.ID)
+	}
+	return ids
 }

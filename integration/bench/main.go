@@ -1,22 +1,20 @@
-// Command bench measures BucketDB on this machine. With -quick it compares the working tree with
-// the released build; without, with the bare disk, gin, net/http, go-fuse's loopback, MinIO and
-// SeaweedFS. docs/performance.md describes the method.
+// Command bench measures the working tree on this machine, beside releases and other systems.
+// docs/performance.md describes the method.
 //
-//	go run ./integration/bench [-quick] [-dir DIR] [-only WORD] [-full] [-short] | tee bench.txt
+//	go run ./integration/bench [-only REGEXP] [-beside LIST] [-full] | tee bench.txt
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime"
-	"strings"
+	"slices"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -28,19 +26,23 @@ func main() {
 		return
 	}
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, "compare this build with the latest release, in about five minutes")
 	flag.StringVar(&o.parent, "dir", "/var/tmp", "`DIR` for the data, on the disk to measure")
-	flag.StringVar(&o.only, "only", "", "run only the parts whose name contains `WORD`: rest, s3, three, put, mount, node, cluster, snapshots;\nwith -quick, the lines that match this regular expression, optional ones included;\n\"scale\" compares the usual size of a store with ten times that")
-	flag.StringVar(&o.before, "before", "", "measure this `BINARY`, an older build, beside ours in the parts s3 and mount;\nwith -quick, in place of the released build")
-	flag.BoolVar(&o.short, "short", false, "measure each rate for a moment only: to see that all of it works")
+	flag.StringVar(&o.only, "only", "", "run the lines that match this `REGEXP`, optional ones included;\n\"scale\" compares the usual size of a store with ten times that")
+	flag.BoolVar(&o.all, "all", false, "run the optional lines too")
+	flag.BoolVar(&o.list, "list", false, "print the selected lines, and measure nothing")
+	flag.StringVar(&o.beside, "beside", "release,loopback,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), loopback, disk, http (servers that store nothing), minio, weed")
+	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
+	flag.BoolVar(&o.short, "short", false, "tiny sizes, to see that everything works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
-	flag.IntVar(&o.nodes, "nodes", 0, "with -quick, measure only this `NUMBER` of nodes, 1 or 3")
-	flag.BoolVar(&o.noDelay, "no-delay", false, "with -quick, omit the column with added round-trip time")
-	flag.IntVar(&o.repeat, "repeat", 1, "with -quick, take `N` times as many samples of each line")
+	flag.StringVar(&o.tree, "tree", "", "copy and read this `DIRECTORY` of GOROOT/src")
+	flag.IntVar(&o.objectCount, "objects", 0, "the `NUMBER` of objects in the lines on scale and snapshots")
+	flag.IntVar(&o.overwrite, "overwrite", 0, "the size in `MIB` of the file in the lines on write amplification")
+	flag.IntVar(&o.nodes, "nodes", 0, "measure only this `NUMBER` of nodes, 1 or 3")
+	flag.BoolVar(&o.noDelay, "no-delay", false, "omit the mount's rows with added round-trip time")
+	flag.IntVar(&o.repeat, "repeat", 1, "take `N` times as many samples of each line")
 	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
-	flag.BoolVar(&o.root, "root", false, "with -quick, work as root in buckets without settings, instead of as\na user of only its own buckets, which have a quota and versioning")
-	flag.BoolVar(&o.againstRoot, "against-root", false, "with -quick, compare with this build as -root, in place of the released build")
-	flag.StringVar(&o.tree, "tree", "", "with -quick, copy and read this `DIRECTORY` of GOROOT/src")
+	flag.BoolVar(&o.root, "root", false, "work as root in buckets without settings, instead of as the user of one bucket with a quota")
+	flag.BoolVar(&o.versioning, "versioning", true, "give that user's bucket versioning")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -49,14 +51,34 @@ func main() {
 
 // options are the command line's flags.
 type options struct {
-	quick, full, short bool
-	noDelay            bool
-	root, againstRoot  bool
-	tree               string
-	parent, only       string
-	before             string // an older build; "": none
-	nodes, repeat      int
-	mountFlags         string
+	parent, only, beside, before, tree, mountFlags string
+	all, list, short, full, noDelay                bool
+	root, versioning                               bool
+	nodes, repeat, objectCount, overwrite          int
+}
+
+// sizes determine how long a run takes.
+type sizes struct {
+	subtree        string        // of GOROOT/src
+	fileMiB        int           // of the large file
+	overwrittenMiB int           // of the file in the lines on write amplification
+	transactions   int           // of SQLite
+	objects        int           // the usual number, in the lines on scale and snapshots
+	files          int           // the usual number in one directory, in the scale lines
+	window         time.Duration // of one sample of a rate
+	idle           time.Duration // for which idle nodes are watched
+}
+
+func (o options) sizes() sizes {
+	s := sizes{subtree: "net", fileMiB: 64, overwrittenMiB: 64, transactions: 15, objects: listed, files: 2000, window: 300 * time.Millisecond, idle: 2 * time.Second}
+	switch {
+	case o.short:
+		s = sizes{subtree: "text", fileMiB: 4, overwrittenMiB: 1, transactions: 2, objects: listed, files: 20, window: 20 * time.Millisecond, idle: 200 * time.Millisecond}
+	case o.full:
+		s = sizes{subtree: ".", fileMiB: 1024, overwrittenMiB: 128, transactions: 1000, objects: 10 * listed, files: 50_000, window: 2 * time.Second, idle: 10 * time.Second}
+	}
+	s.subtree, s.objects, s.overwrittenMiB = cmp.Or(o.tree, s.subtree), cmp.Or(o.objectCount, s.objects), cmp.Or(o.overwrite, s.overwrittenMiB)
+	return s
 }
 
 func fail(err error) {
@@ -66,85 +88,81 @@ func fail(err error) {
 	}
 }
 
-// run measures all parts in a directory that it removes.
+// bench is one run.
+type bench struct {
+	options
+	sizes
+	ctx                context.Context
+	dir                string
+	binary             string // the working tree's build
+	references         []role
+	in                 *input
+	table              table
+	notes              []string // printed below the table
+	started, lastPhase time.Time
+}
+
+// run measures the selected lines in a directory that it removes. After an error it prints the part
+// of the table that it has.
 func run(ctx context.Context, o options) (err error) {
-	started := time.Now()
-	dir, err := os.MkdirTemp(o.parent, "bucketdb-bench-")
-	if err != nil {
+	b := &bench{options: o, sizes: o.sizes(), ctx: ctx, started: time.Now(), lastPhase: time.Now()}
+	if o.repeat < 1 || min(o.objectCount, o.overwrite) < 0 || !slices.Contains([]int{0, 1, clusterNodes}, o.nodes) {
+		return errors.New("-repeat must be at least 1, sizes positive, and -nodes 1 or 3")
+	}
+	if b.references, err = parseRoles(o.beside); err != nil {
+		return err
+	}
+	lines, err := b.selectLines()
+	if err != nil || o.list {
+		for _, l := range lines {
+			fmt.Println(l.name)
+		}
+		return err
+	}
+	if b.dir, err = os.MkdirTemp(o.parent, "bucketdb-bench-"); err != nil {
 		return err
 	}
 	defer func() {
 		if ctx.Err() != nil { // Ctrl-C reaches the nodes and mounts too; their errors say nothing
 			err = errors.New("interrupted")
 		}
-		err = errors.Join(err, os.RemoveAll(dir))
+		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	binary, err := harness.Build(ctx, dir, false)
-	if err != nil {
+	if b.binary, err = harness.Build(ctx, b.dir, false); err != nil {
 		return err
 	}
-	b := &bench{options: o, ctx: ctx, dir: dir, binary: binary, out: tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)}
+	if b.in, err = b.newInput(b.subtree, b.fileMiB<<20); err != nil {
+		return err
+	}
+	defer b.in.large.Close()
+	b.phase("build and input")
+	for _, nodes := range []int{1, clusterNodes} {
+		if err == nil && cmp.Or(o.nodes, nodes) == nodes {
+			err = b.measureNodes(nodes, lines)
+		}
+	}
+	return errors.Join(err, b.report())
+}
+
+func (b *bench) report() error {
 	fmt.Printf("BucketDB bench, %s, %s, %d CPUs\n\n", time.Now().Format(time.DateOnly), runtime.Version(), runtime.NumCPU())
-	if o.quick {
-		return b.compareBuilds(started)
+	err := b.table.print(os.Stdout)
+	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", b.subtree, b.fileMiB)
+	if b.root {
+		fmt.Println("The clients are root, in buckets without settings.")
+	} else {
+		fmt.Printf("Each client is the user of one bucket with a quota; versioning: %t.\n", b.versioning)
 	}
-	b.row("measure", "bucketdb", "beside", "what", "ratio", "goal")
-	for _, part := range []struct {
-		name string
-		run  func() error
-	}{{"rest", b.rest}, {"s3", b.s3}, {"three", b.s3Cluster}, {"put", b.puts}, {"mount", b.mounts}, {"node", b.node}, {"cluster", b.cluster},
-		{"snapshots", b.snapshots}} {
-		if !strings.Contains(part.name, o.only) {
-			continue
-		}
-		if err := part.run(); err != nil {
-			return errors.Join(fmt.Errorf("%s: %w", part.name, err), b.out.Flush())
-		}
-		if err := b.out.Flush(); err != nil {
-			return err
-		}
+	for _, note := range b.notes {
+		fmt.Println(note)
 	}
-	return nil
+	fmt.Printf("Total: %v.\n", time.Since(b.started).Round(time.Second))
+	return err
 }
 
-// bench is one run.
-type bench struct {
-	options
-	ctx    context.Context
-	dir    string
-	binary string
-	out    *tabwriter.Writer
-}
-
-// row prints a line of the table.
-func (b *bench) row(cells ...string) { fmt.Fprintln(b.out, strings.Join(cells, "\t")) }
-
-// rate prints a line in which more is better.
-func (b *bench) rate(measure string, ours, theirs float64, unit, what, goal string) {
-	b.row(measure, fmt.Sprintf("%.0f %s", ours, unit), fmt.Sprintf("%.0f %s", theirs, unit), what, fmt.Sprintf("%.2f", ours/theirs), goal)
-}
-
-// times prints a line in which less is better.
-func (b *bench) times(measure string, ours, theirs time.Duration, what, goal string) {
-	b.row(measure, ours.Round(time.Millisecond).String(), theirs.Round(time.Millisecond).String(), what,
-		fmt.Sprintf("%.2f", ours.Seconds()/theirs.Seconds()), goal)
-}
-
-// sub makes a directory below the run's.
-func (b *bench) sub(name string) (string, error) {
-	path := filepath.Join(b.dir, name)
-	return path, os.MkdirAll(path, 0o755)
-}
-
-// start runs a fresh node with the default settings.
-func (b *bench) start(name string, args ...string) (*harness.Node, error) {
-	dir, err := b.sub(name)
-	if err != nil {
-		return nil, err
+// note adds a line below the table, once.
+func (b *bench) note(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(b.notes, text) {
+		b.notes = append(b.notes, text)
 	}
-	n, err := harness.NewNode(b.binary, dir, append([]string{"--log-level", "warn"}, args...)...)
-	if err != nil {
-		return nil, err
-	}
-	return n, n.Start(b.ctx)
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -39,51 +41,22 @@ var (
 	}}
 )
 
-// find returns the path of the peer's program.
-func (p peer) find() (string, error) {
+// peerStarter returns the function that makes t a peer's server, or nil if it is not installed.
+func (b *bench) peerStarter(t *target, p peer) func() error {
 	program, err := exec.LookPath(cmp.Or(os.Getenv(p.variable), p.program))
 	if err != nil {
-		return "", fmt.Errorf("%s is left out: install %s, or name it in %s (%w)", p.name, p.program, p.variable, err)
+		b.note("%s is left out: install %s, or name it in %s.", p.name, p.program, p.variable)
+		return nil
 	}
-	return program, nil
+	t.name = p.name
+	b.note("%s is always one node, and %s.", p.name, p.durable)
+	return func() error { return b.startPeer(t, p, program) }
 }
 
-// runningPeer is a peer's server.
-type runningPeer struct {
-	frontend
-	dir   string
-	ports []string // in the order in which its command took them
-	stop  func()
-}
-
-// startPeers runs those whose programs there are, each in a directory of its own.
-func (b *bench) startPeers() (frontends []frontend, stop func(), err error) {
-	var ends []func()
-	stop = func() {
-		for _, end := range ends {
-			end()
-		}
-	}
-	for _, p := range []peer{minIO, seaweedFS} {
-		program, err := p.find()
-		if err != nil {
-			b.row(err.Error())
-			continue
-		}
-		server, err := b.startPeer(p, program)
-		if err != nil {
-			stop()
-			return nil, nil, fmt.Errorf("%s: %w", p.name, err)
-		}
-		ends, frontends = append(ends, server.stop), append(frontends, server.frontend)
-	}
-	return frontends, stop, nil
-}
-
-func (b *bench) startPeer(p peer, program string) (*runningPeer, error) {
+func (b *bench) startPeer(t *target, p peer, program string) error {
 	dir, err := os.MkdirTemp(b.dir, p.program)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var ports []string
 	cmd := exec.Command(program, p.command(dir, func() string {
@@ -94,7 +67,7 @@ func (b *bench) startPeer(p peer, program string) (*runningPeer, error) {
 	})...)
 	log, logErr := os.Create(filepath.Join(b.dir, p.program+".log"))
 	if err = errors.Join(err, logErr); err != nil {
-		return nil, err
+		return err
 	}
 	defer log.Close()
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
@@ -102,9 +75,9 @@ func (b *bench) startPeer(p peer, program string) (*runningPeer, error) {
 		"MINIO_ROOT_USER="+bareKey, "MINIO_ROOT_PASSWORD="+peerSecret, "AWS_ACCESS_KEY_ID="+bareKey, "AWS_SECRET_ACCESS_KEY="+peerSecret, "TMPDIR="+dir)
 	end, err := startChild(cmd)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	stop := func() {
+	t.stop = func() error {
 		end()
 		for _, port := range ports { // SeaweedFS leaves them behind
 			left, _ := filepath.Glob("/tmp/seaweedfs-*-" + port + ".sock") // the pattern is good
@@ -112,15 +85,27 @@ func (b *bench) startPeer(p peer, program string) (*runningPeer, error) {
 				_ = os.Remove(socket) // it is of no use to anybody
 			}
 		}
+		return nil
 	}
-	d := b.s3API(p.name+", "+p.durable, api.Credentials{AccessKey: bareKey, SecretKey: peerSecret}, "127.0.0.1:"+ports[0])
-	d.small, d.large = "2", "1"
-	d.cpu = func() (time.Duration, error) { return harness.CPUTime(cmd.Process.Pid) }
-	if err = b.buckets(&d); err != nil {
-		stop()
-		return nil, withLog(err, log.Name())
+	d := b.s3Frontend(api.Credentials{AccessKey: bareKey, SecretKey: peerSecret}, "127.0.0.1:"+ports[0])
+	t.connect = map[string]func() (*frontend, error){s3API: func() (*frontend, error) { return d, nil }}
+	if t.role == peerSeaweedFS {
+		t.mount = func() (*place, error) { return b.weedMount(program, dir, ports[len(ports)-2:]) }
 	}
-	return &runningPeer{d, dir, ports, stop}, nil
+	// A peer needs a while for its bucket, and for the first object.
+	put := func(url string, size int) error {
+		return harness.Poll(b.ctx, time.Minute, func() error {
+			_, err := d.send(http.MethodPut, url, size)
+			return err
+		})
+	}
+	if err = put(strings.TrimSuffix(d.bases[0], "/"), 0); err == nil {
+		err = put(d.bases[0]+"first", smallSize)
+	}
+	if err != nil {
+		return withLog(fmt.Errorf("%s: %w", p.name, err), log.Name())
+	}
+	return nil
 }
 
 // withLog adds the end of a program's log to an error.

@@ -21,10 +21,10 @@ import (
 
 // place is a directory in which workloads run.
 type place struct {
-	name    string
-	dir     string
-	backing string // the directory that stores its data
-	cached  bool   // its next mount has a --cache-dir, in backing
+	dir       string
+	backing   string // the directory that stores its data
+	cached    bool   // its next mount has a --cache-dir, in backing
+	writeback bool   // its next mount has --writeback
 	// mount and unmount start and end the process that serves dir; nil for a plain directory.
 	mount, unmount func() error
 	peakMemory     int64 // the most that one of its ended mount processes had used
@@ -39,17 +39,6 @@ func (p *place) remount() error {
 		return err
 	}
 	return p.mount()
-}
-
-// forget remounts the place and drops the page cache of the whole machine.
-func (p *place) forget() error {
-	if err := p.remount(); err != nil {
-		return err
-	}
-	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
-		return fmt.Errorf("cold needs root: %w", err)
-	}
-	return nil
 }
 
 // evict remounts the place and drops the clean pages of its backing files only.
@@ -71,32 +60,27 @@ func (p *place) evict() error {
 	})
 }
 
-// mountNewBucket creates a bucket and mounts it.
-func (b *bench) mountNewBucket(name string, d *deployment, bucket string, endpoints []string) (*place, error) {
-	if _, err := d.createBuckets(b.ctx, d.mounts, bucket); err != nil {
-		return nil, err
-	}
-	return b.mountBucket(name, d, bucket, endpoints)
-}
-
 // mountBucket mounts a bucket with the deployment's own build.
-func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints []string) (*place, error) {
+func (b *bench) mountBucket(d *deployment, bucket string, endpoints []string) (*place, error) {
 	dir, err := os.MkdirTemp(b.dir, "mnt-")
 	if err != nil {
 		return nil, err
 	}
-	flags, err := d.credentialFlags(bucket)
+	flags, err := d.credentialFlags(b.ctx, d.mounts, bucket)
 	if err != nil {
 		return nil, err
 	}
 	if d.binary == b.binary {
 		flags = append(flags, strings.Fields(b.mountFlags)...)
 	}
-	p := &place{name: name, dir: dir, backing: d.dir}
+	p := &place{dir: dir, backing: d.dir}
 	p.mount = func() error {
 		flags := flags
 		if p.cached {
 			flags = append(slices.Clip(flags), "--cache-dir", filepath.Join(p.backing, "cache-"+bucket))
+		}
+		if p.writeback {
+			flags = append(slices.Clip(flags), "--writeback")
 		}
 		m, err := harness.StartMount(b.ctx, d.binary, strings.Join(endpoints, ","), bucket, dir, flags...)
 		if err == nil {
@@ -112,9 +96,12 @@ func (b *bench) mountBucket(name string, d *deployment, bucket string, endpoints
 }
 
 // loopback mounts a new directory through go-fuse's loopback, which shows the cost of FUSE alone.
-func (b *bench) loopback(name string) (*place, error) {
-	dir := filepath.Join(b.dir, name)
-	p := &place{name: name, dir: filepath.Join(dir, "mnt"), backing: filepath.Join(dir, "data")}
+func (b *bench) loopback() (*place, error) {
+	dir, err := os.MkdirTemp(b.dir, "loopback-")
+	if err != nil {
+		return nil, err
+	}
+	p := &place{dir: filepath.Join(dir, "mnt"), backing: filepath.Join(dir, "data")}
 	p.mount = func() error {
 		stop, err := startLoopback(b.ctx, dir)
 		if err == nil {
@@ -123,6 +110,12 @@ func (b *bench) loopback(name string) (*place, error) {
 		return err
 	}
 	return p, p.mount()
+}
+
+// plainDirectory is a new directory of the disk's own filesystem.
+func (b *bench) plainDirectory() (*place, error) {
+	dir, err := os.MkdirTemp(b.dir, "disk-")
+	return &place{dir: dir, backing: dir}, err
 }
 
 // input is the data that workloads copy into a place.
@@ -139,7 +132,7 @@ func (b *bench) newInput(subtree string, size int) (*input, error) {
 		return nil, err
 	}
 	in := &input{content: noise(size)}
-	if in.dir, err = b.sub("input"); err != nil {
+	if in.dir, err = os.MkdirTemp(b.dir, "input-"); err != nil {
 		return nil, err
 	}
 	source := filepath.Join(strings.TrimSpace(string(goroot)), "src", subtree)

@@ -9,7 +9,10 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,35 +21,23 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 )
 
-const smallSize = 4 << 10
-
-// reference is what this program does when it is started as one of the things
-// that we compare with: "gin ADDRESS" answers constant bytes, "signed ADDRESS" does so as S3, "files DIR" is
-// http.FileServer on an address that it prints into DIR/address, and
+// reference is what this program does when it is started as one of the things that we compare with:
+// "http ADDRESS" answers constant bytes, to REST through gin and to S3 through net/http, and
 // "loopback DIR" is go-fuse's loopback of DIR/data on DIR/mnt.
 func reference(kind, arg string) error {
 	switch kind {
-	case "gin":
+	case "http":
 		gin.SetMode(gin.ReleaseMode)
-		e := gin.New()
-		body := make([]byte, smallSize)
-		answer := func(c *gin.Context) { c.Data(http.StatusOK, "application/octet-stream", body) }
-		e.GET("/objects/:bucket/*key", answer)
-		e.HEAD("/objects/:bucket/*key", answer)
-		return http.ListenAndServe(arg, e)
-	case "signed":
-		return http.ListenAndServe(arg, bareS3())
-	case "files":
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(arg, "address"), []byte(l.Addr().String()), 0o600); err != nil {
-			return err
-		}
-		return http.Serve(l, http.FileServer(http.Dir(arg)))
+		constants, rest, mux := constantObjects(), gin.New(), http.NewServeMux()
+		rest.Any("/*path", gin.WrapF(constants))
+		mux.Handle("/", rest)
+		mux.Handle("/"+s3Bucket, verified(constants))
+		mux.Handle("/"+s3Bucket+"/", verified(constants))
+		return http.ListenAndServe(arg, mux)
 	case "loopback":
 		root, err := gofs.NewLoopbackRoot(filepath.Join(arg, "data"))
 		if err != nil {
@@ -91,37 +82,30 @@ func startChild(cmd *exec.Cmd) (stop func(), err error) {
 	}, nil
 }
 
-// startServer runs a reference that serves at an address, and returns that.
-func startServer(ctx context.Context, kind string) (addr string, stop func(), err error) {
-	if addr, err = harness.FreeAddress(); err != nil {
-		return "", nil, err
+// startBareHTTP makes t the servers that store nothing.
+func (b *bench) startBareHTTP(t *target) error {
+	address, err := harness.FreeAddress()
+	if err != nil {
+		return err
 	}
-	if stop, err = startReference(kind, addr); err != nil {
-		return "", nil, err
+	stop, err := startReference("http", address)
+	if err != nil {
+		return err
 	}
-	return addr, stop, harness.Poll(ctx, 10*time.Second, func() error {
-		c, err := net.Dial("tcp", addr)
+	t.stop = func() error { stop(); return nil }
+	t.connect = map[string]func() (*frontend, error){
+		s3API: func() (*frontend, error) {
+			return b.s3Frontend(api.Credentials{AccessKey: bareKey, SecretKey: bareKey}, address), nil
+		},
+		restAPI: func() (*frontend, error) { return restFrontend(nil, "http://"+address), nil },
+	}
+	return harness.Poll(b.ctx, time.Minute, func() error {
+		c, err := net.Dial("tcp", address)
 		if err == nil {
 			err = c.Close()
 		}
 		return err
 	})
-}
-
-// startFiles runs http.FileServer on dir and returns its address.
-func startFiles(ctx context.Context, dir string) (addr string, stop func(), err error) {
-	if stop, err = startReference("files", dir); err != nil {
-		return "", nil, err
-	}
-	err = harness.Poll(ctx, 10*time.Second, func() error {
-		raw, err := os.ReadFile(filepath.Join(dir, "address"))
-		if err == nil && len(raw) == 0 {
-			err = os.ErrNotExist
-		}
-		addr = string(raw)
-		return err
-	})
-	return addr, stop, err
 }
 
 // startLoopback mounts dir/data on dir/mnt by go-fuse's loopback.
@@ -151,4 +135,57 @@ func startLoopback(ctx context.Context, dir string) (stop func(), err error) {
 		return nil, err
 	}
 	return stop, nil
+}
+
+// bareKey is the only access key of the reference, and its secret.
+const bareKey = "bench"
+
+// verified checks signatures and bodies as the gateway does.
+func verified(next http.HandlerFunc) http.HandlerFunc {
+	v := &sigv4.Verifier{Secret: func(context.Context, string) (string, error) { return bareKey, nil }}
+	return func(w http.ResponseWriter, r *http.Request) {
+		signed, err := v.Verify(r)
+		if err == nil {
+			var body *sigv4.Body
+			if body, err = signed.Body(r); err == nil {
+				_, err = io.Copy(io.Discard, body)
+			}
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		next(w, r)
+	}
+}
+
+// constantObjects answers every request with constants: an object's name begins with its size.
+func constantObjects() http.HandlerFunc {
+	data, sums := noise(largeSize), map[int]string{}
+	for _, size := range []int{smallSize, middleSize, largeSize} {
+		sums[size] = crcOf(data[:size])
+	}
+	var page strings.Builder
+	page.WriteString(`<?xml version="1.0" encoding="UTF-8"?><ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Name>names</Name><IsTruncated>false</IsTruncated>`)
+	for i := range listed {
+		fmt.Fprintf(&page, `<Contents><Key>%04d</Key><LastModified>2026-01-02T03:04:05.000Z</LastModified><ETag>&#34;9dd4e461268c8034f5c8564e155c67a6&#34;</ETag><Size>1</Size><StorageClass>STANDARD</StorageClass></Contents>`, i)
+	}
+	page.WriteString(`</ListBucketResult>`)
+	return func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // the client notices an error
+		begin, _, _ := strings.Cut(path.Base(r.URL.Path), "-")
+		size, err := strconv.Atoi(begin)
+		switch {
+		case r.Method == http.MethodPut:
+			w.Header().Set("Etag", `"x"`)
+		case err != nil:
+			w.Header().Set("Content-Type", "application/xml")
+			_, _ = io.WriteString(w, page.String()) // who is gone is gone
+		default:
+			w.Header().Set("Etag", `"x"`)
+			w.Header().Set("Content-Length", begin)
+			w.Header().Set("X-Amz-Checksum-Crc32", sums[size])
+			_, _ = w.Write(data[:size])
+		}
+	}
 }

@@ -19,6 +19,7 @@ var (
 	milliseconds  = unit{"ms", true}
 	percentOfCore = unit{"% of a core", true}
 	mebibytes     = unit{"MiB", true}
+	bytesPerByte  = unit{"B/B", true}
 	perSecond     = unit{"/s", false}
 	keysPerSecond = unit{"keys/s", false}
 	mibPerSecond  = unit{"MiB/s", false}
@@ -35,24 +36,12 @@ func (u unit) factor(current, baseline float64) float64 {
 	return current / baseline
 }
 
-// role tells the systems under test apart.
-type role int
-
-const (
-	current       role = iota // the working tree's build
-	baseline                  // the build it is compared with
-	loopback                  // go-fuse's loopback
-	peerSeaweedFS             // its mount or its S3 API
-	peerMinIO
-)
-
-// table collects samples, and prints their medians with rows and columns in order of appearance.
+// table collects samples, and prints their medians. Each line has a row for each place where it ran,
+// and each target a column. Those of the references include this build's factor.
 type table struct {
-	baseline string // the name of that build
-	peers    []role // those that have samples, and so a column
-	columns  []string
-	rows     []row
-	samples  map[cell][]float64
+	rows            []row // like the next two, in order of appearance
+	places, targets []string
+	samples         map[cell][]float64
 }
 
 type row struct {
@@ -61,55 +50,48 @@ type row struct {
 }
 
 type cell struct {
-	row    row
-	column string // "" for the loopback and for the peers
-	role   role
+	row           row
+	where, target string
 }
 
-func (t *table) name(who role) string {
-	return []string{"this build", t.baseline, "loopback", seaweedFS.name, minIO.name}[who]
+func appendNew[T comparable](list []T, v T) []T {
+	if slices.Contains(list, v) {
+		return list
+	}
+	return append(list, v)
 }
 
-func (t *table) add(r row, column string, who role, sample float64) {
-	if who >= loopback {
-		column = ""
-	} else if !slices.Contains(t.columns, column) {
-		t.columns = append(t.columns, column)
-	}
-	if !slices.Contains(t.rows, r) {
-		t.rows = append(t.rows, r)
-	}
+func (t *table) add(r row, where, target string, sample float64) {
 	if t.samples == nil {
 		t.samples = map[cell][]float64{}
 	}
-	if who > loopback && !slices.Contains(t.peers, who) {
-		t.peers = append(t.peers, who)
+	if t.rows, t.places = appendNew(t.rows, r), appendNew(t.places, where); target != string(current) {
+		t.targets = appendNew(t.targets, target)
 	}
-	c := cell{r, column, who}
+	c := cell{r, where, target}
 	t.samples[c] = append(t.samples[c], sample)
 }
 
 func (t *table) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	titles, heads := "\t\t", "\t\tloopback"
-	for _, who := range t.peers {
-		titles, heads = titles+"\t", heads+"\t"+t.name(who)
-	}
-	for _, column := range t.columns {
-		titles += "\t| " + column + "\t\t"
-		heads += "\t| this build\t" + t.baseline + "\tfactor"
-	}
-	fmt.Fprintf(w, "%s\n%s\n", titles, heads)
+	fmt.Fprintln(w, strings.Join(append([]string{"", "", "", string(current)}, t.targets...), "\t"))
 	for _, r := range t.rows {
-		cells := []string{r.name, r.unit.name, number(median(t.samples[cell{r, "", loopback}]))}
-		for _, who := range t.peers {
-			cells = append(cells, number(median(t.samples[cell{r, "", who}])))
+		for _, where := range t.places {
+			ours := median(t.samples[cell{r, where, string(current)}])
+			if math.IsNaN(ours) {
+				continue
+			}
+			cells := []string{r.name, where, r.unit.name, number(ours)}
+			for _, target := range t.targets {
+				theirs := median(t.samples[cell{r, where, target}])
+				text := number(theirs)
+				if factor := r.unit.factor(ours, theirs); !math.IsNaN(factor) {
+					text += " (" + number(factor) + ")"
+				}
+				cells = append(cells, text)
+			}
+			fmt.Fprintln(w, strings.Join(cells, "\t"))
 		}
-		for _, column := range t.columns {
-			ours, theirs := median(t.samples[cell{r, column, current}]), median(t.samples[cell{r, column, baseline}])
-			cells = append(cells, "| "+number(ours), number(theirs), number(r.unit.factor(ours, theirs)))
-		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	return w.Flush()
 }

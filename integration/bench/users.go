@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net/http"
 	"os"
 	"path/filepath"
 
@@ -10,47 +9,41 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// setup says who uses a deployment, and in what buckets. The zero value is anonymous access to
-// buckets without settings.
-type setup struct {
-	auth            bool
-	objects, mounts harness.Bucket
-}
+// setup says who uses a deployment, and in what buckets.
+type setup struct{ objects, mounts harness.Bucket }
 
-// setupOf returns the quick form's setup: root in plain buckets, or else tenants.
-func setupOf(root bool) setup {
+// setup returns that of root in plain buckets, or else of tenants.
+func (o options) setup(root bool) setup {
 	if root {
-		return setup{auth: true}
+		return setup{}
 	}
-	return setup{auth: true, objects: harness.Tenancy(), mounts: harness.Tenancy()}
+	tenancy := harness.Tenancy()
+	tenancy.Versioning = o.versioning
+	return setup{tenancy, tenancy}
 }
 
-// createBuckets creates buckets, and records the key of their clients.
-func (d *deployment) createBuckets(ctx context.Context, b harness.Bucket, names ...string) (api.Credentials, error) {
-	key, err := d.Nodes[0].CreateBuckets(ctx, b, names...)
-	d.keys[names[0]] = key
+// bucketKey returns the key of a bucket's clients, and creates both if they are missing.
+func (d *deployment) bucketKey(ctx context.Context, settings harness.Bucket, name string) (key api.Credentials, err error) {
+	key, found := d.keys[name]
+	if !found {
+		key, err = d.Nodes[0].CreateBuckets(ctx, settings, name)
+		d.keys[name] = key
+	}
 	return key, err
 }
 
-// credentialFlags returns the flags with which a mount of a bucket authenticates.
-func (d *deployment) credentialFlags(bucket string) ([]string, error) {
-	if !d.auth {
-		return nil, nil
+// credentialFlags is bucketKey for a command line.
+func (d *deployment) credentialFlags(ctx context.Context, settings harness.Bucket, bucket string) ([]string, error) {
+	key, err := d.bucketKey(ctx, settings, bucket)
+	if err != nil {
+		return nil, err
 	}
 	path := filepath.Join(d.dir, bucket+".credentials")
-	return []string{"--credentials-file", path}, os.WriteFile(path, []byte(d.keys[bucket].Text()), 0o600)
-}
-
-// authorize returns the function that adds the key of a bucket's clients to a REST request, or nil.
-func (d *deployment) authorize(bucket string) func(*http.Request) error {
-	if !d.auth {
-		return nil
-	}
-	return d.keys[bucket].Authorize()
+	return []string{"--credentials-file", path}, os.WriteFile(path, []byte(key.Text()), 0o600)
 }
 
 // shareWithS3 lets the user of the S3 lines write to a target's mounted bucket.
-func (c *comparison) shareWithS3(t *target) error {
+func (b *bench) shareWithS3(t *target) error {
 	if !t.nodes.objects.Tenant {
 		return nil
 	}
@@ -59,5 +52,5 @@ func (c *comparison) shareWithS3(t *target) error {
 		return err
 	}
 	defer client.Close()
-	return client.Grant(c.ctx, "names", api.Grant{Bucket: api.Name(t.bucket), Role: "write"})
+	return client.Grant(b.ctx, s3Bucket, api.Grant{Bucket: api.Name(t.bucket), Role: "write"})
 }

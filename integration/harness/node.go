@@ -222,6 +222,16 @@ func (n *Node) PeakMemory() (int64, error) { return procStatus(n.proc.cmd.Proces
 // when it needs them.
 func (n *Node) HeapMemory() (int64, error) { return procStatus(n.proc.cmd.Process.Pid, "RssAnon:") }
 
+// WrittenBytes is how many bytes the running node has caused to be written to disks.
+func (n *Node) WrittenBytes() (written int64, err error) {
+	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.proc.cmd.Process.Pid))
+	if err == nil {
+		_, rest, _ := strings.Cut(string(raw), "\nwrite_bytes:")
+		_, err = fmt.Sscan(rest, &written)
+	}
+	return written, err
+}
+
 // CPUTime is what the process has used of the processors.
 func (n *Node) CPUTime() (time.Duration, error) { return CPUTime(n.proc.cmd.Process.Pid) }
 

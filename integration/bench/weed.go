@@ -12,26 +12,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
-// measureWeedMount runs the mount lines on SeaweedFS's mount.
-func (c *comparison) measureWeedMount(program string, server *runningPeer) (err error) {
-	p, err := c.weedMount(program, server)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.unmount()) }()
-	c.notes = append(c.notes, "The output of tar and rsync is not verified on weed mount.")
-	c.phase("weed mount: start")
-	return c.measureLines("weed mount", c.mountLines, []*target{{role: peerSeaweedFS, mounted: &mounted{place: p}}})
-}
-
 // weedMount mounts a directory of a SeaweedFS server. Every mount process starts with an empty cache.
-func (b *bench) weedMount(program string, server *runningPeer) (*place, error) {
-	dir, err := b.sub("weed-mount")
+// ports are the filer's, for HTTP and gRPC.
+func (b *bench) weedMount(program, backing string, ports []string) (*place, error) {
+	b.note("The output of tar and rsync is not verified on weed mount.")
+	dir, err := os.MkdirTemp(b.dir, "weed-mount-")
 	if err != nil {
 		return nil, err
 	}
-	ports := server.ports[len(server.ports)-2:] // the filer's, for HTTP and gRPC
-	p := &place{dir: dir, backing: server.dir}
+	p := &place{dir: dir, backing: backing}
 	p.mount = func() error {
 		cache, err := os.MkdirTemp(b.dir, "weed-cache-")
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,19 +15,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
 )
 
-// roundTrip is added between mount and nodes in the delayed column.
+// roundTrip is added between mount and nodes in the delayed rows.
 const roundTrip = time.Millisecond
 
 // measureDelayedMounts repeats the mount lines with a proxy in front of every node.
-func (c *comparison) measureDelayedMounts(builds []*target) error {
-	if len(c.mountLines) == 0 {
+func (b *bench) measureDelayedMounts(lines []line, targets []*target) (err error) {
+	builds := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool { return !isBuild(t) })
+	if lines = slices.DeleteFunc(lines, func(l line) bool { return !strings.HasPrefix(l.name, "mount") }); len(lines) == 0 {
 		return nil
 	}
 	// The proxies run in this process and must not wait for a P that a reader holds in a system call.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + readers))
 
 	// Forwarding takes time of its own, so the configured delay is reduced by that much.
-	probe := builds[baseline].nodes.Nodes[0]
+	probe := builds[0].nodes.Nodes[0]
 	uncorrected, err := addedRoundTrip(probe, roundTrip)
 	if err != nil {
 		return err
@@ -36,12 +38,15 @@ func (c *comparison) measureDelayedMounts(builds []*target) error {
 	if err != nil {
 		return err
 	}
-	c.notes = append(c.notes, fmt.Sprintf("The proxies add %.2f ms to a request (median).", 1e3*achieved.Seconds()))
+	b.note("The proxies add %.2f ms to a request (median).", 1e3*achieved.Seconds())
 	if (achieved - roundTrip).Abs() > roundTrip/4 {
-		c.notes = append(c.notes, fmt.Sprintf("That is far from %v: the machine is too busy for the delayed column.", roundTrip))
+		b.note("That is far from %v: the machine is too busy for the delayed rows.", roundTrip)
 	}
 	for _, t := range builds {
-		t.mounted = &mounted{bucket: "delayed"}
+		if err := t.closeMount(); err != nil {
+			return err
+		}
+		t.bucket = "delayed"
 		for _, n := range t.nodes.Nodes {
 			p, err := proxy.NewDelay(n.API, delay)
 			if err != nil {
@@ -50,8 +55,8 @@ func (c *comparison) measureDelayedMounts(builds []*target) error {
 			defer p.Close()
 			t.endpoints = append(t.endpoints, "http://"+p.Addr())
 		}
+		defer func() { err = errors.Join(err, t.closeMount()) }()
 	}
-	lines := slices.Clone(c.mountLines)
 	for i, l := range lines {
 		lines[i].measure = func(t *target) (float64, error) {
 			value, err := l.measure(t)
@@ -61,7 +66,7 @@ func (c *comparison) measureDelayedMounts(builds []*target) error {
 			return value, checkNoBypass(t.nodes.Nodes)
 		}
 	}
-	return c.mountAndMeasure(fmt.Sprint("three, +", roundTrip), lines, builds)
+	return b.measureLines(fmt.Sprint("three, +", roundTrip), lines, builds)
 }
 
 // addedRoundTrip is the median time by which a proxy with this delay slows a request to a node.
