@@ -47,13 +47,13 @@ func (rw *Rewriter) RunCleaner() {
 		scanned, err := rw.CleanOnce(rw.Background.Context())
 		rw.Background.LogFailure("rewriting mostly dead chunks", err)
 		change := rw.DeadBytes.Load() - dead
-		pause = max(rw.ReclaimInterval, cleanerPause(scanned, began.Sub(last), max(change, -change)))
+		pause = max(rw.ReclaimInterval, cleanerPause(scanned, began.Sub(last), max(change, -change)+rw.vacated.Swap(0)))
 		last = began
 	}
 }
 
-// cleanerPause is the pause after a round that scanned for so long, and found that the dead bytes
-// had changed by change in the period since the round before.
+// cleanerPause is the pause after a round that scanned for so long, and found that change bytes
+// had died or were freed in the period since the round before.
 func cleanerPause(scanned, period time.Duration, change int64) time.Duration {
 	factor := period.Seconds() * deadPerScanSecond / float64(change+1)
 	return time.Duration(float64(scanned) * min(factor, cleanerIdleFactor))
@@ -239,8 +239,9 @@ func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks
 		if chunks[e.Chunk] == 0 || e.Length <= object.MaxInline && rw.anyReplicaFull(file.Partition()) {
 			return 0
 		}
-		// Its share of the chunk, and a quarter more for the luck of where writes fell.
-		return e.Length * e.ChunkLength / chunks[e.Chunk] * 5 / 4
+		share := e.Length * e.ChunkLength / chunks[e.Chunk]
+		rw.vacated.Add(share - e.Length)
+		return share * 5 / 4 // a quarter more for the luck of where writes fell
 	}
 	for offset := int64(0); offset >= 0; {
 		var err error

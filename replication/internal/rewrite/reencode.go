@@ -31,7 +31,9 @@ type Rewriter struct {
 	ReclaimInterval time.Duration
 
 	// DeadBytes estimates the unused bytes of live chunks in the partitions that this node leads.
-	DeadBytes   atomic.Int64
+	DeadBytes atomic.Int64
+	// vacated estimates the dead bytes that the cleaner's current round frees.
+	vacated     atomic.Int64
 	lastSurveys map[object.PartitionID]chunkSurvey // used only by the cleaner
 }
 
