@@ -114,6 +114,9 @@ func (s *sender) request(send func(ctx context.Context) error) error {
 // newToken returns an idempotency token, unless the job was canceled. The check and the token are
 // one step under the fence, so discarded changes are never sent under a new session.
 func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, error) {
+	if err := s.w.Pipeline.AwaitFill(ctx, s.fl.ID); err != nil { // its loss cancels the job
+		return nil, nil, err
+	}
 	s.w.Session.Fence.RLock()
 	defer s.w.Session.Fence.RUnlock()
 	if s.job.canceled {

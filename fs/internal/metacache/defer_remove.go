@@ -96,9 +96,10 @@ func (c *Cache) QueueRmdir(ctx context.Context, at object.Spot) (queued bool, _ 
 	return true, nil
 }
 
+// mayRmdir needs a claim for batches, because lookups of directories ignore any other.
 func (c *Cache) mayRmdir(d *record, name string) bool {
 	sub := c.emptySubdir(d, name)
-	return sub != nil && sub.claim.held && d.claim.held && c.entry(d, name).marked
+	return sub != nil && sub.claim.held && d.claim.batched && c.entry(d, name).marked
 }
 
 // emptySubdir returns a directory in d that is certainly empty, and that a batch could remove, or nil.

@@ -115,7 +115,7 @@ func (p *markPlan) visit(d *record) bool {
 	if c.queue.Pending()[d.id] == 0 && c.changing[d.id] == nil && !d.claim.refused && c.leased(d, c.Now()) {
 		names := p.names
 		p.markings = append(p.markings, marking{dir: d})
-		if p.addEntries(d, nil); p.names == names && d.claim.held {
+		if p.addEntries(d, nil); p.names == names && d.claim.batched {
 			p.markings = p.markings[:len(p.markings)-1]
 		}
 	}

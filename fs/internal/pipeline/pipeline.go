@@ -78,6 +78,11 @@ func (p *Pipeline) AwaitTurn(ctx context.Context) error {
 	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitTurn(ctx) })
 }
 
+// AwaitFill waits until a file's queued first content is durable or reported as lost.
+func (p *Pipeline) AwaitFill(ctx context.Context, ino object.InodeID) error {
+	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitFill(ctx, ino) })
+}
+
 // AwaitSuccess waits as an Op that destroys data does, for such a change that is buffered.
 func (p *Pipeline) AwaitSuccess(ctx context.Context) error {
 	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitSuccess(ctx) })

@@ -82,6 +82,19 @@ func (q *Queue) AwaitBirth(ctx context.Context, id object.InodeID) error {
 	return nil
 }
 
+// AwaitFill is AwaitTurn if a fill of the inode is queued.
+func (q *Queue) AwaitFill(ctx context.Context, id object.InodeID) error {
+	if q.pending[id] == 0 || q.Born(id) != nil {
+		return nil
+	}
+	for k := range q.All() {
+		if k.Op == api.BatchFill && object.InodeID(k.Inode) == id {
+			return q.AwaitTurn(ctx)
+		}
+	}
+	return nil
+}
+
 // AwaitTurn is Drain for a change that is sent by itself. Its errors wrap cluster.ErrNotSent.
 func (q *Queue) AwaitTurn(ctx context.Context) error {
 	if err := q.Drain(ctx); err != nil {

@@ -2,12 +2,9 @@ package simulate
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"syscall"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -15,13 +12,8 @@ import (
 // A user of one bucket with a quota makes 120 directories, 60 links and 180 files as npm does, and
 // removes them as rm -rf does. Simulated time keeps the counts independent of the machine.
 func TestTreesCostFewRequestsAndCommits(t *testing.T) {
-	sim.RunSerial(t, func(t *testing.T) {
-		s := &scenario{t: t, seed: 2, rng: rand.New(rand.NewPCG(2, 0))}
-		s.startCluster()
-		m := s.mount("tenant", true, s.users[1])
-		defer m.unmount()
-		m.history.Store(&history{})
-		p, top := s.newProgram(m), object.Spot{Dir: s.root, Name: subdir}
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		m, top := p.mount, object.Spot{Dir: s.root, Name: subdir}
 		expect := func(name string, most int64, work func()) {
 			requests, commits := m.changes.Load(), s.commits()
 			work()
@@ -31,7 +23,6 @@ func TestTreesCostFewRequestsAndCommits(t *testing.T) {
 				t.Errorf("%s: want no failure, and at most %d requests and %d commits", name, most, 2*most)
 			}
 		}
-		p.list(s.root)
 		expect("the installation", 25, func() { p.install(t, top, 60) })
 		expect("the removal", 20, func() { p.removeAll(top) })
 		if left := p.list(s.root); len(left) > 0 {
@@ -63,9 +54,7 @@ func (p *program) install(t *testing.T, top object.Spot, packages int) {
 		lib := mkdir(object.Spot{Dir: dir, Name: subdir})
 		p.make(opCreate, object.Spot{Dir: dir, Name: link}, api.NewNode{Type: api.Type(object.TypeSymlink), Mode: 0o777, Target: subdir})
 		for _, at := range []object.Spot{{Dir: dir, Name: "0"}, {Dir: lib, Name: "0"}, {Dir: lib, Name: "1"}} {
-			h, _, err := p.core.Create(p.ctx, at, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}, syscall.O_WRONLY)
-			must(t, err)
-			files = append(files, h)
+			files = append(files, p.createOpen(t, at))
 		}
 	}
 	for _, h := range files {

@@ -40,9 +40,10 @@ type mount struct {
 	api       *api.Client
 	core      *client.Client
 
-	history atomic.Pointer[history]
-	crashed atomic.Bool
-	changes atomic.Int64 // requests that are not reads, or sent by the clock
+	history  atomic.Pointer[history]
+	crashed  atomic.Bool
+	changes  atomic.Int64 // requests that are not reads, or sent by the clock
+	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
 
 	// moving is held by a rename, which flushes its file, and from an O_TRUNC until the write. The
 	// model takes those two for one change.
@@ -66,6 +67,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	logAndSign := func(r *http.Request) error {
 		if log.Info(r.Method, "url", r.URL); r.Method != http.MethodGet && !slices.Contains(periodic, path.Base(r.URL.Path)) {
 			m.changes.Add(1)
+		}
+		if m.spoiling.Load() && path.Base(r.URL.Path) == "batch" {
+			r.URL.RawQuery = "json=spoiled"
 		}
 		return sign(r)
 	}

@@ -1,0 +1,96 @@
+package simulate
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// onWriteback runs a program of a user of one bucket on a mount with --writeback.
+func onWriteback(t *testing.T, run func(t *testing.T, s *scenario, p *program)) {
+	sim.RunSerial(t, func(t *testing.T) {
+		s := &scenario{t: t, seed: 2, rng: rand.New(rand.NewPCG(2, 0))}
+		s.startCluster()
+		m := s.mount("tenant", true, s.users[1])
+		defer m.unmount()
+		m.history.Store(&history{})
+		p := s.newProgram(m)
+		p.list(s.root)
+		run(t, s, p)
+	})
+}
+
+func (p *program) createOpen(t *testing.T, at object.Spot) *content.Handle {
+	h, _, err := p.core.Create(p.ctx, at, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}, syscall.O_WRONLY)
+	must(t, err)
+	return h
+}
+
+func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		var h *content.Handle
+		for i := range 4 { // the first creates are sent, and claim the directory
+			h = p.createOpen(t, object.Spot{Dir: s.root, Name: fmt.Sprint(i)})
+			defer p.core.Release(h)
+		}
+		p.syncAll()
+		flush := func(offsets ...int64) error {
+			for _, off := range offsets {
+				_, err := p.core.Write(p.ctx, h, content.Write{Off: off, Data: []byte("data")})
+				must(t, err)
+			}
+			return p.core.Close(p.ctx, p, h, owner)
+		}
+		p.spoiling.Store(true)
+		must(t, flush(0))
+		if flush(10_000, 20_000) == nil {
+			t.Error("the second flush has succeeded")
+		}
+		p.spoiling.Store(false)
+		if n, err := s.cluster.Nodes[0].Store().GetAttr(t.Context(), h.File.ID); err != nil || n.Size != 0 {
+			t.Errorf("the file is not empty: %+v, %v", n, err)
+		}
+	})
+}
+
+// A mark outlasts its claim, and the claim of a create does not cover directories.
+func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		top := object.Spot{Dir: s.root, Name: subdir}
+		p.install(t, top, 8)
+		dir := p.find(top)
+		spot := func(i int) object.Spot { return object.Spot{Dir: dir, Name: fmt.Sprint(subdir, i)} }
+		p.mkdir(spot(9))
+		p.syncAll()
+		time.Sleep(time.Minute)
+		p.list(dir)
+		p.list(p.find(spot(9)))
+		p.removeAll(spot(0))
+		p.removeAll(spot(1))
+		p.removeAll(spot(2))
+		p.syncAll()
+		time.Sleep(time.Minute)
+		for _, in := range []object.InodeID{dir, p.find(spot(9))} {
+			p.list(in)
+			for _, name := range []string{"a", "b"} {
+				p.core.Release(p.createOpen(t, object.Spot{Dir: in, Name: name}))
+			}
+			if in != dir {
+				for _, name := range []string{"a", "b"} {
+					must(t, p.core.Unlink(p.ctx, object.Spot{Dir: in, Name: name}))
+				}
+			}
+		}
+		must(t, p.core.Rmdir(p.ctx, spot(9)))
+		if _, err := s.cluster.Nodes[0].Store().Stat(t.Context(), bucket, subdir+"/"+spot(9).Name+"/"); !object.IsKind(err, object.KindNotFound) {
+			t.Errorf("another client's look at the removed directory returns %v", err)
+		}
+	})
+}
