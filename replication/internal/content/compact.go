@@ -83,13 +83,16 @@ func (store *Store) compact(
 }
 
 // paidRuns returns the parts of a run whose inline extents pay for the bytes that packing copies
-// from chunks. A run that does not pay is split at its longest extent in a chunk.
-func paidRuns(run []object.Extent) (parts [][]object.Extent) {
+// from chunks. Extents of the tiny chunks that diverted writes make pay for themselves. A run that
+// does not pay is split at the longest of the others.
+func (store *Store) paidRuns(run []object.Extent) (parts [][]object.Extent) {
 	var balance, longest int64
 	split := 0
 	for i := range run {
 		if e := &run[i]; e.Data != nil {
 			balance += inlineAllowance
+		} else if e.ChunkLength <= max(object.MaxInline, store.ChunkSize/64) {
+			continue
 		} else if balance -= e.Length; e.Length > longest {
 			split, longest = i, e.Length
 		}
@@ -99,7 +102,7 @@ func paidRuns(run []object.Extent) (parts [][]object.Extent) {
 	}
 	for _, side := range [][]object.Extent{run[:split], run[split+1:]} {
 		if len(side) >= minPartExtents {
-			parts = append(parts, paidRuns(side)...)
+			parts = append(parts, store.paidRuns(side)...)
 		}
 	}
 	return parts

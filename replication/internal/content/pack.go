@@ -110,17 +110,20 @@ func shifted(list []object.Extent, by int64) []object.Extent {
 }
 
 // replaceExtents replaces old, a run of r's extents, with copied, which has the same bytes in rc.
-// What was written since r was opened stays. It returns KindPrecondition if that is everything, or
-// if the run keeps changing.
+// What was written since r was opened stays. It returns KindPrecondition if that is everything, if
+// the run keeps changing, or if a part of old had to stay.
 func (store *Store) replaceExtents(ctx context.Context, r *Reader, old []object.Extent, rc *Received, copied []object.Extent) error {
 	res, err := store.commitExtents(ctx, r, copied)
+	whole := true
 	for range maxRebases {
 		if !object.IsKind(err, object.KindPrecondition) {
 			break
 		}
-		res, err = store.commitRebased(ctx, r.inode.ID, old, copied)
+		res, whole, err = store.commitRebased(ctx, r.inode.ID, old, copied)
 	}
-	store.FinishUpload(rc, res, err)
+	if store.FinishUpload(rc, res, err); err == nil && !whole {
+		return object.Errorf(object.KindPrecondition, "concurrent writes left room for only a part of the copy")
+	}
 	return err
 }
 
@@ -132,11 +135,13 @@ func (store *Store) commitExtents(ctx context.Context, r *Reader, list []object.
 			Pin: r.inode.Change, Offset: from, Length: to - from, Extents: shifted(list, -from)}})
 }
 
-// commitRebased is commitExtents for the file's current version.
-func (store *Store) commitRebased(ctx context.Context, ino object.InodeID, old, copied []object.Extent) (*namespace.Result, error) {
+// commitRebased is commitExtents for the file's current version. whole reports that nothing of old stays.
+func (store *Store) commitRebased(
+	ctx context.Context, ino object.InodeID, old, copied []object.Extent,
+) (_ *namespace.Result, whole bool, _ error) {
 	r, err := store.OpenInode(ctx, ino)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer r.Close()
 	var current []object.Extent
@@ -147,18 +152,19 @@ func (store *Store) commitRebased(ctx context.Context, ino object.InodeID, old, 
 		return nil
 	})
 	if err != nil && err != errRunComplete {
-		return nil, err
+		return nil, false, err
 	}
-	list := rebase(current, old, copied)
-	if len(list) == 0 {
-		return nil, object.Errorf(object.KindPrecondition, "the content was changed concurrently")
+	list, whole := rebase(current, old, copied)
+	if whole = whole && err == nil; len(list) == 0 {
+		return nil, false, object.Errorf(object.KindPrecondition, "the content was changed concurrently")
 	}
-	return store.commitExtents(ctx, r, list)
+	res, err := store.commitExtents(ctx, r, list)
+	return res, whole, err
 }
 
 // rebase returns the current extents, with those that remain of old taken from copied instead. The
-// result starts and ends with such a one, and fits a log entry.
-func rebase(current, old, copied []object.Extent) (list []object.Extent) {
+// result starts and ends with such a one, and fits a log entry. whole reports that it has all of them.
+func rebase(current, old, copied []object.Extent) (list []object.Extent, whole bool) {
 	end, inline := 0, 0 // end is the length of list after its last piece of copied
 	for _, e := range current {
 		now, found := enclosing(copied, e)
@@ -173,12 +179,12 @@ func rebase(current, old, copied []object.Extent) (list []object.Extent) {
 			continue
 		}
 		if len(list) >= namespace.MaxExtents || inline > maxRebasedInline {
-			break
+			return list[:end], false
 		}
 		list = append(list, now.Piece(e.Offset, e.End()))
 		end = len(list)
 	}
-	return list[:end]
+	return list[:end], true
 }
 
 // enclosing returns the extent of an ordered list whose range includes that of e.

@@ -106,7 +106,7 @@ func (store *Store) RecordSmallWrite(ino *object.Inode) {
 	}
 	store.Background.Go(func() {
 		defer store.fragmentation.unlock(ino.ID)
-		left, err := store.compact(store.Background.Context(), ino.ID, paidRuns)
+		left, err := store.compact(store.Background.Context(), ino.ID, store.paidRuns)
 		if err == nil {
 			store.fragmentation.compacted(ino.ID, left, store.ChunkSize/4)
 		} else if !object.IsKind(err, object.KindPrecondition) && !object.IsKind(err, object.KindStale) {
