@@ -20,6 +20,9 @@ type part struct {
 	want  want // what its node is asked for
 }
 
+// This node's own ranges are read in up to localBatches goroutines, so that its disks have a queue.
+const localBatches, minLocalBatch = 8, 8
+
 // ReadRanges is ReadAt for several ranges, with one request to each node that it reads from. If
 // err is not nil, it is the error of ranges[failed], and only the ranges before that are filled.
 // It may buffer as many bytes as the ranges have.
@@ -44,17 +47,22 @@ func (s *Store) ReadRanges(ctx context.Context, ranges []Range) (failed int, err
 			}
 		}
 	}
-	var remote sync.WaitGroup
+	var others sync.WaitGroup
 	byNode := s.partsByNode(ranges)
 	for node, parts := range byNode {
 		if node != s.o.Self {
 			for batch := range slices.Chunk(parts, maxBatch) {
-				remote.Go(func() { read(node, batch) })
+				others.Go(func() { read(node, batch) })
 			}
 		}
 	}
-	read(s.o.Self, byNode[s.o.Self])
-	remote.Wait()
+	local := byNode[s.o.Self]
+	for size := max(minLocalBatch, len(local)/localBatches+1); len(local) > size; local = local[size:] {
+		batch := local[:size]
+		others.Go(func() { read(s.o.Self, batch) })
+	}
+	read(s.o.Self, local)
+	others.Wait()
 	return failed, err
 }
 

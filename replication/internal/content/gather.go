@@ -19,8 +19,8 @@ type gathered struct {
 	bytes   int64
 }
 
-// add sends an extent and the hole before it. In a cluster it may hold back a small one, so that
-// each node is asked once for the whole run.
+// add sends an extent and the hole before it. It may hold back a small one, so that the whole run is
+// read concurrently, with one request to each other node.
 func (p *readPipe) add(e object.Extent, last bool) error {
 	g := &p.gathered
 	small := e.Length <= maxGatheredExtent
@@ -29,7 +29,7 @@ func (p *readPipe) add(e object.Extent, last bool) error {
 			return err
 		}
 	}
-	if len(g.extents) > 0 || small && !last && e.Data == nil && !p.r.store.Cluster.Alone() {
+	if len(g.extents) > 0 || small && !last && e.Data == nil {
 		g.extents, g.bytes = append(g.extents, e), g.bytes+e.Length
 		return nil
 	}

@@ -234,18 +234,18 @@ func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks
 		return nil // it is being compacted
 	}
 	defer rw.Content.UnlockFile(file)
-	pick := func(_ *object.Inode, e object.Extent) int64 {
-		// A small piece may end up inline, which every replica has to store.
-		if chunks[e.Chunk] == 0 || e.Length <= object.MaxInline && rw.anyReplicaFull(file.Partition()) {
-			return 0
-		}
-		share := e.Length * e.ChunkLength / chunks[e.Chunk]
-		rw.vacated.Add(share - e.Length)
-		return share * 5 / 4 // a quarter more for the luck of where writes fell
-	}
 	for offset := int64(0); offset >= 0; {
 		var err error
-		offset, err = rw.Content.RewriteFrom(ctx, file, offset, pick)
+		shares := shares{used: chunks, ends: map[object.ChunkID]int64{}}
+		offset, err = rw.Content.RewriteFrom(ctx, file, offset, func(_ *object.Inode, e object.Extent) int64 {
+			// A small piece may end up inline, which every replica has to store.
+			if chunks[e.Chunk] == 0 || e.Length <= object.MaxInline && rw.anyReplicaFull(file.Partition()) {
+				return 0
+			}
+			share := shares.of(e)
+			rw.vacated.Add(share - e.Length)
+			return share
+		})
 		switch {
 		case object.IsKind(err, object.KindPrecondition): // a concurrent write won; continue past that range
 		case object.IsKind(err, object.KindStale), object.IsKind(err, object.KindConflict):
@@ -255,6 +255,23 @@ func (rw *Rewriter) rewriteFile(ctx context.Context, file object.InodeID, chunks
 		}
 	}
 	return nil
+}
+
+// shares divides the chunks that a file leaves among the extents of one run.
+type shares struct {
+	used usedBytes
+	ends map[object.ChunkID]int64 // where the run's last extent in each chunk ends, within that
+}
+
+// of returns the bytes of its chunk that an extent stands for. That includes the dead ones since the
+// extent before it, because the survey has missed those that died after it.
+func (s shares) of(e object.Extent) int64 {
+	share, end := e.Length*e.ChunkLength/s.used[e.Chunk], e.ChunkOffset+e.Length
+	if previous, ok := s.ends[e.Chunk]; ok {
+		share = max(share, end-previous)
+	}
+	s.ends[e.Chunk] = end
+	return share
 }
 
 // anyReplicaFull reports whether the metadata disk of one of a partition's nodes is at its reserve.
