@@ -11,7 +11,7 @@ import (
 func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 	const calls = 2 * tailCalls
 	for reservedBy, inTail := range map[uint64]bool{calls - tailCalls: false, calls: true} {
-		q := New(Options{Lock: &sync.Mutex{}, Go: func(func()) bool { return false }}) // nothing is sent
+		q := New(Options{Lock: &sync.Mutex{}, Cache: noCache{}, Go: func(func()) bool { return false }}) // nothing is sent
 		q.Lock.Lock()
 		for i := range calls {
 			q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: api.ID(i + 1)}})
@@ -25,3 +25,8 @@ func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 		q.Lock.Unlock()
 	}
 }
+
+// noCache serves a queue that sends nothing.
+type noCache struct{ Cache }
+
+func (noCache) Sealing(*Call) {}

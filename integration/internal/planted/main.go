@@ -50,13 +50,13 @@ var bugs = []bug{
 		symptom: "was acknowledged|Kind:(missing-data|references)",
 	},
 	{
-		name: "an unconditional queued unlink", file: "fs/internal/metacache/defer.go", search: clientSearch,
+		name: "an unconditional queued unlink", file: "fs/internal/metacache/defer_remove.go", search: clientSearch,
 		old: "Name: api.Name(e.name), Inode: api.ID(e.id), Seen: seen(e.attr)}", new: "Name: api.Name(e.name), Inode: api.ID(e.id)}",
 		symptom: "no order of the calls fits",
 	},
 	{
 		name: "queued unlinks sent after a refusal", file: "fs/internal/queue/send.go", search: clientSearch,
-		old: "refused || k.Op == api.BatchUnlink {", new: "refused {",
+		old: "refused || k.IsRemoval() {", new: "refused {",
 		symptom: "has destroyed data after a refusal",
 	},
 	{

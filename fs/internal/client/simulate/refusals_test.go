@@ -67,6 +67,7 @@ func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
 		p.install(t, top, 8)
 		dir := p.find(top)
 		spot := func(i int) object.Spot { return object.Spot{Dir: dir, Name: fmt.Sprint(subdir, i)} }
+		p.mkdir(spot(8))
 		p.mkdir(spot(9))
 		p.syncAll()
 		time.Sleep(time.Minute)
@@ -77,17 +78,12 @@ func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
 		p.removeAll(spot(2))
 		p.syncAll()
 		time.Sleep(time.Minute)
-		for _, in := range []object.InodeID{dir, p.find(spot(9))} {
-			p.list(in)
-			for _, name := range []string{"a", "b"} {
-				p.core.Release(p.createOpen(t, object.Spot{Dir: in, Name: name}))
-			}
-			if in != dir {
-				for _, name := range []string{"a", "b"} {
-					must(t, p.core.Unlink(p.ctx, object.Spot{Dir: in, Name: name}))
-				}
-			}
-		}
+		inner := object.Spot{Dir: p.find(spot(9)), Name: "a"}
+		p.core.Release(p.createOpen(t, object.Spot{Dir: dir, Name: "a"}))
+		must(t, p.core.Rmdir(p.ctx, spot(8))) // without the parent's attributes, the next create is sent
+		p.core.Release(p.createOpen(t, object.Spot{Dir: dir, Name: "b"}))
+		p.core.Release(p.createOpen(t, inner))
+		must(t, p.core.Unlink(p.ctx, inner))
 		must(t, p.core.Rmdir(p.ctx, spot(9)))
 		if _, err := s.cluster.Nodes[0].Store().Stat(t.Context(), bucket, subdir+"/"+spot(9).Name+"/"); !object.IsKind(err, object.KindNotFound) {
 			t.Errorf("another client's look at the removed directory returns %v", err)
