@@ -287,11 +287,9 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	}
 	e := &object.Extent{Offset: in.total - length, Length: length, ChunkLength: length, Scheme: in.rc.scheme,
 		Chunk: object.ChunkID{Owner: in.rc.Owner, Upload: in.rc.upload, Ordinal: in.rc.first + in.ordinal}}
-	// Many readers report the end only after their last bytes, when the chunk is already cut.
-	single := (end || in.total == in.size) && in.ordinal == 0
-	in.hashPending(single)
+	in.hashPending(end)
 	var sha func() [32]byte
-	if single && in.verified && in.rc.Cipher == nil {
+	if in.isOnlyChunk(end) && in.verified && in.rc.Cipher == nil {
 		sha = func() [32]byte { return [32]byte(in.sum()) }
 	}
 	if in.rc.Cipher != nil {
@@ -351,9 +349,14 @@ func (in *intake) awaitWriters(ctx context.Context) ([]object.Extent, error) {
 	return exts, nil
 }
 
+// isOnlyChunk reports whether the pending pieces are the whole body. Many readers report the end only
+// after their last bytes, when the chunk is already cut.
+func (in *intake) isOnlyChunk(end bool) bool { return (end || in.total == in.size) && in.ordinal == 0 }
+
 // hashPending adds the pending pieces to the body's hash. It skips an unencrypted body of one
 // chunk, whose chunk hash serves, an Unsummed body of several, and a Verified one.
-func (in *intake) hashPending(single bool) {
+func (in *intake) hashPending(end bool) {
+	single := in.isOnlyChunk(end)
 	if single && in.rc.Cipher == nil || !single && in.sum != nil || in.verified {
 		return
 	}
