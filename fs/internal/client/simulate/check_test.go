@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -66,6 +67,9 @@ func (h *history) check() error {
 			first := *s
 			first.part, s.part = truncation, writeAfterTruncation
 			byMount[c.mount] = append(byMount[c.mount], &first)
+			if c.result() == failed && h.isUnseen(c) {
+				s.fate = void // trying it at every place can exhaust checkLimit
+			}
 		}
 		byMount[c.mount] = append(byMount[c.mount], s)
 	}
@@ -85,6 +89,13 @@ func (h *history) check() error {
 		return err
 	}
 	return h.linearize(all)
+}
+
+// isUnseen reports whether no other call has any of the repeated word that a long write consists of.
+func (h *history) isUnseen(write *call) bool {
+	word, _, _ := strings.Cut(write.data, " ")
+	return len(write.data) > 1000 &&
+		!slices.ContainsFunc(h.calls, func(c *call) bool { return c != write && strings.Contains(c.data, word+" ") })
 }
 
 // checkFailures returns an error for a call that has failed although the fault is no reason to.
