@@ -43,6 +43,7 @@ func main() {
 	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
 	flag.BoolVar(&o.root, "root", false, "work as root in buckets without settings, instead of as the user of one bucket with a quota")
 	flag.BoolVar(&o.versioning, "versioning", true, "give that user's bucket versioning")
+	flag.Bool("quick", false, "deprecated, and ignored: the quick lines are the default")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

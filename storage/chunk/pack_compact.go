@@ -125,7 +125,7 @@ func (s *Store) compactPack(ctx context.Context, d *disk, p packInfo, pace func(
 	return ps.retire(p.packName, found.unmarked > 0)
 }
 
-// move appends records of f anew and erases the old ones. It leaves those that it cannot read, and
+// move appends records of f again and erases the old ones. It leaves those that it cannot read, and
 // quarantines those that are damaged.
 func (s *Store) move(ctx context.Context, d *disk, f packFile, batch []marker) error {
 	unlock, err := s.locks.lockAll(ctx, idsOf(batch))

@@ -29,7 +29,7 @@ func defaultPackLimits() packLimits {
 // can open the directories.
 func (s *Store) EnablePacks() { s.packing.Store(true) }
 
-// packSet is the packs of one disk. storage/DESIGN.md has its invariants. Whoever changes a chunk
+// packSet is the packs of one disk. storage/DESIGN.md has its invariants. A change of a chunk
 // holds the lock of its ID. The lock order is IDs, maintaining, changing, appending. A lookup may
 // rebuild the index, so none is made while one of the last three is held.
 type packSet struct {
