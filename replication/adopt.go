@@ -56,13 +56,17 @@ func (n *Node) adoptState() {
 	}
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
-	n.repair.AdoptPlacement(n.cluster.State(), s)
 	n.coord.Access.Update(s.Epoch, table)
+	n.coord.AdoptPartitions(s.Header.Partitions, s.Header.Partitions, s.Header.Partitions)
+	n.repair.AdoptPlacement(n.cluster.State(), s) // from here on, the node reports the epoch as adopted
 	n.repair.SetRates(s)
 	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, n.cfg.rewriteRate))
 	n.cluster.Adopt(s)
+	if n.looping > 0 {
+		n.startPartitionLoops()
+	}
 	if len(s.Webhooks) > 0 { // a webhook may have been set or removed while events wait
-		for _, p := range n.coord.Partitions {
+		for _, p := range n.coord.Partitions() {
 			p.NoticeAdded.Notify()
 		}
 	}

@@ -14,7 +14,7 @@ const testChunk = 64 << 10 // testConfig's
 // liveChunkBytes is the logical size of all chunks that have references.
 func liveChunkBytes(t *testing.T, n *Node) (sum int64) {
 	t.Helper()
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		v, err := p.Local().Machine.Local()
 		if err != nil {
 			t.Fatal(err)

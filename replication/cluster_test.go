@@ -211,7 +211,7 @@ func TestStartBesideAJoiningReplica(t *testing.T) {
 		inForce(t, nodes[0], 2, 1)
 		n := nodes[1]
 		var p *coord.Partition
-		for _, q := range n.coord.Partitions {
+		for _, q := range n.coord.Partitions() {
 			if q.Local() == nil {
 				p = q
 			}

@@ -111,10 +111,10 @@ func (c *crew) handTo(id object.PartitionID, to *Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var why error
-	for attempt := 0; to.coord.Partitions[id].LeaderReplica() == nil; attempt++ {
+	for attempt := 0; to.coord.Partitions()[id].LeaderReplica() == nil; attempt++ {
 		for _, n := range c.up() {
-			if r := n.coord.Partitions[id].LeaderReplica(); r != nil && n != to {
-				why = r.Group.TransferLeadership(ctx, to.coord.Partitions[id].Local().ID.String())
+			if r := n.coord.Partitions()[id].LeaderReplica(); r != nil && n != to {
+				why = r.Group.TransferLeadership(ctx, to.coord.Partitions()[id].Local().ID.String())
 			}
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {

@@ -58,7 +58,7 @@ func (l *listener) has(names []string) func() bool {
 
 // lacking are the partitions of which a node has no replica.
 func lacking(n *Node) (list []object.PartitionID) {
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		if p.Local() == nil {
 			list = append(list, p.ID)
 		}
@@ -143,7 +143,7 @@ func TestFeedFallsBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		root := dir.Partition()
-		seen := n.coord.Partitions[root].Local().Machine.Applied()
+		seen := n.coord.Partitions()[root].Local().Machine.Applied()
 		mustPut(t, n, "a", []byte("x"))
 		a, _ := n.events.ReadFeed(&events.FeedRequest{Parts: []events.FeedPart{{ID: uint16(root), Now: true}, {ID: 60000, Index: 3}}})
 		if len(a.Absent) != 1 || a.Absent[0] != 60000 || len(a.Gaps) != 1 || a.Gaps[0].Index <= seen || len(a.Events) != 0 {

@@ -104,7 +104,7 @@ const (
 // replica.
 func (n *Node) nearlyEmpty() bool {
 	applied := uint64(0)
-	for _, p := range n.coord.Partitions[coord.FirstData:] {
+	for _, p := range n.coord.Partitions()[coord.FirstData:] {
 		r := p.Local()
 		if r == nil {
 			return false
@@ -212,7 +212,7 @@ func (n *Node) awaitState(ctx context.Context) error {
 	if p := n.cluster.State().Header.Partitions; p != n.cfg.Partitions {
 		return object.Errorf(object.KindInvalid, "the cluster has %d partitions, not %d: start this node on empty directories with --partitions %d", p, n.cfg.Partitions, p)
 	}
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		r := p.Local()
 		if r == nil || len(r.Group.Members()) != 1 { // a joining replica has no members yet
 			continue

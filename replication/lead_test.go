@@ -14,7 +14,7 @@ import (
 // ledBy waits until a node leads a partition.
 func ledBy(t *testing.T, n *Node, p object.PartitionID) {
 	t.Helper()
-	waitFor(t, "the leadership of "+n.cfg.NodeID, func() bool { return n.coord.Partitions[p].LeaderReplica() != nil })
+	waitFor(t, "the leadership of "+n.cfg.NodeID, func() bool { return n.coord.Partitions()[p].LeaderReplica() != nil })
 }
 
 // ledAsPlanned waits until each partition of a settled cluster has come to its preferred leader.
@@ -86,13 +86,13 @@ func TestTransferLeadership(t *testing.T) {
 				if leader, err := transferAgain(t, by, p, "n3", keep); err != nil || leader != "n3" {
 					t.Fatalf("partition %d through %s: %q, %v", p, by.cfg.NodeID, leader, err)
 				}
-				if keep == time.Hour && to.coord.Partitions[p].LeaderReplica() == nil {
+				if keep == time.Hour && to.coord.Partitions()[p].LeaderReplica() == nil {
 					t.Fatalf("n3 does not lead partition %d, though it was said to", p)
 				}
 			}
 		}
 		ledBy(t, preferred(two[1]), two[1])
-		if to.coord.Partitions[two[0]].LeaderReplica() == nil {
+		if to.coord.Partitions()[two[0]].LeaderReplica() == nil {
 			t.Fatal("the leadership that was to stay for an hour went back with the other")
 		}
 
@@ -117,7 +117,7 @@ func TestTransferLeadership(t *testing.T) {
 			leader, err = to.admin.TryTransfer(ctx, admin.Transfer{Partition: two[1], To: "", Keep: time.Hour}, &asked)
 			return !types.IsTransient(err)
 		})
-		if err != nil || leader != was.cfg.NodeID || was.coord.Partitions[two[1]].LeaderReplica() == nil {
+		if err != nil || leader != was.cfg.NodeID || was.coord.Partitions()[two[1]].LeaderReplica() == nil {
 			t.Fatalf("moved on to %q, %v", leader, err)
 		}
 
@@ -126,7 +126,7 @@ func TestTransferLeadership(t *testing.T) {
 		}
 		for p := range object.PartitionID(len(s.Partitions)) { // n2 led some
 			waitFor(t, "another leader", func() bool {
-				return nodes[0].coord.Partitions[p].LeaderReplica() != nil || to.coord.Partitions[p].LeaderReplica() != nil
+				return nodes[0].coord.Partitions()[p].LeaderReplica() != nil || to.coord.Partitions()[p].LeaderReplica() != nil
 			})
 		}
 		for what, try := range map[string]struct {

@@ -42,7 +42,7 @@ func TestAllIdleSessionsEndInOneRound(t *testing.T) {
 		if err := n.gc.EndIdleSessions(since); err != nil {
 			t.Fatal(err)
 		}
-		v := n.coord.Partitions[d.Partition()].Local().Machine.View()
+		v := n.coord.Partitions()[d.Partition()].Local().Machine.View()
 		defer v.Close()
 		left, _, err := v.IdleSessions(time.Now().UnixNano(), object.UploadID{}, 1000)
 		if err != nil || len(left) != 1 {
@@ -108,7 +108,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 			t.Fatal(err)
 		}
 		left := map[string]int{}
-		v := n.coord.Partitions[1].Local().Machine.View()
+		v := n.coord.Partitions()[1].Local().Machine.View()
 		defer v.Close()
 		if err := v.Uploads(object.UploadID{}, func(_ object.UploadID, r namespace.UploadRec) bool { left[r.Name]++; return true }); err != nil {
 			t.Fatal(err)
@@ -197,7 +197,7 @@ func TestStagedContentInDoubtGoes(t *testing.T) {
 		if err := n.coord.DropDeferredStaging(time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		for _, p := range n.coord.Partitions {
+		for _, p := range n.coord.Partitions() {
 			v := p.Local().Machine.View()
 			staged, err := v.Staged(object.ContentID{}, 100)
 			v.Close()

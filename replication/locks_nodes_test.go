@@ -27,7 +27,7 @@ func leaderOf(t testing.TB, nodes []*Node, id object.PartitionID) (leader *Node)
 	t.Helper()
 	eventually(t, fmt.Sprintf("a leader of partition %d", id), func() error {
 		for _, n := range nodes {
-			if !n.closing.Load() && n.coord.Partitions[id].LeaderReplica() != nil {
+			if !n.closing.Load() && n.coord.Partitions()[id].LeaderReplica() != nil {
 				leader = n
 				return nil
 			}
@@ -259,8 +259,8 @@ func locksOfThreeNodes(t *testing.T) {
 	if err := decided(t, "the lock of who was lost", waits); err != nil {
 		t.Fatal(err)
 	}
-	if count, _ := fenced(t, left[0], lost.session); count != len(left[0].coord.Partitions) {
-		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(left[0].coord.Partitions))
+	if count, _ := fenced(t, left[0], lost.session); count != len(left[0].coord.Partitions()) {
+		t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(left[0].coord.Partitions()))
 	}
 	leaseGone(t, left[0], lost.session)
 	ended(t, lost, g, x, y)

@@ -428,8 +428,8 @@ func TestLostSession(t *testing.T) {
 		if err := decided(t, "the lock of who was lost", waits); err != nil {
 			t.Fatal(err)
 		}
-		if count, _ := fenced(t, n, lost.session); count != len(n.coord.Partitions) {
-			t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(n.coord.Partitions))
+		if count, _ := fenced(t, n, lost.session); count != len(n.coord.Partitions()) {
+			t.Fatalf("a lock was given on while %d of %d partitions refused its owner", count, len(n.coord.Partitions()))
 		}
 		leaseGone(t, n, lost.session)
 		ended(t, lost, f, x, y)
@@ -543,16 +543,16 @@ func TestCrashWhileASessionEnds(t *testing.T) {
 			}
 			waitFor(t, "the crash, or the end", func() bool { return left.Load() < 0 || gone() })
 			count, dropped := fenced(t, n, l.session, f, g)
-			if dropped > 0 && count != len(n.coord.Partitions) {
-				t.Fatalf("crash %d: %d of 2 locks are free while %d of %d partitions refuse their owner", crash, dropped, count, len(n.coord.Partitions))
+			if dropped > 0 && count != len(n.coord.Partitions()) {
+				t.Fatalf("crash %d: %d of 2 locks are free while %d of %d partitions refuse their owner", crash, dropped, count, len(n.coord.Partitions()))
 			}
-			if count == len(n.coord.Partitions) {
+			if count == len(n.coord.Partitions()) {
 				full++
 			}
 			over = left.Load() >= 0
 			n.coord.Hooks.BeforePropose.Store(nil)
 			leaseGone(t, n, l.session)
-			if count, dropped := fenced(t, n, l.session, f, g); count != len(n.coord.Partitions) || dropped != 2 {
+			if count, dropped := fenced(t, n, l.session, f, g); count != len(n.coord.Partitions()) || dropped != 2 {
 				t.Fatalf("crash %d: %d partitions refuse the session, %d of its locks are free", crash, count, dropped)
 			}
 			ended(t, l, f, x, y)

@@ -120,7 +120,7 @@ func recordFixture(t *testing.T) {
 	checkWholeAtRest(t, n)
 
 	var partitions []partitionFixture
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		f := partitionFixture{Partition: p.ID, Records: recordsOf(t, n.meta.Partition(p.ID))}
 		for index := uint64(1); index <= n.meta.Partition(p.ID).Applied(); index++ {
 			var e raft.Log

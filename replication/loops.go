@@ -9,11 +9,9 @@ import (
 
 // startLoops starts the background work of all subsystems.
 func (n *Node) startLoops() {
-	for _, p := range n.coord.Partitions {
-		n.background.Go(func() { n.gc.Collect(p) })
-		n.background.Go(func() { n.outbox.Deliver(p) })
-		n.background.Go(func() { n.outbox.Debounce(p) })
-	}
+	n.adopting.Lock()
+	n.startPartitionLoops()
+	n.adopting.Unlock()
 	n.background.Go(n.gc.RunSweeper)
 	n.background.Go(n.gc.CompactLogs)
 	n.background.Go(n.runJanitor)
@@ -50,6 +48,17 @@ func (n *Node) startLoops() {
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 }
 
+// startPartitionLoops starts the background work of the partitions that have none yet. The caller
+// holds n.adopting.
+func (n *Node) startPartitionLoops() {
+	for _, p := range n.coord.Partitions()[n.looping:] {
+		n.background.Go(func() { n.gc.Collect(p) })
+		n.background.Go(func() { n.outbox.Deliver(p) })
+		n.background.Go(func() { n.outbox.Debounce(p) })
+		n.looping++
+	}
+}
+
 // watchLog fails every local replica when the WAL can no longer be written.
 func (n *Node) watchLog() {
 	select {
@@ -57,7 +66,7 @@ func (n *Node) watchLog() {
 	case <-n.wal.Failed():
 		n.log.Error("the write-ahead log failed: this node has stopped serving; check the disk and restart it", "err", n.wal.Err())
 		_ = n.host.AbortStart(object.Errorf(object.KindUnavailable, "the write-ahead log failed: check the disk, then restart: %w", n.wal.Err()))
-		for _, p := range n.coord.Partitions {
+		for _, p := range n.coord.Partitions() {
 			if r := p.Local(); r != nil {
 				r.Group.Fail(n.wal.Err())
 			}

@@ -55,7 +55,8 @@ type Node struct {
 	peerAddress string // where other nodes reach this one
 	book        *steward.Book
 	steward     *steward.Steward
-	adopting    wait.Mutex // held while a map is adopted
+	adopting    wait.Mutex // held while a map is adopted; guards looping
+	looping     int        // the partitions whose loops were started
 
 	ready, closing atomic.Bool
 	leaderless     atomic.Int64 // consecutive checks that found no leader of the control group

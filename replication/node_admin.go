@@ -38,7 +38,7 @@ func (n *Node) Leads(ino object.InodeID) bool {
 
 // LedPartitions returns the partitions that this node believes it leads.
 func (n *Node) LedPartitions() (led []object.PartitionID) {
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		if p.LeaderReplica() != nil {
 			led = append(led, p.ID)
 		}

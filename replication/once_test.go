@@ -327,7 +327,7 @@ func TestEndedSessionIsFencedEverywhere(t *testing.T) {
 				return nil, err
 			case id != f.Partition():
 				r, err := send(ctx, id, entry)
-				if c.Fence != nil && int(asked.Add(1)) == len(n.coord.Partitions)-1 {
+				if c.Fence != nil && int(asked.Add(1)) == len(n.coord.Partitions())-1 {
 					close(all)
 				}
 				return r, err

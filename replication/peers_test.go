@@ -76,9 +76,9 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 				}
 			}
 		}
-		applied := func(n *Node, p int) uint64 { return n.coord.Partitions[p].Local().Machine.Applied() }
+		applied := func(n *Node, p int) uint64 { return n.coord.Partitions()[p].Local().Machine.Applied() }
 		same := func(a, b *Node) bool {
-			for p := range a.coord.Partitions {
+			for p := range a.coord.Partitions() {
 				if applied(a, p) != applied(b, p) {
 					return false
 				}
@@ -93,7 +93,7 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 		})
 		all("one is full")
 		waitFor(t, "the full node to lead nothing", func() bool {
-			return !slices.ContainsFunc(nodes[2].coord.Partitions, func(p *coord.Partition) bool { return p.LeaderReplica() != nil })
+			return !slices.ContainsFunc(nodes[2].coord.Partitions(), func(p *coord.Partition) bool { return p.LeaderReplica() != nil })
 		})
 		all("it leads nothing")
 		if same(nodes[0], nodes[2]) {
@@ -406,7 +406,7 @@ func TestSessionsStayWhileClocksDisagree(t *testing.T) {
 			t.Fatal(err)
 		}
 		kept := func() bool {
-			v := n.coord.Partitions[d.Partition()].Local().Machine.View()
+			v := n.coord.Partitions()[d.Partition()].Local().Machine.View()
 			defer v.Close()
 			list, _, err := v.IdleSessions(time.Now().Add(time.Hour).UnixNano(), object.UploadID{}, 10)
 			return err == nil && slices.Contains(list, s)

@@ -164,7 +164,7 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 			}
 		}
 		// A leader has listed them, and asked all nodes.
-		p := n.coord.Partitions[f.ID.Partition()]
+		p := n.coord.Partitions()[f.ID.Partition()]
 		seen := p.Local().Machine.Applied()
 		v := p.Local().Machine.View()
 		list, err := v.Garbage(0, 0, 100)
@@ -201,8 +201,8 @@ func TestGarbageSharesEntries(t *testing.T) {
 		for i := range files {
 			newFile(t, n, d, fmt.Sprint(i), "")
 		}
-		p := n.coord.Partitions[d.Partition()].Local()
-		waitFor(t, "reclaiming to begin", func() bool { return n.coord.Partitions[d.Partition()].Pins.Wait() <= 0 })
+		p := n.coord.Partitions()[d.Partition()].Local()
+		waitFor(t, "reclaiming to begin", func() bool { return n.coord.Partitions()[d.Partition()].Pins.Wait() <= 0 })
 		before := p.Machine.Applied()
 		for i := range files {
 			if err := n.Unlink(ctx, d, fmt.Sprint(i)); err != nil {
@@ -230,9 +230,9 @@ func TestHoldsBesideALostPartition(t *testing.T) {
 		var lost, there object.InodeID
 		for i := 0; lost == 0 || there == 0; i++ {
 			f := newFile(t, n, mkdirs(t, n, fmt.Sprint("d", i)), "f", "").ID
-			if n.coord.Partitions[f.Partition()].Local() != nil {
+			if n.coord.Partitions()[f.Partition()].Local() != nil {
 				there = f
-			} else if nodes[2].coord.Partitions[f.Partition()].Local() != nil {
+			} else if nodes[2].coord.Partitions()[f.Partition()].Local() != nil {
 				lost = f
 			}
 		}
@@ -245,7 +245,7 @@ func TestHoldsBesideALostPartition(t *testing.T) {
 		if err := n.Hold(short, session, []object.InodeID{lost, there}); err == nil {
 			t.Error("all are said to be held")
 		}
-		if sure, err := n.coord.Partitions[there.Partition()].Pins.Hold(ctx, there, session); err != nil || !sure {
+		if sure, err := n.coord.Partitions()[there.Partition()].Pins.Hold(ctx, there, session); err != nil || !sure {
 			t.Errorf("the file that is there was not held: %v", err)
 		}
 	})

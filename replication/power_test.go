@@ -114,13 +114,13 @@ func (r *powerRun) work(rnd *rand.Rand) bool {
 
 // rest waits until released chunks are dropped, and lets go of old segments.
 func (r *powerRun) rest(n *Node) error {
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		if err := p.Local().Group.Compact(); err != nil {
 			return err
 		}
 	}
 	waitFor(r.t, "the garbage to go", func() bool {
-		for _, p := range n.coord.Partitions {
+		for _, p := range n.coord.Partitions() {
 			v := p.Local().Machine.View()
 			garbage, err := v.Garbage(0, 0, 1)
 			released, err2 := v.Released(1)

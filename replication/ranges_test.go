@@ -20,7 +20,7 @@ func checkRanges(t *testing.T, nodes []*Node) {
 	asked, live := 0, liveChunks(t, nodes[0])
 	for _, c := range live {
 		i := slices.IndexFunc(nodes, func(n *Node) bool {
-			return n.coord.Partitions[c.ID.Owner].Local() == nil && n.repair.StoresNow(placement.NodeID(n.cfg.NodeID), c)
+			return n.coord.Partitions()[c.ID.Owner].Local() == nil && n.repair.StoresNow(placement.NodeID(n.cfg.NodeID), c)
 		})
 		if i < 0 {
 			continue

@@ -29,7 +29,7 @@ func (n *Node) Ready() error {
 // knowsControlLeader reports whether the control group has a leader that this node hears from. A
 // leader that loses its majority steps down, and a follower forgets a silent leader.
 func (n *Node) knowsControlLeader() bool {
-	r := n.coord.Partitions[object.Control].Local()
+	r := n.coord.Partitions()[object.Control].Local()
 	if r == nil {
 		return false
 	}

@@ -342,10 +342,10 @@ func TestRecoverSeveral(t *testing.T) {
 func level(t testing.TB, nodes ...*Node) {
 	t.Helper()
 	waitFor(t, "all replicas to have the same", func() bool {
-		for id := range nodes[0].coord.Partitions {
+		for id := range nodes[0].coord.Partitions() {
 			applied := map[uint64]bool{}
 			for _, n := range nodes {
-				if r := n.coord.Partitions[id].Local(); r != nil {
+				if r := n.coord.Partitions()[id].Local(); r != nil {
 					applied[r.Machine.Applied()] = true
 				}
 			}

@@ -154,7 +154,7 @@ func TestOneOpeningAtATime(t *testing.T) {
 		faulty := vfs.NewFaulty(unsyncedOn(t, roomy{vfs.OS()}))
 		cfg.FS = faulty
 		n := openNode(t, cfg)
-		p := n.coord.Partitions[3]
+		p := n.coord.Partitions()[3]
 		id := p.Local().ID
 		if err := n.host.Close(p.ID, id); err != nil {
 			t.Fatal(err)

@@ -450,7 +450,7 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 		}
 		n.coord.Hooks.BeforePropose.Store(&vanish)
 		waitFor(t, "the rewriting", func() bool {
-			for _, p := range n.coord.Partitions {
+			for _, p := range n.coord.Partitions() {
 				if r := p.LeaderReplica(); r != nil {
 					_, _ = n.rewriter.WalkAll(p, r)
 					_, _ = n.rewriter.ReencodePartition(p, r, map[object.InodeID]time.Time{})

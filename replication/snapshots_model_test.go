@@ -122,7 +122,7 @@ func wantState(t *testing.T, what string, got, want treeState) {
 // cutsOf returns the cuts of a bucket in all partitions.
 func cutsOf(t *testing.T, n *Node, root object.InodeID) (all []namespace.CutInfo) {
 	t.Helper()
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		must(t, n.coord.InView(t.Context(), p.ID, func(v *namespace.View) error {
 			cuts, err := v.Cuts(root)
 			all = append(all, cuts...)
@@ -142,7 +142,7 @@ func awaitNarrow(t *testing.T, n *Node, s Snapshot) {
 
 // snapshotRecords counts the records whose keys begin with one of the letters.
 func snapshotRecords(t *testing.T, n *Node, letters string) (count int) {
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		for key := range recordsOf(t, n.meta.Partition(p.ID)) {
 			if slices.ContainsFunc([]byte(letters), func(l byte) bool { return strings.HasPrefix(key, fmt.Sprintf("%x", l)) }) {
 				count++

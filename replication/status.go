@@ -75,7 +75,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		n.background.LogFailure("measuring the disks", err)
 		f.Ready = false
 	}
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		if r := p.LeaderReplica(); r != nil {
 			f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
 		}
@@ -90,7 +90,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 		return Status{}, err
 	}
 	s := Status{Node: n.cfg.NodeID, Version: version(), Started: n.started, Ready: n.Ready() == nil, Usage: u}
-	for _, p := range n.coord.Partitions {
+	for _, p := range n.coord.Partitions() {
 		r := p.Local()
 		if r == nil {
 			continue

@@ -13,7 +13,7 @@ func TestWebhookIDsDifferBetweenClusters(t *testing.T) {
 		id := func(n *Node, time int64) string {
 			notice := &namespace.Posted{ID: namespace.NoticeID{Index: 7}}
 			notice.Time = time
-			return n.outbox.EventOf(n.coord.Partitions[1], &Webhook{}, notice).ID
+			return n.outbox.EventOf(n.coord.Partitions()[1], &Webhook{}, notice).ID
 		}
 		first := id(a, 1)
 		if again := id(a, 1); again != first {

@@ -297,7 +297,7 @@ func TestWebhookHearsOfEveryChange(t *testing.T) {
 		mustPut(t, n, "in/2.jpg", nil)
 		r.wait(t, "ObjectCreated:Put in/1.jpg 0", "ObjectCreated:Put in/2.jpg 0")
 		empty := func() error {
-			for _, p := range n.coord.Partitions {
+			for _, p := range n.coord.Partitions() {
 				if list, err := n.outbox.OutboxesOf(p); err != nil || len(list) > 0 {
 					return fmt.Errorf("partition %d: %v waits, %w", p.ID, list, err)
 				}
@@ -463,7 +463,7 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 		want := map[string]bool{}
 		for round, victim := range c.nodes[:2] {
 			r.down.Store(true)
-			for _, p := range victim.coord.Partitions { // so that it is the one who knows what is to be told
+			for _, p := range victim.coord.Partitions() { // so that it is the one who knows what is to be told
 				must(t, c.handTo(p.ID, victim))
 			}
 			put := func(through *Node, name string) {
@@ -525,7 +525,7 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 			n.outbox.Outboxes.QuietPeriod.Store(0)
 			defer n.outbox.Outboxes.QuietPeriod.Store(int64(time.Hour)) // a file is told as the operation leaves it
 			eventually(t, "empty outboxes", func() error {
-				for _, p := range n.coord.Partitions {
+				for _, p := range n.coord.Partitions() {
 					v, err := p.Local().Machine.Local()
 					must(t, err)
 					defer v.Close()

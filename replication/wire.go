@@ -120,9 +120,8 @@ func (n *Node) wireCoordinator() error {
 	}
 	n.coord = coord.New(coord.Deps{
 		Background: n.background, Cluster: n.cluster, Log: n.log,
-		DataPartitions: n.cfg.Partitions,
-		Pins:           n.pins,
-		ControlFailed:  func(err error) error { return n.host.ControlFailed(err) },
+		Pins:          n.pins,
+		ControlFailed: func(err error) error { return n.host.ControlFailed(err) },
 	})
 	return nil
 }
@@ -296,7 +295,7 @@ func (n *Node) handleCalls() {
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.
 func (n *Node) openPins() (err error) {
-	o := pins.Options{Node: n.cfg.NodeID, Period: n.cfg.LeasePeriod, Partitions: n.cfg.Partitions + 1,
+	o := pins.Options{Node: n.cfg.NodeID, Period: n.cfg.LeasePeriod, Partitions: 1,
 		Clock: n.cfg.Env.BootClock, Logger: n.log}
 	if !n.cluster.Standalone {
 		o.Call = n.callPins

@@ -146,7 +146,7 @@ func (t *Table) Run(ctx context.Context) {
 // third of the period is left until the next time.
 func (t *Table) Renew(ctx context.Context) {
 	by := map[string][]*Partition{}
-	for _, p := range t.parts {
+	for _, p := range *t.parts.Load() {
 		if !p.due() {
 			continue
 		}

@@ -8,6 +8,8 @@ package pins
 import (
 	"context"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,7 +30,7 @@ type Options struct {
 	Node string
 	// Period is how long a lease and a hold last without a sign of life.
 	Period time.Duration
-	// Partitions is how many there are, partition 0 counted.
+	// Partitions is how many there are at first, partition 0 counted. See Grow.
 	Partitions int
 
 	// Call asks a node, this one included, as transport.Node.Call does. Nil: this
@@ -76,7 +78,9 @@ func Clock() func() time.Duration { return sinceBoot }
 type Table struct {
 	o     Options
 	start time.Duration // of this process, by its clock
-	parts []*Partition
+
+	growing sync.Mutex
+	parts   atomic.Pointer[[]*Partition]
 }
 
 // New makes a Table. Serve lets others reach it, Run keeps its leases.
@@ -85,20 +89,31 @@ func New(o Options) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{o: o, start: o.Clock()}
-	for id := range o.Partitions {
-		t.parts = append(t.parts, newPartition(t, object.PartitionID(id)))
-	}
+	t.parts.Store(new([]*Partition))
+	t.Grow(o.Partitions)
 	return t, nil
 }
 
+// Grow adds partitions until there are at least so many, partition 0 counted.
+func (t *Table) Grow(partitions int) {
+	t.growing.Lock()
+	defer t.growing.Unlock()
+	parts := *t.parts.Load()
+	for len(parts) < partitions {
+		parts = append(parts, newPartition(t, object.PartitionID(len(parts))))
+	}
+	t.parts.Store(&parts)
+}
+
 // Partition is the part of one partition. It panics for one that is not there.
-func (t *Table) Partition(id object.PartitionID) *Partition { return t.parts[id] }
+func (t *Table) Partition(id object.PartitionID) *Partition { return (*t.parts.Load())[id] }
 
 func (t *Table) partition(id uint16) (*Partition, error) {
-	if int(id) >= len(t.parts) {
+	parts := *t.parts.Load()
+	if int(id) >= len(parts) {
 		return nil, object.Errorf(object.KindInvalid, "there is no partition %d", id)
 	}
-	return t.parts[id], nil
+	return parts[id], nil
 }
 
 // each calls fn for 0 to n-1, several at once, and waits for all.

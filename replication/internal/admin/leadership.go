@@ -313,7 +313,7 @@ func (svc *Service) RunLeadershipShedding() {
 
 // shedLeadership transfers the partitions that could grow under another leader.
 func (svc *Service) shedLeadership() {
-	for _, p := range svc.Coord.Partitions {
+	for _, p := range svc.Coord.Partitions() {
 		if !svc.Disks.AtReserve.Load() || svc.Background.Context().Err() != nil {
 			return
 		}

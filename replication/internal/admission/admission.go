@@ -57,10 +57,10 @@ func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entr
 // KindUnavailable means that another node must take over or respond first, and KindNoSpace that
 // neither would help.
 func (ctl *Control) CheckGrowth(id object.PartitionID) error {
-	if !ctl.Disks.AtReserve.Load() && !ctl.Peers.AnyPeerFull() || int(id) >= len(ctl.Coord.Partitions) {
+	if !ctl.Disks.AtReserve.Load() && !ctl.Peers.AnyPeerFull() || int(id) >= len(ctl.Coord.Partitions()) {
 		return nil
 	}
-	r := ctl.Coord.Partitions[id].Local()
+	r := ctl.Coord.Partitions()[id].Local()
 	if r == nil {
 		return nil
 	}
@@ -113,10 +113,10 @@ func (ctl *Control) AcceptAppend(id object.PartitionID, command []byte) error {
 // Dispensable reports whether a partition's other voters that have space and respond are a
 // majority.
 func (ctl *Control) Dispensable(id object.PartitionID) bool {
-	if int(id) >= len(ctl.Coord.Partitions) {
+	if int(id) >= len(ctl.Coord.Partitions()) {
 		return false
 	}
-	r := ctl.Coord.Partitions[id].Local()
+	r := ctl.Coord.Partitions()[id].Local()
 	if r == nil {
 		return false
 	}

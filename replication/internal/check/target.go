@@ -67,7 +67,7 @@ func (c nodeTarget) views(ctx context.Context, parts []object.PartitionID) ([]ta
 // viewOf opens a view of a partition. It uses the local replica if that was just found current and
 // is not being replaced by a snapshot.
 func (c nodeTarget) viewOf(ctx context.Context, id object.PartitionID, local bool) (targetView, error) {
-	if r := c.svc.Coord.Partitions[id].Local(); local && r != nil {
+	if r := c.svc.Coord.Partitions()[id].Local(); local && r != nil {
 		if v, err := r.Machine.Local(); err == nil {
 			return v, nil
 		}
@@ -82,7 +82,7 @@ func (c nodeTarget) files(ctx context.Context, owner object.PartitionID, fn func
 }
 
 func (c nodeTarget) chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error) {
-	if int(id.Owner) >= len(c.svc.Coord.Partitions) {
+	if int(id.Owner) >= len(c.svc.Coord.Partitions()) {
 		return false, false, nil
 	}
 	err = c.svc.Coord.InView(ctx, id.Owner, func(v *namespace.View) (err error) {

@@ -76,7 +76,7 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 func (mgr *Manager) lookUpChunks(
 	ctx context.Context, owner object.PartitionID, ids []object.ChunkID,
 ) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
-	if int(owner) >= len(mgr.Coord.Partitions) {
+	if int(owner) >= len(mgr.Coord.Partitions()) {
 		return nil, ids, nil // chunks of another store
 	}
 	err = mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {

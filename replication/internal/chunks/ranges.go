@@ -161,7 +161,7 @@ func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID)
 // eachMissing calls report for each live chunk of an owner that this node lacks. With a local
 // replica of the owner it skips the digests, which would cost as much as reading the list.
 func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, report func(namespace.ChunkRef)) error {
-	if mgr.Coord.Partitions[owner].Local() != nil {
+	if mgr.Coord.Partitions()[owner].Local() != nil {
 		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
 	}
 	list, err := mgr.DifferingRanges(ctx, owner)

@@ -98,7 +98,7 @@ func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, t
 
 // InlineReader returns a reader for a file whose whole content is data. It needs no pin.
 func (store *Store) InlineReader(inode *object.Inode, data []byte) *Reader {
-	return &Reader{store: store, part: store.Coord.Partitions[inode.ID.Partition()], inode: inode, Inline: data}
+	return &Reader{store: store, part: store.Coord.Partitions()[inode.ID.Partition()], inode: inode, Inline: data}
 }
 
 // inPinnedView runs fn on a linearizable view that still has the whole pinned version. It fails if

@@ -23,7 +23,7 @@ func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*co
 	if linearizable {
 		return co.Control(ctx)
 	}
-	r := co.Partitions[object.Control].Local()
+	r := co.Partitions()[object.Control].Local()
 	if r == nil {
 		return nil, object.Errorf(object.KindNotFound, "this node has no replica of the control group yet")
 	}
@@ -74,7 +74,7 @@ func (co *Coordinator) ProposeControl(ctx context.Context, c *control.Command) (
 
 // explainControlError returns the failure of the local control replica if there is one, else err.
 func (co *Coordinator) explainControlError(err error) error {
-	if local := co.Partitions[object.Control].Local(); local != nil && local.Group.Failure() != nil {
+	if local := co.Partitions()[object.Control].Local(); local != nil && local.Group.Failure() != nil {
 		return co.ControlFailed(local.Group.Failure())
 	}
 	return err

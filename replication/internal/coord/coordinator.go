@@ -22,7 +22,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -37,8 +36,6 @@ type Deps struct {
 	Cluster    *cluster.Member
 	Log        *slog.Logger
 
-	DataPartitions int
-
 	Pins *pins.Table
 	// ControlFailed is called when a proposal fails because the local control replica has failed.
 	// It returns the error to report.
@@ -52,10 +49,9 @@ type Coordinator struct {
 	// depend on the coordinator, so the node sets them after New, before it runs anything.
 	Access   *access.Partitions
 	Restager Restager
-	// Partitions is indexed by ID. The first is the control group.
-	Partitions []*Partition
-	Hooks      Hooks
+	Hooks    Hooks
 
+	table    partitionTable
 	active   activeTxs
 	txAges   openTxAges
 	unstages deferredUnstages
@@ -86,17 +82,12 @@ type Hooks struct {
 	Timeout atomic.Int64
 }
 
-// New returns a coordinator whose partitions have no local replicas yet.
+// New returns a coordinator that knows only the control group, and has no replica of it yet.
 func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
 	co.active.done = map[namespace.TxID]chan struct{}{}
-	for id := range co.PartitionIDs(object.Control) {
-		co.settings.renewing = append(co.settings.renewing, make(chan struct{}, 1))
-		co.Partitions = append(co.Partitions, &Partition{
-			ID: id, Pins: d.Pins.Partition(id), GarbageAdded: wait.NewSignal(), NoticeAdded: wait.NewSignal(),
-		})
-	}
+	co.Include(object.Control)
 	return co
 }
 

@@ -1,12 +1,10 @@
 package coord
 
 import (
+	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"sync"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -64,13 +62,11 @@ func (co *Coordinator) Idempotent(
 	return r, err
 }
 
-// deciders returns the partitions in which an attempt of mut may commit. A retry by key may resolve
-// its path to any.
-func (co *Coordinator) deciders(mut Mutation) iter.Seq[object.PartitionID] {
-	if id := mut.in.Partition(); mut.SameInodes && mut.in != 0 && int(id) < len(co.Partitions) {
-		return slices.Values([]object.PartitionID{id})
-	}
-	return co.PartitionIDs(object.Control)
+// soleDecider returns the partition in which every attempt of mut commits, if there is one. A retry
+// by key may resolve its path to any.
+func (co *Coordinator) soleDecider(mut Mutation) (id object.PartitionID, ok bool) {
+	id = mut.in.Partition()
+	return id, mut.SameInodes && mut.in != 0 && id <= co.LastAnnounced()
 }
 
 // StoredResult returns the result that an earlier attempt stored for mut's token, or nil.
@@ -78,7 +74,11 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 	if !mut.isRetry() {
 		return nil, nil
 	}
-	for id := range co.deciders(mut) {
+	deciders := co.PartitionIDs(object.Control)
+	if id, ok := co.soleDecider(mut); ok {
+		deciders = slices.Values([]object.PartitionID{id})
+	}
+	for id := range deciders {
 		var r *namespace.Result
 		err := co.InView(ctx, id, func(v *namespace.View) (err error) {
 			r, err = v.Result(namespace.Token{Session: mut.Token.Session, Seq: mut.Token.Seq})
@@ -112,40 +112,37 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 // ever will.
 func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *namespace.Result, error) {
 	mut.fence = types.RandomID()
-	stored := make([]*namespace.Result, 1+co.DataPartitions)
-	ended := make([]error, 1+co.DataPartitions)
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(64)
-	for id := range co.deciders(mut) {
-		g.Go(func() error {
-			r, err := co.Propose(gctx, id, &namespace.Command{Token: mut.LogToken(), Fence: &namespace.Fence{}})
-			switch {
-			case err != nil:
-				return err
-			case r.Recalled:
-				stored[id] = r
-				return nil
-			case r.Fenced:
-				return Again(r.Err()) // with a new fence ID
-			case r.Failed && r.Kind == object.KindSessionEnded:
-				ended[id] = r.Err() // conclusive only once all partitions have responded
-				return nil
-			}
-			return r.Err()
-		})
-	}
-	err := g.Wait()
-	for _, r := range stored {
-		if r != nil {
-			return mut, r, nil
+	var mu sync.Mutex // guards stored and ended
+	var stored *namespace.Result
+	var ended error
+	fenceIn := func(ctx context.Context, id object.PartitionID) error {
+		r, err := co.Propose(ctx, id, &namespace.Command{Token: mut.LogToken(), Fence: &namespace.Fence{}})
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case err != nil:
+			return err
+		case r.Recalled:
+			stored = r
+			return nil
+		case r.Fenced:
+			return Again(r.Err()) // with a new fence ID
+		case r.Failed && r.Kind == object.KindSessionEnded:
+			ended = r.Err() // conclusive only once all partitions have responded
+			return nil
 		}
+		return r.Err()
 	}
-	for _, e := range ended {
-		if err == nil {
-			err = e
-		}
+	var err error
+	if id, ok := co.soleDecider(mut); ok {
+		err = fenceIn(ctx, id)
+	} else {
+		err = co.InEvery(ctx, 64, fenceIn)
 	}
-	return mut, nil, err
+	if stored != nil {
+		return mut, stored, nil
+	}
+	return mut, nil, cmp.Or(err, ended)
 }
 
 // pendingEntries records the partitions in which an entry of a mutation may still be applied. That

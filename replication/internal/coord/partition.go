@@ -2,7 +2,6 @@ package coord
 
 import (
 	"context"
-	"iter"
 	"sync/atomic"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -30,6 +28,9 @@ type Partition struct {
 	FilesToReencode, WalksPending atomic.Bool
 	// RecountAt is when the files awaiting re-encoding are next counted, in Unix nanoseconds.
 	RecountAt atomic.Int64
+	// confirming is held by the one caller that asks the partition to renew the settings lease. A
+	// partition without a quorum so blocks only its own callers.
+	confirming chan struct{}
 }
 
 // Replica is this node's replica of a partition, while it is open.
@@ -62,34 +63,11 @@ func (p *Partition) WakeRewriter() {
 	p.WalksPending.Store(true)
 }
 
-// Partition returns the partition with ID p. It fails with KindStale if there is none, as for an
-// invented inode ID.
-func (co *Coordinator) Partition(p object.PartitionID) (*Partition, error) {
-	if int(p) >= len(co.Partitions) {
-		return nil, object.Errorf(object.KindStale, "there is no partition %d", p)
-	}
-	return co.Partitions[p], nil
-}
-
-// PartitionIDs yields the partition IDs in order, starting at from.
-func (co *Coordinator) PartitionIDs(from object.PartitionID) iter.Seq[object.PartitionID] {
-	return func(yield func(object.PartitionID) bool) {
-		for id := from; int(id) <= co.DataPartitions && yield(id); id++ {
-		}
-	}
-}
-
-// RandomPartition picks a partition for a new directory.
-func (co *Coordinator) RandomPartition() object.PartitionID {
-	u := types.RandomID()
-	return object.PartitionID(1 + (int(u[0])<<8|int(u[1]))%co.DataPartitions)
-}
-
 // Leads reports whether this node believes that it leads an inode's partition. Use it only for work
 // that is harmless if two nodes do it.
 func (co *Coordinator) Leads(ino object.InodeID) bool {
-	p := int(ino.Partition())
-	return p < len(co.Partitions) && co.Partitions[p].LeaderReplica() != nil
+	p, all := int(ino.Partition()), co.Partitions()
+	return p < len(all) && all[p].LeaderReplica() != nil
 }
 
 // ConfirmLeadership returns the term in which this node leads a partition, after confirming that it

@@ -19,9 +19,6 @@ import (
 // settingsLease records until when the adopted bucket settings count as current.
 type settingsLease struct {
 	end atomic.Int64 // by Cluster.Uptime
-	// renewing has a semaphore for each partition, held by the one caller that asks it. A partition
-	// without a quorum so blocks only its own callers.
-	renewing []chan struct{}
 }
 
 // ConfirmSettings is ConfirmSettingsIn for a change by key, which needs the control group anyway.
@@ -38,23 +35,24 @@ func (co *Coordinator) ConfirmSettingsIn(ctx context.Context, id object.Partitio
 	if called < lease.end.Load() || co.Cluster.Alone() {
 		return nil
 	}
-	if _, err := co.Partition(id); err != nil {
+	p, err := co.Partition(id)
+	if err != nil {
 		return err
 	}
 	if !co.Cluster.HasFloor(namespace.TenantProtocol) {
-		id = object.Control
+		p = co.Partitions()[object.Control]
 	}
 	ctx, cancel := context.WithTimeout(ctx, co.Timeout())
 	defer cancel()
 	select {
-	case lease.renewing[id] <- struct{}{}:
-		defer func() { <-lease.renewing[id] }()
+	case p.confirming <- struct{}{}:
+		defer func() { <-p.confirming }()
 	case <-ctx.Done():
 		return errStaleSettings(ctx.Err())
 	}
 	for pause := time.Millisecond; called >= lease.end.Load(); pause = min(2*pause, cluster.MapPoll) {
 		began := co.Cluster.Uptime()
-		current, err := co.hasSettings(ctx, id)
+		current, err := co.hasSettings(ctx, p.ID)
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func (co *Coordinator) SweepTransactions(minAge time.Duration) error {
 	defer co.txAges.mu.Unlock()
 	var errs []error
 	stillOpen := map[namespace.TxID]time.Time{}
-	for _, p := range co.Partitions {
+	for _, p := range co.Partitions() {
 		if r := p.LeaderReplica(); r != nil {
 			errs = append(errs, co.sweepPartition(p.ID, r, minAge, stillOpen))
 		}

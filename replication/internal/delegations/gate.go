@@ -36,7 +36,7 @@ type change struct {
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
 func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (final func(), err error) {
 	id := r.Group.ID()
-	if id == object.Control || int(id) >= len(svc.table.partitions) {
+	if id == object.Control {
 		return func() {}, nil
 	}
 	if err := svc.restart.await(ctx); err != nil {
@@ -104,7 +104,7 @@ func (svc *Service) delegatedWhere(r access.Replica, selects func(*namespace.Vie
 func (t *table) delegatedDirs(id object.PartitionID) (dirs []object.InodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range t.partitions[id].shares {
+	for _, s := range t.partition(id).shares {
 		for ino, d := range s.byInode {
 			if ino == d.dir {
 				dirs = append(dirs, ino)
@@ -121,10 +121,10 @@ func errRecalling(id object.PartitionID, cause error) error {
 
 // admit implements Gate. It calls describe only if the partition has delegations.
 func (t *table) admit(ctx context.Context, id object.PartitionID, describe func() change) (final func(), err error) {
-	p := &t.partitions[id]
 	c := change{partial: true}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	p := t.partition(id)
 	if len(p.shares) > 0 || len(p.windows) > 0 {
 		t.mu.Unlock()
 		c = describe()
@@ -285,7 +285,7 @@ func (t *table) recallPartition(ctx context.Context, id object.PartitionID) erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var all []*delegation
-	for _, s := range t.partitions[id].shares {
+	for _, s := range t.partition(id).shares {
 		for ino, d := range s.byInode {
 			if ino == d.dir {
 				t.recall(d)

@@ -75,7 +75,7 @@ func (svc *Service) inGrace(r access.Replica, describe func() change) bool {
 func (t *table) isInherited(id object.PartitionID, tenure group.Tenure, claim namespace.Claim, used bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, old := &t.partitions[id], claim.Index <= tenure.Index
+	p, old := t.partition(id), claim.Index <= tenure.Index
 	if old && used && p.carried[claim.Holder] != tenure.Term {
 		maps.DeleteFunc(p.carried, func(_ namespace.HolderID, term uint64) bool { return term != tenure.Term })
 		p.carried[claim.Holder] = tenure.Term
@@ -88,7 +88,7 @@ func (t *table) isInherited(id object.PartitionID, tenure group.Tenure, claim na
 func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[namespace.HolderID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range t.partitions[id].shares {
+	for _, s := range t.partition(id).shares {
 		if since := now.Sub(s.until); since >= 0 && since < s.grace() {
 			if lapsed == nil {
 				lapsed = map[namespace.HolderID]bool{}

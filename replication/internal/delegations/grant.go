@@ -158,9 +158,9 @@ func (svc *Service) entryOf(dir object.InodeID, e object.DirEntry) Entry {
 // openWindow begins a grant of a directory, or returns nil if none is possible now.
 func (t *table) openWindow(ctx context.Context, dir object.InodeID) *window {
 	id := dir.Partition()
-	p := &t.partitions[id]
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	p := t.partition(id)
 	term, left := t.lend(id)
 	if left <= 0 || t.isContended(dir, time.Now()) {
 		return nil
@@ -183,7 +183,7 @@ func (t *table) openWindow(ctx context.Context, dir object.InodeID) *window {
 func (t *table) closeWindow(id object.PartitionID, w *window) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := &t.partitions[id]
+	p := t.partition(id)
 	p.windows = slices.DeleteFunc(p.windows, func(other *window) bool { return other == w })
 }
 

@@ -53,12 +53,12 @@ type Service struct {
 // New returns a service that has granted nothing. The caller must have locked the node's directory.
 func New(d Deps) *Service {
 	lend := func(id object.PartitionID) (uint64, time.Duration) {
-		if r := d.Coord.Partitions[id].Local(); r != nil {
+		if r := d.Coord.Partitions()[id].Local(); r != nil {
 			return r.Group.LendLease()
 		}
 		return 0, 0
 	}
-	return &Service{Deps: d, table: newTable(len(d.Coord.Partitions), lend), restart: newRestartGuard(d.FS, d.MetadataPath)}
+	return &Service{Deps: d, table: newTable(lend), restart: newRestartGuard(d.FS, d.MetadataPath)}
 }
 
 // HandleCalls registers the handlers for calls from other nodes.

@@ -41,7 +41,7 @@ type table struct {
 
 	mu         sync.Mutex // guards the fields below, and all that they point to
 	holders    map[namespace.HolderID]*holder
-	partitions []partition
+	partitions map[object.PartitionID]*partition
 	inodes     int
 	recalled   cache.LRU[object.InodeID, recallHistory]
 	changed    chan struct{} // closed when a wait at the gate or of a grant may be over; nil without waiters
@@ -121,14 +121,19 @@ type recallHistory struct {
 	repeated bool
 }
 
-func newTable(partitions int, lend lendFunc) *table {
-	t := &table{lend: lend, holders: map[namespace.HolderID]*holder{}, partitions: make([]partition, partitions),
+func newTable(lend lendFunc) *table {
+	return &table{lend: lend, holders: map[namespace.HolderID]*holder{}, partitions: map[object.PartitionID]*partition{},
 		recalled: cache.NewLRU[object.InodeID, recallHistory](maxContended)}
-	for i := range t.partitions {
-		t.partitions[i].inFlight = map[object.InodeID]int{}
-		t.partitions[i].carried = map[namespace.HolderID]uint64{}
+}
+
+// partition returns a partition's record, creating it if needed. The caller holds mu.
+func (t *table) partition(id object.PartitionID) *partition {
+	p := t.partitions[id]
+	if p == nil {
+		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{}}
+		t.partitions[id] = p
 	}
-	return t
+	return p
 }
 
 // changes returns a channel that is closed by the next call of notify. The caller holds mu.
@@ -239,7 +244,7 @@ func (t *table) findShare(h *holder, id object.PartitionID, term uint64, now tim
 	}
 	s := &share{holder: h, partition: id, term: term, byInode: map[object.InodeID]*delegation{}}
 	h.shares[id] = s
-	t.partitions[id].shares = append(t.partitions[id].shares, s)
+	t.partition(id).shares = append(t.partition(id).shares, s)
 	return s
 }
 
@@ -247,7 +252,7 @@ func (t *table) dropShare(s *share) {
 	t.count(s, -len(s.byInode))
 	clear(s.byInode)
 	delete(s.holder.shares, s.partition)
-	p := &t.partitions[s.partition]
+	p := t.partition(s.partition)
 	p.shares = slices.DeleteFunc(p.shares, func(other *share) bool { return other == s })
 }
 

@@ -31,7 +31,7 @@ type bench struct {
 func onBench(t *testing.T, test func(b *bench)) {
 	sim.Run(t, func(t *testing.T) {
 		b := &bench{T: t, term: 1}
-		b.table = newTable(2, func(object.PartitionID) (uint64, time.Duration) { return b.term, testLease })
+		b.table = newTable(func(object.PartitionID) (uint64, time.Duration) { return b.term, testLease })
 		test(b)
 	})
 }
@@ -241,7 +241,7 @@ func TestEndedHolderIsWaitedOutAndForgotten(t *testing.T) {
 			b.Errorf("after a change of settings: %+v, %v", resp, err)
 		}
 		b.wantWait(testFile, testLease)
-		if b.sweep(); len(b.holders) != 0 || b.inodes != 0 || len(b.partitions[1].shares) != 0 {
+		if b.sweep(); len(b.holders) != 0 || b.inodes != 0 || len(b.partition(1).shares) != 0 {
 			b.Errorf("%d holders and %d inodes are left", len(b.holders), b.inodes)
 		}
 	})

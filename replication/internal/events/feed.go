@@ -127,8 +127,8 @@ func (svc *Service) ReadFeed(req *FeedRequest) (*feedResponse, <-chan struct{}) 
 	for _, p := range req.Parts {
 		id, at := object.PartitionID(p.ID), p.Index
 		var r *coord.Replica
-		if int(id) < len(svc.Coord.Partitions) {
-			r = svc.Coord.Partitions[id].Local()
+		if int(id) < len(svc.Coord.Partitions()) {
+			r = svc.Coord.Partitions()[id].Local()
 		}
 		if r == nil {
 			a.Absent = append(a.Absent, p.ID)

@@ -69,7 +69,7 @@ func (f *feeder) assign() {
 		}
 	}
 	parts := map[string][]object.PartitionID{}
-	for _, p := range svc.Coord.Partitions {
+	for _, p := range svc.Coord.Partitions() {
 		if s := svc.Cluster.State(); wanted && s != nil && p.Local() == nil {
 			if node := f.choose(s, p.ID); node != "" {
 				parts[node] = append(parts[node], p.ID)
@@ -242,7 +242,7 @@ func (svc *Service) Behind() bool {
 	svc.hub.mu.Lock()
 	lastFeedFailure := time.Since(svc.hub.lastFeedFailure) < avoidFor+assignInterval
 	svc.hub.mu.Unlock()
-	return lastFeedFailure || slices.ContainsFunc(svc.Coord.Partitions, func(p *coord.Partition) bool {
+	return lastFeedFailure || slices.ContainsFunc(svc.Coord.Partitions(), func(p *coord.Partition) bool {
 		r := p.Local()
 		if r == nil {
 			return false

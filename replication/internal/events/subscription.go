@@ -26,7 +26,7 @@ type Subscription struct {
 // since also begins with a gap, because changes may pass before its feed starts.
 func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription {
 	local := map[object.PartitionID]uint64{} // the applied index of each local replica
-	for _, p := range svc.Coord.Partitions {
+	for _, p := range svc.Coord.Partitions() {
 		if r := p.Local(); r != nil {
 			local[p.ID] = r.Machine.Applied()
 		}
@@ -37,7 +37,7 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 	h.subs++
 	if h.subs == 1 {
 		h.generation++
-		for _, p := range svc.Coord.Partitions {
+		for _, p := range svc.Coord.Partitions() {
 			if _, ok := local[p.ID]; !ok {
 				h.resume(p.ID, since)
 			}
@@ -53,7 +53,7 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 	}
 	if len(since) > 0 {
 		s.pos = h.next - uint64(len(h.ring))
-		for _, p := range svc.Coord.Partitions {
+		for _, p := range svc.Coord.Partitions() {
 			if _, ok := since[p.ID]; ok {
 				continue
 			}

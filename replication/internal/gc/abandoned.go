@@ -28,7 +28,7 @@ func (gc *Collector) RunSweeper() {
 // content was listed, does not return its owner.
 func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, error)) error {
 	var errs []error
-	for _, p := range gc.Coord.Partitions[1:] {
+	for _, p := range gc.Coord.Partitions()[1:] {
 		r := p.LeaderReplica()
 		for after, more := (object.ContentID{}), r != nil; more; {
 			v, err := r.Machine.Local()

@@ -20,7 +20,7 @@ const compactInterval = time.Minute
 // CompactLogs drops expired pins and compacts the Raft logs, until the node closes.
 func (gc *Collector) CompactLogs() {
 	gc.Background.Every(compactInterval, func() {
-		for _, p := range gc.Coord.Partitions {
+		for _, p := range gc.Coord.Partitions() {
 			p.Pins.Expire()
 			if r := p.Local(); r != nil {
 				gc.Background.LogFailure("compacting the Raft log", r.Group.Compact())
@@ -63,7 +63,7 @@ func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
 		r.memTable = meta.DefaultMemTableBytes
 	}
 	r.groups = func() (list []*group.Group) {
-		for _, p := range gc.Coord.Partitions {
+		for _, p := range gc.Coord.Partitions() {
 			if replica := p.Local(); replica != nil {
 				list = append(list, replica.Group)
 			}

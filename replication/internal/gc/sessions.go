@@ -23,7 +23,7 @@ func (gc *Collector) ExpireSessions() {
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
 func (gc *Collector) EndIdleSessions(since time.Time) error {
-	for _, p := range gc.Coord.Partitions {
+	for _, p := range gc.Coord.Partitions() {
 		r := p.LeaderReplica()
 		for after, more := (object.ClientID{}), r != nil; more; {
 			v, err := r.Machine.Local()

@@ -130,7 +130,7 @@ func (svc *Service) holdsVersions(ctx context.Context, dir *object.Inode, depth 
 // LocalMarks returns the marks of this node's replica of the control group, which is marked first
 // and unmarked last. They may be stale. Without a readable replica, all buckets are marked.
 func (svc *Service) LocalMarks() (marks namespace.Marks) {
-	if r := svc.Coord.Partitions[object.Control].Local(); r != nil {
+	if r := svc.Coord.Partitions()[object.Control].Local(); r != nil {
 		_ = coord.InLocalView(svc.Background.Context(), r, func(v *namespace.View) (err error) {
 			marks, err = v.Marks()
 			return err

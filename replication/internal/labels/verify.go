@@ -29,7 +29,7 @@ const (
 // Run verifies labels whenever buckets are marked and this node leads the control group, until the
 // node closes.
 func (svc *Service) Run() {
-	leads := func() bool { return svc.Coord.Partitions[object.Control].LeaderReplica() != nil }
+	leads := func() bool { return svc.Coord.Partitions()[object.Control].LeaderReplica() != nil }
 	svc.Background.Every(pollInterval, func() {
 		if !leads() || !svc.Cluster.HasFloor(namespace.TenantProtocol) {
 			return
@@ -183,7 +183,7 @@ func (svc *Service) awaitRename(ctx context.Context) (uint64, error) {
 
 // lastQueued returns each partition's Marks.Queued, and whether each queue was empty.
 func (svc *Service) lastQueued(ctx context.Context) (indexes []uint64, empty bool, err error) {
-	indexes = make([]uint64, len(svc.Coord.Partitions))
+	indexes = make([]uint64, object.MaxPartitions) // some may be added meanwhile
 	waiting := make([]bool, len(indexes))
 	err = svc.inPartitions(ctx, maxPartitions, func(ctx context.Context, id object.PartitionID) error {
 		return svc.Coord.InView(ctx, id, func(v *namespace.View) error {

@@ -1,10 +1,9 @@
 package locks
 
 import (
+	"context"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -15,7 +14,7 @@ import (
 // returns when the node closes.
 func (mgr *Manager) ExpireLeases() {
 	mgr.Background.Every(min(max(mgr.LeasePeriod/30, 50*time.Millisecond), time.Second), func() {
-		r := mgr.Coord.Partitions[object.Control].LeaderReplica()
+		r := mgr.Coord.Partitions()[object.Control].LeaderReplica()
 		if r == nil {
 			return
 		}
@@ -92,18 +91,14 @@ func (mgr *Manager) fenceSessions(list []object.ClientID) error {
 		return nil
 	}
 	list = list[:min(len(list), leaseBatch)]
-	g, ctx := errgroup.WithContext(mgr.Background.Context())
-	g.SetLimit(fenceConcurrency)
-	for id := range mgr.Coord.PartitionIDs(object.Control) {
-		g.Go(func() error {
-			r, err := mgr.Coord.Propose(ctx, id, &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: list}})
-			if err != nil {
-				return err
-			}
-			return r.Err()
-		})
-	}
-	if err := g.Wait(); err != nil {
+	err := mgr.Coord.InEvery(mgr.Background.Context(), fenceConcurrency, func(ctx context.Context, id object.PartitionID) error {
+		r, err := mgr.Coord.Propose(ctx, id, &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: list}})
+		if err != nil {
+			return err
+		}
+		return r.Err()
+	})
+	if err != nil {
 		return err
 	}
 	return mgr.setLease(list, namespace.LeaseFenced, 0)

@@ -130,7 +130,7 @@ func (mgr *Manager) serveLease(ctx context.Context, _ transport.Peer, request []
 // renewAsLeader records a renewal, and only then confirms that this node still leads and that the
 // lease is active. Any later leader therefore takes over after a successful renewal was sent.
 func (mgr *Manager) renewAsLeader(ctx context.Context, req leaseRequest) (a leaseResponse, err error) {
-	r := mgr.Coord.Partitions[object.Control].LeaderReplica()
+	r := mgr.Coord.Partitions()[object.Control].LeaderReplica()
 	if r == nil {
 		return a, coord.ErrNoLeader(object.Control)
 	}

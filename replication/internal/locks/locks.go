@@ -227,7 +227,7 @@ type lockCounts struct{ granted, deadlocks, expired atomic.Int64 }
 func (mgr *Manager) Status() Status {
 	c := &mgr.counts
 	s := Status{Waiting: mgr.queues.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
-	if r := mgr.Coord.Partitions[object.Control].Local(); r != nil {
+	if r := mgr.Coord.Partitions()[object.Control].Local(); r != nil {
 		if by, err := leasesOf(r); err == nil { // fails during a snapshot restore
 			s.Sessions = len(by[namespace.LeaseActive])
 		}

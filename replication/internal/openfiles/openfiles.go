@@ -68,7 +68,7 @@ func (svc *Service) holdInPartition(
 		return err
 	}
 	for list := range slices.Chunk(unlinked, maxKeep) {
-		deleted, err := svc.confirmUnlinked(ctx, svc.Coord.Partitions[id], session, list)
+		deleted, err := svc.confirmUnlinked(ctx, svc.Coord.Partitions()[id], session, list)
 		if err != nil {
 			return err
 		}

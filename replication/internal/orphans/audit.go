@@ -105,7 +105,7 @@ func (au *Auditor) AuditOnce(ctx context.Context) error {
 		return err
 	}
 	for _, owner := range owners {
-		if int(owner) >= len(au.Coord.Partitions) {
+		if int(owner) >= len(au.Coord.Partitions()) {
 			au.Log.Warn("ignoring the chunks of a partition that this store does not have", "partition", owner)
 			continue
 		}

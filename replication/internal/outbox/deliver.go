@@ -138,7 +138,7 @@ func (dp *Dispatcher) Status() Status {
 	if !dp.Cluster.HasWebhooks() {
 		return s
 	}
-	for _, p := range dp.Coord.Partitions {
+	for _, p := range dp.Coord.Partitions() {
 		if list, err := dp.OutboxesOf(p); err == nil {
 			for _, o := range list {
 				s.Waiting += o.Count

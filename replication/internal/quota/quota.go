@@ -35,15 +35,14 @@ type Deps struct {
 type Enforcer struct {
 	Deps
 	accounts     cache.LRU[object.InodeID, *account] // by bucket
-	missedAt     []atomic.Int64                      // by partition: when it last missed partitionTimeout, in Unix nanoseconds
+	missedAt     [object.MaxPartitions]atomic.Int64  // by partition: when it last missed partitionTimeout, in Unix nanoseconds
 	reservations reservations
 	space        spaceCache
 }
 
 // New returns an enforcer that knows no usage yet.
 func New(d Deps) *Enforcer {
-	return &Enforcer{Deps: d, accounts: cache.NewLRU[object.InodeID, *account](maxAccounts),
-		missedAt: make([]atomic.Int64, len(d.Coord.Partitions))}
+	return &Enforcer{Deps: d, accounts: cache.NewLRU[object.InodeID, *account](maxAccounts)}
 }
 
 // BucketUsage is the bytes and inodes that a bucket uses.

@@ -178,7 +178,7 @@ func (f *funding) allot(ctx context.Context, since time.Time) (*namespace.Spend,
 		if !missing.Fits(g.Pool.Plus(free)) || f.needsNewTally(t, free) {
 			return nil, t, nil
 		}
-		wanted = f.need.Plus(f.extra(free.Over(f.need), 8, 2*int64(f.Coord.DataPartitions), st.Share))
+		wanted = f.need.Plus(f.extra(free.Over(f.need), 8, 2*int64(f.Coord.DataPartitions()), st.Share))
 		op.Issue = wanted.Over(op.Allot.FromPool).Min(free)
 	}
 	if op.Issue.Plus(op.Allot.FromPool) == (namespace.Usage{}) {

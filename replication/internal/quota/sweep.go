@@ -93,7 +93,7 @@ func (enf *Enforcer) RunSweeper() {
 // pass sweeps the selected partitions that this node leads.
 func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(context.Context, object.PartitionID, *coord.Replica) error) {
 	sw.meeting = map[any]time.Time{}
-	for _, p := range sw.Coord.Partitions[coord.FirstData:] {
+	for _, p := range sw.Coord.Partitions()[coord.FirstData:] {
 		if r := p.LeaderReplica(); r != nil && selected(p.ID) {
 			if err := sweep(sw.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
 				sw.Background.LogFailure("sweeping the grants of quotas", err)

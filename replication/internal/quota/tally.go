@@ -244,7 +244,7 @@ func (enf *Enforcer) lastKnown(ctx context.Context, last *tally, l *namespace.Le
 			return r, true
 		}
 	}
-	local := enf.Coord.Partitions[id].Local()
+	local := enf.Coord.Partitions()[id].Local()
 	if local == nil || coord.InLocalView(ctx, local, func(v *namespace.View) error { return r.read(v, l, id) }) != nil {
 		return reading{}, false
 	}

@@ -48,10 +48,10 @@ type Deps struct {
 // Host implements steward.Host.
 type Host struct {
 	Deps
-	// semaphores has one semaphore per partition, held while its stores are opened or dropped. An
-	// abandoned attempt keeps it until the disk responds.
-	semaphores []chan struct{}
-	opening    sync.WaitGroup // counts attempts, including abandoned ones
+	opening sync.WaitGroup // counts attempts, including abandoned ones
+
+	semaphoresMu sync.Mutex // guards semaphores
+	semaphores   map[object.PartitionID]chan struct{}
 
 	startErrMu  sync.Mutex // guards startErr
 	startErr    error      // the first reason why the node cannot start
@@ -60,11 +60,18 @@ type Host struct {
 
 // New returns a host with no open replica.
 func New(d Deps) *Host {
-	h := &Host{Deps: d}
-	for range d.Coord.Partitions {
-		h.semaphores = append(h.semaphores, make(chan struct{}, 1))
+	return &Host{Deps: d, semaphores: map[object.PartitionID]chan struct{}{}}
+}
+
+// semaphore returns the semaphore that is held while a partition's stores are opened or dropped. An
+// abandoned attempt keeps it until the disk responds.
+func (h *Host) semaphore(id object.PartitionID) chan struct{} {
+	h.semaphoresMu.Lock()
+	defer h.semaphoresMu.Unlock()
+	if h.semaphores[id] == nil {
+		h.semaphores[id] = make(chan struct{}, 1)
 	}
-	return h
+	return h.semaphores[id]
 }
 
 // Open implements steward.Host.
@@ -80,10 +87,7 @@ func (h *Host) Open(ctx context.Context, id object.PartitionID, name control.Rep
 func (h *Host) TryOpen(
 	ctx context.Context, id object.PartitionID, name control.ReplicaID, how steward.Start,
 ) (steward.Group, error) {
-	p, err := h.Coord.Partition(id)
-	if err != nil {
-		return nil, err
-	}
+	p := h.Coord.Include(id)
 	if h.WAL.Err() != nil {
 		return nil, object.Errorf(object.KindUnavailable,
 			"the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
@@ -94,7 +98,7 @@ func (h *Host) TryOpen(
 	r := &coord.Replica{ID: name, Machine: h.NewMachine(p)}
 	link, err := h.Cluster.Net.Group(id)
 	if err != nil {
-		<-h.semaphores[p.ID]
+		<-h.semaphore(p.ID)
 		return nil, err
 	}
 	r.Group, err = h.openGroup(ctx, group.Config{
@@ -107,11 +111,11 @@ func (h *Host) TryOpen(
 		BeforeTransfer: func(ctx context.Context) error { return h.BeforeTransfer(ctx, id) },
 		OnMembers:      func(uint64, []group.Member) { h.OnMembers() },
 		OnRestore:      func(applied uint64) { h.OnRestore(p, applied) },
-	}, func() error { defer func() { <-h.semaphores[p.ID] }(); return link.Close() })
+	}, func() error { defer func() { <-h.semaphore(p.ID) }(); return link.Close() })
 	if err != nil {
 		return nil, err
 	}
-	defer func() { <-h.semaphores[p.ID] }()
+	defer func() { <-h.semaphore(p.ID) }()
 	if err := h.Coord.Access.Attach(id, access.Replica{ID: name.String(), Group: r.Group, Machine: r.Machine}); err != nil {
 		return nil, errors.Join(err, r.Group.Close())
 	}
@@ -127,10 +131,7 @@ func (h *Host) TryOpen(
 
 // Close implements steward.Host.
 func (h *Host) Close(id object.PartitionID, name control.ReplicaID) error {
-	p, err := h.Coord.Partition(id)
-	if err != nil {
-		return err
-	}
+	p := h.Coord.Include(id)
 	r := p.Local()
 	if r == nil || r.ID != name {
 		return nil
@@ -142,14 +143,11 @@ func (h *Host) Close(id object.PartitionID, name control.ReplicaID) error {
 
 // Drop implements steward.Host.
 func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.ReplicaID) error {
-	p, err := h.Coord.Partition(id)
-	if err != nil {
-		return err
-	}
+	p := h.Coord.Include(id)
 	if err := h.beginOpening(ctx, p); err != nil { // an abandoned attempt may still be reading
 		return err
 	}
-	defer func() { <-h.semaphores[p.ID] }()
+	defer func() { <-h.semaphore(p.ID) }()
 	return group.Destroy(ctx, h.FS, h.Dir.ReplicaPath(), h.WAL.Group(id), id, h.Meta.Partition(id).DropAll)
 }
 
@@ -157,7 +155,7 @@ func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.Replic
 // files, and must end first.
 func (h *Host) beginOpening(ctx context.Context, p *coord.Partition) error {
 	select {
-	case h.semaphores[p.ID] <- struct{}{}:
+	case h.semaphore(p.ID) <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return object.Errorf(object.KindTimeout,

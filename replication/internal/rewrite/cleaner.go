@@ -62,7 +62,7 @@ func cleanerPause(scanned, period time.Duration, change int64) time.Duration {
 // CleanOnce cleans every partition that has changed, and returns the time that it spent scanning.
 func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err error) {
 	surveys, dead := map[object.PartitionID]chunkSurvey{}, int64(0)
-	for _, p := range rw.Coord.Partitions {
+	for _, p := range rw.Coord.Partitions() {
 		r := p.LeaderReplica()
 		if r == nil {
 			continue
@@ -276,7 +276,7 @@ func (s shares) of(e object.Extent) int64 {
 
 // anyReplicaFull reports whether the metadata disk of one of a partition's nodes is at its reserve.
 func (rw *Rewriter) anyReplicaFull(id object.PartitionID) bool {
-	return slices.ContainsFunc(rw.Cluster.State().Partitions[id].Replicas, func(r control.Replica) bool {
+	return slices.ContainsFunc(rw.Cluster.State().Replicas(id), func(r control.Replica) bool {
 		return rw.Peers.IsFull(string(r.ID.Node))
 	})
 }

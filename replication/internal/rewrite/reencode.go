@@ -86,7 +86,7 @@ func (rw *Rewriter) RunReencoding() {
 				delete(retryAt, id)
 			}
 		}
-		for _, p := range rw.Coord.Partitions {
+		for _, p := range rw.Coord.Partitions() {
 			if r := p.LeaderReplica(); r != nil && p.FilesToReencode.Swap(false) {
 				remaining, err := rw.ReencodePartition(p, r, retryAt)
 				rw.Background.LogFailure("re-encoding files", err)

@@ -12,7 +12,7 @@ import (
 // RunWalks drives the walks of the partitions that this node leads.
 func (rw *Rewriter) RunWalks() {
 	rw.Background.Every(pollInterval, func() {
-		for _, p := range rw.Coord.Partitions {
+		for _, p := range rw.Coord.Partitions() {
 			if r := p.LeaderReplica(); r != nil && p.WalksPending.Swap(false) {
 				remaining, err := rw.WalkAll(p, r)
 				rw.Background.LogFailure("applying a bucket's scheme", err)

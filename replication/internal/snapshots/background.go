@@ -68,7 +68,7 @@ type pendingSnapshot struct {
 
 // ledCatalogs returns the headers of all buckets if this node leads the control group.
 func (svc *Service) ledCatalogs(ctx context.Context) (list []namespace.Catalog) {
-	err := inLeaderView(ctx, svc.Coord.Partitions[object.Control], func(v *namespace.View) (err error) {
+	err := inLeaderView(ctx, svc.Coord.Partitions()[object.Control], func(v *namespace.View) (err error) {
 		list, err = v.Catalogs()
 		return err
 	})
@@ -121,7 +121,7 @@ func (svc *Service) RunReconciler() {
 	ctx := svc.Background.Context()
 	svc.toReconcile.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
 		svc.Background.LogFailure("dropping deleted snapshots", svc.reconcile(ctx, wanted))
-		for _, p := range svc.Coord.Partitions[coord.FirstData:] {
+		for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
 			svc.Background.LogFailure("freeing the space of deleted snapshots", svc.prune(ctx, p))
 		}
 	})
@@ -130,7 +130,7 @@ func (svc *Service) RunReconciler() {
 func (svc *Service) reconcile(ctx context.Context, wanted func(object.InodeID) bool) error {
 	var errs []error
 	partitionsOf := map[object.InodeID][]*coord.Partition{}
-	for _, p := range svc.Coord.Partitions[coord.FirstData:] {
+	for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
 		errs = append(errs, inLeaderView(ctx, p, func(v *namespace.View) error {
 			buckets, err := v.CoveredBuckets()
 			for _, bucket := range buckets {
@@ -158,7 +158,7 @@ func inLeaderView(ctx context.Context, p *coord.Partition, read func(*namespace.
 // reconcileBucket reads the cuts before the catalog. A cut was begun in the catalog, so if it is
 // neither pending nor listed afterwards, it never will be.
 func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, partitions []*coord.Partition) error {
-	cutsIn := make([][]namespace.CutInfo, len(svc.Coord.Partitions))
+	cutsIn := map[object.PartitionID][]namespace.CutInfo{}
 	for _, p := range partitions {
 		err := inLeaderView(ctx, p, func(v *namespace.View) (err error) {
 			if cutsIn[p.ID], err = v.Cuts(bucket); err != nil {

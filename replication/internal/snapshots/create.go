@@ -164,6 +164,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	}
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
 	wide := c.wide || base == 0 && !c.Cluster.HasFloor(namespace.TenantProtocol) // a freeze says if labels suffice
+	last := c.Coord.LastAnnounced()
 	err = c.eachPartition(func(id object.PartitionID) error {
 		_, err := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
 		return err
@@ -175,17 +176,20 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	// Writers are waiting from here on, so the caller cannot interrupt the thaw.
 	ctx, cancel := c.Background.Detached()
 	defer cancel()
-	frozen := make([]namespace.FreezeResult, len(c.Coord.Partitions))
-	err = c.eachPartition(func(id object.PartitionID) error {
+	frozen := make([]namespace.FreezeResult, last+1)
+	err = eachUpTo(last, func(id object.PartitionID) error {
 		return c.freeze(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Freeze: &namespace.Freeze{Base: base, Timeout: timeout}}, &frozen[id])
 	})
+	if err == nil && c.Coord.LastAnnounced() != last { // a frozen name may lead to a partition that is not frozen
+		err = object.Errorf(object.KindConflict, "partitions were added meanwhile")
+	}
 	now := c.Cluster.Now()
 	walking := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Walking })
 	crossed := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Crossed })
 	if err == nil && !wide && (walking || crossed) {
 		err = errCrossed
 	}
-	thawErr := c.eachPartition(func(id object.PartitionID) error {
+	thawErr := eachUpTo(last, func(id object.PartitionID) error {
 		if frozen[id].Index == 0 {
 			return nil
 		}

@@ -50,7 +50,7 @@ func (f *scheduleFailures) retain(catalogs []namespace.Catalog) {
 // FailingSchedules returns the schedules that are failing, by bucket name, if this node leads the
 // control group.
 func (svc *Service) FailingSchedules() []types.ScheduleFailure {
-	if svc.Coord.Partitions[object.Control].LeaderReplica() == nil {
+	if svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
 		return nil
 	}
 	svc.failures.mu.Lock()
@@ -66,7 +66,7 @@ func (svc *Service) ScheduleFailure(ctx context.Context, bucket string) (*types.
 		return nil, err
 	}
 	list, cat, err := svc.records(ctx, root)
-	control := svc.Coord.Partitions[object.Control].Local()
+	control := svc.Coord.Partitions()[object.Control].Local()
 	if err != nil || control == nil || !isDue(cat.Schedule, list, svc.Cluster.Now()) {
 		return nil, err
 	}

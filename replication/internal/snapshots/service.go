@@ -175,9 +175,14 @@ const maxParallel = 256
 
 // eachPartition calls fn for all data partitions in parallel, and returns the first error.
 func (svc *Service) eachPartition(fn func(object.PartitionID) error) error {
+	return eachUpTo(svc.Coord.LastAnnounced(), fn)
+}
+
+// eachUpTo is eachPartition for the data partitions up to last.
+func eachUpTo(last object.PartitionID, fn func(object.PartitionID) error) error {
 	var g errgroup.Group
 	g.SetLimit(maxParallel)
-	for id := range svc.Coord.PartitionIDs(coord.FirstData) {
+	for id := coord.FirstData; id <= last; id++ {
 		g.Go(func() error { return fn(id) })
 	}
 	return g.Wait()

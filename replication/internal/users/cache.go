@@ -110,7 +110,7 @@ func (svc *Service) read(ctx context.Context, since time.Time) (u *control.Users
 // Refresh updates the cache from the local control replica, after it has applied an entry.
 func (svc *Service) Refresh() {
 	cached := svc.cache.current.Load()
-	r := svc.Coord.Partitions[object.Control].Local()
+	r := svc.Coord.Partitions()[object.Control].Local()
 	if cached == nil || r == nil {
 		return // nothing is cached yet
 	}

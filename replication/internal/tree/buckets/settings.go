@@ -195,7 +195,7 @@ func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
 // DropEndedWebhooks removes the webhooks of long-deleted buckets, if this node leads the control
 // group.
 func (svc *Service) DropEndedWebhooks(now time.Time) {
-	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions[object.Control].LeaderReplica() != nil {
+	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions()[object.Control].LeaderReplica() != nil {
 		for _, h := range s.Webhooks {
 			if h.Over(now) {
 				svc.Background.LogFailure("removing a deleted bucket's webhook", svc.Coord.Administer(svc.Background.Context(),

@@ -23,7 +23,7 @@ func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket,
 // AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
 // interrupted or whose bucket was deleted.
 func (svc *Service) AbortAbandoned() error {
-	for _, p := range svc.Coord.Partitions[1:] {
+	for _, p := range svc.Coord.Partitions()[1:] {
 		r := p.LeaderReplica()
 		for after, more := (object.UploadID{}), r != nil; more; {
 			var ids []object.UploadID

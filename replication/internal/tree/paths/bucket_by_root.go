@@ -41,7 +41,7 @@ func (res *Resolver) localBucketName(root object.InodeID) (name string) {
 	if name, ok := res.names.Get(root); ok {
 		return name
 	}
-	control := res.Coord.Partitions[object.Control].Local()
+	control := res.Coord.Partitions()[object.Control].Local()
 	if control == nil {
 		return ""
 	}

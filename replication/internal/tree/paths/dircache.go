@@ -38,7 +38,7 @@ func (res *Resolver) settledEpoch() uint64 {
 	if res.Cluster.Alone() {
 		return 0
 	}
-	control := res.Coord.Partitions[object.Control].Local()
+	control := res.Coord.Partitions()[object.Control].Local()
 	if control == nil {
 		return 0
 	}
