@@ -104,7 +104,10 @@ type Store struct {
 	gets   *budget
 	local  *semaphore.Weighted // bytes
 	reads  *semaphore.Weighted
-	code   *semaphore.Weighted // bytes
+
+	longReads *semaphore.Weighted // bytes
+
+	code *semaphore.Weighted // bytes
 
 	lastPut atomic.Int64 // when our disks finished one, in ms since 1970
 
@@ -147,9 +150,12 @@ func New(o Options) (*Store, error) {
 		gets:   newBudget(serveReads, peerReads),
 		local:  semaphore.NewWeighted(localBytes),
 		reads:  semaphore.NewWeighted(localReads),
-		code:   semaphore.NewWeighted(codeBytes),
-		hints:  newHints(),
-		pace:   NewPacer(o.RepairRate),
+
+		longReads: semaphore.NewWeighted(longReadMemory),
+
+		code:  semaphore.NewWeighted(codeBytes),
+		hints: newHints(),
+		pace:  NewPacer(o.RepairRate),
 	}
 	s.speed.tokens = hedgeBurst
 	s.ctx, s.cancel = context.WithCancel(context.Background())

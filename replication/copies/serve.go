@@ -303,28 +303,6 @@ func traceDisk(ctx context.Context, name string, id object.ChunkID) (context.Con
 	return ctx, span
 }
 
-// eachFrame gives fn the checked bytes [off, off+n) of a chunk in this node's
-// store, cut where its frames end. The bytes are fn's until it returns.
-func (s *Store) eachFrame(ctx context.Context, id object.ChunkID, sha [32]byte, off, n int64, fn func([]byte) error) error {
-	ctx, span := traceDisk(ctx, "chunk.read", id)
-	span.Int("bucketdb.length", n)
-	var failed error // of the disk, not of fn
-	defer func() { span.End(failed) }()
-	buf := iobuf.Get(chunk.FrameSize)
-	defer iobuf.Put(buf)
-	for n > 0 {
-		b := buf[:min(n, chunk.FrameSize-off%chunk.FrameSize)]
-		if _, failed = s.o.Local.ReadAt(ctx, id, sha, off, b); failed != nil {
-			return failed
-		}
-		if err := fn(b); err != nil {
-			return err
-		}
-		off, n = off+int64(len(b)), n-int64(len(b))
-	}
-	return nil
-}
-
 // serveRepair takes a report about this node's copy; Run looks into it.
 func (s *Store) serveRepair(w http.ResponseWriter, _ *http.Request, ask want) error {
 	c := ask.chunk
