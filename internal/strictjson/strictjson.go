@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"reflect"
 	"strconv"
-	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -47,15 +46,14 @@ func check(raw []byte, t reflect.Type, foldAll bool) ([]byte, error) {
 		return nil, errors.New("the text is not valid UTF-8")
 	}
 	// This reports syntax errors and trailing data, and bounds the depth of the walk below.
-	if err := json.Unmarshal(raw, new(json.RawMessage)); err != nil {
-		return nil, err
+	if !json.Valid(raw) {
+		return nil, json.Unmarshal(raw, new(json.RawMessage))
 	}
 	if err := checkSurrogates(raw); err != nil {
 		return nil, err
 	}
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.UseNumber()
-	return raw, checkNames(d, func() reflect.Type { return t }, foldAll, members{})
+	w := walker{rest: raw, foldAll: foldAll}
+	return raw, w.value(t)
 }
 
 // checkSurrogates rejects a \u escape that is half of a UTF-16 pair. raw must be valid JSON.
@@ -80,96 +78,4 @@ func checkSurrogates(raw []byte) error {
 			raw = rest[11:]
 		}
 	}
-}
-
-// checkNames reads one value and rejects repeated names. typeOf yields the value's Go type, or nil
-// if that is unknown; it is called only for objects and arrays, since finding it is slow.
-func checkNames(d *json.Decoder, typeOf func() reflect.Type, foldAll bool, known members) error {
-	open, err := d.Token()
-	if _, nested := open.(json.Delim); err != nil || !nested {
-		return err
-	}
-	t := typeOf()
-	for t != nil && t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	seen := map[string]string{}
-	for d.More() {
-		var name string
-		if open == json.Delim('{') {
-			token, err := d.Token()
-			if err != nil {
-				return err
-			}
-			name, _ = token.(string)
-			key := name
-			if foldAll || t != nil && t.Kind() == reflect.Struct {
-				key = strings.Map(fold, name)
-			}
-			if first, repeated := seen[key]; repeated && first == name {
-				return fmt.Errorf("%q is given twice: remove one", name)
-			} else if repeated {
-				return fmt.Errorf("%q is given twice, also as %q: remove one", first, name)
-			}
-			seen[key] = name
-		}
-		if err := checkNames(d, func() reflect.Type { return known.typeOf(t, name) }, foldAll, known); err != nil {
-			return err
-		}
-	}
-	_, err = d.Token() // the closing delimiter
-	return err
-}
-
-// fold maps all the runes that strings.EqualFold treats as equal to the smallest of them.
-func fold(r rune) rune {
-	for {
-		next := unicode.SimpleFold(r)
-		if next <= r {
-			return next
-		}
-		r = next
-	}
-}
-
-// members has the results of memberType, which the elements of an array share.
-type members map[member]reflect.Type
-
-type member struct {
-	of   reflect.Type
-	name string
-}
-
-func (known members) typeOf(t reflect.Type, name string) reflect.Type {
-	if t == nil || t.Kind() != reflect.Struct {
-		return memberType(t, name)
-	}
-	found, ok := known[member{t, name}]
-	if !ok {
-		found = memberType(t, name)
-		known[member{t, name}] = found
-	}
-	return found
-}
-
-// memberType is the type of t's elements, or of its field with the given JSON name; nil if unknown.
-func memberType(t reflect.Type, name string) reflect.Type {
-	if t == nil {
-		return nil
-	}
-	switch t.Kind() {
-	case reflect.Map, reflect.Slice, reflect.Array:
-		return t.Elem()
-	case reflect.Struct:
-		for _, f := range reflect.VisibleFields(t) {
-			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if tag == "" && !f.Anonymous {
-				tag = f.Name
-			}
-			if f.IsExported() && strings.EqualFold(tag, name) {
-				return f.Type
-			}
-		}
-	}
-	return nil
 }

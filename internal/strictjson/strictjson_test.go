@@ -3,6 +3,7 @@ package strictjson
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -73,6 +74,40 @@ func FuzzUnmarshalAgreesWithEncodingJSON(f *testing.F) {
 		err := json.Unmarshal([]byte(strings.TrimPrefix(raw, "\uFEFF")), &want)
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%s: got %+v; encoding/json has %+v, %v", raw, got, want, err)
+		}
+	})
+}
+
+// repeatsName is Unique's test of names, by way of the standard tokenizer.
+func repeatsName(d *json.Decoder) (repeats bool) {
+	open, _ := d.Token()
+	if _, nested := open.(json.Delim); !nested {
+		return false
+	}
+	for names := []string{}; d.More(); repeats = repeatsName(d) || repeats {
+		if open == json.Delim('{') {
+			name, _ := d.Token()
+			repeats = repeats || slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(other, name.(string)) })
+			names = append(names, name.(string))
+		}
+	}
+	_, _ = d.Token()
+	return repeats
+}
+
+func FuzzUniqueAgreesWithTokenizer(f *testing.F) {
+	for raw := range inputs {
+		f.Add(raw)
+	}
+	f.Add(` [ 1 , {"a\"}" : [ true , null ] , "\\" : -1e3 , "A\u0022}" : { } } , [ ] ] `)
+	f.Fuzz(func(t *testing.T, raw string) {
+		err := Unique([]byte(raw))
+		if err != nil && !strings.Contains(err.Error(), "twice") {
+			return
+		}
+		d := json.NewDecoder(strings.NewReader(strings.TrimPrefix(raw, "\uFEFF")))
+		if d.UseNumber(); repeatsName(d) != (err != nil) {
+			t.Fatalf("%s: got %v, which the tokenizer contradicts", raw, err)
 		}
 	})
 }
