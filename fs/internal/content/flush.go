@@ -58,8 +58,8 @@ func NewWriter(o WriterOptions) *Writer {
 // maxSending bounds the write requests in flight, across all files.
 const maxSending = 8
 
-// flushJob is one flush of one file. It runs in its own goroutine, so a signal ends the wait for it
-// but never tears a write.
+// flushJob is one flush of one file. If it may have to wait, it runs in its own goroutine, so that a
+// signal ends the caller's wait but never tears a write.
 type flushJob struct {
 	done    chan struct{}
 	err     error      // valid after done
@@ -77,35 +77,63 @@ func (w *Writer) Flush(ctx context.Context, fl *File) error {
 	fl.flushWaiters.Add(1)
 	defer fl.flushWaiters.Add(-1)
 	for since, renewed := time.Now(), false; ; {
-		fl.mu.Lock()
-		job, ours := fl.inFlight, false
+		job, ours := w.begin(fl)
 		if job == nil {
-			if !fl.isDirty() {
-				fl.mu.Unlock()
-				return nil
-			}
-			job, ours = w.launchAll(fl), true
+			return nil
 		}
-		fl.mu.Unlock()
-		select {
-		case <-job.done:
-			if ours && object.IsKind(job.err, object.KindNoSpace) && w.Space.AwaitReclaim(ctx, since) {
+		if err := job.wait(ctx); err != nil {
+			return err
+		}
+		if ours && object.IsKind(job.err, object.KindNoSpace) && w.Space.AwaitReclaim(ctx, since) {
+			continue
+		}
+		// Otherwise they were dropped, and a second flush would report success.
+		if ours && object.IsKind(job.err, object.KindQuota) && !renewed && fl.dirtyBytes() > 0 {
+			renewed = true
+			if _, growth := w.reserveAgain(ctx, fl); growth {
 				continue
 			}
-			// Otherwise they were dropped, and a second flush would report success.
-			if ours && object.IsKind(job.err, object.KindQuota) && !renewed && fl.dirtyBytes() > 0 {
-				renewed = true
-				if _, growth := w.reserveAgain(ctx, fl); growth {
-					continue
-				}
-			}
-			if ours && (job.err != nil || !job.resolve && !job.more) {
-				return job.err
-			}
-			// Whatever another caller's job failed to send is dirty again, so retry.
-		case <-ctx.Done():
-			return context.Cause(ctx)
 		}
+		if ours && (job.err != nil || !job.resolve && !job.more) {
+			return job.err
+		}
+		// Whatever another caller's job failed to send is dirty again, so retry.
+	}
+}
+
+// begin returns the file's job in flight, or else starts one. It returns nil if nothing is dirty.
+func (w *Writer) begin(fl *File) (job *flushJob, ours bool) {
+	fl.mu.Lock()
+	switch {
+	case fl.inFlight != nil || !fl.isDirty():
+		defer fl.mu.Unlock()
+		return fl.inFlight, false
+	case fl.unresolved != nil:
+		defer fl.mu.Unlock()
+		return w.launchAll(fl), true
+	}
+	s := w.newSender(fl, fl.takeDirty(), &flushJob{})
+	fl.mu.Unlock()
+	if s.joinCreate() { // handing that to another goroutine would cost more than doing it
+		w.finish(fl, s, s.job)
+	} else {
+		go s.flush()
+	}
+	return s.job, true
+}
+
+// wait returns once the job is done, or else the cause of ctx.
+func (job *flushJob) wait(ctx context.Context) error {
+	select {
+	case <-job.done:
+		return nil
+	default: // waiting for ctx would start its timers
+	}
+	select {
+	case <-job.done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
@@ -138,28 +166,39 @@ func (w *Writer) launchAll(fl *File) *flushJob {
 		}()
 		return job
 	}
-	l := fl.dirty
-	fl.dirty = dirty.NewLayer()
-	return w.launch(fl, l, &flushJob{})
+	return w.launch(fl, fl.takeDirty(), &flushJob{})
+}
+
+// takeDirty detaches the whole dirty layer. The caller holds fl.mu.
+func (fl *File) takeDirty() (l *dirty.Layer) {
+	l, fl.dirty = fl.dirty, dirty.NewLayer()
+	return l
 }
 
 // launch starts a flush of l, which has been detached from the dirty layer.
 func (w *Writer) launch(fl *File, l *dirty.Layer, job *flushJob) *flushJob {
+	go w.newSender(fl, l, job).flush()
+	return job
+}
+
+// newSender puts a job in flight, and returns the sender that must finish it. The caller holds fl.mu.
+func (w *Writer) newSender(fl *File, l *dirty.Layer, job *flushJob) *sender {
 	job.done = make(chan struct{})
 	fl.flushing, fl.inFlight = l, job
-	base := fl.base
-	go func() {
-		s := &sender{w: w, fl: fl, layer: l, job: job, base: base, sent: make([]bool, len(l.Extents))}
-		end := w.Events.BeginWrite(fl.ID)
-		job.err = s.run()
-		end()
-		if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
-			// The draft is gone, and the rest of the change is meaningless without it.
-			w.DropChanges(fl, job.err, isWritable)
-		}
-		w.finish(fl, s, job)
-	}()
-	return job
+	return &sender{w: w, fl: fl, layer: l, job: job, base: fl.base, sent: make([]bool, len(l.Extents))}
+}
+
+// flush sends the layer, and finishes the job.
+func (s *sender) flush() {
+	w, fl, job := s.w, s.fl, s.job
+	end := w.Events.BeginWrite(fl.ID)
+	job.err = s.run()
+	end()
+	if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
+		// The draft is gone, and the rest of the change is meaningless without it.
+		w.DropChanges(fl, job.err, isWritable)
+	}
+	w.finish(fl, s, job)
 }
 
 // finish drops the layer that was sent, or merges its unsent part back under newer writes. After an

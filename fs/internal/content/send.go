@@ -238,8 +238,8 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	// A truncating write has a known offset: the old end of the file.
 	o.Append = e.Appended && !o.Truncate
 	from := uint64(0)
-	if alone && s.base.Version != 0 && s.w.Inodes.PageVersion(s.fl.ID) == s.base.Version {
-		from, o.Cond.IfMatch = s.base.Version, []string{s.base.ETag()}
+	if alone {
+		from = s.expectPages(&o.Cond)
 	}
 	n, at, sent, unanswered, err := s.put(e, o, &from)
 	switch {
@@ -259,6 +259,38 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 		s.w.Events.DistrustPages(s.fl.ID) // another client appended too
 	}
 	return err
+}
+
+// expectPages makes a write conditional on the version of the kernel's pages, and returns that. It
+// returns 0 if they are not of base's version.
+func (s *sender) expectPages(cond *api.Conditions) uint64 {
+	if s.base.Version == 0 || s.w.Inodes.PageVersion(s.fl.ID) != s.base.Version {
+		return 0
+	}
+	cond.IfMatch = []string{s.base.ETag()}
+	return s.base.Version
+}
+
+// joinCreate flushes a layer that is the whole content of a new file, by merging it into the file's
+// queued create. It never waits, and reports false if the layer must be sent instead.
+func (s *sender) joinCreate() bool {
+	l := s.layer
+	if !s.w.Cache.Writeback || len(l.Extents) != 1 || l.Extents[0].Off != 0 || l.End != l.Bytes || len(l.Holes) > 0 || l.Cut >= 0 ||
+		l.Bytes > s.w.bodyLimit.Load() || s.fl.currentDraft() != nil || !s.w.Session.Fence.TryRLock() {
+		return false
+	}
+	defer s.w.Events.BeginWrite(s.fl.ID)()
+	o := api.WriteOptions{Attr: l.PendingAttr()}
+	from := s.expectPages(&o.Cond)
+	var n *object.Inode
+	if !s.job.canceled {
+		n = s.w.Pipeline.JoinCreate(s.fl.ID, l.Extents[0].Data, o)
+	}
+	if s.w.Session.Fence.RUnlock(); n != nil {
+		s.w.sentAt.Store(new(time.Now()))
+		s.applyResult(n, from)
+	}
+	return n != nil
 }
 
 // put sends an extent, in parts if it is too large; the last part carries the options. n is the

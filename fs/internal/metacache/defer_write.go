@@ -35,6 +35,25 @@ func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, data []byte,
 	if k == nil {
 		return nil, err
 	}
+	return c.noteContent(ino, k, o), nil
+}
+
+// JoinCreate is QueueWrite if that needs no wait, because the file's create is in the open batch and
+// the content fits there. Otherwise it returns nil.
+func (c *Cache) JoinCreate(ino object.InodeID, data []byte, o api.WriteOptions) *object.Inode {
+	if !c.Writeback || !isFirstContent(o) {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if k := c.queue.Born(ino); k != nil && c.queue.Fits(0, len(data)) && c.amendCreate(k, data) {
+		return c.noteContent(ino, k, o)
+	}
+	return nil
+}
+
+// noteContent caches the result of a write whose data the call k carries, and returns it.
+func (c *Cache) noteContent(ino object.InodeID, k *queue.Call, o api.WriteOptions) *object.Inode {
 	n := c.cachedAttr(ino)
 	n.Size, n.Blocks, n.ETagValue = o.Size, o.Size, ""
 	o.Attr.Mtime = cmp.Or(o.Attr.Mtime, new(time.Now().UnixNano()))
@@ -42,7 +61,7 @@ func (c *Cache) QueueWrite(ctx context.Context, ino object.InodeID, data []byte,
 	c.neverFill(ino)
 	out := new(*n)
 	c.trim()
-	return out, nil
+	return out
 }
 
 // isFirstContent reports whether a write to an empty file can be queued.
@@ -59,11 +78,19 @@ func (c *Cache) queueContent(ctx context.Context, ino object.InodeID, data []byt
 	if k == nil {
 		return c.queueFill(ctx, ino, data)
 	}
-	if n := c.cachedAttr(ino); n == nil || n.IsDir() || n.Size > 0 {
+	if !c.amendCreate(k, data) {
 		return nil, nil
 	}
-	c.queue.Amend(k, func() { k.Content, k.Size = bytes.Clone(data), len(data) })
 	return k, nil
+}
+
+// amendCreate gives a create in the open batch its content, unless the file has some.
+func (c *Cache) amendCreate(k *queue.Call, data []byte) bool {
+	if n := c.cachedAttr(object.InodeID(k.Inode)); n == nil || n.IsDir() || n.Size > 0 {
+		return false
+	}
+	c.queue.Amend(k, func() { k.Content, k.Size = bytes.Clone(data), len(data) })
+	return true
 }
 
 // queueFill queues the content of a file whose create is sealed, or returns nil. It waits for that

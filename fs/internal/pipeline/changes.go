@@ -46,6 +46,13 @@ func (p *Pipeline) Write(ctx context.Context, ino object.InodeID, off int64, dat
 	return n, at, err
 }
 
+// JoinCreate is Write of a new file's first content, if that can join its queued create without any
+// wait. Otherwise it does nothing, and returns nil.
+func (p *Pipeline) JoinCreate(ino object.InodeID, data []byte, o api.WriteOptions) *object.Inode {
+	o.Size = int64(len(data))
+	return p.cache.JoinCreate(ino, data, o)
+}
+
 // SetAttr changes attributes.
 func (p *Pipeline) SetAttr(ctx context.Context, ino object.InodeID, a api.SetAttr) (*object.Inode, error) {
 	if n, err := p.cache.QueueSetAttr(ctx, ino, a); n != nil || err != nil {
