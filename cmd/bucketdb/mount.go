@@ -229,8 +229,12 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Wait() }()
+	// The collector runs whenever the heap has doubled, which for a small heap takes a tenth of the
+	// CPU time. It counts this memory as live, though it is never touched and so never resident.
+	ballast := make([]byte, server.MemoryNeed()/16)
+	defer runtime.KeepAlive(ballast)
 	for {
-		limitHeap(a.env, server.MemoryNeed())
+		limitHeap(a.env, server.MemoryNeed()+int64(len(ballast)))
 		select {
 		case err := <-ended:
 			return err
