@@ -17,6 +17,7 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 	o := namespace.Options{Partition: p.ID, Store: store, MaxKeys: keys, MaxBytes: bytes, Logger: n.log,
 		OnApply: func(events []namespace.Event, garbage bool) {
 			n.events.Publish(p.ID, events)
+			n.splitter.Observe(p.ID, events)
 			if garbage {
 				p.WakeGC()
 			}

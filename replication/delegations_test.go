@@ -343,7 +343,7 @@ func TestFootprintsCoverWhatEntriesChange(t *testing.T) {
 						t.Errorf("entry %d of partition %d changes directory %s, but its footprint is %v", e.Index, p.Partition, dir, footprint)
 					}
 				}
-				if made := results[0].(*namespace.Result).Inode; made != nil && made.IsDir() && !slices.Contains(dirs, made.ID) {
+				if made := results[0].(*namespace.Result).Inode; made != nil && made.IsDir() && made.Fragment == nil && !slices.Contains(dirs, made.ID) {
 					dirs = append(dirs, made.ID)
 				}
 			}

@@ -12,14 +12,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestHomesOfAMove: what is under a directory whose rename to another bucket was left half way is in both; the next rename ends that.
 func TestHomesOfAMove(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, _ := newNode(t)
+		n, err := speaking(t, testConfig(t), transport.MinVersion, namespace.ScaleProtocol-1)
+		must(t, err)
 		ctx := t.Context()
+		_, err = n.CreateBucket(ctx, "box", "me")
+		must(t, err)
 		box, deep := mkdirs(t, n), mkdirs(t, n, "d", "deep")
 		d := mkdirs(t, n, "d")
 		other, err := n.CreateBucket(ctx, "other", "")
@@ -52,8 +56,8 @@ func TestHomesOfAMove(t *testing.T) {
 				}
 				rn := rename.Request{Dir: box, Name: "d", NewDir: other.Root, NewName: "d", Mount: true}
 				put := &namespace.PutDentry{Dir: other.Root, Name: "d", Inode: d, Type: object.TypeDirectory, Mount: true}
-				if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.SourceIntent(sub)}, Decider: other.Root.Partition(), Epoch: rec.Epoch, KeepsRecord: true,
-					BeforeDecide: func(c context.Context) error { return n.rename.RaiseEpochs(c, rec.Epoch) },
+				if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.SourceIntent(sub)}, Decider: other.Root.Partition(), Via: coord.Resolution{Epoch: rec.Epoch}, KeepsRecord: true,
+					BeforeDecide: func(c context.Context, _ namespace.TxID) error { return n.rename.RaiseEpochs(c, rec.Epoch) },
 					Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} }}); err != nil {
 					t.Fatal(err)
 				}

@@ -192,10 +192,7 @@ func TestSettledRenameFollowsItsBucket(t *testing.T) {
 		if !gone.Load() {
 			t.Fatal("nothing was left to do")
 		}
-		mkdirs(t, n, "x")
-		if err := n.Rename(ctx, mkdirs(t, n), "x", a, "x", RenameFlags{}); err != nil { // settles the one before
-			t.Fatal(err)
-		}
+		time.Sleep(20 * time.Second) // the control leader resolves the record
 		if ino, err := n.Lookup(ctx, b, "d"); err != nil || ino.ID != d.ID || ino.Scheme != coded {
 			t.Errorf("%+v, %v: want the scheme %v", ino, err, coded)
 		}

@@ -103,6 +103,7 @@ func recordFixture(t *testing.T) {
 	useSnapshots(t, n)
 	useWhiteouts(t, n)
 	useTrees(t, n, root)
+	useSplits(t, n)
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

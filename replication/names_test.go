@@ -554,14 +554,14 @@ func TestRenameIntoWhatVanished(t *testing.T) {
 		if err := n.Delete(ctx, "box", key, Conditions{}); err != nil { // and dir with it
 			t.Fatal(err)
 		}
-		rn := rename.Request{Dir: from.Dir, Name: "a", NewDir: to.Dir, NewName: "b", Epoch: to.Epoch}
+		rn := rename.Request{Dir: from.Dir, Name: "a", NewDir: to.Dir, NewName: "b", Via: to.Via}
 		if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !errors.Is(err, coord.ErrAgain) {
 			t.Errorf("into a directory that vanished: %v", err)
 		}
-		if _, _, err := n.paths.EntriesUnder(ctx, to.Epoch, to.Dir, "b"); !errors.Is(err, coord.ErrAgain) {
+		if _, _, err := n.paths.EntriesUnder(ctx, to.Via, to.Dir, "b"); !errors.Is(err, coord.ErrAgain) {
 			t.Errorf("out of a directory that vanished: %v", err)
 		}
-		rn.Epoch = 0 // by number, as a mount names it
+		rn.Via = coord.Resolution{} // by number, as a mount names it
 		if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !object.IsKind(err, object.KindStale) {
 			t.Errorf("into a directory by number: %v", err)
 		}

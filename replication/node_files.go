@@ -9,22 +9,35 @@ import (
 
 // Lookup returns the inode that a name in a directory refers to.
 func (n *Node) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
-	return n.paths.Lookup(ctx, dir, name)
+	i, err := n.paths.Lookup(ctx, dir, name)
+	return n.paths.WithFragments(ctx, i, err)
 }
 
 // Resolve returns the inode at a path in a bucket. It follows no symlink.
 func (n *Node) Resolve(ctx context.Context, bucket, path string) (*object.Inode, error) {
-	return n.paths.Resolve(ctx, bucket, path)
+	i, err := n.paths.Resolve(ctx, bucket, path)
+	return n.paths.WithFragments(ctx, i, err)
 }
 
 // GetAttr returns the record of an inode, or KindStale if it was deleted.
 func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error) {
-	return n.coord.GetAttr(ctx, ino)
+	i, err = n.coord.GetAttr(ctx, ino)
+	return n.paths.WithFragments(ctx, i, err)
+}
+
+// ChangedDir is GetAttr for a directory in which the caller has just changed these names. If it is
+// split, it may lack other clients' changes of the last quarter of a second.
+func (n *Node) ChangedDir(ctx context.Context, dir object.InodeID, names ...string) (*object.Inode, error) {
+	return n.paths.ChangedDir(ctx, dir, names...)
 }
 
 // SetAttr changes attributes and the size in one step.
 func (n *Node) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*object.Inode, error) {
-	return n.files.SetAttr(ctx, mutationOf(ctx).In(ino), ino, a)
+	i, err := n.files.SetAttr(ctx, mutationOf(ctx).In(ino), ino, a)
+	if whole, readErr := n.paths.WithFragments(ctx, i, err); readErr == nil { // the change stands anyway
+		return whole, nil
+	}
+	return i, err
 }
 
 // ReadDir returns up to limit entries after a cursor, and the next cursor ("" at the end).

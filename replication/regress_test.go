@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -363,9 +364,9 @@ func TestEpochFencesStalePaths(t *testing.T) {
 			if err := n.Rename(ctx, root, "a", root, to, RenameFlags{}); err != nil {
 				t.Fatal(err)
 			}
-			r, err := n.coord.Propose(ctx, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
+			r, err := n.coord.Commit(ctx, coord.Mutation{}.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
 				Node: dentries.NewInode(object.TypeRegular, NewNode{}), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
-			if err != nil || !r.Again {
+			if !errors.Is(err, coord.ErrAgain) {
 				t.Fatalf("a stale path was taken: %+v, %v", r, err)
 			}
 		}

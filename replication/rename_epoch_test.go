@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -14,7 +15,11 @@ import (
 func TestRenameAfterAFencedOneRejectsOldPaths(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, flags := range []RenameFlags{{}, {Exchange: true}} {
-			n, ctx := newNode(t)
+			n, err := speaking(t, testConfig(t), transport.MinVersion, namespace.ScaleProtocol-1)
+			must(t, err)
+			ctx := t.Context()
+			_, err = n.CreateBucket(ctx, "box", "me")
+			must(t, err)
 			box, moved := mkdirs(t, n), mkdirs(t, n, "from")
 			mkdirs(t, n, "slow")
 			must(t, n.Rename(ctx, box, "slow", box, "to", RenameFlags{}))
@@ -28,7 +33,7 @@ func TestRenameAfterAFencedOneRejectsOldPaths(t *testing.T) {
 			if to := mkdirs(t, n, "to"); to != moved {
 				t.Errorf("%+v: the new name leads to %v, want %v", flags, to, moved)
 			}
-			_, err = n.coord.Commit(ctx, coord.Mutation{}, resolved.Dir.Partition(), &namespace.Command{Epoch: resolved.Epoch,
+			_, err = n.coord.Commit(ctx, coord.Mutation{}.Via(resolved.Via), resolved.Dir.Partition(), &namespace.Command{
 				Put: &namespace.Put{Dir: resolved.Dir, Name: resolved.Name, Node: object.Inode{Type: object.TypeRegular}}})
 			if !object.IsKind(err, object.KindConflict) {
 				t.Errorf("%+v: a put under the old path: %v", flags, err)

@@ -40,6 +40,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/split"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
@@ -85,6 +86,7 @@ type subsystems struct {
 	files       *files.Service
 	snapshots   *snapshots.Service
 	delegations *delegations.Service
+	splitter    *split.Service
 	clients     *clients.Service
 	outbox      *outbox.Dispatcher
 	rewriter    *rewrite.Rewriter
@@ -249,7 +251,7 @@ func (n *Node) wireTree() {
 	n.buckets = &buckets.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
-		Dentries: n.dentries, Labels: n.labels, Keys: n.keys,
+		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare,
 	}
 	n.files = &files.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
@@ -265,6 +267,10 @@ func (n *Node) wireTree() {
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
 		Labels: n.labels, Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
+	})
+	n.splitter = split.New(split.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord,
+		IsDelegated: n.delegations.IsDelegated, Large: n.cfg.Env.LargeDirectory,
 	})
 	n.clients = &clients.Service{
 		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
@@ -287,6 +293,7 @@ func (n *Node) handleCalls() {
 	n.admin.HandleCalls()
 	n.orphans.HandleCalls()
 	n.repair.HandleCalls()
+	n.paths.HandleCalls()
 	n.quota.HandleCalls()
 	n.delegations.HandleCalls()
 	n.clients.HandleCalls()

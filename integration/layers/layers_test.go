@@ -82,6 +82,7 @@ var floors = map[string]int{
 	"replication/internal/content":        65,
 	"replication/internal/check":          66,
 	"replication/internal/tree/paths":     66,
+	"replication/internal/tree/split":     66,
 	"replication/internal/encryption":     67,
 	"replication/internal/labels":         67,
 	"replication/internal/quota":          67,

@@ -20,13 +20,14 @@ type Verb string
 
 // The verbs. A group of names takes all but Append; a log takes Append and Read.
 const (
-	Put    Verb = "put"    // Name := Value, under the condition
-	Get    Verb = "get"    // → Value, or Missing
-	Delete Verb = "delete" // → Missing where there was nothing
-	Rename Verb = "rename" // Name becomes To, which it replaces
-	List   Verb = "list"   // → Values of the names of one directory, all at one time
-	Append Verb = "append" // Value behind all that is there → Offset
-	Read   Verb = "read"   // → Value: the digest of all that was appended, Offset: its length
+	Put      Verb = "put"      // Name := Value, under the condition
+	Get      Verb = "get"      // → Value, or Missing
+	Delete   Verb = "delete"   // → Missing where there was nothing
+	Rename   Verb = "rename"   // Name becomes To, which it replaces
+	Exchange Verb = "exchange" // the two directories swap their names
+	List     Verb = "list"     // → Values of the names of one directory, all at one time
+	Append   Verb = "append"   // Value behind all that is there → Offset
+	Read     Verb = "read"     // → Value: the digest of all that was appended, Offset: its length
 )
 
 // Present stands for any value in a listing that shows only names.

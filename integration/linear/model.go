@@ -52,6 +52,9 @@ func stepNames(s names, in Input, out Output) (bool, names) {
 		}
 		return true, s
 	}
+	if in.Verb == Exchange {
+		return out.Result == OK || out.Result == Unknown, names{s[2], s[3], s[0], s[1]}
+	}
 	want, next := judge(s, in)
 	switch {
 	case out.Result == Unknown:

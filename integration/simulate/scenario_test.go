@@ -80,9 +80,9 @@ func (s *scenario) simulate(t *testing.T) {
 
 func (s *scenario) startCluster() {
 	nodes, lease := pick(s.rng, 3, 3, 3, 4, 5), pick(s.rng, 2*time.Second, 5*time.Second, replication.DefaultLeasePeriod)
-	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Server: server.Options{RequireAuth: true}, Configure: func(c *replication.Config) {
-		c.Partitions, c.LeasePeriod = partitions, lease
-	}})
+	large := pick(s.rng, 0, 2, 6)
+	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Server: server.Options{RequireAuth: true}, LargeDirectory: large,
+		Configure: func(c *replication.Config) { c.Partitions, c.LeasePeriod = partitions, lease }})
 	s.user = s.cluster.RootCredentials()
 	s.admin = s.cluster.Client(sim.Net(s.t).Local, api.ClientOptions{Authorize: s.user.Authorize()})
 	tenant := s.rng.IntN(2) == 0
@@ -108,8 +108,8 @@ func (s *scenario) startCluster() {
 		must(s.t, err)
 	}
 	s.cluster.AwaitPlan()
-	s.description = fmt.Sprintf("%d nodes, leases of %v, a quota of %d bytes, versioning %t, a tenant %t",
-		nodes, lease, quota.Bytes, versioned, tenant)
+	s.description = fmt.Sprintf("%d nodes, leases of %v, a quota of %d bytes, versioning %t, a tenant %t, splits from %d names",
+		nodes, lease, quota.Bytes, versioned, tenant, large)
 }
 
 // startClients gives each node four clients. One writes and fails over, one writes and stays, and

@@ -28,7 +28,8 @@ type Client struct {
 	Rand *rand.Rand
 
 	logs    map[string]object.InodeID // by key
-	unknown bool                      // some operation had an unknown outcome since this was last cleared
+	planted nameGroup
+	unknown bool // some operation had an unknown outcome since this was last cleared
 }
 
 // NewClient returns a client whose choices follow from its ID and a seed.
@@ -50,10 +51,12 @@ func (c *Client) Work(working context.Context, pace time.Duration, readOnly bool
 	for working.Err() == nil {
 		gen := c.Generation()
 		switch p := c.Rand.IntN(100); {
-		case p < 40:
+		case p < 30:
 			c.register(ctx, gen, readOnly)
-		case p < 70:
-			c.names(ctx, gen, readOnly)
+		case p < 55:
+			c.names(ctx, nameGroup{gen: gen}, readOnly)
+		case p < 75:
+			c.trees(ctx, gen, readOnly)
 		case p < 90:
 			c.log(ctx, gen, readOnly)
 		case !readOnly:
@@ -134,23 +137,72 @@ func (c *Client) get(ctx context.Context, key string, in linear.Input) linear.Ou
 	})
 }
 
-// nameKey is the key of a name of a group: two in each of two directories, which
-// are made with their first name and vanish with their last.
-func nameKey(gen, name int) string {
-	return fmt.Sprintf("%sdir%d%c/%c", Prefix(gen), gen, "ab"[name/2], "xy"[name%2])
+// nameGroup is the names of a generation that share a history: two in each of two directories. Those
+// are made with their first name and vanish with their last, unless they are in trees.
+type nameGroup struct {
+	gen     int
+	inTrees bool // each directory stays, below one that is exchanged with the other's
+}
+
+func (g nameGroup) String() string {
+	if g.inTrees {
+		return fmt.Sprintf("trees/%d", g.gen)
+	}
+	return fmt.Sprintf("names/%d", g.gen)
+}
+
+// tree returns the key of one of the two directories that are exchanged. They have different parents.
+func (g nameGroup) tree(i int) string {
+	return fmt.Sprintf("%stree%d%s", Prefix(g.gen), g.gen, []string{"a/", "b/c/"}[i])
+}
+
+func (g nameGroup) key(name int) string {
+	if g.inTrees {
+		return fmt.Sprintf("%sdir/%c", g.tree(name/2), "xy"[name%2])
+	}
+	return fmt.Sprintf("%sdir%d%c/%c", Prefix(g.gen), g.gen, "ab"[name/2], "xy"[name%2])
+}
+
+// trees is an operation on names whose directories are renamed, or such a rename.
+func (c *Client) trees(ctx context.Context, gen int, readOnly bool) {
+	g := nameGroup{gen, true}
+	if readOnly || c.Rand.IntN(100) >= 25 {
+		if readOnly || c.plant(ctx, g) {
+			c.names(ctx, g, readOnly)
+		}
+		return
+	}
+	if c.plant(ctx, g) {
+		c.History.Do(c.ID, linear.Input{Group: g.String(), Verb: linear.Exchange}, func() linear.Output {
+			return c.Outcome("exchange "+g.tree(0), c.API.RenameObject(ctx, BucketOf(g.tree(0)), g.tree(0), api.Target{Key: api.Name(g.tree(1)), Exchange: true}))
+		})
+	}
+}
+
+// plant makes the directories of a group explicit, and reports whether it knows them to be.
+func (c *Client) plant(ctx context.Context, g nameGroup) bool {
+	for i := 0; i < 2 && c.planted != g; i++ {
+		key := g.tree(i) + "dir/"
+		if _, err := c.API.Put(ctx, BucketOf(key), key, strings.NewReader(""), api.PutOptions{}); err != nil {
+			c.Outcome("put "+key, err)
+			return false
+		}
+	}
+	c.planted = g
+	return true
 }
 
 // names is an operation on a few names that renames bind together.
-func (c *Client) names(ctx context.Context, gen int, readOnly bool) {
+func (c *Client) names(ctx context.Context, g nameGroup, readOnly bool) {
 	name := c.Rand.IntN(linear.Names)
-	in := linear.Input{Group: fmt.Sprintf("names/%d", gen), Name: name}
-	key := nameKey(gen, name)
+	in := linear.Input{Group: g.String(), Name: name}
+	key := g.key(name)
 	p := c.Rand.IntN(100)
 	switch {
 	case readOnly && p < 50, p < 20:
 		c.get(ctx, key, in)
 	case readOnly, p < 40:
-		c.list(ctx, gen, c.Rand.IntN(2))
+		c.list(ctx, g, c.Rand.IntN(2))
 	case p < 65:
 		c.put(ctx, key, in)
 	case p < 75:
@@ -160,7 +212,7 @@ func (c *Client) names(ctx context.Context, gen int, readOnly bool) {
 		})
 	default:
 		in.Verb, in.To = linear.Rename, (name+1+c.Rand.IntN(linear.Names-1))%linear.Names
-		to := nameKey(gen, in.To)
+		to := g.key(in.To)
 		c.History.Do(c.ID, in, func() linear.Output {
 			return c.Outcome("rename "+key+" to "+to, c.API.RenameObject(ctx, BucketOf(key), key, api.Target{Key: api.Name(to)}))
 		})
@@ -168,10 +220,10 @@ func (c *Client) names(ctx context.Context, gen int, readOnly bool) {
 }
 
 // list reads the two names of one directory at once.
-func (c *Client) list(ctx context.Context, gen, dir int) {
+func (c *Client) list(ctx context.Context, g nameGroup, dir int) {
 	first := 2 * dir
-	in := linear.Input{Group: fmt.Sprintf("names/%d", gen), Verb: linear.List, From: first, End: first + 2}
-	prefix := strings.TrimSuffix(nameKey(gen, first), "x")
+	in := linear.Input{Group: g.String(), Verb: linear.List, From: first, End: first + 2}
+	prefix := strings.TrimSuffix(g.key(first), "x")
 	c.History.Do(c.ID, in, func() linear.Output {
 		// A page that ends early, as one may where names change all the time, says nothing of those behind its cursor.
 		page, err := c.API.List(ctx, BucketOf(prefix), api.ListOptions{Prefix: prefix})
@@ -181,7 +233,7 @@ func (c *Client) list(ctx context.Context, gen, dir int) {
 		out := c.Outcome("list "+prefix, err)
 		for _, o := range page.Objects {
 			for i := first; i < first+2; i++ {
-				if string(o.Key) == nameKey(gen, i) && len(o.SHA256) == sha256.Size {
+				if string(o.Key) == g.key(i) && len(o.SHA256) == sha256.Size {
 					out.Values[i] = c.ValueOf([32]byte(o.SHA256))
 				}
 			}
@@ -270,11 +322,13 @@ func (c *Client) ReadAll(ctx context.Context) bool {
 			key := RegisterKey(gen, k)
 			c.get(ctx, key, linear.Input{Group: key})
 		}
-		for name := range linear.Names {
-			c.get(ctx, nameKey(gen, name), linear.Input{Group: fmt.Sprintf("names/%d", gen), Name: name})
+		for _, g := range []nameGroup{{gen, false}, {gen, true}} {
+			for name := range linear.Names {
+				c.get(ctx, g.key(name), linear.Input{Group: g.String(), Name: name})
+			}
+			c.list(ctx, g, 0)
+			c.list(ctx, g, 1)
 		}
-		c.list(ctx, gen, 0)
-		c.list(ctx, gen, 1)
 		key := logKey(gen)
 		c.readLog(ctx, key, linear.Input{Group: key})
 	}

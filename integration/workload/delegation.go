@@ -32,7 +32,7 @@ func (c *Client) HoldDelegations(working context.Context, clock func() time.Dura
 
 // delegate returns the listing of the directory of two names, and until when it may be used.
 func (c *Client) delegate(ctx context.Context, generation, first int, clock func() time.Duration) (cached linear.Output, until time.Duration) {
-	key := nameKey(generation, first)
+	key := nameGroup{gen: generation}.key(first)
 	dir, err := c.API.Resolve(ctx, BucketOf(key), path.Dir(key))
 	if err != nil {
 		return cached, 0
@@ -45,7 +45,7 @@ func (c *Client) delegate(ctx context.Context, generation, first int, clock func
 	cached.Result = linear.OK
 	for _, e := range page.Entries {
 		for name := first; name < first+2; name++ {
-			if string(e.Name) == path.Base(nameKey(generation, name)) {
+			if string(e.Name) == path.Base(nameGroup{gen: generation}.key(name)) {
 				cached.Values[name] = linear.Present
 			}
 		}

@@ -22,6 +22,7 @@ type Env struct {
 
 	WALSegment, MemTable int64 // sizes in bytes
 	ChunkGroups          int   // of a cluster that the node founds
+	LargeDirectory       int   // the number of names from which a directory is split
 }
 
 // Dialer returns e.Dial under d's timeout, or d's own function if e.Dial is nil.

@@ -191,6 +191,8 @@ func (c *conn) Write(b []byte) (n int, err error) {
 				s.segments = append(s.segments, segment{slices.Clone(part), time.Now().Add(c.net.latency(s.link))})
 				s.readable.Notify()
 			}
+			s.link.from.traffic.add(len(part))
+			s.link.to.traffic.add(len(part))
 			n, s.unread = n+len(part), s.unread+len(part)
 		}
 		if n == len(b) {

@@ -15,7 +15,8 @@ type Host struct {
 	net *Network
 	ip  netip.Addr
 
-	off, paused bool // guarded by Network.mu
+	off, paused bool    // guarded by Network.mu
+	traffic     Traffic // likewise
 
 	clockMu sync.Mutex // guards the fields below
 	rate    float64
@@ -145,4 +146,16 @@ func (p *Process) sleep(d time.Duration) {
 		case <-changed:
 		}
 	}
+}
+
+// Traffic is what a host has sent and received. A message is one write to a connection.
+type Traffic struct{ Messages, Bytes int64 }
+
+func (t *Traffic) add(bytes int) { t.Messages, t.Bytes = t.Messages+1, t.Bytes+int64(bytes) }
+
+// Traffic returns the host's totals.
+func (h *Host) Traffic() Traffic {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	return h.traffic
 }

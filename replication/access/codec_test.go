@@ -41,7 +41,7 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 		v.SetMapIndex(key, value)
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Type().Field(i); f.IsExported() && f.Tag.Get("cbor") != "-" {
+			if f := v.Type().Field(i); f.IsExported() && f.Tag.Get("cbor") != "-" && f.Type != reflect.PointerTo(v.Type()) {
 				fill(t, v.Field(i), n)
 			}
 		}

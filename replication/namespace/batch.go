@@ -158,7 +158,7 @@ func (s *state) operate(c *Step) *Result {
 
 // mkdir creates a directory in its parent's partition, which needs no transaction.
 func (s *state) mkdir(c *Put) *Result {
-	parent, bad := s.openDir(c.Dir)
+	parent, bad := s.openDirFor(c.Dir, c.Name)
 	if bad == nil {
 		bad = s.free(c.Dir, c.Name, true)
 	}
@@ -168,23 +168,32 @@ func (s *state) mkdir(c *Put) *Result {
 	if bad != nil {
 		return bad
 	}
+	s.addDir(parent, c.Name, s.reservedDir(c, parent), true)
+	return &Result{}
+}
+
+// reservedDir returns the record of a directory that a holder creates.
+func (s *state) reservedDir(c *Put, parent *inodeRec) *inodeRec {
 	n := c.Node
 	n.ID = c.Delegated.ID
 	n.Inherit(&parent.I, c.Umasked)
 	c.Delegated.Attr.setOnNew(&n)
-	s.addDir(parent, c.Name, &inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}}, true)
-	return &Result{}
+	return &inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}}
 }
 
 // addDir stores a new directory, which has its ID and attributes, under a free name.
 func (s *state) addDir(parent *inodeRec, name string, r *inodeRec, mount bool) {
+	s.storeDir(parent, r)
+	s.putDentry(parent, name, dentryRec{Inode: r.I.ID, Type: r.I.Type}, nil)
+	s.touchDir(parent, 1, mount)
+}
+
+func (s *state) storeDir(parent, r *inodeRec) {
 	n := &r.I
-	n.Version, n.Change, n.Nlink, n.Parent = n.ID.Born(), s.index, 2, parent.I.ID
+	n.Version, n.Change, n.Nlink, n.Parent = n.ID.Born(), s.index, 2, parent.I.Directory()
 	n.Scheme, n.Bucket = parent.I.Scheme, s.home(parent)
 	s.describeNew(n)
 	s.storeInode(r)
-	s.putDentry(parent, name, dentryRec{Inode: n.ID, Type: n.Type}, nil)
-	s.touchDir(parent, 1, mount)
 }
 
 // rmdir removes a directory and its name, which needs no transaction. A dangling name is dropped.
@@ -193,6 +202,8 @@ func (s *state) rmdir(c *DropDentry) *Result {
 	switch {
 	case bad != nil && bad.Kind != object.KindStale:
 		return bad
+	case dir != nil && dir.I.Split != nil:
+		return redirect(dir, false)
 	case dir != nil && !s.empty(c.Inode):
 		return failf(object.KindNotEmpty, "the directory is not empty")
 	}
@@ -228,6 +239,12 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 	dir, bad := s.openDir(c.Dir)
 	if bad != nil {
 		return bad
+	}
+	switch {
+	case dir.I.Split != nil:
+		return redirect(dir, false)
+	case dir.I.Fragment != nil:
+		return failf(object.KindStale, "inode %s is no directory", c.Dir)
 	}
 	for _, name := range c.Names {
 		e := s.dentry(c.Dir, name)

@@ -120,6 +120,9 @@ func (s *state) versionsDir(id object.InodeID, below []string) (*inodeRec, *Resu
 		case bad != nil || len(below) == 0:
 			return dir, bad
 		}
+		if bad := refuseName(dir, below[0]); bad != nil {
+			return nil, bad
+		}
 		if e := s.dentry(id, below[0]+"/"); e != nil {
 			id = e.Inode
 		} else if s.births == math.MaxUint8 {
@@ -160,7 +163,7 @@ func (s *state) restoreStamps(before *inodeRec) {
 // decideLinks adds all of the names, or none.
 func (s *state) decideLinks(links []PutDentry, tx *TxID) *Result {
 	for _, l := range links {
-		dir, bad := s.openDir(l.Dir)
+		dir, bad := s.openDirFor(l.Dir, l.Name)
 		if bad == nil {
 			bad = cmp.Or(s.free(l.Dir, l.Name, false), s.checkCounted(l.Type, l.Counted, dir))
 		}

@@ -98,7 +98,7 @@ func (s *state) putDelegated(c *Put, dir *inodeRec, node *object.Inode) *Result 
 			node.Version = d.ID.Born() // as the holder has shown it
 		}
 	}
-	if d.Claim {
+	if d.Claim && !dir.I.IsFragmented() {
 		dir.Claim = Claim{Holder: s.holder, Index: s.index}
 	}
 	return nil

@@ -35,6 +35,11 @@ type Command struct {
 	Seen *Seen `cbor:"9,keyasint,omitempty"`
 	// Within, if set, is a condition. Since TenantProtocol.
 	Within *Within `cbor:"120,keyasint,omitempty"`
+	// PathEpoch is this partition's path epoch under which the paths hold; 0: none is needed. Since
+	// ScaleProtocol, as are the operations Paths and Split.
+	PathEpoch uint64   `cbor:"160,keyasint,omitempty"`
+	Paths     *PathOp  `cbor:"161,keyasint,omitempty"`
+	Split     *SplitOp `cbor:"162,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -201,7 +206,7 @@ func (c *Command) Repeatable() bool {
 	return c.Token != nil || c.Tmpfile != nil || c.Accessed != nil || c.RefuseTx != nil || c.Finish != nil || c.Init != nil || c.RaiseEpoch != nil || c.EndSession != nil ||
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
-		c.RaiseSettings != nil ||
+		c.RaiseSettings != nil || c.Paths != nil || c.Split != nil ||
 		c.Ledger != nil || c.CloseShare != nil ||
 		c.Labels != nil || c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
 }
@@ -541,6 +546,13 @@ type Decide struct {
 	Relabel *RelabelName `cbor:"120,keyasint,omitempty"`
 	// In is the Hold.In of the transaction, which the name that Put or Unlink drops must have.
 	In object.InodeID `cbor:"121,keyasint,omitempty"`
+
+	// Since ScaleProtocol. Create is the counterpart of a Naming. ShareAttrs and Explicit, which makes
+	// a directory so, are never refused.
+	Split      *BeginSplit    `cbor:"160,keyasint,omitempty"`
+	Create     *Put           `cbor:"161,keyasint,omitempty"`
+	ShareAttrs *ShareAttrs    `cbor:"162,keyasint,omitempty"`
+	Explicit   object.InodeID `cbor:"163,keyasint,omitempty"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.
@@ -570,6 +582,8 @@ type PutDentry struct {
 	// Counted is the bucket in which a file's link is known to count, and In its Entry.In.
 	Counted object.InodeID `cbor:"120,keyasint,omitempty"`
 	In      object.InodeID `cbor:"121,keyasint,omitempty"`
+	// Renamed gives the name of a directory an Entry.Renamed. Since ScaleProtocol.
+	Renamed bool `cbor:"160,keyasint,omitempty"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.
@@ -626,11 +640,15 @@ type BeginRename struct {
 	NewDir  object.InodeID `cbor:"6,keyasint"`
 	NewName string         `cbor:"7,keyasint"`
 	Back    object.InodeID `cbor:"8,keyasint,omitempty"` // as in DirRename
+	// Local chooses an epoch from LocalEpoch on. Since ScaleProtocol.
+	Local bool `cbor:"9,keyasint,omitempty"`
 }
 
 // EndRename gives the record back.
 type EndRename struct {
 	Nonce object.TxID `cbor:"1,keyasint"`
+	// Local sets DirRename.Local. Since ScaleProtocol.
+	Local bool `cbor:"2,keyasint,omitempty"`
 }
 
 // EndSession forgets a client's session.
@@ -688,6 +706,14 @@ type Result struct {
 	// covered; that result is never stored.
 	Share *ShareState `cbor:"130,keyasint,omitempty"`
 	Short bool        `cbor:"131,keyasint,omitempty"`
+	// PathEpoch, with Again, is the partition's, which has outdated the command's.
+	PathEpoch uint64 `cbor:"160,keyasint,omitempty"`
+	// Dependents are those of a PathOp.Renaming.
+	Dependents []object.PartitionID `cbor:"161,keyasint,omitempty"`
+	// Redirect, with Again, says that a directory is split.
+	Redirect *Redirect `cbor:"162,keyasint,omitempty"`
+	// Emptied are for the coordinator to remove, if all their fragments are empty.
+	Emptied []Emptied `cbor:"163,keyasint,omitempty"`
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 

@@ -172,7 +172,8 @@ func (s *state) frozenRenames(f *Frozen) (list []TxRef) {
 // renamesIn reports whether a transaction has an intent on a name that a freeze covers.
 func (s *state) renamesIn(f *Frozen, rec *txRec) bool {
 	return slices.ContainsFunc(rec.Halves, func(h Half) bool {
-		return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir))
+		return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir)) ||
+			h.Naming != nil && f.covers(s.inode(h.Naming.Dir))
 	})
 }
 

@@ -95,8 +95,13 @@ func (c *CutView) Lookup(dir object.InodeID, stored string) (object.InodeID, err
 
 // ReadDir returns up to limit entries whose stored names are >= from, in order and without Attr.
 func (c *CutView) ReadDir(dir object.InodeID, from string, limit int) (list []object.DirEntry, err error) {
+	return c.ReadRange(dir, from, "", limit)
+}
+
+// ReadRange is ReadDir for the stored names before to, unless that is "".
+func (c *CutView) ReadRange(dir object.InodeID, from, to string, limit int) (list []object.DirEntry, err error) {
 	for more := true; more && len(list) < limit; {
-		round := dirRound{CutView: c, dir: dir, from: from, limit: limit}
+		round := dirRound{CutView: c, dir: dir, from: from, end: to, limit: limit}
 		if err := cmp.Or(round.readCurrent(), round.readHistory()); err != nil {
 			return nil, err
 		}
@@ -106,7 +111,7 @@ func (c *CutView) ReadDir(dir object.InodeID, from string, limit int) (list []ob
 				list = append(list, object.DirEntry{Dentry: e.Dentry})
 			}
 		}
-		from, more = round.end, round.end != ""
+		from, more = round.end, round.end != to
 	}
 	return list, nil
 }
@@ -136,7 +141,7 @@ func (d *dirRound) add(stored string, r dentryRec) {
 
 func (d *dirRound) readCurrent() error {
 	read := 0
-	return d.v.snap.Ascend(dentryKey(d.dir, d.from), after(dirPrefix(d.dir)), func(k, b []byte) (bool, error) {
+	return d.v.snap.Ascend(dentryKey(d.dir, d.from), dirEnd(d.dir, d.end), func(k, b []byte) (bool, error) {
 		if read++; read > d.limit {
 			d.end = string(k[dirPrefixSize:])
 			return false, nil

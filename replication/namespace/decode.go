@@ -43,6 +43,8 @@ func commonDentry(b []byte) (r dentryRec, ok bool) {
 			r.Type = object.FileType(d.uint(math.MaxUint8))
 		case 5:
 			r.Since = d.uint64()
+		case 6:
+			r.Renamed = d.uint64()
 		case 120:
 			r.In = object.InodeID(d.uint64())
 		default:

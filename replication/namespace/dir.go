@@ -2,7 +2,6 @@ package namespace
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 	"time"
 
@@ -17,6 +16,9 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 	if r.Counted {
 		r.was = r.charge()
 	}
+	if r.I.Split != nil {
+		r.shared = r.sharing()
+	}
 	r.noteLabels()
 	return r
 }
@@ -25,6 +27,7 @@ func (s *state) storeInode(r *inodeRec) {
 	s.preserveInode(r)
 	s.trackBuckets(r)
 	s.counted(r)
+	s.shareChanges(r)
 	s.store(inodeKey(r.I.ID), r)
 }
 
@@ -38,7 +41,12 @@ func (s *state) dropInode(r *inodeRec) {
 func (s *state) dropDir(d *inodeRec) {
 	s.dropInode(d)
 	s.forgetLocks(d.I.ID)
-	s.event(Event{Inode: d.I.ID, Bucket: s.trustedLabel(d)})
+	if d.I.IsFragmented() {
+		s.dropSplitRecords(d)
+	}
+	if d.I.Fragment == nil {
+		s.event(Event{Inode: d.I.ID, Bucket: s.trustedLabel(d)})
+	}
 }
 
 // changed stamps an inode that this entry changes and stores it.
@@ -84,6 +92,9 @@ func (s *state) openDir(id object.InodeID) (*inodeRec, *Result) {
 func (s *state) touchDir(d *inodeRec, subdirs int, mount bool) {
 	d.I.Mtime, d.I.Ctime, d.I.Change = cmp.Or(s.calledAt, s.now), s.now, s.index
 	d.I.Nlink = uint32(int64(d.I.Nlink) + int64(subdirs))
+	if f := d.I.Fragment; f != nil && mount && d.I.Implicit {
+		s.owe(f.Of.Partition(), &Decide{Explicit: f.Of})
+	}
 	if mount {
 		d.I.Implicit = false
 	}
@@ -97,7 +108,7 @@ func (s *state) named(c *Named) *Result {
 	}
 	switch e := s.dentry(c.Dir, c.Name); {
 	case e == nil:
-		return failf(object.KindNotFound, "no such object")
+		return cmp.Or(s.refuseStored(c.Dir, c.Name), failf(object.KindNotFound, "no such object"))
 	case e.Tx != nil:
 		return meet(e.Tx)
 	case e.Inode != c.Inode:
@@ -121,11 +132,14 @@ func (s *state) empty(dir object.InodeID) bool {
 func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRec) {
 	s.preserveDentry(dir, storedName(name, e.Type), old)
 	s.storeNewDentry(dir, storedName(name, e.Type), e)
+	if old == nil || old.Inode.Partition() != s.part { // a listing reads a local inode with its name
+		s.noteName(dir, storedName(name, e.Type))
+	}
 	event := Event{}
 	if old != nil {
 		event = s.unnamed(old.Inode)
 	}
-	event.Dir, event.Name, event.Inode, event.Bucket = dir.I.ID, name, e.Inode, s.trustedLabel(dir)
+	event.Dir, event.Name, event.Inode, event.Bucket = dir.I.Directory(), name, e.Inode, s.trustedLabel(dir)
 	s.event(event)
 }
 
@@ -133,7 +147,8 @@ func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRe
 func (s *state) dropDentry(dir *inodeRec, name string, e *dentryRec, event Event) {
 	s.preserveDentry(dir, storedName(name, e.Type), e)
 	s.drop(dentryKey(dir.I.ID, storedName(name, e.Type)))
-	event.Dir, event.Name, event.Bucket = dir.I.ID, name, s.trustedLabel(dir)
+	s.noteName(dir, storedName(name, e.Type))
+	event.Dir, event.Name, event.Bucket = dir.I.Directory(), name, s.trustedLabel(dir)
 	s.event(event)
 }
 
@@ -236,6 +251,10 @@ func (s *state) cascade(d *inodeRec, c *Cascade) {
 	if c == nil || !d.I.Implicit || d.Dead != nil || !s.empty(d.I.ID) {
 		return
 	}
+	if d.I.IsFragmented() {
+		s.emptied = append(s.emptied, Emptied{d.I.Directory(), c})
+		return
+	}
 	ref := TxRef{ID: s.newTx(), Decider: c.Parent.Partition()}
 	d.Dead = &ref
 	s.storeInode(d)
@@ -246,17 +265,11 @@ func (s *state) cascade(d *inodeRec, c *Cascade) {
 	s.drive = append(s.drive, ref)
 }
 
-func (s *state) epoch() uint64 {
-	if b, ok := s.loadRaw([]byte{keyEpoch}); ok && len(b) == 8 {
-		return binary.BigEndian.Uint64(b)
-	}
-	return 0
-}
-
 func (s *state) raiseEpoch(c *RaiseEpoch) *Result {
 	s.markBuckets(c.Mark, c.Epoch)
-	if c.Epoch > s.epoch() {
-		s.storeRaw([]byte{keyEpoch}, be64(nil, c.Epoch))
+	if e := s.epochs(); c.Epoch > e.Rename {
+		e.Rename = c.Epoch
+		s.storeEpochs(e)
 	}
 	return &Result{}
 }
@@ -279,7 +292,10 @@ func (s *state) beginRename(c *BeginRename) *Result {
 		// The epoch between belongs to whoever settled a predecessor. Epoch 1
 		// is that of paths resolved before the first rename.
 		rec = DirRename{Epoch: max(rec.Epoch, 1) + 1, Nonce: c.Nonce, Dir: c.Dir, Name: c.Name, Active: true,
-			Inode: c.Inode, NewDir: c.NewDir, NewName: c.NewName, Back: c.Back}
+			Inode: c.Inode, NewDir: c.NewDir, NewName: c.NewName, Back: c.Back, Local: rec.Local}
+		if c.Local && rec.Epoch < LocalEpoch {
+			rec.Epoch += LocalEpoch
+		}
 		if m := s.labels(); m.Started {
 			rec.Labeled, rec.Marked = true, m.Any()
 		}
@@ -294,7 +310,7 @@ func (s *state) beginRename(c *BeginRename) *Result {
 func (s *state) endRename(c *EndRename) *Result {
 	var rec DirRename
 	if s.load([]byte{keyRename}, &rec) && rec.Nonce == c.Nonce {
-		rec.Active = false
+		rec.Active, rec.Local = false, rec.Local || c.Local
 		s.store([]byte{keyRename}, &rec)
 	}
 	return &Result{}

@@ -24,6 +24,10 @@ func (c *Command) Footprint() []object.InodeID {
 		inos.addBatch(c.Batch)
 	case c.Labels != nil && c.Labels.Step != nil:
 		inos.addRelabel(c.Labels.Step)
+	case c.Paths != nil && c.Paths.Renaming != 0:
+		inos.add(c.Paths.Renaming)
+	case c.Split != nil:
+		inos.add(c.Split.Dir)
 	case c.Unclaim != nil:
 		for _, ref := range c.Unclaim.Claims {
 			inos.add(ref.Dir)
@@ -71,6 +75,12 @@ func (f *footprint) addDecide(d *Decide) {
 		f.add(d.SetAttr.Inode)
 	case d.SetXattr != nil:
 		f.add(d.SetXattr.Inode)
+	case d.Split != nil:
+		f.add(d.Split.Dir)
+	case d.Create != nil:
+		f.add(d.Create.Dir)
+	case d.Explicit != 0:
+		f.add(d.Explicit)
 	case d.SetScheme != nil: // a mount shows whether a file's bucket is versioned
 		f.add(d.SetScheme.Inodes...)
 	}
@@ -94,6 +104,10 @@ func (f *footprint) addHalves(halves []Half) {
 			f.add(h.Hold.Inode)
 		case h.Recount != nil:
 			f.add(h.Recount.Inode)
+		case h.Reparent != nil:
+			f.add(h.Reparent.Dir)
+		case h.Naming != nil:
+			f.add(h.Naming.Dir)
 		}
 	}
 }

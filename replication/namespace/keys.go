@@ -29,7 +29,7 @@ const (
 	keySession = 'S' // session(16) → sessionRec
 	keyUpload  = 'm' // multipart upload(16) → UploadRec
 	keyPart    = 'q' // multipart upload(16) number(2) → PartRec
-	keyEpoch   = 'E' // → rename epoch(8)
+	keyEpoch   = 'E' // → rename epoch(8) [path epoch(8)]
 	keyRename  = 'R' // control group only: → DirRename
 	keyStray   = 'x' // inode(8) → strayRec: a file with chunks of another scheme than its own
 	keyRewrite = 'W' // inode(8) → Rewrite: a directory under which everything gets its scheme
@@ -56,6 +56,10 @@ const (
 	keyDropped  = 'D' // bucket(8) snapshot(8) → where Prune continues
 	keyHistory  = 'h' // bucket(8) key version(8) → historyRec
 	keyKept     = 'z' // bucket(8) snapshot(8) key version(8) → keptRec
+
+	keyDependent = 'P' // directory(8) partition(2) → dependentRec
+	keySplit     = 'Y' // directory(8) → nothing: it is split
+	keyRecent    = 'X' // directory(8) slot(1) → a stored name that has changed
 )
 
 func be64(b []byte, v uint64) []byte { return binary.BigEndian.AppendUint64(b, v) }
@@ -68,8 +72,8 @@ func usageKey(bucket object.InodeID) []byte { return be64([]byte{keyUsage}, uint
 func strayKey(i object.InodeID) []byte   { return be64([]byte{keyStray}, uint64(i)) }
 func rewriteKey(i object.InodeID) []byte { return be64([]byte{keyRewrite}, uint64(i)) }
 
-// dirPrefix is the start of a directory's entries. The fragment is there so
-// that a large directory can be spread later; today there is only fragment 0.
+// dirPrefix is the start of a directory's entries. Its last two bytes are always 0: a fragment has
+// an inode ID of its own.
 func dirPrefix(dir object.InodeID) []byte {
 	return append(be64([]byte{keyDentry}, uint64(dir)), 0, 0)
 }

@@ -69,6 +69,9 @@ func (s *state) stepRelabel(c *RelabelStep) *Result {
 		case e.Tx != nil:
 			return meet(e.Tx)
 		default:
+			if bad := refuseName(dir, at.Name); bad != nil {
+				return bad
+			}
 			e.In = s.carry(e, dir).In
 			s.store(dentryKey(at.Dir, at.Name), e)
 		}

@@ -204,6 +204,7 @@ type state struct {
 	txs      uint8
 	trash    uint8
 	drive    []TxRef
+	emptied  []Emptied
 	posts    uint16 // notices
 	idle     bool   // it changed nothing that a notice is of, and succeeded
 	// preserved is the bytes that it has copied to the history of snapshots.
@@ -233,7 +234,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
-	s.holder, s.within, s.protocol, s.preserved = cmd.Holder, cmd.Within, cmd.Protocol, 0
+	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -243,8 +244,8 @@ func (s *state) apply(e group.Entry) *Result {
 	if r := s.recall(cmd.Token); r != nil {
 		return r
 	}
-	if cmd.Epoch != 0 && cmd.Epoch < s.epoch() {
-		return &Result{Failed: true, Kind: object.KindConflict, Message: "a directory was renamed concurrently", Index: e.Index, Again: true}
+	if r := s.refuseOutdated(cmd); r != nil {
+		return r
 	}
 	if r := s.refuseFrozen(cmd); r != nil {
 		return r
@@ -256,7 +257,7 @@ func (s *state) apply(e group.Entry) *Result {
 	r.Index = e.Index
 	s.noted(cmd.Notices, r)
 	if !r.Failed {
-		r.Drive = append(r.Drive, s.drive...)
+		r.Drive, r.Emptied = append(r.Drive, s.drive...), s.emptied
 	}
 	s.remember(cmd.Token, r)
 	return r
@@ -362,6 +363,10 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.closeShare(c.CloseShare)
 	case c.Labels != nil:
 		return s.changeLabels(c.Labels)
+	case c.Paths != nil:
+		return s.changePaths(c.Paths)
+	case c.Split != nil:
+		return s.changeSplit(c.Split)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:

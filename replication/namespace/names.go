@@ -23,10 +23,10 @@ type spot struct {
 
 // File is a file as a name showed it.
 type File struct {
-	Inode *object.Inode
+	Inode *object.Inode `cbor:"1,keyasint,omitempty"`
 	// Whole: Inline is all of its content. (Of what is no regular file that is nothing.)
-	Inline []byte
-	Whole  bool
+	Inline []byte `cbor:"2,keyasint,omitempty"`
+	Whole  bool   `cbor:"3,keyasint,omitempty"`
 }
 
 // fileCost is about what a remembered file takes besides its bytes.
@@ -44,13 +44,13 @@ func (f *File) cost() int {
 // them drops it before its batch is committed, and what was read while a batch was
 // being committed is not kept. Safe for concurrent use.
 type names struct {
-	mu    sync.RWMutex // guards what follows
-	round uint64       // odd while a batch is being committed
-	epoch uint64       // 0: not known
-	dirs  map[spot]object.InodeID
-	named map[spot]object.InodeID // of files
-	files map[object.InodeID]File
-	bytes int // of files
+	mu     sync.RWMutex // guards what follows
+	round  uint64       // odd while a batch is being committed
+	epochs Epochs       // zero: not known
+	dirs   map[spot]Subdir
+	named  map[spot]object.InodeID // of files
+	files  map[object.InodeID]File
+	bytes  int // of files
 }
 
 // touched is what a batch changes of all that.
@@ -68,19 +68,19 @@ func (n *names) now() uint64 {
 }
 
 // keep remembers a directory that was read in a view opened in a round.
-func (n *names) keep(round uint64, at spot, id object.InodeID) {
+func (n *names) keep(round uint64, at spot, sub Subdir) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if round == n.round && round%2 == 0 {
-		put(&n.dirs, at, id)
+		put(&n.dirs, at, sub)
 	}
 }
 
-func (n *names) keepEpoch(round, epoch uint64) {
+func (n *names) keepEpochs(round uint64, epochs Epochs) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if round == n.round && round%2 == 0 {
-		n.epoch = epoch
+		n.epochs = epochs
 	}
 }
 
@@ -110,12 +110,12 @@ func (n *names) keepFile(round uint64, at spot, f File) {
 }
 
 // put bounds a map of names: any of them makes room.
-func put(m *map[spot]object.InodeID, at spot, id object.InodeID) {
+func put[V any](m *map[spot]V, at spot, value V) {
 	if len(at.name) > object.MaxName {
 		return
 	}
 	if *m == nil {
-		*m = map[spot]object.InodeID{}
+		*m = map[spot]V{}
 	}
 	for old := range *m {
 		if len(*m) < maxNames {
@@ -123,7 +123,7 @@ func put(m *map[spot]object.InodeID, at spot, id object.InodeID) {
 		}
 		delete(*m, old)
 	}
-	(*m)[at] = id
+	(*m)[at] = value
 }
 
 func (n *names) drop(id object.InodeID) {
@@ -155,7 +155,7 @@ func (n *names) begin(c *touched) {
 		n.drop(id)
 	}
 	if c.epoch {
-		n.epoch = 0
+		n.epochs = Epochs{}
 	}
 }
 
@@ -166,7 +166,7 @@ func (n *names) forget() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.round += 1 + n.round%2
-	n.epoch, n.bytes = 0, 0
+	n.epochs, n.bytes = Epochs{}, 0
 	n.dirs, n.named, n.files = nil, nil, nil
 }
 
@@ -180,10 +180,22 @@ func (n *names) end() {
 // Dir is the directory that a name leads to, where that is remembered and it is
 // not being moved: what LookupOne would find in a view opened now. It opens none.
 func (m *Machine) Dir(dir object.InodeID, name string) (object.InodeID, bool) {
+	sub, ok := m.Subdir(dir, name)
+	return sub.Inode, ok
+}
+
+// Subdir is what a path needs of a directory's Entry.
+type Subdir struct {
+	Inode   object.InodeID
+	Renamed uint64
+}
+
+// Subdir is Dir with the name's Entry.Renamed.
+func (m *Machine) Subdir(dir object.InodeID, name string) (Subdir, bool) {
 	m.names.mu.RLock()
 	defer m.names.mu.RUnlock()
-	id, ok := m.names.dirs[spot{dir, name}]
-	return id, ok
+	sub, ok := m.names.dirs[spot{dir, name}]
+	return sub, ok
 }
 
 // File is the file that a name leads to, where that is remembered: see Dir. The
@@ -203,9 +215,15 @@ func (m *Machine) File(dir object.InodeID, name string) (f File, ok bool) {
 
 // Epoch is the rename epoch, where it is remembered: see Dir.
 func (m *Machine) Epoch() (epoch uint64, ok bool) {
+	e, ok := m.Epochs()
+	return e.Rename, ok
+}
+
+// Epochs is View.Epochs, where they are remembered: see Dir.
+func (m *Machine) Epochs() (_ Epochs, ok bool) {
 	m.names.mu.RLock()
 	defer m.names.mu.RUnlock()
-	return m.names.epoch, m.names.epoch != 0
+	return m.names.epochs, m.names.epochs.Rename != 0
 }
 
 // File reads the file that an entry of a directory names; content asks for its

@@ -132,13 +132,13 @@ func TestNamesKnowTheEpoch(t *testing.T) {
 func TestNamesAreBounded(t *testing.T) {
 	var n names
 	for i := range 3 * maxNames {
-		n.keep(0, spot{object.RootInode, fmt.Sprint(i)}, 7)
+		n.keep(0, spot{object.RootInode, fmt.Sprint(i)}, Subdir{Inode: 7})
 	}
 	if len(n.dirs) != maxNames {
 		t.Fatal(len(n.dirs))
 	}
 	long := spot{object.RootInode, string(make([]byte, object.MaxName+1))}
-	n.keep(0, long, 7)
+	n.keep(0, long, Subdir{Inode: 7})
 	if _, ok := n.dirs[long]; ok {
 		t.Fatal("a name that no bound counts on")
 	}
@@ -253,7 +253,7 @@ func TestNamesDoNotSurviveARestore(t *testing.T) {
 		if id, ok := a.m.Dir(object.RootInode, "d"); ok {
 			t.Fatalf("cut at %d: inode %d is remembered", cut, id)
 		}
-		if len(a.m.names.dirs)+len(a.m.names.named)+len(a.m.names.files)+a.m.names.bytes != 0 || a.m.names.epoch != 0 || a.m.txLow.Load() != 0 {
+		if len(a.m.names.dirs)+len(a.m.names.named)+len(a.m.names.files)+a.m.names.bytes != 0 || a.m.names.epochs != (Epochs{}) || a.m.txLow.Load() != 0 {
 			t.Fatalf("cut at %d: something is remembered", cut)
 		}
 	}
@@ -286,7 +286,7 @@ func TestOverRemembersNothing(t *testing.T) {
 	if err != nil || f.Inode.ID != object.RootInode {
 		t.Fatal(f, err)
 	}
-	if n := v.names; len(n.dirs)+len(n.named)+len(n.files) != 0 || n.epoch != 0 {
+	if n := v.names; len(n.dirs)+len(n.named)+len(n.files) != 0 || n.epochs != (Epochs{}) {
 		t.Errorf("%+v", n)
 	}
 }

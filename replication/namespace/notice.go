@@ -180,7 +180,11 @@ func (s *state) leads(at *object.Spot, id object.InodeID) bool {
 		return true
 	}
 	e := s.dentry(at.Dir, at.Name)
-	return e != nil && e.Inode == id && e.Tx == nil
+	if e == nil { // unless it is in a fragment
+		dir := s.inode(at.Dir)
+		return dir != nil && MovedTo(dir.I.Split, at.Name) != 0
+	}
+	return e.Inode == id && e.Tx == nil
 }
 
 func (s *state) settle(c *Settle) *Result {

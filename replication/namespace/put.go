@@ -10,7 +10,7 @@ import (
 // put gives a name to a new inode. It is also the deciding step of a
 // transaction; ref then names it (a mark of the transaction itself is not in the way).
 func (s *state) put(c *Put, ref *TxID) *Result {
-	dir, bad := s.openDir(c.Dir)
+	dir, bad := s.openDirFor(c.Dir, c.Name)
 	if bad != nil {
 		return bad
 	}
@@ -18,6 +18,20 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	if bad != nil {
 		return bad
 	}
+	r := s.createFile(c, dir, old)
+	if r.Failed {
+		return r
+	}
+	s.putDentry(dir, c.Name, dentryRec{Inode: r.Inode.ID, Type: r.Inode.Type, Marked: c.Delegated != nil && c.Delegated.Unfilled}, old)
+	s.touchDir(dir, 0, c.Mount)
+	if old != nil && c.Inode == 0 { // else the transaction's hold takes the link off
+		s.unlinked(old)
+	}
+	return r
+}
+
+// createFile creates the inode of a Put, which replaces the entry old if that is not nil.
+func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 	if bad := s.checkBody(&c.Body); bad != nil {
 		return bad
 	}
@@ -54,11 +68,6 @@ func (s *state) put(c *Put, ref *TxID) *Result {
 	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body))
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
-	}
-	s.putDentry(dir, c.Name, dentryRec{Inode: node.ID, Type: node.Type, Marked: c.Delegated != nil && c.Delegated.Unfilled}, old)
-	s.touchDir(dir, 0, c.Mount)
-	if old != nil && c.Inode == 0 { // else the transaction's hold takes the link off
-		s.unlinked(old)
 	}
 	return &Result{Inode: &node, Created: old == nil}
 }
@@ -230,7 +239,7 @@ func (s *state) attach(n *object.Inode, b *Body) {
 
 // unlink drops a name; as the deciding step of a transaction ref names that.
 func (s *state) unlink(c *Unlink, ref *TxID) *Result {
-	dir, bad := s.openDir(c.Dir)
+	dir, bad := s.openDirFor(c.Dir, c.Name)
 	if bad != nil {
 		return bad
 	}
@@ -274,7 +283,7 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 
 // move renames within this partition: everything but directories.
 func (s *state) move(c *Move) *Result {
-	from, bad := s.openDir(c.Dir)
+	from, bad := s.openDirFor(c.Dir, c.Name)
 	if bad != nil {
 		return bad
 	}
@@ -283,6 +292,9 @@ func (s *state) move(c *Move) *Result {
 		if to, bad = s.openDir(c.NewDir); bad != nil {
 			return bad
 		}
+	}
+	if bad := refuseName(to, c.NewName); bad != nil {
+		return bad
 	}
 	e := s.dentry(c.Dir, c.Name)
 	if e == nil {
@@ -373,7 +385,7 @@ func (s *state) exchange(c *Move, from, to *inodeRec, e, old *dentryRec) *Result
 }
 
 func (s *state) linkHere(c *LinkHere) *Result {
-	dir, bad := s.openDir(c.Dir)
+	dir, bad := s.openDirFor(c.Dir, c.Name)
 	if bad != nil {
 		return bad
 	}

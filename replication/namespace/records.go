@@ -25,8 +25,9 @@ type dentryRec struct {
 	Marked bool `cbor:"4,keyasint,omitempty"`
 	// Since is the entry that created it, if a cut was preserving the directory.
 	Since uint64 `cbor:"5,keyasint,omitempty"`
-	// In is as in Entry.
-	In object.InodeID `cbor:"120,keyasint,omitempty"`
+	// Renamed and In are as in Entry.
+	Renamed uint64         `cbor:"6,keyasint,omitempty"`
+	In      object.InodeID `cbor:"120,keyasint,omitempty"`
 }
 
 type inodeRec struct {
@@ -67,6 +68,13 @@ type inodeRec struct {
 	// Since TenantProtocol.
 	Unlinked  bool  `cbor:"130,keyasint,omitempty"`
 	Uncharged int64 `cbor:"131,keyasint,omitempty"`
+	// Reparenting is moving the directory to another parent. Since ScaleProtocol, as is what follows.
+	Reparenting *TxRef `cbor:"150,keyasint,omitempty"`
+	// MtimeSet is the entry that last set the mtime of a split directory; its fragments have a copy.
+	// SharedAt, of a fragment, is the last ShareAttrs.Index. shared is what its own fragments are to have.
+	MtimeSet uint64 `cbor:"151,keyasint,omitempty"`
+	SharedAt uint64 `cbor:"152,keyasint,omitempty"`
+	shared   ShareAttrs
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -151,6 +159,9 @@ type Half struct {
 	Stay   *Named  `cbor:"8,keyasint,omitempty"` // the name stays as it is until the end, however it ends
 
 	Recount *Recount `cbor:"9,keyasint,omitempty"`
+	// Since ScaleProtocol:
+	Reparent *Reparent `cbor:"10,keyasint,omitempty"`
+	Naming   *Naming   `cbor:"11,keyasint,omitempty"`
 }
 
 // Birth makes an inode without a name. Undone: the inode goes.
@@ -168,6 +179,8 @@ type Dead struct {
 	Dir object.InodeID `cbor:"1,keyasint"`
 	// Implicit: only if the directory is one.
 	Implicit bool `cbor:"2,keyasint,omitempty"`
+	// Whole says that the transaction also marks its fragments. Since ScaleProtocol.
+	Whole bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Raise adds a link. Undone: it is taken off again.
@@ -207,6 +220,8 @@ type Swap struct {
 	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // likewise
 	// Counted is the bucket in which the link of To counts, if that is a file.
 	Counted object.InodeID `cbor:"9,keyasint,omitempty"`
+	// Renamed is as in PutDentry.
+	Renamed bool `cbor:"10,keyasint,omitempty"`
 }
 
 // Hold judges conditions on an inode and freezes its version. Committed: it
@@ -293,8 +308,8 @@ type PartRec struct {
 	Checksum string `cbor:"7,keyasint,omitempty"`
 }
 
-// DirRename is the record in the control group that serialises directory
-// renames over the whole cluster.
+// DirRename is the record in the control group that serialises the directory renames which involve
+// every partition.
 type DirRename struct {
 	Epoch uint64         `cbor:"1,keyasint"`
 	Nonce object.TxID    `cbor:"2,keyasint"`
@@ -311,4 +326,6 @@ type DirRename struct {
 	// Labeled and Marked are the control group's Marks.Started and Marks.Any when it began.
 	Labeled bool `cbor:"10,keyasint,omitempty"`
 	Marked  bool `cbor:"11,keyasint,omitempty"`
+	// Local means that every partition has reached LocalEpoch, so other renames need no record. It stays set.
+	Local bool `cbor:"12,keyasint,omitempty"`
 }

@@ -22,13 +22,13 @@ func (s *state) recall(t *Token) *Result {
 		case bytes.Equal(r.Fence, t.Fence):
 			return s.acknowledged(t) // the session may have been ended since
 		}
-		return s.fenced()
+		return fenced(s.index)
 	}
 	return s.acknowledged(t)
 }
 
-func (s *state) fenced() *Result {
-	return &Result{Failed: true, Kind: object.KindConflict, Message: "a later attempt of the same change has superseded this one", Index: s.index, Fenced: true}
+func fenced(index uint64) *Result {
+	return &Result{Failed: true, Kind: object.KindConflict, Message: "a later attempt of the same change has superseded this one", Index: index, Fenced: true}
 }
 
 // acknowledged refuses a token whose session was ended, or whose result may have been dropped.
@@ -39,9 +39,13 @@ func (s *state) acknowledged(t *Token) *Result {
 		return s.refuseEnded(t.Session, &rec)
 	}
 	if has && t.Seq <= rec.Ack {
-		return failf(object.KindConflict, "token %s/%d was already acknowledged: its result was discarded", t.Session, t.Seq)
+		return errAcknowledged(t)
 	}
 	return nil
+}
+
+func errAcknowledged(t *Token) *Result {
+	return failf(object.KindConflict, "token %s/%d was already acknowledged: its result was discarded", t.Session, t.Seq)
 }
 
 // fence closes the partition to all attempts of a token but one, or answers
@@ -56,7 +60,7 @@ func (s *state) fence(t *Token) *Result {
 			return &r
 		}
 		if bytes.Compare(r.Fence, t.Fence) > 0 {
-			return s.fenced()
+			return fenced(s.index)
 		}
 	}
 	if bad := s.acknowledged(t); bad != nil {

@@ -29,6 +29,10 @@ func (s *state) markSwap(h *Swap, ref *TxRef) *Result {
 	s.arrive(0, dir)
 	if from != to {
 		s.storeNewDentry(dir, to, dentryRec{Inode: h.To, Type: h.ToType, Tx: ref})
+		if dir.I.IsFragmented() {
+			s.noteName(dir, to)
+			s.storeInode(dir)
+		}
 	}
 	return &Result{}
 }
@@ -64,7 +68,7 @@ func (s *state) finishSwap(h *Swap, c *Finish) {
 		if from != to {
 			s.drop(dentryKey(h.Dir, from))
 		}
-		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType, In: h.Counted}, nil)
+		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType, In: h.Counted, Renamed: s.renameStamp(h.Renamed)}, nil)
 		s.touchDir(d, subdirs(h.ToType)-subdirs(h.Type), h.Explicit)
 		if s.counting && h.ToType != object.TypeDirectory {
 			s.follow(h.To, d, nil, 0)

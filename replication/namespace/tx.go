@@ -85,6 +85,10 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 		return s.stay(h.Stay, ref)
 	case h.Recount != nil:
 		return s.recount(h.Recount)
+	case h.Reparent != nil:
+		return s.markReparenting(h.Reparent, ref)
+	case h.Naming != nil:
+		return s.markNaming(h.Naming, ref)
 	}
 	return failf(object.KindVersion, "unknown participant operation in a transaction: upgrade this node")
 }
@@ -119,6 +123,9 @@ func (s *state) markDead(h *Dead, ref *TxRef) *Result {
 		bad.Again = false
 		return bad
 	}
+	if d.I.Split != nil && !h.Whole {
+		return redirect(d, false)
+	}
 	if !s.empty(h.Dir) || h.Implicit && !d.I.Implicit {
 		return failf(object.KindNotEmpty, "the directory is not empty")
 	}
@@ -138,7 +145,7 @@ func (s *state) raise(h *Raise) *Result {
 }
 
 func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
-	dir, bad := s.openDir(h.Dir)
+	dir, bad := s.openDirFor(h.Dir, h.Name)
 	if bad != nil {
 		return bad
 	}
@@ -163,6 +170,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	}
 	e.Tx = ref
 	s.store(dentryKey(h.Dir, storedName(h.Name, h.Type)), e)
+	s.noteName(dir, storedName(h.Name, h.Type))
 	dir.I.Change = s.index // the name may be elsewhere from now on: a listing that has read it must see that
 	s.storeInode(dir)
 	r := &Result{From: dir.I.Home(), Counted: s.trustedLabel(dir), In: e.In}
@@ -174,7 +182,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 
 // stay keeps a name as it is until the transaction ends.
 func (s *state) stay(h *Named, ref *TxRef) *Result {
-	if bad := s.named(h); bad != nil {
+	if bad := cmp.Or(s.named(h), s.refuseStored(h.Dir, h.Name)); bad != nil {
 		return bad
 	}
 	e := s.dentry(h.Dir, h.Name)
@@ -280,6 +288,14 @@ func (s *state) act(c *Decide) *Result {
 		return s.setScheme(c.SetScheme)
 	case c.Watch != nil:
 		return s.watch(c.Watch)
+	case c.Split != nil:
+		return s.beginSplit(c.Split)
+	case c.Create != nil:
+		return s.createNamed(c.Create)
+	case c.ShareAttrs != nil:
+		return s.shareAttrs(c.ShareAttrs)
+	case c.Explicit != 0:
+		return s.makeExplicit(c.Explicit)
 	}
 	return failf(object.KindVersion, "unknown transaction step: upgrade this node")
 }
@@ -339,7 +355,7 @@ func (s *state) refuseTx(c *RefuseTx) *Result {
 }
 
 func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
-	dir, bad := s.openDir(c.Dir)
+	dir, bad := s.openDirFor(c.Dir, c.Name)
 	if bad != nil {
 		return bad
 	}
@@ -396,7 +412,7 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 	if isDir && old == nil {
 		subdirs = 1
 	}
-	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type, In: c.In}, old)
+	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: c.Type, In: c.In, Renamed: s.renameStamp(c.Renamed)}, old)
 	if c.Home == nil {
 		s.arrive(c.From, dir)
 	}
@@ -412,6 +428,9 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 
 func (s *state) decideDropDentry(c *DropDentry, tx *TxID) *Result {
 	dir := s.inode(c.Dir)
+	if bad := refuseName(dir, c.Name); bad != nil {
+		return bad
+	}
 	e := s.dentry(c.Dir, c.Name+"/")
 	switch {
 	case dir == nil || e == nil || e.Inode != c.Inode:
@@ -468,6 +487,10 @@ func (s *state) finishHalf(h *Half, c *Finish) {
 		s.finishStay(h.Stay, c)
 	case h.Recount != nil:
 		s.finishRecount(h.Recount, c)
+	case h.Reparent != nil:
+		s.finishReparenting(h.Reparent, c)
+	case h.Naming != nil:
+		s.finishNaming(h.Naming, c)
 	case h.Refs != nil && !c.Committed:
 		for _, ch := range h.Refs.Chunks {
 			s.unrefLocal(ch.ID)

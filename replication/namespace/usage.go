@@ -36,7 +36,7 @@ func (r *inodeRec) isNameless() bool { return r.I.Nlink == 0 && !r.Linkable && r
 // grown since, so that removing a file frees its space at once. A draft counts in full.
 func (r *inodeRec) charge() charge {
 	switch {
-	case r.I.Bucket == 0:
+	case r.I.Bucket == 0 || r.I.Fragment != nil:
 		return charge{}
 	case r.isNameless() && r.Unlinked && r.I.Blocks > r.Uncharged:
 		return charge{r.I.Bucket, Usage{Bytes: r.I.Blocks - r.Uncharged}}

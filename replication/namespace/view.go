@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -112,14 +113,16 @@ type Entry struct {
 	Marked bool
 	// In is the bucket in which a file's link counts; 0 stands for the file's own Bucket.
 	In object.InodeID
+	// Renamed identifies the rename that gave a directory this name. It is 0 if none has since ScaleProtocol.
+	Renamed uint64
 }
 
 func (r *dentryRec) entry(name string) *Entry {
-	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx, Marked: r.Marked, In: r.In}
+	return &Entry{Dentry: object.Dentry{Name: name, Inode: r.Inode, Type: r.Type}, Tx: r.Tx, Marked: r.Marked, In: r.In, Renamed: r.Renamed}
 }
 
 // Lookup finds a name as a file and as a directory; either may be nil. A
-// directory that is gone is KindStale.
+// directory that is gone is KindStale, and a name that has moved to a fragment is a *Redirect.
 func (v *View) Lookup(dir object.InodeID, name string) (file, sub *Entry, err error) {
 	if file, err = v.entry(dir, name, name); err != nil {
 		return nil, nil, err
@@ -127,7 +130,7 @@ func (v *View) Lookup(dir object.InodeID, name string) (file, sub *Entry, err er
 	if sub, err = v.entry(dir, name, name+"/"); err != nil || file != nil || sub != nil {
 		return file, sub, err
 	}
-	return nil, nil, v.dirThere(dir)
+	return nil, nil, v.confirmMissing(dir, name)
 }
 
 // LookupOne finds a name as a directory or as something else, which takes half
@@ -140,9 +143,9 @@ func (v *View) LookupOne(dir object.InodeID, name string, isDir bool) (*Entry, e
 	e, err := v.entry(dir, name, stored)
 	switch {
 	case err == nil && e == nil:
-		err = v.dirThere(dir)
+		err = v.confirmMissing(dir, name)
 	case err == nil && isDir && e.Tx == nil && !e.Marked: // a marked name needs a look at the claim
-		v.names.keep(v.round, spot{dir, name}, e.Inode)
+		v.names.keep(v.round, spot{dir, name}, Subdir{e.Inode, e.Renamed})
 	}
 	return e, err
 }
@@ -168,12 +171,23 @@ func (v *View) TakesEntries(dir object.InodeID) bool {
 	return err == nil && ok && codec.dec.Unmarshal(b, &r) == nil && r.Dead == nil
 }
 
-func (v *View) dirThere(dir object.InodeID) error {
-	_, ok, err := v.dirRecord(dir)
-	if err == nil && !ok {
-		err = object.Errorf(object.KindStale, "the directory was deleted")
+// confirmMissing returns nil if a name that dir lacks would be there.
+func (v *View) confirmMissing(dir object.InodeID, name string) error {
+	b, ok, err := v.dirRecord(dir)
+	if err != nil {
+		return err
 	}
-	return err
+	if !ok {
+		return object.Errorf(object.KindStale, "the directory was deleted")
+	}
+	n, err := decodeInode(b)
+	if err != nil {
+		return errUnreadable(inodeKey(dir), err)
+	}
+	if MovedTo(n.Split, name) != 0 {
+		return &Redirect{Dir: dir, Split: n.Split}
+	}
+	return nil
 }
 
 func (v *View) entry(dir object.InodeID, name, stored string) (*Entry, error) {
@@ -195,8 +209,21 @@ func (v *View) has(key []byte) (bool, error) {
 // given where it is local and plus is set.
 // shadow leaves out a file that stands beside a directory of its name.
 func (v *View) ReadDir(dir object.InodeID, from string, plus, shadow bool, fn func(stored string, e object.DirEntry, moving *TxRef) bool) error {
+	return v.ReadRange(dir, from, "", plus, shadow, fn)
+}
+
+// dirEnd returns the key of a stored name, or for "" the first one after the directory's entries.
+func dirEnd(dir object.InodeID, stored string) []byte {
+	if stored == "" {
+		return after(dirPrefix(dir))
+	}
+	return dentryKey(dir, stored)
+}
+
+// ReadRange is ReadDir for the stored names before to, unless that is "".
+func (v *View) ReadRange(dir object.InodeID, from, to string, plus, shadow bool, fn func(stored string, e object.DirEntry, moving *TxRef) bool) error {
 	prefix := dirPrefix(dir)
-	return v.snap.Ascend(dentryKey(dir, from), after(prefix), func(k, b []byte) (bool, error) {
+	return v.snap.Ascend(dentryKey(dir, from), dirEnd(dir, to), func(k, b []byte) (bool, error) {
 		r, err := decodeDentry(b)
 		if err != nil {
 			return false, object.Errorf(object.KindCorrupt, "directory entry %x cannot be read: %w", k, err)
@@ -511,6 +538,26 @@ func (v *View) Result(t Token) (*Result, error) {
 	return &r, nil
 }
 
+// Refusal returns what the partition would answer to an entry with this token instead of applying it,
+// or nil: a stored result, or that the attempt was fenced or acknowledged.
+func (v *View) Refusal(t Token) (*Result, error) {
+	var r Result
+	switch found, err := v.load(resultKey(t.Session, t.Seq), &r); {
+	case err != nil:
+		return nil, err
+	case found && len(r.Fence) == 0:
+		r.Recalled = true
+		return &r, nil
+	case found && !bytes.Equal(r.Fence, t.Fence):
+		return fenced(0), nil
+	}
+	var session sessionRec
+	if _, err := v.load(sessionKey(t.Session), &session); err != nil || t.Seq > session.Ack {
+		return nil, err
+	}
+	return errAcknowledged(&t), nil
+}
+
 // IdleSessions looks at up to limit sessions behind one and lists those that
 // were not seen since a time (ns). last: where to go on; zero at the end.
 func (v *View) IdleSessions(since int64, behind object.ClientID, limit int) (list []object.ClientID, last object.ClientID, err error) {
@@ -534,16 +581,8 @@ func (v *View) IdleSessions(since int64, behind object.ClientID, limit int) (lis
 
 // Epoch is the rename epoch that the partition knows, at least 1.
 func (v *View) Epoch() (uint64, error) {
-	b, ok, err := v.snap.Get([]byte{keyEpoch})
-	if err != nil {
-		return 1, err
-	}
-	epoch := uint64(1)
-	if ok && len(b) == 8 {
-		epoch = binary.BigEndian.Uint64(b)
-	}
-	v.names.keepEpoch(v.round, epoch)
-	return epoch, nil
+	e, err := v.Epochs()
+	return e.Rename, err
 }
 
 // Rename is the control group's rename record.

@@ -61,7 +61,14 @@ func (v *View) visit(to Visitor, k, b []byte) error {
 		if err := decode(b, &r); err != nil {
 			return err
 		}
-		to.Inode(r.I, r.Dead != nil || r.Hold != nil)
+		moving := false
+		if split := r.I.Split; split != nil { // its fragments are shown as subdirectories without a name
+			for _, fragment := range split.Fragments {
+				to.Dentry(r.I.ID, object.Dentry{Inode: fragment, Type: object.TypeDirectory}, false)
+			}
+			r.I.Nlink, moving = r.I.Nlink+uint32(len(split.Fragments)), split.Moving != nil
+		}
+		to.Inode(r.I, r.Dead != nil || r.Hold != nil || moving)
 		if c := r.charge(); r.Counted && c.bucket != 0 {
 			to.Usage(c.bucket, c.Usage, false)
 		}

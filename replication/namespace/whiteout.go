@@ -29,6 +29,7 @@ func (s *state) prepareWhiteout(h *Moving, dir *inodeRec, ref *TxRef) *Result {
 	s.storeNew(node, &Body{})
 	if isDir {
 		s.storeNewDentry(dir, h.Name, dentryRec{Inode: node.ID, Type: node.Type, Tx: ref})
+		s.noteName(dir, h.Name)
 	}
 	return nil
 }

@@ -325,7 +325,7 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	if bad := s.relock(r, c); bad != nil {
 		return bad
 	}
-	if c.Unmark && s.empty(c.Inode) { // its last entry went just now: it is to be removed
+	if c.Unmark && r.I.Split == nil && s.empty(c.Inode) { // its last entry went just now: it is to be removed
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the directory became empty", Again: true}
 	}
 	if c.Explicit && r.Dead != nil {
@@ -420,7 +420,9 @@ func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
 		r.I.Atime = *c.Atime
 	}
 	if c.Mtime != nil {
-		r.I.Mtime = *c.Mtime
+		if r.I.Mtime = *c.Mtime; r.I.Split != nil {
+			r.MtimeSet = s.index
+		}
 	}
 	if c.ContentType != nil {
 		r.I.ContentType = *c.ContentType

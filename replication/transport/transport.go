@@ -50,7 +50,7 @@ const (
 // 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
 const (
 	MinVersion = 3
-	MaxVersion = 17
+	MaxVersion = 18
 )
 
 // Peer is the other end of a connection, as authenticated.

@@ -126,6 +126,11 @@ type Inode struct {
 	VersionLinks uint32 `cbor:"38,keyasint,omitempty"`
 	// Buckets counts a file's links by bucket if they are in more than one. Bucket is the first.
 	Buckets []BucketLinks `cbor:"39,keyasint,omitempty"`
+	// Split is set if its names move or have moved to fragments, and Fragment if it is one. Where either
+	// is, NameChanges counts the changes of the names that it has itself.
+	Split       *Split    `cbor:"40,keyasint,omitempty"`
+	Fragment    *Fragment `cbor:"41,keyasint,omitempty"`
+	NameChanges uint64    `cbor:"42,keyasint,omitempty"`
 	// Ticket lets a user with only some buckets reach the file after it has lost its last name. It is never stored.
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.

@@ -202,7 +202,11 @@ func (f *Follower) Handle(e api.Event) {
 				f.Frontend.InvalidateName(alias, 0)
 			}
 		}
-		f.Frontend.InvalidateInode(dir, false, e.Index)
+		index := e.Index
+		if e.Partition != dir.Partition() { // it is split, and its Change is from another log
+			index = Always
+		}
+		f.Frontend.InvalidateInode(dir, false, index)
 	case e.Kind == api.EventInode:
 		f.Cache.NoteChange(ino, e.Index) // the inode's first response may be in flight
 		if !f.Inodes.NoteEvent(ino, e.Index) {

@@ -22,6 +22,8 @@ const Patience = 5 * time.Minute
 // Options describe a cluster. The zero value is three nodes with four partitions.
 type Options struct {
 	Nodes int
+	// LargeDirectory, unless 0, is the number of names from which the nodes split a directory.
+	LargeDirectory int
 	// Configure changes the configuration of each node.
 	Configure func(*replication.Config)
 	Server    server.Options

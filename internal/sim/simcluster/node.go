@@ -81,6 +81,7 @@ func (n *Node) Start() {
 	r := &run{process: n.Host.NewProcess(), opened: make(chan struct{}), served: make(chan struct{})}
 	config, options := n.config, c.options.Server
 	config.Env, config.FS, options.Logger = r.process.Env(), n.Disk.Mount(r.process), config.Logger
+	config.Env.LargeDirectory = c.options.LargeDirectory
 	listener, err := config.Env.ListenTCP(context.Background(), n.API)
 	c.must(err)
 	r.server, err = server.New(nil, options)

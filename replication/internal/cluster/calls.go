@@ -37,6 +37,8 @@ const (
 	MethodLockRecall uint16 = 0x8a // locks: leave a recall for a session that polls the node
 
 	MethodLoad uint16 = 0x90 // load: the last hour of a node's client traffic
+
+	MethodFind uint16 = 0x98 // paths: read a file by name at its partition's leader
 )
 
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
@@ -47,6 +49,7 @@ var MethodNames = map[uint16]string{
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
+	MethodFind:           "Find",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

@@ -2,6 +2,7 @@ package content
 
 import (
 	"context"
+	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -17,8 +18,7 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 		return nil
 	}
 	if rc.Body.Staged {
-		return object.Errorf(object.KindConflict,
-			"the directory was created concurrently in another partition: send the object again")
+		return store.adoptStaged(ctx, rc, part)
 	}
 	st := &namespace.Stage{Owner: store.Cluster.Incarnation,
 		Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
@@ -35,6 +35,39 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 		return err
 	}
 	rc.Body.Extents, rc.Body.Staged, rc.Owner = nil, true, part
+	return nil
+}
+
+// adoptStaged is Adopt for a body that is staged already. It shares that content, and then drops it.
+func (store *Store) adoptStaged(ctx context.Context, rc *Received, part object.PartitionID) (err error) {
+	if len(rc.Body.Extents) > 0 {
+		rest := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents, Staged: true}}
+		if _, err := store.Coord.Apply(ctx, rc.Owner, &namespace.Command{Stage: rest}); err != nil {
+			rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
+			return err
+		}
+		rc.Body.Extents = nil
+	}
+	body := namespace.Body{Size: rc.Body.Size, Content: types.NewContentID()}
+	for next := int64(0); next >= 0 && err == nil; {
+		var exts []object.Extent
+		err = store.Coord.InView(ctx, rc.Owner, func(v *namespace.View) (err error) {
+			exts, next, err = v.Extents(rc.Body.Content, math.MaxUint64-1, next, body.Size, namespace.MaxExtents/2)
+			return err
+		})
+		if err == nil {
+			err = store.StageShared(ctx, part, &body, 0, exts)
+		}
+	}
+	if err == nil && body.SharedBytes() != body.Size {
+		err = object.Errorf(object.KindUnavailable, "the staged content was discarded: send it again")
+	}
+	if err != nil {
+		store.Unstage(part, body)
+		return err
+	}
+	store.Unstage(rc.Owner, rc.Body)
+	rc.Body, rc.Owner = body, part
 	return nil
 }
 

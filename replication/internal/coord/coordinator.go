@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -58,6 +59,7 @@ type Coordinator struct {
 	tokens   tokenPool
 	floor    floorRaiser
 	settings settingsLease
+	splits   splitCache
 }
 
 // Restager handles a change that would replace more extents than one entry may. If they are
@@ -87,6 +89,7 @@ func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
 	co.active.done = map[namespace.TxID]chan struct{}{}
+	co.splits.splits = cache.NewLRU[object.InodeID, *object.Split](maxCachedSplits)
 	co.Include(object.Control)
 	return co
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -62,11 +64,50 @@ func (co *Coordinator) Idempotent(
 	return r, err
 }
 
-// soleDecider returns the partition in which every attempt of mut commits, if there is one. A retry
-// by key may resolve its path to any.
-func (co *Coordinator) soleDecider(mut Mutation) (id object.PartitionID, ok bool) {
-	id = mut.in.Partition()
-	return id, mut.SameInodes && mut.in != 0 && id <= co.LastAnnounced()
+// decidersOf returns the partitions in which an attempt of mut may commit, or nil if that is any, as
+// for a retry by key.
+func (co *Coordinator) decidersOf(ctx context.Context, mut Mutation) ([]object.PartitionID, error) {
+	ids := []object.PartitionID{mut.in.Partition()}
+	if !mut.SameInodes || mut.in == 0 || ids[0] > co.LastAnnounced() {
+		return nil, nil
+	}
+	in, err := co.GetAttr(ctx, mut.in)
+	var fragments []*object.Inode
+	if err == nil {
+		fragments, err = co.Fragments(ctx, in)
+	}
+	switch {
+	case object.IsKind(err, object.KindStale) && (in != nil || co.KnownSplit(mut.in) != nil):
+		return nil, nil // its fragments are gone, but not their results
+	case types.IgnoreStale(err) != nil:
+		return nil, err
+	}
+	for _, f := range fragments {
+		ids = append(ids, f.ID.Partition())
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+// refusalAbove keeps a late first attempt from being applied in a fragment, if its retry was applied
+// before the name had moved there. It returns what the earlier places of the name answer to the token.
+func (co *Coordinator) refusalAbove(ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command) (r *namespace.Result, err error) {
+	if cmd.Token == nil || !mut.SameInodes || mut.in == 0 || mut.isRetry() || co.KnownSplit(mut.in) == nil {
+		return nil, nil
+	}
+	for _, dir := range co.splitAbove(mut.in, id) {
+		if dir.Partition() == id {
+			continue
+		}
+		err = co.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
+			r, err = v.Refusal(*cmd.Token)
+			return err
+		})
+		if r != nil || err != nil {
+			break
+		}
+	}
+	return r, err
 }
 
 // StoredResult returns the result that an earlier attempt stored for mut's token, or nil.
@@ -74,11 +115,14 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 	if !mut.isRetry() {
 		return nil, nil
 	}
-	deciders := co.PartitionIDs(object.Control)
-	if id, ok := co.soleDecider(mut); ok {
-		deciders = slices.Values([]object.PartitionID{id})
+	deciders, err := co.decidersOf(ctx, mut)
+	if err != nil {
+		return nil, err
 	}
-	for id := range deciders {
+	if deciders == nil {
+		deciders = slices.Collect(co.PartitionIDs(object.Control))
+	}
+	for _, id := range deciders {
 		var r *namespace.Result
 		err := co.InView(ctx, id, func(v *namespace.View) (err error) {
 			r, err = v.Result(namespace.Token{Session: mut.Token.Session, Seq: mut.Token.Seq})
@@ -133,11 +177,15 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 		}
 		return r.Err()
 	}
-	var err error
-	if id, ok := co.soleDecider(mut); ok {
-		err = fenceIn(ctx, id)
-	} else {
+	deciders, err := co.decidersOf(ctx, mut)
+	if err == nil && deciders == nil {
 		err = co.InEvery(ctx, 64, fenceIn)
+	} else if err == nil {
+		var g errgroup.Group
+		for _, id := range deciders {
+			g.Go(func() error { return fenceIn(ctx, id) })
+		}
+		err = g.Wait()
 	}
 	if stored != nil {
 		return mut, stored, nil

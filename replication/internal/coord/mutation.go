@@ -38,6 +38,7 @@ type Mutation struct {
 	in      object.InodeID // see In; 0 if any partition may commit it
 	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
 	pending *pendingEntries
+	via     Resolution
 }
 
 // ObjectKey names an object.
@@ -53,9 +54,15 @@ func (m Mutation) Auxiliary() Mutation {
 }
 
 // In returns m for a change that is committed in ino's partition, which then confirms the bucket
-// settings. With SameInodes, it is also the only one that a retry has to reach.
+// settings. With SameInodes, a retry has to reach only that one, and those of ino's fragments.
 func (m Mutation) In(ino object.InodeID) Mutation {
 	m.in = ino
+	return m
+}
+
+// Via returns m for an entry that is refused with ErrAgain once its keys lead elsewhere.
+func (m Mutation) Via(r Resolution) Mutation {
+	m.via = r
 	return m
 }
 
@@ -91,7 +98,7 @@ func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZe
 
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
-	cmd.Token, cmd.Within = m.LogToken(), m.Authorized()
+	cmd.Token, cmd.Within, cmd.Epoch = m.LogToken(), m.Authorized(), earliest(cmd.Epoch, m.via.Epoch)
 	if m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -70,6 +71,14 @@ func (co *Coordinator) apply(
 	if mut.Spend != nil {
 		cmd.Spend = mut.Spend.Spend
 	}
+	if r, err = co.refusalAbove(ctx, mut, id, cmd); err != nil {
+		return nil, err
+	} else if r != nil {
+		return r, r.Err()
+	}
+	if cmd.PathEpoch, err = mut.via.guard(ctx, id, 0); err != nil {
+		return nil, err
+	}
 	defer func() { co.Restager.FinishRestaged(id, cmd, r, err) }()
 	for attempt, consolidations := 0, 0; ; attempt++ {
 		r, err = co.Propose(ctx, id, cmd)
@@ -83,6 +92,12 @@ func (co *Coordinator) apply(
 			if err := co.AwaitTx(ctx, *r.Meet, id, attempt, ownTx); err != nil {
 				return r, err
 			}
+		case r.PathEpoch != 0 && attempt < maxConflicts: // usually another directory was renamed
+			if cmd.PathEpoch, err = mut.via.guard(ctx, id, r.PathEpoch); err != nil {
+				return r, err
+			}
+		case r.Redirect != nil:
+			return r, cmp.Or(co.follow(ctx, r.Redirect), Again(r.Err()))
 		case r.Short && mut.Spend != nil:
 			if cmd.Spend, err = mut.Spend.Refill(ctx, id); err != nil {
 				return nil, err
@@ -97,7 +112,7 @@ func (co *Coordinator) apply(
 		case r.Again:
 			return r, Again(r.Err())
 		default:
-			co.resolveStarted(r.Drive)
+			co.followUp(r)
 			return r, r.Err()
 		}
 	}

@@ -76,6 +76,10 @@ func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at o
 		if done, err := co.sendDeferred(ctx, rec); done || err != nil {
 			return err
 		}
+		// The name of an empty implicit directory has moved to a fragment, so another transaction must drop it.
+		if drop := rec.Owed.DropDentry; drop != nil && co.FragmentOf(drop.Dir, drop.Name) != drop.Dir && snapshot == (namespace.SnapshotRef{}) {
+			defer co.Prune(drop.Inode, &namespace.Cascade{Parent: drop.Dir, Name: drop.Name, Up: drop.Cascade})
+		}
 	}
 	r, err := co.Propose(ctx, ref.Decider, &namespace.Command{RefuseTx: &namespace.RefuseTx{Tx: ref.ID}})
 	if err != nil {
@@ -106,6 +110,12 @@ func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transact
 		return false, nil
 	}
 	return true, co.finish(ctx, namespace.Finish{Tx: rec.Ref.ID, Committed: true}, rec.Others)
+}
+
+// followUp does what an entry has left to its coordinator.
+func (co *Coordinator) followUp(r *namespace.Result) {
+	co.resolveStarted(r.Drive)
+	co.pruneEmptied(r.Emptied)
 }
 
 // resolveStarted completes the transactions that an entry started, before the client gets its

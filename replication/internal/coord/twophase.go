@@ -1,7 +1,9 @@
 package coord
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -16,10 +18,12 @@ type Transaction struct {
 	Decider    object.PartitionID
 	// Decide builds the deciding step from the results of the Prepare entries, in order.
 	Decide func(prepared []*namespace.Result) *namespace.Decide
-	Epoch  uint64
+	Via    Resolution
+	// DecideEpoch, if set, is a rename epoch that the decider must not have exceeded.
+	DecideEpoch uint64
 	// BeforeDecide, if set, runs after all participants have prepared. An error aborts the
 	// transaction.
-	BeforeDecide func(ctx context.Context) error
+	BeforeDecide func(ctx context.Context, own namespace.TxID) error
 	// KeepsRecord means that the caller keeps a record for as long as an intent of this transaction
 	// may appear, as a directory rename does. See prepareError.
 	KeepsRecord bool
@@ -38,6 +42,11 @@ type Operation struct {
 // if ctx ends; after a crash, any node can resolve it. After ErrAgain the caller must resolve its
 // path again.
 func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transaction) (*namespace.Result, error) {
+	// The decider needs the guard, but getting it would prolong the intents.
+	if _, err := tx.Via.guard(ctx, tx.Decider, 0); err != nil {
+		return nil, err
+	}
+	tx.Operations = co.withFragments(tx.Operations)
 	r, err := co.transact(ctx, mut, tx)
 	if hold := tx.hold(); hold != nil && r != nil && r.Crosses {
 		hold.In = r.In // only the decider knew in which bucket the link counts
@@ -67,7 +76,7 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	ref := namespace.TxRef{Decider: tx.Decider}
 	var oldestLive uint64
 	for i, part := range parts {
-		cmd := &namespace.Command{Epoch: tx.Epoch, Within: mut.Authorized(),
+		cmd := &namespace.Command{Epoch: tx.Via.Epoch, Within: mut.Authorized(),
 			Prepare: &namespace.Prepare{Tx: ref.ID, Decider: tx.Decider, Halves: ops[i]}}
 		var ownTx *namespace.TxID
 		if i == 0 {
@@ -77,6 +86,9 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 		}
 		r, err := co.apply(ctx, part, cmd, ownTx, mut.forPrepare(ops[i]))
 		if err != nil {
+			if r != nil && !errors.Is(err, ErrAgain) { // the refusal may be about what the keys used to name
+				err = cmp.Or(tx.Via.check(ctx), err)
+			}
 			if i > 0 {
 				co.abort(ref, others, cancel)
 			} else {
@@ -144,7 +156,7 @@ func (co *Coordinator) decide(
 	ctx context.Context, mut Mutation, tx Transaction, ref namespace.TxRef, oldestLive uint64, prepared []*namespace.Result,
 ) (*namespace.Result, error) {
 	if tx.BeforeDecide != nil {
-		if err := tx.BeforeDecide(ctx); err != nil {
+		if err := tx.BeforeDecide(ctx, ref.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -153,7 +165,8 @@ func (co *Coordinator) decide(
 	if hold := tx.hold(); hold != nil {
 		d.In = hold.In
 	}
-	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.Epoch, Decide: d}), &ref.ID, mut)
+	mut = mut.Via(tx.Via)
+	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.DecideEpoch, Decide: d}), &ref.ID, mut)
 }
 
 // abort ends a transaction that failed or is indeterminate. If the decider has already committed
@@ -182,9 +195,9 @@ func (co *Coordinator) finish(ctx context.Context, f namespace.Finish, others []
 			return err
 		}
 		if f.For == (namespace.SnapshotRef{}) {
-			co.resolveStarted(r.Drive)
+			co.followUp(r)
 		} else { // they wait for the snapshot
-			co.Background.Go(func() { co.resolveStarted(r.Drive) })
+			co.Background.Go(func() { co.followUp(r) })
 		}
 	}
 	return nil

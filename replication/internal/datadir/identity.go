@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 15 // the newest that this release supports
+	FormatNewest     = 16 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -28,6 +28,7 @@ const (
 	formatWhiteouts  = 13 // would replay a rename without its whiteout
 	formatTrees      = 14 // would not replay the queued content of a file
 	formatPacks      = 15 // would not find the chunks in packs
+	formatSplits     = 16 // would not find the names in split directories
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -99,6 +100,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= namespace.ScaleProtocol:
+		return formatSplits
 	case s.Floor.Version >= types.PackProtocol:
 		return formatPacks
 	case s.Floor.Version >= namespace.TreeProtocol:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -179,7 +180,7 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 	// like maps each directory to itself or, if the batch creates it, to an ancestor that exists.
 	like, calls := map[object.InodeID]object.InodeID{}, b.Calls
 	for i, c := range b.Calls {
-		if like[c.Dir] == 0 && !svc.mayQueue(ctx, c.Dir) {
+		if like[c.Dir] == 0 && !svc.mayQueue(ctx, c.Dir) || svc.isInSplit(c) {
 			calls = calls[:i]
 			break
 		}
@@ -188,7 +189,10 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 		}
 	}
 	if len(calls) > 0 {
-		return svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
+		r, err := svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
+		if !errors.Is(err, errSplit) || types.IsIndeterminate(err) {
+			return r, err
+		}
 	}
 	err := svc.applyAlone(ctx, mut, b.Calls[0])
 	if err != nil {
@@ -196,6 +200,14 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 	}
 	r, err := svc.Coord.StoredResult(ctx, mut) // an earlier attempt may have applied more
 	return cmp.Or(r, &namespace.Result{}), err
+}
+
+// errSplit ends the attempt to apply calls in one entry.
+var errSplit = object.Errorf(object.KindUnavailable, "the directory was split: try again")
+
+// isInSplit reports whether a call is known to change or remove a directory that was split after it was queued.
+func (svc *Service) isInSplit(c Call) bool {
+	return svc.Coord.KnownSplit(c.Dir) != nil || c.Op == OpRmdir && svc.Coord.KnownSplit(c.Inode) != nil
 }
 
 // commitCalls stores the files' contents, and applies the calls as one entry.
@@ -234,6 +246,9 @@ func (svc *Service) commitCalls(
 	stored := g.Wait()
 	if err = stored; err == nil {
 		r, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+			if svc.isInSplit(calls[0]) {
+				return nil, errSplit
+			}
 			if !svc.Cluster.HasFloor(namespace.TenantProtocol) {
 				return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
 			}
@@ -309,11 +324,12 @@ func (c Call) step() namespace.Step {
 	return step
 }
 
-// applyAlone applies a call as its own request would, in a directory that mayQueue has refused
-// since the call was queued. It grants no claim.
+// applyAlone applies a call as its own request would, in a directory that was split, or that mayQueue
+// has refused, since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
 	step := c.step()
-	if step.Named != nil && c.Op != OpRmdir {
+	split := svc.isInSplit(c)
+	if step.Named != nil && (c.Op != OpRmdir || split) {
 		n, err := svc.Paths.Lookup(ctx, c.Dir, c.Name)
 		if err != nil {
 			return err
@@ -334,9 +350,15 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 	switch {
 	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
 		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
-		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, namespace.DelegatedPut{ID: c.Inode})
+		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, &namespace.DelegatedPut{ID: c.Inode})
 	case c.Op == OpCreate && c.Node.Type == object.TypeDirectory:
 		err = svc.Files.MkdirReserved(ctx, mut, step)
+	case c.Op == OpCreate && split:
+		err = svc.Files.SymlinkReserved(ctx, mut, step)
+	case c.Op == OpRmdir && split:
+		err = svc.Files.Dentries.Rmdir(ctx, mut, c.Dir, c.Name)
+	case c.Op == OpFill && split:
+		err = svc.fillAlone(ctx, mut, c)
 	case c.Op == OpCreate, c.Op == OpRmdir, c.Op == OpFill: // only a batch does these, and the protocol is recent enough
 		var r *namespace.Result
 		if r, err = svc.commitSpending(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: c.Dir}, false); err == nil {
@@ -349,6 +371,20 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 	case c.Op == OpSetAttr:
 		_, err = svc.Files.SetAttr(ctx, mut, c.Dir, c.Attr)
 	}
+	return err
+}
+
+// fillAlone writes the first content of a file, unless it has some.
+func (svc *Service) fillAlone(ctx context.Context, mut coord.Mutation, c Call) error {
+	n, err := svc.Coord.GetAttr(ctx, c.Inode)
+	if err != nil {
+		return err
+	}
+	if n.Size != 0 {
+		return object.Errorf(object.KindConflict, "another client has changed the file since the call was queued")
+	}
+	_, _, err = svc.Files.Write(ctx, mut, c.Inode, 0, bytes.NewReader(c.Content),
+		types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr, Cond: types.Conditions{Version: n.Version}})
 	return err
 }
 

@@ -55,9 +55,10 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 		n, _, err = svc.Files.Create(ctx, mut, c.Dir, c.Name, c.Node, true)
 		return n, false, err
 	case object.TypeRegular:
-		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write,
-			namespace.DelegatedPut{ID: c.ID, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve})
-		return n, claimed && err == nil, err
+		claimed = claimed && svc.Coord.KnownSplit(c.Dir) == nil
+		put := &namespace.DelegatedPut{ID: c.ID, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve}
+		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write, put)
+		return n, (put.Claim || put.Reserve) && err == nil, err
 	}
 	return nil, false, object.Errorf(object.KindInvalid, "only regular files and directories are created under a delegation")
 }
@@ -75,12 +76,14 @@ func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderI
 }
 
 // mayQueue reports whether calls in a directory may be queued: in a bucket with a quota, only by
-// a holder that takes grants. Before protocol 14, a batch makes no versions and no events.
+// a holder that takes grants. Before protocol 14, a batch makes no versions and no events. If the
+// directory is split, the node knows afterwards.
 func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
 		return false
 	}
+	svc.Coord.LearnSplit(dir, d.Split)
 	bucket := d.Home()
 	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
 }

@@ -115,6 +115,13 @@ func (t *table) delegatedDirs(id object.PartitionID) (dirs []object.InodeID) {
 	return slices.Compact(dirs)
 }
 
+// IsDelegated reports whether a mount has a directory that this node leads, with or without a lease.
+func (svc *Service) IsDelegated(dir object.InodeID) bool {
+	svc.table.mu.Lock()
+	defer svc.table.mu.Unlock()
+	return slices.ContainsFunc(svc.table.partition(dir.Partition()).shares, func(s *share) bool { return s.byInode[dir] != nil })
+}
+
 func errRecalling(id object.PartitionID, cause error) error {
 	return object.Errorf(object.KindUnavailable, "partition %d is recalling a directory from a mount: try again: %w", id, cause)
 }

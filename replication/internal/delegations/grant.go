@@ -93,7 +93,10 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	if err != nil {
 		return nil, err
 	}
-	if w != nil && plain && svc.restart.record() {
+	if page.Dir, err = svc.Paths.WithFragments(ctx, page.Dir, nil); err != nil {
+		return nil, err
+	}
+	if w != nil && plain && !page.Dir.IsFragmented() && svc.restart.record() {
 		page.Grant = svc.table.grant(req, w, page, state, arrived)
 	}
 	if page.Grant != nil {

@@ -70,13 +70,33 @@ func (svc *Service) advance(ctx context.Context, id object.PartitionID, item nam
 			return err
 		}
 	}
+	if item.Dir != 0 && step.Bucket == 0 && step.From == nil {
+		if err := svc.enqueueFragments(ctx, item.Dir); err != nil {
+			return err
+		}
+	}
 	return svc.apply(ctx, id, namespace.LabelOp{Step: step})
+}
+
+// enqueueFragments queues the fragments of a directory whose own entries are right. From then on, no
+// wrong one can move to them.
+func (svc *Service) enqueueFragments(ctx context.Context, id object.InodeID) error {
+	dir, err := svc.Coord.GetAttr(ctx, id)
+	if err != nil || dir.Split == nil {
+		return types.IgnoreStale(err)
+	}
+	for _, fragment := range dir.Split.Fragments {
+		if err := svc.apply(ctx, fragment.Partition(), namespace.LabelOp{Enqueue: []object.InodeID{fragment}}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inheritedLabel returns the label of a directory's parent if the directory must take it, or else 0.
 // A parent that has none yet, or that the directory has left, leads to another item later.
 func (svc *Service) inheritedLabel(ctx context.Context, id object.InodeID) (object.InodeID, error) {
-	dir, err := svc.Coord.GetAttr(ctx, id)
+	dir, err := svc.Coord.DirAtRest(ctx, id, nil)
 	if err != nil || !dir.IsDir() || dir.Parent == object.RootInode {
 		return 0, types.IgnoreStale(err)
 	}

@@ -166,7 +166,7 @@ func (r *restorer) findDisplaced(ctx context.Context) error {
 		}
 		n, err := r.Coord.GetAttr(ctx, other.Inode)
 		r.displaced = &displaced{by: key, entry: object.DirEntry{Dentry: object.Dentry{Name: name, Inode: other.Inode, Type: other.Type}, Attr: n},
-			at: paths.Location{Bucket: r.target.Root, Key: otherKey, Dir: dir, Name: name, IsDir: !isDir}}
+			at: paths.Location{Bucket: r.target.Root, Key: otherKey, Parent: dir, Dir: dir, Name: name, IsDir: !isDir}}
 		return types.IgnoreStale(err)
 	}
 	return nil

@@ -28,7 +28,7 @@ const (
 // differed.
 func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.Inode, dir object.InodeID) (changed bool, err error) {
 	now, err := r.Coord.GetAttr(ctx, dir)
-	if err != nil {
+	if now, err = r.Paths.WithFragments(ctx, now, err); err != nil {
 		return false, err
 	}
 	want := *src

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -53,12 +54,15 @@ func kindOf(have *object.DirEntry) types.ChangeKind {
 // createDir restores a directory that the target lacks.
 func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.Inode) error {
 	node, made := newLike(r.edited(src)), new(object.Inode)
-	node.Parent, node.ETagValue = at.Dir, ""
+	node.Parent, node.ETagValue = at.Parent, ""
 	_, err := r.admit(ctx, at.Key, nil, false)
 	if err == nil && r.plan != nil {
 		r.plan.add(src, false)
 	} else if err == nil { // in the partition of the original, which has its files' chunks
-		made, err = r.Dentries.MakeDir(ctx, r.mut, at.Dir, at.Name, node, src.ID.Partition(), 0, false)
+		err = r.Coord.Retry(ctx, func() (err error) {
+			made, err = r.Dentries.MakeDir(ctx, r.mut, at.Parent, at.Name, node, src.ID.Partition(), coord.Resolution{}, false)
+			return err
+		})
 	}
 	if fatal := r.record(at.Key, types.ChangeAdded, err); err != nil {
 		return fatal

@@ -119,7 +119,7 @@ func (r *pass) eachPair(ctx context.Context, base string, src dirCursor, dst obj
 			break
 		}
 		e := p.either()
-		at := &paths.Location{Bucket: r.target.Root, Key: key, Dir: dst, Name: e.Name, IsDir: e.Type == object.TypeDirectory}
+		at := &paths.Location{Bucket: r.target.Root, Key: key, Parent: dst, Dir: dst, Name: e.Name, IsDir: e.Type == object.TypeDirectory}
 		switch {
 		case !selected && !(at.IsDir && strings.HasPrefix(last, key)), p.a == nil && (r.o.KeepNew || r.o.As != ""):
 		case p.a == nil && !r.deleting && !all:

@@ -95,12 +95,23 @@ func (t *Tree) find(ctx context.Context, key string) (n *object.Inode, moved int
 		return nil, 0, err
 	}
 	var id object.InodeID
-	err = t.inCut(ctx, dir.id.Partition(), func(cut *namespace.CutView) (err error) {
-		if id, err = cut.Lookup(dir.id, stored); err == nil && id.Partition() == dir.id.Partition() {
-			n, _, err = cut.Inode(id)
-		}
-		return err
-	})
+	for next := dir.id; next != 0 && err == nil; {
+		fragment := next
+		next = 0
+		err = t.inCut(ctx, fragment.Partition(), func(cut *namespace.CutView) (err error) {
+			switch id, err = cut.Lookup(fragment, stored); {
+			case err != nil:
+			case id == 0:
+				var in *object.Inode
+				if in, _, err = cut.Inode(fragment); in != nil {
+					next = namespace.MovedTo(in.Split, strings.TrimSuffix(stored, "/"))
+				}
+			case id.Partition() == fragment.Partition():
+				n, _, err = cut.Inode(id)
+			}
+			return err
+		})
+	}
 	switch {
 	case err == nil && id == 0:
 		err = types.ErrNoObject()
@@ -128,13 +139,14 @@ func errDangling(id object.InodeID) error {
 // Inode returns the inode under a key: "" is the root, and a directory's key ends in "/".
 func (t *Tree) Inode(ctx context.Context, key string) (*object.Inode, error) {
 	if key == "" {
-		return t.inode(ctx, t.info.Root)
+		root, err := t.inode(ctx, t.info.Root)
+		return t.withFragments(ctx, root, err)
 	}
 	if err := paths.CheckPath(key); err != nil {
 		return nil, err
 	}
 	n, moved, err := t.find(ctx, key)
-	if err != nil {
+	if n, err = t.withFragments(ctx, n, err); err != nil {
 		return nil, object.WithOp(err, "stat", t.info.Bucket, key)
 	}
 	paths.AdvanceModified(n, moved)
@@ -212,10 +224,17 @@ func (t *Tree) entries(ctx context.Context, dir object.InodeID, from string, lim
 func (t *Tree) allEntries(
 	ctx context.Context, dir object.InodeID, from string, limit int, foreign func(*object.Inode),
 ) (list []object.DirEntry, err error) {
+	var split *object.Inode
 	err = t.inCut(ctx, dir.Partition(), func(cut *namespace.CutView) (err error) {
-		list, err = cut.ReadDir(dir, from, limit)
+		if split, _, err = cut.Inode(dir); err == nil && (split == nil || split.Split == nil) {
+			split = nil
+			list, err = cut.ReadDir(dir, from, limit)
+		}
 		return err
 	})
+	if err == nil && split != nil {
+		list, err = t.mergeFragments(ctx, split, from, limit, foreign)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -238,6 +257,11 @@ func (t *Tree) allEntries(
 			return nil
 		})
 		if err != nil {
+			return nil, err
+		}
+	}
+	for i := range list {
+		if list[i].Attr, err = t.withFragments(ctx, list[i].Attr, nil); err != nil {
 			return nil, err
 		}
 	}

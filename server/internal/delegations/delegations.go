@@ -161,7 +161,7 @@ func (s *Service) create(c *gin.Context) error {
 		return object.WithOp(err, "create", "", creation.Name)
 	}
 	s.IO.CountReceived(max(creation.Write.Size, 0))
-	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir).Record(), Claimed: claimed}
+	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir, creation.Name).Record(), Claimed: claimed}
 	if n.IsDir() && in.Seq != 0 {
 		// The directory exists whether or not it can be delegated.
 		out.Page, _ = s.page(c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})

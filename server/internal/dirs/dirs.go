@@ -24,6 +24,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error)
+	ChangedDir(ctx context.Context, dir object.InodeID, names ...string) (*object.Inode, error)
 	Create(ctx context.Context, dir object.InodeID, name string, node replication.NewNode, exclusive bool) (*object.Inode, bool, error)
 	CreateWith(ctx context.Context, dir object.InodeID, name string, node replication.NewNode, body io.Reader, o replication.WriteOptions) (*object.Inode, error)
 	EarlierFiles(ctx context.Context, dir object.InodeID, after string, limit int) (list []object.DirEntry, next string, err error)

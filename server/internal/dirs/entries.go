@@ -50,7 +50,7 @@ func (s *Service) create(c *gin.Context, e rest.Entry) error {
 	}
 	out := api.Created{Inode: s.Records.WithSpace(c, n), Created: created}
 	if e.Query.Has("parent") {
-		out.Parent = s.Records.Parent(c, e.Dir)
+		out.Parent = s.Records.Parent(c, e.Dir, e.Name)
 	}
 	return s.IO.WriteJSON(c, status, out)
 }
@@ -130,7 +130,7 @@ func (s *Service) unlink(c *gin.Context, e rest.Entry) error {
 		return object.WithOp(err, op, "", e.Name)
 	}
 	if e.Query.Has("parent") {
-		return s.IO.WriteJSON(c, http.StatusOK, api.Removed{Parent: s.Records.Parent(c, e.Dir)})
+		return s.IO.WriteJSON(c, http.StatusOK, api.Removed{Parent: s.Records.Parent(c, e.Dir, e.Name)})
 	}
 	return s.IO.NoContent(c, nil)
 }
@@ -196,19 +196,19 @@ func (s *Service) move(ctx context.Context, c *gin.Context, dir object.InodeID, 
 		return object.WithOp(err, "rename", "", string(in.Name))
 	}
 	if c.GetHeader(api.HeaderPrefer) == api.PreferRepresentation {
-		return s.IO.WriteJSON(c, http.StatusOK, s.renamed(ctx, c, dir, object.InodeID(in.NewDir), string(in.NewName)))
+		return s.IO.WriteJSON(c, http.StatusOK, s.renamed(ctx, c, dir, object.InodeID(in.NewDir), string(in.Name), string(in.NewName)))
 	}
 	return s.IO.NoContent(c, nil)
 }
 
 // renamed reads what a rename has changed. A failure does not affect the rename.
-func (s *Service) renamed(ctx context.Context, c *gin.Context, dir, newDir object.InodeID, newName string) (out api.Renamed) {
+func (s *Service) renamed(ctx context.Context, c *gin.Context, dir, newDir object.InodeID, name, newName string) (out api.Renamed) {
 	if n, err := s.Node.Lookup(ctx, newDir, newName); err == nil {
 		scope.MarkFound(c, n)
 		out.Attr = s.Records.Of(c, n).Record()
 	}
 	for _, id := range slices.Compact([]object.InodeID{dir, newDir}) {
-		if n, err := s.Node.GetAttr(ctx, id); err == nil {
+		if n, err := s.Node.ChangedDir(ctx, id, name, newName); err == nil {
 			out.Dirs = append(out.Dirs, s.Records.Of(c, n).Record())
 		}
 	}

@@ -17,8 +17,8 @@ import (
 
 // Node is what the package uses of the node.
 type Node interface {
+	ChangedDir(ctx context.Context, dir object.InodeID, names ...string) (*object.Inode, error)
 	DiskRoom(ctx context.Context, ino *object.Inode) (left int64, few bool)
-	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	GrantsQuota(bucket object.InodeID) bool
 	Keeps(i *object.Inode) bool
 	QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool)
@@ -51,10 +51,10 @@ func (b Builder) Write(c *gin.Context, n *object.Inode, err error, op, name stri
 	return b.IO.WriteJSON(c, http.StatusOK, b.Of(c, n).Record())
 }
 
-// Parent returns the record of a directory after a change in it, which a kernel needs next. It is
+// Parent returns the record of a directory after a change of a name in it, which a kernel needs next. It is
 // empty if the read fails: an implicit directory may have gone with the change.
-func (b Builder) Parent(c *gin.Context, dir object.InodeID) api.Inode {
-	n, err := b.Node.GetAttr(c.Request.Context(), dir)
+func (b Builder) Parent(c *gin.Context, dir object.InodeID, name string) api.Inode {
+	n, err := b.Node.ChangedDir(c.Request.Context(), dir, name)
 	if err != nil {
 		return api.Inode{}
 	}

@@ -34,6 +34,8 @@ type Service struct {
 	Dentries   *dentries.Editor
 	Labels     *labels.Service
 	Keys       *sse.File
+	// PrepareRenames is rename.Service.Prepare.
+	PrepareRenames func(context.Context)
 }
 
 // CreateBucket is MakeBucket with default settings.
@@ -67,6 +69,7 @@ func (svc *Service) CreateRoot(
 		return nil, err
 	}
 	svc.Labels.PrepareFirstBucket(ctx)
+	svc.PrepareRenames(ctx)
 	var ino *object.Inode
 	rec := dentries.NewInode(object.TypeDirectory, node)
 	rec.Parent, rec.Scheme = object.RootInode, o.Scheme
@@ -76,7 +79,7 @@ func (svc *Service) CreateRoot(
 		maps.Copy(rec.Xattrs, node.Xattrs)
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (r *namespace.Result, err error) {
-		ino, err = svc.Dentries.MakeDir(ctx, mut, object.RootInode, name, rec, svc.Coord.RandomPartition(), 0, true)
+		ino, err = svc.Dentries.MakeDir(ctx, mut, object.RootInode, name, rec, svc.Coord.RandomPartition(), coord.Resolution{}, true)
 		return nil, err
 	})
 	if object.IsKind(err, object.KindExists) {
@@ -143,7 +146,7 @@ func (svc *Service) clearBelow(ctx context.Context, dir object.InodeID, chain *n
 		if err := svc.clearBelow(ctx, e.Inode, below); err != nil {
 			return err
 		}
-		svc.Dentries.PruneImplicit(&paths.Location{Dir: e.Inode, Ancestors: below})
+		svc.Dentries.PruneImplicit(&paths.Location{Parent: e.Inode, Ancestors: below})
 	}
 	return nil
 }

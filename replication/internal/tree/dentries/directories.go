@@ -3,6 +3,7 @@
 package dentries
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -60,11 +61,12 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 			return nil, object.Errorf(object.KindNotFound, "no such directory")
 		}
 		mut = ed.Notices.ForUnlink(ctx, mut, dir, name, object.TypeDirectory, false)
-		if sub.Inode.Partition() == dir.Partition() && ed.mayBatchRmdir(ctx, mut) {
+		dir := ed.Coord.FragmentOf(dir, name)
+		if sub.Inode.Partition() == dir.Partition() && ed.Coord.KnownSplit(sub.Inode) == nil && ed.mayBatchRmdir(ctx, mut) {
 			step := namespace.Step{Rmdir: &namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true}}
 			return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
 		}
-		return ed.RemoveDir(ctx, mut, dir, name, sub.Inode, 0, nil, true)
+		return ed.RemoveDir(ctx, mut, dir, name, sub.Inode, coord.Resolution{}, nil, true)
 	})
 	return err
 }
@@ -77,13 +79,14 @@ func (ed *Editor) mayBatchRmdir(ctx context.Context, mut coord.Mutation) bool {
 
 // RemoveDir removes the empty directory ino and its name in one transaction.
 func (ed *Editor) RemoveDir(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, epoch uint64,
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, via coord.Resolution,
 	up *namespace.Cascade, mount bool,
 ) (*namespace.Result, error) {
+	dir = ed.Coord.FragmentOf(dir, name)
 	drop := coord.Transaction{
 		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
 		Decider:    dir.Partition(),
-		Epoch:      epoch,
+		Via:        via,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: dir, Name: name, Inode: ino, Mount: mount, Cascade: up}}
 		},
@@ -123,7 +126,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 		}
 		name := p.Missing[0]
 		now := time.Now().UnixNano()
-		node := object.Inode{Type: object.TypeDirectory, Mode: 0o755, Implicit: true, Parent: p.Dir,
+		node := object.Inode{Type: object.TypeDirectory, Mode: 0o755, Implicit: true, Parent: p.Parent,
 			Atime: now, Mtime: now, Ctime: now, Btime: now}
 		resolver := ed.Paths
 		if mut.InVersions {
@@ -132,19 +135,17 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 			return err
 		}
 		// A side step must not consume the client's token.
-		ino, err := ed.makeDir(ctx, mut.Auxiliary(), p.Dir, name, node, part, p.Epoch, false)
-		if object.IsKind(err, object.KindExists) {
-			if ino, err = resolver.Subdir(ctx, p.Dir, name); err == nil && ino == 0 {
-				return coord.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently"))
-			}
+		made, err := ed.MakeDir(ctx, mut.Auxiliary(), p.Parent, name, node, part, p.Via, false)
+		if err == nil {
+			resolver.EnterNew(p, made.ID)
+			continue
 		}
-		if err != nil {
+		if !object.IsKind(err, object.KindExists) {
 			return err
 		}
-		if len(p.Missing) <= object.MaxKey { // as in paths.Resolver.Walk
-			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: name, Up: p.Ancestors}
+		if exists, err := resolver.Enter(ctx, p); !exists {
+			return cmp.Or(err, coord.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently")))
 		}
-		p.Dir, p.Missing = ino, p.Missing[1:]
 	}
 	return nil
 }
@@ -168,44 +169,15 @@ func (ed *Editor) WithParents(
 }
 
 // PruneImplicit removes the empty implicit directories of p, deepest first.
-func (ed *Editor) PruneImplicit(p *paths.Location) {
-	ctx, cancel := ed.Background.Detached()
-	defer cancel()
-	dir := p.Dir
-	for c := p.Ancestors; c != nil; c = c.Up {
-		_, err := ed.Coord.Transact(ctx, coord.Mutation{}, coord.Transaction{
-			Operations: []coord.Operation{{Partition: dir.Partition(),
-				Do: namespace.Half{Dead: &namespace.Dead{Dir: dir, Implicit: true}}}},
-			Decider: c.Parent.Partition(),
-			Decide: func([]*namespace.Result) *namespace.Decide {
-				return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: c.Parent, Name: c.Name, Inode: dir, Cascade: c.Up}}
-			},
-		})
-		if err != nil {
-			return
-		}
-		dir = c.Parent
-	}
-}
-
-// makeDir is MakeDir, but returns only the inode ID.
-func (ed *Editor) makeDir(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
-	epoch uint64, mount bool,
-) (object.InodeID, error) {
-	ino, err := ed.MakeDir(ctx, mut, dir, name, node, part, epoch, mount)
-	if err != nil {
-		return 0, err
-	}
-	return ino.ID, nil
-}
+func (ed *Editor) PruneImplicit(p *paths.Location) { ed.Coord.Prune(p.Parent, p.Ancestors) }
 
 // MakeDir creates a directory in partition part. It prepares the inode, and commits with the
 // dentry.
 func (ed *Editor) MakeDir(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
-	epoch uint64, mount bool,
+	via coord.Resolution, mount bool,
 ) (*object.Inode, error) {
+	dir = ed.Coord.FragmentOf(dir, name)
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
 		return nil, err
 	}
@@ -219,7 +191,7 @@ func (ed *Editor) MakeDir(
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor}}}},
 		Decider:      dir.Partition(),
-		Epoch:        epoch,
+		Via:          via,
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			created = prepared[0].Inode

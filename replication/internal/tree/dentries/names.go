@@ -18,30 +18,31 @@ func (ed *Editor) CountsVersion(mut coord.Mutation) bool {
 
 // Link adds a name for an existing inode.
 func (ed *Editor) Link(
-	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, epoch uint64, mount bool,
+	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, via coord.Resolution, mount bool,
 ) (*namespace.Result, error) {
+	dir = ed.Coord.FragmentOf(dir, name)
 	version := ed.CountsVersion(mut)
 	if ino.Partition() == dir.Partition() {
-		return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Epoch: epoch,
+		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version}})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version}, put, epoch)
+	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version}, put, via)
 	if r != nil && r.Crosses {
-		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Bucket: r.From}, put, epoch)
+		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Bucket: r.From}, put, via)
 	}
 	return r, err
 }
 
 // linkRemote is Link for an inode in another partition than its new name.
 func (ed *Editor) linkRemote(
-	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, epoch uint64,
+	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, via coord.Resolution,
 ) (*namespace.Result, error) {
 	var rec *object.Inode
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}},
 		Decider:      put.Dir.Partition(),
-		Epoch:        epoch,
+		Via:          via,
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			rec = prepared[0].Inode
@@ -59,7 +60,7 @@ func (ed *Editor) linkRemote(
 func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
 	put.Ask = put.Inherit
 	send := func() (*namespace.Result, error) {
-		return ed.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: put})
+		return ed.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: put})
 	}
 	return ed.commitChecked(ctx, send, func(id object.InodeID) (*namespace.Result, error) {
 		return ed.PutLocked(ctx, mut, p, put, id)
@@ -83,7 +84,7 @@ func (ed *Editor) PutLocked(
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: id.Partition(), Do: namespace.Half{Hold: intent}}},
 		Decider:    p.Dir.Partition(),
-		Epoch:      p.Epoch,
+		Via:        p.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			if put.Inherit {
 				locked.Ownership = put.Ownership.Replacing(&locked.Node, prepared[0].Inode)
@@ -126,7 +127,7 @@ func (ed *Editor) commitChecked(
 func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
 	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}
 	return ed.commitChecked(ctx, func() (*namespace.Result, error) {
-		r, err := ed.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Unlink: un})
+		r, err := ed.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Unlink: un})
 		if object.IsKind(err, object.KindIsDirectory) {
 			return r, types.ErrNoObject() // only the key with "/" exists
 		}
@@ -134,19 +135,30 @@ func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Locat
 	}, func(id object.InodeID) (*namespace.Result, error) {
 		locked := *un
 		locked.Inode = id
-		return ed.UnlinkLocked(ctx, mut, p.Epoch, &locked)
+		return ed.UnlinkLocked(ctx, mut, p.Via, &locked)
 	}, func(id object.InodeID) (*namespace.Result, error) { return nil, paths.ErrDangling(id) })
 }
 
 // UnlinkLocked removes a name that refers to un.Inode, under an intent lock on that inode.
 func (ed *Editor) UnlinkLocked(
-	ctx context.Context, mut coord.Mutation, epoch uint64, un *namespace.Unlink,
+	ctx context.Context, mut coord.Mutation, via coord.Resolution, un *namespace.Unlink,
 ) (*namespace.Result, error) {
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: un.Inode.Partition(),
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: un.Inode, Cond: un.Cond}}}},
 		Decider: un.Dir.Partition(),
-		Epoch:   epoch,
+		Via:     via,
 		Decide:  func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Unlink: un} },
+	})
+}
+
+// PutReserved applies a Put with an inode ID that was reserved in its directory's partition, although
+// the name belongs to a fragment by now.
+func (ed *Editor) PutReserved(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
+	name := &namespace.Naming{Dir: ed.Coord.FragmentOf(put.Dir, put.Name), Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type}
+	return ed.Coord.Transact(ctx, mut, coord.Transaction{
+		Operations: []coord.Operation{{Partition: name.Dir.Partition(), Do: namespace.Half{Naming: name}}},
+		Decider:    put.Dir.Partition(),
+		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Create: put} },
 	})
 }

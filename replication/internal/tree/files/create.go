@@ -64,7 +64,7 @@ func (svc *Service) Create(
 	for attempt := 0; ; attempt++ {
 		rec := dentries.NewInode(node.Type, node)
 		rec.SSE = c.SSE()
-		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, namespace.Body{}, nil)
+		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, nil, nil)
 		if err == nil {
 			return r.Inode, true, nil
 		}
@@ -97,26 +97,46 @@ func checkNode(name string, node types.NewNode) error {
 	return nil
 }
 
-// put creates a file exclusively.
+// put creates a file exclusively. rc is its content, or nil. If the directory turns out to be split, put
+// clears what delegated asks for besides its ID.
 func (svc *Service) put(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32,
-	body namespace.Body, delegated *namespace.DelegatedPut,
+	rc *content.Received, delegated *namespace.DelegatedPut,
 ) (*namespace.Result, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
 	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: body.Size, Inodes: 1}})
+		put := &namespace.Put{Dir: svc.Coord.FragmentOf(dir, name), Name: name, Node: node, Exclusive: true,
+			Mount: true, Parental: true, Umasked: umasked, Delegated: delegated}
+		reservedApart := false // its ID is in another partition than its name
+		if put.Dir != dir && delegated != nil {
+			if delegated.Claim, delegated.Reserve = false, false; delegated.ID != 0 {
+				put.Dir, reservedApart = dir, true
+			}
+		}
+		if rc != nil {
+			if err := svc.Content.Adopt(ctx, rc, put.Dir.Partition()); err != nil {
+				return nil, err
+			}
+			put.Body = rc.Body
+		}
+		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: put.Dir, Usage: namespace.Usage{Bytes: put.Body.Size, Inodes: 1}})
 		if err != nil {
 			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
 		}
 		defer done()
 		// The event is debounced, because most of the data may be yet to come.
-		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
-			node.At = svc.Notices.WatchedName(p)
+		if p := svc.Notices.LocateChange(ctx, put.Dir, name); p != nil {
+			put.Node.At = svc.Notices.WatchedName(p)
 		}
-		return svc.Versions.CommitCreate(ctx, mut, &namespace.Put{Dir: dir, Name: name, Node: node, Body: body, Exclusive: true,
-			Mount: true, Parental: true, Umasked: umasked, Delegated: delegated})
+		if err := svc.Versions.MakeLatest(ctx, put); err != nil {
+			return nil, err
+		}
+		if reservedApart {
+			return svc.Dentries.PutReserved(ctx, mut, put)
+		}
+		return svc.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
 	})
 }
 
@@ -142,7 +162,7 @@ func (svc *Service) Mkdir(
 		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
 			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
 		}
-		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Versions.PartitionFor(ctx, dir, name), 0, true)
+		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Versions.PartitionFor(ctx, dir, name), coord.Resolution{}, true)
 		return nil, err
 	})
 	if err == nil && ino == nil {
@@ -167,7 +187,7 @@ func (svc *Service) CreateWith(
 	c, err := svc.Encryption.ForInode(ctx, dir)
 	rc := (*content.Received)(nil)
 	if err == nil {
-		rc, err = svc.Content.Receive(ctx, dir.Partition(), dir, body, o.Size, object.MaxFileSize, c)
+		rc, err = svc.Content.Receive(ctx, svc.Coord.FragmentOf(dir, name).Partition(), dir, body, o.Size, object.MaxFileSize, c)
 	}
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
@@ -175,7 +195,7 @@ func (svc *Service) CreateWith(
 	rec := dentries.NewInode(object.TypeRegular, node)
 	overlay(&rec, o.Attr)
 	rec.SHA256, rec.SSE = rc.SHA256, c.SSE()
-	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body, nil)
+	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc, nil)
 	svc.Content.FinishUpload(rc, r, err)
 	if err != nil {
 		return nil, err
@@ -222,7 +242,7 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 		}
 		defer done()
 		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
-		return svc.Dentries.Link(ctx, mut, ino, dir, name, 0, true)
+		return svc.Dentries.Link(ctx, mut, ino, dir, name, coord.Resolution{}, true)
 	})
 	if err != nil {
 		return nil, err
@@ -251,6 +271,13 @@ func (svc *Service) UnlinkIf(
 		if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 			return nil, err
 		}
+		dir, named := svc.Coord.FragmentOf(dir, name), named
+		if named != nil {
+			named = &namespace.Named{Dir: dir, Name: named.Name, Inode: named.Inode}
+		}
+		if seen != nil && seen.Inode.Partition() != dir.Partition() {
+			return svc.unlinkSeenElsewhere(ctx, mut, dir, name, seen)
+		}
 		step := namespace.Step{Named: named, Seen: seen, Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}
 		if r, done, err := svc.Versions.CommitCall(ctx, mut, step); done {
 			return r, err
@@ -265,6 +292,31 @@ func (svc *Service) UnlinkIf(
 		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Named: named, Seen: seen, Unlink: step.Unlink})
 	})
 	return err
+}
+
+// unlinkSeenElsewhere is a conditional unlink of a file whose name has moved to a fragment.
+func (svc *Service) unlinkSeenElsewhere(
+	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, seen *namespace.Seen,
+) (*namespace.Result, error) {
+	file, err := svc.Paths.Lookup(ctx, dir, name)
+	if err == nil && file.ID != seen.Inode {
+		err = object.Errorf(object.KindConflict, "another client has replaced %q", name)
+	}
+	if err == nil {
+		err = seen.Check(file)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p, err := svc.Paths.LocateVersioned(ctx, dir, name)
+	if p != nil {
+		err = svc.Versions.SaveCurrent(coord.ForHolder(ctx), p, svc.Cluster.Versioning(p.Bucket), file)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return svc.Dentries.UnlinkLocked(ctx, svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false), coord.Resolution{},
+		&namespace.Unlink{Dir: dir, Name: name, Inode: file.ID, Cond: namespace.Cond{Version: file.Version}, Mount: true})
 }
 
 // Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the

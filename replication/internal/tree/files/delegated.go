@@ -17,10 +17,10 @@ import (
 
 // CreateDelegated creates a regular file for the holder of a delegation, in one entry. The file is
 // the same as after Create and one Write of body with o.Attr. It returns KindExists if the name is
-// taken.
+// taken. It clears d.Claim and d.Reserve if it could not honor them.
 func (svc *Service) CreateDelegated(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
-	o types.WriteOptions, d namespace.DelegatedPut,
+	o types.WriteOptions, d *namespace.DelegatedPut,
 ) (*object.Inode, error) {
 	if err := checkNode(name, node); err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (svc *Service) CreateDelegated(
 	if err != nil {
 		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
-	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc.Body, &d)
+	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc, d)
 	svc.Content.FinishUpload(rc, r, err)
 	return coord.InodeOf(r, err)
 }
@@ -96,7 +96,17 @@ func (svc *Service) MkdirReserved(ctx context.Context, mut coord.Mutation, step 
 		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
 			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
 		}
+		if svc.Coord.FragmentOf(dir, name) != dir {
+			return svc.Dentries.PutReserved(ctx, mut, step.Put)
+		}
 		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
 	})
+	return err
+}
+
+// SymlinkReserved is Create for a step that creates a symbolic link with a reserved inode ID.
+func (svc *Service) SymlinkReserved(ctx context.Context, mut coord.Mutation, step namespace.Step) error {
+	put := step.Put
+	_, err := svc.put(ctx, mut, put.Dir, put.Name, put.Node, put.Umasked, nil, put.Delegated)
 	return err
 }

@@ -26,7 +26,7 @@ func (svc *Service) inPlace(
 		return nil, err
 	}
 	if !p.Found() {
-		if err := svc.Paths.CheckEpoch(ctx, &p); err != nil {
+		if err := svc.Paths.Recheck(ctx, &p); err != nil {
 			return nil, err
 		}
 		return nil, types.ErrNoObject()
@@ -40,20 +40,20 @@ func (svc *Service) inPlace(
 			return nil, err
 		}
 	}
-	var verify func(context.Context) error
+	var verify func(context.Context, namespace.TxID) error
 	if enabled, _ := svc.Cluster.VersioningOf(p.Bucket); enabled && createsVersion(cmd) && !p.IsDir {
 		if verify, err = svc.saveVersion(ctx, &p, ino, cmd); err != nil {
 			return nil, err
 		}
 	}
 	if verify == nil && p.Dir.Partition() == ino.Partition() {
-		cmd.Epoch, cmd.Named = p.Epoch, name
-		return svc.Coord.Commit(ctx, mut, ino.Partition(), cmd)
+		cmd.Named = name
+		return svc.Coord.Commit(ctx, mut.Via(p.Via), ino.Partition(), cmd)
 	}
 	return svc.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: p.Dir.Partition(), Do: namespace.Half{Stay: name}}},
 		Decider:      ino.Partition(),
-		Epoch:        p.Epoch,
+		Via:          p.Via,
 		BeforeDecide: verify,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{Splice: cmd.Splice, SetAttr: cmd.SetAttr, SetXattr: cmd.SetXattr}
@@ -73,7 +73,7 @@ func createsVersion(cmd *namespace.Command) bool {
 // coord.ErrAgain if the file changed after it was saved.
 func (svc *Service) saveVersion(
 	ctx context.Context, p *paths.Location, ino object.InodeID, cmd *namespace.Command,
-) (verify func(context.Context) error, err error) {
+) (verify func(context.Context, namespace.TxID) error, err error) {
 	saved, _, err := svc.Paths.InodeAt(ctx, p)
 	if err != nil || saved == nil || saved.ID != ino {
 		return nil, err // the commit reports what happened to the file
@@ -94,7 +94,7 @@ func (svc *Service) saveVersion(
 		}
 		return nil, err
 	}
-	return func(ctx context.Context) error {
+	return func(ctx context.Context, _ namespace.TxID) error {
 		current, err := svc.Coord.GetAttr(ctx, ino)
 		if err == nil && versions.Changed(saved, current) {
 			return versions.ErrChanged()

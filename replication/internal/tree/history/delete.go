@@ -137,7 +137,7 @@ func (svc *Service) deleteCurrent(
 		return svc.restore(ctx, p, older[0].Name, current.ID)
 	}
 	// A rename does not check object locks, so delete first. The key is briefly absent.
-	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Epoch: p.Epoch, Dir: p.Dir, Name: p.Name}, current); err != nil {
+	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Via: p.Via, Parent: p.Parent, Dir: p.Dir, Name: p.Name}, current); err != nil {
 		return err
 	}
 	return svc.restore(ctx, p, older[0].Name, 0)
@@ -171,7 +171,7 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 		if missing = !from.Found(); changed || missing {
 			return nil
 		}
-		e, _, err := svc.Paths.EntriesUnder(ctx, from.Epoch, from.Dir, from.Name)
+		e, _, err := svc.Paths.EntriesUnder(ctx, from.Via, from.Dir, from.Name)
 		if missing = e == nil; err != nil || missing {
 			return err
 		}
@@ -182,8 +182,8 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 			}
 		}
 		_, err = svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir,
-				NewName: to.Name, Epoch: to.Epoch, Ancestors: from.Ancestors, Replaces: &over, Restore: true}, e)
+			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Parent, Name: from.Name, NewDir: to.Parent,
+				NewName: to.Name, Via: to.Via, Ancestors: from.Ancestors, Replaces: &over, Restore: true}, e)
 		})
 		missing = object.IsKind(err, object.KindNotFound)
 		return types.IgnoreNotFound(err)

@@ -50,7 +50,7 @@ func (svc *Service) FilesWithVersions(
 			if stored = nil; err != nil || !at.Found() {
 				return err
 			}
-			_, _, stored, err = svc.Paths.WithVersions().ReadEntries(ctx, nil, at.Dir, paths.Names{From: from, Limit: types.DefaultListLimit}, false, false)
+			_, _, stored, err = svc.Paths.WithVersions().ReadEntries(ctx, nil, at.Parent, paths.Names{From: from, Limit: types.DefaultListLimit}, false, false)
 			if object.IsKind(err, object.KindStale) {
 				return nil // the directory was removed with its last version
 			}

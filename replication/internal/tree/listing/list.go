@@ -202,7 +202,7 @@ func (l *lister) read(
 	since := l.snap.tick()
 	through, _ := StartIn(base, l.o.Prefix) // later names cannot match
 	names := paths.Names{From: start, Through: through, Limit: batch}
-	at, entries, _, err := l.resolverFor(base).ReadEntries(l.ctx, l.snap.views(), dir, names, true, false)
+	page, err := l.resolverFor(base).ReadNames(l.ctx, l.snap.views(), dir, names, true, false)
 	if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
 		if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
 			return nil, coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
@@ -215,8 +215,12 @@ func (l *lister) read(
 	if err != nil {
 		return nil, err
 	}
-	l.snap.addDir(at, fromParent, since, before)
-	return entries, nil
+	if page.Dir.Split != nil {
+		l.snap.addSplit(&page, names, start == "" && l.grouped(base), fromParent, since, before)
+	} else {
+		l.snap.addDir(page.Dir, fromParent, since, before)
+	}
+	return page.Entries, nil
 }
 
 // resolverFor returns the resolver that reads the directory whose keys begin with base. An earlier

@@ -40,8 +40,18 @@ type span struct {
 	dir      object.InodeID
 	change   uint64 // Inode.Change, raised by every name change and rename intent
 	nonEmpty bool   // the span only asserts that the directory has entries
-	lo, hi   int
-	attempt  int // the last attempt that added it to the page
+	// part is set for a fragment. It changes so often that only the names on the page count.
+	part    *fragmentRead
+	lo, hi  int
+	attempt int // the last attempt that added it to the page
+}
+
+// fragmentRead is what a page relies on in a split directory or a fragment.
+type fragmentRead struct {
+	nameChanges uint64
+	implicit    bool
+	matters     func(stored string) bool
+	sameSince   int // the tick of the first read that showed nameChanges
 }
 
 // pageDir is a directory that contributes to the page.
@@ -159,7 +169,7 @@ func (snap *snapshot) window(id object.PartitionID, since int) (int, int) {
 // observe records a read. It extends the directory's span if that is unchanged, or starts a new
 // one.
 func (snap *snapshot) observe(in map[object.InodeID]*span, s span, since, now int) *span {
-	if old := in[s.dir]; old != nil && old.change == s.change {
+	if old := in[s.dir]; old != nil && old.part == nil && old.change == s.change {
 		old.hi = max(old.hi, since)
 		return old
 	}
@@ -182,6 +192,40 @@ func (snap *snapshot) addDir(dir, fromParent *object.Inode, since int, before pa
 	snap.addToPage(s, since, now, before)
 }
 
+// addSplit is addDir for the selected names of a split directory. With onlyFirst, all that matters is
+// that it has an entry.
+func (snap *snapshot) addSplit(page *paths.DirPage, names paths.Names, onlyFirst bool, fromParent *object.Inode, since int, before pageEnd) {
+	if snap == nil {
+		return
+	}
+	matters := names.Includes
+	switch n := len(page.Stored); {
+	case onlyFirst && n > 0 && page.Entries[0].Attr != nil && !page.Entries[0].Attr.Implicit:
+		matters = func(stored string) bool { return stored == page.Stored[0] }
+	case n == names.Limit:
+		matters = func(stored string) bool { return names.Includes(stored) && stored <= page.Stored[n-1] }
+	}
+	if fromParent != nil && fromParent.Implicit != page.Dir.Implicit { // as in addDir
+		snap.addToPage(&span{dir: page.Dir.ID, lo: math.MaxInt}, since, since, before)
+	}
+	read := snap.tick()
+	for _, f := range slices.Concat([]*object.Inode{page.Dir}, page.Fragments) {
+		since, now := since, read
+		if snap.isFrozen(f.ID.Partition()) {
+			since, now = snap.first.since, snap.first.now
+		}
+		s := &span{dir: f.ID, part: &fragmentRead{nameChanges: f.NameChanges, implicit: f.Implicit, matters: matters}, lo: now, hi: since}
+		if old := snap.spans[f.ID]; old != nil && old.part != nil && old.part.nameChanges == f.NameChanges && old.part.implicit == f.Implicit {
+			s.part.sameSince = old.part.sameSince
+			s.lo = min(s.lo, s.part.sameSince)
+		} else {
+			s.part.sameSince = now
+		}
+		snap.spans[f.ID] = s
+		snap.addToPage(s, since, now, before)
+	}
+}
+
 func (snap *snapshot) addToPage(s *span, since, now int, before pageEnd) {
 	if s.attempt != snap.attempt { // otherwise it is on the page already
 		s.attempt = snap.attempt
@@ -200,7 +244,7 @@ func (snap *snapshot) numDirs() int {
 // requireNonEmpty weakens the condition on the page's i-th directory to being non-empty. An
 // implicit directory that becomes empty is never refilled.
 func (snap *snapshot) requireNonEmpty(i int) {
-	if snap != nil && i < len(snap.page) {
+	if snap != nil && i < len(snap.page) && snap.page[i].part == nil {
 		at := &snap.page[i]
 		at.span = snap.observe(snap.nonEmpty, span{dir: at.dir, nonEmpty: true}, at.since, at.now)
 	}
@@ -270,6 +314,11 @@ func (s *span) holdsIn(v *namespace.View) (holds bool, err error) {
 	now, err := v.Inode(s.dir)
 	switch {
 	case object.IsKind(err, object.KindStale):
+		return false, nil
+	case err == nil && s.part != nil:
+		holds, err = v.NamesUnchanged(now, s.part.nameChanges, s.part.matters)
+		return holds && now.Implicit == s.part.implicit, err
+	case err == nil && s.nonEmpty && now.Split != nil: // its entries may have moved to the fragments
 		return false, nil
 	case err != nil || !s.nonEmpty:
 		return err == nil && now.Change == s.change, err

@@ -214,7 +214,7 @@ func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, 
 			}
 			defer done()
 			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
-			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Epoch, false)
+			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Via, false)
 		})
 	})
 	return object.WithOp(err, "link", bucket, key)

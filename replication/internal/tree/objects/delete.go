@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -43,21 +44,19 @@ func (svc *Service) deleteFile(
 func (svc *Service) deleteDirKey(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, c types.Conditions,
 ) (*namespace.Result, error) {
-	dir, err := svc.Paths.Subdir(ctx, p.Dir, p.Name)
-	if err != nil {
-		return nil, err
+	in := *p
+	in.Missing = []string{p.Name}
+	if exists, err := svc.Paths.Enter(ctx, &in); !exists {
+		return nil, cmp.Or(err, types.ErrNoObject())
 	}
-	if dir == 0 {
-		return nil, types.ErrNoObject()
-	}
+	dir := in.Parent
 	if cc := types.LogConditions(c); !cc.Empty() {
 		return nil, object.Errorf(object.KindNotSupported, "a directory cannot be deleted conditionally")
 	}
 	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
-	r, err := svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, p.Epoch, p.Ancestors, false)
+	r, err := svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, p.Via, p.Ancestors, false)
 	if !object.IsKind(err, object.KindNotEmpty) {
 		return r, err
 	}
-	return svc.Coord.Commit(ctx, mut, dir.Partition(),
-		&namespace.Command{Epoch: p.Epoch, SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
+	return svc.Coord.Commit(ctx, mut.Via(in.Via), dir.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
 }

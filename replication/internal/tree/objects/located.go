@@ -21,6 +21,7 @@ func (svc *Service) PutFrom(
 ) (*object.Inode, error) {
 	mut.Event = notices.EventCopy
 	return coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (_ *namespace.Result, err error) {
+		svc.Paths.Route(p)
 		var body namespace.Body
 		if c != nil {
 			body, err = svc.Content.Reencrypt(ctx, r, p.Dir, c)
@@ -38,7 +39,7 @@ func (svc *Service) PutFrom(
 func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.InodeID) error {
 	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
 		mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, ino, object.TypeRegular)
-		return svc.Dentries.Link(ctx, mut, ino, p.Dir, p.Name, 0, false)
+		return svc.Dentries.Link(ctx, mut, ino, p.Dir, p.Name, coord.Resolution{}, false)
 	})
 	return err
 }
@@ -46,10 +47,10 @@ func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.In
 // DeleteAt removes a file if cond holds, or the empty directory dir if that is not 0.
 func (svc *Service) DeleteAt(ctx context.Context, p *paths.Location, dir object.InodeID, cond namespace.Cond) error {
 	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
-		if dir == 0 {
+		if svc.Paths.Route(p); dir == 0 {
 			return svc.deleteFile(ctx, mut, p, cond)
 		}
-		return svc.Dentries.RemoveDir(ctx, svc.Notices.ForRemoval(mut, p.Bucket, p.Key), p.Dir, p.Name, dir, 0, nil, false)
+		return svc.Dentries.RemoveDir(ctx, svc.Notices.ForRemoval(mut, p.Bucket, p.Key), p.Dir, p.Name, dir, coord.Resolution{}, nil, false)
 	})
 	return err
 }

@@ -125,7 +125,7 @@ func (svc *Service) commitObject(
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		return svc.Paths.ChangeAt(ctx, bucket, key, func(p *paths.Location) (*namespace.Result, error) {
 			if p.Unconfirmed && p.Dir.Partition() != rc.Owner && (rc.Body.Staged || len(rc.Body.Extents) > 0) {
-				return nil, coord.ErrAgain // chunks can be handed to another partition only once
+				return nil, coord.ErrAgain // handing the chunks over takes entries
 			}
 			if !p.Found() {
 				if err := put.Cond.Check(nil); err != nil {
@@ -204,28 +204,23 @@ func (svc *Service) putDirKey(
 		if err != nil {
 			return nil, err
 		}
-		dir := object.InodeID(0)
-		if p.Found() {
-			if dir, err = svc.Paths.Subdir(ctx, p.Dir, p.Name); err != nil {
+		if p.Missing = append(slices.Clone(p.Missing), p.Name); len(p.Missing) == 1 {
+			if _, err := svc.Paths.Enter(ctx, &p); err != nil {
 				return nil, err
 			}
 		}
-		if dir == 0 {
+		if !p.Found() {
 			if err := c.Check(nil); err != nil {
 				return nil, err
 			}
-			p.Missing = append(slices.Clone(p.Missing), p.Name)
-		} else {
-			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: p.Name, Up: p.Ancestors}
-			p.Dir = dir
 		}
 		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 			mut := svc.Notices.ForKey(mut, p.Bucket, p.Key, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
-			a := &namespace.SetAttr{Inode: p.Dir, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
+			a := &namespace.SetAttr{Inode: p.Parent, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
 			if err := svc.applyDirAttributes(ctx, a, o); err != nil {
 				return nil, err
 			}
-			return svc.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, SetAttr: a})
+			return svc.Coord.Commit(ctx, mut.Via(p.Via), p.Parent.Partition(), &namespace.Command{SetAttr: a})
 		})
 	})
 	if err != nil {

@@ -124,7 +124,7 @@ func (res *Resolver) owningBuckets(ctx context.Context, dir object.InodeID) (roo
 	if err != nil {
 		return nil, 0, err
 	}
-	// No directory moves before the control group has raised the epoch.
+	// No directory leaves its bucket before the control group has raised the epoch.
 	if now, err := res.CurrentEpoch(ctx); err != nil || now != epoch {
 		if err == nil {
 			err = errConcurrentRename()
@@ -144,7 +144,12 @@ func (res *Resolver) climb(
 ) (roots []object.InodeID, moving bool, err error) {
 	ancestors := []object.InodeID{dir} // no duplicates, so the loop ends
 	for i := 0; i < len(ancestors); i++ {
-		at, err := res.Coord.GetAttr(ctx, ancestors[i])
+		var at *object.Inode
+		if id := ancestors[i]; rename.Active && (id == rename.Inode || id == rename.Back) {
+			at, err = res.Coord.GetAttr(ctx, id)
+		} else {
+			at, err = res.Coord.DirAtRest(ctx, id, nil)
+		}
 		if object.IsKind(err, object.KindStale) && i > 0 {
 			continue // a deleted directory contains nothing
 		}

@@ -37,8 +37,10 @@ func (res *Resolver) Bucket(ctx context.Context, name string) (types.Bucket, err
 // Buckets lists all buckets in name order, without their Xattrs.
 func (res *Resolver) Buckets(ctx context.Context) ([]types.Bucket, error) {
 	var list []types.Bucket
+	roots := *res
+	roots.ignoresFragments = true
 	for cursor := ""; ; {
-		entries, next, err := res.ReadDir(ctx, object.RootInode, cursor, types.MaxListLimit, true)
+		entries, next, err := roots.ReadDir(ctx, object.RootInode, cursor, types.MaxListLimit, true)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 
 // caches holds a node's caches of the tree. It is safe for concurrent use.
 type caches struct {
-	moveTimes epochCache[int64]          // Inode.Moved of directories
+	moveTimes epochCache[moveTime]       // Inode.Moved of directories
 	owners    epochCache[object.InodeID] // the owning bucket of each directory
 	// dirKeys and dirRoots hold under a settled epoch; see keyOfDir.
 	dirKeys  epochCache[*dirKey]
@@ -23,7 +24,16 @@ type caches struct {
 	dirs    cache.LRU[dirPath, cachedDir]
 	settled atomic.Uint64 // the last result of settledEpoch
 	// chains is dirs for changes, which the directory's partition verifies.
-	chains cache.LRU[dirPath, cachedChain]
+	chains cache.LRU[dirPath, cachedDir]
+	// guards are by the last directory of their path. dependents has the periods for which they are
+	// recorded, and misses counts the reads that lacked them.
+	guards     cache.LRU[dirIn, guard]
+	dependents cache.LRU[dirIn, uint64]
+	misses     cache.LRU[dirIn, int]
+	guarding   chan struct{} // a semaphore; see maxGuarding
+	searching  sync.Map      // the partitions whose leaders findLeader is looking for
+	// fragments serves ChangedDir.
+	fragments cache.LRU[object.InodeID, recentInode]
 }
 
 type chargedBucket struct {
@@ -38,9 +48,15 @@ func newCaches() *caches {
 		names:   cache.NewLRU[object.InodeID, string](4096),
 		charged: cache.NewLRU[object.InodeID, chargedBucket](4096),
 		dirs:    cache.NewLRU[dirPath, cachedDir](4096),
-		chains:  cache.NewLRU[dirPath, cachedChain](4096),
+		chains:  cache.NewLRU[dirPath, cachedDir](4096),
+
+		guards:     cache.NewLRU[dirIn, guard](1 << 14),
+		dependents: cache.NewLRU[dirIn, uint64](1 << 16),
+		misses:     cache.NewLRU[dirIn, int](4096),
+		guarding:   make(chan struct{}, maxGuarding),
+		fragments:  cache.NewLRU[object.InodeID, recentInode](4096),
 	}
-	c.moveTimes.entries = cache.NewLRU[object.InodeID, inEpoch[int64]](1 << 16)
+	c.moveTimes.entries = cache.NewLRU[object.InodeID, inEpoch[moveTime]](1 << 16)
 	c.owners.entries = cache.NewLRU[object.InodeID, inEpoch[object.InodeID]](1 << 16)
 	c.dirKeys.entries = cache.NewLRU[object.InodeID, inEpoch[*dirKey]](4096)
 	c.dirRoots.entries = cache.NewLRU[object.InodeID, inEpoch[object.InodeID]](4096)

@@ -3,8 +3,6 @@ package paths
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -15,14 +13,8 @@ import (
 // A change by key needs no read of its path if the node has resolved the directory before: the
 // partition that applies it confirms the path. See ../DESIGN.md, "Cached directories".
 
-// cachedChain is the directories of a dirPath under a settled epoch, the bucket's root first.
-type cachedChain struct {
-	epoch uint64
-	dirs  []object.InodeID
-}
-
 // ChangeAt runs change on the location of a key. If that is Unconfirmed, whatever change commits
-// first must go to its directory and carry its epoch, and if change fails without a result, it is
+// first must go to its directory and carry its Via, and if change fails without a result, it is
 // run again on a confirmed one.
 func (res *Resolver) ChangeAt(
 	ctx context.Context, bucket, key string, change func(*Location) (*namespace.Result, error),
@@ -50,8 +42,8 @@ func (res *Resolver) ChangeAt(
 	if err != nil {
 		return nil, err
 	}
-	if p.Epoch == settled && p.Found() {
-		res.cacheChain(at, &p)
+	if p.Via.Epoch == settled && p.Found() {
+		res.chains.Add(at.clone(), cachedDir{epoch: settled, root: p.Bucket, steps: cloneSteps(p.steps)})
 	}
 	return change(&p)
 }
@@ -62,16 +54,6 @@ func (res *Resolver) LocateForChange(ctx context.Context, bucket, key string) (L
 		return Location{}, err
 	}
 	return res.Locate(ctx, bucket, key)
-}
-
-func (res *Resolver) cacheChain(at dirPath, p *Location) {
-	dirs := []object.InodeID{p.Dir}
-	for c := p.Ancestors; c != nil; c = c.Up {
-		dirs = append(dirs, c.Parent)
-	}
-	if slices.Reverse(dirs); len(dirs) == strings.Count(at.prefix, "/")+1 { // else Ancestors is incomplete
-		res.chains.Add(at.clone(), cachedChain{p.Epoch, dirs})
-	}
 }
 
 // locateUnconfirmed returns where a key was last resolved, unless that is likely to be outdated or
@@ -85,8 +67,7 @@ func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (
 	if !ok || chain.epoch != settled {
 		return p, false
 	}
-	root, below := chain.dirs[0], chain.dirs[1:]
-	if res.Cluster.Versioning(root) != nil {
+	if res.Cluster.Versioning(chain.root) != nil {
 		return p, false
 	}
 	s := res.speculate() // nil unless the cluster relies on leases
@@ -94,8 +75,9 @@ func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (
 		return p, false
 	}
 	defer s.Close()
-	p, _ = walk(chain.epoch, root, key, func(object.InodeID, string) (sub object.InodeID, _ error) {
-		sub, below = below[0], below[1:]
+	below := chain.steps
+	p, _ = res.walk(chain.epoch, chain.root, key, func(object.InodeID, string) (sub namespace.Subdir, _ error) {
+		sub, below = below[0].Subdir, below[1:]
 		return sub, nil
 	})
 	p.Unconfirmed = true
@@ -106,7 +88,7 @@ func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (
 	}
 	if local := s.Machine(parent.Partition()); local != nil {
 		dir, _ := local.Dir(parent, name)
-		return p, dir == p.Dir
+		return p, dir == p.Parent
 	}
 	return p, true
 }

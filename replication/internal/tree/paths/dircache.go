@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"math"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/access"
@@ -21,8 +22,29 @@ func (at dirPath) clone() dirPath { return dirPath{strings.Clone(at.bucket), str
 // cachedDir is what a dirPath resolved to under a settled epoch.
 type cachedDir struct {
 	epoch uint64
-	dir   object.InodeID
-	moved int64 // see lastMove
+	root  object.InodeID
+	steps []step
+	moved int64 // see lastMove; only reads set it
+}
+
+func (c cachedDir) dir() object.InodeID {
+	if len(c.steps) == 0 {
+		return c.root
+	}
+	return c.steps[len(c.steps)-1].Inode
+}
+
+// limitsIn returns the highest epochs of a partition under which a cached directory is at its path.
+// It reports false if the path has no guard there.
+func (res *Resolver) limitsIn(c cachedDir, id object.PartitionID) (limits namespace.Epochs, ok bool) {
+	if limits = (namespace.Epochs{Rename: c.epoch, Path: math.MaxUint64}); needsGuard(c.epoch, c.steps) {
+		limits.Path = path{res, c.steps}.cachedGuard(id)
+	}
+	return limits, limits.Path != 0
+}
+
+func isWithin(epochs, limits namespace.Epochs) bool {
+	return epochs.Rename <= limits.Rename && epochs.Path <= limits.Path
 }
 
 // splitKey returns a file's directory and name. ok is false if the directory is not to be cached.
@@ -31,7 +53,7 @@ func (res *Resolver) splitKey(bucket, key string) (dir dirPath, name string, ok 
 	return dirPath{bucket, key[:i]}, key[i:], i < len(key) && i <= object.MaxKey && !res.seesVersions && !res.Cluster.Alone()
 }
 
-// settledEpoch returns a rename epoch that all directory renames from now on will exceed, after all
+// settledEpoch returns a rename epoch that all later renames under the record will exceed, after all
 // earlier ones have ended. It returns 0 if the local control replica shows none. That replica may be
 // stale, because such an epoch stays one.
 func (res *Resolver) settledEpoch() uint64 {
@@ -64,76 +86,70 @@ func (res *Resolver) settledEpoch() uint64 {
 // cacheDir remembers the directory of p, which exists. settled is what settledEpoch returned before
 // p was resolved.
 func (res *Resolver) cacheDir(bucket string, p *Location, moved int64, settled uint64) {
-	if at, _, ok := res.splitKey(bucket, p.Key); ok && p.Epoch == settled {
-		res.dirs.Add(at.clone(), cachedDir{settled, p.Dir, moved})
+	if at, _, ok := res.splitKey(bucket, p.Key); ok && p.Via.Epoch == settled {
+		res.dirs.Add(at.clone(), cachedDir{settled, p.Bucket, cloneSteps(p.steps), moved})
 	}
 }
 
-// findInCachedDir is Find for a file in a cached directory. It reports false for anything but a
-// plain success.
-func (res *Resolver) findInCachedDir(ctx context.Context, bucket, key string, w want) (Found, bool) {
+// findInCachedDir is Find for a file in a cached directory. found.Inode is 0 if the key certainly names
+// no file. It reports false for anything else but a plain success.
+func (res *Resolver) findInCachedDir(ctx context.Context, bucket, key string, w want) (found Found, ok bool) {
 	at, name, ok := res.splitKey(bucket, key)
-	if !ok || w == WantName {
+	if !ok {
 		return Found{}, false
 	}
 	cached, ok := res.dirs.Get(at)
 	if !ok {
 		return Found{}, false
 	}
-	s := res.speculate()
-	if s == nil {
+	req := &findRequest{Dir: res.Coord.FragmentOf(cached.dir(), name), Name: []byte(name), Want: w}
+	if req.Limits, ok = res.limitsIn(cached, req.Dir.Partition()); !ok {
 		return Found{}, false
 	}
-	defer s.Close()
-	local, p := s.Machine(cached.dir.Partition()), &Location{Dir: cached.dir, Name: name}
-	if local == nil || !epochAtMost(local, cached.epoch) {
-		return Found{}, false
+	if w != WantName {
+		if f, ok := res.findInLocalReplica(ctx, req.Dir, name, w, req.Limits); ok {
+			return Found{Inode: f.Inode.ID, file: f, moved: cached.moved}, true
+		}
 	}
-	f, ok := localFile(local, p, w)
-	ok = ok && s.Confirm(ctx, func(object.PartitionID) bool {
-		return epochAtMost(local, cached.epoch) && fileUnchanged(local, p, f.Inode)
-	})
-	if !ok {
-		return Found{}, false
-	}
-	return Found{Inode: f.Inode.ID, file: f, moved: cached.moved}, true
+	resp := res.findInPartition(ctx, req)
+	return Found{Inode: resp.Inode, file: resp.File, moved: cached.moved}, resp.Certain
 }
 
-// missingInCachedDir reports whether a key certainly names no file, by its cached directory alone.
-func (res *Resolver) missingInCachedDir(ctx context.Context, bucket, key string) bool {
-	at, name, ok := res.splitKey(bucket, key)
-	if !ok {
-		return false
+// findInLocalReplica reads a file that is in the partition of its name, usually from memory.
+func (res *Resolver) findInLocalReplica(
+	ctx context.Context, dir object.InodeID, name string, w want, limits namespace.Epochs,
+) (f namespace.File, ok bool) {
+	s := res.speculate()
+	if s == nil {
+		return f, false
 	}
-	_, ok = res.confirmCachedDir(ctx, at, func(v *namespace.View, dir object.InodeID) bool {
-		if e, err := v.LookupOne(dir, name, false); err != nil || e != nil {
-			return false
-		}
-		claim, err := v.Claim(dir)
-		return err == nil && claim.Index == 0
+	defer s.Close()
+	local, p := s.Machine(dir.Partition()), &Location{Dir: dir, Name: name}
+	if local == nil || !isWithin(localEpochs(local), limits) {
+		return f, false
+	}
+	f, ok = localFile(local, p, w)
+	return f, ok && s.Confirm(ctx, func(object.PartitionID) bool {
+		return isWithin(localEpochs(local), limits) && fileUnchanged(local, p, f.Inode)
 	})
-	return ok
 }
 
 // RootByName returns a bucket's root directory.
 func (res *Resolver) RootByName(ctx context.Context, bucket string) (object.InodeID, error) {
 	at := dirPath{bucket: bucket}
-	if root, ok := res.confirmCachedDir(ctx, at, func(*namespace.View, object.InodeID) bool { return true }); ok {
+	if root, ok := res.confirmCachedRoot(ctx, at); ok {
 		return root, nil
 	}
 	settled := res.settledEpoch()
 	b, err := res.Bucket(ctx, bucket)
 	if err == nil && settled != 0 {
-		res.dirs.Add(at.clone(), cachedDir{epoch: settled, dir: b.Root})
+		res.dirs.Add(at.clone(), cachedDir{epoch: settled, root: b.Root})
 	}
 	return b.Root, err
 }
 
-// confirmCachedDir returns a cached directory if, at one instant during the call, it was at its path
-// and holds was true.
-func (res *Resolver) confirmCachedDir(
-	ctx context.Context, at dirPath, holds func(*namespace.View, object.InodeID) bool,
-) (object.InodeID, bool) {
+// confirmCachedRoot returns a bucket's cached root, if it was the bucket's at one instant during the call.
+func (res *Resolver) confirmCachedRoot(ctx context.Context, at dirPath) (object.InodeID, bool) {
 	cached, ok := res.dirs.Get(at)
 	if !ok {
 		return 0, false
@@ -143,32 +159,28 @@ func (res *Resolver) confirmCachedDir(
 		return 0, false
 	}
 	defer s.Close()
-	local := s.Machine(cached.dir.Partition())
-	check := func(object.PartitionID) bool {
+	local := s.Machine(cached.root.Partition())
+	isAlive := func(object.PartitionID) bool {
 		v, err := local.Local()
 		if err != nil {
 			return false
 		}
 		defer v.Close()
-		if !holds(v, cached.dir) {
-			return false
-		}
-		epoch, err := v.Epoch()
-		return err == nil && epoch <= cached.epoch && v.TakesEntries(cached.dir)
+		return v.TakesEntries(cached.root)
 	}
-	return cached.dir, local != nil && check(0) && s.Confirm(ctx, check)
+	return cached.root, local != nil && isAlive(0) && s.Confirm(ctx, isAlive)
 }
 
-// epochAtMost reports whether a replica knows of no rename epoch above limit.
-func epochAtMost(local *access.Machine, limit uint64) bool {
-	if epoch, ok := local.Epoch(); ok {
-		return epoch <= limit
+// localEpochs returns a replica's epochs, or the highest possible ones if it cannot be read.
+func localEpochs(local *access.Machine) namespace.Epochs {
+	if epochs, ok := local.Epochs(); ok {
+		return epochs
 	}
-	v, err := local.Local()
-	if err != nil {
-		return false
+	if v, err := local.Local(); err == nil {
+		defer v.Close()
+		if epochs, err := v.Epochs(); err == nil {
+			return epochs
+		}
 	}
-	defer v.Close()
-	epoch, err := v.Epoch()
-	return err == nil && epoch <= limit
+	return namespace.Epochs{Rename: math.MaxUint64, Path: math.MaxUint64}
 }

@@ -35,11 +35,11 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 			return found, err
 		}
 	}
-	if found, ok := res.findInCachedDir(ctx, bucket, key, w); ok {
+	switch found, ok := res.findInCachedDir(ctx, bucket, key, w); {
+	case ok && found.Inode == 0:
+		return Found{}, types.ErrNoObject()
+	case ok:
 		return found, nil
-	}
-	if res.missingInCachedDir(ctx, bucket, key) {
-		return found, types.ErrNoObject()
 	}
 	settled := res.settledEpoch()
 	if found, ok := res.findSpeculatively(ctx, bucket, key, w, settled); ok {
@@ -52,13 +52,13 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 			return err
 		}
 		found, err = res.findAt(ctx, &p, w)
-		if p.Dir == p.Bucket && p.Found() {
+		if len(p.steps) == 0 && p.Found() {
 			return err // the path has no directory that could have moved
 		}
 		if err == nil && w != WantName {
 			found.moved, err = res.lastMove(ctx, &p)
 		}
-		if moved := res.CheckEpoch(ctx, &p); moved != nil {
+		if moved := res.recheckAfterRead(ctx, &p, settled); moved != nil {
 			return moved
 		}
 		return err
@@ -71,6 +71,14 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 		}
 	}
 	return found, err
+}
+
+// recheckAfterRead is Recheck. If the directory of p can be cached, it also guards the path.
+func (res *Resolver) recheckAfterRead(ctx context.Context, p *Location, settled uint64) error {
+	if p.Found() && p.Via.Epoch == settled && needsGuard(settled, p.steps) {
+		return path{res, p.steps}.checkAfterRead(ctx, res.Coord.FragmentOf(p.Dir, p.Name).Partition())
+	}
+	return res.Recheck(ctx, p)
 }
 
 // findAt looks up the last component of a location.
@@ -89,10 +97,10 @@ func (res *Resolver) findAt(ctx context.Context, p *Location, w want) (found Fou
 			}
 		}
 	}
-	e, err := res.Entry(ctx, p.Dir, p.Name, p.IsDir, func(v *namespace.View, e *namespace.Entry) (err error) {
+	e, err := res.Entry(ctx, p.Dir, p.Name, p.IsDir, func(v *namespace.View, dir object.InodeID, e *namespace.Entry) (err error) {
 		found = Found{Inode: e.Inode}
-		if w != WantName && e.Inode.Partition() == p.Dir.Partition() {
-			found.file, err = v.File(p.Dir, e, w == wantContent)
+		if w != WantName && e.Inode.Partition() == dir.Partition() {
+			found.file, err = v.File(dir, e, w == wantContent)
 		}
 		return err
 	})

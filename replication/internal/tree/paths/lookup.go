@@ -57,7 +57,7 @@ func (res *Resolver) Resolve(ctx context.Context, bucket, path string) (*object.
 		return nil, object.Errorf(object.KindNotFound, "no such file or directory")
 	}
 	if p.Name == "" {
-		return res.Coord.GetAttr(ctx, p.Dir)
+		return res.Coord.GetAttr(ctx, p.Parent)
 	}
 	return RejectDangling(res.Lookup(ctx, p.Dir, p.Name))
 }

@@ -2,9 +2,11 @@ package paths
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -51,7 +53,10 @@ func (res *Resolver) ReadPage(
 	if len(entries) > limit {
 		entries, next = entries[:limit], stored[limit-1]
 	}
-	return entries, next, nil
+	if plus && !res.ignoresFragments {
+		err = res.sumEntries(ctx, entries)
+	}
+	return entries, next, err
 }
 
 // FrozenViews are open views, by partition, in which a listing reads all its directories.
@@ -68,81 +73,112 @@ func (n Names) endsBefore(stored string) bool {
 	return stored > n.Through && !strings.HasPrefix(stored, n.Through)
 }
 
-// ReadEntries returns the entries with the selected names, their stored names, and the directory's
-// inode from the same view. It uses a frozen view if there is one. With plus, it fetches attributes
-// from other partitions; an entry whose inode was deleted has none.
+// Includes reports whether a stored name is in the selection, whatever its Limit.
+func (n Names) Includes(stored string) bool { return stored >= n.From && !n.endsBefore(stored) }
+
+// DirPage is some entries of a directory, and their stored names.
+type DirPage struct {
+	// Dir is from the same view as the names that it has itself. So is each of the Fragments, if it is
+	// split.
+	Dir       *object.Inode
+	Fragments []*object.Inode
+	Entries   []object.DirEntry
+	Stored    []string
+
+	moving   *namespace.Entry // an entry with an intent, which makes the page useless
+	movingIn object.InodeID
+}
+
+// ReadEntries is ReadNames for a caller that needs no fragments.
 func (res *Resolver) ReadEntries(
 	ctx context.Context, frozen FrozenViews, dir object.InodeID, names Names, plus, shadow bool,
 ) (at *object.Inode, entries []object.DirEntry, stored []string, err error) {
+	page, err := res.ReadNames(ctx, frozen, dir, names, plus, shadow)
+	return page.Dir, page.Entries, page.Stored, err
+}
+
+// ReadNames returns the entries with the selected names. It uses frozen views where there are any.
+// With plus, it fetches attributes from other partitions; an entry whose inode was deleted has none.
+func (res *Resolver) ReadNames(
+	ctx context.Context, frozen FrozenViews, dir object.InodeID, names Names, plus, shadow bool,
+) (page DirPage, err error) {
 	claims := claimCheck{coord: res.Coord, dir: dir, recalled: res.ignoresClaims}
 	for attempt, reread := 0, 0; ; attempt++ {
-		var moving *namespace.TxRef
-		at, entries, stored, moving, err = res.readDirOnce(ctx, frozen, &claims, names, plus, shadow)
-		if err == nil && claims.found {
-			if err = claims.recall(ctx); err == nil && frozen[dir.Partition()] == nil {
-				continue
-			} else if err == nil {
-				err = coord.Again(object.Errorf(object.KindConflict, "a mount was creating files"))
+		page, err = res.readDirOnce(ctx, frozen, &claims, names, plus, shadow)
+		// A frozen view never shows the outcome of what the read has to wait for.
+		isFrozen := frozen[dir.Partition()] != nil || len(frozen) > 0 && page.Dir != nil && page.Dir.Split != nil
+		switch {
+		case errors.Is(err, errFragmentLags) && !isFrozen && attempt < maxLags:
+			err = background.Backoff(ctx, attempt)
+		case err != nil:
+			return page, err
+		case claims.found:
+			err = claims.recall(ctx)
+		case page.moving != nil: // wait for the rename, so that the file appears under exactly one name
+			err = res.awaitIntent(ctx, page.movingIn, page.moving, attempt)
+		case !plus:
+			return page, nil
+		default:
+			complete, err := res.fillAttrs(ctx, page.Entries)
+			if err != nil || complete || reread >= maxRereads || isFrozen {
+				return page, err
 			}
+			reread++ // an inode was deleted, so its name may refer to another by now
 		}
-		if err == nil && moving != nil {
-			// Wait for an unfinished rename, so that the file appears under exactly one name.
-			if err = res.Coord.AwaitTx(ctx, *moving, dir.Partition(), attempt, nil); err == nil && frozen[dir.Partition()] == nil {
-				continue
-			} else if err == nil {
-				// A frozen view never shows the outcome.
-				err = coord.Again(object.Errorf(object.KindConflict, "a name was being moved"))
-			}
+		if err == nil && isFrozen {
+			err = coord.Again(object.Errorf(object.KindConflict, "a name was being changed"))
 		}
-		if err != nil || !plus {
-			return at, entries, stored, err
+		if err != nil {
+			return page, err
 		}
-		complete, err := res.fillAttrs(ctx, entries)
-		if err != nil || complete || reread >= maxRereads || frozen[dir.Partition()] != nil {
-			return at, entries, stored, err
-		}
-		reread++ // an inode was deleted, so its name may refer to another by now
 	}
 }
+
+// maxLags bounds the rereads of a split directory whose fragments do not fit together.
+const maxLags = 100
 
 // maxRereads bounds the rereads of a directory for a missing inode, as the name may be dangling.
 const maxRereads = 5
 
 func (res *Resolver) readDirOnce(
 	ctx context.Context, frozen FrozenViews, claims *claimCheck, names Names, plus, shadow bool,
-) (at *object.Inode, entries []object.DirEntry, stored []string, moving *namespace.TxRef, err error) {
-	dir, from := claims.dir, names.From
-	if from <= VersionsDir+"/" && !res.seesVersions {
-		from = VersionsDir + "/\x00" // skip the hidden directory
+) (page DirPage, err error) {
+	dir := claims.dir
+	if names.From <= VersionsDir+"/" && !res.seesVersions {
+		names.From = VersionsDir + "/\x00" // skip the hidden directory
 	}
 	read := func(v *namespace.View) (err error) {
-		if at, err = v.Inode(dir); err != nil {
+		switch page.Dir, err = v.Inode(dir); {
+		case err != nil:
 			return err
-		}
-		if !at.IsDir() {
+		case !page.Dir.IsDir() || page.Dir.Fragment != nil:
 			return object.Errorf(object.KindNotDirectory, "it is not a directory")
+		case page.Dir.Split != nil:
+			return res.readSplit(ctx, frozen, v, &page, names, plus, shadow)
 		}
 		if err := claims.look(ctx, v); err != nil || claims.found {
 			return err
 		}
-		err = v.ReadDir(dir, from, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
+		err = v.ReadDir(dir, names.From, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
 			if names.endsBefore(s) {
 				return false
 			}
-			entries, stored, moving = append(entries, e), append(stored, s), tx
-			return len(entries) < names.Limit && tx == nil
+			if page.Entries, page.Stored = append(page.Entries, e), append(page.Stored, s); tx != nil {
+				page.moving, page.movingIn = &namespace.Entry{Dentry: e.Dentry, Tx: tx}, dir
+			}
+			return len(page.Entries) < names.Limit && tx == nil
 		})
-		if err != nil || !plus || moving != nil {
+		if err != nil || !plus || page.moving != nil {
 			return err
 		}
-		return v.FillAttrs(entries)
+		return v.FillAttrs(page.Entries)
 	}
 	if v := frozen[dir.Partition()]; v != nil {
 		err = read(v)
 	} else {
 		err = res.Coord.InView(ctx, dir.Partition(), read)
 	}
-	return at, entries, stored, moving, err
+	return page, err
 }
 
 // fillAttrs reads the inodes that live in other partitions, and reports whether all still exist.

@@ -1,19 +1,22 @@
 // Package paths resolves keys and names to inodes, and inodes back to their buckets. It changes
 // nothing.
 //
-// A resolution records the rename epoch before its first step. A concurrent directory rename raises
-// the epoch, and the operation resolves again.
+// A resolution records the rename epoch before its first step, and the directories that it passes. If
+// one of them is renamed before the operation takes effect, that resolves again.
 package paths
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -31,6 +34,8 @@ type Resolver struct {
 	*caches
 	seesVersions  bool
 	ignoresClaims bool // in listings
+	// ignoresFragments leaves split directories in a page as they are stored; see WithFragments.
+	ignoresFragments bool
 }
 
 // New returns a resolver for clients: it does not see the directory of noncurrent versions.
@@ -51,19 +56,27 @@ func (res *Resolver) isHidden(name string) bool {
 	return strings.HasPrefix(name, "\x00") && !res.seesVersions
 }
 
+// AnyEpoch is the rename epoch of a path that no rename can outdate. The directories of noncurrent
+// versions are never renamed, so finding one does not involve the control group.
+const AnyEpoch = math.MaxUint64
+
 // Location is the (parent, name) of a key, as far as its directories exist.
 type Location struct {
-	Epoch   uint64
+	Via     coord.Resolution
 	Bucket  object.InodeID // its root directory
 	Key     string
-	Dir     object.InodeID // the deepest directory that exists
-	Missing []string       // the directories below Dir that do not exist, in order
+	Parent  object.InodeID // the deepest directory that exists
+	Missing []string       // the directories below Parent that do not exist, in order
 	Name    string         // the last component; "" for a bucket's root
 	IsDir   bool           // the key ended in "/"
-	// Ancestors links Dir to its parents, so that implicit directories can be removed once empty.
+	// Dir is the fragment of Parent that has the next component, as far as the node knew.
+	Dir object.InodeID
+	// Ancestors links Parent to its own, so that implicit directories can be removed once empty.
 	Ancestors *namespace.Cascade
-	// Unconfirmed means that the key may not have led to Dir at any time during the call; see ChangeAt.
+	// Unconfirmed means that the key may not have led to Parent at any time during the call; see ChangeAt.
 	Unconfirmed bool
+
+	steps []step
 }
 
 // Found reports whether the directory that would hold the name exists.
@@ -79,43 +92,79 @@ func (res *Resolver) Locate(ctx context.Context, bucket, key string) (Location, 
 }
 
 func (res *Resolver) locateStepwise(ctx context.Context, bucket, key string) (p Location, err error) {
-	if p.Epoch, p.Bucket, err = res.Root(ctx, bucket); err != nil {
+	epoch, root, err := res.Root(ctx, bucket)
+	if err != nil {
 		return p, err
 	}
-	return res.Walk(ctx, p.Epoch, p.Bucket, key)
+	return res.Walk(ctx, epoch, root, key)
 }
 
 // Walk is Locate from a given bucket root and epoch.
 func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID, key string) (Location, error) {
-	return walk(epoch, root, key, func(dir object.InodeID, name string) (object.InodeID, error) {
-		return res.Subdir(ctx, dir, name)
+	return res.walk(epoch, root, key, func(dir object.InodeID, name string) (namespace.Subdir, error) {
+		return res.subdir(ctx, dir, name)
 	})
 }
 
-// subdirFunc returns the directory with a name in another, or 0.
-type subdirFunc func(dir object.InodeID, name string) (object.InodeID, error)
+// subdirFunc returns the directory with a name in another. It is zero if there is none.
+type subdirFunc func(dir object.InodeID, name string) (namespace.Subdir, error)
 
-func walk(epoch uint64, root object.InodeID, key string, subdir subdirFunc) (p Location, err error) {
-	p = Location{Epoch: epoch, Bucket: root, Dir: root, Key: key}
+func (res *Resolver) walk(epoch uint64, root object.InodeID, key string, subdir subdirFunc) (p Location, err error) {
+	p = Location{Via: coord.Resolution{Epoch: epoch}, Bucket: root, Parent: root, Key: key}
 	rest, isDir := strings.CutSuffix(key, "/")
 	p.IsDir = isDir
 	comps := strings.Split(rest, "/")
-	p.Name = comps[len(comps)-1]
-	for i, c := range comps[:len(comps)-1] {
-		sub, err := subdir(p.Dir, c)
+	p.Name, p.Missing = comps[len(comps)-1], comps[:len(comps)-1]
+	for p.steps = make([]step, 0, len(p.Missing)); len(p.Missing) > 0; {
+		sub, err := subdir(p.Parent, p.Missing[0])
 		if err != nil {
 			return p, err
 		}
-		if sub == 0 {
-			p.Missing = comps[i : len(comps)-1]
-			return p, nil
+		if sub.Inode == 0 {
+			break
 		}
-		if len(comps)-i <= object.MaxKey { // a log entry nests no deeper
-			p.Ancestors = &namespace.Cascade{Parent: p.Dir, Name: c, Up: p.Ancestors}
-		}
-		p.Dir = sub
+		res.descend(&p, sub)
 	}
+	res.Route(&p)
 	return p, nil
+}
+
+// descend moves p into its first missing directory. Route must follow.
+func (res *Resolver) descend(p *Location, sub namespace.Subdir) {
+	name := p.Missing[0]
+	if len(p.Missing) < object.MaxKey { // a log entry nests no deeper
+		p.Ancestors = &namespace.Cascade{Parent: res.Coord.FragmentOf(p.Parent, name), Name: name, Up: p.Ancestors}
+	}
+	p.steps = append(p.steps, step{p.Parent, name, sub})
+	p.Parent, p.Missing = sub.Inode, p.Missing[1:]
+}
+
+// Route brings p.Dir and p.Via up to date with its other fields, and with the splits that the node knows.
+func (res *Resolver) Route(p *Location) {
+	next := p.Name
+	if !p.Found() {
+		next = p.Missing[0]
+	}
+	if p.Dir = res.Coord.FragmentOf(p.Parent, next); needsGuard(p.Via.Epoch, p.steps) {
+		p.steps = slices.Clip(p.steps) // copies of p may each descend
+		p.Via.Paths = []coord.Path{path{res, p.steps}}
+	}
+}
+
+// EnterNew moves p into its first missing directory, which the caller has just created.
+func (res *Resolver) EnterNew(p *Location, dir object.InodeID) {
+	res.descend(p, namespace.Subdir{Inode: dir})
+	res.Route(p)
+}
+
+// Enter moves p into its first missing directory if that exists by now, and reports whether it does.
+func (res *Resolver) Enter(ctx context.Context, p *Location) (bool, error) {
+	sub, err := res.subdir(ctx, p.Parent, p.Missing[0])
+	if sub.Inode != 0 {
+		res.descend(p, sub)
+	}
+	res.Route(p)
+	return sub.Inode != 0, err
 }
 
 // Root reads the rename epoch, and then a bucket's root directory.
@@ -150,16 +199,16 @@ func (res *Resolver) Root(ctx context.Context, bucket string) (epoch uint64, roo
 	return epoch, sub.Inode, nil
 }
 
-// CheckEpoch returns coord.ErrAgain if the rename epoch has changed since p was resolved.
-func (res *Resolver) CheckEpoch(ctx context.Context, p *Location) error {
+// Recheck returns coord.ErrAgain if a directory of p may have been renamed since it was resolved.
+func (res *Resolver) Recheck(ctx context.Context, p *Location) error {
+	if needsGuard(p.Via.Epoch, p.steps) {
+		return path{res, p.steps}.Check(ctx)
+	}
 	epoch, err := res.CurrentEpoch(ctx)
-	if err != nil {
-		return err
+	if err == nil && epoch != p.Via.Epoch {
+		return errConcurrentRename()
 	}
-	if epoch != p.Epoch {
-		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
-	}
-	return nil
+	return err
 }
 
 // CurrentEpoch returns the rename epoch, from memory if the local control replica is current.
@@ -187,43 +236,56 @@ func (res *Resolver) ReadEpoch(ctx context.Context) (epoch uint64, err error) {
 
 // Subdir returns the directory under a name, or 0.
 func (res *Resolver) Subdir(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
+	sub, err := res.subdir(ctx, dir, name)
+	return sub.Inode, err
+}
+
+func (res *Resolver) subdir(ctx context.Context, dir object.InodeID, name string) (none namespace.Subdir, _ error) {
 	if res.isHidden(name) {
-		return 0, nil
+		return none, nil
 	}
+	dir = res.Coord.FragmentOf(dir, name)
 	local, err := res.Coord.CurrentMachine(ctx, dir.Partition())
 	if err != nil {
-		return 0, err
+		return none, err
 	}
 	if local != nil {
-		if sub, ok := local.Dir(dir, name); ok {
+		if sub, ok := local.Subdir(dir, name); ok {
 			return sub, nil
 		}
 	}
-	sub, err := res.Entry(ctx, dir, name, true, nil)
-	switch {
-	case object.IsKind(err, object.KindStale):
-		return 0, nil // dir was deleted, so it has no entries
-	case err != nil || sub == nil:
-		return 0, err
+	e, err := res.Entry(ctx, dir, name, true, nil)
+	if err != nil || e == nil {
+		return none, types.IgnoreStale(err) // a deleted directory has no entries
 	}
-	return sub.Inode, nil
+	return namespace.Subdir{Inode: e.Inode, Renamed: e.Renamed}, nil
+}
+
+// awaitIntent waits for the transaction that has an intent on an entry of a fragment.
+func (res *Resolver) awaitIntent(ctx context.Context, fragment object.InodeID, e *namespace.Entry, attempt int) error {
+	if e.Type == object.TypeDirectory {
+		return res.Coord.AwaitDirRename(ctx, *e.Tx, fragment.Partition(), attempt)
+	}
+	return res.Coord.AwaitTx(ctx, *e.Tx, fragment.Partition(), attempt, nil)
 }
 
 // Entry looks a name up as a directory or as a file, waiting for any rename of it to finish. It
 // calls visit, if not nil, while the view that showed the entry is open; the last call counts.
 func (res *Resolver) Entry(
-	ctx context.Context, dir object.InodeID, name string, isDir bool, visit func(v *namespace.View, e *namespace.Entry) error,
+	ctx context.Context, dir object.InodeID, name string, isDir bool,
+	visit func(v *namespace.View, fragment object.InodeID, e *namespace.Entry) error,
 ) (e *namespace.Entry, err error) {
-	claims := claimCheck{coord: res.Coord, dir: dir, onlyBatched: isDir}
+	claims := claimCheck{coord: res.Coord, onlyBatched: isDir}
 	for attempt := 0; ; attempt++ {
-		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
+		dir, err = res.Coord.InFragment(ctx, dir, name, func(v *namespace.View, dir object.InodeID) (err error) {
+			claims.dir = dir
 			if e, err = v.LookupOne(dir, name, isDir); err == nil && isMissingOrMarked(e) {
 				err = claims.look(ctx, v)
 			}
 			if err != nil || claims.found || e == nil || e.Tx != nil || visit == nil {
 				return err
 			}
-			return visit(v, e)
+			return visit(v, dir, e)
 		})
 		if err == nil && claims.found {
 			if err = claims.recall(ctx); err == nil {
@@ -233,7 +295,7 @@ func (res *Resolver) Entry(
 		if err != nil || e == nil || e.Tx == nil {
 			return e, err
 		}
-		if err := res.Coord.AwaitTx(ctx, *e.Tx, dir.Partition(), attempt, nil); err != nil {
+		if err := res.awaitIntent(ctx, dir, e, attempt); err != nil {
 			return nil, err
 		}
 	}
@@ -244,9 +306,10 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 	if res.isHidden(name) {
 		return nil, nil, nil
 	}
-	claims := claimCheck{coord: res.Coord, dir: dir}
+	claims := claimCheck{coord: res.Coord}
 	for attempt := 0; ; attempt++ {
-		err := res.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
+		dir, err = res.Coord.InFragment(ctx, dir, name, func(v *namespace.View, dir object.InodeID) (err error) {
+			claims.dir = dir
 			if file, sub, err = v.Lookup(dir, name); err == nil && isMissingOrMarked(cmp.Or(sub, file)) {
 				return claims.look(ctx, v)
 			}
@@ -260,30 +323,27 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 		if err != nil {
 			return nil, nil, err
 		}
-		var ref *namespace.TxRef
-		if file != nil {
-			ref = file.Tx
-		}
+		moving := file
 		if sub != nil && sub.Tx != nil {
-			ref = sub.Tx
+			moving = sub
 		}
-		if ref == nil {
+		if moving == nil || moving.Tx == nil {
 			return file, sub, nil
 		}
-		if err := res.Coord.AwaitTx(ctx, *ref, dir.Partition(), attempt, nil); err != nil {
+		if err := res.awaitIntent(ctx, dir, moving, attempt); err != nil {
 			return nil, nil, err
 		}
 	}
 }
 
-// EntriesUnder is Entries in a directory that was resolved under epoch. If the directory was
-// deleted, it returns coord.ErrAgain, so that the caller resolves the path again. Epoch 0 means
-// that the client named the directory by ID, and the error is then KindStale.
+// EntriesUnder is Entries in a directory that a key has led to. If the directory was deleted, it
+// returns coord.ErrAgain, so that the caller resolves the key again. If the client named the directory
+// by ID, the error is KindStale.
 func (res *Resolver) EntriesUnder(
-	ctx context.Context, epoch uint64, dir object.InodeID, name string,
+	ctx context.Context, via coord.Resolution, dir object.InodeID, name string,
 ) (file, sub *namespace.Entry, err error) {
 	file, sub, err = res.Entries(ctx, dir, name)
-	if epoch != 0 && object.IsKind(err, object.KindStale) {
+	if via.ByKey() && object.IsKind(err, object.KindStale) {
 		return nil, nil, coord.Again(err)
 	}
 	return file, sub, err
@@ -292,7 +352,7 @@ func (res *Resolver) EntriesUnder(
 // InodeAt returns the inode that p names, or nil if the name is free or dangling.
 func (res *Resolver) InodeAt(ctx context.Context, p *Location) (current *object.Inode, dangling bool, err error) {
 	for previous := object.InodeID(0); ; {
-		file, _, err := res.EntriesUnder(ctx, p.Epoch, p.Dir, p.Name)
+		file, _, err := res.EntriesUnder(ctx, p.Via, p.Dir, p.Name)
 		if err != nil || file == nil {
 			return nil, false, err
 		}

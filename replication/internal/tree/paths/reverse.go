@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -32,14 +31,15 @@ func (res *Resolver) LocateName(
 	if in == nil {
 		return nil, err
 	}
-	return &Location{Bucket: in.bucket, Key: in.prefix + name, Dir: dir, Name: name, Ancestors: in.ancestors}, nil
+	return &Location{Bucket: in.bucket, Key: in.prefix + name, Parent: in.dir(), Dir: res.Coord.FragmentOf(dir, name), Name: name,
+		Ancestors: in.ancestors}, nil
 }
 
 // BucketRoot returns the root of the bucket that contains dir now. Unlike ChargedBucket, it does
 // not lag behind renames.
 func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object.InodeID, error) {
 	for range object.MaxPath {
-		i, err := res.Coord.GetAttr(ctx, dir)
+		i, err := res.Coord.DirAtRest(ctx, dir, nil)
 		if err != nil || i.Parent == object.RootInode || i.Parent == 0 {
 			return dir, err
 		}
@@ -48,17 +48,35 @@ func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object
 	return 0, object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
 }
 
-// DirName returns the name of dir in parent. Inodes do not store their names, so a cache miss scans
-// the parent.
+// DirName returns the name of dir in parent.
 func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (string, error) {
-	if name, cached := res.names.Get(dir); cached {
-		if now, err := res.Subdir(ctx, parent, name); err != nil || now == dir {
-			return name, err
+	s, err := res.stepTo(ctx, parent, dir)
+	return s.name, err
+}
+
+// stepTo finds the name of dir in parent. Inodes do not store their names, so a cache miss scans the parent.
+func (res *Resolver) stepTo(ctx context.Context, parent, dir object.InodeID) (step, error) {
+	name, cached := res.names.Get(dir)
+	for scanned := false; ; cached, scanned = true, true {
+		if cached {
+			if sub, err := res.subdir(ctx, parent, name); err != nil || sub.Inode == dir {
+				return step{parent, name, sub}, err
+			}
+		}
+		if scanned {
+			return step{}, errConcurrentRename()
+		}
+		var err error
+		if name, err = res.scanForName(ctx, parent, dir); err != nil {
+			return step{}, err
 		}
 	}
+}
+
+func (res *Resolver) scanForName(ctx context.Context, parent, dir object.InodeID) (string, error) {
 	for cursor := ""; ; {
 		// No queued call renames a directory, and two mounts must not wait for each other's batches.
-		entries, next, err := res.IgnoringClaims().ReadDir(ctx, parent, cursor, types.MaxListLimit, false)
+		entries, next, err := res.IgnoringClaims().ReadPage(ctx, parent, cursor, types.MaxListLimit, false, false)
 		if err != nil {
 			return "", err
 		}
@@ -72,7 +90,7 @@ func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (s
 			return entries[i].Name, nil
 		}
 		if next == "" {
-			return "", coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
+			return "", errConcurrentRename()
 		}
 		cursor = next
 	}

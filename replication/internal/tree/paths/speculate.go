@@ -2,7 +2,7 @@ package paths
 
 import (
 	"context"
-	"strings"
+	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -49,6 +49,14 @@ func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, 
 	if !ok || local == nil {
 		return Found{}, false
 	}
+	guard := func() {}
+	if needsGuard(p.Via.Epoch, p.steps) {
+		epoch := localEpochs(local).Path
+		if epoch == math.MaxUint64 {
+			return Found{}, false
+		}
+		guard = path{res, p.steps}.beginRead(p.Dir.Partition(), epoch)
+	}
 	f, ok := localFile(local, &p, w)
 	ok = ok && s.Confirm(ctx, func(id object.PartitionID) bool {
 		return id == p.Dir.Partition() && !p.walksThrough(id) && fileUnchanged(local, &p, f.Inode)
@@ -56,6 +64,7 @@ func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, 
 	if !ok {
 		return Found{}, false
 	}
+	guard()
 	res.cacheDir(bucket, &p, moved, settled)
 	return Found{Inode: f.Inode.ID, file: f, moved: moved}, true
 }
@@ -73,19 +82,27 @@ func (res *Resolver) locateCached(s *access.Speculation, bucket, key string) (p 
 	if control == nil {
 		return p, false
 	}
-	if p.Epoch, ok = control.Epoch(); !ok {
+	epoch, ok := control.Epoch()
+	if !ok {
 		return p, false
 	}
-	if p.Bucket, ok = control.Dir(object.RootInode, bucket); !ok {
+	root, ok := control.Dir(object.RootInode, bucket)
+	if !ok {
 		return p, false
 	}
-	p, _ = walk(p.Epoch, p.Bucket, key, func(dir object.InodeID, name string) (sub object.InodeID, _ error) {
-		if local := s.Machine(dir.Partition()); local != nil && !res.isHidden(name) {
-			sub, _ = local.Dir(dir, name)
-		}
-		return sub, nil
+	p, _ = res.walk(epoch, root, key, func(dir object.InodeID, name string) (namespace.Subdir, error) {
+		return res.localSubdir(s, dir, name), nil
 	})
-	return p, p.Found() && strings.Count(key, "/") < object.MaxKey // else Ancestors is incomplete
+	return p, p.Found() && len(p.steps) < object.MaxKey // else Ancestors is incomplete
+}
+
+// localSubdir returns the directory under a name if a local replica has it cached. Otherwise it is zero.
+func (res *Resolver) localSubdir(s *access.Speculation, dir object.InodeID, name string) (sub namespace.Subdir) {
+	dir = res.Coord.FragmentOf(dir, name)
+	if local := s.Machine(dir.Partition()); local != nil && !res.isHidden(name) {
+		sub, _ = local.Subdir(dir, name)
+	}
+	return sub
 }
 
 // walksThrough reports whether a partition has one of the names that lead to p's directory.
@@ -100,8 +117,8 @@ func (p *Location) walksThrough(id object.PartitionID) bool {
 
 // cachedLastMove is lastMove if that needs no read.
 func (res *Resolver) cachedLastMove(p *Location) (last int64, ok bool) {
-	for dir, c := p.Dir, p.Ancestors; c != nil && p.Epoch > 1; dir, c = c.Parent, c.Up {
-		at, ok := res.moveTimes.get(p.Epoch, dir)
+	for _, s := range p.steps {
+		at, ok := res.cachedMoveTime(p.Via.Epoch, s)
 		if !ok {
 			return 0, false
 		}

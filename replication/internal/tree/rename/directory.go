@@ -1,21 +1,50 @@
 package rename
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"time"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// renameDir moves a directory. See ../DESIGN.md, "Directory renames".
+// This file renames directories. See ../DESIGN.md, "Directory renames".
+
+// dirRename is a rename or an exchange that moves at least one directory.
+type dirRename struct {
+	Request
+	entry, back *namespace.Entry // back moves the other way in an exchange; else it is nil
+	// plan returns the transaction that changes the names.
+	plan func() (coord.Transaction, error)
+}
+
+// moves returns the directories that move, with their new parents.
+func (rn *dirRename) moves() (list []namespace.Reparent) {
+	if rn.entry.Type == object.TypeDirectory {
+		list = append(list, namespace.Reparent{Dir: rn.entry.Inode, Parent: rn.NewDir})
+	}
+	if rn.back != nil && rn.back.Type == object.TypeDirectory {
+		list = append(list, namespace.Reparent{Dir: rn.back.Inode, Parent: rn.Dir})
+	}
+	return list
+}
+
+// againIfStale has a rename by key resolve its keys again if one of its directories was deleted.
+func (rn *Request) againIfStale(err error) error {
+	if rn.Via.ByKey() && object.IsKind(err, object.KindStale) {
+		return coord.Again(err)
+	}
+	return err
+}
+
+// renameDir moves a directory.
 func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+	svc.route(&rn)
 	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
 	}
@@ -30,292 +59,207 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 		return nil, err
 	}
 	defer done()
-	mut = svc.addMoveEvents(ctx, mut, &rn, e)
-	return svc.withRecord(ctx, rn, &namespace.BeginRename{Inode: e.Inode},
-		func(rec *namespace.DirRename) (*namespace.Result, bool, error) {
-			// The entry was read before the record was taken, so check it again.
-			if err := svc.revalidate(ctx, rn, e); err != nil {
-				return nil, true, err
-			}
-			return svc.moveDir(ctx, mut, rn, e, rec)
-		})
+	r, err := svc.moveDirs(ctx, svc.addMoveEvents(ctx, mut, &rn, e), &dirRename{Request: rn, entry: e,
+		plan: func() (coord.Transaction, error) { return svc.planMove(ctx, rn, e) }})
+	if err == nil && !r.Recalled && rn.Dir == rn.NewDir {
+		svc.Touch(ctx, e.Inode)
+	}
+	return r, svc.againIfMoved(ctx, &rn, e, err)
 }
 
-// withRecord calls move while holding the cluster's rename record. It releases the record only if
-// move reports ended; otherwise the next rename resolves this one.
-func (svc *Service) withRecord(
-	ctx context.Context, rn Request, cmd *namespace.BeginRename,
-	move func(*namespace.DirRename) (_ *namespace.Result, ended bool, _ error),
-) (*namespace.Result, error) {
-	select { // one at a time from this node
-	case svc.dirRename <- struct{}{}:
-		defer func() { <-svc.dirRename }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+// againIfMoved restarts a rename that was refused for the state of its names, if its source has changed
+// since it was read. The two may never have held at one instant.
+func (svc *Service) againIfMoved(ctx context.Context, rn *Request, e *namespace.Entry, refusal error) error {
+	kinds := []object.Kind{object.KindNotFound, object.KindExists, object.KindNotDirectory, object.KindLoop}
+	if !slices.ContainsFunc(kinds, func(k object.Kind) bool { return object.IsKind(refusal, k) }) {
+		return refusal
 	}
-	cmd.Nonce, cmd.Dir, cmd.Name, cmd.NewDir, cmd.NewName = types.RandomID(), rn.Dir, rn.Name, rn.NewDir, rn.NewName
-	rec, err := svc.BeginRename(ctx, cmd)
-	if err != nil {
-		return nil, err
+	if _, sub, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name); err != nil || sub == nil || sub.Inode != e.Inode || sub.Renamed != e.Renamed {
+		return coord.Again(object.Errorf(object.KindConflict, "the directory was moved concurrently"))
 	}
-	r, ended, err := move(rec)
-	if ended {
-		svc.endRename(rec)
-	}
-	return r, err
+	return refusal
 }
 
-// revalidate checks, under the record, that the source and paths are unchanged and form no loop.
-func (svc *Service) revalidate(ctx context.Context, rn Request, e *namespace.Entry) error {
-	if _, sub, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name); err != nil || sub == nil || sub.Inode != e.Inode {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "the directory was moved concurrently")))
-	}
-	if err := svc.checkEpoch(ctx, rn); err != nil {
-		return err
-	}
-	return svc.checkLoop(ctx, e.Inode, rn.NewDir)
-}
-
-// checkEpoch checks, under the record, that no directory was renamed since rn was resolved.
-func (svc *Service) checkEpoch(ctx context.Context, rn Request) error {
-	if rn.Epoch == 0 {
-		return nil
-	}
-	if now, err := svc.Paths.ReadEpoch(ctx); err != nil || now != rn.Epoch {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "a directory was renamed concurrently")))
-	}
-	return nil
-}
-
-// moveDir moves a directory under the record. ended reports that nothing is left to resolve.
-func (svc *Service) moveDir(
-	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, rec *namespace.DirRename,
-) (_ *namespace.Result, ended bool, _ error) {
-	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
+// planMove returns the transaction that moves a directory's name.
+func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx coord.Transaction, _ error) {
+	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
 	case err != nil:
-		return nil, true, err
+		return tx, err
 	case old != nil && rn.Mount && sub == nil:
-		return nil, true, object.Errorf(object.KindNotDirectory, "the destination is not a directory")
+		return tx, object.Errorf(object.KindNotDirectory, "the destination is not a directory")
 	case sub != nil && rn.flags.NoReplace:
-		return nil, true, object.Errorf(object.KindExists, "the destination already exists")
+		return tx, object.Errorf(object.KindExists, "the destination already exists")
 	}
-	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
-		Look: !rn.flags.NoReplace}
-	ops := []coord.Operation{rn.SourceIntent(e)}
-	if sub != nil {
-		put.Replace = sub.Inode
-		ops = append(ops, coord.Operation{Partition: sub.Inode.Partition(),
-			Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
-	}
-	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   ops,
-		Decider:      rn.NewDir.Partition(),
-		Epoch:        rec.Epoch,
-		BeforeDecide: func(ctx context.Context) error { return svc.fenceMove(ctx, rn, rec, e) },
-		KeepsRecord:  true,
+	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
+		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.HasFloor(namespace.ScaleProtocol)}
+	tx = coord.Transaction{
+		Operations: []coord.Operation{rn.SourceIntent(e)},
+		Decider:    rn.target.Partition(),
+		Via:        rn.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			put.From = prepared[0].From
 			return &namespace.Decide{PutDentry: put}
 		},
-	})
-	// A replayed move is finished by the earlier attempt, or by the record's next owner. The name
-	// may refer to another directory by now.
-	if err != nil || r.Recalled {
-		return r, err == nil || !types.IsIndeterminate(err), err
 	}
+	if sub != nil {
+		put.Replace = sub.Inode
+		tx.Operations = append(tx.Operations, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
+	}
+	return tx, nil
+}
+
+// moveDirs commits a rename. It takes the record only if a directory may change its bucket or its
+// scheme, or the cluster has no path epochs yet.
+func (svc *Service) moveDirs(ctx context.Context, mut coord.Mutation, rn *dirRename) (*namespace.Result, error) {
+	if !svc.isLocal() {
+		return svc.moveUnderRecord(ctx, mut, rn)
+	}
+	epoch, ok, err := svc.staysInBucket(ctx, rn.Request)
+	if err == nil && ok {
+		ok, err = svc.keepsSchemes(ctx, rn)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		return svc.moveUnderRecord(ctx, mut, rn)
+	}
+	tx, err := svc.planFenced(ctx, rn)
+	if err != nil {
+		return nil, err
+	}
+	tx.DecideEpoch = epoch
+	return svc.Coord.Transact(ctx, mut, tx)
+}
+
+// keepsSchemes reports whether the moving directories have the scheme of their new parents. In one bucket
+// they differ only while a walk changes its scheme.
+func (svc *Service) keepsSchemes(ctx context.Context, rn *dirRename) (bool, error) {
 	if rn.Dir == rn.NewDir {
-		svc.Touch(ctx, e.Inode)
+		return true, nil
 	}
-	return r, svc.completeMove(rn, rec, rn.NewDir, e.Inode), nil
+	for _, m := range rn.moves() {
+		parent, err := svc.Coord.GetAttr(ctx, m.Parent)
+		if err != nil {
+			return false, rn.againIfStale(err)
+		}
+		dir, err := svc.Coord.GetAttr(ctx, m.Dir)
+		if err != nil || dir.Scheme != parent.Scheme {
+			return false, types.IgnoreStale(err) // under the record, the name is looked up again
+		}
+	}
+	return true, nil
 }
 
-// completeMove updates a directory that now has its name in dir, and reports whether it could. It
-// runs before the record is released, so that the next loop check sees the parent pointer, and a
-// successor finishes the work after a failure.
-func (svc *Service) completeMove(rn Request, rec *namespace.DirRename, dir, moved object.InodeID) bool {
-	ctx, cancel := svc.Background.Detached()
-	defer cancel()
-	var err error
+// planFenced completes the rename's plan, so that it excludes loops and fences old paths without a lock.
+func (svc *Service) planFenced(ctx context.Context, rn *dirRename) (coord.Transaction, error) {
+	// The intents make this check final, but a loop should not cost them, nor hide behind another error.
+	if err := svc.checkLoops(ctx, rn, nil); err != nil {
+		return coord.Transaction{}, err
+	}
+	tx, err := rn.plan()
+	if err != nil {
+		return tx, err
+	}
 	if rn.Dir != rn.NewDir {
-		err = svc.reparent(ctx, dir, moved)
-	}
-	if err == nil {
-		err = svc.relabel(ctx, rec, moved)
-	}
-	if err != nil {
-		svc.Log.Warn("could not update a moved directory's parent, scheme or label; the next rename will", "inode", moved, "err", err)
-	}
-	return err == nil
-}
-
-// fenceMove records the rename time in the moving directories, and then raises the epoch. In that
-// order, a time that is read under the new epoch is final. If it marks buckets, it sets rec.Marked.
-func (svc *Service) fenceMove(ctx context.Context, rn Request, rec *namespace.DirRename, moving ...*namespace.Entry) error {
-	// Fencing a slow rename spends the epoch that the next record gets if that rename ends after all.
-	// Paths were resolved under it before the intents existed, so raising it would reject none.
-	current, err := svc.Paths.CurrentEpoch(ctx)
-	if err != nil {
-		return err
-	}
-	if current >= rec.Epoch {
-		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
-	}
-	for _, e := range moving {
-		if e.Type != object.TypeDirectory || !svc.Coord.Upgraded(ctx) {
-			continue
+		for _, m := range rn.moves() {
+			tx.Operations = append(tx.Operations, coord.Operation{Partition: m.Dir.Partition(), Do: namespace.Half{Reparent: &m}})
 		}
-		cmd := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode, Moving: true}}
-		if _, err := svc.Coord.Propose(ctx, e.Inode.Partition(), cmd); err != nil {
+	}
+	tx.BeforeDecide = func(ctx context.Context, own namespace.TxID) error {
+		if err := svc.checkLoops(ctx, rn, &own); err != nil {
 			return err
 		}
+		return svc.fencePaths(ctx, rn)
 	}
-	crossed, err := svc.crossedBuckets(ctx, rn, rec)
-	if err != nil {
-		return err
-	}
-	rec.Marked = rec.Marked || crossed != nil
-	return svc.raiseEverywhere(ctx, &namespace.RaiseEpoch{Epoch: rec.Epoch, Mark: crossed})
+	return tx, nil
 }
 
-// reparent updates a moved directory's parent pointer, scheme and bucket, unless it was deleted.
-func (svc *Service) reparent(ctx context.Context, dir, moved object.InodeID) error {
-	_, err := svc.Coord.Apply(ctx, moved.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: moved, Parent: dir}})
-	if err == nil {
-		err = svc.adopt(ctx, dir, moved, object.TypeDirectory)
-	}
-	return types.IgnoreStale(err)
-}
-
-// renameGrace is how long another node's directory rename may run before it is presumed dead.
-const renameGrace = 2 * time.Second
-
-// BeginRename takes the rename record, first resolving an unfinished predecessor.
-func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename) (*namespace.DirRename, error) {
-	var predecessor object.TxID // the predecessor's nonce, first seen at since
-	var since time.Time
-	for {
-		r, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{BeginRename: cmd})
-		if err == nil {
-			return r.Rename, nil
+// fencePaths raises the path epoch in the partitions of the moving directories and in their dependents.
+func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
+	var g errgroup.Group
+	g.SetLimit(64)
+	var err error
+	for _, m := range rn.moves() {
+		var r *namespace.Result
+		if r, err = svc.Coord.Apply(ctx, m.Dir.Partition(), &namespace.Command{Paths: &namespace.PathOp{Renaming: m.Dir}}); err != nil {
+			break
 		}
-		if r == nil || r.Rename == nil {
-			return nil, err
-		}
-		// The record's owner may be alive. Resolving its rename at once would make it retry and
-		// resolve ours, forever.
-		if predecessor != r.Rename.Nonce {
-			predecessor, since = r.Rename.Nonce, time.Now()
-		}
-		if !svc.Cluster.Alone() && time.Since(since) < renameGrace {
-			if err := background.Backoff(ctx, 5); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		if err := svc.resolveRename(ctx, r.Rename); err != nil {
-			return nil, err
-		}
-		cmd.Settled = r.Rename.Nonce
-	}
-}
-
-// resolveRename fences a predecessor and finishes or aborts its move.
-func (svc *Service) resolveRename(ctx context.Context, rec *namespace.DirRename) error {
-	if err := svc.RaiseEpochs(ctx, rec.Epoch+1); err != nil {
-		return err
-	}
-	var sub *namespace.Entry
-	err := svc.Coord.InView(ctx, rec.Dir.Partition(), func(v *namespace.View) (err error) {
-		_, sub, err = v.Lookup(rec.Dir, rec.Name)
-		return err
-	})
-	if err != nil && !object.IsKind(err, object.KindStale) {
-		return err
-	}
-	if sub != nil && sub.Tx != nil {
-		if err := svc.Coord.ResolveTx(ctx, *sub.Tx, rec.Dir.Partition()); err != nil {
-			return err
+		for _, id := range r.Dependents {
+			g.Go(func() error {
+				_, err := svc.Coord.Apply(ctx, id, &namespace.Command{Paths: &namespace.PathOp{Raise: true}})
+				return err
+			})
 		}
 	}
-	rec.Marked = rec.Labeled // it may have marked buckets itself
-	if err := svc.reparentIfMoved(ctx, rec, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
-		return err
+	if err = cmp.Or(g.Wait(), err); err != nil && types.IsIndeterminate(err) {
+		return object.Errorf(object.KindUnavailable,
+			"nothing was renamed, because a partition that serves keys below the directory did not respond: try again: %w", err)
 	}
-	return svc.reparentIfMoved(ctx, rec, rec.Dir, rec.Name, rec.Back)
+	return err
 }
 
-// reparentIfMoved reparents a directory if its move to (dir, name) committed.
-func (svc *Service) reparentIfMoved(ctx context.Context, rec *namespace.DirRename, dir object.InodeID, name string, moved object.InodeID) error {
-	var at *namespace.Entry
-	err := svc.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) (err error) {
-		at, err = v.LookupOne(dir, name, true)
-		return err
-	})
-	if err != nil || at == nil || at.Inode != moved {
-		return types.IgnoreStale(err)
+// checkLoops rejects moving a directory below itself. own is the rename's transaction, once it has its intents.
+func (svc *Service) checkLoops(ctx context.Context, rn *dirRename, own *namespace.TxID) error {
+	if rn.Dir == rn.NewDir {
+		return nil
 	}
-	if err := svc.reparent(ctx, dir, moved); err != nil {
-		return err
+	moves := rn.moves()
+	isMoving := func(dir object.InodeID) bool {
+		return slices.ContainsFunc(moves, func(m namespace.Reparent) bool { return m.Dir == dir })
 	}
-	return svc.relabel(ctx, rec, moved)
+	for _, m := range moves {
+		if err := svc.checkLoop(ctx, isMoving, m.Parent, own); err != nil {
+			return rn.againIfStale(err)
+		}
+	}
+	return nil
 }
 
-func (svc *Service) endRename(rec *namespace.DirRename) {
-	ctx, cancel := svc.Background.Detached()
-	defer cancel()
-	if _, err := svc.Coord.Apply(ctx, object.Control,
-		&namespace.Command{EndRename: &namespace.EndRename{Nonce: rec.Nonce}}); err != nil {
-		svc.Log.Warn("could not release the directory rename record; the next rename will", "err", err)
-	}
-}
-
-// RaiseEpochs raises the rename epoch in the control group, under whose epoch paths are resolved,
-// and then in all other partitions in parallel. A crash in between is safe: a partition with an
-// older epoch rejects nothing.
-func (svc *Service) RaiseEpochs(ctx context.Context, epoch uint64) error {
-	return svc.raiseEverywhere(ctx, &namespace.RaiseEpoch{Epoch: epoch})
-}
-
-// raiseEverywhere is RaiseEpochs for an entry that may also mark buckets.
-func (svc *Service) raiseEverywhere(ctx context.Context, raise *namespace.RaiseEpoch) error {
-	if _, err := svc.Coord.Propose(ctx, object.Control, &namespace.Command{RaiseEpoch: raise}); err != nil {
-		return err
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	for id := range svc.Coord.PartitionIDs(coord.FirstData) {
-		g.Go(func() error {
-			_, err := svc.Coord.Propose(ctx, id, &namespace.Command{RaiseEpoch: raise})
-			return err
-		})
-	}
-	return g.Wait()
-}
-
-// checkLoop rejects moving a directory below itself. It returns KindCorrupt for a cycle of parent
-// pointers, which only damage can cause; following one forever would block all directory renames.
-func (svc *Service) checkLoop(ctx context.Context, dir, newDir object.InodeID) error {
+// checkLoop follows parent pointers from newDir, and fails if it meets a moving directory. It returns
+// KindCorrupt for a cycle, which only damage can cause.
+func (svc *Service) checkLoop(ctx context.Context, isMoving func(object.InodeID) bool, newDir object.InodeID, own *namespace.TxID) error {
 	// Brent's cycle detection (BIT 20, 1980): the mark advances after twice as many steps each
 	// time.
 	mark, steps, limit := object.InodeID(0), 0, 1
 	for at := newDir; at != 0 && at != object.RootInode; steps++ {
 		switch {
-		case at == dir:
+		case isMoving(at):
 			return object.Errorf(object.KindLoop, "a directory cannot be moved below itself")
-		case at == mark:
+		case at == mark && steps > 0 && svc.isOwnAncestor(ctx, at, steps):
 			return object.Errorf(object.KindCorrupt,
 				"the metadata is damaged: directory %v, on the destination path, is its own ancestor; "+
 					"choose another destination, and copy this directory's contents to a new one", at)
 		case steps == limit:
 			mark, steps, limit = at, 0, 2*limit
 		}
-		ino, err := svc.Coord.GetAttr(ctx, at)
-		if err != nil {
+		ino, err := svc.Coord.DirAtRest(ctx, at, own)
+		if at != newDir && object.IsKind(err, object.KindStale) {
+			return coord.Again(err) // the directory below it has moved away since
+		} else if err != nil {
 			return err
 		}
 		at = ino.Parent
 	}
 	return nil
+}
+
+// isOwnAncestor reports whether a directory is still its ancestor so many levels up, and has not
+// changed meanwhile. Concurrent renames can lead a walk past one directory twice.
+func (svc *Service) isOwnAncestor(ctx context.Context, dir object.InodeID, levels int) bool {
+	var first *object.Inode
+	for at := dir; levels >= 0; levels-- {
+		n, err := svc.Coord.GetAttr(ctx, at)
+		if err != nil {
+			return false
+		}
+		if first = cmp.Or(first, n); levels == 0 {
+			return n.ID == dir && n.Moved == first.Moved
+		}
+		at = n.Parent
+	}
+	return false
 }
 
 // adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its

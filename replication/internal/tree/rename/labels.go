@@ -2,6 +2,7 @@ package rename
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -22,7 +23,7 @@ func (svc *Service) recount(ctx context.Context, dir object.InodeID, name string
 	if err == nil {
 		to, err = svc.Coord.GetAttr(ctx, newDir)
 	}
-	if object.IsKind(err, object.KindStale) || err == nil && (e == nil || e.Inode != ino) {
+	if object.IsKind(err, object.KindStale) || svc.Coord.Redirected(err) || err == nil && (e == nil || e.Inode != ino) {
 		err = coord.Again(object.Errorf(object.KindConflict, "the file or its directory was changed concurrently"))
 	}
 	if err != nil {
@@ -64,7 +65,7 @@ func (svc *Service) relabel(ctx context.Context, rec *namespace.DirRename, moved
 	if !rec.Marked && (rec.Labeled || !svc.Cluster.HasFloor(namespace.TenantProtocol)) {
 		return nil
 	}
-	dir, err := svc.Coord.GetAttr(ctx, moved)
+	dir, err := svc.Coord.DirAtRest(ctx, moved, nil)
 	if err != nil || dir.Parent == object.RootInode && dir.Home() == moved {
 		return types.IgnoreStale(err)
 	}
@@ -82,4 +83,32 @@ func (svc *Service) Resolve(ctx context.Context, rec *namespace.DirRename) error
 		svc.endRename(rec)
 	}
 	return err
+}
+
+// staysInBucket reports whether both ends of a rename are certainly in one bucket. That holds for as
+// long as the target's partition has the rename epoch that it returns, because a move between buckets
+// raises it together with the marks.
+func (svc *Service) staysInBucket(ctx context.Context, rn Request) (epoch uint64, ok bool, _ error) {
+	var bucket object.InodeID
+	for i, id := range slices.Compact([]object.InodeID{rn.target, rn.source}) {
+		err := svc.Coord.InView(ctx, id.Partition(), func(v *namespace.View) error {
+			dir, err := v.Inode(id)
+			if err != nil {
+				return err
+			}
+			if i == 0 {
+				bucket = dir.Home()
+				if epoch, err = v.Epoch(); err != nil {
+					return err
+				}
+			}
+			marks, err := v.Marks()
+			ok = marks.Trusts(dir) && dir.Home() == bucket
+			return err
+		})
+		if err != nil || !ok {
+			return 0, false, rn.againIfStale(err)
+		}
+	}
+	return epoch, true, nil
 }

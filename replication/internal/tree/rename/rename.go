@@ -1,12 +1,14 @@
-// Package rename moves and exchanges names. Renames of directories are serialized over the whole
-// cluster by a record in the control group.
+// Package rename moves and exchanges names. Only the moves of directories between buckets are
+// serialized, by a record in the control group.
 package rename
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -39,7 +41,8 @@ type Deps struct {
 // Service is safe for concurrent use.
 type Service struct {
 	Deps
-	dirRename chan struct{} // a semaphore: this node renames one directory at a time
+	dirRename chan struct{} // a semaphore: one of this node's renames at a time asks for the record
+	local     atomic.Bool   // namespace.DirRename.Local was seen
 }
 
 // New returns a service with no rename in progress.
@@ -51,12 +54,18 @@ type Request struct {
 	Name, NewName string
 	flags         types.RenameFlags
 	Mount         bool
-	Epoch         uint64
+	Via           coord.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
 	to            *paths.Location    // the destination, if known
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
 	Restore       bool               // the rename restores a noncurrent version
 	whiteout      *object.Inode      // the inode to create at the old name, if any
+	// source and target are the fragments of Dir and NewDir that have the names.
+	source, target object.InodeID
+}
+
+func (svc *Service) route(rn *Request) {
+	rn.source, rn.target = svc.Coord.FragmentOf(rn.Dir, rn.Name), svc.Coord.FragmentOf(rn.NewDir, rn.NewName)
 }
 
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
@@ -107,7 +116,7 @@ func (svc *Service) renameKeys(
 	if !from.Found() {
 		return nil, types.ErrNoObject()
 	}
-	file, sub, err := svc.Paths.EntriesUnder(ctx, from.Epoch, from.Dir, from.Name)
+	file, sub, err := svc.Paths.EntriesUnder(ctx, from.Via, from.Dir, from.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +131,7 @@ func (svc *Service) renameKeys(
 		return nil, object.Errorf(object.KindInvalid, "both keys must end in \"/\" (directories), or neither (objects)")
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-		rn := Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name, flags: f, Epoch: from.Epoch,
+		rn := Request{Dir: from.Parent, Name: from.Name, NewDir: to.Parent, NewName: to.Name, flags: f, Via: from.Via.And(to.Via),
 			Ancestors: from.Ancestors, to: &to}
 		e, rename := file, svc.MoveFile
 		if from.IsDir {
@@ -170,14 +179,15 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 
 // MoveFile renames anything but a directory; e is the source entry.
 func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+	svc.route(&rn)
 	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
 	}
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
-	if rn.Epoch == 0 && rn.Dir == rn.NewDir && rn.whiteout == nil {
-		move := &namespace.Move{Dir: rn.Dir, Name: rn.Name, NewDir: rn.Dir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount}
+	if !rn.Via.ByKey() && rn.source == rn.target && rn.whiteout == nil {
+		move := &namespace.Move{Dir: rn.source, Name: rn.Name, NewDir: rn.source, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount}
 		if r, done, err := svc.Versions.CommitCall(ctx, mut, namespace.Step{Move: move}); done {
 			return r, err
 		}
@@ -197,7 +207,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if r == nil || !r.Crosses {
 		return r, err
 	}
-	recount, err := svc.recount(ctx, rn.Dir, rn.Name, e.Inode, rn.NewDir)
+	recount, err := svc.recount(ctx, rn.source, rn.Name, e.Inode, rn.target)
 	if err != nil {
 		return nil, err
 	}
@@ -208,14 +218,14 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 func (svc *Service) moveName(
 	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
 ) (*namespace.Result, error) {
-	srcPart, dstPart := rn.Dir.Partition(), rn.NewDir.Partition()
+	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
 	if srcPart == dstPart && recount == nil && rn.whiteout == nil {
-		return svc.Coord.Commit(ctx, mut, srcPart,
-			&namespace.Command{Epoch: rn.Epoch, Move: &namespace.Move{Dir: rn.Dir, Name: rn.Name,
-				NewDir: rn.NewDir, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
+		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart,
+			&namespace.Command{Move: &namespace.Move{Dir: rn.source, Name: rn.Name,
+				NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
 				Over: rn.Replaces, Back: rn.Restore}})
 	}
-	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Epoch, rn.NewDir, rn.NewName)
+	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
 	case err != nil:
 		return nil, err
@@ -226,7 +236,7 @@ func (svc *Service) moveName(
 	case rn.Replaces != nil && (old == nil && *rn.Replaces != 0 || old != nil && old.Inode != *rn.Replaces):
 		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
-	put := &namespace.PutDentry{Dir: rn.NewDir, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
+	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace, Moved: true}
 	if old != nil {
 		put.Replace = old.Inode
@@ -239,7 +249,7 @@ func (svc *Service) moveName(
 	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: ops,
 		Decider:    dstPart,
-		Epoch:      rn.Epoch,
+		Via:        rn.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			source := prepared[len(prepared)-1]
 			put.Was, put.WasIn, put.From, put.Counted, put.In = source.Scheme, source.Bucket, source.From, source.Counted, source.In
@@ -277,15 +287,16 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 
 // SourceIntent returns the participant operation that puts an intent on the source name.
 func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
-	return coord.Operation{Partition: rn.Dir.Partition(),
-		Do: namespace.Half{Moving: &namespace.Moving{Dir: rn.Dir, Name: rn.Name, Type: e.Type,
+	dir := cmp.Or(rn.source, rn.Dir)
+	return coord.Operation{Partition: dir.Partition(),
+		Do: namespace.Half{Moving: &namespace.Moving{Dir: dir, Name: rn.Name, Type: e.Type,
 			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Back: rn.Restore, Whiteout: rn.whiteout}}}
 }
 
 // touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
 // 0 if both names were links to one file. The state machine updates the scheme itself.
 func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.Entry, r *namespace.Result, err error) {
-	if err == nil && r.Made != 0 && e.Inode.Partition() != rn.Dir.Partition() {
+	if err == nil && r.Made != 0 && e.Inode.Partition() != svc.Coord.FragmentOf(rn.Dir, rn.Name).Partition() {
 		svc.Touch(ctx, e.Inode)
 	}
 }

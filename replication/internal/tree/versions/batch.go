@@ -42,12 +42,10 @@ func (vs *Store) CommitCall(ctx context.Context, mut coord.Mutation, step namesp
 	return r, true, err
 }
 
-// CommitCreate commits a mount's create of anything but a directory, as the latest version of its key.
-func (vs *Store) CommitCreate(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
-	if _, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}}); err != nil {
-		return nil, err
-	}
-	return vs.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
+// MakeLatest makes a mount's create of anything but a directory the latest version of its key.
+func (vs *Store) MakeLatest(ctx context.Context, put *namespace.Put) error {
+	_, err := vs.prepare(ctx, put.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{{Put: put}}})
+	return err
 }
 
 // prepare plans a batch, and does what the plan needs in other partitions.

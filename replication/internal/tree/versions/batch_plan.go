@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -72,11 +73,7 @@ func (vs *Store) plan(ctx context.Context, id object.PartitionID, b namespace.Ba
 		dirs: vs.locatorFor(ctx, b.Steps), views: map[object.PartitionID]*namespace.View{}, mirrors: map[object.InodeID]mirror{},
 		newDirs: map[newDir]bool{}, files: map[object.Spot]*object.Inode{}, born: map[object.InodeID]bool{},
 		latest: map[object.Spot]int64{}, taken: map[object.Spot]bool{}}
-	defer func() {
-		for _, v := range pl.views {
-			v.Close()
-		}
-	}()
+	defer pl.closeViews()
 	for i := range b.Steps {
 		if err := pl.step(ctx, i); err != nil && i == 0 {
 			return nil, err
@@ -166,6 +163,9 @@ func (pl *planner) fileAt(ctx context.Context, at object.Spot) (file *object.Ino
 		return nil, false, err
 	}
 	e, err := v.LookupOne(at.Dir, at.Name, false)
+	if pl.vs.Coord.Redirected(err) {
+		return nil, false, coord.Again(err)
+	}
 	if err != nil || e == nil {
 		return nil, false, err
 	}
@@ -234,26 +234,48 @@ func (pl *planner) mirrorOf(ctx context.Context, dir object.InodeID, ancestors *
 
 // lookup finds a name in a mirror. One that went with its last version is empty.
 func (pl *planner) lookup(ctx context.Context, dir object.InodeID, name string, isDir bool) (*namespace.Entry, error) {
-	v, err := pl.view(ctx, dir.Partition())
-	if err != nil {
-		return nil, err
+	for {
+		dir = pl.vs.Coord.FragmentOf(dir, name)
+		v, err := pl.view(ctx, dir.Partition())
+		if err != nil {
+			return nil, err
+		}
+		if e, err := v.LookupOne(dir, name, isDir); !pl.vs.Coord.Redirected(err) {
+			return e, types.IgnoreStale(err)
+		}
+		// The fragment must be read no earlier than the redirection.
+		pl.closeViews()
 	}
-	e, err := v.LookupOne(dir, name, isDir)
-	if object.IsKind(err, object.KindStale) {
-		return nil, nil
-	}
-	return e, err
 }
+
+func (pl *planner) closeViews() {
+	for _, v := range pl.views {
+		v.Close()
+	}
+	clear(pl.views)
+}
+
+// splitMirrorPage is how many versions are read at a time from a mirror that is split.
+const splitMirrorPage = 16
 
 // first returns the newest noncurrent version of a key that match accepts, or nil.
 func (pl *planner) first(ctx context.Context, p *paths.Location, match func(*Noncurrent) bool) (found *Noncurrent, _ error) {
-	m, err := pl.mirrorOf(ctx, p.Dir, p.Ancestors)
+	m, err := pl.mirrorOf(ctx, p.Parent, p.Ancestors)
 	if err != nil || len(m.missing) > 0 {
 		return nil, err
 	}
 	v, err := pl.view(ctx, m.dir.Partition())
 	if err != nil {
 		return nil, err
+	}
+	if n, err := v.Inode(m.dir); err == nil && n.Split != nil {
+		err := pl.vs.eachNoncurrent(ctx, p.Bucket, p.Key, splitMirrorPage, func(k Noncurrent) bool {
+			if match(&k) {
+				found = &k
+			}
+			return found == nil
+		})
+		return found, err
 	}
 	prefix := p.Name + "\x00"
 	err = v.ReadDir(m.dir, prefix, false, false, func(stored string, e object.DirEntry, _ *namespace.TxRef) bool {
@@ -289,11 +311,16 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 	if pl.latest[at] = file.Btime; file.Nlink == 0 || !Saves(v, file) {
 		return d, nil
 	}
-	m, err := pl.mirrorOf(ctx, p.Dir, p.Ancestors)
+	m, err := pl.mirrorOf(ctx, p.Parent, p.Ancestors)
 	if err != nil {
 		return nil, err
 	}
 	name, linked, err := pl.versionName(ctx, p, m, v, file)
+	if len(m.missing) > 0 {
+		m.dir = pl.vs.Coord.FragmentOf(m.dir, m.missing[0])
+	} else {
+		m.dir = pl.vs.Coord.FragmentOf(m.dir, name)
+	}
 	switch local := m.dir.Partition() == pl.partition; {
 	case err != nil:
 		return nil, err
@@ -334,7 +361,7 @@ func (pl *planner) versionName(
 			}
 		}
 		if e != nil && e.Tx != nil { // it is being restored
-			return "", false, errors.Join(pl.vs.Coord.AwaitTx(ctx, *e.Tx, m.dir.Partition(), 0, nil), coord.ErrAgain)
+			return "", false, errors.Join(pl.vs.Coord.AwaitTx(ctx, *e.Tx, pl.vs.Coord.FragmentOf(m.dir, name).Partition(), 0, nil), coord.ErrAgain)
 		}
 		if at := (object.Spot{Dir: p.Dir, Name: name}); !pl.taken[at] && (e == nil || e.Inode == file.ID) {
 			pl.taken[at] = true

@@ -198,7 +198,7 @@ func (vs *Store) putSnapshot(
 	result, err := vs.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
 		Decider:    at.Dir.Partition(),
-		Epoch:      at.Epoch,
+		Via:        at.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: at.Dir, Name: at.Name,
 				Inode: prepared[0].Inode.ID, Type: node.Type, From: node.Bucket, Counted: node.Bucket}}

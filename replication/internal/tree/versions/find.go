@@ -2,7 +2,6 @@ package versions
 
 import (
 	"context"
-	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -10,13 +9,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// anyEpoch is the rename epoch of a path that no rename can outdate. The directories of noncurrent
-// versions are never renamed, so finding one does not involve the control group.
-const anyEpoch = math.MaxUint64
-
 // Locate returns the location of a noncurrent version, which need not exist.
 func (vs *Store) Locate(ctx context.Context, root object.InodeID, key, name string) (paths.Location, error) {
-	return vs.Paths.WithVersions().Walk(ctx, anyEpoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
+	return vs.Paths.WithVersions().Walk(ctx, paths.AnyEpoch, root, paths.VersionsDir+"/"+key+"\x00"+name)
 }
 
 // Noncurrent is a noncurrent version or a delete marker.
@@ -43,7 +38,7 @@ func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key st
 				return err
 			}
 			names := paths.Names{From: p.Name + from, Through: p.Name, Limit: page}
-			_, entries, stored, err := vs.Paths.WithVersions().ReadEntries(ctx, nil, p.Dir, names, false, false)
+			_, entries, stored, err := vs.Paths.WithVersions().ReadEntries(ctx, nil, p.Parent, names, false, false)
 			if object.IsKind(err, object.KindStale) {
 				return nil // the directory was removed with its last version
 			}
@@ -118,7 +113,7 @@ func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) 
 		if err != nil || !p.Found() {
 			return err
 		}
-		file, _, err := vs.Paths.EntriesUnder(ctx, p.Epoch, p.Dir, p.Name)
+		file, _, err := vs.Paths.EntriesUnder(ctx, p.Via, p.Dir, p.Name)
 		if file != nil {
 			k = &Noncurrent{id, file.Inode, born, kind}
 		}

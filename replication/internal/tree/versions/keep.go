@@ -59,7 +59,7 @@ func (vs *Store) Replace(
 			return nil, object.Errorf(object.KindCorrupt, "the key refers to a missing inode: overwrite the object unconditionally")
 		}
 		next.Free = !dangling
-		r, err = vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch, Put: &next})
+		r, err = vs.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &next})
 	} else {
 		if err := put.Cond.Check(current); err != nil {
 			return nil, err
@@ -110,10 +110,10 @@ func (vs *Store) linkVersion(ctx context.Context, p *paths.Location, v *control.
 				return err
 			}
 			err = vs.inMirror(ctx, &at, p, func() (*namespace.Result, error) {
-				return vs.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Epoch, false)
+				return vs.Dentries.Link(ctx, mut, i.ID, at.Dir, at.Name, at.Via, false)
 			})
 			if object.IsKind(err, object.KindExists) {
-				file, _, lookupErr := vs.Paths.EntriesUnder(ctx, at.Epoch, at.Dir, at.Name)
+				file, _, lookupErr := vs.Paths.EntriesUnder(ctx, at.Via, at.Dir, at.Name)
 				if lookupErr != nil || file != nil && file.Inode == i.ID {
 					return lookupErr // a concurrent replacement linked it first
 				}
@@ -170,7 +170,7 @@ func (vs *Store) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Locat
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance,
 				Version: vs.Dentries.CountsVersion(mut)}}}},
 		Decider: at.Dir.Partition(),
-		Epoch:   at.Epoch,
+		Via:     at.Via,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{Unlink: &namespace.Unlink{Dir: at.Dir, Name: at.Name, Inode: i.ID, Cascade: at.Ancestors}}
 		},
@@ -187,7 +187,7 @@ func (vs *Store) Delete(
 	case err != nil:
 		return nil, err
 	case dangling:
-		return vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Epoch: p.Epoch,
+		return vs.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{
 			Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
 	}
 	if err := c.Check(current); err != nil {
@@ -199,7 +199,7 @@ func (vs *Store) Delete(
 	if err := vs.SaveCurrent(ctx, p, v, current); err != nil {
 		return nil, err
 	}
-	return vs.Dentries.UnlinkLocked(ctx, mut, p.Epoch,
+	return vs.Dentries.UnlinkLocked(ctx, mut, p.Via,
 		&namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: current.ID, Cond: c, Cascade: p.Ancestors})
 }
 
@@ -263,5 +263,5 @@ func (vs *Store) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Locati
 		return nil, err
 	}
 	un.Inode = current.ID
-	return vs.Dentries.UnlinkLocked(ctx, mut, 0, un)
+	return vs.Dentries.UnlinkLocked(ctx, mut, coord.Resolution{}, un)
 }

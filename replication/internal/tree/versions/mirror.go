@@ -31,6 +31,7 @@ func (vs *Store) makeMirrors(ctx context.Context, at, p *paths.Location, except 
 			return err
 		}
 		at.Missing = rest
+		vs.Paths.Route(at)
 	}
 	return nil
 }
@@ -55,7 +56,7 @@ func (vs *Store) PartitionFor(ctx context.Context, parent object.InodeID, name s
 		// Any partition will do, so errors are left to the mkdir.
 		if p, _ := vs.locatorFor(ctx, nil).Locate(parent, name); p != nil {
 			if at, err := vs.Locate(ctx, p.Bucket, p.Key+"/", ""); err == nil && at.Found() {
-				return at.Dir.Partition()
+				return at.Parent.Partition()
 			}
 		}
 	}

@@ -1,0 +1,288 @@
+package split
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file decides which directories are split, and when.
+
+const (
+	// DefaultLarge is a compromise. The files that a directory has before its split stay in one
+	// partition, which argues for few. But a split directory makes a rename a transaction.
+	DefaultLarge = 1 << 15
+	// A directory is looked at after each Large/lookEvery changes of its names. It is busy if those took
+	// less than busyWithin, and it has Large/busyNames names.
+	lookEvery, busyNames, busyWithin = 8, 32, 10 * time.Second
+	// A directory that a mount is caching is split only once it has grown by Large*delegatedGrowth.
+	delegatedGrowth = 32
+
+	tick = time.Second
+	// reviewEvery is how often unfinished splits are resumed, and finished ones compared with the cluster.
+	reviewEvery = 15 * time.Second
+	// scanEvery is how often a partition is searched for large directories, at scanRate names a tick.
+	scanEvery, scanRate = 24 * time.Hour, 1 << 15
+	// maxWatched bounds the directories whose changes are counted.
+	maxWatched = 1 << 14
+)
+
+// changes is what has happened in a directory since it was last looked at.
+type changes struct {
+	count int
+	since time.Time
+	grown int  // by how many names, since it was first counted
+	large bool // it is known to be, and is waiting for a mount
+}
+
+// activity counts the changes of names in this node's replicas.
+type activity struct {
+	mu   sync.Mutex
+	dirs map[object.InodeID]*changes
+	// due are those to look at. They stay in dirs.
+	due []object.InodeID
+}
+
+// Observe counts the events of a partition's entries. It does not block.
+func (svc *Service) Observe(id object.PartitionID, events []namespace.Event) {
+	if id == object.Control || svc.Cluster.Alone() {
+		return
+	}
+	a := &svc.activity
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range events {
+		e := &events[i]
+		if e.Dir == 0 || e.Dir.Partition() != id { // or it is split already
+			continue
+		}
+		c := a.of(e.Dir)
+		if c.count++; c.count == max(svc.Large/lookEvery, 1) {
+			a.due = append(a.due, e.Dir)
+		}
+		if e.Inode == 0 {
+			c.grown--
+		} else if e.Removed == 0 && e.Unlinked == 0 {
+			c.grown++
+		}
+	}
+}
+
+// of returns a directory's counters. The caller holds mu.
+func (a *activity) of(dir object.InodeID) *changes {
+	c := a.dirs[dir]
+	if c != nil {
+		return c
+	}
+	if len(a.dirs) >= maxWatched {
+		a.forgetQuiet()
+	}
+	c = &changes{since: time.Now()}
+	a.dirs[dir] = c
+	return c
+}
+
+// forgetQuiet drops the directories with the fewest changes, at least half of them.
+func (a *activity) forgetQuiet() {
+	for most := 1; len(a.dirs) > maxWatched/2; most *= 4 {
+		maps.DeleteFunc(a.dirs, func(_ object.InodeID, c *changes) bool { return c.count <= most && (!c.large || most > maxWatched) })
+	}
+}
+
+// take returns the directories to look at, and restarts their counts. With review, that includes those
+// that are known to be large.
+func (a *activity) take(review bool) map[object.InodeID]changes {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if review {
+		for dir, c := range a.dirs {
+			if c.large {
+				a.due = append(a.due, dir)
+			}
+		}
+	}
+	due := map[object.InodeID]changes{}
+	for _, dir := range a.due {
+		if c := a.dirs[dir]; c != nil {
+			due[dir] = *c
+			c.count, c.since = 0, time.Now()
+		}
+	}
+	a.due = nil
+	return due
+}
+
+func (a *activity) setLarge(dir object.InodeID, large bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.of(dir).large = large
+}
+
+// Run splits directories until the node closes.
+func (svc *Service) Run() {
+	scans, reviewed := map[object.PartitionID]*scan{}, time.Now()
+	svc.Background.Every(tick, func() {
+		review := time.Since(reviewed) >= reviewEvery
+		due := svc.activity.take(review)
+		if svc.Cluster.Alone() || !svc.Cluster.HasFloor(namespace.ScaleProtocol) {
+			return
+		}
+		ctx := svc.Background.Context()
+		for dir, c := range due {
+			svc.logFailure(svc.consider(ctx, dir, c))
+		}
+		budget := scanRate
+		for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
+			r := p.LeaderReplica()
+			if r == nil {
+				continue
+			}
+			if review {
+				svc.logFailure(svc.review(ctx, r))
+			}
+			if scans[p.ID] == nil {
+				scans[p.ID] = &scan{}
+			}
+			svc.logFailure(svc.scan(ctx, r, scans[p.ID], &budget))
+		}
+		if review {
+			reviewed = time.Now()
+		}
+	})
+}
+
+func (svc *Service) logFailure(err error) {
+	if !object.IsKind(err, object.KindBusy) && !object.IsKind(err, object.KindExists) { // a later review does it, or another node has
+		svc.Background.LogFailure("splitting a directory", types.IgnoreStale(err))
+	}
+}
+
+// consider splits a directory if this node leads it, and it is large or busy.
+func (svc *Service) consider(ctx context.Context, id object.InodeID, c changes) error {
+	r := svc.Coord.Partitions()[id.Partition()].LeaderReplica()
+	if r == nil {
+		return nil
+	}
+	// A split ends the delegation for good, which costs one mount more than the split gains it.
+	keep := svc.IsDelegated(id) && c.grown < svc.Large*delegatedGrowth
+	if keep && c.large {
+		return nil
+	}
+	var dir *object.Inode
+	names, trusted := 0, false
+	err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+		if dir, err = v.Inode(id); err != nil || dir.IsFragmented() {
+			return err
+		}
+		marks, err := v.Marks()
+		if err != nil {
+			return err
+		}
+		first, count, err := v.CountNames(id, svc.Large)
+		if trusted = marks.Trusts(dir); first == id {
+			names = count
+		}
+		return err
+	})
+	svc.activity.setLarge(id, names >= svc.Large)
+	// Where every node has every partition, a split spreads only the leader's work.
+	s := svc.Cluster.State()
+	busy := c.count >= svc.Large/lookEvery && time.Since(c.since) < busyWithin && names >= svc.Large/busyNames && nodeCount(s) > s.Settings.RF
+	width := svc.width(s)
+	if err != nil || keep || !trusted || width < 2 || names < svc.Large && !busy {
+		return err
+	}
+	return svc.Split(ctx, id, place(s, svc.Coord.DataPartitions(), id.Partition(), nil, min(width, namespace.MaxFragments)))
+}
+
+// scan is the search of a partition for directories that grew while no node was counting.
+type scan struct {
+	from object.InodeID
+	next time.Time // when to start again
+}
+
+// scan continues a search until it has used up a budget of names.
+func (svc *Service) scan(ctx context.Context, r *coord.Replica, s *scan, budget *int) error {
+	if *budget <= 0 || time.Now().Before(s.next) {
+		return nil
+	}
+	const seekCost = 16 // in names
+	return coord.InLocalView(ctx, r, func(v *namespace.View) error {
+		for *budget > 0 {
+			dir, names, err := v.CountNames(s.from, svc.Large)
+			if err != nil || dir == 0 {
+				*s = scan{next: time.Now().Add(scanEvery)}
+				return err
+			}
+			if s.from, *budget = dir+1, *budget-names-seekCost; names >= svc.Large {
+				svc.activity.setLarge(dir, true) // by the next review, a mount that uses it has it again
+			}
+		}
+		return nil
+	})
+}
+
+// review resumes the splits in a partition, and widens its directories if the cluster has outgrown them.
+func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
+	var split []*object.Inode
+	err := coord.InLocalView(ctx, r, func(v *namespace.View) error {
+		ids, err := v.Splits()
+		for _, id := range ids {
+			n, readErr := v.Inode(id)
+			if err = cmp.Or(err, readErr); readErr == nil {
+				split = append(split, n)
+			}
+		}
+		return err
+	})
+	for _, n := range split {
+		switch {
+		case !n.Split.Moved.All:
+			err = errors.Join(err, svc.Resume(ctx, n.ID))
+		case n.Fragment == nil:
+			err = errors.Join(err, svc.widen(ctx, n))
+		}
+	}
+	return err
+}
+
+// widen splits the fragments of a directory that have at least twice their fair share of its names.
+func (svc *Service) widen(ctx context.Context, dir *object.Inode) error {
+	s := svc.Cluster.State()
+	width := svc.width(s)
+	if known, _ := svc.widths.Get(dir.ID); 2*max(known, len(dir.Split.Fragments)) > width {
+		return nil
+	}
+	for {
+		fragments, err := svc.Coord.Fragments(ctx, dir)
+		if err != nil {
+			return err
+		}
+		fragments = slices.DeleteFunc(fragments, func(f *object.Inode) bool { return f.Split != nil })
+		widest := slices.MinFunc(fragments, func(a, b *object.Inode) int { return cmp.Compare(a.Fragment.Ways, b.Fragment.Ways) })
+		ways := int(widest.Fragment.Ways)
+		if 2*ways > width {
+			svc.widths.Add(dir.ID, ways)
+			return nil
+		}
+		var others []object.PartitionID
+		for _, f := range fragments {
+			if f.Fragment.Ways > widest.Fragment.Ways {
+				others = append(others, f.ID.Partition())
+			}
+		}
+		partitions := place(s, svc.Coord.DataPartitions(), widest.ID.Partition(), others, min(width/ways, namespace.MaxFragments))
+		if err := svc.Split(ctx, widest.ID, partitions); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,106 @@
+// Package split spreads the names of large and busy directories over partitions. See DESIGN.md.
+package split
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Deps is everything that a Service uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	// IsDelegated reports whether a mount is caching a directory that this node leads.
+	IsDelegated func(dir object.InodeID) bool
+	// Large is the number of names from which a directory is split; 0 is DefaultLarge.
+	Large int
+}
+
+// Service splits the directories in the partitions that its node leads. It is safe for concurrent use.
+type Service struct {
+	Deps
+	activity activity
+	// widths has the smallest Fragment.Ways of directories, which saves reading their fragments.
+	widths cache.LRU[object.InodeID, int]
+}
+
+// New returns a service that splits nothing until Run is called.
+func New(d Deps) *Service {
+	d.Large = cmp.Or(d.Large, DefaultLarge)
+	return &Service{Deps: d, activity: activity{dirs: map[object.InodeID]*changes{}}, widths: cache.NewLRU[object.InodeID, int](4096)}
+}
+
+// stepPause leaves the partitions to their clients between two steps.
+const stepPause = 2 * time.Millisecond
+
+// Split splits a directory or fragment into fragments in these partitions, and moves its names.
+func (svc *Service) Split(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
+	if err := svc.Begin(ctx, id, partitions); err != nil {
+		return err
+	}
+	return svc.Resume(ctx, id)
+}
+
+// Begin is Split, but moves no name.
+func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
+	if err := svc.Coord.RequireProtocol(ctx, namespace.ScaleProtocol); err != nil {
+		return err
+	}
+	return svc.Coord.Retry(ctx, func() error {
+		dir, err := svc.Coord.GetAttr(ctx, id)
+		if err != nil || dir.Split != nil {
+			return err
+		}
+		begin := &namespace.BeginSplit{Dir: id, Shared: namespace.SharedAttrsOf(dir), Bucket: dir.Home()}
+		tx := coord.Transaction{Decider: id.Partition(), Decide: func(prepared []*namespace.Result) *namespace.Decide {
+			for _, r := range prepared {
+				begin.Fragments = append(begin.Fragments, r.Inode.ID)
+			}
+			return &namespace.Decide{Split: begin}
+		}}
+		for i, node := range namespace.NewFragments(dir, len(partitions)) {
+			if slices.Index(partitions, partitions[i]) != i {
+				return object.Errorf(object.KindInvalid, "partition %d is given twice for the fragments of a directory", partitions[i])
+			}
+			tx.Operations = append(tx.Operations, coord.Operation{Partition: partitions[i], Do: namespace.Half{Birth: &namespace.Birth{Node: node}}})
+		}
+		_, err = svc.Coord.Transact(ctx, coord.Mutation{}, tx)
+		return err
+	})
+}
+
+// Resume moves the names that a split directory or fragment still has.
+func (svc *Service) Resume(ctx context.Context, id object.InodeID) error {
+	for {
+		if done, err := svc.Step(ctx, id); done || err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, stepPause); err != nil {
+			return err
+		}
+	}
+}
+
+// Step moves the next names of a split directory or fragment, or reports that none are left.
+func (svc *Service) Step(ctx context.Context, id object.InodeID) (done bool, _ error) {
+	dir, err := svc.Coord.GetAttr(ctx, id)
+	if err != nil || dir.Split == nil || dir.Split.Moved.All {
+		return err == nil, err
+	}
+	lock := &namespace.SplitOp{Dir: id, Step: dir.Split.Steps + 1, Lock: true}
+	if _, err := svc.Coord.Apply(ctx, id.Partition(), &namespace.Command{Split: lock}); err != nil {
+		return false, err
+	}
+	return false, svc.Coord.CompleteStep(ctx, id)
+}

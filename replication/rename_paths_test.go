@@ -1,0 +1,301 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// interceptEntries has a node's proposals pass through a function, until the test ends or stop is called.
+func interceptEntries(t *testing.T, n *Node, see func(id object.PartitionID, cmd *namespace.Command) error) (stop func()) {
+	send := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+		cmd, err := namespace.DecodeCommand(entry)
+		if err == nil {
+			err = see(id, cmd)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return n.coord.Access.Propose(ctx, id, entry)
+	}
+	n.coord.Hooks.Propose.Store(&send)
+	stop = func() { n.coord.Hooks.Propose.Store(nil) }
+	t.Cleanup(stop)
+	return stop
+}
+
+// simulateCase runs a subtest in a simulation of its own.
+func simulateCase[T int | int64 | string](t *testing.T, name T, test func(*testing.T)) {
+	t.Run(fmt.Sprint(name), func(t *testing.T) { sim.Run(t, test) })
+}
+
+// dirIn makes a directory in a given partition.
+func dirIn(t *testing.T, n *Node, parent object.InodeID, name string, id object.PartitionID) object.InodeID {
+	t.Helper()
+	node := dentries.NewInode(object.TypeDirectory, NewNode{Mode: 0o755})
+	node.Parent = parent
+	made, err := n.dentries.MakeDir(t.Context(), coord.Mutation{}, parent, name, node, id, coord.Resolution{}, true)
+	must(t, err)
+	return made.ID
+}
+
+func nodeWithPartitions(t *testing.T, count int) *Node {
+	cfg := testConfig(t)
+	cfg.Partitions = count
+	n := openNode(t, cfg)
+	_, err := n.CreateBucket(t.Context(), "box", "me")
+	must(t, err)
+	return n
+}
+
+func TestDirectoryRenameCostsTheSameWithMorePartitions(t *testing.T) {
+	counts := []int{8, 64}
+	if os.Getenv("BUCKETDB_FULL") == "1" {
+		counts = []int{64, 1024}
+	}
+	for _, partitions := range counts {
+		simulateCase(t, partitions, func(t *testing.T) {
+			n, ctx := nodeWithPartitions(t, partitions), t.Context()
+			from, to := dirIn(t, n, boxRoot(t, n), "from", 1), dirIn(t, n, boxRoot(t, n), "to", 2)
+			dirIn(t, n, dirIn(t, n, from, "a", 3), "below", 4)
+			time.Sleep(time.Second) // for the mkdirs to finish
+			wantEntries := func(what string, want int64, rename func() error) {
+				var got atomic.Int64
+				stop := interceptEntries(t, n, func(id object.PartitionID, _ *namespace.Command) error {
+					if got.Add(1); id == object.Control || id > 4 {
+						t.Errorf("%s involves partition %d", what, id)
+					}
+					return nil
+				})
+				must(t, rename())
+				if stop(); got.Load() != want {
+					t.Errorf("with %d partitions, %s takes %d entries, want %d", partitions, what, got.Load(), want)
+				}
+			}
+			wantEntries("a rename", 5, func() error { return n.Rename(ctx, from, "a", from, "b", RenameFlags{}) })
+			wantEntries("a move", 6, func() error { return n.Rename(ctx, from, "b", to, "c", RenameFlags{}) })
+			mustPut(t, n, "to/c/below/key", nil)
+			wantEntries("a rename with a dependent", 6, func() error { return n.RenameObject(ctx, "box", "to/c/", "box", "to/d/", RenameFlags{}) })
+		})
+	}
+}
+
+// The entry of a PUT arrives after the rename of a directory above it: at once, and after its partition
+// has long ceased to be a dependent.
+func TestDelayedPutIsFencedByARename(t *testing.T) {
+	for _, delay := range []time.Duration{0, 3 * paths.DependentAge} {
+		for _, key := range []string{"a/key", "a/b/key", "a/b/c/key"} {
+			simulateCase(t, fmt.Sprint(key, " after ", delay), func(t *testing.T) {
+				n, ctx := newNode(t)
+				root := boxRoot(t, n)
+				dirIn(t, n, dirIn(t, n, dirIn(t, n, root, "a", 1), "b", 2), "c", 3)
+				var late *namespace.Command
+				var at object.PartitionID
+				stop := interceptEntries(t, n, func(id object.PartitionID, cmd *namespace.Command) error {
+					if cmd.Put == nil {
+						return nil
+					}
+					late, at = cmd, id
+					return object.Errorf(object.KindTimeout, "the entry is on its way")
+				})
+				_, err := n.Put(ctx, "box", key, strings.NewReader(""), PutOptions{})
+				assert.Kind(t, err, object.KindTimeout)
+				stop()
+				time.Sleep(delay)
+				must(t, n.Rename(ctx, root, "a", root, "z", RenameFlags{}))
+
+				entry, err := late.Encode()
+				must(t, err)
+				if r, err := n.coord.Access.Propose(ctx, at, entry); err != nil || !r.Again {
+					t.Errorf("%s, delayed by %v: %+v, %v", key, delay, r, err)
+				}
+				if size := sizeAt(t, n, "z"+key[1:]); size != -1 {
+					t.Errorf("%s, delayed by %v, has appeared below the new name", key, delay)
+				}
+			})
+		}
+	}
+}
+
+func TestRenameNeedsOnlyRecentlyUsedPartitions(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		top := dirIn(t, n, boxRoot(t, n), "top", 1)
+		home := boxRoot(t, n).Partition()
+		free := slices.DeleteFunc([]object.PartitionID{3, 4, 5, 6}, func(id object.PartitionID) bool { return id == home })
+		old, recent := free[0], free[1]
+		a, target := dirIn(t, n, top, "a", 2), dirIn(t, n, top, "target", 1)
+		dirIn(t, n, a, "old", old)
+		dirIn(t, n, a, "recent", recent)
+		mustPut(t, n, "top/a/old/key", nil)
+		time.Sleep(3 * paths.DependentAge)
+		mustPut(t, n, "top/a/recent/key", nil)
+
+		down := func(id object.PartitionID) {
+			n.coord.Partitions()[id].Local().Group.Fail(errors.New("the test has stopped it"))
+		}
+		for id := range n.coord.PartitionIDs(coord.FirstData) {
+			if !slices.Contains([]object.PartitionID{1, 2, recent, home}, id) {
+				down(id)
+			}
+		}
+		must(t, n.RenameObject(ctx, "box", "top/a/", "box", "top/b/", RenameFlags{}))
+		must(t, n.Rename(ctx, top, "b", target, "c", RenameFlags{}))
+
+		down(recent)
+		if err := n.Rename(ctx, target, "c", target, "d", RenameFlags{}); err == nil || types.IsIndeterminate(err) {
+			t.Errorf("a rename that cannot fence a dependent: %v", err)
+		}
+		if c, err := n.Lookup(ctx, target, "c"); err != nil || c.ID != a || c.Parent != target {
+			t.Errorf("after the failed rename: %+v, %v", c, err)
+		}
+	})
+}
+
+func TestRenamesInDifferentParentsRunConcurrently(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		slow, quick := mkdirs(t, n, "p", "slow"), mkdirs(t, n, "r", "quick")
+		p, q, r, s := mkdirs(t, n, "p"), mkdirs(t, n, "q"), mkdirs(t, n, "r"), mkdirs(t, n, "s")
+		interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+			if d := cmd.Decide; d != nil && d.PutDentry != nil && d.PutDentry.Inode == slow {
+				began := time.Now()
+				must(t, errors.Join(n.Rename(ctx, r, "quick", r, "renamed", RenameFlags{}), n.Rename(ctx, r, "renamed", s, "moved", RenameFlags{})))
+				if waited := time.Since(began); waited > 100*time.Millisecond {
+					t.Errorf("the other renames waited %v", waited)
+				}
+			}
+			return nil
+		})
+		must(t, n.Rename(ctx, p, "slow", q, "slow", RenameFlags{}))
+		if mkdirs(t, n, "q", "slow") != slow || mkdirs(t, n, "s", "moved") != quick {
+			t.Error("a directory is not under its new name")
+		}
+	})
+}
+
+// Each node tries to move its directory below the next one's, while one of them fails.
+func TestCompetingMovesFormNoLoop(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := threeNodes(t), t.Context()
+		_, err := nodes[0].CreateBucket(ctx, "box", "me")
+		must(t, err)
+		settled(t, nodes[0])
+		root := boxRoot(t, nodes[0])
+		const rounds = 12
+		for round := range rounds {
+			var dirs [3]object.InodeID
+			name := func(i int) string { return fmt.Sprint(round, "-", i) }
+			for i := range dirs {
+				dirs[i] = mkdirs(t, nodes[0], name(i))
+			}
+			var movers sync.WaitGroup
+			var moved atomic.Int64
+			for i, n := range nodes {
+				movers.Go(func() {
+					err := resend(ctx, newToken(), func(ctx context.Context) error {
+						return n.Rename(ctx, root, name(i), dirs[(i+1)%3], "below", RenameFlags{})
+					})
+					if err == nil {
+						moved.Add(1)
+					} else if round < rounds-1 && !object.IsKind(err, object.KindLoop) {
+						t.Errorf("round %d: %v", round, err)
+					}
+				})
+			}
+			if round == rounds-1 {
+				time.Sleep(5 * sim.Latency)
+				must(t, nodes[2].Close())
+			}
+			if movers.Wait(); moved.Load() == 3 || round < rounds-1 && moved.Load() != 2 {
+				t.Errorf("round %d: %d of 3 moves succeeded", round, moved.Load())
+			}
+			for _, dir := range dirs {
+				eventually(t, "a way to the root", func() error {
+					_, err := nodes[0].paths.BucketRoot(ctx, dir)
+					if object.IsKind(err, object.KindCorrupt) {
+						t.Fatal(err)
+					}
+					return err
+				})
+			}
+		}
+	})
+}
+
+func TestUpgradedClusterFencesPathsWithoutGuards(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg, ctx := testConfig(t), t.Context()
+		n, err := speaking(t, cfg, transport.MinVersion, namespace.ScaleProtocol-1)
+		must(t, err)
+		_, err = n.CreateBucket(ctx, "box", "me")
+		must(t, err)
+		root := boxRoot(t, n)
+		dirIn(t, n, dirIn(t, n, root, "first", 1), "b", 2)
+		mustPut(t, n, "first/b/kept", nil)
+		time.Sleep(time.Minute)
+		must(t, n.Rename(ctx, root, "first", root, "a", RenameFlags{}))
+		before, err := n.Stat(ctx, "box", "a/b/kept")
+		must(t, err)
+		old, err := n.paths.Locate(ctx, "box", "a/b/key")
+		must(t, err)
+		must(t, n.Close())
+
+		n = openNode(t, cfg)
+		mustPut(t, n, "upgrade", nil)
+		waitFor(t, "path epochs", func() bool {
+			epoch, err := n.paths.CurrentEpoch(ctx)
+			return err == nil && epoch >= namespace.LocalEpoch
+		})
+		if after, err := n.Stat(ctx, "box", "a/b/kept"); err != nil || after.Inode.LastModified() != before.Inode.LastModified() {
+			t.Errorf("the time of the earlier rename is lost: %+v, %v", after.Inode, err)
+		}
+		must(t, n.Rename(ctx, root, "a", root, "z", RenameFlags{}))
+		_, err = n.coord.Commit(ctx, coord.Mutation{}.Via(old.Via), old.Dir.Partition(),
+			&namespace.Command{Put: &namespace.Put{Dir: old.Dir, Name: old.Name, Node: object.Inode{Type: object.TypeRegular}}})
+		if !errors.Is(err, coord.ErrAgain) {
+			t.Errorf("a put that was resolved before the upgrade: %v", err)
+		}
+	})
+}
+
+// TestLoserOfTwoRenamesSeesTheWinner: another client renames the directory first, and leaves a file at its name.
+func TestLoserOfTwoRenamesSeesTheWinner(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		root := mkdirs(t, n)
+		mkdirs(t, n, "dir")
+		var first atomic.Bool
+		var file object.InodeID
+		defer intercept(t, n, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if cmd.Prepare != nil && first.CompareAndSwap(false, true) {
+				must(t, n.Rename(ctx, root, "dir", root, "won", RenameFlags{Whiteout: true}))
+				left, err := n.Lookup(ctx, root, "dir")
+				must(t, err)
+				file = left.ID
+			}
+			return send()
+		})()
+		must(t, n.Rename(ctx, root, "dir", root, "lost", RenameFlags{}))
+		if got, err := n.Lookup(ctx, root, "lost"); err != nil || got.ID != file {
+			t.Errorf("the second rename has moved %+v, %v", got, err)
+		}
+	})
+}

@@ -1,0 +1,678 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func attrOf(t *testing.T, n *Node, id object.InodeID) *object.Inode {
+	t.Helper()
+	i, err := n.GetAttr(t.Context(), id)
+	must(t, err)
+	return i
+}
+
+// partitionsApart returns so many partitions other than an inode's.
+func partitionsApart(n *Node, id object.InodeID, count int) []object.PartitionID {
+	return slices.DeleteFunc(slices.Collect(n.coord.PartitionIDs(coord.FirstData)), func(p object.PartitionID) bool { return p == id.Partition() })[:count]
+}
+
+func splitApart(t *testing.T, n *Node, dir object.InodeID) {
+	t.Helper()
+	must(t, n.splitter.Split(t.Context(), dir, partitionsApart(n, dir, 3)))
+}
+
+// linkMany gives a file in dir so many further names, which costs far fewer entries than creating files.
+func linkMany(t *testing.T, n *Node, dir object.InodeID, names []string) {
+	t.Helper()
+	file := createIn(t, n, dir, names[0], NewNode{Type: object.TypeRegular, Mode: 0o644})
+	var g errgroup.Group
+	g.SetLimit(64)
+	for _, name := range names[1:] {
+		g.Go(func() error {
+			_, err := n.Link(t.Context(), file, dir, name)
+			return err
+		})
+	}
+	must(t, g.Wait())
+}
+
+func namesIn(t *testing.T, n *Node, dir object.InodeID, limit int, between func()) (names []string) {
+	t.Helper()
+	for cursor := ""; ; between() {
+		entries, next, err := n.AllEntries(t.Context(), dir, cursor, limit)
+		must(t, err)
+		for _, e := range entries {
+			names = append(names, listing.StoredName(e))
+		}
+		if cursor = next; next == "" {
+			return names
+		}
+	}
+}
+
+// useSplits leaves a directory in "box" that is split twice, and a partition that depends on it.
+func useSplits(t *testing.T, n *Node) {
+	ctx, both := t.Context(), []object.PartitionID{1, 2}
+	for _, name := range []string{"a", "b/c", "b-d", "e"} {
+		mustPut(t, n, "wide/"+name, []byte(name))
+	}
+	dir := mkdirs(t, n, "wide")
+	late := newQueue(t, n, dir)
+	must(t, n.splitter.Split(ctx, dir, both))
+	must(t, n.splitter.Split(ctx, attrOf(t, n, dir).Split.Fragments[0], both))
+	late.send(late.file("queued", "late"), late.mkdir("made"))
+	_, err := n.SetAttr(ctx, dir, SetAttr{Mode: new(uint32(0o2775)), Mtime: new(int64(7))})
+	must(t, errors.Join(err, n.Rename(ctx, dir, "a", dir, "f", RenameFlags{}), n.Rename(ctx, dir, "b", mkdirs(t, n, "wide", "g"), "h", RenameFlags{})))
+	for _, id := range both {
+		_, err := n.coord.Apply(ctx, id, &namespace.Command{Paths: &namespace.PathOp{EndPeriod: new(uint64(0))}})
+		must(t, err)
+	}
+	expired := []namespace.Dependent{{Dir: dir, Partition: 1}, {Dir: dir, Partition: 2}}
+	_, err = n.coord.Apply(ctx, dir.Partition(), &namespace.Command{Paths: &namespace.PathOp{Forget: expired}})
+	must(t, err)
+	mustPut(t, n, "wide/g/h/i", nil)
+	mustPut(t, n, "gone/last", nil)
+	must(t, n.splitter.Split(ctx, mkdirs(t, n, "gone"), both))
+	must(t, n.Delete(ctx, "box", "gone/last", Conditions{}))
+}
+
+// splitModel makes random changes in the root of "box", and has what they must leave.
+type splitModel struct {
+	t    *testing.T
+	n    *Node
+	rng  *rand.Rand
+	root object.InodeID
+	keys map[string]string // the contents by key
+}
+
+// name returns one of few names, many of which sort between another and that one's directory.
+func (m *splitModel) name() string {
+	return fmt.Sprintf("%c%s", 'a'+m.rng.IntN(8), []string{"", "", "-", "-x", ".1", "0", "!"}[m.rng.IntN(7)])
+}
+
+func (m *splitModel) key() string { return m.name() + []string{"", "", "/in"}[m.rng.IntN(3)] }
+
+func (m *splitModel) change() {
+	t, n, ctx := m.t, m.n, m.t.Context()
+	key, other, value := m.key(), m.key(), fmt.Sprint(m.rng.Int())
+	old, exists := m.keys[key]
+	_, taken := m.keys[other]
+	expect := func(err error, succeeds bool, failure object.Kind) bool {
+		if succeeds && err != nil || !succeeds && !object.IsKind(err, failure) {
+			t.Fatalf("%q, %q: %v", key, other, err)
+		}
+		return succeeds
+	}
+	switch p := m.rng.IntN(100); {
+	case p < 25:
+		mustPut(t, n, key, []byte(value))
+		m.keys[key] = value
+	case p < 40:
+		_, err := n.Put(ctx, "box", key, strings.NewReader(value), PutOptions{Size: int64(len(value)), Cond: Conditions{IfNoneMatch: []string{"*"}}})
+		if expect(err, !exists, object.KindPrecondition) {
+			m.keys[key] = value
+		}
+	case p < 52:
+		expect(n.Delete(ctx, "box", key, Conditions{}), exists, object.KindNotFound)
+		delete(m.keys, key)
+	case p < 66 && key != other:
+		if expect(n.RenameObject(ctx, "box", key, "box", other, RenameFlags{}), exists, object.KindNotFound) {
+			m.keys[other] = old
+			delete(m.keys, key)
+		}
+	case p < 72 && exists && taken:
+		must(t, n.RenameObject(ctx, "box", key, "box", other, RenameFlags{Exchange: true}))
+		m.keys[key], m.keys[other] = m.keys[other], old
+	case p < 80 && exists && !taken && strings.Contains(key, "/") && strings.Contains(other, "/"):
+		must(t, n.RenameObject(ctx, "box", strings.TrimSuffix(key, "in"), "box", strings.TrimSuffix(other, "in"), RenameFlags{}))
+		m.keys[other] = old
+		delete(m.keys, key)
+		// A moved directory is explicit, so its marker has to go for it to vanish with its key.
+		must(t, n.Delete(ctx, "box", strings.TrimSuffix(other, "in"), Conditions{}))
+	case p < 90 && !strings.Contains(key, "/"):
+		_, isDir := m.keys[key+"/in"]
+		_, err := n.CreateWith(ctx, m.root, key, NewNode{Mode: 0o644}, strings.NewReader(value), WriteOptions{Size: int64(len(value))})
+		if expect(err, !exists && !isDir, object.KindExists) {
+			m.keys[key] = value
+		}
+	case exists:
+		if got := string(mustGet(t, n, key)); got != old {
+			t.Fatalf("%q has %q, want %q", key, got, old)
+		}
+	}
+}
+
+func (m *splitModel) verify() {
+	m.t.Helper()
+	if got, want := keys(m.t, m.n, ListOptions{Limit: 97}), slices.Sorted(maps.Keys(m.keys)); !slices.Equal(got, want) {
+		m.t.Fatalf("the listing has %d keys, want %d", len(got), len(want))
+	}
+	subdirs := 0
+	for key := range m.keys {
+		subdirs += strings.Count(key, "/")
+	}
+	if links := attrOf(m.t, m.n, m.root).Nlink; int(links) != 2+subdirs {
+		m.t.Fatalf("the root has %d links, and %d subdirectories", links, subdirs)
+	}
+}
+
+func TestSplitDirectoryMatchesAModel(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		_, err := n.SetQuota(ctx, "box", Quota{Bytes: 1 << 30})
+		must(t, err)
+		m := &splitModel{t: t, n: n, rng: rand.New(rand.NewPCG(43, 1)), root: boxRoot(t, n), keys: map[string]string{}}
+		var filler []string // long, so that a step moves about 500
+		for i := range 2000 {
+			filler = append(filler, fmt.Sprintf("%s-%0240d", m.name(), i))
+			m.keys[filler[i]] = ""
+		}
+		linkMany(t, n, m.root, filler)
+		snapshots := map[string]map[string]string{}
+		work := func() {
+			for range 60 {
+				m.change()
+			}
+			m.verify()
+			name := fmt.Sprint("s", len(snapshots))
+			_, err := n.CreateSnapshot(ctx, "box", name)
+			must(t, err)
+			snapshots[name] = maps.Clone(m.keys)
+		}
+		work()
+		for dir, level := m.root, 0; level < 2; dir, level = attrOf(t, n, dir).Split.Fragments[1], level+1 {
+			must(t, n.splitter.Begin(ctx, dir, partitionsApart(n, dir, 2+level)))
+			for done := false; !done; work() {
+				done, err = n.splitter.Step(ctx, dir)
+				must(t, err)
+			}
+		}
+		if steps := attrOf(t, n, m.root).Split.Steps; steps < 3 {
+			t.Fatalf("the split took only %d steps", steps)
+		}
+		for name, want := range snapshots {
+			tree, err := n.OpenSnapshot(ctx, "box", name)
+			must(t, err)
+			page, err := tree.List(ctx, ListOptions{Limit: 10_000})
+			must(t, err)
+			var got []string
+			for _, o := range page.Objects {
+				got = append(got, o.Key)
+			}
+			if !slices.Equal(got, slices.Sorted(maps.Keys(want))) {
+				t.Fatalf("snapshot %s has %d keys, want %d", name, len(got), len(want))
+			}
+			for key, value := range want {
+				if value != "" {
+					r, err := tree.Open(ctx, key)
+					must(t, err)
+					if got := string(readAll(t, r)); got != value {
+						t.Errorf("%q in snapshot %s has %q, want %q", key, name, got, value)
+					}
+					r.Close()
+				}
+			}
+		}
+		_, err = n.RestoreSnapshot(ctx, "box", "s0", RestoreOptions{})
+		must(t, err)
+		m.keys = snapshots["s0"]
+		m.verify()
+		checkWholeAtRest(t, n)
+	})
+}
+
+func TestReaddirReturnsEachNameOnceDuringASplit(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		dir := mkdirs(t, n, "dir")
+		var want []string
+		for i := range 1600 {
+			want = append(want, fmt.Sprintf("%0250d", i))
+		}
+		linkMany(t, n, dir, want)
+		must(t, n.splitter.Begin(ctx, dir, partitionsApart(n, dir, 3)))
+		// Each entry of a step is followed by a whole readdir, and a step lies between two pages of another.
+		interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+			if cmd.Split != nil && !slices.Equal(namesIn(t, n, dir, 700, func() {}), want) {
+				t.Errorf("a readdir before %+v is wrong", cmd.Split.Step)
+			}
+			return nil
+		})
+		got := namesIn(t, n, dir, 300, func() {
+			_, err := n.splitter.Step(ctx, dir)
+			must(t, err)
+		})
+		if !slices.Equal(got, want) || !attrOf(t, n, dir).Split.Moved.All {
+			t.Errorf("the readdir has %d of %d names; the split is at %+v", len(got), len(want), attrOf(t, n, dir).Split)
+		}
+	})
+}
+
+func TestWriterCompletesAnAbandonedStep(t *testing.T) {
+	for crashAt := int64(2); crashAt <= 5; crashAt++ { // after the lock, and each of three copies
+		simulateCase(t, crashAt, func(t *testing.T) {
+			n, ctx := newNode(t)
+			for _, key := range []string{"a", "b", "c", "d/e"} {
+				mustPut(t, n, key, []byte(key))
+			}
+			root := boxRoot(t, n)
+			must(t, n.splitter.Begin(ctx, root, partitionsApart(n, root, 3)))
+			var entries atomic.Int64
+			stop := interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+				if cmd.Split != nil && entries.Add(1) >= crashAt {
+					return errors.New("the node has crashed")
+				}
+				return nil
+			})
+			if err := n.splitter.Resume(ctx, root); err == nil {
+				t.Fatal("the split did not crash")
+			}
+			stop()
+			_, err := n.CreateSnapshot(ctx, "box", "locked")
+			must(t, err)
+			began := time.Now()
+			mustPut(t, n, "b", []byte("new"))
+			if waited := time.Since(began); waited > time.Second || string(mustGet(t, n, "b")) != "new" {
+				t.Errorf("the put took %v, and left %q", waited, mustGet(t, n, "b"))
+			}
+			diff, err := n.DiffSnapshots(ctx, "box", "locked", "", DiffOptions{})
+			if err != nil || len(diff.Changes) != 1 || diff.Changes[0].Key != "b" {
+				t.Errorf("the changes since the snapshot: %+v, %v", diff, err)
+			}
+			checkWholeAtRest(t, n)
+		})
+	}
+}
+
+func TestSplitDirectoryIsRemovedOnlyWhenEmpty(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		root := boxRoot(t, n)
+		inodes := checkWholeAtRest(t, n).Inodes
+		mustPut(t, n, "implicit/wide/a", nil)
+		mustPut(t, n, "implicit/wide/b/c", nil)
+		wide, explicit := mkdirs(t, n, "implicit", "wide"), mkdirs(t, n, "explicit")
+		for _, dir := range []object.InodeID{wide, explicit, root} {
+			splitApart(t, n, dir)
+		}
+		splitApart(t, n, attrOf(t, n, explicit).Split.Fragments[0])
+		for i := range 12 {
+			name := fmt.Sprint(i)
+			createIn(t, n, explicit, name, NewNode{Type: object.TypeRegular})
+			assert.Kind(t, n.Rmdir(ctx, root, "explicit"), object.KindNotEmpty)
+			must(t, n.Unlink(ctx, explicit, name))
+		}
+		must(t, n.Rmdir(ctx, root, "explicit"))
+		_, _, err := n.Create(ctx, explicit, "late", NewNode{Type: object.TypeRegular}, true)
+		assert.Kind(t, err, object.KindStale)
+
+		must(t, n.Delete(ctx, "box", "implicit/wide/a", Conditions{}))
+		attrOf(t, n, wide)
+		must(t, n.Delete(ctx, "box", "implicit/wide/b/c", Conditions{}))
+		if names := namesIn(t, n, root, 10, func() {}); len(names) > 0 {
+			t.Errorf("the implicit directories have left %q", names)
+		}
+		must(t, n.DeleteBucket(ctx, "box"))
+		if left := checkWholeAtRest(t, n).Inodes; left != inodes-1 {
+			t.Errorf("%d inodes are left, want %d", left, inodes-1)
+		}
+	})
+}
+
+func TestFragmentsShareTheAttributesOfTheirDirectory(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		mustPut(t, n, "dir/first", nil)
+		dir := mkdirs(t, n, "dir")
+		splitApart(t, n, dir)
+		splitApart(t, n, attrOf(t, n, dir).Split.Fragments[0])
+		past := time.Now().Add(-time.Hour).UnixNano()
+		for i := range 12 {
+			gid := uint32(100 + i)
+			_, err := n.SetAttr(ctx, dir, SetAttr{Mode: new(uint32(0o2775)), GID: &gid, Mtime: &past})
+			must(t, err)
+			if mtime := attrOf(t, n, dir).Mtime; mtime != past {
+				t.Errorf("the mtime is %d after it was set to %d", mtime, past)
+			}
+			time.Sleep(time.Second)
+			began, name := time.Now().UnixNano(), fmt.Sprint(i)
+			if file := attrOf(t, n, createIn(t, n, dir, name, NewNode{Type: object.TypeRegular})); file.GID != gid {
+				t.Errorf("a new file has group %d, want %d", file.GID, gid)
+			}
+			changed, err := n.ChangedDir(ctx, dir, name)
+			must(t, err)
+			if now := attrOf(t, n, dir); now.Mtime < began || now.Ctime < began || changed.Mtime != now.Mtime || now.Implicit {
+				t.Errorf("after a create at %d the directory is %+v, and was reported with mtime %d", began, now, changed.Mtime)
+			}
+		}
+	})
+}
+
+func TestCallsQueuedBeforeASplitAreApplied(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		must(t, n.SetVersioning(ctx, "box", true))
+		dir := mkdirs(t, n, "dir")
+		q := newQueue(t, n, dir)
+		unfilled := q.file("unfilled", "")
+		unfilled.Unfilled = true
+		q.send(unfilled, q.file("removed", "old"), q.file("renamed", "old"), q.file("changed", "old"), q.mkdir("empty"))
+		link, fill, conflicting := q.call(DelegatedCreate, "link"), q.call(DelegatedFill, "unfilled"), q.unlink("changed")
+		link.Node, fill.Content = NewNode{Type: object.TypeSymlink, Target: "new"}, []byte("filled")
+		calls := []DelegatedCall{link, q.file("new", "new"), q.mkdir("sub"), q.file("sub/file", "below"), q.unlink("removed"),
+			q.rename("renamed", "target"), fill, q.call(DelegatedRmdir, "empty")}
+		splitApart(t, n, dir)
+		time.Sleep(time.Second)
+		writeAt(t, n, q.ids["changed"], 0, []byte("NEW"))
+
+		q.send(calls...)
+		_, err := n.ApplyBatch(q.own(), DelegatedBatch{Calls: []DelegatedCall{conflicting}})
+		assert.Kind(t, err, object.KindConflict)
+		_, err = n.ApplyBatch(q.own(), DelegatedBatch{Calls: []DelegatedCall{q.file("target", "taken")}})
+		assert.Kind(t, err, object.KindExists)
+		if got, want := namesIn(t, n, dir, 10, func() {}), []string{"changed", "link", "new", "sub/", "target", "unfilled"}; !slices.Equal(got, want) {
+			t.Errorf("the directory has %q, want %q", got, want)
+		}
+		for name, want := range map[string]string{"new": "new", "sub/file": "below", "unfilled": "filled", "changed": "NEW"} {
+			if o, err := n.Stat(ctx, "box", "dir/"+name); err != nil || o.Inode.ID != q.ids[name] || string(mustGet(t, n, o.Key)) != want {
+				t.Errorf("%s is %+v, %v", name, o.Inode, err)
+			}
+		}
+		if !slices.Contains(versionsOf(t, n, 100), "dir/removed old") {
+			t.Errorf("the removed file is not among the versions %q", versionsOf(t, n, 100))
+		}
+		if page, err := n.Delegate(ctx, DelegationRequest{Holder: q.id, Seq: q.seq + 1, Dir: dir, Limit: 100}); err != nil || page.Grant != nil || len(page.Entries) != 6 {
+			t.Errorf("a request for its delegation: %+v, %v", page, err)
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
+func TestChangeIsAppliedOnceAcrossASplit(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		dir, file := mkdirs(t, n, "dir"), NewNode{Type: object.TypeRegular}
+		unlink := func(token Token, retry bool, name string) error {
+			token.Retry = retry
+			return n.Unlink(WithSameInodes(WithToken(ctx, token)), dir, name)
+		}
+		// One retry overtakes its first attempt, and another follows it.
+		overtaken, repeated := newToken(), newToken()
+		createIn(t, n, dir, "a", file)
+		must(t, unlink(overtaken, true, "a"))
+		createIn(t, n, dir, "a", file)
+		splitApart(t, n, dir)
+		createIn(t, n, dir, "b", file)
+		must(t, unlink(repeated, false, "b"))
+		createIn(t, n, dir, "b", file)
+
+		must(t, errors.Join(unlink(overtaken, false, "a"), unlink(repeated, true, "b")))
+		if names := namesIn(t, n, dir, 10, func() {}); len(names) != 2 {
+			t.Errorf("an unlink was applied twice: %q are left", names)
+		}
+	})
+}
+
+// splittingReader splits a directory when its end is read.
+type splittingReader struct {
+	io.Reader
+	split func()
+}
+
+func (r *splittingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if err == io.EOF && r.split != nil {
+		r.split()
+		r.split = nil
+	}
+	return n, err
+}
+
+func TestUploadOutlastsASplit(t *testing.T) {
+	for _, size := range []int{100_000, (namespace.MaxExtents + 3) * 64 << 10} { // the larger is staged
+		simulateCase(t, size, func(t *testing.T) {
+			n, ctx := newNode(t)
+			root, body := boxRoot(t, n), randomBytes(1, size)
+			_, err := n.Put(ctx, "box", "key", &splittingReader{bytes.NewReader(body), func() { splitApart(t, n, root) }}, PutOptions{Size: -1})
+			must(t, err)
+			checkWholeAtRest(t, n)
+			if attrOf(t, n, root).Split == nil || !bytes.Equal(mustGet(t, n, "key"), body) {
+				t.Errorf("the object of %d bytes differs, or the bucket was not split", size)
+			}
+		})
+	}
+}
+
+func TestSplitDirectoryMovesBetweenBuckets(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		other, err := n.CreateBucket(ctx, "other", "me")
+		must(t, err)
+		mustPut(t, n, "dir/before", []byte("1"))
+		splitApart(t, n, mkdirs(t, n, "dir"))
+		for i := range 10 {
+			mustPut(t, n, fmt.Sprint("dir/", i, "/key")[:5+i%2*4], []byte("1"))
+		}
+		box, err := n.Bucket(ctx, "box")
+		must(t, err)
+		want, err := n.BucketUsage(ctx, box)
+		must(t, err)
+		must(t, n.RenameObject(ctx, "box", "dir/", "other", "dir/", RenameFlags{}))
+		must(t, n.labels.Verify(ctx, func() bool { return true }))
+		if got, err := n.BucketUsage(ctx, other); err != nil || got.Bytes != 11 || got.Inodes != want.Inodes || want.Inodes != 17 {
+			t.Errorf("the new bucket has %+v, %v; the old one had %+v", got, err, want)
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
+func TestVersionsInSplitDirectories(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		root := boxRoot(t, n)
+		for _, body := range []string{"1", "2"} {
+			for _, key := range []string{"a", "b", "dir/c"} {
+				mustPut(t, n, key, []byte(body))
+			}
+		}
+		mirror, err := n.paths.WithVersions().Subdir(ctx, root, paths.VersionsDir)
+		must(t, err)
+		splitApart(t, n, root)
+		splitApart(t, n, mirror)
+		mustPut(t, n, "a", []byte("3"))
+		must(t, errors.Join(n.Unlink(ctx, root, "a"), n.Unlink(ctx, root, "b"), n.Unlink(ctx, mkdirs(t, n, "dir"), "c")))
+		want := []string{"a!", "a 3", "a 2", "a 1", "b!", "b 2", "b 1", "dir/c!", "dir/c 2", "dir/c 1"}
+		if got := versionsOf(t, n, 2); !slices.Equal(got, want) {
+			t.Errorf("the versions are %q, want %q", got, want)
+		}
+		page, err := n.Versions(ctx, "box", VersionOptions{Prefix: "a"})
+		must(t, err)
+		_, err = n.DeleteVersion(ctx, "box", "a", page.Versions[0].ID)
+		if must(t, err); string(mustGet(t, n, "a")) != "3" {
+			t.Errorf("without its marker, the key has %q", mustGet(t, n, "a"))
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
+// A writer creates the next key before it deletes the last, while others keep changing every fragment.
+func TestListingOfASplitDirectoryShowsOneInstant(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := threeNodes(t), t.Context()
+		n := nodes[0]
+		_, err := n.CreateBucket(ctx, "box", "me")
+		must(t, err)
+		settled(t, n)
+		splitApart(t, n, boxRoot(t, n))
+		mustPut(t, n, "a0", nil)
+		var writers sync.WaitGroup
+		var done atomic.Bool
+		writers.Go(func() {
+			defer done.Store(true)
+			for i := range 60 {
+				must(t, putAgain(t, nodes[1], "box", fmt.Sprint("a", i+1), nil))
+				must(t, resend(ctx, newToken(), func(ctx context.Context) error { return nodes[1].Delete(ctx, "box", fmt.Sprint("a", i), Conditions{}) }))
+			}
+		})
+		for w := range 3 {
+			writers.Go(func() {
+				for i := 0; !done.Load(); i++ {
+					must(t, putAgain(t, nodes[w], "box", fmt.Sprint("z", w, "-", i), nil))
+				}
+			})
+		}
+		defer writers.Wait()
+		for !done.Load() {
+			page, err := nodes[2].List(ctx, "box", ListOptions{Prefix: "a"})
+			if err != nil || len(page.Objects) < 1 || len(page.Objects) > 2 {
+				t.Fatalf("the listing has %d keys: %v", len(page.Objects), err)
+			}
+			time.Sleep(sim.Latency)
+		}
+	})
+}
+
+func splitOf(t *testing.T, n *Node, dir object.InodeID) (fragments int, finished bool) {
+	head, err := n.coord.GetAttr(t.Context(), dir)
+	if err != nil || head.Split == nil {
+		return 0, false
+	}
+	all, err := n.coord.Fragments(t.Context(), head)
+	finished = err == nil && head.Split.Moved.All
+	for _, f := range all {
+		if f.Split == nil {
+			fragments++
+		} else {
+			finished = finished && f.Split.Moved.All
+		}
+	}
+	return fragments, finished
+}
+
+func TestLargeDirectoryIsSplitUnderLoad(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const large = 1500
+		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Env.LargeDirectory = large })
+		n, ctx := nodes[0], t.Context()
+		_, err := n.CreateBucket(ctx, "box", "me")
+		must(t, err)
+		settled(t, n)
+		time.Sleep(30 * time.Second) // for the leaders to come to rest
+		root, small := boxRoot(t, n), mkdirs(t, n, "small")
+		var filler []string
+		for i := range large {
+			filler = append(filler, fmt.Sprintf("%0250d", i))
+		}
+		var clients sync.WaitGroup
+		var done atomic.Bool
+		var wins [3]atomic.Int64
+		for c, at := range nodes {
+			clients.Go(func() {
+				for i := 0; !done.Load(); i++ {
+					// All three want the same key, which sorts among those that move.
+					key, began := fmt.Sprintf("%0250d-%d", i*37%large, i), time.Now()
+					_, err := at.Put(ctx, "box", key, strings.NewReader("x"), PutOptions{Size: 1, Cond: Conditions{IfNoneMatch: []string{"*"}}})
+					if err == nil {
+						wins[c].Add(1)
+					} else if !object.IsKind(err, object.KindPrecondition) {
+						t.Errorf("a put: %v", err)
+					}
+					if _, err := at.Stat(ctx, "box", key); err != nil || time.Since(began) > time.Second {
+						t.Errorf("a put and a read took %v: %v", time.Since(began), err)
+					}
+					time.Sleep(5 * time.Millisecond)
+				}
+			})
+		}
+		linkMany(t, n, root, filler)
+		waitFor(t, "the split", func() bool { _, finished := splitOf(t, n, root); return finished })
+		done.Store(true)
+		clients.Wait()
+		if got, want := len(keys(t, n, ListOptions{})), 1+large+int(wins[0].Load()+wins[1].Load()+wins[2].Load()); got != want {
+			t.Errorf("the bucket has %d keys, want %d", got, want)
+		}
+		if fragments, _ := splitOf(t, n, root); fragments != 4 || attrOf(t, n, small).Split != nil {
+			t.Errorf("the root has %d fragments, and the small directory %+v", fragments, attrOf(t, n, small).Split)
+		}
+	})
+}
+
+// A single node of the previous protocol stores the directory. It is split without a further write,
+// once there are other nodes and its mount has gone, and again when the cluster has grown.
+func TestStoredDirectoryIsSplitAsTheClusterGrows(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg, ctx := memberConfig(t, "n1"), t.Context()
+		cfg.Partitions, cfg.Env.LargeDirectory = 8, 20
+		n, err := speaking(t, cfg, transport.MinVersion, namespace.ScaleProtocol-1)
+		must(t, err)
+		_, err = n.CreateBucket(ctx, "box", "me")
+		must(t, err)
+		dir := mkdirs(t, n, "dir")
+		for i := range 20 {
+			mustPut(t, n, fmt.Sprint("dir/", i), nil)
+		}
+		want := keys(t, n, ListOptions{})
+		must(t, n.Close())
+		n = openMember(t, cfg)
+		mustPut(t, n, want[1], nil)
+		time.Sleep(time.Minute)
+		if attrOf(t, n, dir).Split != nil {
+			t.Error("a single node has split a directory")
+		}
+		for _, nodes := range []int{2, 4} {
+			for s, _ := n.Control(ctx); len(s.Nodes) < nodes; s, _ = n.Control(ctx) {
+				joining := memberConfig(t, fmt.Sprint("n", len(s.Nodes)+1))
+				joining.Partitions, joining.Env.LargeDirectory, joining.Join = 8, 20, []string{cfg.Peer}
+				openMember(t, joining)
+			}
+			waitFor(t, "two fragments for each node", func() bool { fragments, finished := splitOf(t, n, dir); return finished && fragments == 2*nodes })
+		}
+		if got := keys(t, n, ListOptions{}); !slices.Equal(got, want) {
+			t.Errorf("the keys are %q, want %q", got, want)
+		}
+	})
+}
+
+func TestDelegatedDirectoryIsNotSplit(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := twoNodes(t, func(_ int, cfg *Config) { cfg.Env.LargeDirectory = 8 })[0]
+		inForce(t, n, 2, 2)
+		time.Sleep(30 * time.Second) // for the leaders to come to rest
+		dir, h := mkdirs(t, n, "dir"), newHolder(t, n)
+		page := h.acquire(dir)
+		for i := range 10 {
+			_, _, err := h.create(DelegatedCreation{Dir: dir, Name: fmt.Sprint(i)}, "")
+			must(t, err)
+		}
+		time.Sleep(time.Minute)
+		if attrOf(t, n, dir).Split != nil {
+			t.Error("the directory was split while a mount had it")
+		}
+		_, err := n.RenewDelegations(t.Context(), page.Grant.Node, DelegationRenewal{Holder: h.id, Epoch: page.Grant.Epoch, Seq: 1 << 30, End: true})
+		must(t, err)
+		waitFor(t, "the split", func() bool { _, finished := splitOf(t, n, dir); return finished })
+	})
+}
