@@ -299,3 +299,24 @@ func TestLoserOfTwoRenamesSeesTheWinner(t *testing.T) {
 		}
 	})
 }
+
+// TestTwoExchangesOfAFileAndADirectory: the names have swapped their types when the second one prepares.
+func TestTwoExchangesOfAFileAndADirectory(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		root, dir := mkdirs(t, n), mkdirs(t, n, "dir")
+		newFile(t, n, root, "file", "")
+		exchange := func() { must(t, n.Rename(ctx, root, "file", root, "dir", RenameFlags{Exchange: true})) }
+		var first atomic.Bool
+		defer intercept(t, n, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if cmd.Prepare != nil && first.CompareAndSwap(false, true) {
+				exchange()
+			}
+			return send()
+		})()
+		exchange()
+		if got, err := n.Lookup(ctx, root, "dir"); err != nil || got.ID != dir {
+			t.Errorf("after two exchanges, the directory's name has %+v, %v", got, err)
+		}
+	})
+}

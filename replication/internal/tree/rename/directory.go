@@ -64,18 +64,22 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 	if err == nil && !r.Recalled && rn.Dir == rn.NewDir {
 		svc.Touch(ctx, e.Inode)
 	}
-	return r, svc.againIfMoved(ctx, &rn, e, err)
+	return r, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err)
 }
 
-// againIfMoved restarts a rename that was refused for the state of its names, if its source has changed
-// since it was read. The two may never have held at one instant.
-func (svc *Service) againIfMoved(ctx context.Context, rn *Request, e *namespace.Entry, refusal error) error {
+// againIfMoved restarts a rename that was refused for the state of its names, if one of them has changed
+// since it was read as e. The reasons may never have held at one instant.
+func (svc *Service) againIfMoved(ctx context.Context, dir object.InodeID, name string, e *namespace.Entry, refusal error) error {
 	kinds := []object.Kind{object.KindNotFound, object.KindExists, object.KindNotDirectory, object.KindLoop}
 	if !slices.ContainsFunc(kinds, func(k object.Kind) bool { return object.IsKind(refusal, k) }) {
 		return refusal
 	}
-	if _, sub, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name); err != nil || sub == nil || sub.Inode != e.Inode || sub.Renamed != e.Renamed {
-		return coord.Again(object.Errorf(object.KindConflict, "the directory was moved concurrently"))
+	now, sub, err := svc.Paths.Entries(ctx, dir, name)
+	if e.Type == object.TypeDirectory {
+		now = sub
+	}
+	if err != nil || now == nil || now.Inode != e.Inode || now.Renamed != e.Renamed {
+		return coord.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
 	}
 	return refusal
 }

@@ -38,6 +38,7 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	} else {
 		r, err = svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, back: other,
 			plan: func() (coord.Transaction, error) { return svc.planSwap(ctx, rn, e, other) }})
+		err = svc.againIfMoved(ctx, rn.NewDir, rn.NewName, other, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err))
 	}
 	if err == nil && !r.Recalled {
 		svc.finishExchange(ctx, rn, e, other)
