@@ -60,7 +60,8 @@ func (s *scenario) simulate(t *testing.T) {
 func (s *scenario) startCluster() {
 	t, ctx := s.t, s.t.Context()
 	s.cluster = simcluster.Start(t, simcluster.Options{Log: &s.log, Server: server.Options{RequireAuth: true},
-		Configure: func(c *replication.Config) { c.Partitions = 2 }})
+		LargeDirectory: []int{2, 0, 0}[s.seed%3],
+		Configure:      func(c *replication.Config) { c.Partitions = 2 }})
 	root := s.cluster.RootCredentials()
 	s.admin = s.cluster.Client(sim.Net(t).Local, api.ClientOptions{Authorize: root.Authorize()})
 	b, err := s.admin.MakeBucket(ctx, api.NewBucket{Name: bucket})
