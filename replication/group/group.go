@@ -177,6 +177,7 @@ type Group struct {
 	changing  turn
 	announcer announcer
 	lease     lease
+	rhythm    rhythm
 	promise   promise
 
 	life    wait.Mutex               // held while raft is stopped, replaced or started

@@ -193,6 +193,7 @@ func (g *Group) LendLease() (term uint64, left time.Duration) {
 	if !hasLeaseClock || g.cfg.Leases == nil || !g.cfg.Leases() {
 		return 0, 0
 	}
+	g.rhythm.stir(time.Now()) // borrowers get what is left of the lease
 	term = g.ready.Load()
 	if l := g.lease.granted.Load(); g.alone() {
 		left = g.lease.length

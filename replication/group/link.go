@@ -95,7 +95,12 @@ func toward(h raft.RPCHeader, id raft.ServerID) raft.RPCHeader {
 
 // AppendEntries is raft.Transport's. It counts for reads.
 func (l *link) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	return l.appendEntries(id, to, args, resp, l.Peers.AppendEntries)
+	if h, ok := l.Peers.(heartbeater); ok && isHeartbeat(args) {
+		return l.heartbeat(h, id, to, args, resp)
+	}
+	return l.appendEntries(id, args, resp, func(c *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+		return l.call(func() error { return l.Peers.AppendEntries(id, to, c, answer) })
+	})
 }
 
 // probe is AppendEntries for a read. A Prober also tells the follower what is committed:
@@ -113,17 +118,19 @@ func (l *link) probe(id raft.ServerID, to raft.ServerAddress, args *raft.AppendE
 			}
 		}
 	}
-	return l.appendEntries(id, to, args, resp, send)
+	return l.appendEntries(id, args, resp, func(c *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+		return l.call(func() error { return send(id, to, c, answer) })
+	})
 }
 
-func (l *link) appendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
+func (l *link) appendEntries(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+	send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, id)
 	// Taken before it is handed over: what waits for more began later.
 	seq, answer := l.g.reads.seal(), new(raft.AppendEntriesResponse)
 	sent, leases := l.g.sendTime()
-	if err := l.call(func() error { return send(id, to, &c, answer) }); err != nil {
+	if err := send(&c, answer); err != nil {
 		return err
 	}
 	*resp = *answer
@@ -255,6 +262,9 @@ func (g *Group) incoming(rpc raft.RPC) {
 	if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
 		g.background.Go(func() { g.receive(rpc, req) })
 		return
+	}
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		g.restartTimer(req)
 	}
 	g.deliver(rpc)
 }

@@ -52,6 +52,9 @@ func (l *logs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) 
 
 // StoreLogs is raft.LogStore's. A leader sends the entries to its followers while it syncs them.
 func (l *logs) StoreLogs(entries []*raft.Log) error {
+	if len(entries) > 0 {
+		l.g.rhythm.stores(entries[len(entries)-1].Index, time.Now())
+	}
 	var written func()
 	if i := l.g.now(); i != nil && i.State() == raft.Leader && !changesMembers(entries) {
 		written = func() { i.link.pipelines.sendEarly(entries, i.CommitIndex()) }

@@ -38,28 +38,33 @@ func (l *link) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (r
 		l.pipelines.open = append(l.pipelines.open, s)
 		l.pipelines.mu.Unlock()
 	}
-	return pipeline{p, id, &l.pipelines}, nil
+	return pipeline{p, id, l}, nil
 }
 
 type pipeline struct {
 	raft.AppendPipeline
-	to  raft.ServerID
-	all *pipelines
+	to   raft.ServerID
+	link *link
 }
 
 // AppendEntries is raft.AppendPipeline's.
 func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, p.to)
-	return p.AppendPipeline.AppendEntries(&c, resp)
+	f, err := p.AppendPipeline.AppendEntries(&c, resp)
+	if err == nil {
+		p.link.g.rhythm.rest(args, p.link.ending)
+	}
+	return f, err
 }
 
 // Close is raft.AppendPipeline's.
 func (p pipeline) Close() error {
 	if s, ok := p.AppendPipeline.(earlySender); ok {
-		p.all.mu.Lock()
-		p.all.open = slices.DeleteFunc(p.all.open, func(o earlySender) bool { return o == s })
-		p.all.mu.Unlock()
+		all := &p.link.pipelines
+		all.mu.Lock()
+		all.open = slices.DeleteFunc(all.open, func(o earlySender) bool { return o == s })
+		all.mu.Unlock()
 	}
 	return p.AppendPipeline.Close()
 }

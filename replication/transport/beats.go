@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -193,6 +194,46 @@ func (g *Group) beat(ctx context.Context, p *peer, args *raft.AppendEntriesReque
 		return r.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+}
+
+// Heartbeat is AppendEntries for a heartbeat, and also ends when stop is closed, so that its caller
+// needs no goroutine. Heartbeats are most of what an idle node does.
+func (g *Group) Heartbeat(target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, stop <-chan struct{}) error {
+	p, term, err := g.begin(target, args)
+	if err != nil {
+		return err
+	}
+	type result struct {
+		resp raft.AppendEntriesResponse
+		err  error
+	}
+	var over atomic.Bool
+	defer over.Store(true)
+	done, limit := make(chan result, 1), time.NewTimer(appendWait)
+	defer limit.Stop()
+	send := func() {
+		p.beats.add(&beat{g: g, req: args, gone: over.Load, done: func(r raft.AppendEntriesResponse, err error) { done <- result{r, err} }}, false)
+	}
+	var resend <-chan time.Time
+	for send(); ; {
+		select {
+		case r := <-done:
+			pause, again := retry(r.err)
+			if !again {
+				*resp = r.resp
+				return r.err
+			}
+			resend = time.After(pause)
+		case <-resend:
+			send()
+		case <-term.Done():
+			return context.Cause(term)
+		case <-stop:
+			return errClosed()
+		case <-limit.C:
+			return object.Errorf(object.KindTimeout, "node %s did not respond within %v", p.node, appendWait)
+		}
 	}
 }
 

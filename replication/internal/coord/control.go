@@ -27,12 +27,28 @@ func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*co
 	if r == nil {
 		return nil, object.Errorf(object.KindNotFound, "this node has no replica of the control group yet")
 	}
+	applied := r.Machine.Applied() // before the view, which has at least that
 	v, err := r.Machine.Local()
 	if err != nil {
 		return nil, err
 	}
 	defer v.Close()
-	return v.Control()
+	if last := co.loaded.Load(); last != nil && last.replica == r.ID && last.applied == applied {
+		return last.state, nil
+	}
+	state, err := v.Control()
+	if err == nil {
+		co.loaded.Store(&loadedState{r.ID, applied, state})
+	}
+	return state, err
+}
+
+// loadedState is the control state that was last read from the local replica. An idle node reads it
+// every second or two.
+type loadedState struct {
+	replica control.ReplicaID
+	applied uint64
+	state   *control.State
 }
 
 // Administer commits an administrative command in the control group, under the client's token or

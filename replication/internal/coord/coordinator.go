@@ -53,6 +53,7 @@ type Coordinator struct {
 	Hooks    Hooks
 
 	table    partitionTable
+	loaded   atomic.Pointer[loadedState]
 	active   activeTxs
 	txAges   openTxAges
 	unstages deferredUnstages

@@ -18,7 +18,11 @@ import (
 // Debounce creates events for files that were written in place and are now quiet, whenever this
 // node leads p. It runs until the node stops.
 func (dp *Dispatcher) Debounce(p *coord.Partition) {
-	for dp.Background.Sleep(time.Duration(dp.Outboxes.DebounceInterval.Load())) {
+	for {
+		interval := dp.Outboxes.DebounceInterval.Load()
+		if !dp.Background.Sleep(time.Duration(interval - time.Now().UnixNano()%interval)) { // all partitions wake together
+			return
+		}
 		if dp.Cluster.HasWebhooks() {
 			dp.Background.LogFailure("debouncing webhook events", dp.debouncePartition(p))
 		}
