@@ -54,7 +54,8 @@ type Config struct {
 	// CompressionType is "none", "snappy" or "zstd". Chunks that do not shrink
 	// are stored as they are.
 	CompressionType string
-	// Partitions is the number of Raft groups; fixed once the store exists.
+	// Partitions is the number of Raft groups of a new store. One that exists, or joins a cluster,
+	// ignores it.
 	Partitions int
 	// BufferMemory bounds the bytes of all bodies that are in memory at a time; at least two chunks are taken. 0: replication.DefaultBufferMemory.
 	BufferMemory int64

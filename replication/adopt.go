@@ -48,6 +48,7 @@ func (n *Node) adoptState() {
 		n.cluster.NearFirst(s, table[id])
 	}
 	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
+	n.background.LogFailure("recording the number of partitions", n.dir.AdoptPartitions(s))
 	if n.dir.AllowsPacks() {
 		n.chunks.EnablePacks()
 	}
@@ -57,7 +58,7 @@ func (n *Node) adoptState() {
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.coord.Access.Update(s.Epoch, table)
-	n.coord.AdoptPartitions(s.Header.Partitions, s.Header.Partitions, s.Header.Partitions)
+	n.coord.AdoptPartitions(s.Header.Partitions, s.AnnouncedPartitions(), s.OpenPartitions())
 	n.repair.AdoptPlacement(n.cluster.State(), s) // from here on, the node reports the epoch as adopted
 	n.repair.SetRates(s)
 	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, n.cfg.rewriteRate))

@@ -73,7 +73,7 @@ type Config struct {
 	Weight        uint32
 	MetadataPath  string   // for Badger, the WAL and the secrets
 	StoragePaths  []string // for chunks, one directory per disk
-	Partitions    int      // data partitions; fixed when the store is created
+	Partitions    int      // data partitions of a cluster that this node founds
 	ChunkSize     int64    // in bytes
 	MaxObjectSize int64    // in bytes, of one request body
 	Compression   string   // "none", "snappy" or "zstd"
@@ -86,7 +86,8 @@ type Config struct {
 	// changes that free space are accepted. A negative value means no reserve.
 	MetadataReserve int64
 	// RepairRate limits, in bytes per second, what this node fetches to repair chunks, and
-	// separately what it fetches to take over chunks. A cluster setting overrides it.
+	// separately what it fetches to take over chunks. A cluster setting overrides it. With 0 the rate
+	// follows the load that BeginRequest and RecordRequest report, from DefaultRepairRate upward.
 	RepairRate int64
 	// NoLeaderLeases makes every read that this node serves as a leader ask a majority first. Set it
 	// on all nodes if a machine's clock may stop while the others run, as in a paused VM.
@@ -101,12 +102,13 @@ type Config struct {
 
 	Env inject.Env
 
-	movePage     int                  // chunks in one page of a move
-	rewriteRate  int64                // bytes per second
-	reclaimEvery time.Duration        // the shortest pause between two searches for dead space
-	opened       func(*coord.Replica) // receives each replica that was opened
-	net          *chunks.Network      // replaces the cluster's
-	versions     [2]uint64            // the oldest and the newest node protocol
+	adaptiveRepair bool                 // RepairRate was not given
+	movePage       int                  // chunks in one page of a move
+	rewriteRate    int64                // bytes per second
+	reclaimEvery   time.Duration        // the shortest pause between two searches for dead space
+	opened         func(*coord.Replica) // receives each replica that was opened
+	net            *chunks.Network      // replaces the cluster's
+	versions       [2]uint64            // the oldest and the newest node protocol
 }
 
 // complete fills in the defaults, and validates the result.
@@ -120,6 +122,7 @@ func (c *Config) complete() error {
 	def(&c.MaxObjectSize, DefaultMaxObjectSize)
 	def(&c.BufferMemory, DefaultBufferMemory)
 	def(&c.MetadataReserve, DefaultMetadataReserve)
+	c.adaptiveRepair = c.adaptiveRepair || c.RepairRate == 0
 	def(&c.RepairRate, DefaultRepairRate)
 	if c.versions == [2]uint64{} {
 		c.versions = [2]uint64{transport.MinVersion, transport.MaxVersion}

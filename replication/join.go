@@ -87,7 +87,8 @@ func (n *Node) openSteward() error {
 		Propose: n.coord.ProposeControl, State: n.coord.ControlState,
 		Adopted: n.repair.AdoptedEpoch, Copy: n.repair.CopyGroups, Verified: n.repair.VerifiedGroups,
 		Full:     func(id control.NodeID) bool { return n.peers.IsFull(string(id)) },
-		NearFull: n.disks.NearlyFull.Load, NearlyEmpty: n.nearlyEmpty,
+		NearFull: n.disks.NearlyFull.Load, NearlyEmpty: n.nearlyEmpty, Inherit: n.growth.Inherit,
+		Space:   func() (uint8, bool) { return n.disks.FreePercent(), n.repair.Steady() },
 		Waiting: n.reportWaiting, Logger: n.log,
 	})
 	return err
@@ -142,7 +143,7 @@ func (n *Node) foundOrJoin(ctx context.Context, listener net.Listener) error {
 		if n.cfg.ReplicationFactor != 0 {
 			settings.RF = n.cfg.ReplicationFactor
 		}
-		if err := n.steward.Bootstrap(ctx, control.Bootstrap{Cluster: control.ClusterID(id), Partitions: n.cfg.Partitions, Groups: n.cfg.Env.ChunkGroups, Settings: settings}); err != nil {
+		if err := n.steward.Bootstrap(ctx, control.Bootstrap{Cluster: control.ClusterID(id), Partitions: n.dir.Identity.Partitions, Groups: n.cfg.Env.ChunkGroups, Settings: settings}); err != nil {
 			return err
 		}
 	}
@@ -209,9 +210,6 @@ func (n *Node) awaitState(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	if p := n.cluster.State().Header.Partitions; p != n.cfg.Partitions {
-		return object.Errorf(object.KindInvalid, "the cluster has %d partitions, not %d: start this node on empty directories with --partitions %d", p, n.cfg.Partitions, p)
-	}
 	for _, p := range n.coord.Partitions() {
 		r := p.Local()
 		if r == nil || len(r.Group.Members()) != 1 { // a joining replica has no members yet
@@ -247,8 +245,7 @@ func (n *Node) joinRequest() (control.Join, error) {
 		return control.Join{}, n.dir.ErrBadIdentity()
 	}
 	return control.Join{Node: control.NodeID(n.cfg.NodeID), Store: control.StoreID(store), Incarnation: control.Incarnation(n.cluster.Incarnation),
-		API: n.apiAddress(), Peer: n.peerAddress, Zone: n.cfg.Zone, Weight: cmp.Or(n.cfg.Weight, defaultWeight), Versions: n.recordedVersions(),
-		Partitions: n.cfg.Partitions}, nil
+		API: n.apiAddress(), Peer: n.peerAddress, Zone: n.cfg.Zone, Weight: cmp.Or(n.cfg.Weight, defaultWeight), Versions: n.recordedVersions()}, nil
 }
 
 // seedControlGroup gives the router the nodes that may have the control group, as stored at the

@@ -152,7 +152,6 @@ func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 		"newer chunks": {func(t *testing.T, cfg *Config) {
 			rewriteFile(t, cfg.StoragePaths[0]+"/STORE.json", replace(": 1", ": 999"))
 		}, object.KindVersion, "upgrade"},
-		"partitions":   {func(t *testing.T, cfg *Config) { cfg.Partitions = 4 }, object.KindInvalid, "-partitions 8"},
 		"another node": {func(t *testing.T, cfg *Config) { cfg.NodeID = "other" }, object.KindInvalid, "-id node1"},
 		"another disk": {func(t *testing.T, cfg *Config) { cfg.StoragePaths = []string{other} }, object.KindInvalid, "another store"},
 		"lost layout": {func(t *testing.T, cfg *Config) {
@@ -370,7 +369,7 @@ func TestSecondProcessHearsOfTheFirst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cfg.Partitions++
+		cfg.NodeID = "other"
 		if _, err := Open(context.Background(), cfg); !object.IsKind(err, object.KindBusy) {
 			t.Errorf("beside the first: %v, want a KindBusy", err)
 		}

@@ -115,6 +115,7 @@ func recordFixture(t *testing.T) {
 	putWith(t, n, "over", "old", PutOptions{})
 	must(t, errors.Join(n.Rename(ctx, root, "log", root, "over", RenameFlags{}), n.Unlink(ctx, root, "over")))
 	useGrants(t, n)
+	useGrowth(t, n)
 	forest := newForest(t, n)
 	forest.run(60)
 	forest.checkAtRest()

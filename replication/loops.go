@@ -29,6 +29,8 @@ func (n *Node) startLoops() {
 	n.background.Go(n.repair.RunScrub)
 	n.background.Go(n.repair.RunCompare)
 	n.background.Go(n.repair.RunDrop)
+	n.background.Go(n.repair.RunPacing)
+	n.background.Go(n.growth.RunRetirement)
 	n.background.Go(n.compactPacks)
 	n.background.Go(n.labels.Run)
 	n.background.Go(n.rename.WatchRecord)

@@ -71,6 +71,11 @@ func (n *Node) SetZone(ctx context.Context, node, zone string) error {
 	return n.admin.SetZone(ctx, mutationOf(ctx), node, zone)
 }
 
+// Grow raises the number of data partitions to total. They take data once Progress.Adding is 0.
+func (n *Node) Grow(ctx context.Context, total int) error {
+	return n.admin.Grow(ctx, mutationOf(ctx), total)
+}
+
 // Settings returns the cluster's settings, linearizably.
 func (n *Node) Settings(ctx context.Context) (Settings, error) {
 	return n.admin.Settings(ctx)

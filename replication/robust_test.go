@@ -350,7 +350,7 @@ func TestAuditSparesUploadsElsewhere(t *testing.T) {
 		orphan(b.orphans.NewUploadID()) // a process that runs, and does not upload it
 		orphan(types.RandomID())        // one that has ended
 		own := a.orphans.NewUploadID()  // this one
-		a.orphans.BeginUpload(own)
+		a.orphans.BeginUpload(own, object.DefaultScheme)
 		orphan(own)
 		audit()
 		a.orphans.EndUpload(own)

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/events"
 	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/growth"
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/load"
 	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
@@ -73,6 +74,7 @@ type subsystems struct {
 	paths       *paths.Resolver
 	listing     *listing.Service
 	labels      *labels.Service
+	growth      *growth.Service
 	quota       *quota.Enforcer
 	encryption  *encryption.Policy
 	notices     *notices.Notifier
@@ -143,6 +145,7 @@ func (n *Node) wireChunks() (err error) {
 		Log: n.log, Store: n.chunks, BufferMemory: n.cfg.BufferMemory, FS: n.cfg.FS,
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, RepairRate: n.cfg.RepairRate,
 		StoreID: n.dir.Identity.Store, Net: n.cfg.net, MovePage: n.cfg.movePage,
+		Adaptive: n.cfg.adaptiveRepair, Survey: func() (float64, int64) { return n.peers.Survey() },
 	})
 	if err != nil {
 		return err
@@ -177,7 +180,7 @@ func (n *Node) wireServices() {
 	})
 	n.peers = &peers.Tracker{
 		Background: n.background, Cluster: n.cluster, Disks: n.disks, Keys: n.keys, Log: n.log,
-		Describe: n.describe,
+		Describe: n.describe, Busy: n.load.Busy,
 	}
 	n.admission = &admission.Control{
 		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,
@@ -197,6 +200,7 @@ func (n *Node) wireServices() {
 	n.content = content.New(content.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
 		Copies: n.copies, Keys: n.keys, Log: n.log, ChunkSize: n.cfg.ChunkSize,
+		EnsurePlacement: func(ctx context.Context, s object.Scheme) error { return n.buckets.EnsurePlacement(ctx, s) },
 	}, n.cfg.BufferMemory, n.cfg.rewriteRate)
 	n.coord.Restager = n.content
 }
@@ -209,6 +213,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 		ResolveRename: func(ctx context.Context, rec *namespace.DirRename) error { return n.rename.Resolve(ctx, rec) },
 	})
+	n.growth = &growth.Service{Background: n.background, Cluster: n.cluster, Coord: n.coord, Labels: n.labels, Orphans: n.orphans}
 	n.quota = quota.New(quota.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Content: n.content, Paths: n.paths,
@@ -298,6 +303,7 @@ func (n *Node) handleCalls() {
 	n.delegations.HandleCalls()
 	n.clients.HandleCalls()
 	n.load.HandleCalls()
+	n.growth.HandleCalls()
 }
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.

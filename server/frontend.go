@@ -106,13 +106,16 @@ func (d *Door) serve(c *gin.Context) {
 	if tracing.On() {
 		span = d.s.trace(c, d.o.Name+"."+operation, "", id[0])
 	}
+	load := d.s.beginLoad()
 	d.s.monitor.InFlight.Inc()
 	err := d.admit(c, h)
 	d.s.monitor.InFlight.Dec()
 	aborted := err != nil && (c.Writer.Written() || d.o.Refuse(c, err, id[0]) != nil)
 	elapsed := time.Since(start)
 	d.metrics[operation].Observe(c.Writer.Status(), elapsed, c.Writer.Size())
-	d.s.recordLoad(c, start, elapsed)
+	if load {
+		d.s.endLoad(c, start, elapsed)
+	}
 	d.s.logRequest(c, id[0], err, elapsed, span)
 	endTrace(c, span, err, aborted)
 	d.Audit(c, "operation", operation)

@@ -49,14 +49,15 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		if t == rest.Counted && tracing.On() { // the others are endless, or polled
 			span = s.trace(c, c.Request.Method+" "+c.FullPath(), c.FullPath(), id[0])
 		}
+		load := isLoad(c.FullPath(), t) && s.beginLoad()
 		s.monitor.InFlight.Inc()
 		err := s.admit(c, t, h)
 		s.monitor.InFlight.Dec()
 		aborted := err != nil && !s.io.WriteError(c, err, id[0])
 		took := time.Since(start)
 		m.Observe(c.Writer.Status(), took, c.Writer.Size())
-		if isLoad(c.FullPath(), t) {
-			s.recordLoad(c, start, took)
+		if load {
+			s.endLoad(c, start, took)
 		}
 		s.logRequest(c, id[0], err, took, span)
 		endTrace(c, span, err, aborted)
@@ -207,11 +208,18 @@ func isLoad(path string, t rest.Traffic) bool {
 	return t == rest.Counted && path != "/login" && !strings.HasPrefix(path, "/cluster")
 }
 
-// recordLoad adds a request that has ended to the node's history.
-func (s *Server) recordLoad(c *gin.Context, start time.Time, took time.Duration) {
-	if !s.attached.Load() {
-		return
+// beginLoad counts a request as in flight, if there is a node yet. Then endLoad must follow.
+func (s *Server) beginLoad() bool {
+	attached := s.attached.Load()
+	if attached {
+		s.node.BeginRequest()
 	}
+	return attached
+}
+
+// endLoad adds a request that has ended to the node's history.
+func (s *Server) endLoad(c *gin.Context, start time.Time, took time.Duration) {
+	s.node.EndRequest()
 	s.node.RecordRequest(replication.ServedRequest{Start: start, Took: took, Sent: int64(max(c.Writer.Size(), 0)),
 		Received: rest.ReceivedBytes(c.Request), Failed: c.Writer.Status() >= http.StatusInternalServerError})
 }

@@ -1158,6 +1158,15 @@ paths:
       responses:
         "200": {description: The partitions, content: {application/json: {schema: {$ref: "#/components/schemas/Placement"}}}}
         default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [cluster]
+      operationId: grow
+      summary: Raise the number of data partitions
+      description: |
+        Returns when the change is recorded. The new partitions take data once `progress.adding` in GET /cluster is 0, for which every node
+        must respond or be removed. Refused (400) if the cluster has more partitions. It is safe to repeat.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Growth"}}}}
+      responses: {"204": {description: Recorded}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/partitions/{partition}/transfer:
     parameters: [{name: partition, in: path, required: true, schema: {type: integer, minimum: 0, maximum: 65535}, description: 0 is the control group}]
     post:
@@ -2261,6 +2270,8 @@ components:
         compared: {type: integer, description: "when its files were last compared with the owners' lists, Unix seconds; 0: not yet"}
         scrubbed: {type: integer, description: "when all its chunk files were last verified, Unix seconds; 0: never"}
         scrubbing: {type: integer, description: "progress of the current scrub, 1 to 99 percent; 0: none is running"}
+        rate: {type: integer, description: "bytes per second that it may now fetch for repairs, and separately for moves"}
+        speed: {type: integer, description: bytes per second that it has lately fetched}
     Placement:
       type: object
       required: [epoch, old, partitions, groups]
@@ -2320,6 +2331,10 @@ components:
         short_chunks: {type: integer, description: chunks missing from one of their nodes}
         lost_chunks: {type: integer, description: chunks with no intact copy}
         reports_to_go: {type: integer, description: pending reports of missing or damaged copies}
+        speed: {type: integer, description: bytes per second that repairs and moves have lately fetched}
+        seconds_left: {type: integer, description: "an estimate for `bytes_to_go`; absent if unknown"}
+        adding: {type: integer, description: new partitions that take no data yet}
+        suggested_partitions: {type: integer, description: "a number of data partitions that suits the nodes, if they have outgrown the present one"}
     Settings:
       type: object
       required: [rf, voters, gone_after, moves, moves_per_node, group_moves, groups_per_node, hold, repair_rate, rewrite_rate]
@@ -2333,9 +2348,10 @@ components:
         group_moves: {type: integer, description: concurrent chunk group moves}
         groups_per_node: {type: integer}
         hold: {type: boolean, description: "pauses garbage collection, so no chunk data is deleted; recovery sets it"}
-        repair_rate: {type: integer, description: "bytes per second that each node repairs, and separately receives in moves; 0: the node's own rate"}
+        repair_rate: {type: integer, description: "bytes per second that each node repairs, and separately receives in moves; 0: it follows the clients' load"}
         rewrite_rate: {type: integer, description: "bytes per second that each node rewrites, for mostly unused chunks and changed storage schemes; 0: the node's own rate"}
     SettingsChange: {type: object, additionalProperties: false, properties: *settings}
+    Growth: {type: object, required: [partitions], additionalProperties: false, properties: {partitions: {type: integer, minimum: 1, description: the new number of data partitions}}}
     NodeChange: {type: object, additionalProperties: false, properties: {weight: {type: integer, minimum: 0}, zone: {type: string}}}
     LeadershipTransfer:
       type: object

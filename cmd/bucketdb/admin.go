@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -152,7 +151,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 		Short: "Wait until all data is in its planned location",
 		Long: `Wait until all data is in its planned location, and show the progress. This command starts
 nothing: the cluster moves data automatically whenever nodes, weights, zones or settings change,
-at the rate set with 'bucketdb cluster settings'.
+as fast as the clients' load allows, or at the rate set with 'bucketdb cluster settings'.
 
 The exit code is 0 when nothing is left to move, and 1 otherwise. --no-wait exits immediately.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
@@ -160,6 +159,43 @@ The exit code is 0 when nothing is left to move, and 1 otherwise. --no-wait exit
 			return "", err
 		}
 		return "The cluster is balanced.", nil
+	})
+	wait.flags(c)
+	return c
+}
+
+func (a *app) growCommand() *cobra.Command {
+	var wait waitFlags
+	c := a.adminCommand(&cobra.Command{
+		Use:   "grow PARTITIONS",
+		Short: "Raise the number of partitions of a running cluster",
+		Long: `Raise the number of data partitions to PARTITIONS, and wait until the new ones take data. Existing
+data stays where it is; new directories, and those that are split, use all partitions.
+'bucketdb cluster status' suggests a number when the nodes have outgrown the present one.
+Partitions cannot be removed.
+
+The new partitions open only when every node knows of them, so a node that is down delays them
+until it returns or is removed. The command is safe to repeat.
+
+The exit code is 0 when the partitions take data (with --no-wait: when the change is recorded),
+and 1 otherwise.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+		total, err := strconv.Atoi(args[0])
+		if err != nil || total < 1 {
+			return "", cli.Usagef("the number of partitions is %q; it must be a whole number of 1 or more", args[0])
+		}
+		if err := client.Grow(ctx, total); err != nil {
+			return "", err
+		}
+		if wait.noWait {
+			return fmt.Sprintf("The cluster is growing to %s; 'bucketdb cluster status' shows the progress.", plural(total, "partition")), nil
+		}
+		err = a.pollProgress(ctx, wait, "adding", func(ctx context.Context) (progress, error) {
+			s, err := client.Cluster(ctx)
+			p := s.Progress
+			return progress{p.PartitionsLeft + p.Adding, p.Adding == 0 && !s.Old, addingText(s)}, err
+		})
+		return fmt.Sprintf("The cluster has %s.", plural(total, "partition")), err
 	})
 	wait.flags(c)
 	return c
@@ -186,7 +222,7 @@ func (a *app) settingsCommand() *cobra.Command {
   hold             yes pauses garbage collection: no chunk data is deleted. Recovery sets it
   repair-rate      bytes per second that each node repairs, and separately receives in moves: 16M.
                    Partitions are sent to new replicas at the same rate, but at least 16M.
-                   0 uses each node's own rate, 64M unless an embedding program sets another
+                   0 follows the clients' load, from 64M on a busy cluster to 1G on an idle one
   rewrite-rate     bytes per second that each node rewrites, for mostly unused chunks and for
                    buckets whose storage scheme has changed. 0 means 32M
 
@@ -305,9 +341,6 @@ func planJoin(s api.Cluster, id string) (joinInfo, error) {
 		}
 	}
 	words := []string{"bucketdb", "-id", j.ID, "-join", strings.Join(j.Join, ","), "-http", "HOST:8080", "-api", "127.0.0.1:9080", "-metadata", "./" + j.ID + "/metadata", "-storage", "./" + j.ID + "/chunks"}
-	if n := s.Progress.Partitions - 1; n > 0 && n != bucketdb.DefaultPartitions {
-		words = append(words, "-partitions", strconv.Itoa(n))
-	}
 	if j.Secret {
 		words = append(words, "--cluster-secret-file", "cluster.secret")
 	}
@@ -342,8 +375,15 @@ func (w *waitFlags) flags(c *cobra.Command) {
 
 const progressInterval = 500 * time.Millisecond
 
+// progress is the state of some background work.
+type progress struct {
+	left   int // moves
+	done   bool
+	remark string
+}
+
 // pollProgress calls poll until it reports done, and shows the remaining work.
-func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll func(context.Context) (left int, done bool, err error)) error {
+func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll func(context.Context) (progress, error)) error {
 	if w.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, w.timeout)
@@ -353,20 +393,20 @@ func (a *app) pollProgress(ctx context.Context, w waitFlags, name string, poll f
 	failed := true
 	defer func() { bar.Done(failed) }()
 	for {
-		left, done, err := poll(ctx)
+		p, err := poll(ctx)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return errStoppedWaiting(ctx.Err())
 		case err != nil:
 			return err
 		}
-		bar.SetRemaining(int64(left))
-		if done {
+		bar.SetRemaining(int64(p.left))
+		if bar.SetRemark(p.remark); p.done {
 			failed = false
 			return nil
 		}
 		if w.noWait {
-			return object.Errorf(object.KindBusy, "the cluster is not balanced yet: %d moves remain, or placement is being planned", left)
+			return object.Errorf(object.KindBusy, "the cluster is not balanced yet: %d moves remain, or placement is being planned", p.left)
 		}
 		if err := wait.Sleep(ctx, progressInterval); err != nil {
 			return errStoppedWaiting(err)
@@ -380,36 +420,34 @@ func errStoppedWaiting(err error) error {
 
 // waitUntilEmpty waits until a draining node has no data.
 func (a *app) waitUntilEmpty(ctx context.Context, client *api.Client, node string, w waitFlags) error {
-	return a.pollProgress(ctx, w, "draining "+node, func(ctx context.Context) (int, bool, error) {
-		list, err := client.ClusterNodes(ctx)
+	return a.pollProgress(ctx, w, "draining "+node, func(ctx context.Context) (progress, error) {
+		s, err := client.Cluster(ctx)
 		if err != nil {
-			return 0, false, err
+			return progress{}, err
 		}
-		for _, n := range list.Nodes {
+		for _, n := range s.Nodes {
 			if n.ID != node {
 				continue
 			}
 			switch {
 			case n.State == "removed":
-				return 0, true, nil
-			case n.State == "up":
-				return 0, false, object.Errorf(object.KindConflict, "the drain of node %s was cancelled", node)
-			case n.Note != "" && n.Replicas == n.PlannedReplicas && n.Groups == n.PlannedGroups:
-				return 0, false, cli.Advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "The drain then continues; 'bucketdb cluster drain %s --undo' cancels it.", node)
+				return progress{done: true}, nil
+			case n.State == "up" && !s.Old:
+				return progress{}, object.Errorf(object.KindConflict, "the drain of node %s was cancelled", node)
+			case n.State != "up" && n.Note != "" && n.Replicas == n.PlannedReplicas && n.Groups == n.PlannedGroups:
+				return progress{}, cli.Advise(object.Errorf(object.KindBusy, "node %s %s", node, n.Note), "The drain then continues; 'bucketdb cluster drain %s --undo' cancels it.", node)
 			}
-			return n.Replicas + n.Groups, n.Empty, nil
+			return progress{n.Replicas + n.Groups, n.Empty, estimateText(s.Progress)}, nil
 		}
-		return 0, false, object.Errorf(object.KindNotFound, "the cluster has no node %q", node)
+		return progress{}, object.Errorf(object.KindNotFound, "the cluster has no node %q", node)
 	})
 }
 
 // waitUntilBalanced waits until nothing is left to move.
 func (a *app) waitUntilBalanced(ctx context.Context, client *api.Client, w waitFlags) error {
-	return a.pollProgress(ctx, w, "moving", func(ctx context.Context) (int, bool, error) {
+	return a.pollProgress(ctx, w, "moving", func(ctx context.Context) (progress, error) {
 		s, err := client.Cluster(ctx)
-		if err != nil {
-			return 0, false, err
-		}
-		return s.Progress.PartitionsLeft + s.Progress.GroupsLeft, s.Progress.Done && !s.Old, nil
+		p := s.Progress
+		return progress{p.PartitionsLeft + p.GroupsLeft, p.Done && !s.Old, estimateText(p)}, err
 	})
 }

@@ -44,7 +44,7 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster nodes", 0, []string{"NODE", "n1    up", "CHUNK GROUPS", " 1024 "}},
 		{"cluster partitions", 0, []string{"PARTITION", "n1*", "1/1", "COPIES OR SHARDS"}},
 		{"cluster partitions -unsettled", 0, []string{"PARTITION"}},
-		{"cluster join", 0, []string{"bucketdb -id n2 -join 127.0.0.1:", "-partitions 4", "no secret"}},
+		{"cluster join", 0, []string{"bucketdb -id n2 -join 127.0.0.1:", "no secret"}},
 		{"cluster join n7", 0, []string{"-id n7", "./n7/metadata"}},
 		{"cluster join n1", 1, []string{`already has a node "n1"`}},
 		{"cluster weight n1 42", 0, []string{"weight 42"}},
@@ -63,6 +63,11 @@ func TestClusterCommands(t *testing.T) {
 		{"cluster transfer one", 2, []string{"must be a number"}},
 		{"cluster transfer 1 -keep 0s", 2, []string{"--keep"}},
 		{"cluster transfer", 2, []string{"--help"}},
+		{"cluster grow 6", 0, []string{"The cluster has 6 partitions"}},
+		{"cluster grow 6 -no-wait", 0, []string{"growing to 6 partitions"}},
+		{"cluster grow 5", 1, []string{"none can be removed"}},
+		{"cluster grow many", 2, []string{"whole number"}},
+		{"cluster status", 0, []string{"7, 7 with a leader"}},
 		{"cluster settings", 0, []string{"rf               3", "gone-after       10m0s"}},
 		{"cluster settings rf=2 gone-after=90s group_moves=9", 0, []string{"rf               2", "gone-after       1m30s", "group-moves      9"}},
 		{"cluster settings repair-rate=16M rewrite_rate=2048", 0, []string{"repair-rate      16M", "rewrite-rate     2K"}},
@@ -162,6 +167,19 @@ func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
 		code, out, errs := command(t, srv.URL, "cluster", "drain", "n3", "-timeout", timeout)
 		if code != tc.code || !strings.Contains(out+errs, tc.says) {
 			t.Errorf("%s: %d after %v, %s%s", name, code, time.Since(began), out, errs)
+		}
+	}
+}
+
+func TestStatusShowsEstimateAndAdvice(t *testing.T) {
+	var out bytes.Buffer
+	a := &app{}
+	a.io.out = &out
+	err := a.printStatus(api.Cluster{Nodes: []api.ClusterNode{{ID: "n3", State: "up"}},
+		Progress: api.Progress{Planned: true, Partitions: 65, Adding: 2, Suggested: 256, BytesToGo: 90 << 20, Speed: 1 << 20, SecondsLeft: 90}})
+	for _, want := range []string{"to go, 1m30s at 1", "2 partitions, waiting for n3", "outgrown the 64 partitions: 'bucketdb cluster grow 256'"} {
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%q lacks %q: %v", &out, want, err)
 		}
 	}
 }

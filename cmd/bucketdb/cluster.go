@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,7 +24,7 @@ func (a *app) clusterCommand() *cobra.Command {
 These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
-		a.rebalanceCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
+		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
 }
 
@@ -88,6 +87,12 @@ func (a *app) printStatus(s api.Cluster) error {
 	p := s.Progress
 	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes))
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
+	if p.Adding > 0 {
+		fmt.Fprintf(w, "adding\t%s\n", addingText(s))
+	}
+	if p.Suggested > 0 {
+		fmt.Fprintf(w, "advice\tthe nodes have outgrown the %d partitions: 'bucketdb cluster grow %d' adds more\n", p.Partitions-1, p.Suggested)
+	}
 	if s.Tolerance != nil {
 		fmt.Fprintf(w, "survives\t%s\n", toleranceText(*s.Tolerance))
 	}
@@ -175,7 +180,7 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	add(p.LostChunks, "copies of chunks LOST: no node has an intact one")
 	add(int64(p.Leaderless), "partitions without a leader")
 	lack := "partitions lack replicas"
-	if p.Done && !slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.State != "removed" && !n.Reachable }) {
+	if p.Done && len(unreachable(nodes)) == 0 {
 		lack += " (add a node, or lower rf with 'bucketdb cluster settings')"
 	}
 	add(int64(p.UnderReplicated), lack)
@@ -200,12 +205,49 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 
 func leftText(p api.Progress) string {
 	switch {
+	case p.Done && p.BytesToGo > 0:
+		return "nothing; repairs have " + estimateText(p)
 	case p.Done:
 		return "nothing"
 	case !p.Planned:
 		return "placement is being planned"
 	}
-	return fmt.Sprintf("%d of %d partitions, %d of %d chunk groups, about %s to go", p.PartitionsLeft, p.Partitions, p.GroupsLeft, p.Groups, cli.Bytes(uint64(max(p.BytesToGo, 0))))
+	return fmt.Sprintf("%d of %d partitions, %d of %d chunk groups, %s", p.PartitionsLeft, p.Partitions, p.GroupsLeft, p.Groups, estimateText(p))
+}
+
+// estimateText says how much is left to copy, and how long that takes if the nodes have begun.
+func estimateText(p api.Progress) string {
+	text := fmt.Sprintf("about %s to go", cli.Bytes(uint64(max(p.BytesToGo, 0))))
+	if p.SecondsLeft <= 0 {
+		return text
+	}
+	left := time.Duration(p.SecondsLeft) * time.Second
+	if left > 10*time.Minute {
+		left = left.Round(time.Minute)
+	}
+	return fmt.Sprintf("%s, %s at %s/s", text, left, cli.Bytes(uint64(max(p.Speed, 0))))
+}
+
+// addingText says what the new partitions wait for.
+func addingText(s api.Cluster) string {
+	text := plural(s.Progress.Adding, "partition")
+	if away := unreachable(s.Nodes); len(away) > 0 {
+		return fmt.Sprintf("%s, waiting for %s to return or be removed", text, strings.Join(away, ", "))
+	}
+	if s.Labels != nil {
+		return text + ", waiting for the labels"
+	}
+	return text
+}
+
+// unreachable lists the members that do not respond.
+func unreachable(nodes []api.ClusterNode) (ids []string) {
+	for _, n := range nodes {
+		if n.State != "removed" && !n.Reachable {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
 }
 
 // printNotes prints what stands in the way of what was asked for, and why nodes are

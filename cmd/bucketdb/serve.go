@@ -119,7 +119,7 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 	f.StringSliceVar(&s.storage, "storage", []string{bucketdb.DefaultStoragePath}, "data `DIR`; comma-separated for several disks")
 	f.StringVar(&s.metadata, "metadata", bucketdb.DefaultMetadataPath, "`DIR` for names, attributes and the log")
 	f.Var(&s.reserve, "metadata-reserve", "refuse new data while the -metadata disk has less than this free; 0 lets the disk fill, which can crash the node")
-	f.IntVar(&s.partitions, "partitions", bucketdb.DefaultPartitions, "`NUMBER` of Raft groups; fixed once the store exists")
+	f.IntVar(&s.partitions, "partitions", bucketdb.DefaultPartitions, "`NUMBER` of Raft groups of a new cluster; 'bucketdb cluster grow' adds more")
 	f.Var(&s.chunkSize, "chunk-size", "split objects into chunks of this size")
 	f.Var(&s.maxObject, "max-object-size", "maximum size of one request body")
 	f.StringVar(&s.compression, "compression", bucketdb.DefaultCompression, "compression `KIND`: none, snappy or zstd")

@@ -98,6 +98,10 @@ var faults = []fault{
 			return err
 		})
 	}},
+	{"add partitions beside", func(s *scenario, _ *simcluster.Node) func() {
+		total := partitions + 1 + s.rng.IntN(partitions) // they form during later faults; a lower number is refused
+		return s.attempt(func(ctx context.Context) error { return s.admin.Grow(ctx, total) })
+	}},
 	{"change the weight of", func(s *scenario, n *simcluster.Node) func() {
 		weight := pick[uint32](s.rng, 1, 100, 1000) // stays, so that replicas and chunks move during later faults
 		return s.attempt(func(ctx context.Context) error {

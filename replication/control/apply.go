@@ -112,6 +112,16 @@ func (s *change) apply(c *Command) *Result {
 		return s.raiseFloor(c.RaiseFloor)
 	case c.SetWebhook != nil:
 		return s.setWebhook(c.SetWebhook)
+	case (c.Grow != nil || c.Refound != nil || c.Shed != nil || c.Retire != nil) && s.floor().Version < GrowthProtocol:
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", GrowthProtocol)
+	case c.Grow != nil:
+		return s.grow(c.Grow)
+	case c.Refound != nil:
+		return s.refound(c.Refound)
+	case c.Shed != nil:
+		return s.shed(c.Shed)
+	case c.Retire != nil:
+		return s.retire(c.Retire)
 	}
 	if r := s.users(c); r != nil {
 		return r

@@ -83,7 +83,8 @@ func decodeHeader(b []byte) (*Header, error) {
 	if err := decode("header", b, h); err != nil {
 		return nil, err
 	}
-	if h.Partitions < 1 || h.Partitions > placement.MaxPartitions || h.Groups < 1 || h.Groups > placement.MaxGroups || h.Inputs > h.Epoch || h.Planned > h.Epoch {
+	if h.Partitions < 1 || h.Partitions > placement.MaxPartitions || h.Groups < 1 || h.Groups > placement.MaxGroups || h.Inputs > h.Epoch || h.Planned > h.Epoch ||
+		h.Forming < 0 || h.Forming > h.Closed || h.Closed >= h.Partitions {
 		return nil, damaged("header", "%d partitions, %d groups, epoch %d", h.Partitions, h.Groups, h.Epoch)
 	}
 	return h, nil
@@ -137,10 +138,12 @@ type layoutRecord struct {
 	Schemes []int  `cbor:"2,keyasint"`
 	Copying []int  `cbor:"3,keyasint,omitempty"` // ascending
 	Target  []byte `cbor:"4,keyasint"`           // slots, see encodeSlots
+
+	Retiring uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 func (l *Layout) encode() (b []byte, err error) {
-	r := layoutRecord{Schemes: l.Schemes}
+	r := layoutRecord{Schemes: l.Schemes, Retiring: l.Retiring}
 	if r.Layout, err = l.Layout.Encode(); err != nil {
 		return nil, err
 	}
@@ -160,7 +163,7 @@ func decodeLayout(b []byte) (*Layout, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Layout{Layout: now, Schemes: r.Schemes, Copying: map[int]bool{}}
+	l := &Layout{Layout: now, Schemes: r.Schemes, Copying: map[int]bool{}, Retiring: r.Retiring}
 	if l.Target, err = decodeSlots(now.Width, r.Target); err != nil {
 		return nil, err
 	}

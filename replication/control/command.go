@@ -46,6 +46,12 @@ type Command struct {
 	SetEncryption *SetEncryption `cbor:"71,keyasint,omitempty"`
 	SetWebhook    *SetWebhook    `cbor:"72,keyasint,omitempty"`
 	RaiseFloor    *Floor         `cbor:"73,keyasint,omitempty"`
+
+	// These need GrowthProtocol.
+	Grow    *Grow    `cbor:"80,keyasint,omitempty"`
+	Refound *Refound `cbor:"81,keyasint,omitempty"`
+	Shed    *Shed    `cbor:"82,keyasint,omitempty"`
+	Retire  *Retire  `cbor:"83,keyasint,omitempty"`
 }
 
 // DecodeCommand reads what Encode wrote; anything else is KindCorrupt, a later format KindVersion.
@@ -65,7 +71,7 @@ func (c *Command) Encode() ([]byte, error) { return encode(c) }
 type Bootstrap struct {
 	Cluster    ClusterID `cbor:"1,keyasint"`
 	Node       Join      `cbor:"2,keyasint"`
-	Partitions int       `cbor:"3,keyasint"` // data partitions, for ever
+	Partitions int       `cbor:"3,keyasint"` // data partitions
 	Groups     int       `cbor:"4,keyasint"` // chunk groups, for ever
 	Settings   Settings  `cbor:"5,keyasint"`
 }
@@ -81,8 +87,7 @@ type Join struct {
 	Zone        string      `cbor:"6,keyasint,omitempty"`
 	Weight      uint32      `cbor:"7,keyasint"`
 	Versions    Versions    `cbor:"8,keyasint"`
-	// Partitions is the number of data partitions of the joiner's store; 0: it did not say. Who is
-	// asked compares it (steward): the cluster's never changes.
+	// Partitions is set by builds before GrowthProtocol, whose stores work with no other number.
 	Partitions int `cbor:"9,keyasint,omitempty"`
 }
 

@@ -40,9 +40,8 @@ func (s *change) addWidth(c *AddWidth) *Result {
 		return failf(object.KindInvalid, "%d data shards need at least %d nodes, the cluster has %d: add nodes, or choose fewer shards", c.Data, c.Data+1, takers)
 	}
 	if l != nil || s.err != nil {
-		if l != nil && !slices.Contains(l.Schemes, c.Data) {
-			l.Schemes = append(l.Schemes, c.Data)
-			slices.Sort(l.Schemes)
+		if l != nil && (!slices.Contains(l.Schemes, c.Data) || l.Retiring != 0) {
+			l.Schemes, l.Retiring = slices.Compact(slices.Sorted(slices.Values(append(l.Schemes, c.Data)))), 0
 			s.bump()
 			s.putLayout(l)
 		}
@@ -218,4 +217,28 @@ func (l *Layout) verified(g placement.Group, list []NodeID) bool {
 		}
 	}
 	return !extra && listed >= l.Quorum(all)
+}
+
+// Retire retires a width in two steps. With Since 0, no upload of that width begins any more. With
+// Layout.Retiring as Since, it drops the layout: the author has proved that no chunk is left.
+type Retire struct {
+	Width int    `cbor:"1,keyasint"`
+	Since uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+func (s *change) retire(c *Retire) *Result {
+	switch l := s.layout(c.Width); {
+	case c.Width == object.DefaultScheme.Width():
+		return failf(object.KindInvalid, "the width of the default scheme is never retired")
+	case l == nil || c.Since == 0 && l.Retiring != 0:
+	case c.Since == 0:
+		l.Retiring = s.bump()
+		s.putLayout(l)
+	case c.Since != l.Retiring:
+		return failf(object.KindConflict, "width %d has been used since epoch %d: read the map again", c.Width, c.Since)
+	default:
+		s.bump()
+		s.put(layoutKey(c.Width), nil, nil)
+	}
+	return done()
 }

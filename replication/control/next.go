@@ -30,6 +30,8 @@ func Next(s *State, o *Observed) ([]Action, error) {
 		v.placeReplicas()
 	}
 	v.leftovers()
+	v.grow()
+	v.relieve()
 	for _, l := range s.Layouts {
 		v.groups(l)
 	}
@@ -73,10 +75,11 @@ func (v *view) heardAll() bool {
 // nearFull reports whether a node said that it has a disk that is nearly full.
 func (v *view) nearFull(id NodeID) bool { return v.o.Nodes[id].NearFull }
 
-// stays reports whether a node can keep what it has until others have room.
+// stays reports whether a node can keep what it has until others have room. One that sheds data can,
+// since another full node is no better place.
 func (v *view) stays(id NodeID) bool {
 	n := v.s.Node(id)
-	return n != nil && n.here() && !n.Draining && n.Weight > 0 && !v.nearFull(id)
+	return n != nil && n.here() && !n.Draining && n.Weight > 0 && (!v.nearFull(id) || n.Shed > 0)
 }
 
 // waits reports whether a move has time until its destination has room: who has the data now stays, and has room.
@@ -92,13 +95,12 @@ func (v *view) passedOver() (list []NodeID) {
 	for _, l := range v.s.Layouts {
 		shares = max(shares, len(l.Groups)*l.Width)
 	}
-	weights := uint64(0)
-	for _, n := range v.s.Plannable() {
+	nodes, weights := v.s.Plannable(), uint64(0)
+	for _, n := range nodes {
 		weights += uint64(n.Weight)
 	}
-	for i := range v.s.Nodes {
-		n := &v.s.Nodes[i]
-		if n.Life == NodeUp && v.up(n.ID) && v.stays(n.ID) && uint64(n.Weight)*uint64(shares) >= weights && !v.s.gives(n.ID) {
+	for _, n := range nodes {
+		if n.Weight > 0 && v.up(n.ID) && !v.nearFull(n.ID) && uint64(n.Weight)*uint64(shares) >= weights && !v.s.gives(n.ID) {
 			list = append(list, n.ID)
 		}
 	}
@@ -245,12 +247,13 @@ func withFull(nodes []placement.Node, full func(NodeID) bool) []placement.Node {
 
 // Plannable is the nodes as placement sees them, but for their disks.
 func (s *State) Plannable() (nodes []placement.Node) {
+	scale := s.weightScale()
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if n.Life != NodeUp {
 			continue
 		}
-		p := placement.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight}
+		p := placement.Node{ID: n.ID, Zone: n.Zone, Weight: uint32(n.Share(scale * uint64(n.Weight)))}
 		if n.Draining || n.Gone {
 			p.Weight = 0
 		}
@@ -323,7 +326,12 @@ func (v *view) placeReplicas() {
 			continue
 		}
 		index := int(p.ID) - 1
-		if k := slices.IndexFunc(p.Replicas, func(r Replica) bool { return r.moving() }); k >= 0 {
+		k := slices.IndexFunc(p.Replicas, func(r Replica) bool { return r.moving() })
+		if v.s.IsForming(p.ID) { // it is empty, so no limit applies
+			if to := v.missing(p); k < 0 && to != placement.None && (needsFounder(p) || hasGroup(p)) {
+				v.propose(&Command{Place: &Place{p.ID, to, v.s.Epoch}})
+			}
+		} else if k >= 0 {
 			underway = append(underway, placement.Move{Index: index, To: p.Replicas[k].ID.Node})
 		} else if to := v.missing(p); to != placement.None {
 			good, all := v.inForce(p, ReplicaID{})

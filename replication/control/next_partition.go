@@ -10,6 +10,9 @@ import (
 // partition says what is next for one partition's replicas. Of the steps that
 // change voters at most one comes out.
 func (v *view) partition(p *Partition) {
+	if v.s.IsForming(p.ID) && v.founding(p) {
+		return
+	}
 	for i := range p.Replicas {
 		v.atNode(p, &p.Replicas[i])
 	}

@@ -102,7 +102,7 @@ func (s *change) newReplica(p *Partition, n *Node) ReplicaID {
 	id := ReplicaID{n.ID, n.Next}
 	n.Next++
 	s.putNode(n)
-	p.Replicas = append(p.Replicas, Replica{ID: id, State: Joining})
+	p.Replicas = append(p.Replicas, Replica{ID: id, State: Joining, Founds: s.header.IsForming(p.ID) && needsFounder(p)})
 	s.putPartition(p)
 	return id
 }
@@ -353,7 +353,7 @@ func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node) (bad *Result) {
 	s.partitions(func(p *Partition) bool {
 		r := p.on(n.ID)
 		switch {
-		case r == nil || r.State == Removed:
+		case r == nil || r.State == Removed || n.Gone && s.header.IsForming(p.ID):
 		case !n.Gone && (p.ID != object.Control || r.State == InForce || r.changing()):
 			bad = failf(object.KindBusy, "node %s still has a replica of partition %d: drain it and wait until it is empty, or stop it first", n.ID, p.ID)
 		case !survives(p, nodes, n.ID):

@@ -45,6 +45,10 @@ type NodeSeen struct {
 	// NearFull: one of its disks is nearly full. Plans give it nothing new while others can take it, and what
 	// was planned before and only balances waits.
 	NearFull bool
+	// Free is the free space of its fullest disk, in percent. Steady means that it shows the effect of
+	// the maps up to Epoch, because what has moved away is deleted.
+	Free   uint8
+	Steady bool
 }
 
 // Held is what a node's replica record says.
@@ -108,11 +112,14 @@ const (
 	Transfer                     // the leadership to Replica
 	Destroy                      // the replica at its node: record first, then log and keys
 	Copy                         // fetch and verify what Node lacks of a chunk group's list
+	Found                        // a new partition's group at Node, with Replica as its only voter
+	Inherit                      // new partitions inherit from the control group; then Command is proposed
 )
 
 var verbs = [...]string{
 	Propose: "propose", Create: "create", AddNonvoter: "add non-voter", Promote: "promote", Demote: "demote",
 	RemoveMember: "remove member", Transfer: "transfer leadership to", Destroy: "destroy", Copy: "copy",
+	Found: "found", Inherit: "inherit",
 }
 
 // String is the verb for people.
@@ -125,7 +132,7 @@ type Action struct {
 	By   Actor
 	Node NodeID // of TheNode
 
-	Command *Command // of Propose
+	Command *Command // of Propose and Inherit
 
 	Partition object.PartitionID
 	Replica   ReplicaID

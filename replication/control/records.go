@@ -106,6 +106,8 @@ type Node struct {
 	// Past are the last incarnations before this one, newest first: a delayed
 	// message of an ended process must not bring it back.
 	Past []Incarnation `cbor:"12,keyasint,omitempty"`
+	// Shed is how many times its share was cut by an eighth, because its disks were full.
+	Shed uint8 `cbor:"13,keyasint,omitempty"`
 }
 
 // pastKept bounds Node.Past.
@@ -173,6 +175,8 @@ type Replica struct {
 	Was ReplicaState `cbor:"3,keyasint,omitempty"`
 	// Lost: its log or vote is gone, or its node is removed. It never votes again.
 	Lost bool `cbor:"4,keyasint,omitempty"`
+	// Founds marks the first replica of a new partition while it is Joining. It starts as the only voter.
+	Founds bool `cbor:"5,keyasint,omitempty"`
 }
 
 // changing reports whether the replica's vote is being given or taken.
@@ -225,11 +229,16 @@ type Header struct {
 	Epoch      uint64    `cbor:"2,keyasint"` // rises with every change of the map or of what plans depend on
 	Inputs     uint64    `cbor:"3,keyasint"` // epoch at which nodes or settings that plans depend on changed
 	Planned    uint64    `cbor:"4,keyasint"` // epoch of the plan
-	Partitions int       `cbor:"5,keyasint"` // data partitions
+	Partitions int       `cbor:"5,keyasint"` // data partitions, including those being added
 	Groups     int       `cbor:"6,keyasint"` // chunk groups of every layout
 	// Former are the ids that the cluster had before a majority was lost and it was
 	// recovered (Recover), oldest first: nodes that still are in one of those were left out.
 	Former []ClusterID `cbor:"7,keyasint,omitempty"`
+	// The last Closed partitions take no data yet, and the last Forming of those are not announced.
+	Closed  int `cbor:"8,keyasint,omitempty"`
+	Forming int `cbor:"9,keyasint,omitempty"`
+	// Announced is the epoch of the latest announcement of partitions.
+	Announced uint64 `cbor:"10,keyasint,omitempty"`
 }
 
 // Target is the plan: where the partitions' replicas shall be, key M t.
@@ -258,6 +267,8 @@ type Layout struct {
 	Copying map[int]bool
 	// Target is the planned slots of every group.
 	Target [][]NodeID
+	// Retiring is the epoch from which no upload of this width begins, or 0.
+	Retiring uint64
 }
 
 // quorum is how many of n holders acknowledge a write of a scheme: a majority of
@@ -312,7 +323,7 @@ type Settings struct {
 	Hold bool `cbor:"8,keyasint,omitempty"`
 	// RepairRate bounds what each node fetches to mend chunks, and as much again of what
 	// moves to it; RewriteRate what it rewrites because a bucket's storage has changed. Bytes
-	// a second; 0: what the node was started with.
+	// a second; 0: the node's own, which for repairs follows the clients' load.
 	RepairRate  int64 `cbor:"9,keyasint,omitempty"`
 	RewriteRate int64 `cbor:"10,keyasint,omitempty"`
 }
@@ -324,7 +335,7 @@ const LeastRate = 1 << 10
 // DefaultSettings suit three nodes and three hundred. Many chunk groups move at once: what
 // they carry keeps to each node's rate, and a joint group costs its writes one holder more.
 func DefaultSettings() Settings {
-	return Settings{RF: 3, Voters: MaxVoters, GoneAfter: 10 * time.Minute, Moves: 8, MovesPerNode: 2, GroupMoves: 256, GroupsPerNode: 128}
+	return Settings{RF: 3, Voters: MaxVoters, GoneAfter: 10 * time.Minute, Moves: 256, MovesPerNode: 2, GroupMoves: 256, GroupsPerNode: 128}
 }
 
 // Validate says what is wrong with the settings, as KindInvalid.

@@ -120,8 +120,8 @@ func (s *change) recoverPartition(id object.PartitionID, r *Recovered, nodes map
 		if n := nodes[x.ID.Node]; n == nil || n.Life == NodeRemoved || slices.ContainsFunc(list, func(y Replica) bool { return y.ID == x.ID }) {
 			continue
 		}
-		if x.State >= Promoting && !x.Lost {
-			x.State, x.Was = Removed, 0 // its node destroys it, and gets another if the plan says so
+		if x.State >= Promoting && !x.Lost || x.Founds {
+			x.State, x.Was, x.Founds = Removed, 0, false // its node destroys it, and gets another if the plan says so
 		}
 		list = append(list, x)
 	}

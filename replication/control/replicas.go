@@ -149,6 +149,8 @@ func (s *change) place(c *Place) *Result {
 		return failf(object.KindConflict, "the plan has no replica of partition %d on node %s", c.Partition, c.Node)
 	case slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.moving() }):
 		return failf(object.KindConflict, "another replica of partition %d is being added: add one at a time", c.Partition)
+	case s.header.IsForming(p.ID) && !needsFounder(p) && !hasGroup(p):
+		return failf(object.KindConflict, "partition %d starts again once its replicas are destroyed", c.Partition)
 	}
 	id := s.newReplica(p, n)
 	return &Result{Replica: &id}
@@ -194,7 +196,7 @@ func (s *change) step(c *Step) *Result {
 		return bad
 	}
 	was := x.State
-	if x.State, x.Was = c.To, 0; x.changing() && c.To != Promoting {
+	if x.State, x.Was, x.Founds = c.To, 0, false; x.changing() && c.To != Promoting {
 		x.Was = was
 	}
 	if n := s.node(c.Replica.Node); c.To == Destroyed || c.To == Removed && (n == nil || n.Life == NodeRemoved) {
@@ -219,6 +221,12 @@ var follows = [...][]ReplicaState{
 // mayStep refuses steps out of order, a second change of voters, and what would
 // cost a partition its majority.
 func (s *change) mayStep(p *Partition, x *Replica, to ReplicaState) *Result {
+	if x.Founds {
+		if to != InForce || x.Lost {
+			return failf(object.KindConflict, "replica %s founds partition %d and cannot become %s: read the map again", x.ID, p.ID, to)
+		}
+		return nil
+	}
 	control := p.ID == object.Control
 	orderly := slices.Contains(follows[x.State], to) || to == Leaving && x.State < Leaving
 	if control && x.State == Created && to == Promoting || !control && (to == Learner || to == Demoting) {

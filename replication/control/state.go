@@ -80,7 +80,7 @@ func (s *State) Node(id NodeID) *Node {
 // acknowledged: it may vote, and no other that may is left on a node that is there. It is
 // never to be recorded as lost: the cluster would make an empty one in its place, or none.
 func (s *State) Irreplaceable(p object.PartitionID, id ReplicaID) bool {
-	if int(p) >= len(s.Partitions) {
+	if int(p) >= len(s.Partitions) || s.IsForming(p) {
 		return false
 	}
 	counts := false

@@ -38,6 +38,8 @@ func (s *Steward) mine(actions []control.Action, led0 bool, groups map[object.Pa
 		_, here := groups[a.Partition]
 		job := ""
 		switch {
+		case a.Verb == control.Inherit && led0: // it may wait for partitions that other steps repair
+			job = "add partitions"
 		case a.By == control.ControlLeader && led0:
 			job = "control"
 		case a.By == control.PartitionLeader && here:
@@ -47,7 +49,7 @@ func (s *Steward) mine(actions []control.Action, led0 bool, groups map[object.Pa
 		case a.Verb == control.Copy:
 			job = copyJob
 		case a.By == control.TheNode:
-			job = fmt.Sprintf("destroy %d", a.Partition)
+			job = fmt.Sprintf("%s %d", a.Verb, a.Partition)
 		default:
 			continue
 		}
@@ -127,7 +129,7 @@ func (s *Steward) copy(ctx context.Context, list []control.Action) error {
 }
 
 // perform does actions in order, and stops at a failure: what follows may have relied on it.
-// Placements that follow each other are of different replicas, so they share commits.
+// Placements and founders that follow each other are of different replicas, so they share commits.
 func (s *Steward) perform(ctx context.Context, list []control.Action) error {
 	for len(list) > 0 {
 		together := 1
@@ -146,7 +148,9 @@ func (s *Steward) perform(ctx context.Context, list []control.Action) error {
 	return nil
 }
 
-func isPlacement(a control.Action) bool { return a.Verb == control.Propose && a.Command.Place != nil }
+func isPlacement(a control.Action) bool {
+	return a.Verb == control.Propose && (a.Command.Place != nil || a.Command.Step != nil && a.By == control.ControlLeader && a.Command.Step.To == control.InForce)
+}
 
 // performOne does an action. A refusal because the map has moved on is no failure.
 func (s *Steward) performOne(ctx context.Context, a control.Action) error {
@@ -163,6 +167,11 @@ func (s *Steward) performOne(ctx context.Context, a control.Action) error {
 
 func (s *Steward) act(ctx context.Context, a control.Action) error {
 	switch a.Verb {
+	case control.Inherit:
+		if err := s.cfg.Inherit(ctx, *a.Command.Grow); err != nil {
+			return err
+		}
+		fallthrough
 	case control.Propose:
 		ctx, cancel := context.WithTimeout(ctx, proposeFor)
 		defer cancel()
@@ -175,6 +184,10 @@ func (s *Steward) act(ctx context.Context, a control.Action) error {
 		ctx, cancel := context.WithTimeout(ctx, createFor)
 		defer cancel()
 		return s.create(ctx, a)
+	case control.Found:
+		ctx, cancel := context.WithTimeout(ctx, createFor)
+		defer cancel()
+		return s.replicas.found(ctx, a.Partition, a.Replica.Generation)
 	case control.Destroy:
 		return s.replicas.destroy(ctx, a.Partition, a.Replica.Generation)
 	case control.AddNonvoter, control.Promote, control.Demote, control.RemoveMember, control.Transfer:
@@ -222,6 +235,10 @@ func (s *Steward) change(ctx context.Context, a control.Action) error {
 // describe is an action for people.
 func describe(a control.Action) string {
 	switch {
+	case a.Verb == control.Inherit && a.Command.Grow.To == control.StageAnnounced:
+		return fmt.Sprintf("the partitions up to %d are announced", a.Command.Grow.Partitions)
+	case a.Verb == control.Inherit:
+		return fmt.Sprintf("the partitions up to %d take data", a.Command.Grow.Partitions)
 	case a.Verb != control.Propose:
 		return fmt.Sprintf("%s %s of partition %d", a.Verb, a.Replica, a.Partition)
 	case a.Command.Step != nil:
@@ -230,6 +247,10 @@ func describe(a control.Action) string {
 		return fmt.Sprintf("a replica of partition %d for node %s", a.Command.Place.Partition, a.Command.Place.Node)
 	case a.Command.Lost != nil:
 		return fmt.Sprintf("replica %s of partition %d is lost", a.Command.Lost.Replica, a.Command.Lost.Partition)
+	case a.Command.Refound != nil:
+		return fmt.Sprintf("the new partition %d starts again", a.Command.Refound.Partition)
+	case a.Command.Shed != nil:
+		return fmt.Sprintf("the share of node %s is cut by %d steps, to fit its disks", a.Command.Shed.Node, a.Command.Shed.Steps)
 	case a.Command.Plan != nil:
 		return "a new plan"
 	case a.Command.Admit != nil:

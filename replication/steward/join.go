@@ -282,9 +282,9 @@ func (s *Steward) serveJoin(ctx context.Context, from transport.Peer, request []
 	return encode(a)
 }
 
-// unfit refuses a store that was made for another number of partitions, before
+// unfit refuses an older build whose store was made for another number of partitions, before
 // anything is recorded: it could never start, and would stand in the list of nodes until
-// somebody removed it. Any state will do, however old: the number is fixed at bootstrap.
+// somebody removed it. Any state will do: the floor keeps such builds out once the number changes.
 func unfit(j *control.Join, partitions int) *joinAnswer {
 	if j.Partitions == 0 || j.Partitions == partitions {
 		return nil

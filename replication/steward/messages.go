@@ -32,7 +32,9 @@ type report struct {
 	Replicas    []heldReport        `cbor:"3,keyasint,omitempty"`
 	Groups      []groupReport       `cbor:"4,keyasint,omitempty"`
 	Verified    []control.GroupKey  `cbor:"5,keyasint,omitempty"` // chunk groups, complete here
-	NearFull    bool                `cbor:"6,keyasint,omitempty"` // control.NodeSeen's
+	NearFull    bool                `cbor:"6,keyasint,omitempty"` // control.NodeSeen's, as are the next two
+	Free        uint8               `cbor:"7,keyasint,omitempty"`
+	Steady      bool                `cbor:"8,keyasint,omitempty"`
 }
 
 type heldReport struct {

@@ -1,6 +1,8 @@
 package steward
 
 import (
+	"maps"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -42,6 +44,20 @@ func KeepLive(fsys vfs.FS, dir string, made map[object.PartitionID]uint64) error
 		changes[p] = record{generation, lifeLive}
 	}
 	return r.put(changes)
+}
+
+// ForgetFrom drops a stopped node's records of the partitions from first on. Their replicas must be
+// destroyed.
+func ForgetFrom(fsys vfs.FS, dir string, first object.PartitionID) error {
+	r, err := openRecords(fsys, dir)
+	if err != nil {
+		return err
+	}
+	kept := r.all()
+	if maps.DeleteFunc(kept, func(p object.PartitionID, _ record) bool { return p >= first }); len(kept) == len(r.m) {
+		return nil
+	}
+	return vfs.WriteBytes(fsys, opRecords, r.name, 0o600, encodeRecords(kept))
 }
 
 // Save makes the identity durable beside the store of a stopped node.

@@ -239,6 +239,39 @@ func (r *replicas) create(ctx context.Context, p object.PartitionID, generation 
 	return r.begin(ctx, p, generation, Join)
 }
 
+// found makes the first replica of a new partition. Its record comes last, because a joining record
+// would be resumed as a group without members. Until then nobody relies on the replica, so whatever
+// an earlier attempt left is dropped.
+func (r *replicas) found(ctx context.Context, p object.PartitionID, generation uint64) error {
+	end, err := r.take(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer end()
+	rec, id := r.rec.get(p), r.self(generation)
+	if rec.Life != 0 && rec.Generation >= generation {
+		return nil
+	}
+	if err := r.awaited(ctx, p, id); err != nil {
+		return err
+	}
+	if rec.Life != 0 && rec.Life != lifeDestroyed {
+		if err := r.drop(ctx, p, rec.Generation); err != nil {
+			return err
+		}
+	}
+	if err := r.cfg.Host.Drop(ctx, p, id); err != nil {
+		return err
+	}
+	if err := r.start(ctx, p, generation, Bootstrap); err != nil {
+		return err
+	}
+	if err := r.rec.set(p, generation, lifeLive); err != nil {
+		return errors.Join(err, r.stop(p, generation))
+	}
+	return nil
+}
+
 // awaited makes sure that nobody has counted on a replica yet: in later states a
 // missing record is a loss. Asked after the record was looked at.
 func (r *replicas) awaited(ctx context.Context, p object.PartitionID, id control.ReplicaID) error {

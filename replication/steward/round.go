@@ -304,7 +304,9 @@ func (s *Steward) observed(st *control.State, led0 bool, groups map[object.Parti
 	for i := range st.Nodes {
 		n := &st.Nodes[i]
 		if n.ID == s.cfg.Self.Node {
-			o.Nodes[n.ID] = control.NodeSeen{Up: n.Incarnation == s.cfg.Self.Incarnation, Epoch: s.cfg.Adopted(), Replicas: s.replicas.held(st), NearFull: s.cfg.NearFull()}
+			seen := control.NodeSeen{Up: n.Incarnation == s.cfg.Self.Incarnation, Epoch: s.cfg.Adopted(), Replicas: s.replicas.held(st), NearFull: s.cfg.NearFull()}
+			seen.Free, seen.Steady = s.cfg.Space()
+			o.Nodes[n.ID] = seen
 		} else if seen, ok := s.watch.seen(n); ok {
 			o.Nodes[n.ID] = seen
 		}

@@ -98,6 +98,11 @@ type Config struct {
 	Full func(control.NodeID) bool
 	// NearFull is control.NodeSeen's of this node; nil: no disk is.
 	NearFull func() bool
+	// Space is control.NodeSeen's Free and Steady of this node; nil: it never sheds or takes shed data.
+	Space func() (free uint8, steady bool)
+	// Inherit prepares the partitions that are about to enter a stage (control.Inherit); nil: they
+	// need nothing.
+	Inherit func(ctx context.Context, g control.Grow) error
 	// NearlyEmpty is control.Observed's, as far as this node can tell; nil: the cluster is not.
 	NearlyEmpty func() bool
 
@@ -171,6 +176,12 @@ func (c *Config) complete() error {
 	}
 	if c.NearFull == nil {
 		c.NearFull = func() bool { return false }
+	}
+	if c.Space == nil {
+		c.Space = func() (uint8, bool) { return 0, false }
+	}
+	if c.Inherit == nil {
+		c.Inherit = func(context.Context, control.Grow) error { return nil }
 	}
 	if c.Waiting == nil {
 		c.Waiting = func(string, error) {}

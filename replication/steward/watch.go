@@ -123,6 +123,7 @@ func (w *watch) seen(n *control.Node) (control.NodeSeen, bool) {
 	}
 	// What it told stays true: ids are never used again, and records only go forward.
 	out.Replicas, out.Epoch, out.NearFull = x.report.held(), x.report.Epoch, x.report.NearFull
+	out.Free, out.Steady = x.report.Free, x.report.Steady
 	out.Up = !x.failed && x.report.Incarnation == n.Incarnation && w.now().Sub(x.answered) < w.upFor
 	return out, true
 }

@@ -48,9 +48,10 @@ const (
 // 10: delegations. 11: snapshots. 12: paged chunks. 13: conditional queued calls.
 // 14: bucket labels, quota grants, and versions and events in batches. 15: renames that leave a whiteout.
 // 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
+// 18: path epochs and split directories. 19: added partitions, full nodes that shed data, and retired widths.
 const (
 	MinVersion = 3
-	MaxVersion = 18
+	MaxVersion = 19
 )
 
 // Peer is the other end of a connection, as authenticated.

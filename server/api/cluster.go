@@ -117,6 +117,8 @@ type Chunks struct {
 	Compared        int64 `json:"compared"`      // when its files were last compared with the owners' lists, Unix seconds; 0: not yet
 	Scrubbed        int64 `json:"scrubbed"`      // when all its chunk files had last been read and checked, Unix seconds; 0: never
 	Scrubbing       int64 `json:"scrubbing"`     // how far the scrub that is under way is, 1 to 99 percent; 0: none is
+	Rate            int64 `json:"rate"`          // bytes per second that repairs, and moves, may take now
+	Speed           int64 `json:"speed"`         // bytes per second that they have lately fetched
 }
 
 // Placement is the answer to GET /cluster/partitions.
@@ -171,11 +173,15 @@ type Progress struct {
 	Groups          int  `json:"groups"`
 	GroupsLeft      int  `json:"groups_left"`
 	ShortGroups     int  `json:"short_groups"`
+	Adding          int  `json:"adding,omitempty"`               // partitions that take no data yet
+	Suggested       int  `json:"suggested_partitions,omitempty"` // set if the nodes have outgrown the data partitions
 
-	BytesToGo   int64 `json:"bytes_to_go"`   // of chunks, at the nodes that answered
-	ShortChunks int64 `json:"short_chunks"`  // that a holder lacks
-	LostChunks  int64 `json:"lost_chunks"`   // that nobody has whole, once for each holder
-	ReportsToGo int64 `json:"reports_to_go"` // of missing or bad copies
+	BytesToGo   int64 `json:"bytes_to_go"`            // of chunks, at the nodes that answered
+	ShortChunks int64 `json:"short_chunks"`           // that a holder lacks
+	LostChunks  int64 `json:"lost_chunks"`            // that nobody has whole, once for each holder
+	ReportsToGo int64 `json:"reports_to_go"`          // of missing or bad copies
+	Speed       int64 `json:"speed,omitempty"`        // bytes per second that repairs and moves have lately fetched
+	SecondsLeft int64 `json:"seconds_left,omitempty"` // an estimate for BytesToGo; 0: unknown
 }
 
 // Settings are the cluster's.
@@ -188,7 +194,7 @@ type Settings struct {
 	GroupMoves    int    `json:"group_moves"`     // chunk groups that move at once
 	GroupsPerNode int    `json:"groups_per_node"` // of them, those that touch one node
 	Hold          bool   `json:"hold"`            // no chunk's data is dropped; set by a recovery
-	// Of each node, in bytes a second; 0: what it was started with.
+	// Of each node, in bytes a second; 0: its own, which for repairs follows the clients' load.
 	RepairRate  int64 `json:"repair_rate"`  // of mending chunks, and as much again of moving them
 	RewriteRate int64 `json:"rewrite_rate"` // of rewriting what is of a bucket whose storage has changed
 }
@@ -211,6 +217,11 @@ type SettingsChange struct {
 type NodeChange struct {
 	Weight *uint32 `json:"weight,omitempty"`
 	Zone   *string `json:"zone,omitempty"`
+}
+
+// Growth is the body of POST /cluster/partitions.
+type Growth struct {
+	Partitions int `json:"partitions"` // the new number of data partitions
 }
 
 // LeadershipTransfer is the body of POST /cluster/partitions/PARTITION/transfer.
@@ -259,6 +270,16 @@ func (c *Client) RemoveNode(ctx context.Context, node string) error {
 // ChangeNode changes a node's weight or zone.
 func (c *Client) ChangeNode(ctx context.Context, node string, change NodeChange) error {
 	k, err := (&call{op: "change node", method: "PATCH", path: nodePath(node)}).withJSON(change)
+	if err != nil {
+		return err
+	}
+	return c.doJSON(ctx, k, nil)
+}
+
+// Grow raises the number of data partitions. It returns when that is on record; they take data once
+// Progress.Adding is 0. To repeat it is harmless.
+func (c *Client) Grow(ctx context.Context, partitions int) error {
+	k, err := (&call{op: "add partitions", method: "POST", path: "/cluster/partitions"}).withJSON(Growth{partitions})
 	if err != nil {
 		return err
 	}

@@ -119,7 +119,7 @@ func (c *Cluster) AwaitPlan() {
 			if err != nil {
 				return err
 			}
-			if p := view.Progress; !p.Planned || p.PartitionsLeft > 0 || p.GroupsLeft > 0 {
+			if p := view.Progress; !p.Done() {
 				return fmt.Errorf("%s reports %+v", n.Name, p)
 			}
 		}

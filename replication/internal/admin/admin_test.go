@@ -56,7 +56,7 @@ func TestDrainNoteExplainsErasureCodedGroups(t *testing.T) {
 	for _, c := range []struct {
 		data int
 		want string
-	}{{3, "stop this one"}, {0, "keep fewer copies"}} {
+	}{{3, "change the storage"}, {0, "keep fewer copies"}} {
 		slots := [][]control.NodeID{{"n1", "n2", "n3", "n4", "n5"}}
 		s.Layouts = []*control.Layout{{Layout: &placement.Layout{Width: 5, Groups: []placement.Group{{Holders: slots[0]}}},
 			Schemes: []int{c.data}, Target: slots}}

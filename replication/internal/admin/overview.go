@@ -109,16 +109,24 @@ type Progress struct {
 	Groups          int // chunk groups, of all widths
 	GroupsLeft      int // not as planned
 	ShortGroups     int // chunk groups with fewer nodes than wanted
+	Adding          int // partitions that take no data yet
+	// Suggested is a number of data partitions that suits the nodes, if they have outgrown the present one.
+	Suggested int
 
 	// These are sums over the responding nodes, and zero in a Status.
 	BytesToGo   int64 // of missing chunks, plus an estimate of those yet to move
 	ShortChunks int64 // live chunks missing from a node that should store them
 	LostChunks  int64 // live chunks with no good copy, counted once per replica node
 	ReportsToGo int64 // unprocessed reports of missing or bad copies
+	Speed       int64 // bytes per second that repairs and moves have lately fetched
+	// TimeLeft estimates when the slowest node has its BytesToGo; 0 if that is unknown.
+	TimeLeft time.Duration
 }
 
 // Done reports whether nothing is left to move.
-func (p Progress) Done() bool { return p.Planned && p.PartitionsLeft == 0 && p.GroupsLeft == 0 }
+func (p Progress) Done() bool {
+	return p.Planned && p.PartitionsLeft == 0 && p.GroupsLeft == 0 && p.Adding == 0
+}
 
 // ControlTimeout is how long View waits for the control group.
 const ControlTimeout = 2 * time.Second
@@ -152,7 +160,7 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 		o.Tolerance = Tolerance{}
 	}
 	// A transfer between healthy nodes is brief, and should not show as a leaderless partition.
-	for try := 0; o.addLeaders(all) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil &&
+	for try := 0; o.addLeaders(all, s.AnnouncedPartitions()) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil &&
 		svc.Background.Sleep(handoverPoll); try++ {
 		all = svc.Peers.QueryMembers(ctx, s)
 	}
@@ -177,7 +185,7 @@ func allResponded(all map[string]peers.Response) bool {
 // reachable.
 func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview {
 	o := &Overview{Cluster: object.ClusterID(s.Cluster).String(), Epoch: s.Epoch, Settings: s.Settings}
-	o.Progress.Planned = s.Planned >= s.Inputs
+	o.Progress.Planned, o.Progress.Adding, o.Progress.Suggested = s.Planned >= s.Inputs, s.Closed, suggestedPartitions(s)
 	o.Tolerance = toleranceOf(s, responds, responds)
 	for i := range s.Nodes {
 		o.Nodes = append(o.Nodes, nodeStatus(s, &s.Nodes[i]))
@@ -188,7 +196,7 @@ func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview 
 		if !p.Settled {
 			o.Progress.PartitionsLeft++
 		}
-		if p.Good < p.Wanted {
+		if p.Good < p.Wanted && !s.IsForming(p.ID) {
 			o.Progress.UnderReplicated++
 		}
 		o.Partitions = append(o.Partitions, p)
@@ -233,13 +241,17 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 			}
 		}
 	}
+	if c.Shed > 0 && c.State() == control.NodeUp {
+		out.Note = fmt.Sprintf("its disks were nearly full, so it takes %d %% of the share that its weight gives it; "+
+			"the rest returns when a quarter of them is free", c.Share(1<<20)*100>>20)
+	}
 	leaves := c.Draining || c.Gone || c.Weight == 0
 	out.Empty = out.Replicas == 0 && out.Groups == 0
 	if planned := s.Planned >= s.Inputs && out.PlannedReplicas+out.PlannedGroups > 0; leaves && planned &&
 		c.Life != control.NodeRemoved {
 		if out.PlannedReplicas == 0 && shards == out.PlannedGroups {
-			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon shards that no other node can take: add a node; or, "+
-				"if no bucket uses that scheme any more, stop this one, then remove it", shards)
+			out.Note = fmt.Sprintf("keeps %d groups of Reed-Solomon shards that no other node can take: add a node, or "+
+				"change the storage of the buckets that use them and delete their old versions and snapshots", shards)
 			return out
 		}
 		out.Note = fmt.Sprintf("keeps %d replicas and %d chunk groups that no other node can take: add a node, "+
@@ -285,7 +297,7 @@ func placedPartition(s *control.State, id object.PartitionID, responds func(cont
 			p.Settled = false
 		}
 	}
-	p.Settled = p.Settled && in == len(want)
+	p.Settled = p.Settled && in == len(want) && in > 0
 	return p
 }
 
@@ -331,6 +343,9 @@ func lacksReplicaNode(holders, want []placement.NodeID, responds func(control.No
 	return false
 }
 
+// maxSecondsLeft keeps an estimate within a time.Duration.
+const maxSecondsLeft = 1 << 32
+
 // addNodeInfo adds what the nodes reported.
 func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 	hasSpace := false // on any node
@@ -358,10 +373,14 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 		// A draining node gets no such note, because a note ends the wait for a drain.
 		if up := at.State == control.NodeUp.String(); resp.NearFull && hasSpace && up && at.Note == "" {
 			at.Note = "one of its disks is nearly full: it receives no new data while other nodes can take it, " +
-				"and moves to it are paused; free some space, or lower its weight"
+				"and gives data to nodes that can store it; free some space, or add a node"
 		}
 		o.FailingSchedules = append(o.FailingSchedules, resp.FailingSchedules...)
 		o.Progress.BytesToGo += resp.Chunks.BytesToGo
+		if c := resp.Chunks; c.Speed > 0 {
+			o.Progress.Speed += c.Speed
+			o.Progress.TimeLeft = max(o.Progress.TimeLeft, time.Duration(min((c.BytesToGo+c.Speed-1)/c.Speed, maxSecondsLeft))*time.Second)
+		}
 		o.Progress.ShortChunks += resp.Chunks.UnderReplicated
 		o.Progress.LostChunks += resp.Chunks.Lost
 		o.Progress.ReportsToGo += int64(resp.Chunks.Waiting)
@@ -371,8 +390,8 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 	}
 }
 
-// addLeaders adds the reported leaders, and returns how many partitions still have none.
-func (o *Overview) addLeaders(all map[string]peers.Response) int {
+// addLeaders adds the reported leaders, and returns how many partitions up to last still have none.
+func (o *Overview) addLeaders(all map[string]peers.Response, last int) int {
 	for node, resp := range all {
 		for _, l := range resp.Leads {
 			if int(l.Partition) < len(o.Partitions) {
@@ -383,7 +402,7 @@ func (o *Overview) addLeaders(all map[string]peers.Response) int {
 		}
 	}
 	o.Progress.Leaderless = 0
-	for i := range o.Partitions {
+	for i := range last + 1 {
 		if o.Partitions[i].Leader == "" {
 			o.Progress.Leaderless++
 		}

@@ -21,7 +21,7 @@ type Tolerance struct {
 // whether a node is reachable, and complete whether it also has all its chunks.
 func toleranceOf(s *control.State, responds, complete func(control.NodeID) bool) Tolerance {
 	failures, losses := math.MaxInt, math.MaxInt
-	for i := range s.Partitions {
+	for i := range s.AnnouncedPartitions() + 1 {
 		voters, good := 0, 0
 		for _, r := range s.Partitions[i].Replicas {
 			if votes(&r) {

@@ -1,10 +1,11 @@
 package chunks
 
 import (
+	"maps"
+	"sync"
 	"sync/atomic"
 
-	"sync"
-
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -37,6 +38,10 @@ type backlog struct {
 	// groups is the moving average, by width, of the bytes in a group that moved here. Chunks are
 	// spread by hash, so all groups are about the same size.
 	groups map[int]int64
+	// arrivals has the bytes of each moving group that are here already.
+	arrivals map[control.GroupKey]int64
+
+	meanGroup atomic.Int64 // the size of a group on the other nodes, whatever its width
 }
 
 func (b *backlog) change(owner object.PartitionID, change func(*deficit)) {
@@ -80,11 +85,39 @@ func (b *backlog) recordGroup(width int, bytes int64) {
 	b.groups[width] = bytes
 }
 
-// groupBytes estimates the size of a group. It returns 0 until the first has arrived.
-func (b *backlog) groupBytes(width int) int64 {
+// recordArrival notes how much of a moving group is here. A new attempt counts from zero again.
+func (b *backlog) recordArrival(k control.GroupKey, bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.groups[width]
+	if b.arrivals == nil {
+		b.arrivals = map[control.GroupKey]int64{}
+	}
+	b.arrivals[k] = max(b.arrivals[k], bytes)
+}
+
+// forgetArrivals forgets the moves that have ended.
+func (b *backlog) forgetArrivals(s *control.State) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.arrivals, func(k control.GroupKey, _ int64) bool {
+		l := s.Layout(k.Width)
+		return l == nil || l.Groups[k.Group].Since != k.Since
+	})
+}
+
+// toArrive estimates what is still to come of some groups of a width.
+func (b *backlog) toArrive(width int, groups []control.GroupKey) int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	each, known := b.groups[width]
+	if !known {
+		each = b.meanGroup.Load()
+	}
+	left := each * int64(len(groups))
+	for _, k := range groups {
+		left -= b.arrivals[k]
+	}
+	return max(left, 0)
 }
 
 // chunkCounts are the statistics since the node started.
@@ -103,13 +136,14 @@ func (mgr *Manager) Status() types.ChunkStatus {
 	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost,
 		Dropped: c.dropped.Load(), BytesToGo: missing.bytes, Compared: c.compared.Load(),
 		Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
-		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load())}
+		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load()),
+		Rate: mgr.Moves.Fetch.Rate(), Speed: mgr.pacing.speed.Load()}
 	state := mgr.Cluster.State()
 	if state == nil {
 		return out
 	}
 	for _, l := range state.Layouts {
-		each := c.backlog.groupBytes(l.Width)
+		var incoming []control.GroupKey
 		for i, g := range l.Groups {
 			if g.Next != nil {
 				out.MovingGroups++
@@ -117,12 +151,13 @@ func (mgr *Manager) Status() types.ChunkStatus {
 			for k, id := range g.Holders {
 				if i < len(l.Target) && l.Target[i][k] != id {
 					out.MovesLeft++
-					if l.Target[i][k] == self {
-						out.BytesToGo += each
+					if key := (control.GroupKey{Width: l.Width, Group: i, Since: g.Since}); l.Target[i][k] == self && !mgr.Moves.has(key) {
+						incoming = append(incoming, key)
 					}
 				}
 			}
 		}
+		out.BytesToGo += c.backlog.toArrive(l.Width, incoming)
 	}
 	return out
 }

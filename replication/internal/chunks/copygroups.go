@@ -47,7 +47,9 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 	}
 	var errs []error
 	for width, todo := range byWidth {
-		errs = append(errs, mgr.copyWidth(ctx, mgr.Placement.ByWidth[width].Load(), todo))
+		if l := mgr.Placement.ByWidth[width].Load(); l != nil { // else it was retired meanwhile
+			errs = append(errs, mgr.copyWidth(ctx, l, todo))
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -2,6 +2,10 @@ package chunks
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -15,6 +19,12 @@ func (mgr *Manager) RunDrop() { mgr.repeat(mgr.Moves.drop, "deleting moved chunk
 // DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
 // nodes has verified its own copy. remaining reports that some files had to stay.
 func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
+	due := mgr.Moves.dropsDue.Load()
+	defer func() {
+		if err == nil {
+			mgr.Moves.dropsDone.Store(due)
+		}
+	}()
 	if mgr.Cluster.Alone() {
 		return false, nil
 	}
@@ -58,29 +68,52 @@ func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids
 	if err != nil {
 		return true, err
 	}
+	var kept atomic.Bool
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(mgr.fetchers())
 	for _, c := range refs {
-		site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
-		if err != nil || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
-			continue
-		}
-		if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
-			return true, err
-		}
-		_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
-		if err != nil {
-			return true, err
-		}
-		if hasQuorum {
-			hasQuorum, err = mgr.dropOne(ctx, c, site.Since)
-		} else {
-			mgr.push(ctx, c)
-		}
-		if err != nil {
-			return true, err
-		}
-		remaining = remaining || !hasQuorum
+		g.Go(func() error {
+			stays, err := mgr.dropIfSafe(ctx, c)
+			if stays {
+				kept.Store(true)
+			}
+			return err
+		})
 	}
-	return remaining, nil
+	err = g.Wait()
+	return kept.Load() || err != nil, err
+}
+
+// dropIfSafe deletes a chunk that belongs elsewhere. stays reports that it had to be kept.
+func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays bool, err error) {
+	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	if err != nil || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
+		return false, nil
+	}
+	mgr.pacing.working.Add(1)
+	defer mgr.pacing.working.Add(-1)
+	if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
+		return true, err
+	}
+	_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
+	if err != nil {
+		return true, err
+	}
+	if !hasQuorum {
+		mgr.push(ctx, c)
+		return true, nil
+	}
+	dropped, err := mgr.dropOne(ctx, c, site.Since)
+	return !dropped, err
+}
+
+// steadyAfter is how long free space takes to show a move: packs are compacted, and disks measured.
+const steadyAfter = 10 * time.Second
+
+// Steady reports whether this node's free space shows the moves up to its adopted epoch.
+func (mgr *Manager) Steady() bool {
+	m := &mgr.Moves
+	return m.dropsDone.Load() == m.dropsDue.Load() && mgr.Cluster.Uptime()-time.Duration(m.changed.Load()) >= steadyAfter
 }
 
 // push sends a moved chunk that lacks a quorum to its replica nodes, because the local copy may be
@@ -109,5 +142,6 @@ func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uin
 		return false, err
 	}
 	mgr.Moves.counts.dropped.Add(1)
+	mgr.Moves.changed.Store(int64(mgr.Cluster.Uptime()))
 	return true, nil
 }

@@ -39,7 +39,7 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 				break
 			}
 			g, gctx := errgroup.WithContext(ctx)
-			g.SetLimit(Fetchers)
+			g.SetLimit(mgr.fetchers())
 			for _, c := range refs {
 				if copies.SchemeOf(c.Scheme).Width() != width { // belongs to another width's placement
 					resolved = append(resolved, c.ID)
@@ -55,6 +55,7 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 						defer mu.Unlock()
 						groupOf[c.ID].resolved[c.ID] = true
 						groupOf[c.ID].bytes += storedBytes(c)
+						mgr.Moves.counts.backlog.recordArrival(groupOf[c.ID].Group, groupOf[c.ID].bytes)
 					}
 					return err
 				})
@@ -158,6 +159,8 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 		mgr.Background.LogFailure("looking for chunk "+c.ID.String(), err)
 		return false, false, nil
 	}
+	mgr.pacing.working.Add(1)
+	defer mgr.pacing.working.Add(-1)
 	chunk := FromRef(c)
 	if size := storedBytes(c); here {
 		err = mgr.Moves.Read.Wait(ctx, size)
@@ -171,6 +174,10 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 	defer cancel()
 	switch err = mgr.Copies.Repair(ctx, chunk); {
 	case err == nil:
+		if !here {
+			mgr.pacing.fetched.Add(storedBytes(c))
+			mgr.Moves.changed.Store(int64(mgr.Cluster.Uptime()))
+		}
 		return true, false, nil
 	case object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindCorrupt):
 		live, werr := mgr.IsReferenced(ctx, c.ID)

@@ -32,6 +32,10 @@ type Deps struct {
 	Join         []string
 	MetadataPath string
 	RepairRate   int64
+	// Adaptive lets repairs exceed RepairRate while the clients leave room, unless the cluster sets a rate.
+	Adaptive bool
+	// Survey returns the clients' load and the mean size of a chunk group (peers.Tracker.Survey).
+	Survey func() (busy float64, groupBytes int64)
 
 	StoreID string // sets the time of the first scrub
 	// Net and MovePage replace the cluster's network and pageChunks in tests.
@@ -48,6 +52,7 @@ type Manager struct {
 	Placement *Placement
 	Moves     Moves
 
+	pacing  pacing
 	damaged chan object.ChunkID // quarantined chunks that await repair
 	suspect wait.Signal         // requests a scrub
 }

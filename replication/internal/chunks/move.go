@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A chunk group moves to this node in steps: the control leader makes the group joint, and this
@@ -19,7 +20,7 @@ import (
 // and reports the group as verified. See replication/copies/DESIGN.md, "Moves".
 
 const (
-	// Fetchers is how many chunks are fetched or verified concurrently.
+	// Fetchers is how many chunks are fetched or verified concurrently at the base rate.
 	Fetchers = 4
 	// fetchTimeout bounds the transfer of one chunk.
 	fetchTimeout = 5 * time.Minute
@@ -62,6 +63,9 @@ type Moves struct {
 	Compare    wait.Signal  // this node may lack chunks
 	drop       wait.Signal  // this node may have chunks that belong elsewhere
 	counts     chunkCounts
+	// dropsDue counts the requests for DropMoved, and dropsDone those that a pass has begun after.
+	dropsDue, dropsDone atomic.Int64
+	changed             atomic.Int64 // Cluster.Uptime at which this node last fetched or deleted moved chunks
 }
 
 func (m *Moves) open(rate int64, page int) {
@@ -69,24 +73,7 @@ func (m *Moves) open(rate int64, page int) {
 	m.Scrub = copies.NewPacer(rate / ScrubRateDivisor)
 	m.verified, m.page = map[control.GroupKey]bool{}, cmp.Or(page, pageChunks)
 	m.Compare, m.drop = wait.NewSignal(), wait.NewSignal()
-}
-
-// SetRates applies the cluster's repair rate, or this node's own if none is set. Raft snapshots
-// follow only the cluster's setting, down to minSnapshotRate: they are small compared with the
-// chunks, and needed first.
-func (mgr *Manager) SetRates(s *control.State) {
-	rate := cmp.Or(s.Settings.RepairRate, mgr.RepairRate)
-	m := &mgr.Moves
-	m.Fetch.SetRate(rate)
-	m.Repair.SetRate(rate)
-	m.Read.SetRate(ReadFactor * rate)
-	m.Scrub.SetRate(rate / ScrubRateDivisor)
-	mgr.Copies.SetRepairRate(rate)
-	snapshots := s.Settings.RepairRate // 0 selects the transport's default
-	if snapshots > 0 {
-		snapshots = max(snapshots, minSnapshotRate)
-	}
-	mgr.Cluster.Net.SetSnapshotRate(snapshots)
+	m.dropsDue.Store(1) // the pass at startup
 }
 
 // list returns the verified groups in order.
@@ -125,6 +112,7 @@ func (m *Moves) dropFinished(s *control.State) {
 			delete(m.verified, k)
 		}
 	}
+	m.counts.backlog.forgetArrivals(s)
 }
 
 // AdoptedEpoch returns the epoch that this node validates puts against (steward.Config.Adopted). It
@@ -145,7 +133,16 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 		mgr.Placement.Adopt(l.Layout)
 		lostGroup = lostGroup || losesGroup(placement.NodeID(mgr.Cluster.NodeID), previous, l.Layout)
 	}
+	for width := 1; old != nil && width <= object.MaxWidth; width++ {
+		if old.Layout(width) != nil && s.Layout(width) == nil {
+			mgr.Placement.ByWidth[width].Store(nil) // retired
+		}
+	}
 	mgr.Moves.placementMu.Unlock()
+	if lostGroup {
+		mgr.Moves.dropsDue.Add(1)
+		mgr.Moves.changed.Store(int64(mgr.Cluster.Uptime()))
+	}
 	mgr.Moves.epoch.Store(s.Epoch) // only after the placements; maps arrive in order
 	mgr.Moves.dropFinished(s)
 	if lostGroup {

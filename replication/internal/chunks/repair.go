@@ -102,7 +102,7 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 // fetchMissing fetches the live chunks of an owner that this node lacks.
 func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(Fetchers)
+	g.SetLimit(mgr.fetchers())
 	backlog, remaining := &mgr.Moves.counts.backlog, deficit{} // the backlog's lock guards remaining
 	err := mgr.eachMissing(gctx, owner, func(c namespace.ChunkRef) {
 		g.Go(func() error {

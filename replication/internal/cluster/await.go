@@ -72,7 +72,7 @@ func HasScheme(s *control.State, scheme object.Scheme) bool {
 	if s != nil {
 		l = s.Layout(scheme.Width())
 	}
-	return l != nil && slices.Contains(l.Schemes, DataShards(scheme))
+	return l != nil && l.Retiring == 0 && slices.Contains(l.Schemes, DataShards(scheme))
 }
 
 // DataShards returns a scheme's data shards as the control state counts them: 0 for full copies.

@@ -39,6 +39,8 @@ const (
 	MethodLoad uint16 = 0x90 // load: the last hour of a node's client traffic
 
 	MethodFind uint16 = 0x98 // paths: read a file by name at its partition's leader
+
+	MethodEndUploads uint16 = 0xb0 // growth: settle the uploads of a retiring width
 )
 
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
@@ -50,6 +52,7 @@ var MethodNames = map[uint16]string{
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
 	MethodFind:           "Find",
+	MethodEndUploads:     "EndUploads",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

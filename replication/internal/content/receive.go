@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -89,16 +90,15 @@ func (store *Store) receive(
 		}
 		return rc, nil
 	}
-	if rc.scheme, rc.first, err = store.encodingFor(ctx, like); err != nil {
-		return nil, err
-	}
-	rc.Body.Made = rc.scheme
-	store.Orphans.BeginUpload(rc.upload)
 	defer func() {
 		if err != nil {
 			store.Discard(rc)
 		}
 	}()
+	if err := store.beginUpload(ctx, rc, like); err != nil {
+		return nil, err
+	}
+	rc.Body.Made = rc.scheme
 	rc.Body.Content = types.NewContentID()
 	if err := newIntake(store, rc, r, small[:got], size, max).run(ctx); err != nil {
 		return nil, err
@@ -182,13 +182,35 @@ func fill(r io.Reader, buf []byte) (n int, end bool, err error) {
 	return n, false, nil
 }
 
-// encodingFor returns the scheme and first ordinal for new chunks of a file or directory, waiting
-// until this node can place that scheme. A deleted inode gets the default, since the write will
-// fail anyway.
-func (store *Store) encodingFor(ctx context.Context, like object.InodeID) (_ object.Scheme, first uint32, _ error) {
+// beginUpload sets the scheme and first ordinal for new chunks of a file or directory, and registers
+// the upload. A deleted inode gets the default, since the write will fail anyway.
+func (store *Store) beginUpload(ctx context.Context, rc *Received, like object.InodeID) error {
 	ino, err := store.Coord.GetAttr(ctx, like)
 	if err != nil {
-		return object.DefaultScheme, 0, types.IgnoreStale(err)
+		store.Orphans.BeginUpload(rc.upload, object.DefaultScheme)
+		return types.IgnoreStale(err)
 	}
-	return ino.Scheme, store.firstOrdinal(ctx, ino), store.Cluster.AwaitScheme(ctx, ino.Scheme)
+	store.Orphans.BeginUpload(rc.upload, ino.Scheme) // first, so that a retirement sees it, or it sees the retirement
+	rc.first = store.firstOrdinal(ctx, ino)
+	rc.scheme, err = store.UsableScheme(ctx, ino.Scheme)
+	return err
+}
+
+// UsableScheme returns the scheme for new chunks of an inode that has the given one. If its width was
+// retired, it is placed again, unless the cluster has become too small for it.
+func (store *Store) UsableScheme(ctx context.Context, s object.Scheme) (object.Scheme, error) {
+	if s == object.DefaultScheme || cluster.HasScheme(store.Cluster.State(), s) {
+		return s, nil
+	}
+	state, err := store.Coord.Control(ctx)
+	if err != nil {
+		return s, err
+	}
+	if cluster.HasScheme(state, s) {
+		return s, store.Cluster.AwaitScheme(ctx, s)
+	}
+	if err = store.EnsurePlacement(ctx, s); object.IsKind(err, object.KindInvalid) {
+		return object.DefaultScheme, nil
+	}
+	return s, err
 }

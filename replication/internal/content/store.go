@@ -4,6 +4,7 @@
 package content
 
 import (
+	"context"
 	"log/slog"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
@@ -27,6 +28,8 @@ type Deps struct {
 	Log        *slog.Logger
 
 	ChunkSize int64
+	// EnsurePlacement creates the chunk placement of a scheme. KindInvalid means too few nodes.
+	EnsurePlacement func(context.Context, object.Scheme) error
 }
 
 // Store reads and writes file contents. It is safe for concurrent use.

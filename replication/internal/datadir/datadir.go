@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -36,7 +37,7 @@ type Dir struct {
 	MetadataPath string
 	StoragePaths []string
 	NodeID       string
-	Partitions   int
+	Partitions   int      // of a new store
 	Join         []string // as in replication.Config
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.
 	MemTable, WALSegment int64
@@ -46,6 +47,8 @@ type Dir struct {
 	// Unused means that the store has never been in a cluster, and so has no chunks. Claim sets it.
 	Unused  bool
 	adopted int // the highest format that AdoptFormat has stored
+	// partitions is Identity.Partitions as it is stored now.
+	partitions atomic.Int64
 }
 
 func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger") }
@@ -99,6 +102,7 @@ func (d *Dir) Claim() error {
 		}
 	}
 	d.Identity = *s.store
+	d.partitions.Store(int64(s.store.Partitions))
 	d.Unused = s.identity == nil && (!s.hasLog || s.store.Cluster == "")
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 16 // the newest that this release supports
+	FormatNewest     = 17 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -29,6 +29,7 @@ const (
 	formatTrees      = 14 // would not replay the queued content of a file
 	formatPacks      = 15 // would not find the chunks in packs
 	formatSplits     = 16 // would not find the names in split directories
+	formatGrowth     = 17 // would ignore added partitions
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -39,7 +40,7 @@ const journalProtocol = 9
 type Identity struct {
 	Version    int    `json:"version"`
 	Store      string `json:"store"`
-	Partitions int    `json:"partitions,omitempty"`
+	Partitions int    `json:"partitions,omitempty"` // announced data partitions, as last adopted
 	Node       string `json:"node,omitempty"`
 	Cluster    string `json:"cluster,omitempty"` // written before the cluster is founded
 	Disk       string `json:"disk,omitempty"`    // of a storage path
@@ -91,6 +92,25 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 	return nil
 }
 
+// AdoptPartitions stores the number of announced partitions, for the commands that work on a stopped
+// node. Older builds compare it with their flag. Calls must not overlap, nor with AdoptFormat.
+func (d *Dir) AdoptPartitions(s *control.State) error {
+	count := s.AnnouncedPartitions()
+	if int64(count) == d.partitions.Load() {
+		return nil
+	}
+	ident, err := ReadIdentity(d.FS, d.MetadataPath)
+	if err != nil || ident == nil {
+		return err
+	}
+	ident.Partitions = count
+	if err := WriteIdentity(d.FS, d.MetadataPath, ident); err != nil {
+		return err
+	}
+	d.partitions.Store(int64(count))
+	return nil
+}
+
 // AllowsPacks reports whether the stored format keeps out builds that ignore packs. Calls must not
 // overlap with AdoptFormat.
 func (d *Dir) AllowsPacks() bool { return d.adopted >= formatPacks }
@@ -100,6 +120,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= control.GrowthProtocol:
+		return formatGrowth
 	case s.Floor.Version >= namespace.ScaleProtocol:
 		return formatSplits
 	case s.Floor.Version >= types.PackProtocol:

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/access"
@@ -109,6 +111,16 @@ func (s *stoppedNode) replica(p object.PartitionID, replica string) group.Config
 	return s.group(p, replica, s.meta.Partition(p), keys, bytes)
 }
 
+// partitions lists the partitions of a node without peers, including new ones that it has founded.
+func (s *stoppedNode) partitions() (list []object.PartitionID) {
+	for p := range object.PartitionID(object.MaxPartitions) {
+		if int(p) <= s.store.Partitions || s.records[p].Live {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
 func (s *stoppedNode) name(p object.PartitionID) string {
 	return control.ReplicaID{Node: s.id.Node, Generation: s.records[p].Generation}.String()
 }
@@ -128,11 +140,8 @@ func Inspect(ctx context.Context, d *Dir) (r *recovery.Report, err error) {
 func (s *stoppedNode) inspect(ctx context.Context) (*recovery.Report, error) {
 	r := &recovery.Report{Cluster: hex.EncodeToString(s.id.Cluster[:]), Node: s.id.Node,
 		Store: hex.EncodeToString(s.id.Store[:]), Taken: time.Now().UTC()}
-	for p := range object.PartitionID(s.store.Partitions + 1) {
-		rec, known := s.records[p]
-		if !known {
-			continue
-		}
+	for _, p := range slices.Sorted(maps.Keys(s.records)) {
+		rec := s.records[p]
 		x := recovery.Replica{Partition: p, ID: s.name(p)}
 		var err error
 		if !rec.Live {
@@ -356,6 +365,17 @@ func (s *stoppedNode) renew(ctx context.Context, plan *recovery.Plan) error {
 			made[p.Partition] = id.Generation
 		}
 	}
+	// The surviving map lacks partitions that were being added. Their IDs will be given again.
+	for p := range s.records {
+		if int(p) >= len(plan.Partitions) {
+			if err := group.Destroy(ctx, s.dir.FS, s.dir.ReplicaPath(), s.wal.Group(p), p, s.meta.Partition(p).DropAll); err != nil {
+				return err
+			}
+		}
+	}
+	if err := steward.ForgetFrom(s.dir.FS, s.dir.MetadataPath, object.PartitionID(len(plan.Partitions))); err != nil {
+		return err
+	}
 	return steward.KeepLive(s.dir.FS, s.dir.MetadataPath, made)
 }
 
@@ -373,8 +393,8 @@ func (s *stoppedNode) yield(p *recovery.Partition) error {
 
 // finish moves the store to the plan's new cluster, and lets the node start again.
 func (s *stoppedNode) finish(plan *recovery.Plan, to control.ClusterID) error {
-	if s.store.Cluster != "" { // the cluster that this node once founded
-		s.store.Cluster = ""
+	if planned := len(plan.Partitions) - 1; s.store.Cluster != "" || s.store.Partitions > planned {
+		s.store.Cluster, s.store.Partitions = "", min(s.store.Partitions, planned) // Cluster is one that it once founded
 		if err := WriteIdentity(s.dir.FS, s.dir.MetadataPath, s.store); err != nil {
 			return err
 		}

@@ -73,7 +73,7 @@ func appliedIndexes(db *meta.DB, partitions int) []byte {
 // harm. Call it just before closing db, in a node that had started and has closed its replicas. The
 // mark counts only if db then closes cleanly.
 func (d *Dir) MarkStopped(db *meta.DB) {
-	err := vfs.WriteBytes(d.FS, opSalvage, filepath.Join(d.MetadataPath, stoppedName), 0o644, appliedIndexes(db, d.Partitions))
+	err := vfs.WriteBytes(d.FS, opSalvage, filepath.Join(d.MetadataPath, stoppedName), 0o644, appliedIndexes(db, int(d.partitions.Load())))
 	if err != nil {
 		d.Log.Warn("cannot record the clean stop", "err", err)
 	}
@@ -169,7 +169,7 @@ func (s *stoppedNode) assess() (*wal.Salvaged, *Loss, error) {
 	for p, g := range found.Groups {
 		behind = behind || g.Whole && g.Last < s.meta.Partition(p).Applied()
 	}
-	for p := range object.PartitionID(s.store.Partitions + 1) {
+	for _, p := range s.partitions() {
 		g, applied := found.Groups[p], s.meta.Partition(p).Applied()
 		if g == nil || !g.Whole || behind {
 			loss.Uncertain = append(loss.Uncertain, p)
@@ -212,7 +212,7 @@ func (s *stoppedNode) salvage(ctx context.Context, found *wal.Salvaged, loss *Lo
 	if err != nil {
 		return err
 	}
-	for p := range object.PartitionID(s.store.Partitions + 1) {
+	for _, p := range s.partitions() {
 		if err := s.applySalvaged(ctx, p, found.Groups[p]); err != nil {
 			return err
 		}
@@ -285,7 +285,7 @@ func (s *stoppedNode) writeNewWAL(found *wal.Salvaged, lossy bool) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	for p := range object.PartitionID(s.store.Partitions + 1) {
+	for _, p := range s.partitions() {
 		machine, now := s.machine(p), time.Now()
 		r := group.Renewal{Index: machine.Applied() + 1, Term: uint64(now.Unix()), Time: now, // above any term that elections reach
 			Members: []group.Member{{ID: s.name(p), Address: string(s.id.Node), Voter: true}}}

@@ -67,10 +67,6 @@ func (d *Dir) checkStore(store *Identity) error {
 	switch {
 	case store == nil:
 		return nil
-	case store.Partitions != d.Partitions:
-		return object.Errorf(object.KindInvalid,
-			"the store in %s has %d partitions, not %d: the number is fixed at creation; start with --partitions %d",
-			d.MetadataPath, store.Partitions, d.Partitions, store.Partitions)
 	case store.Node != "" && store.Node != d.NodeID:
 		return object.Errorf(object.KindInvalid,
 			"the store in %s belongs to node %s, not %s: its Raft votes use that name; start with --id %s",

@@ -37,7 +37,7 @@ func (d *Dir) OpenWAL(ctx context.Context, db **meta.DB) (log *wal.Log, quaranti
 	}
 	lone := id != nil && !id.Founding && !hasOthers(id)
 	if lone {
-		log, err = d.openLoneWAL(*db, d.Partitions)
+		log, err = d.openLoneWAL(*db, d.Identity.Partitions)
 	} else {
 		log, err = d.openWAL()
 	}

@@ -40,6 +40,7 @@ type Monitor struct {
 	Exhausted     atomic.Bool // less than MinFree: replicas refuse growth in any case
 	NearlyFull    atomic.Bool // some disk is so full that placement avoids the node
 
+	freePercent   atomic.Uint32
 	inFlight      singleflight.Group
 	metadataBytes atomic.Int64
 	remeasure     atomic.Bool
@@ -94,9 +95,17 @@ func (mon *Monitor) CheckNearlyFull() {
 			chunks.FreeBytes, chunks.TotalBytes = chunks.FreeBytes+d.FreeBytes, chunks.TotalBytes+d.TotalBytes
 		}
 	}
+	beyondReserve := meta.FreeBytes - min(meta.FreeBytes, uint64(max(mon.MetadataReserve, 0)))
+	mon.freePercent.Store(min(percent(beyondReserve, meta.TotalBytes), percent(chunks.FreeBytes, chunks.TotalBytes)))
 	near := mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/divisor || chunks.FreeBytes < chunks.TotalBytes/divisor
 	if mon.NearlyFull.Store(near); near != was {
 		mon.Log.Warn("a disk of this node became nearly full or has free space again; placement takes that into account",
 			"nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)
 	}
 }
+
+// FreePercent returns the free share of the metadata disk beyond its reserve, or of the chunk disks
+// together, whichever is less.
+func (mon *Monitor) FreePercent() uint8 { return uint8(mon.freePercent.Load()) }
+
+func percent(part, whole uint64) uint32 { return uint32(min(part/max(whole/100, 1), 100)) }

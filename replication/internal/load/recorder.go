@@ -78,6 +78,7 @@ type Request struct {
 type Recorder struct {
 	mu   sync.Mutex
 	ring [slots]counts
+	busy occupancy
 }
 
 // Record counts a request in the slot in which it ended. Its bytes are spread over the time that it
@@ -85,6 +86,7 @@ type Recorder struct {
 func (r *Recorder) Record(req Request) {
 	last, class := slotAt(req.Start.Add(req.Took)), classOf(req.Took)
 	sent, received := req.Sent, req.Received // not yet assigned to a slot
+	r.busy.worked.Add(int64(req.Took))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for slot := max(slotAt(req.Start), last-slots); slot < last; slot++ {

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -49,7 +50,8 @@ type Auditor struct {
 	// Wake requests an audit.
 	Wake wait.Signal
 
-	active activeUploads
+	active     activeUploads
+	unanswered atomic.Int64 // queries for uploads that failed
 }
 
 // Run audits at startup, when another node's process has ended along with its uploads, and hourly,
@@ -100,6 +102,24 @@ func (au *Auditor) AuditOnce(ctx context.Context) error {
 	if au.Cluster.GCPaused() {
 		return nil
 	}
+	return au.audit(ctx)
+}
+
+// RefuseEnded is AuditOnce, but succeeds only if no upload that had ended before the call can commit
+// an unrecorded chunk that is on this node.
+func (au *Auditor) RefuseEnded(ctx context.Context) error {
+	if au.Cluster.GCPaused() {
+		return object.Errorf(object.KindBusy, "garbage collection is paused")
+	}
+	before := au.unanswered.Load()
+	err := au.audit(ctx)
+	if err == nil && au.unanswered.Load() != before {
+		return object.Errorf(object.KindUnavailable, "a node did not report its uploads")
+	}
+	return err
+}
+
+func (au *Auditor) audit(ctx context.Context) error {
 	owners, err := au.Store.Partitions()
 	if err != nil {
 		return err

@@ -3,6 +3,8 @@ package orphans
 import (
 	"bytes"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -75,6 +77,7 @@ func (au *Auditor) QueryUploads(
 			active, err = decodeUploads(response, node.Incarnation, len(batch))
 		}
 		if err != nil {
+			au.unanswered.Add(1)
 			au.Log.Info("a node did not report its uploads; keeping their chunks",
 				"node", node.ID, "uploads", len(batch), "err", err)
 		}
@@ -125,33 +128,39 @@ func (au *Auditor) HandleCalls() {
 	au.Cluster.Net.HandleCall(cluster.MethodUploads, au.serveUploads)
 }
 
-// activeUploads is the set of this process's uploads in progress.
+// activeUploads has the width of each of this process's uploads in progress.
 type activeUploads struct {
-	mu      sync.Mutex
-	uploads map[object.UploadID]bool
-}
-
-func (a *activeUploads) set(u object.UploadID, on bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.uploads == nil {
-		a.uploads = map[object.UploadID]bool{}
-	}
-	if on {
-		a.uploads[u] = true
-	} else {
-		delete(a.uploads, u)
-	}
+	mu     sync.Mutex
+	widths map[object.UploadID]int
 }
 
 func (a *activeUploads) has(u object.UploadID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.uploads[u]
+	return a.widths[u] != 0
 }
 
-// BeginUpload protects an upload's chunks from the audit until EndUpload.
-func (au *Auditor) BeginUpload(u object.UploadID) { au.active.set(u, true) }
+// BeginUpload protects an upload's chunks from the audit, and their width from retirement, until
+// EndUpload.
+func (au *Auditor) BeginUpload(u object.UploadID, scheme object.Scheme) {
+	au.active.mu.Lock()
+	defer au.active.mu.Unlock()
+	if au.active.widths == nil {
+		au.active.widths = map[object.UploadID]int{}
+	}
+	au.active.widths[u] = scheme.Width()
+}
 
 // EndUpload ends the protection of BeginUpload.
-func (au *Auditor) EndUpload(u object.UploadID) { au.active.set(u, false) }
+func (au *Auditor) EndUpload(u object.UploadID) {
+	au.active.mu.Lock()
+	defer au.active.mu.Unlock()
+	delete(au.active.widths, u)
+}
+
+// Uploads reports whether this process has an upload of a width in progress.
+func (au *Auditor) Uploads(width int) bool {
+	au.active.mu.Lock()
+	defer au.active.mu.Unlock()
+	return slices.Contains(slices.Collect(maps.Values(au.active.widths)), width)
+}

@@ -43,6 +43,8 @@ type Tracker struct {
 
 	// Describe returns this node's own info.
 	Describe func(context.Context) Info
+	// Busy returns how many requests of clients this node serves at a time.
+	Busy func() float64
 
 	table peerTable
 }
@@ -88,10 +90,15 @@ type status struct {
 	Now  int64 `cbor:"2,keyasint"` // Unix nanoseconds
 	// Keys are the fingerprints of the encryption keys (sse.File.Prints).
 	Keys []string `cbor:"3,keyasint,omitempty"`
+	// Busy is Tracker.Busy, and Chunks the bytes of the node's chunk files. Older releases send neither.
+	Busy   *float64 `cbor:"4,keyasint,omitempty"`
+	Chunks int64    `cbor:"5,keyasint,omitempty"`
 }
 
 func (tr *Tracker) ownStatus() status {
-	return status{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints()}
+	busy := tr.Busy()
+	chunks, _ := tr.Disks.Store.Size()
+	return status{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints(), Busy: &busy, Chunks: chunks}
 }
 
 func decodeStatus(b []byte) (p status, err error) {
@@ -112,41 +119,71 @@ func (tr *Tracker) serveStatus(_ context.Context, from transport.Peer, request [
 }
 
 // Exchange exchanges status with every other node. It skips those that do not respond.
-func (tr *Tracker) Exchange() {
+func (tr *Tracker) Exchange() { tr.Survey() }
+
+// Survey is Exchange, and returns the clients' load that concerns this node: its own, or the mean of
+// the responding nodes if that is higher. perSlot is the mean size of their chunk groups in bytes.
+func (tr *Tracker) Survey() (busy float64, perSlot int64) {
 	s := tr.Cluster.State()
 	if s == nil || tr.Cluster.Standalone {
-		return
+		return tr.Busy(), 0
 	}
 	tr.table.forget(s)
 	var all sync.WaitGroup
-	slots := make(chan struct{}, 32)
+	slots, reports := make(chan struct{}, 32), make([]*status, len(s.Nodes))
 	for i := range s.Nodes {
 		if id := string(s.Nodes[i].ID); id != tr.Cluster.NodeID && s.Nodes[i].Life != control.NodeRemoved {
 			slots <- struct{}{}
 			all.Go(func() {
 				defer func() { <-slots }()
-				tr.exchangeWith(id)
+				reports[i] = tr.exchangeWith(id)
 			})
 		}
 	}
 	all.Wait()
+	own, held := tr.Busy(), slotsOf(s)
+	sum, nodes, bytes, groups := own, 1.0, int64(0), int64(0)
+	for i, r := range reports {
+		switch {
+		case r == nil:
+		case r.Busy == nil:
+			sum, nodes = sum+1, nodes+1
+		default:
+			sum, nodes, bytes, groups = sum+*r.Busy, nodes+1, bytes+r.Chunks, groups+held[s.Nodes[i].ID]
+		}
+	}
+	return max(own, sum/nodes), bytes / max(groups, 1)
 }
 
-func (tr *Tracker) exchangeWith(id string) {
+// slotsOf counts the chunk groups that each node stores.
+func slotsOf(s *control.State) map[control.NodeID]int64 {
+	held := map[control.NodeID]int64{}
+	for _, l := range s.Layouts {
+		for _, g := range l.Groups {
+			for _, id := range g.Holders {
+				held[id]++
+			}
+		}
+	}
+	return held
+}
+
+// exchangeWith returns a node's status, or nil if it does not respond.
+func (tr *Tracker) exchangeWith(id string) *status {
 	ctx, cancel := context.WithTimeout(tr.Background.Context(), exchangeTimeout)
 	defer cancel()
 	b, err := cbor.Marshal(tr.ownStatus())
 	if err != nil {
-		return
+		return nil
 	}
 	began, at := time.Now(), tr.Cluster.Now()
 	if b, err = tr.Cluster.Net.Call(ctx, id, cluster.MethodStatus, b); err != nil {
-		return // operations that need the node report the failure
+		return nil // operations that need the node report the failure
 	}
 	reported, err := decodeStatus(b)
 	if err != nil {
 		tr.Background.LogFailure("reading the status of node "+id, err)
-		return
+		return nil
 	}
 	took := time.Since(began)
 	tr.table.markSeen(id)
@@ -163,6 +200,7 @@ func (tr *Tracker) exchangeWith(id string) {
 	case changed:
 		tr.Log.Info("the clock of another node agrees with this one's again", "node", id)
 	}
+	return &reported
 }
 
 // peerTable holds what other nodes have reported. It is safe for concurrent use.

@@ -3,6 +3,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -137,14 +138,19 @@ func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 		return object.Errorf(object.KindPrecondition, "the file is being compacted")
 	}
 	defer rw.Content.UnlockFile(s.Inode)
+	usable := map[object.Scheme]object.Scheme{}
 	for off := int64(0); off >= 0; {
-		var err error
+		var err, unplaced error
 		off, err = rw.Content.RewriteFrom(ctx, s.Inode, off, func(file *object.Inode, e object.Extent) int64 {
-			if e.Scheme == file.Scheme {
+			if _, known := usable[file.Scheme]; !known && unplaced == nil && e.Scheme != file.Scheme {
+				usable[file.Scheme], unplaced = rw.Content.UsableScheme(ctx, file.Scheme)
+			}
+			if e.Scheme == file.Scheme || unplaced != nil || e.Scheme == usable[file.Scheme] {
 				return 0
 			}
 			return e.Length
 		})
+		err = cmp.Or(err, unplaced)
 		if object.IsKind(err, object.KindStale) {
 			break // the file was deleted
 		}

@@ -31,4 +31,6 @@ type ChunkStatus struct {
 	Compared        int64 `json:"compared"`         // last full comparison with the owners' lists, Unix seconds; 0: never
 	Scrubbed        int64 `json:"scrubbed"`         // last complete scrub, Unix seconds; 0: never
 	Scrubbing       int64 `json:"scrubbing"`        // progress of the running scrub, 1 to 99 percent; 0: none
+	Rate            int64 `json:"rate"`             // bytes per second that repairs, and moves, may take now
+	Speed           int64 `json:"speed"`            // bytes per second that they have lately fetched
 }

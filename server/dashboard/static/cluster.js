@@ -70,7 +70,9 @@ function judge({ old, nodes, progress: p, tolerance, failing_schedules: failing 
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
   const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
   if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];
+  if (p.adding) return ["busy", `${count(p.adding, "partition")} ${p.adding === 1 ? "is" : "are"} being added.`];
   if (!p.done) return ["busy", `Data is being rebalanced: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
+  if (p.suggested_partitions) return ["good", `Everything is up. The nodes have outgrown the partitions: run “bucketdb cluster grow ${p.suggested_partitions}”.`];
   if (!tolerance) return ["good", "Everything is up."];
   if (!tolerance.losses) return ["good", "Everything is up, but some data has only one copy: it survives no failure of a node or disk."];
   return ["good", `Everything is up, and the data survives ${toleranceText(tolerance)}.`];
@@ -116,7 +118,7 @@ function showFacts(list, { nodes, progress: p, tolerance }, partitions) {
     Used: usedText(nodes),
     Partitions: p.partitions_left ? `${p.partitions - p.partitions_left} of ${p.partitions} in place` : `all ${p.partitions} in place`,
     Data: p.groups_left ? `${Math.floor((1 - p.groups_left / p.groups) * 100)}% in place` : "all in place",
-    Repair: p.bytes_to_go ? `${bytes(p.bytes_to_go)} to go` : repaired ? `done: ${count(repaired, "copy", "copies")}` : "nothing to do",
+    Repair: p.bytes_to_go ? `${bytes(p.bytes_to_go)} to go${p.seconds_left ? `, about ${duration(p.seconds_left)}` : ""}` : repaired ? `done: ${count(repaired, "copy", "copies")}` : "nothing to do",
     Scrub: scrubOf(nodes.filter((n) => n.reachable)),
     Copies: copiesText(partitions),
     Survives: tolerance ? toleranceText(tolerance) : "unknown",

@@ -26,6 +26,7 @@ type Node interface {
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	Drain(ctx context.Context, node string, undo bool) error
 	EvictClient(ctx context.Context, session object.ClientID) (replication.ClientEviction, error)
+	Grow(ctx context.Context, total int) error
 	LabelProgress(ctx context.Context) *replication.LabelProgress
 	LoadHistory(ctx context.Context) replication.LoadHistory
 	Remove(ctx context.Context, node string) error
@@ -59,6 +60,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/cluster/nodes/:node/drain", rest.Counted, rest.Own, rest.With(nodeParam, s.drain))
 	handle("DELETE", "/cluster/nodes/:node/drain", rest.Counted, rest.Own, rest.With(nodeParam, s.drain))
 	handle("GET", "/cluster/partitions", rest.Counted, rest.Read, s.clusterPartitions)
+	handle("POST", "/cluster/partitions", rest.Counted, rest.Own, s.grow)
 	handle("POST", "/cluster/partitions/:partition/transfer", rest.Counted, rest.Own, s.transfer)
 	handle("GET", "/cluster/settings", rest.Counted, rest.Read, s.settings)
 	handle("PATCH", "/cluster/settings", rest.Counted, rest.Own, s.configure)
@@ -139,7 +141,8 @@ func nodesOf(list []replication.NodeStatus) []api.ClusterNode {
 func progressOf(p replication.Progress) api.Progress {
 	return api.Progress{Done: p.Done(), Planned: p.Planned, Partitions: p.Partitions, PartitionsLeft: p.PartitionsLeft, UnderReplicated: p.UnderReplicated,
 		Leaderless: p.Leaderless, Groups: p.Groups, GroupsLeft: p.GroupsLeft, ShortGroups: p.ShortGroups,
-		BytesToGo: p.BytesToGo, ShortChunks: p.ShortChunks, LostChunks: p.LostChunks, ReportsToGo: p.ReportsToGo}
+		BytesToGo: p.BytesToGo, ShortChunks: p.ShortChunks, LostChunks: p.LostChunks, ReportsToGo: p.ReportsToGo,
+		Adding: p.Adding, Suggested: p.Suggested, Speed: p.Speed, SecondsLeft: int64(p.TimeLeft / time.Second)}
 }
 
 func settingsOf(s replication.Settings) api.Settings {
@@ -231,6 +234,15 @@ func (s *Service) removeNode(c *gin.Context, node string) error {
 		err = s.Node.Remove(ctx, node)
 	}
 	return s.IO.NoContent(c, err)
+}
+
+// grow is POST /cluster/partitions.
+func (s *Service) grow(c *gin.Context) error {
+	ctx, in, err := rest.JSONMutation[api.Growth](c, s.IO)
+	if err != nil {
+		return err
+	}
+	return s.IO.NoContent(c, s.Node.Grow(ctx, in.Partitions))
 }
 
 // transfer is POST /cluster/partitions/:partition/transfer.

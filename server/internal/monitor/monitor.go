@@ -200,6 +200,7 @@ func emitStatus(e emitter, st replication.Status) {
 	e.counter("moved_chunks_total", st.Chunks.Dropped, "Chunks that have moved off this node since it started.")
 	e.gauge("last_scrub_timestamp_seconds", st.Chunks.Scrubbed, "Unix time at which this node last finished verifying all its chunks; 0 if never.")
 	e.gauge("dead_chunk_bytes", st.DeadChunkBytes, "Estimated bytes of stored chunks that no file uses, before replication, in the partitions that this node leads.")
+	e.gauge("repair_rate_bytes", st.Chunks.Rate, "Bytes per second that this node may now fetch for repairs, and separately for moves.")
 	e.gauge("chunk_bytes_to_go", st.Chunks.BytesToGo, "Bytes missing from this node, plus an estimate of those yet to move to it.")
 	e.gauge("repairs_waiting", int64(st.Chunks.Waiting), "Copies known to be missing or damaged and not yet repaired.")
 	e.gauge("lock_sessions", int64(st.Locks.Sessions), "Mounts and other clients that may hold file locks, as seen by this node.")

@@ -22,6 +22,7 @@ type Progress struct {
 	container *mpb.Progress
 	bar       *mpb.Bar
 	total     atomic.Int64
+	remark    atomic.Value // string
 
 	mu       sync.Mutex // guards what follows
 	messages io.Writer
@@ -44,7 +45,10 @@ func newBar(w io.Writer, name string, quiet bool, counters, pace decor.Decorator
 	if f := Terminal(w); f != nil && !quiet {
 		p.container = mpb.New(mpb.WithOutput(f), mpb.WithWidth(50))
 		p.bar = p.container.AddBar(0, mpb.PrependDecorators(decor.Name(OneLine(name)+" "), counters),
-			mpb.AppendDecorators(decor.Percentage(), decor.Name("  "), pace))
+			mpb.AppendDecorators(decor.Percentage(), decor.Name("  "), pace, decor.Any(func(decor.Statistics) string {
+				remark, _ := p.remark.Load().(string)
+				return remark
+			})))
 		p.messages = Escaping(p.container)
 	}
 	return p
@@ -63,6 +67,9 @@ func (p *Progress) SetRemaining(n int64) {
 		p.bar.SetCurrent(p.total.Load() - n)
 	}
 }
+
+// SetRemark sets a text that follows the bar.
+func (p *Progress) SetRemark(text string) { p.remark.Store("  " + OneLine(text)) }
 
 // Expect adds n bytes to the total.
 func (p *Progress) Expect(n int64) {

@@ -65,7 +65,7 @@ func (svc *Service) CreateRoot(
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.ensurePlacement(ctx, o.Scheme); err != nil {
+	if err := svc.EnsurePlacement(ctx, o.Scheme); err != nil {
 		return nil, err
 	}
 	svc.Labels.PrepareFirstBucket(ctx)

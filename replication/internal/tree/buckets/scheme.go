@@ -24,9 +24,9 @@ const (
 	maxPlanRetries = 10
 )
 
-// ensurePlacement creates the chunk placement for a scheme if there is none. It returns KindInvalid
+// EnsurePlacement creates the chunk placement for a scheme if there is none. It returns KindInvalid
 // if the cluster cannot support the scheme.
-func (svc *Service) ensurePlacement(ctx context.Context, scheme object.Scheme) error {
+func (svc *Service) EnsurePlacement(ctx context.Context, scheme object.Scheme) error {
 	if err := scheme.Check(); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func CheckPlacementComplete(s *control.State, scheme object.Scheme) error {
 func (svc *Service) SetScheme(ctx context.Context, mut coord.Mutation, bucket string, scheme object.Scheme) (types.Bucket, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.ensurePlacement(ctx, scheme)
+		err = svc.EnsurePlacement(ctx, scheme)
 	}
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {

@@ -1,0 +1,328 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// grown raises the number of partitions, and waits until the nodes use them.
+func grown(t *testing.T, total int, nodes ...*Node) {
+	t.Helper()
+	must(t, nodes[0].Grow(t.Context(), total))
+	for _, n := range nodes {
+		waitFor(t, "the partitions to open", func() bool { return n.coord.DataPartitions() == total })
+	}
+}
+
+// useGrowth leaves each command of control.GrowthProtocol in the log.
+func useGrowth(t *testing.T, n *Node) {
+	grown(t, n.coord.DataPartitions()+1, n)
+	propose := func(c *control.Command) *control.Result {
+		r, err := n.coord.ProposeControl(t.Context(), c)
+		must(t, err)
+		must(t, r.Err())
+		return r
+	}
+	propose(&control.Command{Shed: &control.Shed{Node: control.NodeID(n.NodeID()), Steps: 1, Epoch: controlOf(t, n).Epoch}})
+	must(t, n.buckets.EnsurePlacement(t.Context(), mustScheme(t, "replicated:1")))
+	since := propose(&control.Command{Retire: &control.Retire{Width: 1}}).Epoch
+	propose(&control.Command{Retire: &control.Retire{Width: 1, Since: since}})
+}
+
+func controlOf(t *testing.T, n *Node) *control.State {
+	t.Helper()
+	var s *control.State
+	eventually(t, "the control state", func() (err error) {
+		s, err = n.Control(t.Context())
+		return err
+	})
+	return s
+}
+
+// dirFrom creates directories until one is in a partition from first on.
+func dirFrom(t *testing.T, n *Node, first object.PartitionID) string {
+	t.Helper()
+	for i := range 200 {
+		dir := fmt.Sprintf("from%d-%d", first, i)
+		if mustPut(t, n, dir+"/f", []byte(dir)).Inode.ID.Partition() >= first {
+			return dir
+		}
+	}
+	t.Fatalf("no directory was created in a partition from %d on", first)
+	return ""
+}
+
+// Two clients write and rename directories while partitions are added and a node is down. The
+// partitions open only when it is back, and a node that joins later needs no flag.
+func TestPartitionsAreAddedUnderLoad(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Logger = nil })
+		settled(t, nodes[0])
+		mkBox(t, nodes[0], "box", object.DefaultScheme)
+		var stop atomic.Bool
+		var clients sync.WaitGroup
+		written := []objectSet{{}, {}}
+		for c, n := range nodes[:2] {
+			clients.Go(func() {
+				for i := 0; !stop.Load(); i++ {
+					from, to := fmt.Sprintf("c%d/new%d/", c, i), fmt.Sprintf("c%d/d%d/", c, i)
+					err := putAgain(t, n, "box", from+"f", []byte(to))
+					if err == nil {
+						err = resend(t.Context(), newToken(), func(ctx context.Context) error { return n.RenameObject(ctx, "box", from, "box", to, RenameFlags{}) })
+					}
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					written[c][to+"f"] = to
+					time.Sleep(200 * time.Millisecond)
+				}
+			})
+		}
+		must(t, nodes[0].Grow(t.Context(), 10))
+		waitFor(t, "a first new replica", func() bool { return len(controlOf(t, nodes[0]).Partitions[10].Replicas) > 1 })
+		must(t, nodes[2].Close())
+		time.Sleep(8 * time.Second)
+		if o := viewed(t, nodes[0], "an overview", func(*Overview) bool { return true }); o.Progress.Adding != 6 || o.Progress.Done() || nodes[0].coord.DataPartitions() != 4 {
+			t.Fatalf("without a node: %+v", o.Progress)
+		}
+		nodes[2] = openMember(t, nodes[2].cfg)
+		grown(t, 10, nodes...) // a repeat
+		time.Sleep(3 * time.Second)
+		stop.Store(true)
+		clients.Wait()
+		settled(t, nodes[0])
+		assert.Kind(t, nodes[1].Grow(t.Context(), 9), object.KindInvalid)
+		assert.Kind(t, nodes[1].Grow(t.Context(), object.MaxPartitions), object.KindInvalid)
+
+		cfg := memberConfig(t, "n4")
+		cfg.Join, cfg.Partitions = []string{nodes[0].cfg.Peer}, 64
+		joiner := openMember(t, cfg)
+		dirFrom(t, joiner, 5)
+		maps.Copy(written[0], written[1])
+		written[0].check(t, joiner)
+		checkWholeAtRest(t, joiner)
+	})
+}
+
+// Partitions whose first replica was on a lost node start again on the others.
+func TestFormingPartitionsSurviveTheLossOfTheirFounder(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := members(t, 4, func(_ int, cfg *Config) { cfg.Logger = nil })
+		inForce(t, nodes[0], 4, 3)
+		placed(t, nodes[0], 3)
+		must(t, nodes[0].Grow(t.Context(), 12))
+		var lost control.NodeID
+		for lost == "" {
+			for _, p := range controlOf(t, nodes[0]).Partitions[5:] {
+				if len(p.Replicas) == 1 && p.Replicas[0].ID.Node != "n1" {
+					lost = p.Replicas[0].ID.Node
+				}
+			}
+			time.Sleep(time.Millisecond)
+		}
+		at := slices.IndexFunc(nodes, func(n *Node) bool { return n.NodeID() == string(lost) })
+		must(t, nodes[at].Close())
+		nodes = slices.Delete(nodes, at, at+1)
+		eventually(t, "the removal", func() error { return nodes[0].Remove(t.Context(), string(lost)) })
+		grown(t, 12, nodes...)
+		settled(t, nodes[0])
+	})
+}
+
+// A new partition refuses what the others refuse: an old path, a fenced attempt, an ended session.
+func TestNewPartitionsInherit(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		old := n.coord.DataPartitions()
+		mustPut(t, n, "a/f", []byte("f"))
+		must(t, n.rename.RaiseEpochs(ctx, 7))
+		_, retry := attempts(ctx)
+		_, err := n.Put(retry, "box", "a/g", strings.NewReader("g"), PutOptions{Size: 1})
+		must(t, err)
+		ended := types.RandomID()
+		_, err = n.coord.Apply(ctx, object.Control, &namespace.Command{EndSessions: &namespace.EndSessions{Sessions: []object.ClientID{ended}}})
+		must(t, err)
+
+		grown(t, old+2, n)
+		added := object.PartitionID(old + 2)
+		propose := func(c namespace.Command) *namespace.Result {
+			c.Unstray = &namespace.Unstray{}
+			r, err := n.coord.Propose(ctx, added, &c)
+			must(t, err)
+			return r
+		}
+		if r := propose(namespace.Command{Epoch: 6}); !r.Again {
+			t.Errorf("a path from before a rename: %+v", r)
+		}
+		if r := propose(namespace.Command{Token: mutationOf(retry).LogToken()}); !r.Fenced {
+			t.Errorf("a late first attempt: %+v", r)
+		}
+		if r := propose(namespace.Command{Token: &namespace.Token{Session: ended, Seq: 1}}); r.Kind != object.KindSessionEnded {
+			t.Errorf("an ended session: %+v", r)
+		}
+		must(t, n.coord.InView(ctx, added, func(v *namespace.View) error {
+			if marks, err := v.Marks(); err != nil || marks.Any() {
+				return fmt.Errorf("its labels are not trusted: %+v, %w", marks, err)
+			}
+			return nil
+		}))
+	})
+}
+
+// A snapshot and a quota from before the partitions were added stay right, also after a restart with
+// the old flag.
+func TestSnapshotsAndQuotasSpanAddedPartitions(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		old := n.coord.DataPartitions()
+		mustPut(t, n, "a/f", []byte("before"))
+		_, err := n.SetQuota(ctx, "box", Quota{Bytes: 1 << 20})
+		must(t, err)
+		_, err = n.CreateSnapshot(ctx, "box", "first")
+		must(t, err)
+		grown(t, 2*old, n)
+		dir := dirFrom(t, n, object.PartitionID(old+1))
+		_, err = n.CreateSnapshot(ctx, "box", "second")
+		must(t, err)
+		mustPut(t, n, dir+"/f", []byte("later"))
+		must(t, n.Close())
+
+		n = openNode(t, n.cfg)
+		if n.coord.DataPartitions() != 2*old {
+			t.Fatalf("%d partitions after a restart", n.coord.DataPartitions())
+		}
+		if first, second := readSnapshot(t, n, "first", "a/f"), readSnapshot(t, n, "second", dir+"/f"); string(first) != "before" || string(second) != dir {
+			t.Errorf("the snapshots have %q and %q", first, second)
+		}
+		mustPut(t, n, dir+"/large", randomBytes(1, 700<<10))
+		_, err = n.Put(ctx, "box", "a/large", strings.NewReader(string(randomBytes(2, 700<<10))), PutOptions{Size: 700 << 10})
+		assert.Kind(t, err, object.KindQuota)
+		checkWholeAtRest(t, n)
+	})
+}
+
+// A recovery keeps the partitions that were added, and finishes those that were forming.
+func TestRecoveryWhilePartitionsAreAdded(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Logger = nil })
+		settled(t, nodes[0])
+		mkBox(t, nodes[0], "box", object.DefaultScheme)
+		grown(t, 6, nodes...)
+		dir := dirFrom(t, nodes[0], 5)
+		level(t, nodes...)
+		must(t, nodes[0].Grow(t.Context(), 12))
+		waitFor(t, "a founder", func() bool { return len(controlOf(t, nodes[0]).Partitions[12].Replicas) > 0 })
+		closeAll(t, nodes...)
+		cfg := nodes[0].cfg
+		must(t, Recover(t.Context(), cfg, planOf(t, []control.NodeID{"n2", "n3"}, reportOf(t, cfg))))
+		n := openMember(t, cfg)
+		grown(t, 12, n)
+		objectSet{dir + "/f": dir}.check(t, n)
+		dirFrom(t, n, 7)
+	})
+}
+
+// A width stays while a bucket, a chunk or an upload uses it. Then it goes, and a drain ends.
+func TestWidthIsRetiredWithItsLastChunk(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := nodesOf(t, 4, 3, 4), t.Context()
+		n, coded := nodes[1], mustScheme(t, "rs:3+1")
+		mkBox(t, n, "box", coded)
+		stays := func(why string) {
+			t.Helper()
+			if time.Sleep(35 * time.Second); controlOf(t, n).Layout(4) == nil {
+				t.Fatalf("the width was retired despite %s", why)
+			}
+		}
+		stays("a bucket")
+		wrote := objectSet{}
+		wrote.put(t, n, "d/old", 300_000)
+		body, rest := io.Pipe()
+		uploaded := make(chan error)
+		go func() {
+			_, err := n.Put(ctx, "box", "d/slow", body, PutOptions{Size: 2 << 20})
+			uploaded <- err
+		}()
+		wrote["d/slow"] = string(randomBytes(1, 2<<20))
+		_, err := io.WriteString(rest, wrote["d/slow"][:1500_000])
+		must(t, err)
+		_, err = n.SetScheme(ctx, "box", object.DefaultScheme)
+		must(t, err)
+		must(t, n.Drain(ctx, "n4", false))
+		waitFor(t, "the retirement to begin", func() bool { return controlOf(t, n).Layout(4).Retiring != 0 })
+		stays("an upload")
+		_, err = io.WriteString(rest, wrote["d/slow"][1500_000:])
+		must(t, err)
+		must(t, rest.Close())
+		must(t, <-uploaded)
+
+		viewed(t, n, "the drain to end", func(o *Overview) bool { return nodeIn(o, "n4").Empty && len(o.Groups) == 1 })
+		must(t, n.Remove(ctx, "n4"))
+		must(t, nodes[3].Close())
+		wrote.check(t, nodes[0])
+
+		// A file that still has the scheme gets copies, once.
+		file := mustPut(t, n, "d/stale", randomBytes(2, 200_000)).Inode.ID
+		_, err = n.coord.Apply(ctx, file.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{file}, Scheme: coded}})
+		must(t, err)
+		writeAt(t, n, file, 100_000, randomBytes(3, 200_000))
+		eventually(t, "the file to be left alone", func() error {
+			return n.coord.InView(ctx, file.Partition(), func(v *namespace.View) error {
+				if list, err := v.Strays(0, 1); err != nil || len(list) > 0 {
+					return fmt.Errorf("strays %v: %w", list, err)
+				}
+				return nil
+			})
+		})
+		if !only(t, n, file, object.DefaultScheme) {
+			t.Errorf("its chunks are %v", schemesIn(t, n, file))
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
+// A chunk keeps its width although no bucket has it, and a bucket whose width was retired behind its
+// back places it again.
+func TestWidthOutlivesItsBucketAndReturns(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		single := mustScheme(t, "replicated:1")
+		_, err := n.SetScheme(ctx, "box", single)
+		must(t, err)
+		rewritten(t, n, "box")
+		mustPut(t, n, "f", randomBytes(1, 200_000))
+		_, err = n.CreateSnapshot(ctx, "box", "keeps")
+		must(t, err)
+		_, err = n.SetScheme(ctx, "box", object.DefaultScheme)
+		must(t, err)
+		rewritten(t, n, "box")
+		if time.Sleep(35 * time.Second); controlOf(t, n).Layout(1) == nil {
+			t.Fatal("the width was retired despite a snapshot's chunk")
+		}
+		must(t, n.DeleteSnapshot(ctx, "box", "keeps"))
+		waitFor(t, "the retirement", func() bool { return controlOf(t, n).Layout(1) == nil })
+
+		root := boxRoot(t, n)
+		_, err = n.coord.Apply(ctx, root.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{root}, Scheme: single}})
+		must(t, err)
+		if file := mustPut(t, n, "g", randomBytes(2, 200_000)).Inode.ID; !only(t, n, file, single) || controlOf(t, n).Layout(1) == nil {
+			t.Errorf("its chunks are %v", schemesIn(t, n, file))
+		}
+	})
+}

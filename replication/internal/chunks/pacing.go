@@ -1,0 +1,125 @@
+package chunks
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+)
+
+// See "Rates" in replication/copies/DESIGN.md.
+
+const (
+	// pacingInterval is how often a node that has work looks at the clients' load.
+	pacingInterval = time.Second
+	// speedMemory is the time over which the speed is averaged.
+	speedMemory = 20 * time.Second
+)
+
+// boostFor returns the factor on the base rate for a mean number of requests in flight at a node.
+// Repairs that slow the clients down raise that number, and so lower their own rate.
+func boostFor(busy float64) int64 {
+	switch {
+	case busy >= 1.0/4:
+		return 1
+	case busy >= 1.0/8:
+		return 2
+	case busy >= 1.0/16:
+		return 4
+	case busy >= 1.0/64:
+		return 8
+	}
+	return 16
+}
+
+// pacing chooses the rate of repairs and moves, and measures their speed.
+type pacing struct {
+	working atomic.Int64 // chunks that are being fetched or dropped, or wait for a pacer
+	fetched atomic.Int64 // bytes stored here since the last interval
+	speed   atomic.Int64 // bytes per second; 0 without work
+
+	mu    sync.Mutex // guards what follows
+	fixed int64      // the cluster's rate, or 0
+	boost int64      // the factor that the clients' load allows, or 0 without work
+}
+
+// factor returns the boost that is in force. The caller holds pacing.mu.
+func (mgr *Manager) factor() int64 {
+	if mgr.pacing.fixed != 0 || !mgr.Adaptive {
+		return 1
+	}
+	return max(mgr.pacing.boost, 1)
+}
+
+// fetchers returns how many chunks to work on at a time. Small chunks are bound by that, not by the rate.
+func (mgr *Manager) fetchers() int {
+	mgr.pacing.mu.Lock()
+	defer mgr.pacing.mu.Unlock()
+	return Fetchers * int(min(mgr.factor(), 4))
+}
+
+// SetRates applies the cluster's repair rate, or this node's own if none is set. Raft snapshots
+// follow only the cluster's setting, down to minSnapshotRate: they are small compared with the
+// chunks, and needed first.
+func (mgr *Manager) SetRates(s *control.State) {
+	mgr.changePacing(func(p *pacing) { p.fixed = s.Settings.RepairRate })
+	snapshots := s.Settings.RepairRate // 0 selects the transport's default
+	if snapshots > 0 {
+		snapshots = max(snapshots, minSnapshotRate)
+	}
+	mgr.Cluster.Net.SetSnapshotRate(snapshots)
+}
+
+func (mgr *Manager) changePacing(change func(*pacing)) {
+	mgr.pacing.mu.Lock()
+	defer mgr.pacing.mu.Unlock()
+	change(&mgr.pacing)
+	m, base := &mgr.Moves, cmp.Or(mgr.pacing.fixed, mgr.RepairRate)
+	rate := base * mgr.factor()
+	m.Fetch.SetRate(rate)
+	m.Repair.SetRate(rate)
+	m.Read.SetRate(ReadFactor * rate)
+	m.Scrub.SetRate(base / ScrubRateDivisor)
+	mgr.Copies.SetRepairRate(rate)
+}
+
+// RunPacing follows the clients' load while this node has something to fetch or drop, until it closes.
+func (mgr *Manager) RunPacing() {
+	p := &mgr.pacing
+	var bytes, seconds float64 // of the recent intervals with work, fading
+	last, repaired := time.Now(), int64(0)
+	mgr.Background.Every(pacingInterval, func() {
+		fetched, passed, before := p.fetched.Swap(0), time.Since(last), repaired
+		last, repaired = time.Now(), mgr.Copies.Stats().Repaired
+		if fetched == 0 && repaired == before && p.working.Load() == 0 && !mgr.awaitsGroups() {
+			bytes, seconds = 0, 0
+			p.speed.Store(0)
+			mgr.changePacing(func(p *pacing) { p.boost = 0 })
+			return
+		}
+		if fade := max(1-passed.Seconds()/speedMemory.Seconds(), 0); bytes > 0 || fetched > 0 {
+			bytes, seconds = bytes*fade+float64(fetched), seconds*fade+passed.Seconds()
+			p.speed.Store(int64(bytes / seconds))
+		}
+		busy, groupBytes := mgr.Survey()
+		mgr.Moves.counts.backlog.meanGroup.Store(groupBytes)
+		mgr.changePacing(func(p *pacing) { p.boost = boostFor(busy) })
+	})
+}
+
+// awaitsGroups reports whether the plan moves a chunk group to this node.
+func (mgr *Manager) awaitsGroups() bool {
+	s, self := mgr.Cluster.State(), control.NodeID(mgr.Cluster.NodeID)
+	for i := 0; s != nil && i < len(s.Layouts); i++ {
+		for j, planned := range s.Layouts[i].Target {
+			for k, id := range planned {
+				if id == self && s.Layouts[i].Groups[j].Holders[k] != self {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}

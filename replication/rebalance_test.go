@@ -1,0 +1,146 @@
+package replication
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+// tightDisk reports its chunk disk as filled by used, out of capacity.
+type tightDisk struct {
+	vfs.FS
+	used, capacity atomic.Int64
+}
+
+func (d *tightDisk) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
+	u, err := d.FS.Usage(op, dir)
+	if capacity := d.capacity.Load(); op == chunk.OpUsage && capacity > 0 {
+		u.FreeBytes = u.TotalBytes / uint64(capacity) * uint64(max(capacity-d.used.Load(), 1))
+	}
+	return u, err
+}
+
+// A node whose disk is full gives away a little, stays put, and takes its share back from a larger disk.
+func TestDataLeavesAFullNodeAndReturns(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		disk := &tightDisk{FS: unsyncedOn(t, roomy{vfs.OS()})}
+		nodes := members(t, 4, func(i int, cfg *Config) {
+			if cfg.Logger, cfg.Env.ChunkGroups, cfg.Weight = nil, 64, 1; i == 3 {
+				cfg.FS = disk
+			}
+		})
+		placed(t, nodes[0], 3, nodes...)
+		mkBox(t, nodes[0], "box", object.DefaultScheme)
+		wrote := objectSet{}
+		for i := range 40 {
+			wrote.put(t, nodes[i%2], fmt.Sprintf("d%d/f", i), 256<<10)
+		}
+		live := complete(t, nodes)
+		measure := func() int64 {
+			used := int64(0)
+			for _, c := range live {
+				if has, _ := nodes[3].chunks.Has(c.ID); has {
+					used += c.Length
+				}
+			}
+			disk.used.Store(used)
+			return used
+		}
+		shed := func() uint8 { measure(); return controlOf(t, nodes[0]).Node("n4").Shed }
+		before := measure()
+		disk.capacity.Store(before * 100 / 98)
+		waitFor(t, "data to leave", func() bool { return shed() > 0 && measure() < disk.capacity.Load()*15/16 })
+		o := viewed(t, nodes[0], "the moves to end", func(o *Overview) bool { measure(); return o.Progress.Done() })
+		steps := shed()
+		for range 45 {
+			if time.Sleep(time.Second); shed() != steps {
+				t.Fatalf("its share changed from step %d to %d while its disk did not", steps, shed())
+			}
+		}
+		if note := nodeIn(o, "n4").Note; steps > 3 || !strings.Contains(note, "% of the share") {
+			t.Errorf("%d steps; the note is %q", steps, note)
+		}
+		wrote.check(t, nodes[3])
+
+		disk.capacity.Store(2 * before)
+		waitFor(t, "its share to return", func() bool { return shed() == 0 })
+		if o = viewed(t, nodes[0], "the moves to end", func(o *Overview) bool { return o.Progress.Done() }); nodeIn(o, "n4").Groups != 48 {
+			t.Errorf("%+v", nodeIn(o, "n4"))
+		}
+		complete(t, nodes)
+	})
+}
+
+// Every survivor takes a part of a lost node's chunks.
+func TestRepairUsesAllNodes(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := members(t, 7, func(_ int, cfg *Config) { cfg.Logger, cfg.Env.ChunkGroups, cfg.ChunkSize = nil, 128, 64<<10 })
+		placed(t, nodes[0], 3, nodes...)
+		inForce(t, nodes[0], 5, 3)
+		if o, err := nodes[0].View(t.Context()); err != nil || o.Progress.Suggested != 64 {
+			t.Errorf("for 7 nodes with 4 partitions: %+v, %v", o, err)
+		}
+		mkBox(t, nodes[0], "box", object.DefaultScheme)
+		objectSet{}.put(t, nodes[0], "f", 400*64<<10)
+		complete(t, nodes)
+		must(t, nodes[6].Close())
+		nodes = nodes[:6]
+		eventually(t, "the removal", func() error { return nodes[0].Remove(t.Context(), "n7") })
+		placed(t, nodes[0], 3, nodes...)
+		complete(t, nodes)
+		mean := fetched(nodes) / int64(len(nodes))
+		for _, n := range nodes {
+			if got := n.ChunkStatus().RepairedBytes; got < mean/2 || got > 2*mean {
+				t.Errorf("%s fetched %d bytes, the mean is %d", n.NodeID(), got, mean)
+			}
+		}
+	})
+}
+
+// A node that receives data follows the load on the others, unless a rate is set, and its estimate is
+// about right.
+func TestMovesFollowTheLoadAndShowAnEstimate(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const size, slow = 8 << 20, 128 << 10
+		first := joinNode(t, nil, "n1")
+		mkBox(t, first, "box", object.DefaultScheme)
+		objectSet{}.put(t, first, "f", size)
+		cfg := memberConfig(t, "n2")
+		cfg.Join, cfg.RepairRate, cfg.adaptiveRepair = []string{first.cfg.Peer}, slow, true
+		first.BeginRequest()
+		first.BeginRequest()
+		second := openMember(t, cfg)
+		rate := func(what string, want int64) {
+			t.Helper()
+			untilChunks(t, second, what, func(st ChunkStatus) bool { return st.Rate == want && st.Speed > 0 && st.BytesToGo > 0 })
+		}
+		o := viewed(t, first, "a quarter to arrive", func(o *Overview) bool { return nodeIn(o, "n2").Chunks.RepairedBytes > size/4 })
+		left := size - nodeIn(o, "n2").Chunks.RepairedBytes
+		want := time.Duration(left/slow) * time.Second
+		if p := o.Progress; p.BytesToGo < left*3/4 || p.BytesToGo > left*5/4 || p.TimeLeft < want*3/4 || p.TimeLeft > want*5/4 {
+			t.Errorf("with %d bytes and %v left: %+v", left, want, p)
+		}
+		rate("the base rate under load", slow)
+
+		_, err := first.Configure(t.Context(), func(s *Settings) { s.RepairRate = slow / 2 })
+		must(t, err)
+		first.EndRequest()
+		first.EndRequest()
+		time.Sleep(3 * time.Second)
+		rate("the rate that was set", slow/2)
+		_, err = first.Configure(t.Context(), func(s *Settings) { s.RepairRate = 0 })
+		must(t, err)
+		rate("the idle rate", 16*slow)
+		o = viewed(t, first, "the end", func(o *Overview) bool { return o.Progress.Done() && o.Progress.Speed == 0 })
+		if o.Progress.BytesToGo != 0 || o.Progress.TimeLeft != 0 {
+			t.Errorf("%+v", o.Progress)
+		}
+	})
+}
