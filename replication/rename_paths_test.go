@@ -320,3 +320,24 @@ func TestTwoExchangesOfAFileAndADirectory(t *testing.T) {
 		}
 	})
 }
+
+// TestExchangeBetweenTheReadsOfAnother: the other finds one inode under both names, and must still swap them.
+func TestExchangeBetweenTheReadsOfAnother(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		root := mkdirs(t, n)
+		mkdirs(t, n, "dir2")
+		newFile(t, n, root, "file2", "")
+		for name, id := range map[string]object.InodeID{"dir": mkdirs(t, n, "dir"), "file": newFile(t, n, root, "file", "").ID} {
+			exchange := func() { must(t, n.Rename(ctx, root, name, root, name+"2", RenameFlags{Exchange: true})) }
+			n.coord.Hooks.BetweenReads.Store(new(func() {
+				n.coord.Hooks.BetweenReads.Store(nil)
+				exchange()
+			}))
+			exchange()
+			if got, err := n.Lookup(ctx, root, name); err != nil || got.ID != id {
+				t.Errorf("after two exchanges, %q has %+v, %v", name, got, err)
+			}
+		}
+	})
+}

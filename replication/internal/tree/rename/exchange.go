@@ -11,6 +11,7 @@ import (
 // exchange swaps two names (RENAME_EXCHANGE); e is the first one's entry. Both names get intents,
 // so the deciding log entry changes nothing itself, and a reader sees both changes or neither.
 func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+	svc.Coord.BetweenReads()
 	file, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	if err != nil {
 		return nil, err
@@ -23,7 +24,7 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	case other == nil:
 		return nil, object.Errorf(object.KindNotFound, "no such name to exchange with")
 	case other.Inode == e.Inode:
-		return &namespace.Result{}, nil // the same name, or two links to one file
+		return &namespace.Result{}, svc.confirmSame(ctx, rn, e)
 	}
 	back := rn
 	back.Dir, back.NewDir = rn.NewDir, rn.Dir
@@ -44,6 +45,25 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 		svc.finishExchange(ctx, rn, e, other)
 	}
 	return r, err
+}
+
+// confirmSame checks that both names lead to one inode at once: they are the same name, or links to one
+// file. Otherwise another rename has moved it between the two reads.
+func (svc *Service) confirmSame(ctx context.Context, rn Request, e *namespace.Entry) error {
+	if rn.Dir == rn.NewDir && rn.Name == rn.NewName {
+		return nil
+	}
+	if e.Type != object.TypeDirectory {
+		n, err := svc.Coord.GetAttr(ctx, e.Inode)
+		if err != nil {
+			return coord.Again(err)
+		}
+		file, _, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name)
+		if err == nil && n.Nlink > 1 && file != nil && file.Inode == e.Inode {
+			return nil
+		}
+	}
+	return coord.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
 }
 
 // exchangeFiles swaps two files, in one log entry if both names are in one partition.
