@@ -10,7 +10,7 @@ import (
 // See "Idle groups" in DESIGN.md.
 const (
 	// idleBeat is the interval of an idle group's heartbeats. It is below leaseFor, so the lease holds.
-	idleBeat = 500 * time.Millisecond
+	idleBeat = 600 * time.Millisecond
 	// idleLead is how long before a multiple of idleBeat they are handed to the transport, which sends
 	// at that instant.
 	idleLead = 20 * time.Millisecond
@@ -18,7 +18,7 @@ const (
 	idleRepeat = 10 * time.Second
 	// idleAfter is how long a group stays active after an entry, a lent lease or a late response.
 	idleAfter = 5 * time.Second
-	// lateBeat is the time between two responses from which the second is late.
+	// lateBeat is the time after a heartbeat from which the response to the next one is late.
 	lateBeat = idleBeat + 150*time.Millisecond
 )
 
@@ -31,12 +31,12 @@ type heartbeater interface {
 type rhythm struct {
 	received time.Time // a follower's last heartbeat; pump's own
 
-	mu       sync.Mutex
-	index    uint64    // the last entry that the log was given
-	active   time.Time // the last sign of activity
-	beat     time.Time // when the last delayed heartbeats left
-	answered map[raft.ServerID]time.Time
-	stirred  chan struct{} // closed at the next sign of activity; nil if nobody waits
+	mu      sync.Mutex
+	index   uint64                      // the last entry that the log was given
+	active  time.Time                   // the last sign of activity
+	beat    time.Time                   // when the last delayed heartbeats left
+	sent    map[raft.ServerID]time.Time // of the last heartbeat that each replica has answered
+	stirred chan struct{}               // closed at the next sign of activity; nil if nobody waits
 }
 
 // stir notes activity.
@@ -71,7 +71,7 @@ func (r *rhythm) delay(to raft.ServerID, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wait := untilNext(idleBeat, now)
-	if now.Sub(r.active) < idleAfter || now.Add(wait).Sub(r.answered[to]) > idleBeat {
+	if now.Sub(r.active) < idleAfter || now.Add(wait).Sub(r.sent[to]) > idleBeat {
 		return 0
 	}
 	return wait
@@ -111,21 +111,22 @@ func (r *rhythm) rest(sent *raft.AppendEntriesRequest, ending <-chan struct{}) {
 	}
 }
 
-func (r *rhythm) heard(from raft.ServerID, now time.Time) {
+// heard notes the response to a heartbeat that was handed to the transport at sent.
+func (r *rhythm) heard(from raft.ServerID, sent, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.answered[from]) > lateBeat {
+	if now.Sub(r.sent[from]) > lateBeat {
 		r.stirLocked(now)
-		for id, at := range r.answered {
+		for id, at := range r.sent {
 			if now.Sub(at) > idleAfter {
-				delete(r.answered, id)
+				delete(r.sent, id)
 			}
 		}
 	}
-	if r.answered == nil {
-		r.answered = map[raft.ServerID]time.Time{}
+	if r.sent == nil {
+		r.sent = map[raft.ServerID]time.Time{}
 	}
-	r.answered[from] = now
+	r.sent[from] = sent
 }
 
 // heartbeat is AppendEntries for one of Raft's heartbeats. Raft waits for the response before it
@@ -143,11 +144,12 @@ func (l *link) heartbeat(h heartbeater, id raft.ServerID, to raft.ServerAddress,
 			i.VerifyLeader()
 		}
 	}
+	sent := time.Now()
 	err := l.appendEntries(id, args, resp, func(c *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 		return h.Heartbeat(to, c, answer, l.ending)
 	})
 	if err == nil {
-		l.g.rhythm.heard(id, time.Now())
+		l.g.rhythm.heard(id, sent, time.Now())
 	}
 	return err
 }

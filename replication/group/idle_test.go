@@ -17,18 +17,19 @@ func beatsIn(writes bool, response time.Duration) (count int, gap time.Duration)
 		if now = now.Add(150 * time.Millisecond); writes {
 			r.stores(1, now)
 		}
-		now = now.Add(r.delay("f", now)).Truncate(100 * time.Millisecond).Add(100 * time.Millisecond)
+		sent := now.Add(r.delay("f", now))
+		now = sent.Truncate(100 * time.Millisecond).Add(100 * time.Millisecond)
 		if gap, last = max(gap, now.Sub(last)), now; now.Sub(start) >= 10*time.Second && now.Sub(start) < 20*time.Second {
 			count++
 		}
 		now = now.Add(response)
-		r.heard("f", now)
+		r.heard("f", sent, now)
 	}
 	return count, gap
 }
 
 func TestIdleGroupsBeatSlowly(t *testing.T) {
-	if count, gap := beatsIn(false, time.Millisecond); count != 20 || gap > idleBeat {
+	if count, gap := beatsIn(false, time.Millisecond); count < 16 || count > 17 || gap > idleBeat {
 		t.Errorf("idle: %d heartbeats, up to %v apart", count, gap)
 	}
 	if count, _ := beatsIn(true, time.Millisecond); count != 50 {
