@@ -229,9 +229,7 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Wait() }()
-	// The collector runs whenever the heap has doubled, which for a small heap takes a tenth of the
-	// CPU time. It counts this memory as live, though it is never touched and so never resident.
-	ballast := make([]byte, server.MemoryNeed()/16)
+	ballast := newBallast(a.env, server.MemoryNeed())
 	defer runtime.KeepAlive(ballast)
 	for {
 		limitHeap(a.env, server.MemoryNeed()+int64(len(ballast)))
@@ -243,6 +241,16 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 		case <-time.After(time.Second):
 		}
 	}
+}
+
+// newBallast returns memory that the collector counts as live, though it is never touched and so
+// never resident. The collector runs whenever the heap has doubled, which for a small heap takes a
+// tenth of the CPU time. A user who sets a limit gets no ballast, since it would count against that.
+func newBallast(env lookupEnv, heap int64) []byte {
+	if _, set := env("GOMEMLIMIT"); set {
+		return nil
+	}
+	return make([]byte, min(heap/16, 32<<20))
 }
 
 // addReaderProcs raises GOMAXPROCS by the number of threads that may wait for FUSE requests. Each
