@@ -111,16 +111,21 @@ func TestReleasedDirectoryIsSplitUnderReleasedMounts(t *testing.T) {
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary})
 	f, keys := newFlatBucket(t, c), flatKeys("", splitFrom, false)
 	f.send(keys, f.put)
-	for _, n := range c.Nodes {
+	upgrade := func(n *harness.Node) {
 		check(t, n.Stop())
 		n.Binary = bin(t)
 		check(t, n.Start(t.Context()))
 		check(t, c.Settled(t.Context(), n, 3, settleTime))
 	}
+	upgrade(c.Nodes[0])
+	upgrade(c.Nodes[1])
+	// Each load creates its files in the large directory, and renames them out of it.
 	mounts := []*mountLoad{
 		startMountLoad(t, "old", mountWithBinary(t, oldBinary, c.Endpoints(0), mountLoadBucket)),
 		startMountLoad(t, "old-writeback", mountWithBinary(t, oldBinary, c.Endpoints(1), mountLoadBucket, "--writeback")),
 	}
+	awaitProgress(t, mounts)
+	upgrade(c.Nodes[2]) // no split begins before this
 	eventually(t, "the split", f.isSplit)
 	awaitProgress(t, mounts)
 	for i, m := range mounts {

@@ -276,6 +276,7 @@ func (n *Node) wireTree() {
 	n.splitter = split.New(split.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 		IsDelegated: n.delegations.IsDelegated, Large: n.cfg.Env.LargeDirectory,
+		AnyNodeFull: func() bool { return n.disks.AtReserve.Load() || n.peers.AnyPeerFull() },
 	})
 	n.clients = &clients.Service{
 		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,

@@ -133,8 +133,12 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 				mean, most := b.measure(list, op.request)
 				t.Logf("%d nodes, %-9s %-6s mean (busiest / mean): %.3f entries (%.2f), %.2f messages (%.2f), %.0f bytes (%.2f)", nodes, order, op.name,
 					mean[0], most[0]/max(mean[0], 1e-3), mean[1], most[1]/mean[1], mean[2], most[2]/mean[2])
-				if most[1] > 1.5*mean[1] || op.name != "GET" && most[0] > 1.5*mean[0] {
+				if most[1] > 1.5*mean[1] || op.name != "GET" && most[0] > 1.5*mean[0] || op.name != "DELETE" && most[2] > 1.5*mean[2] {
 					t.Errorf("%s of %s keys: the busiest node does %v, and the mean is %v", op.name, order, most, mean)
+				}
+				// Three replicas apply a change, however many nodes there are.
+				if share := 3 / float64(nodes); mean[0] > 1.5*share {
+					t.Errorf("%s of %s keys: the mean of %v does not fall in proportion to the nodes", op.name, order, mean)
 				}
 			}
 		}

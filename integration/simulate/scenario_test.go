@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -38,6 +39,8 @@ type scenario struct {
 	length      time.Duration // in simulated time
 	operations  int
 	grants      atomic.Int64 // of delegations with a lease
+	// maySplit is set if a few names make a directory large, and hasSplit if one was split by the end.
+	maySplit, hasSplit bool
 
 	t       *testing.T
 	rng     *rand.Rand
@@ -75,12 +78,14 @@ func (s *scenario) simulate(t *testing.T) {
 	}
 	readers[0].CheckKept(t.Context())
 	s.checkCluster()
+	s.hasSplit = s.maySplit && s.findSplit(object.RootInode)
 	s.length = time.Since(start)
 }
 
 func (s *scenario) startCluster() {
 	nodes, lease := pick(s.rng, 3, 3, 3, 4, 5), pick(s.rng, 2*time.Second, 5*time.Second, replication.DefaultLeasePeriod)
 	large := pick(s.rng, 0, 2, 6)
+	s.maySplit = large != 0
 	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Server: server.Options{RequireAuth: true}, LargeDirectory: large,
 		Configure: func(c *replication.Config) { c.Partitions, c.LeasePeriod = partitions, lease }})
 	s.user = s.cluster.RootCredentials()
@@ -155,6 +160,14 @@ func (s *scenario) awaitRecovery() {
 		simcluster.Eventually(s.t, node.Name+" to be ready", node.Store().Ready)
 	}
 	s.cluster.AwaitPlan()
+}
+
+// findSplit reports whether it finds a split directory below dir.
+func (s *scenario) findSplit(dir object.InodeID) bool {
+	entries, _, _ := s.cluster.Nodes[0].Store().AllEntries(s.t.Context(), dir, "", 0) // other scenarios make up for a failure
+	return slices.ContainsFunc(entries, func(e object.DirEntry) bool {
+		return e.Attr != nil && e.Attr.IsDir() && (e.Attr.Split != nil || s.findSplit(e.Inode))
+	})
 }
 
 // checkCluster waits for a check that finds nothing. Repair may first have to restore the copies

@@ -29,7 +29,7 @@ const checkLimit = 2 * time.Minute
 
 // TestSearch runs scenarios until one fails or the budget is spent.
 func TestSearch(t *testing.T) {
-	var scenarios, operations, grants, simulated atomic.Int64
+	var scenarios, operations, grants, maySplit, hasSplit, simulated atomic.Int64
 	var workers sync.WaitGroup
 	start, count := time.Now(), 1
 	if *budget > 0 {
@@ -46,6 +46,12 @@ func TestSearch(t *testing.T) {
 				scenarios.Add(1)
 				operations.Add(int64(s.operations))
 				grants.Add(s.grants.Load())
+				if s.maySplit {
+					maySplit.Add(1)
+				}
+				if s.hasSplit {
+					hasSplit.Add(1)
+				}
 				simulated.Add(int64(s.length))
 			}
 		})
@@ -53,6 +59,9 @@ func TestSearch(t *testing.T) {
 	workers.Wait()
 	if grants.Load() == 0 && scenarios.Load() > 1 { // one scenario's writers may recall every directory too often
 		t.Error("no client was granted a delegation")
+	}
+	if hasSplit.Load() == 0 && maySplit.Load() > 2 { // a directory that stays delegated is not split
+		t.Error("no directory was split")
 	}
 	length, cpu := time.Duration(simulated.Load()), cpuTime(t)
 	fmt.Printf("%d scenarios, %d operations, %d delegations, %v of simulated time in %v of CPU time: %.1f simulated minutes for each CPU minute\n",

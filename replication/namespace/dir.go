@@ -132,7 +132,7 @@ func (s *state) empty(dir object.InodeID) bool {
 func (s *state) putDentry(dir *inodeRec, name string, e dentryRec, old *dentryRec) {
 	s.preserveDentry(dir, storedName(name, e.Type), old)
 	s.storeNewDentry(dir, storedName(name, e.Type), e)
-	if old == nil || old.Inode.Partition() != s.part { // a listing reads a local inode with its name
+	if old == nil || old.Inode.Partition() != s.part || e.Type == object.TypeDirectory { // a listing reads a local file with its name
 		s.noteName(dir, storedName(name, e.Type))
 	}
 	event := Event{}

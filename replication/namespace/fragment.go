@@ -167,7 +167,7 @@ func WithFragments(dir *object.Inode, fragments []*object.Inode) *object.Inode {
 		whole.Nlink += f.Nlink - 2
 		whole.Ctime, changed = max(whole.Ctime, f.Ctime), max(changed, f.Mtime)
 	}
-	if changed != 0 && dir.Split.Moved.All { // after its mtime was last set, whatever to
+	if changed != 0 && dir.Mtime > dir.Ctime { // since its mtime was set to the future
 		whole.Mtime = changed
 	} else if changed != 0 {
 		whole.Mtime = max(whole.Mtime, changed)

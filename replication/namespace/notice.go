@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -79,6 +80,15 @@ type Settle struct {
 type outboxRec struct {
 	Count int64 `cbor:"1,keyasint,omitempty"`
 	Last  int64 `cbor:"2,keyasint,omitempty"`
+	// Backlogs has one for each partition from which names have moved here. Since ScaleProtocol.
+	Backlogs []Backlog `cbor:"160,keyasint,omitempty"`
+}
+
+// Backlog is the notices of a bucket, up to a Time, that were waiting in a partition when a split moved
+// names out of it. A later notice of one of their keys is delivered after them.
+type Backlog struct {
+	Partition object.PartitionID `cbor:"1,keyasint"`
+	Through   int64              `cbor:"2,keyasint"`
 }
 
 type unsettledRec struct {
@@ -135,6 +145,24 @@ func (s *state) post(n Notice) {
 	s.store(outboxKey(n.Bucket), &box)
 	s.posts++
 	s.posted = true
+}
+
+// awaitBacklogs records backlogs in a bucket's outbox, and dates its next notices after them.
+func (s *state) awaitBacklogs(bucket object.InodeID, list []Backlog) {
+	if len(list) == 0 {
+		return
+	}
+	var box outboxRec
+	s.load(outboxKey(bucket), &box)
+	for _, b := range list {
+		box.Last = max(box.Last, b.Through)
+		if i := slices.IndexFunc(box.Backlogs, func(old Backlog) bool { return old.Partition == b.Partition }); i >= 0 {
+			box.Backlogs[i].Through = max(box.Backlogs[i].Through, b.Through)
+		} else if b.Partition != s.part {
+			box.Backlogs = append(box.Backlogs, b)
+		}
+	}
+	s.store(outboxKey(bucket), &box)
 }
 
 // unsettled files a file whose content this entry changes, where somebody is to be told.
@@ -227,6 +255,23 @@ func (v *View) Outboxes() (list []Outbox, err error) {
 		return true, nil
 	})
 	return list, err
+}
+
+// Backlogs returns those in other partitions that the notices of a bucket may have to wait for.
+func (v *View) Backlogs(bucket object.InodeID) ([]Backlog, error) {
+	var box outboxRec
+	_, err := v.load(outboxKey(bucket), &box)
+	return box.Backlogs, err
+}
+
+// backlogsToPassOn is Backlogs with the partition's own.
+func (v *View) backlogsToPassOn(bucket object.InodeID) ([]Backlog, error) {
+	var box outboxRec
+	_, err := v.load(outboxKey(bucket), &box)
+	if box.Count > 0 {
+		return append(box.Backlogs, Backlog{v.part, box.Last}), err
+	}
+	return box.Backlogs, err
 }
 
 // Posted is a notice that waits.

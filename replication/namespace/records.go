@@ -204,6 +204,8 @@ type Moving struct {
 	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // if set, the Entry.In that it must have
 	// Whiteout, if set, has the attributes of a new inode that takes the name. Since WhiteoutProtocol.
 	Whiteout *object.Inode `cbor:"9,keyasint,omitempty"`
+	// Removal is posted when the name goes, in order with the other notices of its key. Since ScaleProtocol.
+	Removal *Notice `cbor:"165,keyasint,omitempty"`
 }
 
 // Swap marks a name that is to lead elsewhere, one side of an exchange. Where a

@@ -16,8 +16,8 @@ import (
 const (
 	// MaxFragments bounds one Split. An entry may owe an operation to each fragment of two.
 	MaxFragments = 64
-	// stepNames and stepBytes bound the names that one step moves.
-	stepNames, stepBytes = 1024, 128 << 10
+	// StepNames and stepBytes bound the names that one step moves.
+	StepNames, stepBytes = 1024, 128 << 10
 )
 
 // BeginSplit gives a directory or fragment the fragments that its transaction has created.
@@ -30,7 +30,8 @@ type BeginSplit struct {
 }
 
 // SplitOp is one of the three entries of a step, which moves some names to the fragments. Exactly
-// one operation is set. Each may be repeated, and does nothing unless Step is the next one.
+// one operation is set. Each may be repeated, and does nothing unless Step is the next one. Mend
+// belongs to no step.
 type SplitOp struct {
 	Dir  object.InodeID `cbor:"1,keyasint"`
 	Step uint64         `cbor:"2,keyasint"` // counted from 1
@@ -40,12 +41,28 @@ type SplitOp struct {
 	Receive *MovingNames `cbor:"4,keyasint,omitempty"`
 	// Release drops them from the inode that is split, once every fragment has received them.
 	Release bool `cbor:"5,keyasint,omitempty"`
+	// Names, with Lock, is how many it chooses at most; 0 is StepNames. It is at least 2, because a
+	// file and a directory of one name move together.
+	Names int           `cbor:"6,keyasint,omitempty"`
+	Mend  *MendFragment `cbor:"7,keyasint,omitempty"`
+}
+
+// MendFragment makes a fragment continue from the step of its source, after a recovery has taken
+// entries from either. It removes no name.
+type MendFragment struct {
+	// Node is the fragment as it should be, if it were empty.
+	Node object.Inode `cbor:"1,keyasint"`
+	// Version and Steps are what the fragment must still have. Version is 0 if it must be missing.
+	Version uint64 `cbor:"2,keyasint,omitempty"`
+	Steps   uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 // MovingNames is a fragment's share of the names of a step.
 type MovingNames struct {
 	Through object.NameBound `cbor:"1,keyasint"`
 	Names   []MovingName     `cbor:"2,keyasint,omitempty"`
+	// Backlogs may have events of these names.
+	Backlogs []Backlog `cbor:"3,keyasint,omitempty"`
 }
 
 // MovingName is a dentry on its way to a fragment.
@@ -106,29 +123,31 @@ func (s *state) beginSplit(c *BeginSplit) *Result {
 func (s *state) changeSplit(c *SplitOp) *Result {
 	d := s.inode(c.Dir)
 	switch {
+	case c.Mend != nil:
+		return s.mendFragment(d, c.Dir, c.Mend)
 	case d == nil:
 		return failf(object.KindStale, "the directory was deleted")
 	case c.Receive != nil && d.I.Fragment != nil:
-		s.receiveNames(d, c)
+		return s.receiveNames(d, c)
 	case d.I.Split == nil || !c.Lock && !c.Release:
 		return failf(object.KindInvalid, "inode %s is not being split", c.Dir)
 	case c.Step != d.I.Split.Steps+1 || d.I.Split.Moved.All:
 	case c.Lock && d.I.Split.Moving == nil:
-		return s.lockNames(d)
+		return s.lockNames(d, cmp.Or(c.Names, StepNames))
 	case c.Release && d.I.Split.Moving != nil:
 		s.releaseNames(d)
 	}
 	return &Result{}
 }
 
-func (s *state) lockNames(d *inodeRec) *Result {
+func (s *state) lockNames(d *inodeRec, limit int) *Result {
 	if d.Dead != nil {
 		return meet(d.Dead)
 	}
 	if !s.labels().Trusts(&d.I) { // a name could escape the verifier
 		return errRelabeling()
 	}
-	through := s.endOfStep(d)
+	through := s.endOfStep(d, limit)
 	names, err := namesBefore(s.txn, &d.I, through)
 	s.fail(err)
 	// The step ends before the first intent, so no transaction ever finishes on a name that has moved.
@@ -144,13 +163,13 @@ func (s *state) lockNames(d *inodeRec) *Result {
 }
 
 // endOfStep returns the bound that covers the next names of an inode that is being split.
-func (s *state) endOfStep(d *inodeRec) object.NameBound {
+func (s *state) endOfStep(d *inodeRec, limit int) object.NameBound {
 	end, count, size := object.NameBound{All: true}, 0, 0
 	highest := ""
 	s.scan(dentryKey(d.I.ID, max(d.I.Split.Moved.Before, FirstMovable)), after(dirPrefix(d.I.ID)), func(k, _ []byte) bool {
 		name, _ := plainName(string(k[dirPrefixSize:]))
 		highest = max(highest, name) // "a/" sorts after "a-b"
-		if count, size = count+1, size+len(name); count > stepNames || size > stepBytes {
+		if count, size = count+1, size+len(name); count > limit || size > stepBytes {
 			end = object.NameBound{Before: highest}
 		}
 		return end.All
@@ -195,17 +214,45 @@ func namesBefore(r meta.Reader, dir *object.Inode, bound object.NameBound) (list
 	return list, nil
 }
 
-func (s *state) receiveNames(d *inodeRec, c *SplitOp) {
+// receiveNames succeeds only if the fragment has the names of this very step, because its source then
+// drops them.
+func (s *state) receiveNames(d *inodeRec, c *SplitOp) *Result {
 	f := d.I.Fragment
-	if c.Step != f.Steps+1 {
-		return
+	if c.Step == f.Steps && c.Receive.Through == f.Received {
+		return &Result{} // sent twice
+	}
+	if c.Step != f.Steps+1 || f.Received.All {
+		return failf(object.KindCorrupt, "fragment %s of directory %s is at step %d of its split, and cannot take step %d", d.I.ID, f.Of, f.Steps, c.Step)
 	}
 	for _, n := range c.Receive.Names {
-		s.storeNewDentry(d, storedName(n.Name, n.Type), dentryRec{Inode: n.Inode, Type: n.Type, In: n.In, Renamed: n.Renamed})
-		d.I.Nlink += uint32(subdirs(n.Type))
+		stored := storedName(n.Name, n.Type)
+		if old := s.dentry(d.I.ID, stored); old != nil { // from before the fragment was mended
+			s.preserveDentry(d, stored, old)
+		} else {
+			d.I.Nlink += uint32(subdirs(n.Type))
+		}
+		s.storeNewDentry(d, stored, dentryRec{Inode: n.Inode, Type: n.Type, In: n.In, Renamed: n.Renamed})
 	}
 	f.Steps, f.Received = c.Step, c.Receive.Through
 	s.storeInode(d)
+	s.awaitBacklogs(d.I.Home(), c.Receive.Backlogs)
+	return &Result{}
+}
+
+// mendFragment applies a MendFragment to the fragment d, which is nil if it is missing.
+func (s *state) mendFragment(d *inodeRec, id object.InodeID, c *MendFragment) *Result {
+	switch {
+	case c.Node.Fragment == nil || id.Partition() != s.part || d != nil && d.I.Fragment == nil:
+		return failf(object.KindInvalid, "inode %s is not a fragment in this partition", id)
+	case d == nil && c.Version == 0:
+		n := c.Node
+		n.ID, n.Version, n.Change, n.Btime, n.Nlink = id, s.index, s.index, s.now, 2
+		s.storeNew(&n, &Body{})
+	case d != nil && d.I.Version == c.Version && d.I.Fragment.Steps == c.Steps && d.I.Split == nil:
+		d.I.Fragment, d.I.Version = c.Node.Fragment, s.index
+		s.storeInode(d)
+	}
+	return &Result{}
 }
 
 func (s *state) releaseNames(d *inodeRec) {
@@ -225,9 +272,13 @@ func (s *state) releaseNames(d *inodeRec) {
 // MovingNames returns the locked names of an inode that is being split, for each of its fragments.
 func (v *View) MovingNames(dir *object.Inode) ([]MovingNames, error) {
 	names, err := namesBefore(v.snap, dir, *dir.Split.Moving)
+	if err != nil {
+		return nil, err
+	}
+	backlogs, err := v.backlogsToPassOn(dir.Home())
 	shares := make([]MovingNames, len(dir.Split.Fragments))
 	for i := range shares {
-		shares[i].Through = *dir.Split.Moving
+		shares[i].Through, shares[i].Backlogs = *dir.Split.Moving, backlogs
 	}
 	for _, e := range names {
 		share := &shares[fragmentIndex(dir.Split, e.name)]

@@ -543,6 +543,9 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		}
 		return
 	}
+	if h.Removal != nil {
+		s.post(*h.Removal)
+	}
 	if d := s.inode(h.Dir); d != nil { // a directory with an entry cannot have been removed
 		s.dropDentry(d, h.Name, e, Event{})
 		if h.Whiteout != nil {

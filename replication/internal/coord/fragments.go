@@ -132,19 +132,28 @@ func (co *Coordinator) follow(ctx context.Context, to *namespace.Redirect) error
 		if err := background.Backoff(ctx, attempt); err != nil {
 			return err
 		}
-		dir, err := co.GetAttr(ctx, to.Dir)
-		if err != nil {
+		if passed, err := co.hasPassed(ctx, to.Dir, to.Split); err != nil || passed {
 			return types.IgnoreStale(err)
-		}
-		if co.LearnSplit(dir.ID, dir.Split); dir.Split.Steps > to.Split.Steps {
-			return nil
 		}
 	}
 	err := co.CompleteStep(ctx, to.Dir)
 	if err != nil && types.IsIndeterminate(err) { // the caller has changed nothing
 		return object.Errorf(object.KindUnavailable, "the name is moving to a partition that does not respond: try again: %w", err)
 	}
+	if err == nil {
+		_, err = co.hasPassed(ctx, to.Dir, to.Split)
+	}
 	return types.IgnoreStale(err)
+}
+
+// hasPassed learns how far a split is, and reports whether it has completed a step since it was as given.
+func (co *Coordinator) hasPassed(ctx context.Context, id object.InodeID, was *object.Split) (bool, error) {
+	dir, err := co.GetAttr(ctx, id)
+	if err != nil {
+		return false, err
+	}
+	co.LearnSplit(id, dir.Split)
+	return dir.Split.Steps > was.Steps, nil
 }
 
 // CompleteStep moves the locked names of a directory or fragment, if there are any. Any node may call
@@ -171,7 +180,13 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
+	if err := g.Wait(); object.IsKind(err, object.KindCorrupt) {
+		// A fragment also refuses a step that is long over.
+		if passed, readErr := co.hasPassed(ctx, id, split); readErr != nil || passed {
+			return readErr
+		}
+		return err
+	} else if err != nil {
 		return err
 	}
 	_, err = co.Apply(ctx, id.Partition(), &namespace.Command{Split: &namespace.SplitOp{Dir: id, Step: split.Steps + 1, Release: true}})

@@ -45,6 +45,7 @@ func (co *Coordinator) Idempotent(
 			var stored *namespace.Result
 			if mut, stored, err = co.fence(ctx, mut); err != nil || stored != nil {
 				r = stored
+				co.resumeFollowUp(ctx, stored)
 				return err
 			}
 		}
@@ -77,8 +78,8 @@ func (co *Coordinator) decidersOf(ctx context.Context, mut Mutation) ([]object.P
 		fragments, err = co.Fragments(ctx, in)
 	}
 	switch {
-	case object.IsKind(err, object.KindStale) && (in != nil || co.KnownSplit(mut.in) != nil):
-		return nil, nil // its fragments are gone, but not their results
+	case object.IsKind(err, object.KindStale) && co.Cluster.HasFloor(namespace.ScaleProtocol):
+		return nil, nil // it may have had fragments, which are gone, unlike their results
 	case types.IgnoreStale(err) != nil:
 		return nil, err
 	}
@@ -129,6 +130,7 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 			return err
 		})
 		if err != nil || r != nil {
+			co.resumeFollowUp(ctx, r)
 			return r, err
 		}
 	}

@@ -26,6 +26,8 @@ type Mutation struct {
 	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,
 	// and no quota refuses it.
 	InVersions bool
+	// KeepsCtime makes a link leave the file's ctime as it is.
+	KeepsCtime bool
 	// Prepaid marks a step of an operation whose outcome was checked against the quota as a whole.
 	Prepaid bool
 	// Spend, if set, is what the change needs of a quota.

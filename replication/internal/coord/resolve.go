@@ -118,6 +118,24 @@ func (co *Coordinator) followUp(r *namespace.Result) {
 	co.pruneEmptied(r.Emptied)
 }
 
+// resumeFollowUp is followUp for a stored result, or nil, whose coordinator may have crashed halfway.
+func (co *Coordinator) resumeFollowUp(ctx context.Context, r *namespace.Result) {
+	if r == nil {
+		return
+	}
+	for _, ref := range r.Drive {
+		var rec *namespace.Transaction
+		err := co.InView(ctx, ref.ID.First, func(v *namespace.View) (err error) {
+			rec, err = v.Tx(ref.ID)
+			return err
+		})
+		if err == nil && rec != nil {
+			co.resolveStarted([]namespace.TxRef{ref})
+		}
+	}
+	co.pruneEmptied(r.Emptied)
+}
+
 // resolveStarted completes the transactions that an entry started, before the client gets its
 // response. It leaves failures to the sweeper.
 func (co *Coordinator) resolveStarted(refs []namespace.TxRef) {

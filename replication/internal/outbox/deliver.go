@@ -102,6 +102,8 @@ type Outboxes struct {
 	// cursors holds, for each outbox, an ID at or below which no event is or will be pending. Scans
 	// start there to skip tombstones.
 	cursors cache.LRU[outboxID, namespace.NoticeID]
+	// drained holds, for outboxes that had a backlog, a time up to which no event is pending.
+	drained cache.LRU[outboxID, int64]
 }
 
 // outboxID identifies a bucket's outbox in a partition.
@@ -130,6 +132,7 @@ func (o *Outboxes) open(client *webhook.Client) {
 	o.MaxRound.Store(int64(maxRound))
 	o.MaxPending.Store(maxOutbox)
 	o.cursors = cache.NewLRU[outboxID, namespace.NoticeID](maxCursors)
+	o.drained = cache.NewLRU[outboxID, int64](maxCursors)
 }
 
 // Status returns this node's webhook counters.
@@ -205,6 +208,12 @@ type round struct {
 	// deferred maps keys whose delivery failed to their retry time. Entries expire only when a
 	// round begins, so that a later event of a key never overtakes the failed one.
 	deferred map[string]time.Time
+	backlogs backlogs
+}
+
+// retryTime backs off by an event's age.
+func retryTime(e *namespace.Posted, now time.Time) time.Time {
+	return now.Add(min(max(now.Sub(time.Unix(0, e.Time)), minBackoff), maxBackoff))
 }
 
 // deliverBucket delivers a bucket's events until none is pending or leadership is lost.
@@ -266,6 +275,9 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 		}
 		return true, err
 	}
+	if err := dp.readBacklogs(p, bucket, &r.backlogs); err != nil {
+		return true, err
+	}
 	done, err := dp.sendBatch(p, h, list, r)
 	if len(done) > 0 {
 		dp.Background.LogFailure("delivering a webhook event", err)
@@ -297,6 +309,9 @@ func (dp *Dispatcher) nextRound(r *round) {
 func (dp *Dispatcher) beginRound(r *round) {
 	r.began, r.after = dp.Cluster.Now(), namespace.NoticeID{}
 	maps.DeleteFunc(r.deferred, func(_ string, until time.Time) bool { return !until.After(r.began) })
+	if r.backlogs.held {
+		r.backlogs = backlogs{}
+	}
 }
 
 // checkStateCurrent fails unless state is the newest control state. An old one may lack a webhook.
@@ -365,6 +380,10 @@ func (dp *Dispatcher) sendBatch(
 		if _, deferred := r.deferred[key]; deferred {
 			continue
 		}
+		if r.backlogs.holds(&list[i]) {
+			r.deferred[key] = retryTime(&list[i], dp.Cluster.Now())
+			continue
+		}
 		if byKey[key] == nil {
 			keys = append(keys, key)
 		}
@@ -397,8 +416,7 @@ func (dp *Dispatcher) sendBatch(
 				}
 				failed = fmt.Errorf("the webhook of bucket %s did not receive an event for %q: %w", h.Name, key, err)
 				unreachable = unreachable || !isEventError(err)
-				now := dp.Cluster.Now() // back off by the event's age
-				r.deferred[key] = now.Add(min(max(now.Sub(time.Unix(0, list[i].Time)), minBackoff), maxBackoff))
+				r.deferred[key] = retryTime(&list[i], dp.Cluster.Now())
 				mu.Unlock()
 				return nil
 			}

@@ -17,6 +17,27 @@ import (
 // a file with more links may be reported as Created and Removed.
 const maxLinksChecked = 4
 
+// maxOrigins bounds the recently changed names whose origin is kept.
+const maxOrigins = 1 << 16
+
+// origin is where the events of a name have come from.
+type origin struct {
+	partition object.PartitionID // of the first
+	several   bool
+}
+
+// mayBeOvertaken notes the origin of a name's event, and reports whether a later one may have preceded it.
+func (w *watcher) mayBeOvertaken(e event) bool {
+	name := object.Spot{Dir: object.InodeID(e.Dir), Name: string(e.Name)}
+	o, known := w.origins.Get(name)
+	if !known {
+		o.partition = e.Partition
+	}
+	o.several = o.several || o.partition != e.Partition
+	w.origins.Add(name, o)
+	return o.several
+}
+
 // apply brings the index up to date with one event.
 func (w *watcher) apply(ctx context.Context, e event) error {
 	switch {
@@ -78,8 +99,18 @@ func (w *watcher) nameGiven(ctx context.Context, e event) error {
 	if parent == nil || strings.Contains(name, "\x00") || !w.indexes(parent.key()+name+"/") {
 		return nil
 	}
+	confirm := w.mayBeOvertaken(e)
+	place := func(isDir bool, s state) error {
+		stored := storedName(name, isDir)
+		if confirm {
+			if exists, err := w.exists(ctx, &dentry{parent: parent, name: stored, inode: inode}); err != nil || !exists {
+				return err
+			}
+		}
+		return w.place(ctx, parent, stored, inode, s)
+	}
 	if links := w.index.links[inode]; len(links) > 0 {
-		return w.place(ctx, parent, storedName(name, links[0].isDir()), inode, links[0].state)
+		return place(links[0].isDir(), links[0].state)
 	}
 	n, err := w.getAttr(ctx, inode, parent, name) // the event lacks the type
 	if isGone(err) {                              // an event for the name follows
@@ -87,7 +118,7 @@ func (w *watcher) nameGiven(ctx context.Context, e event) error {
 	} else if err != nil {
 		return err
 	}
-	return w.place(ctx, parent, storedName(name, n.IsDir()), inode, stateOf(n))
+	return place(n.IsDir(), stateOf(n))
 }
 
 // place makes a name refer to an inode.
@@ -160,11 +191,12 @@ func (w *watcher) nameRemoved(ctx context.Context, e event) error {
 	if parent == nil {
 		return nil
 	}
+	confirm := w.mayBeOvertaken(e)
 	candidates := slices.DeleteFunc([]*dentry{parent.children[string(e.Name)], parent.children[string(e.Name)+"/"]},
 		func(d *dentry) bool { return d == nil })
 	for _, d := range candidates {
 		switch {
-		case d.inode == unlinked:
+		case d.inode == unlinked && !confirm:
 			w.remove(d)
 			return nil
 		case unlinked == 0 && w.ready && w.events.namesSoon(d.inode, e):

@@ -120,6 +120,24 @@ func TestRenameIsRecognizedInEitherOrder(t *testing.T) {
 	}
 }
 
+// A split moves a name between its creation and its removal, and the second partition's event arrives first.
+func TestOvertakenCreateLeavesNoKey(t *testing.T) {
+	n := testnode.New(t)
+	n.Put("box", "file")
+	r := newRelay(n)
+	s := start(n, r.Client, "", 100)
+	s.Check(s.Client.LinkObject(t.Context(), "box", "file", api.Target{Bucket: "box", Key: "link"}))
+	created := r.take()
+	s.Check(s.Client.Delete(t.Context(), "box", "link", api.Conditions{}))
+	removed := r.take()
+	for i := range removed {
+		removed[i].Partition++
+	}
+	s.Put("box", "last")
+	r.send(slices.Concat(removed, created, r.take())...)
+	s.expect("created last")
+}
+
 func TestNodeThatStaysBehindIsGivenUp(t *testing.T) {
 	w := watcher{ready: true}
 	if err := w.apply(t.Context(), event{behind: maxBehind - 1}); err != nil {

@@ -3,8 +3,9 @@
 // Events name inodes and dentries, not keys. So the watcher lists the prefix into an index, and
 // applies the events to it; each change of the index is a Change. Two things make that converge:
 //
-//   - The events of one directory arrive in order, and the stream opens before the listing begins.
-//     A listing may be ahead of the stream, but the last event of a name always decides.
+//   - The events of one name arrive in order, and the stream opens before the listing begins. A
+//     listing may be ahead of the stream, but the last event of a name always decides. The exception
+//     is a name that a split has moved to another partition, whose events the watcher confirms.
 //   - Events of different partitions arrive in any order. So each new directory is listed, and
 //     where an event can mean two things, the watcher reads the present state.
 //
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -74,6 +76,7 @@ type watcher struct {
 
 	events   *queue
 	index    *index
+	origins  cache.LRU[object.Spot, origin]
 	unlisted []listing
 	ready    bool  // the index is complete, so its changes are reported
 	began    bool  // Ready was reported
@@ -83,7 +86,7 @@ type watcher struct {
 // Run reports the changes of the keys that begin with at.Key, which need not exist, until ctx ends
 // or report fails. Once it has reached the cluster, it waits for it as long as necessary.
 func Run(ctx context.Context, client *api.Client, at remote.Location, o Options, report func(Change) error) error {
-	w := &watcher{Options: o, client: client, at: at, report: report}
+	w := &watcher{Options: o, client: client, at: at, report: report, origins: cache.NewLRU[object.Spot, origin](maxOrigins)}
 	for {
 		err := w.follow(ctx)
 		switch {

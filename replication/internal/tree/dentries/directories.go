@@ -154,15 +154,16 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 func (ed *Editor) WithParents(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error),
 ) (*namespace.Result, error) {
-	if p.Found() {
-		return op()
-	}
+	found := p.Found()
 	err := ed.MakeMissing(ctx, mut, p, last)
 	var r *namespace.Result
 	if err == nil {
 		r, err = op()
 	}
-	if err != nil {
+	if r == nil {
+		err = ed.Paths.ConfirmRefusal(ctx, p, err)
+	}
+	if err != nil && !found {
 		ed.PruneImplicit(p)
 	}
 	return r, err

@@ -22,19 +22,19 @@ func (ed *Editor) Link(
 ) (*namespace.Result, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
 	version := ed.CountsVersion(mut)
-	if ino.Partition() == dir.Partition() {
+	if ino.Partition() == dir.Partition() && !mut.KeepsCtime {
 		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version}})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version}, put, via)
+	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime}, put, via)
 	if r != nil && r.Crosses {
-		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Bucket: r.From}, put, via)
+		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime, Bucket: r.From}, put, via)
 	}
 	return r, err
 }
 
-// linkRemote is Link for an inode in another partition than its new name.
+// linkRemote is Link as a transaction, which an inode in another partition than its new name needs.
 func (ed *Editor) linkRemote(
 	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, via coord.Resolution,
 ) (*namespace.Result, error) {

@@ -310,7 +310,7 @@ func (svc *Service) unlinkSeenElsewhere(
 	}
 	p, err := svc.Paths.LocateVersioned(ctx, dir, name)
 	if p != nil {
-		err = svc.Versions.SaveCurrent(coord.ForHolder(ctx), p, svc.Cluster.Versioning(p.Bucket), file)
+		err = svc.Versions.SaveSeen(coord.ForHolder(ctx), p, svc.Cluster.Versioning(p.Bucket), file)
 	}
 	if err != nil {
 		return nil, err

@@ -43,7 +43,7 @@ func (svc *Service) inPlace(
 	var verify func(context.Context, namespace.TxID) error
 	if enabled, _ := svc.Cluster.VersioningOf(p.Bucket); enabled && createsVersion(cmd) && !p.IsDir {
 		if verify, err = svc.saveVersion(ctx, &p, ino, cmd); err != nil {
-			return nil, err
+			return nil, svc.Paths.ConfirmRefusal(ctx, &p, err)
 		}
 	}
 	if verify == nil && p.Dir.Partition() == ino.Partition() {

@@ -94,7 +94,7 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 				return false, coord.Again(errors.Join(err, types.ErrNoVersion()))
 			}
 		}
-		return false, types.ErrNoVersion()
+		return false, svc.Paths.ConfirmRefusal(ctx, &p, types.ErrNoVersion())
 	case k == nil:
 		return true, svc.restore(ctx, &p, first[0].Name, 0)
 	// Removing the latest marker undoes the deletion.

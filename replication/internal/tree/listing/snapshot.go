@@ -50,8 +50,28 @@ type span struct {
 type fragmentRead struct {
 	nameChanges uint64
 	implicit    bool
-	matters     func(stored string) bool
-	sameSince   int // the tick of the first read that showed nameChanges
+	moved       object.NameBound // Split.Moved, if it is split
+	// matters accepts a range of stored names that begins at from.
+	from      string
+	matters   func(stored string) bool
+	sameSince int // the tick of the first read that showed nameChanges and moved
+}
+
+// lostNames reports whether a split may have moved names that matter since the read. The page has them
+// as they were here, and lacks their changes in the fragments.
+func (r *fragmentRead) lostNames(now *object.Split) bool {
+	if now == nil || now.Moved == r.moved {
+		return false
+	}
+	if first := max(r.from, r.moved.Before); now.Moved.Covers(first) && r.matters(first) {
+		return true
+	}
+	for bound, i := now.Moved.Before, 0; i < len(bound); i++ { // these directories are stored after the bound
+		if bound[i] <= '/' && !r.moved.Covers(bound[:i]) && r.matters(bound[:i]+"/") {
+			return true
+		}
+	}
+	return false
 }
 
 // pageDir is a directory that contributes to the page.
@@ -198,10 +218,10 @@ func (snap *snapshot) addSplit(page *paths.DirPage, names paths.Names, onlyFirst
 	if snap == nil {
 		return
 	}
-	matters := names.Includes
+	from, matters := names.From, names.Includes
 	switch n := len(page.Stored); {
 	case onlyFirst && n > 0 && page.Entries[0].Attr != nil && !page.Entries[0].Attr.Implicit:
-		matters = func(stored string) bool { return stored == page.Stored[0] }
+		from, matters = page.Stored[0], func(stored string) bool { return stored == page.Stored[0] }
 	case n == names.Limit:
 		matters = func(stored string) bool { return names.Includes(stored) && stored <= page.Stored[n-1] }
 	}
@@ -214,8 +234,12 @@ func (snap *snapshot) addSplit(page *paths.DirPage, names paths.Names, onlyFirst
 		if snap.isFrozen(f.ID.Partition()) {
 			since, now = snap.first.since, snap.first.now
 		}
-		s := &span{dir: f.ID, part: &fragmentRead{nameChanges: f.NameChanges, implicit: f.Implicit, matters: matters}, lo: now, hi: since}
-		if old := snap.spans[f.ID]; old != nil && old.part != nil && old.part.nameChanges == f.NameChanges && old.part.implicit == f.Implicit {
+		s := &span{dir: f.ID, part: &fragmentRead{nameChanges: f.NameChanges, implicit: f.Implicit, from: from, matters: matters}, lo: now, hi: since}
+		if f.Split != nil {
+			s.part.moved = f.Split.Moved
+		}
+		if old := snap.spans[f.ID]; old != nil && old.part != nil && old.part.nameChanges == f.NameChanges && old.part.implicit == f.Implicit &&
+			old.part.moved == s.part.moved {
 			s.part.sameSince = old.part.sameSince
 			s.lo = min(s.lo, s.part.sameSince)
 		} else {
@@ -317,7 +341,7 @@ func (s *span) holdsIn(v *namespace.View) (holds bool, err error) {
 		return false, nil
 	case err == nil && s.part != nil:
 		holds, err = v.NamesUnchanged(now, s.part.nameChanges, s.part.matters)
-		return holds && now.Implicit == s.part.implicit, err
+		return holds && now.Implicit == s.part.implicit && !s.part.lostNames(now.Split), err
 	case err == nil && s.nonEmpty && now.Split != nil: // its entries may have moved to the fragments
 		return false, nil
 	case err != nil || !s.nonEmpty:

@@ -211,7 +211,7 @@ func (svc *Service) putDirKey(
 		}
 		if !p.Found() {
 			if err := c.Check(nil); err != nil {
-				return nil, err
+				return nil, svc.Paths.ConfirmRefusal(ctx, &p, err)
 			}
 		}
 		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -45,7 +46,25 @@ func (res *Resolver) ChangeAt(
 	if p.Via.Epoch == settled && p.Found() {
 		res.chains.Add(at.clone(), cachedDir{epoch: settled, root: p.Bucket, steps: cloneSteps(p.steps)})
 	}
-	return change(&p)
+	resolved := p
+	r, err := change(&p)
+	if r == nil {
+		err = res.ConfirmRefusal(ctx, &resolved, err)
+	}
+	return r, err
+}
+
+// ConfirmRefusal passes on an error that no log entry has produced. If that refuses a change for what a
+// read has found at p, and the key may have led elsewhere by then, it returns coord.ErrAgain instead.
+func (res *Resolver) ConfirmRefusal(ctx context.Context, p *Location, err error) error {
+	if err == nil || errors.Is(err, coord.ErrAgain) || len(p.steps) == 0 || p.Unconfirmed || !p.Via.ByKey() || p.Via.Epoch == AnyEpoch {
+		return err
+	}
+	switch object.KindOf(err) {
+	case object.KindNotFound, object.KindExists, object.KindPrecondition, object.KindLoop, object.KindNotDirectory, object.KindIsDirectory:
+		return cmp.Or(res.Recheck(ctx, p), err)
+	}
+	return err
 }
 
 // LocateForChange is Locate for a caller that goes on to act on the bucket's settings.

@@ -59,5 +59,5 @@ func (res *Resolver) Resolve(ctx context.Context, bucket, path string) (*object.
 	if p.Name == "" {
 		return res.Coord.GetAttr(ctx, p.Parent)
 	}
-	return RejectDangling(res.Lookup(ctx, p.Dir, p.Name))
+	return RejectDangling(res.Lookup(ctx, p.Parent, p.Name))
 }

@@ -242,6 +242,7 @@ func (res *Resolver) readSplit(ctx context.Context, frozen FrozenViews, v *names
 	views := &fragmentViews{ctx: ctx, coord: res.Coord, frozen: frozen, shadow: shadow,
 		views: map[object.PartitionID]*sharedView{page.Dir.ID.Partition(): {View: v}}}
 	defer views.close()
+	res.Coord.BetweenReads()
 	merged, fragments, err := Merge(page.Dir, names, views)
 	if err != nil {
 		return err

@@ -109,7 +109,9 @@ func (res *Resolver) ReadNames(
 		isFrozen := frozen[dir.Partition()] != nil || len(frozen) > 0 && page.Dir != nil && page.Dir.Split != nil
 		switch {
 		case errors.Is(err, errFragmentLags) && !isFrozen && attempt < maxLags:
-			err = background.Backoff(ctx, attempt)
+			if err = background.Backoff(ctx, attempt); err == nil && attempt%lagsPerMend == lagsPerMend-1 {
+				err = res.Coord.MendFragments(ctx, dir)
+			}
 		case err != nil:
 			return page, err
 		case claims.found:
@@ -134,8 +136,9 @@ func (res *Resolver) ReadNames(
 	}
 }
 
-// maxLags bounds the rereads of a split directory whose fragments do not fit together.
-const maxLags = 100
+// maxLags bounds the rereads of a split directory whose fragments do not fit together. Every
+// lagsPerMend rereads, it is examined for damage.
+const maxLags, lagsPerMend = 100, 4
 
 // maxRereads bounds the rereads of a directory for a missing inode, as the name may be dangling.
 const maxRereads = 5

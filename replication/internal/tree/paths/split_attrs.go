@@ -45,7 +45,7 @@ func (res *Resolver) ChangedDir(ctx context.Context, id object.InodeID, names ..
 
 func (res *Resolver) sum(ctx context.Context, dir *object.Inode, mayBeOld func(object.InodeID) bool) (*object.Inode, error) {
 	res.Coord.LearnSplit(dir.ID, dir.Split)
-	fragments, err := coord.ReadFragments(dir, func(id object.InodeID) (*object.Inode, error) {
+	read := func(id object.InodeID) (*object.Inode, error) {
 		now := time.Now()
 		if f, ok := res.fragments.Get(id); ok && now.Sub(f.read) < maxFragmentAge && mayBeOld(id) {
 			return f.Inode, nil
@@ -56,7 +56,13 @@ func (res *Resolver) sum(ctx context.Context, dir *object.Inode, mayBeOld func(o
 			res.fragments.Add(id, recentInode{f, now})
 		}
 		return f, err
-	})
+	}
+	fragments, err := coord.ReadFragments(dir, read)
+	if object.IsKind(err, object.KindStale) { // the directory is being removed, or has lost a fragment
+		if err = res.Coord.MendFragments(ctx, dir.ID); err == nil {
+			fragments, err = coord.ReadFragments(dir, read)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

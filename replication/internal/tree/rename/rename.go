@@ -108,11 +108,16 @@ func (svc *Service) RenameObject(
 
 func (svc *Service) renameKeys(
 	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
-) (*namespace.Result, error) {
+) (r *namespace.Result, err error) {
 	from, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
 		return nil, err
 	}
+	defer func() {
+		if r == nil {
+			err = svc.Paths.ConfirmRefusal(ctx, &from, err)
+		}
+	}()
 	if !from.Found() {
 		return nil, types.ErrNoObject()
 	}
@@ -242,6 +247,11 @@ func (svc *Service) moveName(
 		put.Replace = old.Inode
 	}
 	ops := []coord.Operation{rn.SourceIntent(e)}
+	// The events of a key are in order only if they are in the outbox of its name's partition.
+	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.HasFloor(namespace.ScaleProtocol) {
+		ops[0].Do.Moving.Removal = &mut.Notices[i]
+		mut.Notices = slices.Concat(mut.Notices[:i], mut.Notices[i+1:])
+	}
 	if recount != nil {
 		ops[0].Do.Moving.In = &recount.From
 		ops = []coord.Operation{recounting(recount), ops[0]}
@@ -266,6 +276,8 @@ func (svc *Service) moveName(
 	}
 	return r, err
 }
+
+func isRemoval(n namespace.Notice) bool { return n.Event != "" && !n.Created() }
 
 // touchTimeout bounds Touch when only the ctime depends on it.
 const touchTimeout = 2 * time.Second

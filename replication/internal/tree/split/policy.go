@@ -249,9 +249,19 @@ func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
 		case !n.Split.Moved.All:
 			err = errors.Join(err, svc.Resume(ctx, n.ID))
 		case n.Fragment == nil:
-			err = errors.Join(err, svc.widen(ctx, n))
+			err = errors.Join(err, svc.mendOnce(ctx, n.ID), svc.widen(ctx, n))
 		}
 	}
+	return err
+}
+
+// mendOnce mends a directory that no client may list or stat, unless it has been examined.
+func (svc *Service) mendOnce(ctx context.Context, dir object.InodeID) error {
+	if done, _ := svc.mended.Get(dir); done {
+		return nil
+	}
+	err := svc.Coord.MendFragments(ctx, dir)
+	svc.mended.Add(dir, err == nil)
 	return err
 }
 

@@ -23,6 +23,8 @@ type Deps struct {
 	Coord      *coord.Coordinator
 	// IsDelegated reports whether a mount is caching a directory that this node leads.
 	IsDelegated func(dir object.InodeID) bool
+	// AnyNodeFull reports whether a node's metadata disk is at its reserve.
+	AnyNodeFull func() bool
 	// Large is the number of names from which a directory is split; 0 is DefaultLarge.
 	Large int
 }
@@ -33,16 +35,22 @@ type Service struct {
 	activity activity
 	// widths has the smallest Fragment.Ways of directories, which saves reading their fragments.
 	widths cache.LRU[object.InodeID, int]
+	// mended has the directories that were examined since the node started, as it does after a recovery.
+	mended cache.LRU[object.InodeID, bool]
 }
 
 // New returns a service that splits nothing until Run is called.
 func New(d Deps) *Service {
 	d.Large = cmp.Or(d.Large, DefaultLarge)
-	return &Service{Deps: d, activity: activity{dirs: map[object.InodeID]*changes{}}, widths: cache.NewLRU[object.InodeID, int](4096)}
+	return &Service{Deps: d, activity: activity{dirs: map[object.InodeID]*changes{}},
+		widths: cache.NewLRU[object.InodeID, int](4096), mended: cache.NewLRU[object.InodeID, bool](4096)}
 }
 
 // stepPause leaves the partitions to their clients between two steps.
 const stepPause = 2 * time.Millisecond
+
+// stepsOfLarge is how many steps a large directory takes, so that a low threshold leaves partial splits too.
+const stepsOfLarge = DefaultLarge / namespace.StepNames
 
 // Split splits a directory or fragment into fragments in these partitions, and moves its names.
 func (svc *Service) Split(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
@@ -98,7 +106,14 @@ func (svc *Service) Step(ctx context.Context, id object.InodeID) (done bool, _ e
 	if err != nil || dir.Split == nil || dir.Split.Moved.All {
 		return err == nil, err
 	}
-	lock := &namespace.SplitOp{Dir: id, Step: dir.Split.Steps + 1, Lock: true}
+	// Admission lets the copies of locked names pass, because those could not even be deleted otherwise.
+	if dir.Split.Moving == nil && svc.AnyNodeFull() {
+		return false, object.Errorf(object.KindNoSpace, "the split of directory %s waits while a node's metadata disk is nearly full", dir.Directory())
+	}
+	if err := svc.Coord.MendFragments(ctx, id); err != nil {
+		return false, err
+	}
+	lock := &namespace.SplitOp{Dir: id, Step: dir.Split.Steps + 1, Lock: true, Names: min(max(svc.Large/stepsOfLarge, 2), namespace.StepNames)}
 	if _, err := svc.Coord.Apply(ctx, id.Partition(), &namespace.Command{Split: lock}); err != nil {
 		return false, err
 	}

@@ -115,6 +115,9 @@ func (pl *planner) step(ctx context.Context, i int) error {
 	if v == nil { // the bucket was deleted
 		return nil
 	}
+	if step.Put == nil && p.Dir != at.Dir { // the node has learned of a split since it routed the step
+		return coord.Again(object.Errorf(object.KindConflict, "the directory is being split"))
+	}
 	named, err := pl.namedFile(ctx, step)
 	if _, displaces := step.DisplacedAt(); err == nil && displaces {
 		step.Displaced, err = pl.displace(ctx, p, v)

@@ -82,7 +82,15 @@ func (vs *Store) SaveCurrent(ctx context.Context, p *paths.Location, v *control.
 	if !Saves(v, current) {
 		return nil
 	}
-	return vs.linkVersion(ctx, p, v, current)
+	return vs.linkVersion(ctx, coord.Mutation{InVersions: true}, p, v, current)
+}
+
+// SaveSeen is SaveCurrent for a change that is conditional on the file's ctime, and may be repeated.
+func (vs *Store) SaveSeen(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
+	if !Saves(v, current) {
+		return nil
+	}
+	return vs.linkVersion(ctx, coord.Mutation{InVersions: true, KeepsCtime: true}, p, v, current)
 }
 
 // Saves reports whether a file stays as a noncurrent version when its key is replaced or deleted. v is
@@ -92,8 +100,7 @@ func Saves(v *control.Versioning, i *object.Inode) bool {
 }
 
 // linkVersion links the current version of a key into the hidden directory.
-func (vs *Store) linkVersion(ctx context.Context, p *paths.Location, v *control.Versioning, i *object.Inode) error {
-	mut := coord.Mutation{InVersions: true}
+func (vs *Store) linkVersion(ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, i *object.Inode) error {
 	name, born := NameOf(v, i), i.Btime
 	if isNull(v, i) {
 		switch other, err := vs.FindNull(ctx, p.Bucket, p.Key); {
