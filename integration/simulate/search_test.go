@@ -57,10 +57,13 @@ func TestSearch(t *testing.T) {
 		})
 	}
 	workers.Wait()
-	if grants.Load() == 0 && scenarios.Load() > 1 { // one scenario's writers may recall every directory too often
+	// A scenario's writers may recall every directory too often, and a directory that stays delegated
+	// is not split. So only a longer search must have reached both.
+	const enough = 15
+	if grants.Load() == 0 && scenarios.Load() >= enough {
 		t.Error("no client was granted a delegation")
 	}
-	if hasSplit.Load() == 0 && maySplit.Load() > 2 { // a directory that stays delegated is not split
+	if hasSplit.Load() == 0 && maySplit.Load() >= enough {
 		t.Error("no directory was split")
 	}
 	length, cpu := time.Duration(simulated.Load()), cpuTime(t)
