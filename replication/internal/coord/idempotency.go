@@ -122,6 +122,9 @@ func (co *Coordinator) StoredResult(ctx context.Context, mut Mutation) (*namespa
 	}
 	if deciders == nil {
 		deciders = slices.Collect(co.PartitionIDs(object.Control))
+		if own := slices.Index(deciders, mut.in.Partition()); own > 0 { // a result there needs no other
+			deciders[0], deciders[own] = deciders[own], deciders[0]
+		}
 	}
 	for _, id := range deciders {
 		var r *namespace.Result

@@ -38,7 +38,8 @@ func (dp *Dispatcher) readBacklogs(p *coord.Partition, bucket object.InodeID, b 
 	}
 	for _, backlog := range list {
 		box := outboxID{backlog.Partition, bucket}
-		if drained, _ := dp.Outboxes.drained.Get(box); max(drained, b.read[box.partition]) >= backlog.Through {
+		expired := dp.Cluster.Now().UnixNano() - int64(maxEventAge) // older events are dropped, not sent
+		if drained, _ := dp.Outboxes.drained.Get(box); max(drained, expired, b.read[box.partition]) >= backlog.Through {
 			continue
 		}
 		if b.read == nil {
