@@ -104,6 +104,9 @@ func TestRecordsAreGone(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustPut(t, n, "a/b", []byte("hello"))
+		old := n.coord.DataPartitions()
+		grown(t, 2*old, n)
+		added := dirFrom(t, n, object.PartitionID(old+1))
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -122,6 +125,7 @@ func TestRecordsAreGone(t *testing.T) {
 		}
 		remove(steward.IdentityName)
 		n = openNode(t, cfg)
+		objectSet{added + "/f": added}.check(t, n)
 		if got := mustGet(t, n, "a/b"); string(got) != "hello" {
 			t.Errorf("%q", got)
 		}

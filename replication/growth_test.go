@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -230,7 +231,13 @@ func TestRecoveryWhilePartitionsAreAdded(t *testing.T) {
 		waitFor(t, "a founder", func() bool { return len(controlOf(t, nodes[0]).Partitions[12].Replicas) > 0 })
 		closeAll(t, nodes...)
 		cfg := nodes[0].cfg
-		must(t, Recover(t.Context(), cfg, planOf(t, []control.NodeID{"n2", "n3"}, reportOf(t, cfg))))
+		plan := planOf(t, []control.NodeID{"n2", "n3"}, reportOf(t, cfg))
+		older := *plan
+		older.Partitions = plan.Partitions[:5]
+		if err := Recover(t.Context(), cfg, &older); !object.IsKind(err, object.KindConflict) || !strings.Contains(err.Error(), "has partition 5") {
+			t.Fatalf("a plan without the added partitions: %v", err)
+		}
+		must(t, Recover(t.Context(), cfg, plan))
 		n := openMember(t, cfg)
 		grown(t, 12, n)
 		objectSet{dir + "/f": dir}.check(t, n)
@@ -324,5 +331,58 @@ func TestWidthOutlivesItsBucketAndReturns(t *testing.T) {
 		if file := mustPut(t, n, "g", randomBytes(2, 200_000)).Inode.ID; !only(t, n, file, single) || controlOf(t, n).Layout(1) == nil {
 			t.Errorf("its chunks are %v", schemesIn(t, n, file))
 		}
+	})
+}
+
+// retirementFailures counts the log lines about a failed retirement.
+type retirementFailures struct{ atomic.Int64 }
+
+func (c *retirementFailures) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "retiring an unused storage width") {
+		c.Add(1)
+	}
+	return len(line), nil
+}
+
+// A retirement whose audit fails pauses ever longer, and spares a bucket that has got the width since.
+func TestBlockedRetirementPausesAndSparesANewBucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var failures retirementFailures
+		cfg, ctx, single := testConfig(t), t.Context(), mustScheme(t, "replicated:1")
+		cfg.Logger = slog.New(slog.NewTextHandler(&failures, nil))
+		n := openNode(t, cfg)
+		mkBox(t, n, "box", object.DefaultScheme)
+		hold := func(on bool) {
+			_, err := n.Configure(ctx, func(s *Settings) { s.Hold = on })
+			must(t, err)
+		}
+		hold(true)
+		must(t, n.buckets.EnsurePlacement(ctx, single))
+		if time.Sleep(115 * time.Second); failures.Load() < 2 || failures.Load() > 5 {
+			t.Errorf("%d attempts in 115 s", failures.Load())
+		}
+		root := boxRoot(t, n)
+		_, err := n.coord.Apply(ctx, root.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{root}, Scheme: single}})
+		must(t, err)
+		hold(false)
+		if time.Sleep(100 * time.Second); controlOf(t, n).Layout(1) == nil {
+			t.Error("the width was retired despite a bucket")
+		}
+	})
+}
+
+// A node that is only gone does not lower the redundancy of new data.
+func TestGoneNodeDoesNotChangeTheScheme(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := nodesOf(t, 4, 3, 1)
+		n := nodes[0]
+		must(t, nodes[3].Close())
+		time.Sleep(15 * time.Second) // until nobody takes it for up
+		gone := &control.Mark{Node: "n4", Incarnation: controlOf(t, n).Node("n4").Incarnation}
+		r, err := n.coord.ProposeControl(t.Context(), &control.Command{MarkGone: gone})
+		must(t, err)
+		must(t, r.Err())
+		_, err = n.content.UsableScheme(t.Context(), mustScheme(t, "replicated:4"))
+		assert.Kind(t, err, object.KindUnavailable)
 	})
 }

@@ -83,12 +83,13 @@ func (n *Node) openSteward() error {
 	}
 	n.steward, err = steward.Open(steward.Config{
 		Self: self, Secrets: n.secrets.Current, Dir: n.cfg.MetadataPath, FS: n.cfg.FS, Seeds: n.cfg.Join,
+		ReplicaDir: n.dir.ReplicaPath(), Dropped: n.gc.NoteDrop,
 		Host: n.host, Transport: n.cluster.Net, Book: n.book,
 		Propose: n.coord.ProposeControl, State: n.coord.ControlState,
 		Adopted: n.repair.AdoptedEpoch, Copy: n.repair.CopyGroups, Verified: n.repair.VerifiedGroups,
 		Full:     func(id control.NodeID) bool { return n.peers.IsFull(string(id)) },
 		NearFull: n.disks.NearlyFull.Load, NearlyEmpty: n.nearlyEmpty, Inherit: n.growth.Inherit,
-		Space:   func() (uint8, bool) { return n.disks.FreePercent(), n.repair.Steady() },
+		Space:   func() (uint8, bool) { return n.disks.FreePercent(), n.repair.Steady() && n.gc.Steady() },
 		Waiting: n.reportWaiting, Logger: n.log,
 	})
 	return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -142,5 +143,54 @@ func TestMovesFollowTheLoadAndShowAnEstimate(t *testing.T) {
 		if o.Progress.BytesToGo != 0 || o.Progress.TimeLeft != 0 {
 			t.Errorf("%+v", o.Progress)
 		}
+	})
+}
+
+// One client counts in full on every node, however many there are.
+func TestRepairSeesTheBusiestNode(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := members(t, 3, nil)
+		settled(t, nodes[0])
+		nodes[0].BeginRequest()
+		if busy, _ := nodes[1].peers.Survey(); busy != 1 {
+			t.Errorf("the load is %v", busy)
+		}
+	})
+}
+
+// tightMetadata reports its metadata disk as nearly full, but far from its reserve.
+type tightMetadata struct{ vfs.FS }
+
+func (d tightMetadata) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
+	if op == diskspace.OpRead {
+		return vfs.Usage{TotalBytes: 100 << 40, FreeBytes: 4 << 40}, nil
+	}
+	return d.FS.Usage(op, dir)
+}
+
+// A nearly full metadata disk is compacted for less than half of its data, and before the next step.
+func TestNearlyFullMetadataDiskIsReclaimedBeforeTheNextStep(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const files = 150
+		cfg := testConfig(t)
+		cfg.Partitions, cfg.Env.MemTable, cfg.Env.WALSegment, cfg.reclaimEvery = 1, 2<<20, 0, 5*time.Second
+		cfg.FS = tightMetadata{unsyncedOn(t, roomy{vfs.OS()})}
+		n := openNode(t, cfg)
+		mkBox(t, n, "box", object.DefaultScheme)
+		for i := range files {
+			mustPut(t, n, fmt.Sprint(i), randomBytes(int64(i), object.MaxInline))
+		}
+		must(t, n.meta.Flush(t.Context()))
+		for i := range files / 3 {
+			must(t, n.Delete(t.Context(), "box", fmt.Sprint(3*i), Conditions{}))
+		}
+		waitFor(t, "the space to come back", func() bool {
+			space, err := n.meta.Space()
+			return err == nil && space.TableBytes < files*object.MaxInline*5/6
+		})
+		if n.gc.NoteDrop(); n.gc.Steady() {
+			t.Error("the disk counts as steady right after a drop")
+		}
+		waitFor(t, "the next round", n.gc.Steady)
 	})
 }

@@ -262,6 +262,16 @@ func (s *State) Plannable() (nodes []placement.Node) {
 	return nodes
 }
 
+// Staying counts the nodes that take data, or will again when they are no longer gone.
+func (s *State) Staying() (count int) {
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.Life == NodeUp && !n.Draining && n.Weight > 0 {
+			count++
+		}
+	}
+	return count
+}
+
 // voters is how many voters the control group shall have: up to the setting, and one
 // that drains is none of them while any other is there. A setting of five would
 // otherwise keep the fifth of five nodes, whose vote no other can take, from leaving.

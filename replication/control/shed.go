@@ -57,15 +57,19 @@ func (s *State) weightScale() uint64 {
 }
 
 // relieve cuts the share of a full node by a step, or gives a step back to one that has space again.
+// A joining node may take what no other could, so the steps of a node that is still full start again.
 func (v *view) relieve() {
 	if !v.current || v.s.Floor.Version < GrowthProtocol {
 		return
 	}
+	joining := slices.ContainsFunc(v.s.Nodes, func(n Node) bool { return n.Life == NodeJoining && v.up(n.ID) })
 	for i := range v.s.Nodes {
 		n := &v.s.Nodes[i]
 		seen, steps := v.o.Nodes[n.ID], n.Shed
 		switch {
 		case n.State() != NodeUp || !seen.Up || !seen.Steady:
+		case seen.NearFull && joining:
+			steps = 0
 		case seen.NearFull && n.Shed < maxShed && n.Weight > 0 && v.hasTaker(n.ID):
 			steps++
 		case !seen.NearFull && n.Shed > 0 && seen.Free >= returnFree:
@@ -78,16 +82,32 @@ func (v *view) relieve() {
 	}
 }
 
-// hasTaker reports whether a node with space lacks a partition or a chunk group that is planned on from.
+// hasTaker reports whether a node with space can take a partition or a chunk group that is planned on from.
 func (v *view) hasTaker(from NodeID) bool {
 	return slices.ContainsFunc(v.s.Nodes, func(n Node) bool {
 		if seen := v.o.Nodes[n.ID]; n.State() != NodeUp || n.Weight == 0 || !seen.Up || seen.NearFull || seen.Free < takerFree {
 			return false
 		}
-		lacks := func(list []NodeID) bool { return slices.Contains(list, from) && !slices.Contains(list, n.ID) }
-		return slices.ContainsFunc(v.s.Target.Data.Partitions, lacks) ||
-			slices.ContainsFunc(v.s.Layouts, func(l *Layout) bool { return slices.ContainsFunc(l.Target, lacks) })
+		takes := func(list []NodeID) bool { return v.canReplace(list, from, &n) }
+		return slices.ContainsFunc(v.s.Target.Data.Partitions, takes) ||
+			slices.ContainsFunc(v.s.Layouts, func(l *Layout) bool { return slices.ContainsFunc(l.Target, takes) })
 	})
+}
+
+// canReplace reports whether a plan may put a node in the place of from. Zones outrank weights, so no
+// zone may then have more of the list than the fullest has now.
+func (v *view) canReplace(list []NodeID, from NodeID, to *Node) bool {
+	if !slices.Contains(list, from) || slices.Contains(list, to.ID) {
+		return false
+	}
+	inZone, most := map[string]int{}, 0
+	for _, id := range list {
+		if n := v.s.Node(id); n != nil {
+			inZone[n.Zone]++
+			most = max(most, inZone[n.Zone])
+		}
+	}
+	return v.s.Node(from).Zone == to.Zone || inZone[to.Zone] < most
 }
 
 // arrived reports whether a node's free space shows the effect of the plan: nothing is left to move

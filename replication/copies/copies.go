@@ -82,12 +82,13 @@ const (
 
 // Bounds of memory, in bytes unless said otherwise.
 const (
-	serveBytes   = 192 << 20 // uploads of other nodes; at most chunk.MaxLength of one
-	localBytes   = 64 << 20  // our own puts that are inside our own disks, hung ones included
-	codeBytes    = 256 << 20 // encoded shards, and shards gathered for a rebuild
-	localReads   = 256       // reads inside our own disks, a frame each
-	serveReads   = 512       // reads of other nodes, a frame each
-	peerReads    = 192       // of one node
+	serveBytes   = 192 << 20     // uploads of other nodes; at most chunk.MaxLength of one
+	localBytes   = 64 << 20      // our own puts that are inside our own disks, hung ones included
+	codeBytes    = 256 << 20     // encoded shards, and shards gathered for a rebuild
+	repairBytes  = codeBytes / 2 // the part of that for repairs and moves; clients need the rest
+	localReads   = 256           // reads inside our own disks, a frame each
+	serveReads   = 512           // reads of other nodes, a frame each
+	peerReads    = 192           // of one node
 	attemptBound = 2 * time.Minute
 )
 
@@ -107,7 +108,8 @@ type Store struct {
 
 	longReads *semaphore.Weighted // bytes
 
-	code *semaphore.Weighted // bytes
+	code    *semaphore.Weighted // bytes
+	repairs *semaphore.Weighted // bytes; taken before code
 
 	lastPut atomic.Int64 // when our disks finished one, in ms since 1970
 
@@ -153,9 +155,10 @@ func New(o Options) (*Store, error) {
 
 		longReads: semaphore.NewWeighted(longReadMemory),
 
-		code:  semaphore.NewWeighted(codeBytes),
-		hints: newHints(),
-		pace:  NewPacer(o.RepairRate),
+		code:    semaphore.NewWeighted(codeBytes),
+		repairs: semaphore.NewWeighted(repairBytes),
+		hints:   newHints(),
+		pace:    NewPacer(o.RepairRate),
 	}
 	s.speed.tokens = hedgeBurst
 	s.ctx, s.cancel = context.WithCancel(context.Background())

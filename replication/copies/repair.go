@@ -64,10 +64,11 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	if c.Scheme.Coded() { // the shards, the chunk, and what is stored
 		room = min(3*c.keptLength()*int64(c.Scheme.Width()), codeBytes)
 	}
-	if err := s.code.Acquire(ctx, room); err != nil {
+	release, err := s.reserveForRepair(ctx, room)
+	if err != nil {
 		return err
 	}
-	defer s.code.Release(room)
+	defer release()
 	mend := s.mends.begin(c.ID)
 	defer mend.end()
 	data, shards, err := s.whole(ctx, p, c)
@@ -79,6 +80,23 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 		data = trailer{scheme: c.Scheme, shard: shard, length: c.Length, whole: c.SHA256}.append(shards[shard])
 	}
 	return s.restore(ctx, p, c, data, mend)
+}
+
+// reserveForRepair takes bytes of Store.code, within the repairs' part. A repair that needs more than
+// that part runs alone.
+func (s *Store) reserveForRepair(ctx context.Context, bytes int64) (release func(), err error) {
+	part := min(bytes, repairBytes)
+	if err := s.repairs.Acquire(ctx, part); err != nil {
+		return nil, err
+	}
+	if err := s.code.Acquire(ctx, bytes); err != nil {
+		s.repairs.Release(part)
+		return nil, err
+	}
+	return func() {
+		s.code.Release(bytes)
+		s.repairs.Release(part)
+	}, nil
 }
 
 var errUnwanted = errors.New("the owner of the chunk does not reference it")
@@ -186,7 +204,8 @@ func (s *Store) Push(ctx context.Context, c Chunk) error {
 	if live, err := s.o.Live(ctx, c.ID); err != nil || !live {
 		return err
 	}
-	if err := s.code.Acquire(ctx, c.Length); err != nil {
+	release, err := s.reserveForRepair(ctx, c.Length)
+	if err != nil {
 		return err
 	}
 	data := make([]byte, 0, c.Length)
@@ -198,12 +217,12 @@ func (s *Store) Push(ctx context.Context, c Chunk) error {
 		err = object.Errorf(object.KindCorrupt, "the local copy does not match the owner's reference")
 	}
 	if err != nil {
-		s.code.Release(c.Length)
+		release()
 		return object.WithOp(err, "chunk.push", "", c.ID.String())
 	}
 	// It may be released meanwhile, before our bytes come to some: what they have then is the orphan
 	// audit's, which knows when nothing is to be dropped (Hold).
-	_, err = s.PutPieces(ctx, c.ID, c.Scheme, [][]byte{data}, func() { s.code.Release(c.Length) })
+	_, err = s.PutPieces(ctx, c.ID, c.Scheme, [][]byte{data}, release)
 	return err
 }
 
@@ -223,10 +242,11 @@ func (s *Store) pushShard(ctx context.Context, p place, c Chunk) error {
 	if live, err := s.o.Live(ctx, c.ID); err != nil || !live {
 		return err
 	}
-	if err := s.code.Acquire(ctx, info.Length); err != nil {
+	release, err := s.reserveForRepair(ctx, info.Length)
+	if err != nil {
 		return err
 	}
-	l := &load{id: c.ID, scheme: c.Scheme, contents: make([]*content, c.Scheme.Width()), release: func() { s.code.Release(info.Length) }}
+	l := &load{id: c.ID, scheme: c.Scheme, contents: make([]*content, c.Scheme.Width()), release: release}
 	l.refs.Store(1)
 	defer l.drop()
 	data, err := s.o.Local.ReadAll(ctx, c.ID, info.SHA256)

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"slices"
@@ -469,5 +470,22 @@ func TestAwayNodeIsTold(t *testing.T) {
 			}
 		}
 		eventually(t, "nothing is missing that was told", func() bool { return in.store.Stats().Waiting == 0 })
+	})
+}
+
+// While other repairs hold their part of the memory, a repair waits and a coded put does not.
+func TestRepairsLeaveMemoryToClients(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		c, id, rs := start(t, 3, 3), someID(), Scheme{2, 1}
+		in, _ := c.holders(id, rs)
+		release, err := in[0].store.reserveForRepair(t.Context(), repairBytes)
+		must(t, err)
+		ch := c.put(in[0], id, rs, someData(1000))
+		must(t, in[0].local.Delete(t.Context(), id))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		wantKind(t, in[0].store.Repair(ctx, ch), object.KindTimeout)
+		release()
+		must(t, in[0].store.Repair(t.Context(), ch))
 	})
 }

@@ -105,6 +105,7 @@ func (g *Group) watch(i *instance, observed <-chan raft.Observation) {
 		select {
 		case leads := <-i.LeaderCh():
 			if !leads {
+				g.rhythm.stir(time.Now()) // Raft sends heartbeats until its resting pipelines return
 				tell(0)
 			} else if term := g.barrier(i); term != 0 {
 				g.tenure.Store(&Tenure{Term: term, Since: time.Now(), Index: i.AppliedIndex()})

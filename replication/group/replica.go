@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/wal"
@@ -103,6 +104,30 @@ func Destroy(ctx context.Context, fsys vfs.FS, dir string, log *wal.Group, id ob
 		return err
 	}
 	return log.Wipe()
+}
+
+// Stored returns the ID of the replica that dir has of each partition.
+func Stored(fsys vfs.FS, dir string) (map[object.PartitionID]string, error) {
+	list, err := fsys.ReadDir(opDir, dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	ids := map[object.PartitionID]string{}
+	for _, e := range list {
+		number, _, _ := strings.Cut(e.Name(), ".")
+		n, err := strconv.ParseUint(number, 10, 16)
+		p, name := object.PartitionID(n), filepath.Join(dir, e.Name())
+		if err != nil || name != idFile(dir, p) {
+			continue
+		}
+		if ids[p], err = readID(fsys, name); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
 }
 
 func idFile(dir string, id object.PartitionID) string {

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -181,6 +182,23 @@ func (r *replicas) begin(ctx context.Context, p object.PartitionID, generation u
 	return r.rec.set(p, generation, lifeLive)
 }
 
+// unrecorded returns records for the replicas that a single node founded when partitions were added,
+// and whose records are lost. Unlike its first replicas, they do not have generation 0.
+func (r *replicas) unrecorded() (map[object.PartitionID]record, error) {
+	found := map[object.PartitionID]record{}
+	if r.cfg.ReplicaDir == "" {
+		return found, nil
+	}
+	stored, err := group.Stored(r.cfg.FS, r.cfg.ReplicaDir)
+	for p, name := range stored {
+		id, err := control.ParseReplicaID(name)
+		if err == nil && p != object.Control && id.Node == r.cfg.Self.Node && id.Generation > 0 && r.rec.get(p) == (record{}) {
+			found[p] = record{id.Generation, lifeLive}
+		}
+	}
+	return found, err
+}
+
 // bootstrap opens generation 0 of every partition, then records them all at once.
 func (r *replicas) bootstrap(ctx context.Context, partitions int) error {
 	live := map[object.PartitionID]record{}
@@ -318,6 +336,9 @@ func (r *replicas) drop(ctx context.Context, p object.PartitionID, generation ui
 	}
 	if err := r.cfg.Host.Drop(ctx, p, r.self(generation)); err != nil {
 		return err
+	}
+	if r.cfg.Dropped != nil {
+		r.cfg.Dropped()
 	}
 	return r.rec.set(p, generation, lifeDestroyed)
 }

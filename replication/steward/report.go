@@ -24,10 +24,10 @@ func (s *Steward) serveReport(ctx context.Context, _ transport.Peer, _ []byte) (
 		st = nil // the records themselves are told all the same
 	}
 	r := report{Incarnation: s.cfg.Self.Incarnation, Epoch: s.cfg.Adopted(), Verified: s.cfg.Verified(), NearFull: s.cfg.NearFull()}
-	r.Free, r.Steady = s.cfg.Space() // after the epoch, for which it holds
 	for key, held := range s.replicas.held(st) {
 		r.Replicas = append(r.Replicas, heldReport{Partition: key.Partition, Generation: key.Generation, Held: held})
 	}
+	r.Free, r.Steady = s.space(r.NearFull)
 	slices.SortFunc(r.Replicas, func(a, b heldReport) int {
 		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Generation, b.Generation))
 	})

@@ -58,6 +58,8 @@ func (s *Steward) round(ctx context.Context, led *bool) (busy bool, err error) {
 	}
 	if n := st.Node(s.cfg.Self.Node); n != nil && slices.Contains(n.Past, s.cfg.Self.Incarnation) {
 		return false, object.Errorf(object.KindStale, "a newer process of node %s has started: this one must exit", n.ID)
+	} else if n != nil {
+		s.damper.note(n.Shed, s.cfg.now())
 	}
 	if err := s.adopt(st); err != nil { // only the next start needs them
 		s.complain.warn("peers", "cannot save the nodes' addresses for the next start", err)
@@ -305,7 +307,7 @@ func (s *Steward) observed(st *control.State, led0 bool, groups map[object.Parti
 		n := &st.Nodes[i]
 		if n.ID == s.cfg.Self.Node {
 			seen := control.NodeSeen{Up: n.Incarnation == s.cfg.Self.Incarnation, Epoch: s.cfg.Adopted(), Replicas: s.replicas.held(st), NearFull: s.cfg.NearFull()}
-			seen.Free, seen.Steady = s.cfg.Space()
+			seen.Free, seen.Steady = s.space(seen.NearFull)
 			o.Nodes[n.ID] = seen
 		} else if seen, ok := s.watch.seen(n); ok {
 			o.Nodes[n.ID] = seen

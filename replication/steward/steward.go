@@ -93,6 +93,8 @@ type Config struct {
 
 	Dir string // where records and identity are kept, beside the store's layout file
 	FS  vfs.FS // nil: vfs.OS()
+	// ReplicaDir is the replicas' group.Config.Dir, from which Bootstrap restores lost records; "": none.
+	ReplicaDir string
 
 	// Full tells whether a node's disk takes nothing that grows: then it shall not lead. nil: none is.
 	Full func(control.NodeID) bool
@@ -100,6 +102,8 @@ type Config struct {
 	NearFull func() bool
 	// Space is control.NodeSeen's Free and Steady of this node; nil: it never sheds or takes shed data.
 	Space func() (free uint8, steady bool)
+	// Dropped is told when a replica's data has been deleted, before its record says so; nil: nobody asks.
+	Dropped func()
 	// Inherit prepares the partitions that are about to enter a stage (control.Inherit); nil: they
 	// need nothing.
 	Inherit func(ctx context.Context, g control.Grow) error
@@ -201,11 +205,12 @@ func (c *Config) complete() error {
 
 // Steward is one node's. Safe for concurrent use.
 //
-// Lock order: a partition's turn (replicas), then saving, then mu, then those of records, book and watch, which are leaves.
+// Lock order: a partition's turn (replicas), then saving, then mu, then those of records, book, damper and watch, which are leaves.
 type Steward struct {
 	cfg      Config
 	log      *slog.Logger
 	replicas *replicas
+	damper   damper
 	watch    *watch
 	complain *complaints
 
@@ -364,9 +369,12 @@ func (s *Steward) Bootstrap(ctx context.Context, b control.Bootstrap) error {
 	if err := s.belong(b.Cluster, nil, peers, true); err != nil {
 		return err
 	}
-	fresh := map[object.PartitionID]record{}
+	fresh, err := s.replicas.unrecorded()
+	if err != nil {
+		return err
+	}
 	for p := range object.PartitionID(b.Partitions + 1) {
-		if s.replicas.rec.get(p) == (record{}) {
+		if s.replicas.rec.get(p) == (record{}) && fresh[p] == (record{}) {
 			fresh[p] = record{0, lifeJoining}
 		}
 	}

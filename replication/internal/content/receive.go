@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"io"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -197,7 +198,8 @@ func (store *Store) beginUpload(ctx context.Context, rc *Received, like object.I
 }
 
 // UsableScheme returns the scheme for new chunks of an inode that has the given one. If its width was
-// retired, it is placed again, unless the cluster has become too small for it.
+// retired, it is placed again, unless the cluster was made too small for it. While nodes are only gone,
+// that fails with KindUnavailable, since the default may be less redundant.
 func (store *Store) UsableScheme(ctx context.Context, s object.Scheme) (object.Scheme, error) {
 	if s == object.DefaultScheme || cluster.HasScheme(store.Cluster.State(), s) {
 		return s, nil
@@ -209,8 +211,15 @@ func (store *Store) UsableScheme(ctx context.Context, s object.Scheme) (object.S
 	if cluster.HasScheme(state, s) {
 		return s, store.Cluster.AwaitScheme(ctx, s)
 	}
-	if err = store.EnsurePlacement(ctx, s); object.IsKind(err, object.KindInvalid) {
-		return object.DefaultScheme, nil
+	if err = store.EnsurePlacement(ctx, s); !object.IsKind(err, object.KindInvalid) {
+		return s, err
 	}
-	return s, err
+	if state.Staying() >= s.Width() {
+		return s, object.Errorf(object.KindUnavailable, "%s cannot be placed until the nodes that are gone return or are replaced: %w", s, err)
+	}
+	if minute := int64(store.Cluster.Uptime()/time.Minute) + 1; store.warned.Swap(minute) != minute {
+		store.Log.Warn("a file has a scheme for which the cluster has too few nodes; its new data gets the default",
+			"scheme", s.String(), "default", object.DefaultScheme.String())
+	}
+	return object.DefaultScheme, nil
 }

@@ -6,6 +6,7 @@ package content
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -43,6 +44,7 @@ type Store struct {
 	compacting    chan struct{} // a semaphore that bounds concurrent compactions
 	compressions  compressionCache
 	extents       extentCache
+	warned        atomic.Int64 // the minute of uptime in which UsableScheme last warned
 }
 
 // New returns a store that buffers at most bufferMemory bytes of bodies and rewrites at most

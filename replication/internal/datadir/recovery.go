@@ -266,6 +266,13 @@ func (s *stoppedNode) begin(ctx context.Context, plan *recovery.Plan, begun []by
 	if mine == nil {
 		return object.Errorf(object.KindInvalid, "the plan does not include node %s: it was made without its report", s.id.Node)
 	}
+	for p := len(plan.Partitions); begun == nil && p <= s.store.Partitions; p++ {
+		if s.records[object.PartitionID(p)].Live {
+			return object.Errorf(object.KindConflict, "node %s has partition %d, which may have data, but the plan's map is older "+
+				"and would destroy it: take the reports again with a node that has the newer map, or give the partition up "+
+				"by counting node %s as lost", s.id.Node, p, s.id.Node)
+		}
+	}
 	b, err := plan.Encode()
 	if err != nil {
 		return err
@@ -365,7 +372,7 @@ func (s *stoppedNode) renew(ctx context.Context, plan *recovery.Plan) error {
 			made[p.Partition] = id.Generation
 		}
 	}
-	// The surviving map lacks partitions that were being added. Their IDs will be given again.
+	// The surviving map lacks partitions that were still forming. Their IDs will be given again.
 	for p := range s.records {
 		if int(p) >= len(plan.Partitions) {
 			if err := group.Destroy(ctx, s.dir.FS, s.dir.ReplicaPath(), s.wal.Group(p), p, s.meta.Partition(p).DropAll); err != nil {

@@ -39,6 +39,8 @@ type Monitor struct {
 	AtHalfReserve atomic.Bool // less than half of it: replicas refuse growth if they can
 	Exhausted     atomic.Bool // less than MinFree: replicas refuse growth in any case
 	NearlyFull    atomic.Bool // some disk is so full that placement avoids the node
+	// MetadataNearlyFull means that the metadata disk is a cause of NearlyFull.
+	MetadataNearlyFull atomic.Bool
 
 	freePercent   atomic.Uint32
 	inFlight      singleflight.Group
@@ -97,7 +99,8 @@ func (mon *Monitor) CheckNearlyFull() {
 	}
 	beyondReserve := meta.FreeBytes - min(meta.FreeBytes, uint64(max(mon.MetadataReserve, 0)))
 	mon.freePercent.Store(min(percent(beyondReserve, meta.TotalBytes), percent(chunks.FreeBytes, chunks.TotalBytes)))
-	near := mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/divisor || chunks.FreeBytes < chunks.TotalBytes/divisor
+	mon.MetadataNearlyFull.Store(mon.AtReserve.Load() || meta.FreeBytes < meta.TotalBytes/divisor)
+	near := mon.MetadataNearlyFull.Load() || chunks.FreeBytes < chunks.TotalBytes/divisor
 	if mon.NearlyFull.Store(near); near != was {
 		mon.Log.Warn("a disk of this node became nearly full or has free space again; placement takes that into account",
 			"nearly full", near, "metadata free", meta.FreeBytes, "chunks free", chunks.FreeBytes)

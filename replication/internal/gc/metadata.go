@@ -33,8 +33,25 @@ func (gc *Collector) CompactLogs() {
 func (gc *Collector) RunMetadataGC() {
 	r := gc.newMetadataReclaimer()
 	gc.Background.Every(gc.ReclaimInterval, func() {
-		gc.Background.LogFailure("reclaiming metadata space", r.round(gc.Background.Context(), gc.Disks.AtReserve.Load()))
+		due, tight := gc.dropsDue.Load(), gc.Disks.AtReserve.Load() || gc.Disks.MetadataNearlyFull.Load()
+		dropped := tight && due != gc.dropsDone.Load()
+		r.upToDate = r.upToDate && !dropped
+		err := r.round(gc.Background.Context(), tight)
+		gc.Background.LogFailure("reclaiming metadata space", err)
+		if dropped && (r.upToDate || err != nil) {
+			gc.reclaimed.Store(int64(gc.Cluster.Uptime()))
+			gc.dropsDone.Store(due)
+		}
 	})
+}
+
+// NoteDrop notes that a replica's keys have been deleted, which frees no space by itself.
+func (gc *Collector) NoteDrop() { gc.dropsDue.Add(1) }
+
+// Steady reports false while a nearly full metadata disk does not show the dropped replicas yet.
+func (gc *Collector) Steady() bool {
+	return !gc.Disks.MetadataNearlyFull.Load() ||
+		gc.dropsDone.Load() == gc.dropsDue.Load() && gc.Cluster.Uptime()-time.Duration(gc.reclaimed.Load()) >= 2*diskspace.Interval
 }
 
 // viewsTimeout is how long a round waits for the readers of old metadata.
@@ -53,7 +70,7 @@ type metadataReclaimer struct {
 	polled     meta.Activity // at the last round
 	measured   meta.Activity // at the last measurement
 	upToDate   bool          // that measurement left nothing to do
-	atReserve  bool          // the disk was at its reserve then
+	tight      bool          // the disk was nearly full then
 	freeNeeded int64         // the free bytes that a refused step needs; 0 if none was refused
 }
 
@@ -77,9 +94,9 @@ func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
 	return r
 }
 
-// round reclaims space if enough of it is dead. Unless the disk is at its reserve, it waits until
+// round reclaims space if enough of it is dead. Unless the disk is nearly full, it waits until
 // half of the tables is dead and the node is nearly idle.
-func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
+func (r *metadataReclaimer) round(ctx context.Context, tight bool) error {
 	now := r.db.Activity()
 	busy := now.WrittenBytes-r.polled.WrittenBytes > r.memTable/2
 	r.polled = now
@@ -89,7 +106,7 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 			r.freeNeeded, r.upToDate = 0, false
 		}
 	}
-	if busy && !atReserve || r.upToDate && atReserve == r.atReserve && maybeDead < r.memTable/4 {
+	if busy && !tight || r.upToDate && tight == r.tight && maybeDead < r.memTable/4 {
 		return nil
 	}
 	space, err := r.db.Space()
@@ -97,7 +114,7 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 		return err
 	}
 	compact := space.DeadBytes >= max(r.memTable, space.TableBytes/2)
-	if atReserve {
+	if tight {
 		compact = space.DeadBytes >= max(r.memTable/4, space.TableBytes/16)
 	}
 	if compact {
@@ -107,14 +124,14 @@ func (r *metadataReclaimer) round(ctx context.Context, atReserve bool) error {
 			return nil // a check or a snapshot transfer still reads the deleted values
 		}
 	}
-	if compact || atReserve && r.wal.Stats().Bytes >= r.memTable/2 {
+	if compact || tight && r.wal.Stats().Bytes >= r.memTable/2 {
 		err = r.shrinkLog(ctx)
 	}
 	if compact && err == nil {
 		live := space.TableBytes - space.DeadBytes
 		err = r.db.Compact(ctx, func(step int64) error { return r.requireFree(min(step, 2*live)) })
 	}
-	r.measured, r.upToDate, r.atReserve = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.freeNeeded > 0, atReserve
+	r.measured, r.upToDate, r.tight = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.freeNeeded > 0, tight
 	if object.IsKind(err, object.KindBusy) {
 		return nil // the next idle round continues
 	}

@@ -9,6 +9,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -42,6 +43,10 @@ type Collector struct {
 	MemTable        int64
 	MetadataPath    string
 	ReclaimInterval time.Duration
+
+	// dropsDue counts the dropped replicas, and dropsDone those whose space has been reclaimed.
+	dropsDue, dropsDone atomic.Int64
+	reclaimed           atomic.Int64 // Cluster.Uptime at which dropsDone last rose
 }
 
 const (

@@ -18,6 +18,8 @@ import (
 const (
 	// retireInterval is how often the control leader looks for an unused width.
 	retireInterval = 10 * time.Second
+	// maxRetirePause bounds the pause after failures, which doubles from retireInterval.
+	maxRetirePause = 10 * time.Minute
 	// auditTimeout bounds a node's audit, which lists all its chunks.
 	auditTimeout = 6 * time.Hour
 	// maxReleased bounds the released chunks that are read of a partition. With more, any width counts as used.
@@ -28,6 +30,9 @@ const (
 type use struct {
 	bucket object.InodeID
 	after  object.ChunkID // its owner is the partition; zero: from the start
+
+	pause   time.Duration // after the last failed audit or scan
+	retryAt time.Time
 }
 
 // RunRetirement retires unused widths while this node leads the control group, until the node closes.
@@ -42,38 +47,61 @@ func (svc *Service) RunRetirement() {
 			if uses[l.Width] == nil {
 				uses[l.Width] = &use{}
 			}
-			if l.Width != object.DefaultScheme.Width() {
-				svc.Background.LogFailure("retiring an unused storage width", svc.retire(svc.Background.Context(), l.Width, uses[l.Width]))
+			if u := uses[l.Width]; l.Width != object.DefaultScheme.Width() && !time.Now().Before(u.retryAt) {
+				svc.Background.LogFailure("retiring an unused storage width", svc.retire(svc.Background.Context(), l, u))
 			}
 		}
 	})
 }
 
-// retire drops a width's layout if nothing uses it.
-func (svc *Service) retire(ctx context.Context, width int, u *use) error {
-	if used, err := svc.hasBucket(ctx, width, u); used || err != nil {
-		return err
-	}
-	if used, err := svc.hasChunk(ctx, width, u); used || err != nil {
-		return err
-	}
-	if err := svc.propose(ctx, control.Retire{Width: width}); err != nil {
-		return err
+// retire drops a width's layout if nothing uses it. A retirement that waits for a node or an upload
+// reads no records.
+func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error {
+	width := l.Width
+	if l.Retiring == 0 || u.bucket != 0 || u.after.Owner != 0 {
+		if used, err := svc.isUsed(ctx, width, u); used || err != nil {
+			return u.pace(err)
+		}
+		if err := svc.propose(ctx, control.Retire{Width: width}); err != nil {
+			return u.pace(err)
+		}
 	}
 	s, err := svc.Coord.Control(ctx)
 	if err != nil || s.Layout(width) == nil || s.Layout(width).Retiring == 0 {
 		return err
 	}
 	since := s.Layout(width).Retiring
-	for _, audit := range []bool{false, true} {
-		if err := svc.endUploads(ctx, s, endRequest{width, since, audit}); err != nil {
-			return err
-		}
-	}
-	if used, err := svc.hasChunk(ctx, width, u); used || err != nil { // from the start, and conclusive
+	if err := svc.endUploads(ctx, s, endRequest{width, since, false}); err != nil {
 		return err
 	}
-	return svc.propose(ctx, control.Retire{Width: width, Since: since})
+	if err := svc.endUploads(ctx, s, endRequest{width, since, true}); err != nil {
+		return u.pace(err)
+	}
+	if used, err := svc.isUsed(ctx, width, u); used || err != nil { // from the start, and conclusive
+		return u.pace(err)
+	}
+	return u.pace(svc.propose(ctx, control.Retire{Width: width, Since: since}))
+}
+
+// pace delays the next attempt if this one, which has read much, ended with an error. It returns err.
+func (u *use) pace(err error) error {
+	if u.pause = min(max(2*u.pause, retireInterval), maxRetirePause); err == nil {
+		u.pause = 0
+	}
+	u.retryAt = time.Now().Add(u.pause)
+	return err
+}
+
+// isUsed reports whether a bucket or a chunk has the width. It looks at the buckets again at the end,
+// because one may have got the width during the long scan of the chunks.
+func (svc *Service) isUsed(ctx context.Context, width int, u *use) (bool, error) {
+	if used, err := svc.hasBucket(ctx, width, u); used || err != nil {
+		return used, err
+	}
+	if used, err := svc.hasChunk(ctx, width, u); used || err != nil {
+		return used, err
+	}
+	return svc.hasBucket(ctx, width, u)
 }
 
 func (svc *Service) propose(ctx context.Context, c control.Retire) error {

@@ -121,8 +121,8 @@ func (tr *Tracker) serveStatus(_ context.Context, from transport.Peer, request [
 // Exchange exchanges status with every other node. It skips those that do not respond.
 func (tr *Tracker) Exchange() { tr.Survey() }
 
-// Survey is Exchange, and returns the clients' load that concerns this node: its own, or the mean of
-// the responding nodes if that is higher. perSlot is the mean size of their chunk groups in bytes.
+// Survey is Exchange, and returns the clients' load on the busiest node that responds, this one
+// included. perSlot is the mean size of the others' chunk groups in bytes.
 func (tr *Tracker) Survey() (busy float64, perSlot int64) {
 	s := tr.Cluster.State()
 	if s == nil || tr.Cluster.Standalone {
@@ -141,18 +141,18 @@ func (tr *Tracker) Survey() (busy float64, perSlot int64) {
 		}
 	}
 	all.Wait()
-	own, held := tr.Busy(), slotsOf(s)
-	sum, nodes, bytes, groups := own, 1.0, int64(0), int64(0)
+	busy, held := tr.Busy(), slotsOf(s)
+	var bytes, groups int64
 	for i, r := range reports {
 		switch {
 		case r == nil:
 		case r.Busy == nil:
-			sum, nodes = sum+1, nodes+1
+			busy = max(busy, 1)
 		default:
-			sum, nodes, bytes, groups = sum+*r.Busy, nodes+1, bytes+r.Chunks, groups+held[s.Nodes[i].ID]
+			busy, bytes, groups = max(busy, *r.Busy), bytes+r.Chunks, groups+held[s.Nodes[i].ID]
 		}
 	}
-	return max(own, sum/nodes), bytes / max(groups, 1)
+	return busy, bytes / max(groups, 1)
 }
 
 // slotsOf counts the chunk groups that each node stores.
