@@ -104,7 +104,7 @@ func recordFixture(t *testing.T) {
 	useWhiteouts(t, n)
 	useTrees(t, n, root)
 	useSplits(t, n)
-	useMending(t, n)
+	useRepair(t, n)
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

@@ -37,17 +37,17 @@ func beginSplitOf(t *testing.T, n *Node, count int) (root *object.Inode, names [
 	return attrOf(t, n, id), names
 }
 
-// useMending leaves a directory in "box" that was split with a backlog, and with a fragment that was ahead.
-func useMending(t *testing.T, n *Node) {
+// useRepair leaves a directory in "box" that was split with a backlog, and with a fragment that was ahead.
+func useRepair(t *testing.T, n *Node) {
 	ctx, root := t.Context(), boxRoot(t, n)
 	dirIn(t, n, root, "source", 2)
-	dir := dirIn(t, n, root, "mended", 1)
-	for _, key := range []string{"source/a", "mended/b", "mended/c", "mended/d"} {
+	dir := dirIn(t, n, root, "repaired", 1)
+	for _, key := range []string{"source/a", "repaired/b", "repaired/c", "repaired/d"} {
 		mustPut(t, n, key, nil)
 	}
 	mut := coord.Mutation{Notices: []namespace.Notice{{Bucket: root, Key: "source/a", Event: notices.EventDelete},
-		{Bucket: root, Key: "mended/a", Event: notices.EventCopy}}}
-	must(t, n.rename.RenameObject(ctx, mut, "box", "source/a", "box", "mended/a", RenameFlags{}))
+		{Bucket: root, Key: "repaired/a", Event: notices.EventCopy}}}
+	must(t, n.rename.RenameObject(ctx, mut, "box", "source/a", "box", "repaired/a", RenameFlags{}))
 	must(t, n.splitter.Begin(ctx, dir, []object.PartitionID{1, 2}))
 	ahead := namespace.SplitOp{Dir: attrOf(t, n, dir).Split.Fragments[1], Step: 1, Receive: &namespace.MovingNames{Through: object.NameBound{All: true}}}
 	must(t, errors.Join(applySplit(t, n, ahead), applySplit(t, n, namespace.SplitOp{Dir: dir, Step: 1, Lock: true, Names: 2}), n.splitter.Resume(ctx, dir)))

@@ -30,7 +30,7 @@ type BeginSplit struct {
 }
 
 // SplitOp is one of the three entries of a step, which moves some names to the fragments. Exactly
-// one operation is set. Each may be repeated, and does nothing unless Step is the next one. Mend
+// one operation is set. Each may be repeated, and does nothing unless Step is the next one. Repair
 // belongs to no step.
 type SplitOp struct {
 	Dir  object.InodeID `cbor:"1,keyasint"`
@@ -43,13 +43,13 @@ type SplitOp struct {
 	Release bool `cbor:"5,keyasint,omitempty"`
 	// Names, with Lock, is how many it chooses at most; 0 is StepNames. It is at least 2, because a
 	// file and a directory of one name move together.
-	Names int           `cbor:"6,keyasint,omitempty"`
-	Mend  *MendFragment `cbor:"7,keyasint,omitempty"`
+	Names  int             `cbor:"6,keyasint,omitempty"`
+	Repair *RepairFragment `cbor:"7,keyasint,omitempty"`
 }
 
-// MendFragment makes a fragment continue from the step of its source, after a recovery has taken
+// RepairFragment makes a fragment continue from the step of its source, after a recovery has taken
 // entries from either. It removes no name.
-type MendFragment struct {
+type RepairFragment struct {
 	// Node is the fragment as it should be, if it were empty.
 	Node object.Inode `cbor:"1,keyasint"`
 	// Version and Steps are what the fragment must still have. Version is 0 if it must be missing.
@@ -123,8 +123,8 @@ func (s *state) beginSplit(c *BeginSplit) *Result {
 func (s *state) changeSplit(c *SplitOp) *Result {
 	d := s.inode(c.Dir)
 	switch {
-	case c.Mend != nil:
-		return s.mendFragment(d, c.Dir, c.Mend)
+	case c.Repair != nil:
+		return s.repairFragment(d, c.Dir, c.Repair)
 	case d == nil:
 		return failf(object.KindStale, "the directory was deleted")
 	case c.Receive != nil && d.I.Fragment != nil:
@@ -226,7 +226,7 @@ func (s *state) receiveNames(d *inodeRec, c *SplitOp) *Result {
 	}
 	for _, n := range c.Receive.Names {
 		stored := storedName(n.Name, n.Type)
-		if old := s.dentry(d.I.ID, stored); old != nil { // from before the fragment was mended
+		if old := s.dentry(d.I.ID, stored); old != nil { // from before the fragment was repaired
 			s.preserveDentry(d, stored, old)
 		} else {
 			d.I.Nlink += uint32(subdirs(n.Type))
@@ -239,8 +239,8 @@ func (s *state) receiveNames(d *inodeRec, c *SplitOp) *Result {
 	return &Result{}
 }
 
-// mendFragment applies a MendFragment to the fragment d, which is nil if it is missing.
-func (s *state) mendFragment(d *inodeRec, id object.InodeID, c *MendFragment) *Result {
+// repairFragment applies a RepairFragment to the fragment d, which is nil if it is missing.
+func (s *state) repairFragment(d *inodeRec, id object.InodeID, c *RepairFragment) *Result {
 	switch {
 	case c.Node.Fragment == nil || id.Partition() != s.part || d != nil && d.I.Fragment == nil:
 		return failf(object.KindInvalid, "inode %s is not a fragment in this partition", id)

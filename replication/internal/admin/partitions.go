@@ -26,12 +26,7 @@ const fewPerNode = 4
 // suggestedPartitions returns a power of two that leaves room for twice the nodes, or 0 if the cluster
 // has enough partitions.
 func suggestedPartitions(s *control.State) int {
-	nodes := 0
-	for i := range s.Nodes {
-		if n := &s.Nodes[i]; n.Life == control.NodeUp && !n.Draining && n.Weight > 0 {
-			nodes++
-		}
-	}
+	nodes := s.Staying()
 	if have := s.Header.Partitions; nodes <= s.Settings.RF || have >= min(fewPerNode*nodes, placement.MaxPartitions) {
 		return 0
 	}

@@ -109,8 +109,8 @@ func (res *Resolver) ReadNames(
 		isFrozen := frozen[dir.Partition()] != nil || len(frozen) > 0 && page.Dir != nil && page.Dir.Split != nil
 		switch {
 		case errors.Is(err, errFragmentLags) && !isFrozen && attempt < maxLags:
-			if err = background.Backoff(ctx, attempt); err == nil && attempt%lagsPerMend == lagsPerMend-1 {
-				err = res.Coord.MendFragments(ctx, dir)
+			if err = background.Backoff(ctx, attempt); err == nil && attempt%lagsPerRepair == lagsPerRepair-1 {
+				err = res.Coord.RepairFragments(ctx, dir)
 			}
 		case err != nil:
 			return page, err
@@ -137,8 +137,8 @@ func (res *Resolver) ReadNames(
 }
 
 // maxLags bounds the rereads of a split directory whose fragments do not fit together. Every
-// lagsPerMend rereads, it is examined for damage.
-const maxLags, lagsPerMend = 100, 4
+// lagsPerRepair rereads, it is examined for damage.
+const maxLags, lagsPerRepair = 100, 4
 
 // maxRereads bounds the rereads of a directory for a missing inode, as the name may be dangling.
 const maxRereads = 5

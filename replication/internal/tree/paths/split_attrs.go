@@ -59,7 +59,7 @@ func (res *Resolver) sum(ctx context.Context, dir *object.Inode, mayBeOld func(o
 	}
 	fragments, err := coord.ReadFragments(dir, read)
 	if object.IsKind(err, object.KindStale) { // the directory is being removed, or has lost a fragment
-		if err = res.Coord.MendFragments(ctx, dir.ID); err == nil {
+		if err = res.Coord.RepairFragments(ctx, dir.ID); err == nil {
 			fragments, err = coord.ReadFragments(dir, read)
 		}
 	}

@@ -255,13 +255,13 @@ func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
 	return err
 }
 
-// mendOnce mends a directory that no client may list or stat, unless it has been examined.
+// mendOnce repairs a directory that no client may list or stat, unless it has been examined.
 func (svc *Service) mendOnce(ctx context.Context, dir object.InodeID) error {
-	if done, _ := svc.mended.Get(dir); done {
+	if done, _ := svc.repaired.Get(dir); done {
 		return nil
 	}
-	err := svc.Coord.MendFragments(ctx, dir)
-	svc.mended.Add(dir, err == nil)
+	err := svc.Coord.RepairFragments(ctx, dir)
+	svc.repaired.Add(dir, err == nil)
 	return err
 }
 

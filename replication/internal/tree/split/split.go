@@ -35,15 +35,15 @@ type Service struct {
 	activity activity
 	// widths has the smallest Fragment.Ways of directories, which saves reading their fragments.
 	widths cache.LRU[object.InodeID, int]
-	// mended has the directories that were examined since the node started, as it does after a recovery.
-	mended cache.LRU[object.InodeID, bool]
+	// repaired has the directories that were examined since the node started, as it does after a recovery.
+	repaired cache.LRU[object.InodeID, bool]
 }
 
 // New returns a service that splits nothing until Run is called.
 func New(d Deps) *Service {
 	d.Large = cmp.Or(d.Large, DefaultLarge)
 	return &Service{Deps: d, activity: activity{dirs: map[object.InodeID]*changes{}},
-		widths: cache.NewLRU[object.InodeID, int](4096), mended: cache.NewLRU[object.InodeID, bool](4096)}
+		widths: cache.NewLRU[object.InodeID, int](4096), repaired: cache.NewLRU[object.InodeID, bool](4096)}
 }
 
 // stepPause leaves the partitions to their clients between two steps.
@@ -110,7 +110,7 @@ func (svc *Service) Step(ctx context.Context, id object.InodeID) (done bool, _ e
 	if dir.Split.Moving == nil && svc.AnyNodeFull() {
 		return false, object.Errorf(object.KindNoSpace, "the split of directory %s waits while a node's metadata disk is nearly full", dir.Directory())
 	}
-	if err := svc.Coord.MendFragments(ctx, id); err != nil {
+	if err := svc.Coord.RepairFragments(ctx, id); err != nil {
 		return false, err
 	}
 	lock := &namespace.SplitOp{Dir: id, Step: dir.Split.Steps + 1, Lock: true, Names: min(max(svc.Large/stepsOfLarge, 2), namespace.StepNames)}

@@ -10,9 +10,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// MendFragments makes the fragments below a directory or fragment fit it again, if a recovery has lost
+// RepairFragments makes the fragments below a directory or fragment fit it again, if a recovery has lost
 // one, or the last entries of either. Otherwise it only reads. See ../tree/split/DESIGN.md.
-func (co *Coordinator) MendFragments(ctx context.Context, id object.InodeID) error {
+func (co *Coordinator) RepairFragments(ctx context.Context, id object.InodeID) error {
 	before, err := co.GetAttr(ctx, id)
 	if err != nil || before.Split == nil {
 		return err
@@ -43,9 +43,9 @@ func (co *Coordinator) MendFragments(ctx context.Context, id object.InodeID) err
 	for i, f := range fragments {
 		switch {
 		case f == nil || !fits(f.Fragment, source.Split):
-			g.Go(func() error { return co.mend(ctx, source, i, f) })
+			g.Go(func() error { return co.repair(ctx, source, i, f) })
 		case f.Split != nil:
-			g.Go(func() error { return co.MendFragments(ctx, f.ID) })
+			g.Go(func() error { return co.RepairFragments(ctx, f.ID) })
 		}
 	}
 	return g.Wait()
@@ -58,10 +58,10 @@ func fits(f *object.Fragment, source *object.Split) bool {
 		f.Steps == source.Steps+1 && source.Moving != nil && f.Received == *source.Moving
 }
 
-// mend mends the i-th fragment of source, which was read as found, or is missing if that is nil.
-func (co *Coordinator) mend(ctx context.Context, source *object.Inode, i int, found *object.Inode) error {
+// repair repairs the i-th fragment of source, which was read as found, or is missing if that is nil.
+func (co *Coordinator) repair(ctx context.Context, source *object.Inode, i int, found *object.Inode) error {
 	id := source.Split.Fragments[i]
-	c := &namespace.MendFragment{Node: namespace.NewFragments(source, len(source.Split.Fragments))[i]}
+	c := &namespace.RepairFragment{Node: namespace.NewFragments(source, len(source.Split.Fragments))[i]}
 	c.Node.Fragment.Steps, c.Node.Fragment.Received = source.Split.Steps, source.Split.Moved
 	if found != nil {
 		if found.Split != nil {
@@ -71,7 +71,7 @@ func (co *Coordinator) mend(ctx context.Context, source *object.Inode, i int, fo
 		}
 		c.Version, c.Steps = found.Version, found.Fragment.Steps
 	}
-	_, err := co.Apply(ctx, id.Partition(), &namespace.Command{Split: &namespace.SplitOp{Dir: id, Mend: c}})
+	_, err := co.Apply(ctx, id.Partition(), &namespace.Command{Split: &namespace.SplitOp{Dir: id, Repair: c}})
 	if err == nil {
 		co.Log.Error("a split directory has lost changes, and continues with the names that are left: run \"bucketdb cluster check\"",
 			"directory", source.Directory(), "fragment", id, "missing", found == nil)
