@@ -117,6 +117,7 @@ func recordFixture(t *testing.T) {
 	must(t, errors.Join(n.Rename(ctx, root, "log", root, "over", RenameFlags{}), n.Unlink(ctx, root, "over")))
 	useGrants(t, n)
 	useGrowth(t, n)
+	useSignIn(t, n, root)
 	forest := newForest(t, n)
 	forest.run(60)
 	forest.checkAtRest()

@@ -137,6 +137,12 @@ func (n *Node) AddKey(ctx context.Context, user, id, secret, instead string) err
 	return n.users.AddKey(ctx, mutationOf(ctx), user, id, secret, instead)
 }
 
+// ChangeSignIn changes an identity provider, or revokes a user's sessions. With a zero change it
+// only makes sure that the users have a SessionSecret.
+func (n *Node) ChangeSignIn(ctx context.Context, c control.SignIn) error {
+	return n.users.ChangeSignIn(ctx, mutationOf(ctx), c)
+}
+
 // RemoveKey removes an access key of a user.
 func (n *Node) RemoveKey(ctx context.Context, user, id string) error {
 	return n.users.RemoveKey(ctx, mutationOf(ctx), user, id)

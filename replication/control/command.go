@@ -39,6 +39,7 @@ type Command struct {
 	AddKey     *AddKey     `cbor:"53,keyasint,omitempty"`
 	RemoveKey  *RemoveKey  `cbor:"54,keyasint,omitempty"`
 	SetGrant   *SetGrant   `cbor:"55,keyasint,omitempty"`
+	SignIn     *SignIn     `cbor:"56,keyasint,omitempty"`
 
 	SetQuota *SetQuota `cbor:"60,keyasint,omitempty"`
 

@@ -25,6 +25,10 @@ const (
 	accessUsers = 'g' // → usersRecord
 	accessUser  = 'u' // name → User
 	accessKey   = 'k' // id of an access key → name of its user
+
+	accessProvider = 'p' // name → Provider
+	accessRevoked  = 'r' // user's name → Revocation
+	accessSecret   = 's' // → Users.SessionSecret
 )
 
 func nodeKey(id NodeID) []byte { return append([]byte{keyNode}, id...) }

@@ -110,6 +110,11 @@ type Users struct {
 	ByKey      map[string]*User
 	// Unconfirmed says that they are a node's cached users, which it has just failed to read again.
 	Unconfirmed bool
+
+	Providers map[string]*Provider  // by name, without removed ones
+	Revoked   map[string]Revocation // by user
+	// SessionSecret seals temporary credentials. It is nil until the first are needed.
+	SessionSecret []byte
 }
 
 // Key finds an access key and its user; false: there is none.
@@ -129,6 +134,8 @@ func (u *Users) Key(id string) (AccessKey, *User, bool) {
 type usersRecord struct {
 	Generation uint64 `cbor:"1,keyasint"`
 	Count      int    `cbor:"2,keyasint"`
+
+	Revocations int `cbor:"3,keyasint,omitempty"`
 }
 
 // UsersGeneration is that of the users; 0: there never were any.
@@ -149,6 +156,9 @@ func LoadUsers(r Reader) (*Users, error) {
 	u := &Users{ByName: map[string]*User{}, ByKey: map[string]*User{}}
 	var err error
 	if u.Generation, err = UsersGeneration(r); err != nil {
+		return nil, err
+	}
+	if err := u.loadSignIn(r); err != nil {
 		return nil, err
 	}
 	err = r.Ascend(userKey(""), []byte{keyAccess, accessUser + 1}, func(k, v []byte) (bool, error) {

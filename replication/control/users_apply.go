@@ -60,6 +60,8 @@ func (s *change) users(c *Command) *Result {
 		do = func() *Result { return s.removeKey(c.RemoveKey) }
 	case c.SetGrant != nil:
 		do = func() *Result { return s.setGrant(c.SetGrant) }
+	case c.SignIn != nil:
+		do = func() *Result { return s.signIn(c.SignIn) }
 	default:
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 17 // the newest that this release supports
+	FormatNewest     = 18 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -30,6 +30,7 @@ const (
 	formatPacks      = 15 // would not find the chunks in packs
 	formatSplits     = 16 // would not find the names in split directories
 	formatGrowth     = 17 // would ignore added partitions
+	formatSignIn     = 18 // would not replay providers and revocations
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -120,6 +121,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= control.SignInProtocol:
+		return formatSignIn
 	case s.Floor.Version >= control.GrowthProtocol:
 		return formatGrowth
 	case s.Floor.Version >= namespace.ScaleProtocol:

@@ -1,0 +1,165 @@
+package control
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// SignIn changes a provider, revokes sessions, or does neither. It needs SignInProtocol.
+type SignIn struct {
+	// Secret becomes the secret of temporary credentials, unless there is one.
+	Secret []byte `cbor:"1,keyasint,omitempty"`
+
+	// Provider is the name to which one of Settings, Remove and Rule applies.
+	Provider string            `cbor:"2,keyasint,omitempty"`
+	Settings *ProviderSettings `cbor:"3,keyasint,omitempty"` // adds it, or replaces all but its rules
+	Remove   bool              `cbor:"4,keyasint,omitempty"`
+	Rule     *Rule             `cbor:"5,keyasint,omitempty"` // replaces the rule with its claims and bucket; RoleNone removes that
+
+	Revoke string `cbor:"6,keyasint,omitempty"` // a user's name
+	Now    int64  `cbor:"7,keyasint,omitempty"` // the proposer's clock, ns, for Revoke
+}
+
+func accessKeyOf(kind byte, name string) []byte { return append([]byte{keyAccess, kind}, name...) }
+
+func (s *change) signIn(c *SignIn) *Result {
+	if s.floor().Version < SignInProtocol {
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", SignInProtocol)
+	}
+	users := load(s, usersKey(), decodeUsersRecord)
+	if users == nil {
+		users = &usersRecord{}
+	}
+	users.Generation++
+	if _, found := s.get(accessKeyOf(accessSecret, "")); !found && len(c.Secret) == SessionSecretSize {
+		s.store(accessKeyOf(accessSecret, ""), c.Secret)
+	}
+	result := done()
+	switch {
+	case c.Settings != nil:
+		result = s.setProvider(c.Provider, c.Settings, users.Generation)
+	case c.Remove || c.Rule != nil:
+		result = s.changeProvider(c)
+	case c.Revoke != "":
+		result = s.revoke(c, users)
+	}
+	s.store(usersKey(), users)
+	return result
+}
+
+func (s *change) provider(name string) *Provider {
+	return load(s, accessKeyOf(accessProvider, name), func(b []byte) (*Provider, error) { return decodeProvider(name, b) })
+}
+
+// providers lists all providers, including removed ones.
+func (s *change) providers() (list []*Provider) {
+	if s.err != nil {
+		return nil
+	}
+	s.err = s.txn.Ascend([]byte{keyAccess, accessProvider}, []byte{keyAccess, accessProvider + 1}, func(k, v []byte) (bool, error) {
+		p, err := decodeProvider(string(k[2:]), v)
+		list = append(list, p)
+		return true, err
+	})
+	return list
+}
+
+func (s *change) setProvider(name string, settings *ProviderSettings, generation uint64) *Result {
+	if !fits(name, 1, 32, "-_") {
+		return failf(object.KindInvalid, "the provider's name %q is invalid: use 1 to 32 characters from A-Z a-z 0-9 - _", name)
+	}
+	p, others := &Provider{}, 0
+	for _, known := range s.providers() {
+		switch sameName, sameIssuer := known.Name == name, known.Settings.Issuer == settings.Issuer; {
+		case sameName && sameIssuer:
+			p = known
+		case sameName:
+			return failf(object.KindExists, "the name %s belongs to the issuer %s, whose users may own buckets: choose another name", name, known.Settings.Issuer)
+		case sameIssuer:
+			return failf(object.KindExists, "the users of the issuer %s have names that begin with %s: use that name", settings.Issuer, known.Name)
+		default:
+			others++
+		}
+	}
+	if others >= MaxProviders {
+		return failf(object.KindInvalid, "the cluster has reached its limit of %d providers", MaxProviders)
+	}
+	if p.Settings = *settings; p.Since == 0 {
+		p.Since = generation
+	}
+	s.store(accessKeyOf(accessProvider, name), p)
+	return done()
+}
+
+func (s *change) changeProvider(c *SignIn) *Result {
+	p := s.provider(c.Provider)
+	if p == nil || p.Since == 0 {
+		return failf(object.KindNotFound, "there is no provider %q: 'bucketdb provider list' lists the providers", c.Provider)
+	}
+	if c.Remove {
+		p = &Provider{Settings: ProviderSettings{Issuer: p.Settings.Issuer}}
+	} else if bad := p.setRule(*c.Rule); bad != nil {
+		return bad
+	}
+	s.store(accessKeyOf(accessProvider, c.Provider), p)
+	return done()
+}
+
+func (p *Provider) setRule(r Rule) *Result {
+	invalid := func(c Claim) bool {
+		return c.Name == "" || c.Value == "" || max(len(c.Name), len(c.Value)) > maxClaimText || strings.Contains(c.Value[:len(c.Value)-1], "*")
+	}
+	switch {
+	case len(r.Claims) == 0 || len(r.Claims) > maxClaimsOfRule || slices.ContainsFunc(r.Claims, invalid):
+		return failf(object.KindInvalid, "a rule needs 1 to %d claims, whose names and values have 1 to %d bytes; only a value's end may be *", maxClaimsOfRule, maxClaimText)
+	case r.Grant.Role > RoleOwner || r.Grant.Bucket == 0:
+		return failf(object.KindInvalid, "a rule needs a bucket and one of the roles none, read, write, owner")
+	}
+	r.Claims = slices.SortedStableFunc(slices.Values(r.Claims), func(a, b Claim) int { return strings.Compare(a.Name, b.Name) })
+	encoded, err := encode(r.Claims)
+	if err != nil {
+		return failed(err)
+	}
+	digest := sha256.Sum256(encoded)
+	r.Condition = binary.BigEndian.Uint64(digest[:])
+	i := slices.IndexFunc(p.Rules, func(old Rule) bool { return old.Condition == r.Condition && old.Grant.Bucket == r.Grant.Bucket })
+	switch {
+	case i >= 0 && r.Grant.Role == RoleNone:
+		p.Rules = slices.Delete(p.Rules, i, i+1)
+	case i >= 0:
+		p.Rules[i] = r
+	case r.Grant.Role == RoleNone: // a misspelled claim must not look like a withdrawn role
+		return failf(object.KindNotFound, "provider %s has no rule with exactly these claims for this bucket: 'bucketdb provider list' lists the rules", p.Name)
+	case len(p.Rules) >= MaxRulesOfProvider:
+		return failf(object.KindInvalid, "provider %s has %d rules: remove one first", p.Name, len(p.Rules))
+	default:
+		p.Rules = append(p.Rules, r)
+	}
+	return nil
+}
+
+// maxFederatedUser allows for a subject of 255 bytes, all of them escaped.
+const maxFederatedUser = 800
+
+func (s *change) revoke(c *SignIn, users *usersRecord) *Result {
+	provider, subject, federated := strings.Cut(c.Revoke, ":")
+	if !federated {
+		if _, bad := s.existing(c.Revoke); bad != nil {
+			return bad
+		}
+	} else if s.provider(provider) == nil || subject == "" || len(c.Revoke) > maxFederatedUser {
+		return failf(object.KindNotFound, "%.100q is not PROVIDER:SUBJECT with the name of a provider", c.Revoke)
+	}
+	key := accessKeyOf(accessRevoked, c.Revoke)
+	if _, found := s.get(key); !found {
+		if users.Revocations++; users.Revocations > MaxUsers {
+			return failf(object.KindInvalid, "the cluster has revoked the sessions of %d users, which is its limit: remove the key or the provider instead", MaxUsers)
+		}
+	}
+	s.store(key, Revocation{Generation: users.Generation, Time: c.Now})
+	return done()
+}
