@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -69,6 +70,108 @@ func TestSplitKeepsTheNamesOfASourceThatLostSteps(t *testing.T) {
 			must(t, n.splitter.Resume(ctx, root.ID))
 			if got := keys(t, n, ListOptions{}); !slices.Equal(got, want) {
 				t.Errorf("the keys are %q, want %q", got, want)
+			}
+			checkWholeAtRest(t, n)
+		})
+	}
+}
+
+// copyAhead gives the fragments all names of their source, as if that had lost the entries of the step.
+func copyAhead(t *testing.T, n *Node, source *object.Inode) {
+	locked, split := *source, *source.Split
+	locked.Split, split.Moving = &split, &object.NameBound{All: true}
+	var shares []namespace.MovingNames
+	must(t, n.coord.InView(t.Context(), source.ID.Partition(), func(v *namespace.View) (err error) {
+		shares, err = v.MovingNames(&locked)
+		return err
+	}))
+	for i, fragment := range split.Fragments {
+		must(t, applySplit(t, n, namespace.SplitOp{Dir: fragment, Step: split.Steps + 1, Receive: &shares[i]}))
+	}
+}
+
+// loseSplit leaves a directory in "box" that has lost the steps of its split. Its first fragment was split
+// so many times since, and has had new files before each. It returns the names of all files.
+func loseSplit(t *testing.T, n *Node, name string, partitions []object.PartitionID, levels int) (dir object.InodeID, names []string) {
+	ctx := t.Context()
+	dir = mkdirs(t, n, name)
+	mkdirs(t, n, name, "sub")
+	for i := range 12 {
+		names = append(names, fmt.Sprint("old", i))
+		mustPut(t, n, name+"/"+names[i], []byte(names[i]))
+	}
+	must(t, n.splitter.Begin(ctx, dir, partitions))
+	source := attrOf(t, n, dir)
+	copyAhead(t, n, source)
+	for level, fragment := 0, source.Split.Fragments[0]; level <= levels; level++ {
+		for i := range 6 {
+			names = append(names, fmt.Sprint("new", 10*level+i))
+			file := names[len(names)-1]
+			_, err := n.CreateWith(ctx, namespace.FragmentFor(source.Split, file), file, NewNode{}, strings.NewReader(file), WriteOptions{Size: int64(len(file))})
+			must(t, err)
+		}
+		if level < levels {
+			must(t, n.splitter.Split(ctx, fragment, partitions[:2]))
+			fragment = attrOf(t, n, fragment).Split.Fragments[0]
+		}
+	}
+	return dir, names
+}
+
+func useLostSplit(t *testing.T, n *Node) {
+	dir, names := loseSplit(t, n, "lost", []object.PartitionID{1, 2}, 1)
+	must(t, errors.Join(n.Unlink(t.Context(), dir, names[0]), n.splitter.Resume(t.Context(), dir)))
+}
+
+func TestRepairDropsManyCopiesInSeveralEntries(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		dir := mkdirs(t, n, "dir")
+		var names []string
+		for i := range 300 {
+			names = append(names, fmt.Sprint(i))
+		}
+		linkMany(t, n, dir, names)
+		must(t, n.splitter.Begin(ctx, dir, partitionsApart(n, dir, 2)))
+		copyAhead(t, n, attrOf(t, n, dir))
+		must(t, n.coord.RepairFragments(ctx, dir))
+		checkWholeAtRest(t, n) // a copy that is left would be a link too many
+	})
+}
+
+func TestNameRemovedAfterARecoveryDoesNotReturn(t *testing.T) {
+	for levels := range 3 {
+		simulateCase(t, levels, func(t *testing.T) {
+			n, ctx := newNode(t)
+			dir, names := loseSplit(t, n, "dir", []object.PartitionID{1, 2, 3}, levels)
+			must(t, n.Rmdir(ctx, dir, "sub"))
+			contents := map[string]string{}
+			for i, name := range names {
+				switch {
+				case i < 4:
+					must(t, n.Unlink(ctx, dir, name))
+				case i < 8:
+					must(t, n.Rename(ctx, dir, name, dir, "renamed-"+name, RenameFlags{}))
+					contents["renamed-"+name] = name
+				default:
+					contents[name] = name
+				}
+			}
+			must(t, n.coord.RepairFragments(ctx, dir))
+			must(t, applySplit(t, n, namespace.SplitOp{Dir: dir, Step: 1, Lock: true, Names: 3}))
+			must(t, n.coord.CompleteStep(ctx, dir))
+			if got := namesIn(t, n, dir, 100, func() {}); len(slices.Compact(slices.Clone(got))) != len(got) || !slices.Contains(got, "old9") {
+				t.Errorf("after the first step the names are %q", got)
+			}
+			must(t, n.splitter.Resume(ctx, dir))
+			must(t, n.coord.RepairFragments(ctx, dir))
+			if got, want := namesIn(t, n, dir, 100, func() {}), slices.Sorted(maps.Keys(contents)); !slices.Equal(got, want) {
+				t.Fatalf("the names are %q, want %q", got, want)
+			}
+			for name, want := range contents {
+				if got := string(mustGet(t, n, "dir/"+name)); got != want {
+					t.Errorf("%s has %q, want %q", name, got, want)
+				}
 			}
 			checkWholeAtRest(t, n)
 		})

@@ -45,6 +45,8 @@ func commonDentry(b []byte) (r dentryRec, ok bool) {
 			r.Since = d.uint64()
 		case 6:
 			r.Renamed = d.uint64()
+		case 7:
+			r.Copied = d.uint64()
 		case 120:
 			r.In = object.InodeID(d.uint64())
 		default:

@@ -39,7 +39,7 @@ func TestCommonRecordsSkipTheCodec(t *testing.T) {
 	if !ok || !reflect.DeepEqual(*n, rec.I) {
 		t.Errorf("decoded %v:\n got %+v\nwant %+v", ok, *n, rec.I)
 	}
-	dentry := dentryRec{Inode: 1 << 60, Type: object.TypeDirectory, Renamed: 1 << 50}
+	dentry := dentryRec{Inode: 1 << 60, Type: object.TypeDirectory, Renamed: 1 << 50, Copied: 6}
 	if got, ok := commonDentry(encoded(t, dentry)); !ok || got != dentry {
 		t.Errorf("decoded %v: got %+v, want %+v", ok, got, dentry)
 	}

@@ -28,6 +28,9 @@ type dentryRec struct {
 	// Renamed and In are as in Entry.
 	Renamed uint64         `cbor:"6,keyasint,omitempty"`
 	In      object.InodeID `cbor:"120,keyasint,omitempty"`
+	// Copied is the Split.Ways of the first inode from which a split has copied this entry, or 0. Since
+	// FragmentProtocol.
+	Copied uint64 `cbor:"7,keyasint,omitempty"`
 }
 
 type inodeRec struct {

@@ -13,6 +13,10 @@ import (
 // This file splits a directory and moves its names to the fragments. fragment.go has how fragments
 // behave. See ../internal/tree/split/DESIGN.md. All of it is since ScaleProtocol.
 
+// FragmentProtocol is the version of the node protocol from which fragments are delegated and claimed,
+// and tell the names that they were sent from their own.
+const FragmentProtocol = 21
+
 const (
 	// MaxFragments bounds one Split. An entry may owe an operation to each fragment of two.
 	MaxFragments = 64
@@ -48,13 +52,16 @@ type SplitOp struct {
 }
 
 // RepairFragment makes a fragment continue from the step of its source, after a recovery has taken
-// entries from either. It removes no name.
+// entries from either.
 type RepairFragment struct {
 	// Node is the fragment as it should be, if it were empty.
 	Node object.Inode `cbor:"1,keyasint"`
 	// Version and Steps are what the fragment must still have. Version is 0 if it must be missing.
 	Version uint64 `cbor:"2,keyasint,omitempty"`
 	Steps   uint64 `cbor:"3,keyasint,omitempty"`
+	// Copies, if set, is the Split.Ways of the source. Its copies beyond the new bound are dropped first,
+	// and the result is Partial until none is left. Since FragmentProtocol.
+	Copies uint64 `cbor:"4,keyasint,omitempty"`
 }
 
 // MovingNames is a fragment's share of the names of a step.
@@ -63,6 +70,21 @@ type MovingNames struct {
 	Names   []MovingName     `cbor:"2,keyasint,omitempty"`
 	// Backlogs may have events of these names.
 	Backlogs []Backlog `cbor:"3,keyasint,omitempty"`
+	// Passed means that the fragment is split, and its own fragments have the names. Since FragmentProtocol.
+	Passed bool `cbor:"4,keyasint,omitempty"`
+}
+
+// Divide returns the share of each fragment of a split.
+func (m *MovingNames) Divide(split *object.Split) []MovingNames {
+	shares := make([]MovingNames, len(split.Fragments))
+	for i := range shares {
+		shares[i].Through, shares[i].Backlogs = m.Through, m.Backlogs
+	}
+	for _, n := range m.Names {
+		share := &shares[fragmentIndex(split, n.Name)]
+		share.Names = append(share.Names, n)
+	}
+	return shares
 }
 
 // MovingName is a dentry on its way to a fragment.
@@ -72,6 +94,7 @@ type MovingName struct {
 	Type    object.FileType `cbor:"3,keyasint"`
 	In      object.InodeID  `cbor:"4,keyasint,omitempty"`
 	Renamed uint64          `cbor:"5,keyasint,omitempty"`
+	Copied  uint64          `cbor:"6,keyasint,omitempty"`
 }
 
 func splitKey(dir object.InodeID) []byte { return be64([]byte{keySplit}, uint64(dir)) }
@@ -224,6 +247,9 @@ func (s *state) receiveNames(d *inodeRec, c *SplitOp) *Result {
 	if c.Step != f.Steps+1 || f.Received.All {
 		return failf(object.KindCorrupt, "fragment %s of directory %s is at step %d of its split, and cannot take step %d", d.I.ID, f.Of, f.Steps, c.Step)
 	}
+	if d.I.Split != nil && !c.Receive.Passed { // its source repeats the steps that it has lost
+		return redirect(d, false)
+	}
 	for _, n := range c.Receive.Names {
 		stored := storedName(n.Name, n.Type)
 		if old := s.dentry(d.I.ID, stored); old != nil { // from before the fragment was repaired
@@ -231,7 +257,7 @@ func (s *state) receiveNames(d *inodeRec, c *SplitOp) *Result {
 		} else {
 			d.I.Nlink += uint32(subdirs(n.Type))
 		}
-		s.storeNewDentry(d, stored, dentryRec{Inode: n.Inode, Type: n.Type, In: n.In, Renamed: n.Renamed})
+		s.storeNewDentry(d, stored, dentryRec{Inode: n.Inode, Type: n.Type, In: n.In, Renamed: n.Renamed, Copied: n.Copied})
 	}
 	f.Steps, f.Received = c.Step, c.Receive.Through
 	s.storeInode(d)
@@ -248,23 +274,52 @@ func (s *state) repairFragment(d *inodeRec, id object.InodeID, c *RepairFragment
 		n := c.Node
 		n.ID, n.Version, n.Change, n.Btime, n.Nlink = id, s.index, s.index, s.now, 2
 		s.storeNew(&n, &Body{})
-	case d != nil && d.I.Version == c.Version && d.I.Fragment.Steps == c.Steps && d.I.Split == nil:
+	case d != nil && d.I.Version == c.Version && d.I.Fragment.Steps == c.Steps && (d.I.Split == nil || c.Copies != 0 && d.I.Split.Moved.All):
+		if c.Copies != 0 && !s.dropCopies(d, c.Node.Fragment.Received, c.Copies) {
+			s.storeInode(d)
+			return &Result{Partial: true}
+		}
 		d.I.Fragment, d.I.Version = c.Node.Fragment, s.index
 		s.storeInode(d)
 	}
 	return &Result{}
 }
 
-func (s *state) releaseNames(d *inodeRec) {
-	split := d.I.Split
-	names, err := namesBefore(s.txn, &d.I, *split.Moving)
-	s.fail(err)
+// dropCopies drops some of the entries beyond a bound that a source with so many ways has sent. The
+// source has those names again, and may change them. It reports whether none is left.
+func (s *state) dropCopies(d *inodeRec, bound object.NameBound, ways uint64) (all bool) {
+	if bound.All {
+		return true
+	}
+	var copies []namedDentry
+	s.fail(eachRecordIn(s.txn, dentryKey(d.I.ID, bound.Before), after(dirPrefix(d.I.ID)), func(k []byte, e *dentryRec) bool {
+		if name, _ := plainName(string(k[dirPrefixSize:])); e.Copied != 0 && e.Copied <= ways && !bound.Covers(name) {
+			copies = append(copies, namedDentry{name, *e})
+		}
+		return len(copies) < maxDroppedCopies
+	}))
+	s.dropNames(d, copies)
+	return len(copies) < maxDroppedCopies
+}
+
+// maxDroppedCopies keeps an entry within stepBytes of names.
+const maxDroppedCopies = stepBytes / object.MaxKey
+
+// dropNames drops entries that another inode has, which is no change of the directory.
+func (s *state) dropNames(d *inodeRec, names []namedDentry) {
 	for _, e := range names {
 		stored := storedName(e.name, e.Type)
 		s.preserveDentry(d, stored, &e.dentryRec)
 		s.drop(dentryKey(d.I.ID, stored))
 		d.I.Nlink -= uint32(subdirs(e.Type))
 	}
+}
+
+func (s *state) releaseNames(d *inodeRec) {
+	split := d.I.Split
+	names, err := namesBefore(s.txn, &d.I, *split.Moving)
+	s.fail(err)
+	s.dropNames(d, names)
 	split.Moved, split.Moving, split.Steps = *split.Moving, nil, split.Steps+1
 	s.storeInode(d)
 }
@@ -276,15 +331,11 @@ func (v *View) MovingNames(dir *object.Inode) ([]MovingNames, error) {
 		return nil, err
 	}
 	backlogs, err := v.backlogsToPassOn(dir.Home())
-	shares := make([]MovingNames, len(dir.Split.Fragments))
-	for i := range shares {
-		shares[i].Through, shares[i].Backlogs = *dir.Split.Moving, backlogs
-	}
+	all := MovingNames{Through: *dir.Split.Moving, Backlogs: backlogs}
 	for _, e := range names {
-		share := &shares[fragmentIndex(dir.Split, e.name)]
-		share.Names = append(share.Names, MovingName{e.name, e.Inode, e.Type, e.In, e.Renamed})
+		all.Names = append(all.Names, MovingName{e.name, e.Inode, e.Type, e.In, e.Renamed, cmp.Or(e.Copied, dir.Split.Ways)})
 	}
-	return shares, err
+	return all.Divide(dir.Split), err
 }
 
 // Splits returns the partition's directories and fragments that are split.

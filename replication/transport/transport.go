@@ -49,10 +49,10 @@ const (
 // 14: bucket labels, quota grants, and versions and events in batches. 15: renames that leave a whiteout.
 // 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
 // 18: path epochs and split directories. 19: added partitions, full nodes that shed data, and retired widths.
-// 20: identity providers and temporary credentials.
+// 20: identity providers and temporary credentials. 21: delegations and batches in split directories.
 const (
 	MinVersion = 3
-	MaxVersion = 20
+	MaxVersion = 21
 )
 
 // Peer is the other end of a connection, as authenticated.

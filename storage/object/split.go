@@ -12,6 +12,14 @@ type NameBound struct {
 // Covers reports whether a name is before the bound.
 func (b NameBound) Covers(name string) bool { return b.All || name < b.Before }
 
+// Min returns the bound that covers fewer names.
+func (b NameBound) Min(other NameBound) NameBound {
+	if b.All || !other.All && other.Before < b.Before {
+		return other
+	}
+	return b
+}
+
 // Split says where the names of a directory or fragment are. Do not modify one that was read.
 type Split struct {
 	Fragments []InodeID `cbor:"1,keyasint"`

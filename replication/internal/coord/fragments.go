@@ -172,15 +172,7 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 	if err != nil || split == nil {
 		return err
 	}
-	var g errgroup.Group
-	for i, fragment := range split.Fragments {
-		g.Go(func() error {
-			op := &namespace.SplitOp{Dir: fragment, Step: split.Steps + 1, Receive: &shares[i]}
-			_, err := co.Apply(ctx, fragment.Partition(), &namespace.Command{Split: op})
-			return err
-		})
-	}
-	if err := g.Wait(); object.IsKind(err, object.KindCorrupt) {
+	if err := co.sendNames(ctx, split, split.Steps+1, shares); object.IsKind(err, object.KindCorrupt) {
 		// A fragment also refuses a step that is long over.
 		if passed, readErr := co.hasPassed(ctx, id, split); readErr != nil || passed {
 			return readErr
@@ -191,6 +183,34 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 	}
 	_, err = co.Apply(ctx, id.Partition(), &namespace.Command{Split: &namespace.SplitOp{Dir: id, Step: split.Steps + 1, Release: true}})
 	return err
+}
+
+// sendNames gives each fragment of a split its share of a step.
+func (co *Coordinator) sendNames(ctx context.Context, split *object.Split, step uint64, shares []namespace.MovingNames) error {
+	marksCopies := co.Cluster.HasFloor(namespace.FragmentProtocol)
+	var g errgroup.Group
+	for i, fragment := range split.Fragments {
+		share := &shares[i]
+		for j := 0; j < len(share.Names) && !marksCopies; j++ {
+			share.Names[j].Copied = 0
+		}
+		g.Go(func() error {
+			op := &namespace.SplitOp{Dir: fragment, Step: step, Receive: share}
+			r, err := co.Apply(ctx, fragment.Partition(), &namespace.Command{Split: op})
+			if r == nil || r.Redirect == nil {
+				return err
+			}
+			// The step is repeated after a recovery, and the fragment was split since. See repairBelow.
+			below := r.Redirect.Split
+			if err := co.sendNames(ctx, below, step+below.Steps, share.Divide(below)); err != nil {
+				return err
+			}
+			op.Receive = &namespace.MovingNames{Through: share.Through, Passed: true}
+			_, err = co.Apply(ctx, fragment.Partition(), &namespace.Command{Split: op})
+			return err
+		})
+	}
+	return g.Wait()
 }
 
 // withFragments extends each operation that removes a directory to the fragments that the node knows.

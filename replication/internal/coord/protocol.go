@@ -77,7 +77,8 @@ func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
 
 // nextFloor returns the highest version above the floor that all members support, or 0.
 func nextFloor(s *control.State) uint64 {
-	for _, version := range [...]uint64{control.SignInProtocol, control.GrowthProtocol, namespace.ScaleProtocol, types.PackProtocol,
+	for _, version := range [...]uint64{namespace.FragmentProtocol, control.SignInProtocol, control.GrowthProtocol,
+		namespace.ScaleProtocol, types.PackProtocol,
 		namespace.TreeProtocol, namespace.WhiteoutProtocol,
 		namespace.TenantProtocol, namespace.ConditionProtocol,
 		types.PageProtocol, namespace.SnapshotProtocol, namespace.DelegationProtocol, cluster.LeaseProtocol, namespace.UnifiedProtocol} {

@@ -104,12 +104,9 @@ func runsOf(dir *object.Inode, fragments []*object.Inode, from string) (runs []*
 	splits, has := map[object.InodeID]*object.Split{}, map[object.InodeID]object.NameBound{dir.ID: all}
 	for _, f := range slices.Concat([]*object.Inode{dir}, fragments) {
 		if source := splits[f.Parent]; f != dir {
-			if f.Fragment.Steps < source.Steps {
+			has[f.ID] = has[f.Parent].Min(source.Moved)
+			if has[f.ID].Min(f.Fragment.Received) != has[f.ID] {
 				return nil, coord.Again(errFragmentLags)
-			}
-			// An inode is split only once it has all its names, so at most one bound is not the end.
-			if has[f.ID] = has[f.Parent]; has[f.ID].All {
-				has[f.ID] = source.Moved
 			}
 		}
 		rn := &run{fragment: f.ID, from: max(from, namespace.FirstMovable), has: has[f.ID]}
