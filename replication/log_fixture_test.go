@@ -106,6 +106,7 @@ func recordFixture(t *testing.T) {
 	useSplits(t, n)
 	useRepair(t, n)
 	useLostSplit(t, n)
+	useSplitBatches(t, n)
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

@@ -14,6 +14,7 @@ type (
 	DelegationClient  = delegations.Client
 	DelegationRequest = delegations.Request
 	DelegationPage    = delegations.Page
+	DelegationGrant   = delegations.Grant
 	DelegationLease   = delegations.Lease
 	DelegationRenewal = delegations.Renewal
 	DelegationRenewed = delegations.Renewed

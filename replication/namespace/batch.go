@@ -41,6 +41,9 @@ type Step struct {
 	Displaced *Displaced `cbor:"140,keyasint,omitempty"`
 	Reborn    *Reborn    `cbor:"141,keyasint,omitempty"`
 	Notices   *[]Notice  `cbor:"143,keyasint,omitempty"` // a pointer, so that steps stay comparable
+	// Host, if set, says that the step's names are in a split directory, and that participants change
+	// them. It is the part of that directory in this partition. Since FragmentProtocol.
+	Host object.InodeID `cbor:"170,keyasint,omitempty"`
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
 	Put     *Put        `cbor:"10,keyasint,omitempty"`
@@ -62,6 +65,10 @@ type ClaimNames struct {
 	Names []string       `cbor:"2,keyasint,omitempty"`
 	// Inodes marks the files' inodes too. Since ConditionProtocol.
 	Inodes bool `cbor:"3,keyasint,omitempty"`
+	// Part says that Dir is a split directory or a fragment, and that the holder claims all the others too.
+	// Files are marked although their names are in one of those. Since FragmentProtocol.
+	Part  bool             `cbor:"4,keyasint,omitempty"`
+	Files []object.InodeID `cbor:"5,keyasint,omitempty"`
 }
 
 // Seen is the state of an inode for which a mount has queued a call.
@@ -111,7 +118,7 @@ func (s *state) applyBatch(c *Batch) *Result {
 			return out
 		}
 		s.completeStep(&c.Steps[i], r)
-		out.Length++
+		out.Length, out.Apart = out.Length+1, append(out.Apart, r.Apart...)
 	}
 	if c.Reserve {
 		s.useIDs(&DelegatedPut{Reserve: true})
@@ -120,6 +127,9 @@ func (s *state) applyBatch(c *Batch) *Result {
 }
 
 func (s *state) step(c *Step) *Result {
+	if c.Host != 0 {
+		return s.stepApart(c)
+	}
 	if bad := cmp.Or(s.named(c.Named), s.unchanged(c.Seen)); bad != nil {
 		return bad
 	}
@@ -198,20 +208,29 @@ func (s *state) storeDir(parent, r *inodeRec) {
 
 // rmdir removes a directory and its name, which needs no transaction. A dangling name is dropped.
 func (s *state) rmdir(c *DropDentry) *Result {
-	dir, bad := s.openDir(c.Inode)
-	switch {
-	case bad != nil && bad.Kind != object.KindStale:
+	dir, bad := s.emptyDir(c.Inode)
+	if bad != nil {
 		return bad
-	case dir != nil && dir.I.Split != nil:
-		return redirect(dir, false)
-	case dir != nil && !s.empty(c.Inode):
-		return failf(object.KindNotEmpty, "the directory is not empty")
 	}
 	r := s.decideDropDentry(c, &TxID{})
 	if !r.Failed && dir != nil {
 		s.dropDir(dir)
 	}
 	return r
+}
+
+// emptyDir returns a directory that one entry can remove, or a refusal. Both are nil if it is gone.
+func (s *state) emptyDir(id object.InodeID) (*inodeRec, *Result) {
+	dir, bad := s.openDir(id)
+	switch {
+	case bad != nil && bad.Kind != object.KindStale:
+		return nil, bad
+	case dir != nil && dir.I.Split != nil:
+		return nil, redirect(dir, false)
+	case dir != nil && !s.empty(id):
+		return nil, failf(object.KindNotEmpty, "the directory is not empty")
+	}
+	return dir, nil
 }
 
 func (c *Batch) fills() bool {
@@ -221,10 +240,7 @@ func (c *Batch) fills() bool {
 // fill applies a Fill. The name leads to the file. Its footprint is the directory, which covers only
 // files with one link.
 func (s *state) fill(name *Named, c *Splice) *Result {
-	if r := s.inode(c.Inode); r != nil && (r.I.Size != 0 || r.I.Nlink != 1) {
-		return failf(object.KindConflict, "another client has changed the file since the call was queued")
-	}
-	out := s.splice(c)
+	out := s.fillEmpty(c)
 	if out.Failed {
 		return out
 	}
@@ -235,33 +251,47 @@ func (s *state) fill(name *Named, c *Splice) *Result {
 	return out
 }
 
+func (s *state) fillEmpty(c *Splice) *Result {
+	if r := s.inode(c.Inode); r != nil && (r.I.Size != 0 || r.I.Nlink != 1) {
+		return failf(object.KindConflict, "another client has changed the file since the call was queued")
+	}
+	return s.splice(c)
+}
+
 func (s *state) claimNames(c *ClaimNames) *Result {
 	dir, bad := s.openDir(c.Dir)
 	if bad != nil {
 		return bad
 	}
 	switch {
+	case c.Part:
 	case dir.I.Split != nil:
 		return redirect(dir, false)
 	case dir.I.Fragment != nil:
 		return failf(object.KindStale, "inode %s is no directory", c.Dir)
 	}
+	out, files := &Result{}, slices.Clip(c.Files)
 	for _, name := range c.Names {
 		e := s.dentry(c.Dir, name)
 		if e != nil && !e.Marked {
 			e.Marked = true
 			s.store(dentryKey(c.Dir, name), e)
 		}
-		if e != nil && c.Inodes && e.Inode.Partition() == s.part {
-			if r := s.inode(e.Inode); r != nil && r.MarkedIn != c.Dir {
-				r.MarkedIn = c.Dir
-				s.storeInode(r)
-			}
+		if e != nil && c.Inodes {
+			files = append(files, e.Inode)
+		}
+	}
+	for _, id := range files {
+		if r := s.inode(id); r != nil && r.MarkedIn != c.Dir {
+			r.MarkedIn = c.Dir
+			s.storeInode(r)
+		} else if c.Part && id.Partition() != s.part {
+			out.Apart = append(out.Apart, id)
 		}
 	}
 	dir.Claim = Claim{Holder: s.holder, Index: s.index, Batched: true}
 	s.storeInode(dir)
-	return &Result{}
+	return out
 }
 
 func (f *footprint) addBatch(c *Batch) {
@@ -270,6 +300,10 @@ func (f *footprint) addBatch(c *Batch) {
 			f.add(d.Dir)
 		}
 		switch {
+		case step.Host != 0 && step.Named != nil:
+			f.add(step.Host, step.Named.Inode)
+		case step.Host != 0:
+			f.add(step.Host)
 		case step.Move != nil:
 			f.add(step.Move.Dir, step.Move.NewDir)
 		case step.Claim != nil:
@@ -289,8 +323,8 @@ func (c *Command) Creates() (puts []*Put) {
 	if c.Put != nil && c.Put.Delegated != nil {
 		puts = append(puts, c.Put)
 	}
-	if c.Batch != nil {
-		for _, step := range c.Batch.Steps {
+	if b := c.batch(); b != nil {
+		for _, step := range b.Steps {
 			if step.Put != nil && step.Put.Delegated != nil {
 				puts = append(puts, step.Put)
 			}

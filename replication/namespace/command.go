@@ -216,7 +216,7 @@ func (c *Command) Repeatable() bool {
 func (c *Command) Grows() bool {
 	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
 		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows() ||
-		len(c.Creates()) > 0 || c.Batch != nil && c.Batch.fills() || c.Catalog != nil && c.Catalog.Begin != nil
+		len(c.Creates()) > 0 || c.batch() != nil && c.batch().fills() || c.Catalog != nil && c.Catalog.Begin != nil
 }
 
 func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } // a hole frees
@@ -513,7 +513,8 @@ type EndUpload struct {
 	Upload object.UploadID `cbor:"1,keyasint"`
 }
 
-// Prepare does a participant's part and marks it with the transaction.
+// Prepare does a participant's part and marks it with the transaction. If it refuses an operation,
+// Result.Length is that one's Step.
 type Prepare struct {
 	// Tx is zero in the first participant's entry, which gives it its id.
 	Tx      TxID                 `cbor:"1,keyasint"`
@@ -553,6 +554,8 @@ type Decide struct {
 	Create     *Put           `cbor:"161,keyasint,omitempty"`
 	ShareAttrs *ShareAttrs    `cbor:"162,keyasint,omitempty"`
 	Explicit   object.InodeID `cbor:"163,keyasint,omitempty"`
+	// Batch has steps with a Host. Since FragmentProtocol.
+	Batch *Batch `cbor:"170,keyasint,omitempty"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.
@@ -617,6 +620,8 @@ type Finish struct {
 	Committed bool `cbor:"2,keyasint"`
 	// For is the snapshot whose creator resolves the transaction, and whose freeze lets it pass.
 	For SnapshotRef `cbor:"3,keyasint,omitzero"`
+	// Steps is how many steps a deciding batch has applied. The operations of later ones are undone.
+	Steps int64 `cbor:"4,keyasint,omitempty"`
 }
 
 // Init makes the root directory; the control group only.
@@ -679,7 +684,7 @@ type Result struct {
 	Outcome bool          `cbor:"11,keyasint,omitempty"` // of RefuseTx: it had happened
 	Done    bool          `cbor:"12,keyasint,omitempty"` // of Reclaim: nothing is left of it
 	Created bool          `cbor:"13,keyasint,omitempty"`
-	Length  int64         `cbor:"14,keyasint,omitempty"` // of a Splice: the bytes written
+	Length  int64         `cbor:"14,keyasint,omitempty"` // of a Splice: the bytes written; see Batch and Prepare too
 	Part    *PartRec      `cbor:"15,keyasint,omitempty"` // of PutPart
 	Upload  *NewUpload    `cbor:"16,keyasint,omitempty"` // of NewUpload
 
@@ -714,6 +719,8 @@ type Result struct {
 	Redirect *Redirect `cbor:"162,keyasint,omitempty"`
 	// Emptied are for the coordinator to remove, if all their fragments are empty.
 	Emptied []Emptied `cbor:"163,keyasint,omitempty"`
+	// Apart are the files in other partitions whose names a claim of a fragment has marked.
+	Apart []object.InodeID `cbor:"170,keyasint,omitempty"`
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 

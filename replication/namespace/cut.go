@@ -173,7 +173,7 @@ func (s *state) frozenRenames(f *Frozen) (list []TxRef) {
 func (s *state) renamesIn(f *Frozen, rec *txRec) bool {
 	return slices.ContainsFunc(rec.Halves, func(h Half) bool {
 		return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir)) ||
-			h.Naming != nil && f.covers(s.inode(h.Naming.Dir))
+			h.Naming != nil && f.covers(s.inode(h.Naming.Dir)) || h.Queued != nil && f.covers(s.inode(h.Queued.Dir))
 	})
 }
 

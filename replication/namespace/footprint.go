@@ -79,6 +79,8 @@ func (f *footprint) addDecide(d *Decide) {
 		f.add(d.Split.Dir)
 	case d.Create != nil:
 		f.add(d.Create.Dir)
+	case d.Batch != nil:
+		f.addBatch(d.Batch)
 	case d.Explicit != 0:
 		f.add(d.Explicit)
 	case d.SetScheme != nil: // a mount shows whether a file's bucket is versioned
@@ -108,6 +110,8 @@ func (f *footprint) addHalves(halves []Half) {
 			f.add(h.Reparent.Dir)
 		case h.Naming != nil:
 			f.add(h.Naming.Dir)
+		case h.Queued != nil:
+			f.add(h.Queued.Dir)
 		}
 	}
 }

@@ -1,12 +1,6 @@
 package namespace
 
-import (
-	"strings"
-
-	"github.com/cespare/xxhash/v2"
-
-	"github.com/skshohagmiah/bucketdb/storage/object"
-)
+import "github.com/skshohagmiah/bucketdb/storage/object"
 
 // A fragment behaves like a directory of its own. This file has the differences: which names it has,
 // which attributes it shares with its directory, and what a listing needs. Since ScaleProtocol.
@@ -14,14 +8,8 @@ import (
 // FirstMovable sorts before every name that a split moves, and after the hidden ones, which stay.
 const FirstMovable = "\x01"
 
-// hashName hashes a name. All noncurrent versions of a key get one hash. It is part of the format.
-func hashName(name string) uint64 {
-	stem, _, _ := strings.Cut(name, "\x00")
-	return xxhash.Sum64String(stem)
-}
-
 func fragmentIndex(split *object.Split, name string) uint64 {
-	return hashName(name) / split.Ways % uint64(len(split.Fragments))
+	return object.HashName(name) / split.Ways % uint64(len(split.Fragments))
 }
 
 // FragmentFor returns the fragment to which a split moves a name.
@@ -61,7 +49,7 @@ func refuseName(d *inodeRec, name string) *Result {
 		return nil
 	}
 	switch split, f := d.I.Split, d.I.Fragment; {
-	case f != nil && (isHidden(name) || hashName(name)%f.Ways != f.Index || !f.Received.Covers(name)):
+	case f != nil && (isHidden(name) || !f.Has(name) || !f.Received.Covers(name)):
 		return failf(object.KindStale, "inode %s is not the directory of this name", d.I.ID)
 	case split == nil || isHidden(name):
 	case split.Moved.Covers(name):

@@ -148,6 +148,8 @@ type txRec struct {
 	Owed *Decide `cbor:"5,keyasint,omitempty"`
 	// Began is the proposer's clock, for people who look at it.
 	Began int64 `cbor:"6,keyasint"`
+	// Holder has queued the batch that decides it. Since FragmentProtocol.
+	Holder HolderID `cbor:"7,keyasint,omitzero"`
 }
 
 // Half is one thing that a participant prepares. Exactly one field is set.
@@ -165,6 +167,10 @@ type Half struct {
 	// Since ScaleProtocol:
 	Reparent *Reparent `cbor:"10,keyasint,omitempty"`
 	Naming   *Naming   `cbor:"11,keyasint,omitempty"`
+	// Since FragmentProtocol. Step is no operation: it is the step of the deciding batch, from 1, with
+	// which the operation is committed.
+	Queued *QueuedName `cbor:"12,keyasint,omitempty"`
+	Step   int         `cbor:"13,keyasint,omitempty"`
 }
 
 // Birth makes an inode without a name. Undone: the inode goes.
@@ -243,6 +249,8 @@ type Hold struct {
 	Version bool `cbor:"6,keyasint,omitempty"`
 	// In is the Entry.In of that link.
 	In object.InodeID `cbor:"7,keyasint,omitempty"`
+	// Seen is the condition of a queued unlink. Since FragmentProtocol.
+	Seen *Seen `cbor:"8,keyasint,omitempty"`
 }
 
 // Refs takes one reference on each chunk. Undone: they are dropped.
@@ -278,7 +286,8 @@ type Cascade struct {
 }
 
 type outcomeRec struct {
-	Committed bool `cbor:"1,keyasint"`
+	Committed bool  `cbor:"1,keyasint"`
+	Steps     int64 `cbor:"2,keyasint,omitempty"` // as in Finish
 }
 
 type sessionRec struct {

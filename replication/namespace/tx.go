@@ -50,10 +50,15 @@ func (s *state) prepare(c *Prepare) *Result {
 			for j := range i { // all or nothing
 				s.finishHalf(&c.Halves[j], &Finish{Tx: ref.ID})
 			}
+			r.Length = int64(c.Halves[i].Step)
 			return r
 		}
 	}
-	s.store(txKey(keyTx, ref.ID), &txRec{Ref: ref, Halves: c.Halves, Others: c.Others, Began: s.now})
+	rec := &txRec{Ref: ref, Halves: c.Halves, Others: c.Others, Began: s.now}
+	if len(c.Halves) > 0 && c.Halves[0].Step != 0 {
+		rec.Holder = s.holder
+	}
+	s.store(txKey(keyTx, ref.ID), rec)
 	r.Tx = ref.ID
 	if ref.ID.First == s.part {
 		r.Mark = s.mark()
@@ -89,6 +94,8 @@ func (s *state) half(h *Half, ref *TxRef) *Result {
 		return s.markReparenting(h.Reparent, ref)
 	case h.Naming != nil:
 		return s.markNaming(h.Naming, ref)
+	case h.Queued != nil:
+		return s.markQueued(h.Queued, ref)
 	}
 	return failf(object.KindVersion, "unknown participant operation in a transaction: upgrade this node")
 }
@@ -199,6 +206,11 @@ func (s *state) finishStay(h *Named, c *Finish) {
 }
 
 func (s *state) hold(h *Hold, ref *TxRef) *Result {
+	if h.Seen != nil {
+		if bad := cmp.Or(s.unchanged(h.Seen), s.lastLocked(h.Inode)); bad != nil {
+			return bad
+		}
+	}
 	r := s.inode(h.Inode)
 	if r == nil || r.I.Nlink == 0 {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file was deleted", Again: true}
@@ -246,8 +258,16 @@ func (s *state) decide(c *Decide) *Result {
 		return r // no outcome: whoever settles it refuses it then
 	}
 	s.forget(c.Tx.First, c.Mark)
-	s.store(txKey(keyOutcome, c.Tx), &outcomeRec{Committed: true})
+	s.store(txKey(keyOutcome, c.Tx), &outcomeRec{Committed: true, Steps: c.Steps(r)})
 	return r
+}
+
+// Steps returns the Finish.Steps of the transaction that c has committed with a result.
+func (c *Decide) Steps(r *Result) int64 {
+	if c.Batch == nil {
+		return 0
+	}
+	return r.Length
 }
 
 func (s *state) act(c *Decide) *Result {
@@ -296,6 +316,8 @@ func (s *state) act(c *Decide) *Result {
 		return s.shareAttrs(c.ShareAttrs)
 	case c.Explicit != 0:
 		return s.makeExplicit(c.Explicit)
+	case c.Batch != nil:
+		return s.applyBatch(c.Batch)
 	}
 	return failf(object.KindVersion, "unknown transaction step: upgrade this node")
 }
@@ -306,7 +328,7 @@ func (s *state) decided(id TxID) *Result {
 	switch {
 	case s.load(txKey(keyOutcome, id), &o):
 		if o.Committed {
-			return &Result{Outcome: true}
+			return &Result{Outcome: true, Length: o.Steps}
 		}
 	case id.Seq >= s.watermark(id.First):
 		return nil
@@ -346,7 +368,7 @@ func (s *state) forget(first object.PartitionID, mark uint64) {
 func (s *state) refuseTx(c *RefuseTx) *Result {
 	var o outcomeRec
 	if s.load(txKey(keyOutcome, c.Tx), &o) {
-		return &Result{Outcome: o.Committed}
+		return &Result{Outcome: o.Committed, Length: o.Steps}
 	}
 	if c.Tx.Seq >= s.watermark(c.Tx.First) {
 		s.store(txKey(keyOutcome, c.Tx), &outcomeRec{})
@@ -458,7 +480,8 @@ func (s *state) finish(c *Finish) *Result {
 	}
 	s.drop(key)
 	for i := range rec.Halves {
-		s.finishHalf(&rec.Halves[i], c)
+		h := &rec.Halves[i]
+		s.finishHalf(h, &Finish{Tx: c.Tx, Committed: c.Committed && int64(h.Step) <= c.Steps})
 	}
 	return &Result{}
 }
@@ -491,6 +514,8 @@ func (s *state) finishHalf(h *Half, c *Finish) {
 		s.finishReparenting(h.Reparent, c)
 	case h.Naming != nil:
 		s.finishNaming(h.Naming, c)
+	case h.Queued != nil:
+		s.finishQueued(h.Queued, c)
 	case h.Refs != nil && !c.Committed:
 		for _, ch := range h.Refs.Chunks {
 			s.unrefLocal(ch.ID)

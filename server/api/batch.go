@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/url"
@@ -56,6 +57,14 @@ type BatchCall struct {
 	// Seen, if set, makes an unlink, rename, fill or setattr conditional on that state of its inode. It
 	// needs Delegation.Conditional.
 	Seen SeenState `json:"seen,omitzero"`
+	// Part is set if Dir is split, to one of its DelegatedPage.Parts. The call counts as one in that
+	// partition, which has its Inode unless it unlinks that.
+	Part ID `json:"part,omitzero"`
+}
+
+// Partition returns the partition of the call, which is that of all calls of its batch.
+func (c *BatchCall) Partition() object.PartitionID {
+	return object.InodeID(cmp.Or(c.Part, c.Dir)).Partition()
 }
 
 // SeenState identifies a state of an inode. Access times do not count.
@@ -74,6 +83,9 @@ type BatchApplied struct {
 	Entry uint64 `json:"entry,omitempty"`
 	// Attrs are the inodes that the calls changed, as read afterwards. Some may be missing.
 	Attrs []*Record `json:"attrs,omitempty"`
+	// Claims are those that a first call has made in a split directory, besides that of its Part. Some
+	// may be missing.
+	Claims []DirectoryClaim `json:"claims,omitempty"`
 }
 
 // ApplyBatch applies a prefix of the calls atomically. If the first is refused, that is the error.
@@ -86,7 +98,7 @@ func (c *Client) ApplyBatch(ctx context.Context, b Batch) (*BatchApplied, error)
 	k.query = url.Values{"json": {strconv.Itoa(len(body))}}
 	size := 0
 	for _, call := range b.Calls {
-		k.target, size = object.InodeID(call.Dir), size+len(call.Content)
+		k.target, size = object.InodeID(cmp.Or(call.Part, call.Dir)), size+len(call.Content)
 	}
 	body = slices.Grow(body, size)
 	for _, call := range b.Calls {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -22,6 +23,9 @@ const HeaderHolder = "Bucketdb-Holder"
 // HeaderSavesVersions carries DelegatedCreate.SavesVersions. It has no prefix, so older nodes ignore it.
 const HeaderSavesVersions = "Saves-Versions"
 
+// HeaderTakesParts says that a holder can use DelegatedPage.Parts. It has no prefix either.
+const HeaderTakesParts = "Takes-Parts"
+
 // Limits of one request.
 const (
 	MaxDelegationList = 4096 // directories returned or unclaimed
@@ -34,6 +38,17 @@ type DelegatedPage struct {
 	Entries []DelegatedEntry `json:"entries"`
 	Cursor  Name             `json:"cursor,omitempty"`
 	Grant   *Delegation      `json:"grant,omitempty"`
+	// Parts take the place of Grant if the directory is split. It is delegated while all of them are.
+	Parts []DelegatedPart `json:"parts,omitempty"`
+}
+
+// DelegatedPart is a split directory itself, which comes first, or one of its fragments. A fragment has
+// the names whose object.HashName modulo Ways is Index.
+type DelegatedPart struct {
+	ID    ID          `json:"inode"`
+	Ways  uint64      `json:"ways,omitempty"`
+	Index uint64      `json:"index,omitempty"`
+	Grant *Delegation `json:"grant,omitempty"`
 }
 
 // DelegatedEntry is one name of a DelegatedPage. Attr lacks user metadata and, unless Covered,
@@ -91,6 +106,9 @@ type DelegatedCreate struct {
 	Attr SetAttr `json:"attr,omitzero"`
 	// Inode is a file's ID, if it was chosen from those reserved for the holder.
 	Inode ID `json:"inode,omitzero"`
+	// Part, in a split directory, is the one that has the file's name. Inode and Reserve then refer to
+	// its partition.
+	Part ID `json:"part,omitzero"`
 	// Claim asks for a claim on the directory of a new file, or on a new directory. Reserve asks
 	// for inode IDs in the partition of a new file.
 	Claim   bool `json:"claim,omitempty"`
@@ -168,6 +186,7 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 	}
 	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/delegation", query: q, target: dir}
 	k.set(HeaderSession, c.session.Load().id)
+	k.set(HeaderTakesParts, "true")
 	page := new(DelegatedPage)
 	if err := c.doPage(ctx, k, page); err != nil {
 		return nil, err
@@ -205,6 +224,7 @@ func (c *Client) RenewDelegations(ctx context.Context, near object.InodeID, r De
 func (c *Client) CreateDelegated(ctx context.Context, dir object.InodeID, name string, in DelegatedCreate, content []byte) (*DelegatedCreated, error) {
 	k := entryCall("create", "PUT", dir, name, nil)
 	k.path = "/fs/dirs/" + dir.String() + "/delegation"
+	k.target = cmp.Or(object.InodeID(in.Part), dir)
 	raw, err := json.Marshal(in)
 	if err != nil {
 		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})

@@ -2,6 +2,7 @@ package metacache
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -111,7 +112,7 @@ func (c *Cache) mayAcquire(id object.InodeID) bool {
 		return false
 	}
 	// A stalled node's grant would be as useless as the one that it replaces.
-	if d := c.dirs[id]; d != nil && d.channel.stalled {
+	if d := c.dirs[id]; d != nil && slices.ContainsFunc(d.parts, func(p part) bool { return p.channel.stalled }) {
 		return false
 	}
 	return id.Partition() != object.Control && c.changing[id] == nil && c.queue.Pending()[id] == 0 && c.enabled()
@@ -130,7 +131,7 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 	done := make(chan struct{})
 	c.acquiring[id] = done
 	for _, ch := range c.channels {
-		delete(ch.returned, id)
+		maps.DeleteFunc(ch.returned, func(_, dir object.InodeID) bool { return dir == id })
 	}
 	w := c.beginWatch()
 	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
@@ -143,7 +144,7 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 	if err != nil {
 		c.noteUnsupported(err)
 	} else {
-		c.granted = page.Grant != nil
+		c.granted = len(partsOf(page)) > 0
 	}
 	if err == nil && c.install(page, cursor, w) != nil {
 		c.demand.Remove(id)
@@ -157,25 +158,38 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 
 // install caches a page that was requested under w, and returns its directory if that is delegated.
 func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *record {
-	id, g := object.InodeID(page.Dir.ID), page.Grant
-	if g == nil || w.spoiled || c.closed {
+	id, grants := object.InodeID(page.Dir.ID), partsOf(page)
+	if len(grants) == 0 || w.spoiled || c.closed {
 		return nil
 	}
-	// The node has begun a lease, so its recalls need an answer even if the page is outdated.
-	ch := c.channelOf(g, id)
-	c.supported, c.conditional, c.trees = true, c.conditional || g.Conditional, c.trees || g.Trees
-	c.activate(ch, c.Now())
-	if w.outdated(id) {
-		return nil
+	parts, usable := make([]part, 0, len(grants)), true
+	for _, p := range grants {
+		g, at := p.Grant, object.InodeID(p.ID)
+		if usable = usable && g != nil && !w.outdated(at); g == nil {
+			continue
+		}
+		// The node has begun a lease, so its recalls need an answer even if the page is of no use.
+		ch := c.channelOf(g, at)
+		c.supported, c.conditional, c.trees = true, c.conditional || g.Conditional, c.trees || g.Trees
+		c.activate(ch, c.Now())
+		parts = append(parts, part{at, p.Ways, p.Index, ch, g.Lease.Term})
 	}
-	c.adopt(ch, g.Lease, w.seq, w.sent)
 	d := c.dirs[id]
-	if d != nil && (d.channel != ch || d.term != g.Lease.Term) {
+	if !usable {
+		if d == nil && len(grants) > 1 {
+			c.returnParts(id, parts)
+		}
+		return nil
+	}
+	for i, p := range parts {
+		c.adopt(p.channel, grants[i].Grant.Lease, w.seq, w.sent)
+	}
+	if d != nil && !slices.Equal(d.parts, parts) {
 		c.drop(d)
 		d = nil
 	}
 	if d == nil {
-		d = c.addDir(id, ch, g.Lease.Term)
+		d = c.addDir(id, parts)
 		d.entries = make(map[string]*entry, len(page.Entries))
 	}
 	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
@@ -226,7 +240,7 @@ func (c *Cache) noteMiss(ctx context.Context, id object.InodeID) bool {
 	case d.complete && d.count() > pageSize, !d.complete && c.isFull(d):
 		return false
 	default:
-		if d.misses++; d.misses < 2+d.count()/16 {
+		if d.misses++; d.misses < 2+min(d.count(), pageSize)/16 {
 			return false
 		}
 		if !d.complete {

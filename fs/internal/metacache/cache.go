@@ -123,10 +123,11 @@ type record struct {
 	*deadline
 }
 
-// delegation makes a directory's record exact, for as long as its channel has a lease.
+// delegation makes a directory's record exact, for as long as each of its parts has a lease.
 type delegation struct {
-	channel *channel
-	term    uint64
+	parts   []part         // the directory itself, and its fragments if it is split
+	births  int            // counts the queued creates
+	turn    int            // the index of the part that hosts them
 	grant   uint64         // numbers the delegations of the client
 	quotaIn object.InodeID // its bucket, if that has a quota
 
@@ -269,7 +270,12 @@ func (c *Cache) drop(d *record) {
 		c.uncover(e)
 	}
 	delete(c.dirs, d.id)
-	delete(d.channel.dirs, d.id)
+	for _, p := range d.parts {
+		delete(p.channel.dirs, p.id)
+	}
+	if d.isSplit() { // a recall takes only one of them
+		c.returnParts(d.id, d.parts)
+	}
 	c.recent.Remove(d.recent)
 	c.bytes, c.looseFiles, c.packedFiles = c.bytes-d.bytes, c.looseFiles-d.loose, c.packedFiles-d.files
 	if _, claimed := c.claims[d.id]; claimed {
@@ -281,21 +287,23 @@ func (c *Cache) drop(d *record) {
 }
 
 // addDir records the delegation of a directory, of which nothing is known yet.
-func (c *Cache) addDir(id object.InodeID, ch *channel, term uint64) *record {
+func (c *Cache) addDir(id object.InodeID, parts []part) *record {
 	c.grants++
-	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{channel: ch, term: term, grant: c.grants, unknown: map[string]int{},
+	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{parts: parts, grant: c.grants, unknown: map[string]int{},
 		claim: claimState{round: 1}}}
 	d.recent = c.recent.PushFront(d)
-	c.dirs[id], ch.dirs[id] = d, d
-	c.charge(d, delegationBytes)
+	c.dirs[id] = d
+	for _, p := range parts {
+		p.channel.dirs[p.id] = d
+		delete(p.channel.returned, p.id)
+	}
+	c.charge(d, delegationBytes+partBytes*int64(len(parts)-1))
 	return d
 }
 
 // giveUp drops a directory that was not recalled.
 func (c *Cache) giveUp(d *record) {
-	if _, busy := c.acquiring[d.id]; !busy {
-		d.channel.returned[d.id] = true
-	}
+	c.returnParts(d.id, d.parts)
 	c.drop(d)
 }
 

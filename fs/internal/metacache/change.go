@@ -148,7 +148,7 @@ func (ch *Change) end(err error) {
 		}
 	}
 	for _, id := range ch.inodes {
-		c.endFlux(id, ch.resultFor(id))
+		c.endFlux(id, ch.withLinks(ch.resultFor(id)))
 	}
 	if len(ch.inodes) > 0 && ch.indeterminate(err) && ch.holder.ID == c.holder {
 		c.reset()
@@ -206,6 +206,24 @@ func (ch *Change) resultFor(id object.InodeID) *object.Inode {
 	n := *ch.parent
 	n.Xattrs = d.attr.Xattrs
 	return &n
+}
+
+// withLinks corrects the link count of a split directory, which the response to a change of a name may
+// have from an earlier moment. It returns nil if that is unknown. n may be nil or any other inode.
+func (ch *Change) withLinks(n *object.Inode) *object.Inode {
+	if n == nil || len(ch.names) == 0 {
+		return n
+	}
+	d := ch.cache.dirs[n.ID]
+	if d == nil || !d.isSplit() {
+		return n
+	}
+	if d.attr == nil || slices.ContainsFunc(ch.names, func(at changedName) bool { return !at.resolved || at.after != nil && at.after.IsDir() }) {
+		return nil
+	}
+	counted := *n
+	counted.Nlink = d.attr.Nlink
+	return &counted
 }
 
 func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {

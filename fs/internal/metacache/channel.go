@@ -2,6 +2,7 @@ package metacache
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -29,11 +30,11 @@ type channelID struct {
 type channel struct {
 	channelID
 	holder   string
-	near     object.InodeID // in a partition that the node leads
-	dirs     map[object.InodeID]*record
+	near     object.InodeID             // in a partition that the node leads
+	dirs     map[object.InodeID]*record // by part
 	leases   map[object.PartitionID]partitionLease
-	returned map[object.InodeID]bool // given up, without the node knowing yet
-	recalled uint64                  // the last recall that was processed
+	returned map[object.InodeID]object.InodeID // the directory of each part that was given up, until the node knows
+	recalled uint64                            // the last recall that was processed
 
 	usedAt  time.Duration
 	polling bool
@@ -54,7 +55,7 @@ func (c *Cache) channelOf(g *api.Delegation, near object.InodeID) *channel {
 	ch := c.channels[id]
 	if ch == nil {
 		ch = &channel{channelID: id, holder: c.holder, dirs: map[object.InodeID]*record{}, renewed: make(chan struct{}),
-			leases: map[object.PartitionID]partitionLease{}, returned: map[object.InodeID]bool{}}
+			leases: map[object.PartitionID]partitionLease{}, returned: map[object.InodeID]object.InodeID{}}
 		c.channels[id] = ch
 	}
 	ch.near = near
@@ -73,10 +74,18 @@ func (c *Cache) adopt(ch *channel, l api.DelegationLease, seq uint64, sent time.
 }
 
 // leased reports whether a directory may be used at the given time, which counts as a use.
-func (c *Cache) leased(d *record, at time.Duration) bool {
-	c.activate(d.channel, at)
-	l := d.channel.leases[d.id.Partition()]
-	return l.term == d.term && at < l.until
+func (c *Cache) leased(d *record, at time.Duration) bool { return c.unleased(d, at) == nil }
+
+// unleased is leased, but returns the first part without a lease, or nil.
+func (c *Cache) unleased(d *record, at time.Duration) (first *part) {
+	for i := range d.parts {
+		p := &d.parts[i]
+		c.activate(p.channel, at)
+		if l := p.channel.leases[p.id.Partition()]; first == nil && (l.term != p.term || at >= l.until) {
+			first = p
+		}
+	}
+	return first
 }
 
 // activate keeps a channel's leases renewed.
@@ -89,26 +98,33 @@ func (c *Cache) activate(ch *channel, at time.Duration) {
 
 // use returns a delegated directory with a lease, or nil. It may release mu to wait for a renewal.
 func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
-	for renewals := 0; ; renewals++ {
+	var waited []*channel // for each renewal
+	for {
 		c.trim() // the last use may have unpacked files
 		d := c.dirs[id]
 		if d == nil {
 			return nil
 		}
-		if c.leased(d, c.Now()) {
+		p := c.unleased(d, c.Now())
+		if p == nil {
 			c.recent.MoveToFront(d.recent)
 			return d
 		}
-		ch := d.channel
+		ch, renewals := p.channel, 0
+		for _, earlier := range waited {
+			if earlier.node == ch.node {
+				renewals++
+			}
+		}
 		switch {
 		case ch.stalled:
 			return nil
 		// The first renewal may be an old one, and the second may only acknowledge recalls.
-		case renewals == 3 || ch.leases[id.Partition()].term > d.term:
-			c.giveUpTerm(ch, id.Partition(), d.term)
+		case renewals == 3 || ch.leases[p.id.Partition()].term > p.term:
+			c.giveUpTerm(ch, p.id.Partition(), p.term)
 			return nil
 		}
-		ch.urgent = true
+		ch.urgent, waited = true, append(waited, ch)
 		limit, cancel := context.WithTimeout(ctx, leaseWait)
 		renewed := c.wait(limit, ch.renewed)
 		if cancel(); !renewed {
@@ -121,7 +137,7 @@ func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
 // giveUpTerm gives up the directories of a partition that the node no longer leads in that term.
 func (c *Cache) giveUpTerm(ch *channel, id object.PartitionID, term uint64) {
 	for _, d := range ch.dirs {
-		if d.id.Partition() == id && d.term == term {
+		if slices.ContainsFunc(d.parts, func(p part) bool { return p.channel == ch && p.id.Partition() == id && p.term == term }) {
 			c.giveUp(d)
 		}
 	}
@@ -160,11 +176,11 @@ func (c *Cache) poll(ch *channel) {
 func (c *Cache) nextRenewal(ch *channel, acked uint64) api.DelegationRenewal {
 	c.seq++
 	req := api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, Acked: acked}
-	for id := range ch.returned {
+	for id, dir := range ch.returned {
 		if len(req.Returned) == api.MaxDelegationList {
 			break
 		}
-		if c.queue.Pending()[id] == 0 {
+		if c.queue.Pending()[dir] == 0 {
 			req.Returned = append(req.Returned, api.ID(id))
 		}
 	}

@@ -39,6 +39,8 @@ type exclusive struct {
 type claim struct {
 	index  uint64
 	usedAt time.Duration
+	// fragments has the index of the claim on each, if the directory is split.
+	fragments map[object.InodeID]uint64
 }
 
 // claimState says whether calls in a directory may be queued.
@@ -162,16 +164,18 @@ func (c *Cache) mkdir(ctx context.Context, at object.Spot, node api.NewNode) (*C
 // reserved ID, so that the delegation covers it.
 func (c *Cache) createFile(ctx context.Context, d *record, name string, node api.NewNode) (*Created, error) {
 	ch := c.beginChange(c.holder, nil, object.Spot{Dir: d.id, Name: name})
-	partition := d.id.Partition()
+	part := d.partFor(name)
+	partition := part.id.Partition()
 	r := c.rangeOf(partition)
-	in := api.DelegatedCreate{Node: node, Conditional: c.Writeback, Claim: c.Writeback && !d.claim.held && !d.claim.requested}
+	in := api.DelegatedCreate{Node: node, Part: d.via(part), Conditional: c.Writeback,
+		Claim: c.Writeback && !d.claim.held && !d.claim.requested && !d.isSplit()}
 	if !c.Writeback && !r.InUse && c.idsLeft(partition) > 0 {
 		in.Inode, r.InUse = api.ID(r.Next), true
 		r.Next++
 		r.Left--
 		defer func() { r.InUse = false }()
 	}
-	in.Reserve = c.idsLeft(partition) == 0 && !r.Requested
+	in.Reserve = c.idsLeft(partition) == 0 && !r.Requested && !(c.Writeback && d.isSplit()) // claimDirs does both there
 	d.claim.requested, r.Requested = d.claim.requested || in.Claim, r.Requested || in.Reserve
 	c.mu.Unlock()
 	resp, err := c.Client.CreateDelegated(api.WithHolder(ctx, ch.holder), d.id, name, in, nil)
@@ -201,8 +205,20 @@ func (c *Cache) createFile(ctx context.Context, d *record, name string, node api
 }
 
 // noteClaim records a claim that must be returned.
-func (c *Cache) noteClaim(id object.InodeID, index uint64) {
-	c.claims[id] = claim{index: max(index, c.claims[id].index), usedAt: c.Now()}
+func (c *Cache) noteClaim(id object.InodeID, index uint64) { c.noteClaimOn(id, id, index) }
+
+// noteClaimOn is noteClaim for one part of a directory.
+func (c *Cache) noteClaimOn(id, part object.InodeID, index uint64) {
+	held := c.claims[id]
+	switch held.usedAt = c.Now(); {
+	case part == id:
+		held.index = max(index, held.index)
+	case held.fragments == nil:
+		held.fragments = map[object.InodeID]uint64{part: index}
+	default:
+		held.fragments[part] = max(index, held.fragments[part])
+	}
+	c.claims[id] = held
 	if c.isClaimed(id) {
 		c.sweepWithin(claimSweep)
 	} else {
@@ -258,7 +274,12 @@ func (c *Cache) returnClaims(idle time.Duration) {
 			d.claim.round++
 		}
 		delete(c.claims, id)
-		ended = append(ended, api.DirectoryClaim{Dir: api.ID(id), Index: claim.index})
+		if claim.index != 0 {
+			ended = append(ended, api.DirectoryClaim{Dir: api.ID(id), Index: claim.index})
+		}
+		for fragment, index := range claim.fragments {
+			ended = append(ended, api.DirectoryClaim{Dir: api.ID(fragment), Index: index})
+		}
 	}
 	holder := &api.Holder{ID: c.holder}
 	c.mu.Unlock()

@@ -88,9 +88,9 @@ func (c *Cache) push(k *queue.Call) {
 // stamp returns a time after an inode's ctime, which orders its provisional states.
 func stamp(n *object.Inode) int64 { return max(time.Now().UnixNano(), n.Ctime+1) }
 
-// queueIn queues a call that changes the entries of d.
-func (c *Cache) queueIn(d *record, k api.BatchCall) {
-	k.Dir, k.At = api.ID(d.id), cmp.Or(k.At, time.Now().UnixNano())
+// queueIn queues a call that changes the entries of d, in the partition of a part.
+func (c *Cache) queueIn(d *record, host part, k api.BatchCall) {
+	k.Dir, k.Part, k.At = api.ID(d.id), d.via(host), cmp.Or(k.At, time.Now().UnixNano())
 	c.changeEntries(d, k.At)
 	c.push(&queue.Call{BatchCall: k, QuotaIn: d.quotaIn})
 }
@@ -106,7 +106,7 @@ func (c *Cache) changeEntries(d *record, at int64) {
 
 // provisional returns a new inode in d, as the cluster will make it. An ID must be left.
 func (c *Cache) provisional(d *record, node api.NewNode) *object.Inode {
-	r, at := c.ranges[d.id.Partition()], time.Now().UnixNano()
+	r, at := c.ranges[d.host().id.Partition()], time.Now().UnixNano()
 	n := &object.Inode{ID: r.Next, Type: object.FileType(node.Type), Mode: node.Mode, UID: node.UID, GID: node.GID, Nlink: 1,
 		Atime: at, Mtime: at, Ctime: at, Btime: at, Version: r.Next.Born(), Change: r.Next.Born(), ETagValue: emptyETag}
 	if n.Type == object.TypeSymlink {
@@ -124,13 +124,22 @@ func seen(n *object.Inode) api.SeenState { return api.SeenState{Change: n.Change
 
 // mayCreate reports whether the client has the claim and the inode ID to queue a create in d.
 func (c *Cache) mayCreate(d *record, isDir bool) bool {
-	return d.claim.held && (!isDir || d.claim.batched) && c.idsLeft(d.id.Partition()) > 0
+	return d.claim.held && (!isDir || d.claim.batched) && c.idsLeft(d.host().id.Partition()) > 0
+}
+
+// awaitsIDs reports whether a create in d, which may be nil, needs the IDs that a queued batch reserves.
+func (c *Cache) awaitsIDs(d *record) bool {
+	if d == nil {
+		return false
+	}
+	r := c.ranges[d.host().id.Partition()]
+	return r != nil && r.Left == 0 && r.Requested
 }
 
 // queueCreate creates a provisional inode. In a series of creates it first gets the claim and the
 // IDs that it lacks, so that the calls that follow on the new inode are queued too.
 func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
-	isDir, partition := node.Type == api.Type(object.TypeDirectory), at.Dir.Partition()
+	isDir := node.Type == api.Type(object.TypeDirectory)
 	inSeries := c.isCreating()
 	c.createdAt, c.creates = c.Now(), min(c.creates+1, spreadAfter)
 	if isDir && c.creates == spreadAfter {
@@ -142,7 +151,7 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 	}
 	quotaIn, done := c.reserveFile(ctx, at.Dir, inSeries)
 	defer done()
-	if r := c.ranges[partition]; r != nil && r.Left == 0 && r.Requested {
+	if c.awaitsIDs(c.dirs[at.Dir]) {
 		if err := c.queue.Drain(ctx); err != nil {
 			return nil, queue.NotSent(err)
 		}
@@ -158,17 +167,18 @@ func (c *Cache) queueCreate(ctx context.Context, at object.Spot, node api.NewNod
 	if d == nil || d.attr == nil || !c.lacks(d, at.Name) || !c.mayCreate(d, isDir) || d.quotaIn != quotaIn {
 		return nil, err
 	}
-	n := c.provisional(d, node)
-	c.queueIn(d, api.BatchCall{Op: api.BatchCreate, Name: api.Name(at.Name), Inode: api.ID(n.ID), At: n.Mtime, Node: &node,
+	n, host := c.provisional(d, node), d.host()
+	d.noteBirth()
+	c.queueIn(d, host, api.BatchCall{Op: api.BatchCreate, Name: api.Name(at.Name), Inode: api.ID(n.ID), At: n.Mtime, Node: &node,
 		Attr: api.SetAttr{Atime: new(n.Atime), Mtime: new(n.Mtime)}})
-	if r := c.ranges[partition]; !r.Requested {
+	if r := c.ranges[host.id.Partition()]; !r.Requested {
 		c.queue.Refill(r)
 	}
 	if isDir {
 		n.Nlink, n.Parent = 2, d.id
 		d.attr.Nlink++
 		c.put(d, at.Name, n.ID, n.Type, nil)
-		born := c.addDir(n.ID, d.channel, d.term)
+		born := c.addDir(n.ID, []part{{id: n.ID, channel: host.channel, term: host.term}})
 		born.quotaIn = d.quotaIn
 		born.attr, born.complete = cacheable(n, nil), true
 		born.claim.held, born.claim.batched, born.claim.made = true, true, true
@@ -204,9 +214,10 @@ func (c *Cache) QueueSetAttr(ctx context.Context, ino object.InodeID, a api.SetA
 }
 
 // queueDirAttr changes a directory's times or, if this client has just made it, any attributes.
+// Those of a split one are a sum, on which no call can be conditional.
 func (c *Cache) queueDirAttr(ctx context.Context, id object.InodeID, a api.SetAttr) (*object.Inode, error) {
 	d, err := c.writable(ctx, id)
-	if d == nil || d.attr == nil || !d.claim.held || !d.claim.made && (a.Mode != nil || a.UID != nil || a.GID != nil) {
+	if d == nil || d.attr == nil || d.isSplit() || !d.claim.held || !d.claim.made && (a.Mode != nil || a.UID != nil || a.GID != nil) {
 		return nil, err
 	}
 	// The calls in it depend on its mode, and change its times.
@@ -272,8 +283,8 @@ func (c *Cache) QueueRename(ctx context.Context, from, to object.Spot, f api.Ren
 		c.changeEntries(d, k.At)
 	} else {
 		c.queue.Mark(e.id, e.name)
-		c.queueIn(d, api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name), Inode: api.ID(e.id),
-			Seen: seen(e.attr)})
+		c.queueIn(d, d.partIn(e.id.Partition()), api.BatchCall{Op: api.BatchRename, Name: api.Name(from.Name), NewName: api.Name(to.Name),
+			Inode: api.ID(e.id), Seen: seen(e.attr)})
 	}
 	n := e.attr
 	n.Ctime = stamp(n)

@@ -46,14 +46,14 @@ func (o outcomes) Committed(commit queue.Commit) map[object.InodeID]api.SeenStat
 		if k.Op == api.BatchRmdir {
 			c.forgetRemoved(object.InodeID(k.Inode))
 		}
-		if k.IsMarked() && commit.Index != 0 { // it has renewed the claim
+		if k.IsMarked() && k.Part == 0 && commit.Index != 0 { // it has renewed the claim
 			c.noteClaim(k.Directory(), commit.Index)
 		}
 	}
 	for id := range commit.Changed {
 		if d := c.dirs[id]; c.queue.Pending()[id] == 0 {
 			c.forgetAttr(id)
-		} else if d != nil && d.attr != nil && commit.Stamped[id] { // the condition of the calls to come
+		} else if d != nil && d.attr != nil && !d.isSplit() && commit.Stamped[id] { // the condition of the calls to come
 			d.attr.Change = max(d.attr.Change, commit.Entry)
 		}
 	}

@@ -62,10 +62,14 @@ func (c *Cache) mayUnlink(d *record, name string) bool {
 }
 
 func (c *Cache) queueUnlink(d *record, e *entry) {
+	host := d.parts[0]
+	if last := c.queue.Last(); !e.marked || last != nil && last.Directory() == d.id { // it joins the open batch
+		host = d.partIn(last.Partition())
+	}
 	if !e.marked {
 		c.queue.Mark(e.id, e.name)
 	}
-	c.queueIn(d, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id), Seen: seen(e.attr)})
+	c.queueIn(d, host, api.BatchCall{Op: api.BatchUnlink, Name: api.Name(e.name), Inode: api.ID(e.id), Seen: seen(e.attr)})
 	c.forget(d, e.name)
 }
 
@@ -89,7 +93,7 @@ func (c *Cache) QueueRmdir(ctx context.Context, at object.Spot) (queued bool, _ 
 	// The record stays until the commit, so that a recall of it waits for the call. It answers nothing.
 	sub := c.emptySubdir(d, at.Name)
 	sub.attr, sub.complete = nil, false
-	c.queueIn(d, api.BatchCall{Op: api.BatchRmdir, Name: api.Name(at.Name), Inode: api.ID(sub.id)})
+	c.queueIn(d, d.parts[0], api.BatchCall{Op: api.BatchRmdir, Name: api.Name(at.Name), Inode: api.ID(sub.id)})
 	if c.forget(d, at.Name); d.attr != nil {
 		d.attr.Nlink--
 	}
@@ -109,7 +113,7 @@ func (c *Cache) emptySubdir(d *record, name string) *record {
 		return nil
 	}
 	sub := c.dirs[e.id]
-	if sub == nil || !sub.complete || sub.count() > 0 || len(sub.unknown) > 0 || c.changing[e.id] != nil || !c.leased(sub, c.Now()) {
+	if sub == nil || sub.isSplit() || !sub.complete || sub.count() > 0 || len(sub.unknown) > 0 || c.changing[e.id] != nil || !c.leased(sub, c.Now()) {
 		return nil
 	}
 	return sub

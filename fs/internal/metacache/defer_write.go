@@ -111,7 +111,7 @@ func (c *Cache) queueFill(ctx context.Context, ino object.InodeID, data []byte) 
 		return nil, err
 	}
 	k := &queue.Call{QuotaIn: d.quotaIn, BatchCall: api.BatchCall{Op: api.BatchFill, Dir: api.ID(d.id), Name: api.Name(e.name),
-		Inode: api.ID(ino), Seen: seen(e.attr), Content: bytes.Clone(data), Size: len(data)}}
+		Part: d.via(d.partIn(ino.Partition())), Inode: api.ID(ino), Seen: seen(e.attr), Content: bytes.Clone(data), Size: len(data)}}
 	c.push(k)
 	c.useClaim(d.id)
 	c.changed.add(e.attr)

@@ -12,8 +12,8 @@ import (
 
 const (
 	// A request marks at least minMarked names, because fewer save nothing. In a directory with over
-	// maxMarked entries, choosing the names costs too much.
-	minMarked, maxMarked = 3, 16 << 10
+	// maxMarked loose entries, choosing the names costs too much.
+	minMarked, maxMarked = 3, 128 << 10
 	// Each rmdir of a series lets a request claim dirsPerRmdir more directories.
 	dirsPerRmdir = 4
 	// maxVisits bounds the directories that are considered for one request.
@@ -26,8 +26,9 @@ type marking struct {
 	entries []*entry
 }
 
-func (m marking) call() api.BatchCall {
-	k := api.BatchCall{Op: api.BatchClaim, Dir: api.ID(m.dir.id)}
+// call returns the claim, for a batch in a partition.
+func (m marking) call(id object.PartitionID) api.BatchCall {
+	k := api.BatchCall{Op: api.BatchClaim, Dir: api.ID(m.dir.id), Part: m.dir.via(m.dir.partIn(id))}
 	for _, e := range m.entries {
 		if e.typ == object.TypeDirectory {
 			k.Subdirs = append(k.Subdirs, api.Name(e.name))
@@ -56,14 +57,14 @@ func (c *Cache) markAhead(ctx context.Context, d *record, first *entry) {
 	}
 	p.markings = []marking{{dir: d}}
 	p.add(first)
-	if d.count() <= maxMarked && (d.walk.listedAt != 0 || d.claim.held) {
+	if len(d.entries) <= maxMarked && (d.walk.listedAt != 0 || d.claim.held) {
 		p.addEntries(d, first)
 	}
 	if first.typ == object.TypeDirectory { // its own calls may be queued, and it needs only the claim
 		p.visited[first.id] = true
 		p.markings = append(p.markings, marking{dir: c.dirs[first.id]})
 	}
-	if d.count() <= maxMarked && p.maxDirs > 1 {
+	if len(d.entries) <= maxMarked && p.maxDirs > 1 {
 		p.visitSubdirs(d)
 	}
 	for up := d; up.attr != nil; {
@@ -106,7 +107,7 @@ func (p *markPlan) addEntries(d *record, first *entry) {
 // visit adds a directory, which may be nil, and those below it. It reports whether it has considered it.
 func (p *markPlan) visit(d *record) bool {
 	c := p.cache
-	if d == nil || p.visited[d.id] || p.isFull() || len(p.markings) >= p.maxDirs || len(p.visited) >= maxVisits ||
+	if d == nil || d.isSplit() || p.visited[d.id] || p.isFull() || len(p.markings) >= p.maxDirs || len(p.visited) >= maxVisits ||
 		d.id.Partition() != p.markings[0].dir.id.Partition() || !d.complete || d.count() > pageSize {
 		return false
 	}
@@ -130,7 +131,7 @@ func (p *markPlan) visitSubdirs(d *record) {
 }
 
 // claimDirs claims directories of one partition for batches and marks names in them, releasing mu
-// meanwhile. With needsIDs it reserves inode IDs if none are left. That changes nothing that programs
+// meanwhile. Only the first may be split. With needsIDs it reserves inode IDs if none are left. That changes nothing that programs
 // see, so it may overtake calls elsewhere, and a failure only costs speed.
 func (c *Cache) claimDirs(ctx context.Context, markings []marking, needsIDs bool) {
 	first := markings[0].dir
@@ -138,10 +139,13 @@ func (c *Cache) claimDirs(ctx context.Context, markings []marking, needsIDs bool
 		return
 	}
 	partition := first.id.Partition()
+	if needsIDs {
+		partition = first.host().id.Partition()
+	}
 	r := c.rangeOf(partition)
 	batch := api.Batch{Conditional: true, Reserve: needsIDs && c.idsLeft(partition) == 0 && !r.Requested}
 	for _, m := range markings {
-		batch.Calls = append(batch.Calls, m.call())
+		batch.Calls = append(batch.Calls, m.call(partition))
 	}
 	r.Requested = r.Requested || batch.Reserve
 	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
@@ -157,9 +161,12 @@ func (c *Cache) claimDirs(ctx context.Context, markings []marking, needsIDs bool
 	}
 	for _, m := range markings[:resp.Calls] {
 		m.dir.claim.held, m.dir.claim.batched = true, true
-		c.noteClaim(m.dir.id, cmp.Or(resp.Index, resp.Entry))
+		c.noteClaimOn(m.dir.id, m.dir.partIn(partition).id, cmp.Or(resp.Index, resp.Entry))
 		for _, e := range m.entries {
 			e.marked = true
 		}
+	}
+	for _, claim := range resp.Claims {
+		c.noteClaimOn(first.id, object.InodeID(claim.Dir), claim.Index)
 	}
 }

@@ -246,7 +246,7 @@ func (q *Queue) Last() *Call {
 // Push queues a call that is made under a holder's claim. It reports whether that has ended a batch
 // of another partition.
 func (q *Queue) Push(holder string, k *Call) (switched bool) {
-	partition := k.Directory().Partition()
+	partition := k.Partition()
 	if b := q.openBatch(); b != nil && b.partition != partition {
 		q.Seal()
 		switched = true

@@ -93,7 +93,7 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	for _, k := range b.calls[:min(b.limit, len(b.calls))] {
 		starts = append(starts, len(req.Calls))
 		if req.Calls = append(req.Calls, k.BatchCall); k.mark != "" {
-			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Names: []api.Name{k.mark}})
+			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Part: k.Part, Names: []api.Name{k.mark}})
 		}
 	}
 	ctx, cancel := context.WithCancel(api.WithHolder(b.token, &api.Holder{ID: b.holder}))

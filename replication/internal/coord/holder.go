@@ -24,6 +24,28 @@ func ForHolder(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forHolderKey{}, true)
 }
 
+func notForHolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, forHolderKey{}, nil)
+}
+
+// likeFor returns ctx with the holder of another context, if that is ForHolder.
+func likeFor(ctx, other context.Context) context.Context {
+	if id, ok := other.Value(holderKey{}).(namespace.HolderID); ok && other.Value(forHolderKey{}) != nil {
+		return ForHolder(WithHolder(ctx, id))
+	}
+	return ctx
+}
+
+// InSplit returns the context for a holder's change of a directory, or of a file's names in it. In a
+// split one that may take several entries, which must not recall the holder's delegation any more
+// than the one entry in another directory does.
+func (co *Coordinator) InSplit(ctx context.Context, dir object.InodeID) context.Context {
+	if co.KnownSplit(dir) == nil {
+		return ctx
+	}
+	return ForHolder(ctx)
+}
+
 // Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
 func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 	id, ok := ctx.Value(holderKey{}).(namespace.HolderID)

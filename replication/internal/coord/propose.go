@@ -112,7 +112,7 @@ func (co *Coordinator) apply(
 		case r.Again:
 			return r, Again(r.Err())
 		default:
-			co.followUp(r)
+			co.followUp(ctx, r)
 			return r, r.Err()
 		}
 	}

@@ -22,6 +22,7 @@ func (co *Coordinator) AwaitTx(
 	if attempt >= maxConflicts { // also bounds callers without a deadline
 		return object.Errorf(object.KindConflict, "too many concurrent changes to the same names: try again")
 	}
+	ctx = notForHolder(ctx) // the transaction is somebody else's
 	if ownTx != nil {
 		if older(ref.ID, *ownTx) {
 			return Again(object.Errorf(object.KindConflict, "an older operation on the same name takes precedence"))
@@ -85,7 +86,7 @@ func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at o
 	if err != nil {
 		return err
 	}
-	finish := namespace.Finish{Tx: ref.ID, Committed: r.Outcome, For: snapshot}
+	finish := namespace.Finish{Tx: ref.ID, Committed: r.Outcome, Steps: r.Length, For: snapshot}
 	if rec == nil {
 		// The first participant has finished, so any remaining intent arrived late.
 		_, err := co.Propose(ctx, at, &namespace.Command{Finish: &finish})
@@ -113,8 +114,8 @@ func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transact
 }
 
 // followUp does what an entry has left to its coordinator.
-func (co *Coordinator) followUp(r *namespace.Result) {
-	co.resolveStarted(r.Drive)
+func (co *Coordinator) followUp(ctx context.Context, r *namespace.Result) {
+	co.resolveStarted(ctx, r.Drive)
 	co.pruneEmptied(r.Emptied)
 }
 
@@ -130,19 +131,19 @@ func (co *Coordinator) resumeFollowUp(ctx context.Context, r *namespace.Result) 
 			return err
 		})
 		if err == nil && rec != nil {
-			co.resolveStarted([]namespace.TxRef{ref})
+			co.resolveStarted(ctx, []namespace.TxRef{ref})
 		}
 	}
 	co.pruneEmptied(r.Emptied)
 }
 
 // resolveStarted completes the transactions that an entry started, before the client gets its
-// response. It leaves failures to the sweeper.
-func (co *Coordinator) resolveStarted(refs []namespace.TxRef) {
+// response. It leaves failures to the sweeper. Of caller, only ForHolder counts.
+func (co *Coordinator) resolveStarted(caller context.Context, refs []namespace.TxRef) {
 	for _, ref := range refs {
 		co.active.begin(ref.ID)
 		ctx, cancel := co.Background.Detached()
-		if err := co.ResolveTx(ctx, ref, ref.ID.First); err != nil {
+		if err := co.ResolveTx(likeFor(ctx, caller), ref, ref.ID.First); err != nil {
 			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
 		}
 		cancel()

@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -30,6 +33,8 @@ type Transaction struct {
 	// FinishLazily lets Transact return before the participants have finished. Set it only if no
 	// reader can tell the difference.
 	FinishLazily bool
+	// Concurrent prepares all participants but the first at once.
+	Concurrent bool
 }
 
 // Operation is one participant's part of a transaction.
@@ -72,37 +77,41 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), background.StepTimeout)
 	parts, ops := tx.byPartition()
 	others := parts[1:]
-	var prepared []*namespace.Result
-	ref := namespace.TxRef{Decider: tx.Decider}
-	var oldestLive uint64
-	for i, part := range parts {
-		cmd := &namespace.Command{Epoch: tx.Via.Epoch, Within: mut.Authorized(),
-			Prepare: &namespace.Prepare{Tx: ref.ID, Decider: tx.Decider, Halves: ops[i]}}
-		var ownTx *namespace.TxID
+	prepared, errs := make([]*namespace.Result, len(parts)), make([]error, len(parts))
+	ref, within := namespace.TxRef{Decider: tx.Decider}, mut.Authorized()
+	prepare := func(i int, own *namespace.TxID, mut Mutation) {
+		cmd := &namespace.Command{Epoch: tx.Via.Epoch, Within: within, Prepare: &namespace.Prepare{Tx: ref.ID, Decider: tx.Decider, Halves: ops[i]}}
 		if i == 0 {
 			cmd.Prepare.Others = others
-		} else {
-			ownTx = &ref.ID
 		}
-		r, err := co.apply(ctx, part, cmd, ownTx, mut.forPrepare(ops[i]))
-		if err != nil {
-			if r != nil && !errors.Is(err, ErrAgain) { // the refusal may be about what the keys used to name
-				err = cmp.Or(tx.Via.check(ctx), err)
-			}
-			if i > 0 {
-				co.abort(ref, others, cancel)
-			} else {
-				cancel()
-			}
-			return r, tx.prepareError(err)
-		}
-		if i == 0 {
-			ref.ID, oldestLive = r.Tx, r.Mark
-			co.active.begin(ref.ID)
-		}
-		prepared = append(prepared, r)
+		prepared[i], errs[i] = co.apply(ctx, parts[i], cmd, own, mut)
 	}
-	r, err := co.decide(ctx, mut, tx, ref, oldestLive, prepared)
+	if prepare(0, nil, mut.forPrepare(ops[0])); errs[0] == nil {
+		ref.ID = prepared[0].Tx
+		co.active.begin(ref.ID)
+		var wg sync.WaitGroup
+		for i := 1; i < len(parts); i++ {
+			if mut := mut.forPrepare(ops[i]); tx.Concurrent {
+				wg.Go(func() { prepare(i, &ref.ID, mut) })
+			} else if prepare(i, &ref.ID, mut); errs[i] != nil {
+				break
+			}
+		}
+		wg.Wait()
+	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		r, err := prepared[i], errs[i]
+		if r != nil && !errors.Is(err, ErrAgain) { // the refusal may be about what the keys used to name
+			err = cmp.Or(tx.Via.check(ctx), err)
+		}
+		if i > 0 {
+			co.abort(ref, others, cancel)
+		} else {
+			cancel()
+		}
+		return r, tx.prepareError(err)
+	}
+	r, steps, err := co.decide(ctx, mut, tx, ref, prepared)
 	if err != nil {
 		co.abort(ref, others, cancel)
 		return r, err
@@ -114,7 +123,7 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	}
 	finish := func() {
 		defer cancel()
-		co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: true}, others)
+		co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: true, Steps: steps}, others)
 	}
 	if tx.FinishLazily {
 		co.Background.Go(finish)
@@ -152,21 +161,25 @@ func (tx *Transaction) prepareError(err error) error {
 		"nothing was changed, because a partition did not respond in time: try again: %w", err)
 }
 
+// decide commits the deciding entry. steps is for namespace.Finish.
 func (co *Coordinator) decide(
-	ctx context.Context, mut Mutation, tx Transaction, ref namespace.TxRef, oldestLive uint64, prepared []*namespace.Result,
-) (*namespace.Result, error) {
+	ctx context.Context, mut Mutation, tx Transaction, ref namespace.TxRef, prepared []*namespace.Result,
+) (r *namespace.Result, steps int64, err error) {
 	if tx.BeforeDecide != nil {
 		if err := tx.BeforeDecide(ctx, ref.ID); err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
 	d := tx.Decide(prepared)
-	d.Tx, d.Mark = ref.ID, oldestLive
+	d.Tx, d.Mark = ref.ID, prepared[0].Mark
 	if hold := tx.hold(); hold != nil {
 		d.In = hold.In
 	}
 	mut = mut.Via(tx.Via)
-	return co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.DecideEpoch, Decide: d}), &ref.ID, mut)
+	if r, err = co.apply(ctx, tx.Decider, mut.stamp(&namespace.Command{Epoch: tx.DecideEpoch, Decide: d}), &ref.ID, mut); err != nil {
+		return r, 0, err
+	}
+	return r, d.Steps(r), nil
 }
 
 // abort ends a transaction that failed or is indeterminate. If the decider has already committed
@@ -181,24 +194,31 @@ func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, c
 		co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
 		return
 	}
-	co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: r.Outcome}, others)
+	co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: r.Outcome, Steps: r.Length}, others)
 }
 
 // finish completes or undoes every participant. The first goes last, because it holds the
 // transaction record.
 func (co *Coordinator) finish(ctx context.Context, f namespace.Finish, others []object.PartitionID) error {
 	defer co.active.end(f.Tx)
-	for _, part := range append(others[:len(others):len(others)], f.Tx.First) {
+	finishIn := func(part object.PartitionID) error {
 		r, err := co.Propose(ctx, part, &namespace.Command{Finish: &f})
-		if err != nil {
+		switch {
+		case err != nil:
 			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", f.Tx, "err", err)
-			return err
+		case f.For == (namespace.SnapshotRef{}):
+			co.followUp(ctx, r)
+		default: // they wait for the snapshot
+			co.Background.Go(func() { co.followUp(ctx, r) })
 		}
-		if f.For == (namespace.SnapshotRef{}) {
-			co.followUp(r)
-		} else { // they wait for the snapshot
-			co.Background.Go(func() { co.followUp(r) })
-		}
+		return err
 	}
-	return nil
+	var g errgroup.Group
+	for _, part := range others {
+		g.Go(func() error { return finishIn(part) })
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return finishIn(f.Tx.First)
 }

@@ -37,8 +37,11 @@ const (
 
 // Call is one call that a holder has queued.
 type Call struct {
-	Op             Op
-	Dir, Inode     object.InodeID
+	Op         Op
+	Dir, Inode object.InodeID
+	// Part, if set, is Dir or a fragment of it, and says that Dir is split. The call is then decided in
+	// the partition of Part, which has its Inode unless it unlinks that.
+	Part           object.InodeID
 	Name, NewName  string
 	Names, Subdirs []string
 	At             int64
@@ -70,6 +73,9 @@ type Applied struct {
 	Entry uint64
 	// Inodes are those that the applied calls changed, as read afterwards. Some may be missing.
 	Inodes []*object.Inode
+	// Claims are those that a claim of a split directory has made besides that of its Part. A replayed
+	// result lacks them.
+	Claims []namespace.ClaimRef
 }
 
 // ApplyBatch applies a prefix of the calls of the holder of ctx, in one entry. An error means that
@@ -96,13 +102,16 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 	}
 	mut = mut.In(b.Calls[0].Dir)
 	r, err := svc.Coord.StoredResult(ctx, mut)
+	var claims []namespace.ClaimRef
 	if err == nil && r == nil {
-		r, err = svc.applyCalls(ctx, mut, b)
+		r, claims, err = svc.applyCalls(ctx, mut, b)
 	}
 	if err != nil {
 		return Applied{}, err
 	}
-	return svc.outcome(ctx, b, r)
+	out, err := svc.outcome(ctx, b, r)
+	out.Claims = claims
+	return out, err
 }
 
 // ReplayBatch returns what an earlier attempt with the same token has applied, if anything.
@@ -153,10 +162,14 @@ func (b Batch) check() error {
 			}
 		}
 		a, isFile, isLink := c.Attr, c.Node.Type == object.TypeRegular, c.Node.Type == object.TypeSymlink
-		switch id := c.Dir.Partition(); {
-		case id == object.Control || id != b.Calls[0].Dir.Partition():
+		switch id := c.partition(); {
+		case id == object.Control || c.Dir.Partition() == object.Control || id != b.Calls[0].partition():
 			return object.Errorf(object.KindInvalid, "the directories of a batch must be in one data partition")
-		case c.Op != OpSetAttr && c.Op != OpClaim && (c.Inode == 0 || c.Inode.Partition() != id):
+		case c.Part != 0 && (c.Op == OpSetAttr || c.Op == OpRename && c.Name == c.NewName):
+			return object.Errorf(object.KindInvalid, "a batch sets no attributes of a split directory, and renames no name in it to itself")
+		case c.Part != 0 && c.Op == OpUnlink && (c.SeenChange == 0 || c.Inode.Partition() == object.Control):
+			return object.Errorf(object.KindInvalid, "the unlink of %q in a split directory needs the ID and the state of its file", c.Name)
+		case c.Op != OpSetAttr && c.Op != OpClaim && (c.Inode == 0 || c.Inode.Partition() != id && (c.Part == 0 || c.Op != OpUnlink)):
 			return object.Errorf(object.KindInvalid, "the call on %q needs an inode ID in its directory's partition", c.Name)
 		case a.Size != nil || a.ContentType != nil || a.Meta != nil || len(c.Node.Xattrs) > 0 || c.Node.ETag != "":
 			return object.Errorf(object.KindInvalid, "a batch can set only the mode, owner, group and times")
@@ -173,41 +186,52 @@ func (b Batch) check() error {
 	return nil
 }
 
-func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch) (*namespace.Result, error) {
-	if err := svc.Coord.ConfirmSettingsIn(ctx, b.Calls[0].Dir.Partition()); err != nil {
-		return nil, err
+func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch) (_ *namespace.Result, claims []namespace.ClaimRef, err error) {
+	if err := svc.Coord.ConfirmSettingsIn(ctx, b.Calls[0].partition()); err != nil {
+		return nil, nil, err
 	}
-	// like maps each directory to itself or, if the batch creates it, to an ancestor that exists.
-	like, calls := map[object.InodeID]object.InodeID{}, b.Calls
-	for i, c := range b.Calls {
-		if like[c.Dir] == 0 && !svc.mayQueue(ctx, c.Dir) || svc.isInSplit(c) {
+	// like maps each directory to its part or, if the batch creates it, to that of an ancestor that exists.
+	like, calls := map[object.InodeID]object.InodeID{}, oneTransaction(b.Calls)
+	for i, c := range calls {
+		mayQueue := like[c.Dir] != 0 || svc.mayQueue(ctx, c.Dir)
+		if c.Part != 0 && (i == 0 || c.Part != calls[i-1].Part || c.Dir != calls[i-1].Dir) {
+			if err = svc.checkPart(ctx, c.Dir, c.Part); err != nil && i == 0 {
+				return nil, nil, err
+			}
+		}
+		if err != nil || !mayQueue || svc.wasSplit(c) {
 			calls = calls[:i]
 			break
 		}
-		if like[c.Dir] = cmp.Or(like[c.Dir], c.Dir); c.Op == OpCreate && like[c.Inode] == 0 {
+		if like[c.Dir] = cmp.Or(like[c.Dir], c.Part, c.Dir); c.Op == OpCreate && like[c.Inode] == 0 {
 			like[c.Inode] = like[c.Dir]
 		}
 	}
 	if len(calls) > 0 {
+		if c := calls[0]; c.Op == OpClaim && c.Part != 0 {
+			if claims, err = svc.claimParts(ctx, mut, c); err != nil {
+				return nil, nil, err
+			}
+		}
 		r, err := svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
 		if !errors.Is(err, errSplit) || types.IsIndeterminate(err) {
-			return r, err
+			return r, claims, err
 		}
 	}
-	err := svc.applyAlone(ctx, mut, b.Calls[0])
-	if err != nil {
-		return svc.Coord.OrStoredResult(ctx, mut, err)
+	if err = svc.applyAlone(ctx, mut, b.Calls[0]); err != nil {
+		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
+		return r, nil, err
 	}
 	r, err := svc.Coord.StoredResult(ctx, mut) // an earlier attempt may have applied more
-	return cmp.Or(r, &namespace.Result{}), err
+	return cmp.Or(r, &namespace.Result{}), nil, err
 }
 
-// errSplit ends the attempt to apply calls in one entry.
+// errSplit ends the attempt to apply calls together.
 var errSplit = object.Errorf(object.KindUnavailable, "the directory was split: try again")
 
-// isInSplit reports whether a call is known to change or remove a directory that was split after it was queued.
-func (svc *Service) isInSplit(c Call) bool {
-	return svc.Coord.KnownSplit(c.Dir) != nil || c.Op == OpRmdir && svc.Coord.KnownSplit(c.Inode) != nil
+// wasSplit reports whether a call is known to change or remove a directory that was split after it was queued.
+func (svc *Service) wasSplit(c Call) bool {
+	return c.Part == 0 && svc.Coord.KnownSplit(c.Dir) != nil || c.Op == OpRmdir && svc.Coord.KnownSplit(c.Inode) != nil
 }
 
 // commitCalls stores the files' contents, and applies the calls as one entry.
@@ -246,14 +270,19 @@ func (svc *Service) commitCalls(
 	stored := g.Wait()
 	if err = stored; err == nil {
 		r, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-			if svc.isInSplit(calls[0]) {
+			if svc.wasSplit(calls[0]) {
 				return nil, errSplit
 			}
 			if !svc.Cluster.HasFloor(namespace.TenantProtocol) {
 				return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
 			}
+			svc.route(calls, batch.Steps)
 			svc.Files.Notices.AddToSteps(ctx, batch.Steps)
-			return svc.Files.Versions.CommitBatch(ctx, mut, calls[0].Dir.Partition(), *batch)
+			planned, err := svc.Files.Versions.PrepareBatch(ctx, calls[0].partition(), *batch)
+			if err != nil {
+				return nil, err
+			}
+			return svc.commitBatch(ctx, mut, calls[0].partition(), planned)
 		})
 	}
 	for i, body := range bodies {
@@ -328,7 +357,7 @@ func (c Call) step() namespace.Step {
 // has refused, since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
 	step := c.step()
-	split := svc.isInSplit(c)
+	split := svc.wasSplit(c)
 	if step.Named != nil && (c.Op != OpRmdir || split) {
 		n, err := svc.Paths.Lookup(ctx, c.Dir, c.Name)
 		if err != nil {
@@ -348,6 +377,8 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 		}
 	}
 	switch {
+	case c.Op == OpCreate && c.Part != 0:
+		err = svc.commitOne(ctx, mut, c)
 	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
 		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
 		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, &namespace.DelegatedPut{ID: c.Inode})
@@ -360,10 +391,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 	case c.Op == OpFill && split:
 		err = svc.fillAlone(ctx, mut, c)
 	case c.Op == OpCreate, c.Op == OpRmdir, c.Op == OpFill: // only a batch does these, and the protocol is recent enough
-		var r *namespace.Result
-		if r, err = svc.commitSpending(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: c.Dir}, false); err == nil {
-			err = r.Err()
-		}
+		err = svc.commitOne(ctx, mut, c)
 	case c.Op == OpUnlink:
 		err = svc.Files.UnlinkIf(ctx, mut, c.Dir, c.Name, step.Named, step.Seen)
 	case c.Op == OpRename:
@@ -372,6 +400,14 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 		_, err = svc.Files.SetAttr(ctx, mut, c.Dir, c.Attr)
 	}
 	return err
+}
+
+func (svc *Service) commitOne(ctx context.Context, mut coord.Mutation, c Call) error {
+	r, err := svc.commitSpending(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: cmp.Or(c.Part, c.Dir)}, false)
+	if err != nil {
+		return err
+	}
+	return r.Err()
 }
 
 // fillAlone writes the first content of a file, unless it has some.
@@ -397,13 +433,23 @@ func (svc *Service) readChanged(ctx context.Context, calls []Call) (inodes []*ob
 		}
 	}
 	slices.Sort(ids)
-	_ = svc.Coord.InView(ctx, ids[0].Partition(), func(v *namespace.View) error {
-		for _, id := range slices.Compact(ids) {
-			if n, err := v.Inode(id); err == nil {
-				inodes = append(inodes, n)
+	for ids = slices.Compact(ids); len(ids) > 0; {
+		partition := ids[0].Partition()
+		_ = svc.Coord.InView(ctx, partition, func(v *namespace.View) error {
+			for _, id := range ids {
+				if id.Partition() != partition {
+					break
+				}
+				if n, err := v.Inode(id); err == nil {
+					inodes = append(inodes, n)
+				}
 			}
-		}
-		return nil
-	})
-	return inodes
+			return nil
+		})
+		ids = slices.DeleteFunc(ids, func(id object.InodeID) bool { return id.Partition() == partition })
+	}
+	for i, n := range inodes {
+		inodes[i], _ = svc.Paths.WithFragments(ctx, n, nil)
+	}
+	return slices.DeleteFunc(inodes, func(n *object.Inode) bool { return n == nil })
 }

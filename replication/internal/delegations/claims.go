@@ -23,6 +23,8 @@ type Creation struct {
 	Write types.WriteOptions
 	// ID is a file's inode ID, if the holder has chosen it from those reserved for it.
 	ID object.InodeID
+	// Part, if set, is the fragment of Dir that has the file's name. ID and Reserve then refer to its partition.
+	Part object.InodeID
 	// Claim asks for a claim on Dir or, when a directory is created, on that one. Reserve asks for
 	// inode IDs in Dir's partition.
 	Claim, Reserve bool
@@ -55,6 +57,12 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 		n, _, err = svc.Files.Create(ctx, mut, c.Dir, c.Name, c.Node, true)
 		return n, false, err
 	case object.TypeRegular:
+		if c.Part != 0 {
+			if err := svc.checkPart(ctx, c.Dir, c.Part); err != nil {
+				return nil, false, err
+			}
+			c.Dir, claimed = c.Part, claimed && !c.Claim // only a batch claims all parts
+		}
 		claimed = claimed && svc.Coord.KnownSplit(c.Dir) == nil
 		put := &namespace.DelegatedPut{ID: c.ID, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve}
 		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write, put)

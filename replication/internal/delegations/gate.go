@@ -70,11 +70,16 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		found := false
 		if v, err := r.Machine.Local(); err == nil {
 			c.footprint, found, _ = v.FinishFootprint(cmd.Finish.Tx) // Apply reports a damaged record
+			if holder, _ := v.QueuedBy(cmd.Finish.Tx); !holder.IsZero() {
+				c.holder = holder // whichever node resolves its batch
+			}
 			v.Close()
 		}
 		c.partial = !found
 	}
 	switch {
+	case cmd.Decide != nil && cmd.Decide.ShareAttrs != nil: // the fragment's mtime is part of the directory's
+		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to

@@ -29,6 +29,10 @@ type Request struct {
 	Cursor []byte             `cbor:"5,keyasint,omitempty"`
 	Limit  int                `cbor:"6,keyasint"`
 	Scope  *Scope             `cbor:"7,keyasint,omitempty"` // set by DelegateWithin
+	// TakesParts says that the holder can use the parts of a split directory. Part is set in a node's
+	// request for one. Since namespace.FragmentProtocol.
+	TakesParts bool         `cbor:"8,keyasint,omitempty"`
+	Part       *PartRequest `cbor:"9,keyasint,omitempty"`
 }
 
 // Page is a page of a directory as a mount sees it.
@@ -37,6 +41,7 @@ type Page struct {
 	Entries []Entry       `cbor:"2,keyasint,omitempty"`
 	Cursor  []byte        `cbor:"3,keyasint,omitempty"`
 	Grant   *Grant        `cbor:"4,keyasint,omitempty"` // nil if the directory is not delegated
+	Parts   []Part        `cbor:"5,keyasint,omitempty"` // in place of Grant, if it is split
 }
 
 // Entry is one name of a Page. Attr lacks user metadata and, unless Covered, extended attributes.
@@ -89,22 +94,32 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	if w != nil {
 		defer svc.table.closeWindow(id, w)
 	}
-	page, claim, plain, err := svc.readPage(ctx, req)
+	if req.Part != nil {
+		return svc.grantPart(ctx, req, w, arrived)
+	}
+	page := &Page{}
+	var claim namespace.Claim
+	err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+		if page.Dir, err = v.Inode(req.Dir); err == nil {
+			claim, err = v.Claim(req.Dir)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if page.Dir, err = svc.Paths.WithFragments(ctx, page.Dir, nil); err != nil {
+	if page.Dir.Split != nil {
+		return svc.grantSplit(ctx, req, page.Dir)
+	}
+	plain, err := svc.readEntries(ctx, req, page)
+	if err != nil {
 		return nil, err
 	}
-	if w != nil && plain && !page.Dir.IsFragmented() && svc.restart.record() {
-		page.Grant = svc.table.grant(req, w, page, state, arrived)
+	if w != nil && plain {
+		page.Grant = svc.grant(req, w, page, state, arrived)
 	}
-	if page.Grant != nil {
-		page.Grant.Node, page.Grant.Conditional = svc.Cluster.NodeID, svc.Cluster.HasFloor(namespace.ConditionProtocol)
-		page.Grant.Trees = svc.Cluster.HasFloor(namespace.TreeProtocol)
-		if claim.Holder == req.Holder {
-			page.Grant.Claim = claim.Index
-		}
+	if page.Grant != nil && claim.Holder == req.Holder {
+		page.Grant.Claim = claim.Index
 	}
 	for i := range page.Entries {
 		e := &page.Entries[i]
@@ -115,21 +130,25 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	return page, nil
 }
 
-// readPage reads a page and marks the entries that a delegation could cover. plain is false if the
-// page has a dangling name or an alias, which a holder could not resolve as a node does.
-func (svc *Service) readPage(ctx context.Context, req *Request) (page *Page, claim namespace.Claim, plain bool, err error) {
-	page = &Page{}
-	err = svc.Coord.InView(ctx, req.Dir.Partition(), func(v *namespace.View) (err error) {
-		if page.Dir, err = v.Inode(req.Dir); err == nil {
-			claim, err = v.Claim(req.Dir)
-		}
-		return err
-	})
-	for limit := req.Limit; err == nil; limit = max(1, len(page.Entries)/4) {
-		var entries []object.DirEntry
-		var next string
-		if entries, next, err = svc.Paths.AliasedEntries(ctx, req.Dir, string(req.Cursor), limit, true); err != nil {
-			break
+// grant delegates what was read in w, or returns nil.
+func (svc *Service) grant(req *Request, w *window, page *Page, state *control.State, arrived time.Time) *Grant {
+	if !svc.restart.record() {
+		return nil
+	}
+	g := svc.table.grant(req, w, page, state, arrived)
+	if g != nil {
+		g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.HasFloor(namespace.ConditionProtocol), svc.Cluster.HasFloor(namespace.TreeProtocol)
+	}
+	return g
+}
+
+// readEntries reads those of a page, and marks the ones that a delegation could cover. plain is false
+// if the page has a dangling name or an alias, which a holder could not resolve as a node does.
+func (svc *Service) readEntries(ctx context.Context, req *Request, page *Page) (plain bool, _ error) {
+	for limit := req.Limit; ; limit = max(1, len(page.Entries)/4) {
+		entries, next, err := svc.Paths.AliasedEntries(ctx, req.Dir, string(req.Cursor), limit, true)
+		if err != nil {
+			return false, err
 		}
 		page.Entries, page.Cursor, plain = make([]Entry, 0, len(entries)), []byte(next), true
 		size := 0
@@ -141,10 +160,9 @@ func (svc *Service) readPage(ctx context.Context, req *Request) (page *Page, cla
 			}
 		}
 		if size <= maxPageBytes || len(page.Entries) <= 1 {
-			return page, claim, plain, nil
+			return plain, nil
 		}
 	}
-	return nil, claim, false, err
 }
 
 func (svc *Service) entryOf(dir object.InodeID, e object.DirEntry) Entry {

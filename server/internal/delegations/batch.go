@@ -57,6 +57,9 @@ func (s *Service) batch(c *gin.Context) error {
 	if applied.Calls < len(batch.Calls) {
 		out.Index = 0 // it stands for the whole batch
 	}
+	for _, claim := range applied.Claims {
+		out.Claims = append(out.Claims, api.DirectoryClaim{Dir: api.ID(claim.Dir), Index: claim.Index})
+	}
 	for _, n := range s.Scope.VisibleResults(c, batch, applied.Inodes) {
 		out.Attrs = append(out.Attrs, s.Records.WithSpace(c, n).Record())
 	}
@@ -141,7 +144,7 @@ func parseBatch(body []byte, length int) (out replication.DelegatedBatch, err er
 func callOf(in api.BatchCall) (out replication.DelegatedCall, err error) {
 	out = replication.DelegatedCall{Op: batchOps[in.Op], Dir: object.InodeID(in.Dir), Inode: object.InodeID(in.Inode),
 		Name: string(in.Name), NewName: string(in.NewName), At: in.At, Content: in.Content,
-		SeenChange: in.Seen.Change, SeenCtime: in.Seen.Ctime, Unfilled: in.Unfilled}
+		SeenChange: in.Seen.Change, SeenCtime: in.Seen.Ctime, Unfilled: in.Unfilled, Part: object.InodeID(in.Part)}
 	if out.Op == 0 {
 		return out, object.Errorf(object.KindInvalid, "%q is not an operation of a batch: use create, fill, unlink, rmdir, rename, setattr or claim", in.Op)
 	}

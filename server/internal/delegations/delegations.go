@@ -73,7 +73,7 @@ func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 		return err
 	}
 	page, err := s.page(c, replication.DelegationRequest{Seq: uint64(seq), Dir: dir, Cursor: []byte(q.Get("cursor")),
-		Limit: min(limit, wire.DefaultDirLimit)})
+		Limit: min(limit, wire.DefaultDirLimit), TakesParts: c.GetHeader(api.HeaderTakesParts) == "true"})
 	if err != nil {
 		return object.WithOp(err, "readdir", "", "")
 	}
@@ -102,10 +102,22 @@ func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *ap
 		out.Entries[i] = api.DelegatedEntry{Name: api.Name(e.Name), Attr: api.Inode{Inode: e.Attr}.Record(), Covered: e.Covered, Plain: e.Plain}
 		out.Entries[i].Attr.Keeps = e.Keeps
 	}
-	if g := page.Grant; g != nil {
-		out.Grant = &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees}
+	out.Grant = grantOf(page.Grant)
+	for _, p := range page.Parts {
+		part := api.DelegatedPart{ID: api.ID(p.ID), Grant: grantOf(p.Grant)}
+		if f := p.Fragment; f != nil {
+			part.Ways, part.Index = f.Ways, f.Index
+		}
+		out.Parts = append(out.Parts, part)
 	}
 	return out, nil
+}
+
+func grantOf(g *replication.DelegationGrant) *api.Delegation {
+	if g == nil {
+		return nil
+	}
+	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees}
 }
 
 func leaseOf(l replication.DelegationLease) api.DelegationLease {
@@ -182,7 +194,7 @@ func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.Del
 	}
 	// Older mounts would use a claim to defer creates without --writeback. One response covers
 	// both.
-	if out.ID = object.InodeID(in.Inode); in.Conditional || !in.Claim {
+	if out.ID, out.Part = object.InodeID(in.Inode), object.InodeID(in.Part); in.Conditional || !in.Claim {
 		out.Claim, out.Reserve = in.Claim, in.Reserve
 	}
 	out.SavesVersions = c.GetHeader(api.HeaderSavesVersions) == "true"
@@ -201,7 +213,7 @@ func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.Del
 	if out.Body, out.Write.Size, err = s.IO.OpenWhole(c); err != nil {
 		return
 	}
-	if out.Node.Type == object.TypeDirectory && (out.Write.Size != 0 || out.ID != 0 || !in.Attr.IsZero()) {
+	if out.Node.Type == object.TypeDirectory && (out.Write.Size != 0 || out.ID != 0 || out.Part != 0 || !in.Attr.IsZero()) {
 		err = object.Errorf(object.KindInvalid, "a new directory takes no content, inode ID or further attributes")
 	}
 	return

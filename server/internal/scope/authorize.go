@@ -230,6 +230,9 @@ func (g *Guard) BatchAuthorizer(c *gin.Context, b replication.DelegatedBatch) (f
 			dirs = append(dirs, call.Inode)
 		}
 	}
+	if len(b.Calls) > 0 && b.Calls[0].Part != 0 { // for VisibleResults
+		dirs = append(dirs, b.Calls[0].Part)
+	}
 	born := map[object.InodeID]bool{}
 	return func(call replication.DelegatedCall) error {
 		if call.Op == replication.DelegatedCreate && call.Node.Type == object.TypeDirectory && call.Inode != call.Dir {
@@ -250,7 +253,8 @@ func (g *Guard) BatchAuthorizer(c *gin.Context, b replication.DelegatedBatch) (f
 }
 
 // reachesInode reports whether a call uses its inode before the log checks that its name leads there:
-// to recall its delegations, or to encrypt for it.
+// to recall its delegations, to encrypt for it, or in another partition than the name's.
 func reachesInode(call replication.DelegatedCall) bool {
-	return call.Op == replication.DelegatedRmdir || call.Op == replication.DelegatedFill
+	return call.Op == replication.DelegatedRmdir || call.Op == replication.DelegatedFill ||
+		call.Part != 0 && (call.Op == replication.DelegatedUnlink || call.Op == replication.DelegatedRename)
 }

@@ -129,9 +129,10 @@ func (g *Guard) VisibleResults(c *gin.Context, b replication.DelegatedBatch, ino
 	for _, call := range b.Calls {
 		st.hints[call.Inode] = []object.Spot{{Dir: call.Dir, Name: cmp.Or(call.NewName, call.Name)}}
 	}
-	marks := st.labels[b.Calls[0].Dir].Marks // of the batch's one partition; nil if a replayed batch has removed the directory
+	host := cmp.Or(b.Calls[0].Part, b.Calls[0].Dir)
+	marks := st.labels[host].Marks // of the batch's one partition; nil if a replayed batch has removed the directory
 	return slices.DeleteFunc(inodes, func(n *object.Inode) bool {
-		if marks != nil && marks.Trusts(n) && n.Names() > 0 && st.allowed[n.Home()] > 0 {
+		if marks != nil && n.ID.Partition() == host.Partition() && marks.Trusts(n) && n.Names() > 0 && st.allowed[n.Home()] > 0 {
 			MarkFound(c, n)
 			return false
 		}

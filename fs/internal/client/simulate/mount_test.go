@@ -26,7 +26,7 @@ import (
 const opTimeout = 30 * time.Second
 
 // periodic has the last segments of the routes that a mount calls on its own schedule.
-var periodic = []string{"renew", "unclaim", "accessed", "room", "hold", "release"}
+var periodic = []string{"renew", "unclaim", "accessed", "room", "hold", "release", "healthz", "events"}
 
 var errCrashed = errors.New("the mount has crashed")
 
@@ -43,6 +43,7 @@ type mount struct {
 	history  atomic.Pointer[history]
 	crashed  atomic.Bool
 	changes  atomic.Int64 // requests that are not reads, or sent by the clock
+	requests atomic.Int64 // those, and reads
 	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
 
 	// moving is held by a rename, which flushes its file, and from an O_TRUNC until the write. The
@@ -65,8 +66,10 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	}
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", name), user.Authorize()
 	logAndSign := func(r *http.Request) error {
-		if log.Info(r.Method, "url", r.URL); r.Method != http.MethodGet && !slices.Contains(periodic, path.Base(r.URL.Path)) {
-			m.changes.Add(1)
+		if log.Info(r.Method, "url", r.URL); !slices.Contains(periodic, path.Base(r.URL.Path)) {
+			if m.requests.Add(1); r.Method != http.MethodGet {
+				m.changes.Add(1)
+			}
 		}
 		if m.spoiling.Load() && path.Base(r.URL.Path) == "batch" {
 			r.URL.RawQuery = "json=spoiled"

@@ -57,11 +57,37 @@ func (s *scenario) simulate(t *testing.T) {
 	s.length = time.Since(start)
 }
 
+// splits reports whether the cluster splits directories of two names.
+func (s *scenario) splits() bool { return s.seed%3 == 0 }
+
+// split has an empty directory split.
+func (s *scenario) split(dir object.InodeID) {
+	t, ctx, file := s.t, s.t.Context(), api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
+	for _, name := range []string{"x", "y"} {
+		_, _, err := s.admin.Make(ctx, dir, name, file)
+		must(t, err)
+	}
+	simcluster.Eventually(t, "the split", func() error {
+		n, err := s.cluster.Nodes[0].Store().GetAttr(ctx, dir)
+		if err == nil && (n.Split == nil || !n.Split.Moved.All) {
+			err = fmt.Errorf("it is at %+v", n.Split)
+		}
+		return err
+	})
+	for _, name := range []string{"x", "y"} {
+		_, err := s.admin.Remove(ctx, dir, name)
+		must(t, err)
+	}
+}
+
 func (s *scenario) startCluster() {
 	t, ctx := s.t, s.t.Context()
+	large, partitions := 0, 2
+	if s.splits() {
+		large, partitions = 2, 3
+	}
 	s.cluster = simcluster.Start(t, simcluster.Options{Log: &s.log, Server: server.Options{RequireAuth: true},
-		LargeDirectory: []int{2, 0, 0}[s.seed%3],
-		Configure:      func(c *replication.Config) { c.Partitions = 2 }})
+		LargeDirectory: large, Configure: func(c *replication.Config) { c.Partitions = partitions }})
 	root := s.cluster.RootCredentials()
 	s.admin = s.cluster.Client(sim.Net(t).Local, api.ClientOptions{Authorize: root.Authorize()})
 	b, err := s.admin.MakeBucket(ctx, api.NewBucket{Name: bucket})
@@ -116,7 +142,9 @@ func (s *scenario) round(f fault) {
 	for i := range 2 {
 		dir, _, err := s.admin.Make(s.t.Context(), s.root, fmt.Sprint(len(s.histories), "-", i), api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
 		must(s.t, err)
-		h.dirs = append(h.dirs, dir.ID)
+		if h.dirs = append(h.dirs, dir.ID); s.splits() && s.rng.IntN(4) > 0 { // the others may be split in the round
+			s.split(dir.ID)
+		}
 	}
 	s.histories = append(s.histories, h)
 	for _, m := range s.mounts {

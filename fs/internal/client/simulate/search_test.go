@@ -45,8 +45,8 @@ func TestClientsMatchTheModel(t *testing.T) {
 	case *fixedSeed != 0:
 		run(*fixedSeed)
 	default:
-		run(1)
 		run(2)
+		run(3) // with split directories
 	}
 	workers.Wait()
 	if sum.scenarios.Load() >= 10 && *fixedSeed == 0 && sum.losses.Load() == 0 { // most scenarios have some

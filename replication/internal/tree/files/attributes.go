@@ -42,7 +42,7 @@ func (svc *Service) SetAttr(ctx context.Context, mut coord.Mutation, ino object.
 		}
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.inPlace(ctx, mut, ino, &namespace.Command{SetAttr: setAttr(ino, a)})
+		return svc.inPlace(svc.Coord.InSplit(ctx, ino), mut, ino, &namespace.Command{SetAttr: setAttr(ino, a)})
 	})
 	if err != nil {
 		return nil, err

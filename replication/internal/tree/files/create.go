@@ -264,6 +264,7 @@ func (svc *Service) UnlinkIf(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, named *namespace.Named, seen *namespace.Seen,
 ) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		ctx := svc.Coord.InSplit(ctx, dir)
 		name, err := svc.Paths.RealName(ctx, dir, name)
 		if err != nil {
 			return nil, err

@@ -156,11 +156,12 @@ func (res *Resolver) readDirOnce(
 			return err
 		case !page.Dir.IsDir() || page.Dir.Fragment != nil:
 			return object.Errorf(object.KindNotDirectory, "it is not a directory")
-		case page.Dir.Split != nil:
-			return res.readSplit(ctx, frozen, v, &page, names, plus, shadow)
 		}
 		if err := claims.look(ctx, v); err != nil || claims.found {
 			return err
+		}
+		if page.Dir.Split != nil {
+			return res.readSplit(ctx, frozen, v, &page, names, plus, shadow)
 		}
 		err = v.ReadDir(dir, names.From, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
 			if names.endsBefore(s) {

@@ -177,6 +177,9 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 	if sub != nil {
 		return svc.renameDir(ctx, mut, rn, sub)
 	}
+	if rn.Dir == rn.NewDir && !rn.flags.Exchange && !rn.flags.Whiteout {
+		ctx = svc.Coord.InSplit(ctx, rn.Dir)
+	}
 	r, err := svc.MoveFile(ctx, mut, rn, file)
 	svc.touchIfRemote(ctx, rn, file, r, err)
 	return r, err

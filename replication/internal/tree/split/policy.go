@@ -172,7 +172,7 @@ func (svc *Service) consider(ctx context.Context, id object.InodeID, c changes) 
 	if r == nil {
 		return nil
 	}
-	// A split ends the delegation for good, which costs one mount more than the split gains it.
+	// A split makes the mount list the directory again, which costs it more than it gains.
 	keep := svc.IsDelegated(id) && c.grown < svc.Large*delegatedGrowth
 	if keep && c.large {
 		return nil

@@ -12,15 +12,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CommitBatch commits a mount's batch with the versions that its steps make. It may leave steps at
-// the end out, as if they had been refused. After coord.ErrAgain, call it again. See "Versions in
-// batches" in ../DESIGN.md.
-func (vs *Store) CommitBatch(ctx context.Context, mut coord.Mutation, id object.PartitionID, b namespace.Batch) (*namespace.Result, error) {
+// PrepareBatch returns a mount's batch with the versions that its steps make, ready to be committed.
+// It may leave steps at the end out, as if they had been refused. After coord.ErrAgain from it or the
+// commit, call it again. See "Versions in batches" in ../DESIGN.md.
+func (vs *Store) PrepareBatch(ctx context.Context, id object.PartitionID, b namespace.Batch) (namespace.Batch, error) {
 	pl, err := vs.prepare(ctx, id, b)
 	if err != nil {
-		return nil, err
+		return b, err
 	}
-	return vs.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &pl.batch})
+	return pl.batch, nil
 }
 
 // CommitCall commits a mount's unlink, or its rename within a directory, as a batch of one step with
@@ -74,7 +74,7 @@ func (vs *Store) prepare(ctx context.Context, id object.PartitionID, b namespace
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(pl.links)) {
-		if err := vs.linkAll(ctx, id, other, pl.links[other]); err != nil {
+		if err := vs.linkAll(ctx, other, pl.links[other]); err != nil {
 			return nil, err
 		}
 	}
@@ -85,12 +85,12 @@ func errVersionsChanged() error {
 	return coord.Again(object.Errorf(object.KindConflict, "the versions of a file changed concurrently"))
 }
 
-// linkAll links files of one partition as noncurrent versions in another, in one transaction.
-func (vs *Store) linkAll(ctx context.Context, files, mirrors object.PartitionID, links []namespace.PutDentry) error {
-	tx := coord.Transaction{Decider: mirrors, FinishLazily: true,
+// linkAll links files as noncurrent versions in a partition, in one transaction.
+func (vs *Store) linkAll(ctx context.Context, mirrors object.PartitionID, links []namespace.PutDentry) error {
+	tx := coord.Transaction{Decider: mirrors, FinishLazily: true, Concurrent: true,
 		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Links: &links} }}
 	for _, l := range links {
-		tx.Operations = append(tx.Operations, coord.Operation{Partition: files,
+		tx.Operations = append(tx.Operations, coord.Operation{Partition: l.Inode.Partition(),
 			Do: namespace.Half{Raise: &namespace.Raise{Inode: l.Inode, Version: true, Quiet: true, Bucket: l.In}}})
 	}
 	_, err := vs.Coord.Transact(ctx, coord.Mutation{InVersions: true}, tx)

@@ -44,6 +44,7 @@ type planner struct {
 	mirrors   map[object.InodeID]mirror // by the directory that they mirror
 	newDirs   map[newDir]bool           // the mirrors that the entry creates
 
+	apart     bool // the step is in a split directory, and its entry links no version
 	unchecked bool // an earlier step has conditions that only the entry evaluates
 	// The effects of the steps so far:
 	files  map[object.Spot]*object.Inode // what they have put at a name, or nil
@@ -89,7 +90,7 @@ func (vs *Store) plan(ctx context.Context, id object.PartitionID, b namespace.Ba
 func (pl *planner) step(ctx context.Context, i int) error {
 	step := &pl.batch.Steps[i]
 	var at object.Spot
-	switch {
+	switch pl.apart = step.Host != 0; {
 	case step.Put != nil:
 		at = object.Spot{Dir: step.Put.Dir, Name: step.Put.Name}
 	case step.Unlink != nil:
@@ -172,8 +173,11 @@ func (pl *planner) fileAt(ctx context.Context, at object.Spot) (file *object.Ino
 	if err != nil || e == nil {
 		return nil, false, err
 	}
-	if e.Inode.Partition() != pl.partition {
+	if e.Inode.Partition() != pl.partition && !pl.apart {
 		return nil, false, object.Errorf(object.KindConflict, "another client has replaced %q: %w", at.Name, errElsewhere)
+	}
+	if v, err = pl.view(ctx, e.Inode.Partition()); err != nil {
+		return nil, false, err
 	}
 	if file, err = v.Inode(e.Inode); object.IsKind(err, object.KindStale) {
 		return &object.Inode{ID: e.Inode}, true, nil
@@ -327,7 +331,11 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 	switch local := m.dir.Partition() == pl.partition; {
 	case err != nil:
 		return nil, err
-	case local || len(m.missing) > 0:
+	case pl.apart && len(m.missing) > 0:
+		if !slices.ContainsFunc(pl.unmade, func(u unmadeMirror) bool { return u.of.Parent == p.Parent && u.except == 0 }) {
+			pl.unmade = append(pl.unmade, unmadeMirror{p, 0})
+		}
+	case local && !pl.apart || len(m.missing) > 0:
 		pl.planMirrors(p, m)
 		d.Name, d.Dir, d.Below = name, m.dir, m.missing
 	case !stored, !linked && pl.unchecked: // the link would outlast a refusal of that step

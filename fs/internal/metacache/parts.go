@@ -1,0 +1,79 @@
+package metacache
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A split directory is one record under several delegations, and is valid while all of them are. See
+// "Split directories" in replication/internal/delegations/DESIGN.md.
+
+// part is the delegation of a directory's own inode, or of a fragment.
+type part struct {
+	id          object.InodeID
+	ways, index uint64 // as in api.DelegatedPart
+	channel     *channel
+	term        uint64
+}
+
+// partBytes is about the size of a part, with its place in a channel.
+const partBytes = 96
+
+func (d *record) isSplit() bool { return len(d.parts) > 1 }
+
+// partsOf returns the delegations that a page has or lacks. It is empty if none was to be had.
+func partsOf(page *api.DelegatedPage) []api.DelegatedPart {
+	if page.Grant == nil {
+		return page.Parts
+	}
+	return []api.DelegatedPart{{ID: page.Dir.ID, Grant: page.Grant}}
+}
+
+// partFor returns the part that has a name.
+func (d *record) partFor(name string) part {
+	for _, p := range d.parts[1:] {
+		if (&object.Fragment{Ways: p.ways, Index: p.index}).Has(name) {
+			return p
+		}
+	}
+	return d.parts[0]
+}
+
+// partIn returns a part in the partition of a covered file, or else the directory's own.
+func (d *record) partIn(id object.PartitionID) part {
+	return d.parts[max(0, slices.IndexFunc(d.parts, func(p part) bool { return p.id.Partition() == id }))]
+}
+
+// host returns the part in whose partition the next queued create is born. The parts take turns, so
+// that the files spread. The directory's own comes first, because only that can make it explicit.
+func (d *record) host() part { return d.parts[d.turn] }
+
+// noteBirth counts a queued create, and passes the turn on to another partition when it is due.
+func (d *record) noteBirth() {
+	if d.births++; d.births%spreadAfter != 0 {
+		return
+	}
+	for d.turn = (d.turn + 1) % len(d.parts); d.partIn(d.host().id.Partition()) != d.host(); {
+		d.turn = (d.turn + 1) % len(d.parts)
+	}
+}
+
+// via returns the BatchCall.Part of a call that is decided by a part.
+func (d *record) via(p part) api.ID {
+	if !d.isSplit() {
+		return 0
+	}
+	return api.ID(p.id)
+}
+
+// returnParts has the nodes told that some delegations of a directory are not used.
+func (c *Cache) returnParts(dir object.InodeID, parts []part) {
+	if _, busy := c.acquiring[dir]; busy {
+		return
+	}
+	for _, p := range parts {
+		p.channel.returned[p.id] = dir
+	}
+}

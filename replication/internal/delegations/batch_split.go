@@ -1,0 +1,230 @@
+package delegations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file claims split directories, and commits the calls that were queued in them. See "Split
+// directories" in DESIGN.md.
+
+// partition returns where the call is decided.
+func (c Call) partition() object.PartitionID { return cmp.Or(c.Part, c.Dir).Partition() }
+
+// marks reports whether a call only marks the name that the one before it makes.
+func (c Call) marks(before Call) bool {
+	makes := before.Op == OpCreate || before.Op == OpRename
+	return makes && c.Op == OpClaim && c.Dir == before.Dir && c.Part == before.Part &&
+		len(c.Subdirs) == 0 && slices.Equal(c.Names, []string{cmp.Or(before.NewName, before.Name)})
+}
+
+// checkPart fails unless an inode is a part of a directory, and the cluster delegates parts.
+func (svc *Service) checkPart(ctx context.Context, dir, part object.InodeID) error {
+	if err := svc.Coord.RequireProtocol(ctx, namespace.FragmentProtocol); err != nil {
+		return err
+	}
+	if split := svc.Coord.KnownSplit(dir); part == dir || split != nil && slices.Contains(split.Fragments, part) {
+		return nil
+	}
+	n, err := svc.Coord.GetAttr(ctx, part)
+	if err == nil && n.Directory() != dir || object.IsKind(err, object.KindStale) {
+		return object.Errorf(object.KindStale, "inode %s is no fragment of directory %s", part, dir)
+	}
+	return err
+}
+
+// oneTransaction returns the first calls, as many as one transaction can have. That cannot put two
+// intents on a name or a file, and claims a split directory only before it begins.
+func oneTransaction(calls []Call) []Call {
+	names, inodes := map[object.Spot]bool{}, map[object.InodeID]bool{}
+	for i, c := range calls {
+		name, newName := object.Spot{Dir: c.Dir, Name: c.Name}, object.Spot{Dir: c.Dir, Name: cmp.Or(c.NewName, c.Name)}
+		switch {
+		case c.Part == 0, c.Op == OpClaim && (i == 0 || c.marks(calls[i-1])):
+		case c.Op == OpClaim, names[name], names[newName], inodes[c.Inode]:
+			return calls[:i]
+		default:
+			names[name], names[newName], inodes[c.Inode] = true, true, true
+		}
+	}
+	return calls
+}
+
+// claimParts claims the parts of a split directory and marks the names of a call in them. It leaves
+// the claim of the call's own part to the call's entry, and returns the others.
+func (svc *Service) claimParts(ctx context.Context, mut coord.Mutation, c Call) ([]namespace.ClaimRef, error) {
+	dir, err := svc.Coord.GetAttr(ctx, c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	parts, _, err := svc.readParts(ctx, dir)
+	if len(parts) == 0 {
+		return nil, cmp.Or[error](err, errSplit)
+	}
+	var mu sync.Mutex // guards the next two
+	indexes, files := map[object.InodeID]uint64{}, map[object.PartitionID][]object.InodeID{}
+	claim := func(claims map[object.InodeID]*namespace.ClaimNames) error {
+		var g errgroup.Group
+		for id, claim := range claims {
+			claim.Dir, claim.Part, claim.Inodes = id, true, true
+			g.Go(func() error {
+				cmd := &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{{Claim: claim}}}}
+				r, err := svc.Coord.Commit(coord.ForHolder(ctx), coord.Mutation{Within: mut.Within}, id.Partition(), cmd)
+				if err != nil {
+					return err
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				indexes[id] = r.Index
+				for _, file := range r.Apart {
+					files[file.Partition()] = append(files[file.Partition()], file)
+				}
+				return nil
+			})
+		}
+		return g.Wait()
+	}
+	// The names come first, because only their fragments know the files to mark in other partitions.
+	if err := claim(svc.marksByFragment(c)); err != nil {
+		return nil, err
+	}
+	rest := map[object.InodeID]*namespace.ClaimNames{}
+	for _, n := range parts {
+		if marked := files[n.ID.Partition()]; len(marked) > 0 || indexes[n.ID] == 0 && n.ID != c.Part {
+			rest[n.ID] = &namespace.ClaimNames{Files: marked}
+			delete(files, n.ID.Partition())
+		}
+	}
+	if err := claim(rest); err != nil {
+		return nil, err
+	}
+	var claims []namespace.ClaimRef
+	for _, n := range parts {
+		if n.ID != c.Part {
+			claims = append(claims, namespace.ClaimRef{Dir: n.ID, Index: indexes[n.ID]})
+		}
+	}
+	return claims, nil
+}
+
+func (svc *Service) marksByFragment(c Call) map[object.InodeID]*namespace.ClaimNames {
+	claims := map[object.InodeID]*namespace.ClaimNames{}
+	for i, name := range slices.Concat(c.Names, c.Subdirs) {
+		id := svc.Coord.FragmentOf(c.Dir, name)
+		if i >= len(c.Names) {
+			name += "/"
+		}
+		if claims[id] == nil {
+			claims[id] = &namespace.ClaimNames{}
+		}
+		claims[id].Names = append(claims[id].Names, name)
+	}
+	return claims
+}
+
+// route addresses the steps in split directories to the fragments of their names.
+func (svc *Service) route(calls []Call, steps []namespace.Step) {
+	for i, c := range calls {
+		step := &steps[i]
+		if c.Part == 0 {
+			continue
+		}
+		if c.Op == OpClaim && i == 0 { // claimParts has done the rest
+			step.Claim = &namespace.ClaimNames{Dir: c.Part, Part: true}
+			continue
+		}
+		dir := svc.Coord.FragmentOf(c.Dir, c.Name)
+		if step.Host = c.Part; step.Named != nil {
+			step.Named.Dir = dir
+		}
+		switch c.Op {
+		case OpCreate:
+			step.Put.Dir = dir
+		case OpUnlink:
+			step.Unlink.Dir = dir
+		case OpRmdir:
+			step.Rmdir.Dir = dir
+		case OpRename:
+			step.Move.Dir, step.Move.NewDir = dir, svc.Coord.FragmentOf(c.Dir, c.NewName)
+		}
+	}
+}
+
+// commitBatch commits the first steps of a planned batch, as a transaction if some are in a split directory.
+func (svc *Service) commitBatch(ctx context.Context, mut coord.Mutation, id object.PartitionID, b namespace.Batch) (*namespace.Result, error) {
+	for {
+		if !slices.ContainsFunc(b.Steps, func(step namespace.Step) bool { return step.Host != 0 }) {
+			return svc.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &b})
+		}
+		tx, err := svc.transactionOf(ctx, id, b)
+		if err != nil {
+			return nil, err
+		}
+		r, err := svc.Coord.Transact(coord.ForHolder(ctx), mut, tx)
+		switch {
+		case err == nil || r == nil:
+			return r, err
+		case r.Length > 1: // a participant has refused that step, and an error belongs to the first
+			b.Steps, b.Reserve = b.Steps[:r.Length-1], false
+		case r.Elsewhere != 0:
+			return nil, errSplit
+		default:
+			return r, err
+		}
+	}
+}
+
+// transactionOf divides a batch into the changes of names in split directories, and the deciding rest.
+func (svc *Service) transactionOf(ctx context.Context, id object.PartitionID, b namespace.Batch) (coord.Transaction, error) {
+	b.Steps = slices.Clone(b.Steps)
+	tx := coord.Transaction{Decider: id, Concurrent: true,
+		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Batch: &b} }}
+	var last *namespace.QueuedName
+	for i := range b.Steps {
+		step := &b.Steps[i]
+		change := func(name namespace.QueuedName) {
+			if name.At, last = step.At, &name; step.Notices != nil && step.Move == nil { // a rename's depend on its file
+				name.Notices, step.Notices = *step.Notices, nil
+			}
+			tx.Operations = append(tx.Operations, coord.Operation{Partition: name.Dir.Partition(), Do: namespace.Half{Queued: last, Step: i + 1}})
+		}
+		switch at := step.Named; {
+		case step.Host == 0:
+		case step.Claim != nil:
+			last.Marked, step.Claim = true, nil
+		case step.Put != nil:
+			put := *step.Put
+			change(namespace.QueuedName{Dir: put.Dir, Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type, Change: namespace.NameAdded,
+				Marked: put.Delegated.Unfilled})
+			put.Dir, step.Put = step.Host, &put
+		case step.Unlink != nil:
+			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRemoved})
+			tx.Operations = append(tx.Operations, coord.Operation{Partition: at.Inode.Partition(),
+				Do: namespace.Half{Hold: &namespace.Hold{Inode: at.Inode, Seen: step.Seen}, Step: i + 1}})
+			*step = namespace.Step{Host: step.Host}
+		case step.Rmdir != nil:
+			change(namespace.QueuedName{Dir: at.Dir, Name: step.Rmdir.Name, Inode: at.Inode, Type: object.TypeDirectory, Change: namespace.NameRemoved})
+		case step.Fill != nil:
+			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameUnmarked})
+		case step.Move != nil:
+			file, err := svc.Coord.GetAttr(ctx, at.Inode)
+			if err != nil && i == 0 {
+				return tx, err
+			} else if err != nil {
+				b.Steps, b.Reserve = b.Steps[:i], false
+				return tx, nil
+			}
+			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRenamed})
+			change(namespace.QueuedName{Dir: step.Move.NewDir, Name: step.Move.NewName, Inode: at.Inode, Type: file.Type, Change: namespace.NameAdded})
+		}
+	}
+	return tx, nil
+}
