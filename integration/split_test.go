@@ -24,16 +24,17 @@ import (
 // splitFrom is the number of names from which a directory is split.
 const splitFrom = 1 << 15
 
-// flatBucket sends requests for keys without a slash to the nodes of a cluster in turn.
+// flatBucket sends requests for keys without a slash through its clients in turn, at first one for each node.
 type flatBucket struct {
-	t       testing.TB
-	cluster *harness.Cluster
-	clients []*api.Client
-	body    []byte
+	t        testing.TB
+	cluster  *harness.Cluster
+	clients  []*api.Client
+	body     []byte
+	inFlight int
 }
 
 func newFlatBucket(t testing.TB, c *harness.Cluster) *flatBucket {
-	f := &flatBucket{t: t, cluster: c}
+	f := &flatBucket{t: t, cluster: c, inFlight: 16}
 	for _, n := range c.Nodes {
 		f.clients = append(f.clients, client(t, n, api.ClientOptions{}))
 	}
@@ -52,11 +53,11 @@ func flatKeys(prefix string, count int, ascending bool) (keys []string) {
 	return keys
 }
 
-// send makes a request for each key, 16 at a time, and returns the longest time that one took.
+// send makes a request for each key, and returns the longest time that one took.
 func (f *flatBucket) send(keys []string, request func(c *api.Client, key string) error) (slowest time.Duration) {
 	var mu sync.Mutex // guards slowest
 	var g errgroup.Group
-	g.SetLimit(16)
+	g.SetLimit(f.inFlight)
 	for i, key := range keys {
 		g.Go(func() error {
 			began := time.Now()
@@ -209,12 +210,21 @@ func measureFlatBucket(b *testing.B, nodes int) {
 	fmt.Printf("%d nodes: the slowest PUT up to the end of the split took %v\n", nodes, slowest)
 	f.send(flatKeys("late", 2*unsplit, false), f.put)
 	f.body = make([]byte, 4<<10)
-	for _, order := range []string{"random", "ascending"} {
+	direct := f.clients
+	hinted, err := c.Client(0, api.ClientOptions{})
+	check(b, err)
+	defer hinted.Close()
+	for _, order := range []string{"in turn", "hinted", "ascending"} {
+		if order == "hinted" {
+			f.clients = []*api.Client{hinted}
+			f.send(flatKeys("warm", unsplit/2, false), f.put)
+		}
 		keys := flatKeys("", requests, order == "ascending")
 		report("PUT, "+order, requests, func() { f.send(keys, f.put) })
 		report("GET, "+order, 2*requests, func() { f.send(slices.Repeat(keys, 2), f.get) })
 		report("DELETE, "+order, requests, func() { f.send(keys, f.remove) })
 	}
+	f.clients = direct
 	for _, prefix := range []string{"dir/", "early", "late"} {
 		const pages = 63
 		report("listed key of "+prefix, pages*unsplit, func() {

@@ -96,6 +96,10 @@ func TestRequestsByKeyInvolveOnlyTheirPartition(t *testing.T) {
 			_, err := n.Put(ctx, "box", "one"+below+"-new", strings.NewReader("x"), PutOptions{Size: 1})
 			return errors.Join(err, n.Delete(ctx, "box", "one"+below+"-new", Conditions{}))
 		})
+		withoutCall("a put of a chunk", "one"+below, func(ctx context.Context, n *Node) error {
+			_, err := n.Put(ctx, "box", "one"+below+"-new", strings.NewReader(strings.Repeat("x", 20<<10)), PutOptions{Size: 20 << 10})
+			return errors.Join(err, n.Delete(ctx, "box", "one"+below+"-new", Conditions{}))
+		})
 		must(t, putAgain(t, nodes[0], "box", "top", nil))
 		var later object.InodeID // a directory after the listing's prefix, in another partition
 		eventually(t, "a directory in another partition", func() error {

@@ -107,6 +107,7 @@ func recordFixture(t *testing.T) {
 	useRepair(t, n)
 	useLostSplit(t, n)
 	useSplitBatches(t, n)
+	useForeignEvents(t, n)
 	must(t, n.SetVersioning(ctx, "box", true))
 	file := mustPut(t, n, "log", randomBytes(2, 100_000)).Inode.ID
 	for i := range 3 {

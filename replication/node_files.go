@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"io"
+	"iter"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -207,4 +208,13 @@ func (n *Node) Happened(ctx context.Context) (bool, error) {
 // Rename moves a name, as renameat2(2) does.
 func (n *Node) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
 	return n.rename.Rename(ctx, mutationOf(ctx).In(newDir), dir, name, newDir, newName, f)
+}
+
+// FragmentHint yields the fragments of a key's directory, as far as the node knows them.
+func (n *Node) FragmentHint(ctx context.Context, bucket, key string) iter.Seq2[object.InodeID, object.Fragment] {
+	p, err := n.paths.Guess(ctx, bucket, key)
+	if err != nil || !p.Found() {
+		p.Parent = 0 // which has none
+	}
+	return n.coord.KnownFragments(p.Parent)
 }

@@ -123,6 +123,20 @@ func useLostSplit(t *testing.T, n *Node) {
 	must(t, errors.Join(n.Unlink(t.Context(), dir, names[0]), n.splitter.Resume(t.Context(), dir)))
 }
 
+// useForeignEvents leaves the events of an exchange between partitions, and of a write that follows it.
+func useForeignEvents(t *testing.T, n *Node) {
+	ctx, root := t.Context(), boxRoot(t, n)
+	one, two := dirIn(t, n, root, "one", 1), dirIn(t, n, root, "two", 2)
+	file := mustPut(t, n, "one/a", nil).Inode.ID
+	mustPut(t, n, "two/b", nil)
+	r := newReceiver(t)
+	r.tell(t, n, "box", nil)
+	must(t, n.Rename(ctx, one, "a", two, "b", RenameFlags{Exchange: true}))
+	writeAt(t, n, file, 0, []byte("1"))
+	time.Sleep(20 * time.Second)
+	must(t, n.SetWebhook(ctx, "box", nil))
+}
+
 func TestRepairDropsManyCopiesInSeveralEntries(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)
@@ -279,6 +293,55 @@ func TestEventsOfAKeyStayInOrderAcrossPartitions(t *testing.T) {
 			defer r.mu.Unlock()
 			if want := []string{"ObjectCreated:Put key 1", "ObjectRemoved:Delete key"}; !slices.Equal(r.events, want) {
 				t.Errorf("the events are %q, want %q", r.events, want)
+			}
+			if change != "split" {
+				return
+			}
+			r.mu.Unlock()
+			defer r.mu.Lock()
+			fragment := mustPut(t, n, "key", nil).Inode.ID.Partition()
+			waitFor(t, "the backlog to be forgotten", func() (gone bool) {
+				must(t, n.coord.InView(ctx, fragment, func(v *namespace.View) error {
+					list, err := v.Backlogs(root)
+					gone = len(list) == 0
+					return err
+				}))
+				return gone
+			})
+		})
+	}
+}
+
+// The receiver refuses a key while its name is in one partition, and its next event is made in another.
+func TestEventsOfAKeyAreInThePartitionOfItsName(t *testing.T) {
+	for _, change := range []string{"exchange", "write"} {
+		simulateCase(t, change, func(t *testing.T) {
+			n, ctx := newNode(t)
+			root, r := boxRoot(t, n), newReceiver(t)
+			dirIn(t, n, root, "apart", partitionsApart(n, root, 1)[0])
+			file := mustPut(t, n, "apart/other", []byte("22")).Inode.ID
+			r.refuse = "key"
+			r.tell(t, n, "box", nil)
+			mustPut(t, n, "key", []byte("1"))
+			time.Sleep(20 * time.Second)
+			want := []string{"ObjectCreated:Put key 1", "ObjectCreated:Copy key 2"}
+			if change == "exchange" {
+				must(t, n.RenameObject(ctx, "box", "key", "box", "apart/other", RenameFlags{Exchange: true}))
+			} else {
+				must(t, n.RenameObject(ctx, "box", "apart/other", "box", "key", RenameFlags{}))
+				time.Sleep(time.Minute)
+				writeAt(t, n, file, 0, []byte("333"))
+				time.Sleep(12 * time.Second)
+				want = append(want, "ObjectCreated:Put key 3")
+			}
+			r.mu.Lock()
+			r.refuse = ""
+			r.mu.Unlock()
+			time.Sleep(5 * time.Minute)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if got := slices.DeleteFunc(r.events, func(e string) bool { return !strings.Contains(e, " key ") }); !slices.Equal(got, want) {
+				t.Errorf("the events are %q, want %q", got, want)
 			}
 		})
 	}

@@ -676,3 +676,26 @@ func TestDelegatedDirectoryIsNotSplit(t *testing.T) {
 		waitFor(t, "the split", func() bool { _, finished := splitOf(t, n, dir); return finished })
 	})
 }
+
+// The files were created in another order than that of their names.
+func TestFilesFromBeforeASplitAreListedInFewCalls(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := members(t, 4, nil), t.Context()
+		placed(t, nodes[0], 3, nodes...)
+		mkBox(t, nodes[0], "box", object.DefaultScheme)
+		root := boxRoot(t, nodes[0])
+		for i := range 400 {
+			mustPut(t, nodes[0], fmt.Sprintf("%03d", i*37%400), nil)
+		}
+		must(t, nodes[0].splitter.Split(ctx, root, partitionsApart(nodes[0], root, 2)))
+		n := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return n.coord.Partitions()[root.Partition()].Local() == nil })]
+		eventually(t, "a listing with few calls", func() error { // background work makes calls too
+			before := n.coord.Access.Calls()
+			page, err := n.List(ctx, "box", ListOptions{Limit: 40})
+			if calls := n.coord.Access.Calls() - before; err == nil && (calls > 25 || len(page.Objects) != 40) {
+				err = fmt.Errorf("%d keys took %d calls", len(page.Objects), calls)
+			}
+			return err
+		})
+	})
+}

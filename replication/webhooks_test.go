@@ -525,14 +525,17 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 			n.outbox.Outboxes.QuietPeriod.Store(0)
 			defer n.outbox.Outboxes.QuietPeriod.Store(int64(time.Hour)) // a file is told as the operation leaves it
 			eventually(t, "empty outboxes", func() error {
-				for _, p := range n.coord.Partitions() {
-					v, err := p.Local().Machine.Local()
-					must(t, err)
-					defer v.Close()
-					files, err := v.Unsettled(0, 1)
-					must(t, err)
-					if list, err := v.Outboxes(); err != nil || len(list)+len(files) > 0 {
-						return fmt.Errorf("partition %d: %v %v, %w", p.ID, list, files, err)
+				for stage := range 3 { // the event of a write is unsettled, perhaps deferred, and then in an outbox
+					for _, p := range n.coord.Partitions() {
+						v, err := p.Local().Machine.Local()
+						must(t, err)
+						defer v.Close()
+						files, filesErr := v.Unsettled(0, 1)
+						open, openErr := v.Open(namespace.TxID{}, 1)
+						list, err := v.Outboxes()
+						if must(t, errors.Join(filesErr, openErr, err)); []int{len(files), len(open), len(list)}[stage] > 0 {
+							return fmt.Errorf("partition %d: %v %v %v", p.ID, files, open, list)
+						}
 					}
 				}
 				return nil

@@ -22,6 +22,8 @@ info:
 
     Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header
     Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P. Bucketdb-Node is its tag.
+    With `Prefer: bucketdb-fragments`, a request for an object in a split directory gets Bucketdb-Fragments: INDEX/WAYS=PARTITION,... That
+    partition has the names whose XXH64 modulo WAYS is INDEX.
     With `Prefer: bucketdb-chunks`, a node that must relay a range of an inode's content sends Bucketdb-Chunks: FROM-TO=TAG.TAG,... in
     hexadecimal, the parts of that aligned 64 MiB of the file that it lacks, and the nodes that store them.
 
@@ -1006,6 +1008,7 @@ paths:
       description: If Accept starts with application/cbor, the page is CBOR, as for entries.
       parameters:
         - {name: seq, in: query, schema: {type: integer}, description: numbers the holder's requests and renewals}
+        - {name: Takes-Parts, in: header, schema: {type: boolean}, description: the holder can use the parts of a split directory}
         - {name: cursor, in: query, schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
       responses:
@@ -2061,10 +2064,19 @@ components:
               covered: {type: boolean, description: the delegation covers attr}
               plain: {type: boolean, description: it has no extended attributes}
         cursor: {$ref: "#/components/schemas/Name"}
-        grant:
-          type: object
-          required: [node, epoch, lease]
-          properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}}
+        grant: {$ref: "#/components/schemas/Delegation"}
+        parts:
+          type: array
+          description: in place of grant, a split directory itself and its fragments; it is delegated while all of them are
+          items:
+            type: object
+            required: [inode]
+            properties: {inode: {$ref: "#/components/schemas/ID"}, ways: {type: integer}, index: {type: integer}, grant: {$ref: "#/components/schemas/Delegation"}}
+    Delegation:
+      x-mount-only: true
+      type: object
+      required: [node, epoch, lease]
+      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}}
     DelegationLease:
       x-mount-only: true
       type: object
@@ -2099,6 +2111,7 @@ components:
         node: {$ref: "#/components/schemas/NewNode"}
         attr: {$ref: "#/components/schemas/SetAttr"}
         inode: {$ref: "#/components/schemas/ID"}
+        part: {$ref: "#/components/schemas/ID"}
         claim: {type: boolean}
         reserve: {type: boolean}
         conditional: {type: boolean}
@@ -2112,7 +2125,14 @@ components:
       x-mount-only: true
       type: object
       required: [calls]
-      properties: {calls: {type: integer}, index: {type: integer}, entry: {type: integer}, attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}}
+      properties:
+        calls: {type: integer}
+        index: {type: integer}
+        entry: {type: integer}
+        attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}
+        claims:
+          type: array
+          items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
     UnclaimRequest:
       x-mount-only: true
       type: object

@@ -23,7 +23,7 @@ var scaleNodes = flag.Int("nodes", 0, "count the work in a flat bucket on this `
 // work is what one node does: the entries that it applies, and its messages and bytes.
 type work [3]float64
 
-// flatBucket sends requests to the nodes of a cluster in turn, one at a time.
+// flatBucket sends requests through its clients in turn, one at a time.
 type flatBucket struct {
 	t       *testing.T
 	cluster *simcluster.Cluster
@@ -124,7 +124,11 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 		b.send(warm, get)
 		time.Sleep(4 * time.Second)
 
-		for _, order := range []string{"random", "ascending"} {
+		for _, order := range []string{"in turn", "random", "ascending"} {
+			if order == "random" { // a client of all nodes follows their hints
+				b.clients = []*api.Client{b.cluster.Client(sim.Net(t).Local, api.ClientOptions{})}
+				b.send(warm, get)
+			}
 			list := keys(requests, order == "ascending")
 			for _, op := range []struct {
 				name    string
@@ -135,6 +139,10 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 					mean[0], most[0]/max(mean[0], 1e-3), mean[1], most[1]/mean[1], mean[2], most[2]/mean[2])
 				if most[1] > 1.5*mean[1] || op.name != "GET" && most[0] > 1.5*mean[0] || op.name != "DELETE" && most[2] > 1.5*mean[2] {
 					t.Errorf("%s of %s keys: the busiest node does %v, and the mean is %v", op.name, order, most, mean)
+				}
+				// Besides the object, the leader sends and receives about a kilobyte of headers.
+				if share := float64(len(body)+1024) / float64(nodes); op.name == "GET" && order != "in turn" && mean[2] > 1.2*share {
+					t.Errorf("GET of %s keys: the nodes relay, and have a mean of %.0f bytes", order, mean[2])
 				}
 				// Three replicas apply a change, however many nodes there are.
 				if share := 3 / float64(nodes); mean[0] > 1.5*share {

@@ -554,8 +554,9 @@ type Decide struct {
 	Create     *Put           `cbor:"161,keyasint,omitempty"`
 	ShareAttrs *ShareAttrs    `cbor:"162,keyasint,omitempty"`
 	Explicit   object.InodeID `cbor:"163,keyasint,omitempty"`
-	// Batch has steps with a Host. Since FragmentProtocol.
+	// Since FragmentProtocol. Batch has steps with a Host. Post is never refused.
 	Batch *Batch `cbor:"170,keyasint,omitempty"`
+	Post  *Post  `cbor:"171,keyasint,omitempty"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.

@@ -1,6 +1,9 @@
 package namespace
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"github.com/skshohagmiah/bucketdb/internal/namehash"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // A fragment behaves like a directory of its own. This file has the differences: which names it has,
 // which attributes it shares with its directory, and what a listing needs. Since ScaleProtocol.
@@ -9,7 +12,7 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 const FirstMovable = "\x01"
 
 func fragmentIndex(split *object.Split, name string) uint64 {
-	return object.HashName(name) / split.Ways % uint64(len(split.Fragments))
+	return namehash.Of(name) / split.Ways % uint64(len(split.Fragments))
 }
 
 // FragmentFor returns the fragment to which a split moves a name.
@@ -49,7 +52,7 @@ func refuseName(d *inodeRec, name string) *Result {
 		return nil
 	}
 	switch split, f := d.I.Split, d.I.Fragment; {
-	case f != nil && (isHidden(name) || !f.Has(name) || !f.Received.Covers(name)):
+	case f != nil && (isHidden(name) || namehash.Of(name)%f.Ways != f.Index || !f.Received.Covers(name)):
 		return failf(object.KindStale, "inode %s is not the directory of this name", d.I.ID)
 	case split == nil || isHidden(name):
 	case split.Moved.Covers(name):

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"slices"
@@ -22,28 +23,68 @@ func scanGap(from, to object.InodeID) uint64 {
 	return to.Born() - from.Born() + ordinal(from) + ordinal(to)
 }
 
-// firstRun returns how many of the entries, which are sorted by inode ID, one scan should read.
-func firstRun(entries []*object.DirEntry) int {
+// wantedInode is an inode to read, and its place in the caller's list.
+type wantedInode struct {
+	id object.InodeID
+	at int
+}
+
+// firstRun returns how many of the inodes, which are sorted by ID, one scan should read.
+func firstRun(wanted []wantedInode) int {
 	n := 1
-	for n < len(entries) && scanGap(entries[n-1].Inode, entries[n].Inode) <= maxScanGap {
+	for n < len(wanted) && scanGap(wanted[n-1].id, wanted[n].id) <= maxScanGap {
 		n++
 	}
 	return n
 }
 
 // FillAttrs sets Attr in those entries without it whose inodes are in the view's partition. Attr
-// stays nil if the inode was deleted. Inodes that were created close together are read in one scan.
+// stays nil if the inode was deleted.
 func (v *View) FillAttrs(entries []object.DirEntry) error {
-	wanted := make([]*object.DirEntry, 0, len(entries))
-	for i := range entries {
-		if e := &entries[i]; e.Attr == nil && e.Inode.Partition() == v.part {
-			wanted = append(wanted, e)
+	wanted := make([]wantedInode, 0, len(entries))
+	for i, e := range entries {
+		if e.Attr == nil && e.Inode.Partition() == v.part {
+			wanted = append(wanted, wantedInode{e.Inode, i})
 		}
 	}
-	slices.SortFunc(wanted, func(a, b *object.DirEntry) int { return cmp.Compare(a.Inode, b.Inode) })
+	return v.eachInode(wanted, func(w wantedInode, record []byte) (err error) {
+		// Hard links get a record each, because callers change them.
+		if entries[w.at].Attr, err = decodeInode(record); err != nil {
+			return errUnreadable(inodeKey(w.id), err)
+		}
+		return nil
+	})
+}
+
+// InodeRecords returns the stored records of inodes; that of a deleted one is empty. It returns none
+// if they have more than so many bytes.
+func (v *View) InodeRecords(ids []object.InodeID, size int) ([][]byte, error) {
+	wanted, records := make([]wantedInode, len(ids)), make([][]byte, len(ids))
+	for i, id := range ids {
+		wanted[i] = wantedInode{id, i}
+	}
+	err := v.eachInode(wanted, func(w wantedInode, record []byte) error {
+		if size -= len(record); size >= 0 {
+			records[w.at] = bytes.Clone(record)
+		}
+		return nil
+	})
+	if err != nil || size < 0 {
+		return nil, err
+	}
+	return records, nil
+}
+
+// DecodeInode decodes one of the InodeRecords.
+func DecodeInode(record []byte) (*object.Inode, error) { return decodeInode(record) }
+
+// eachInode sorts inodes, and calls fn with the record of each that exists. Those that were created close
+// together are read in one scan.
+func (v *View) eachInode(wanted []wantedInode, fn func(w wantedInode, record []byte) error) error {
+	slices.SortFunc(wanted, func(a, b wantedInode) int { return cmp.Compare(a.id, b.id) })
 	for len(wanted) > 0 {
 		n := firstRun(wanted)
-		if err := v.fillRun(wanted[:n]); err != nil {
+		if err := v.readRun(wanted[:n], fn); err != nil {
 			return err
 		}
 		wanted = wanted[n:]
@@ -51,24 +92,23 @@ func (v *View) FillAttrs(entries []object.DirEntry) error {
 	return nil
 }
 
-// fillRun reads the inodes of entries that are sorted by inode ID.
-func (v *View) fillRun(run []*object.DirEntry) (err error) {
+func (v *View) readRun(run []wantedInode, fn func(w wantedInode, record []byte) error) error {
 	if len(run) == 1 {
-		if run[0].Attr, err = v.Inode(run[0].Inode); object.IsKind(err, object.KindStale) {
-			return nil
+		record, found, err := v.snap.Get(inodeKey(run[0].id))
+		if err != nil || !found {
+			return err
 		}
-		return err
+		return fn(run[0], record)
 	}
-	start, end := inodeKey(run[0].Inode), after(inodeKey(run[len(run)-1].Inode))
-	return v.snap.Ascend(start, end, func(k, b []byte) (_ bool, err error) {
+	start, end := inodeKey(run[0].id), after(inodeKey(run[len(run)-1].id))
+	return v.snap.Ascend(start, end, func(k, record []byte) (bool, error) {
 		id := object.InodeID(binary.BigEndian.Uint64(k[1:]))
-		for ; len(run) > 0 && run[0].Inode <= id; run = run[1:] {
-			if run[0].Inode < id {
+		for ; len(run) > 0 && run[0].id <= id; run = run[1:] {
+			if run[0].id < id {
 				continue // deleted
 			}
-			// Hard links get a record each, because callers change them.
-			if run[0].Attr, err = decodeInode(b); err != nil {
-				return false, errUnreadable(k, err)
+			if err := fn(run[0], record); err != nil {
+				return false, err
 			}
 		}
 		return len(run) > 0, nil

@@ -16,10 +16,10 @@ func TestScansOfAPageSkipFewRecords(t *testing.T) {
 	for name, perEntry := range map[string]int{"one file for each log entry": 1, "reserved ranges": object.MaxBirths - 1} {
 		cost := func(indexes []int) (scans, records int) {
 			slices.Sort(indexes)
-			var entries []*object.DirEntry
+			var entries []wantedInode
 			for _, i := range indexes {
 				id := object.NewInodeID(1, uint64(1+i/perEntry), uint8(i%perEntry))
-				entries = append(entries, &object.DirEntry{Dentry: object.Dentry{Inode: id}})
+				entries = append(entries, wantedInode{id: id})
 			}
 			for ; len(entries) > 0; scans++ {
 				n := firstRun(entries)

@@ -1,7 +1,9 @@
 package namespace
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,6 +30,9 @@ type Notice struct {
 	At    *object.Spot   `cbor:"6,keyasint,omitempty"`
 	// Time is the proposer's clock, ns, and rises with each notice of a bucket in a partition.
 	Time int64 `cbor:"5,keyasint,omitempty"`
+	// In, in a Settle, is the directory or fragment that has the name, if that is in another partition than
+	// the file. Since FragmentProtocol.
+	In object.InodeID `cbor:"7,keyasint,omitempty"`
 	Object
 }
 
@@ -62,6 +67,14 @@ type NoticeID struct {
 type Told struct {
 	Bucket object.InodeID `cbor:"1,keyasint"`
 	IDs    []NoticeID     `cbor:"2,keyasint"`
+	// Drained are backlogs of which nothing is left to wait for. Since FragmentProtocol.
+	Drained []Backlog `cbor:"3,keyasint,omitempty"`
+}
+
+// Post has settled notices of files in another partition, each with its Inode and with its name in At.
+// Those whose name still leads to the file are posted, in order with the other notices of their keys.
+type Post struct {
+	Files []Notice `cbor:"1,keyasint"`
 }
 
 // Watch has changes of a file's content told under a name that leads to it.
@@ -184,6 +197,7 @@ func (s *state) told(c *Told) *Result {
 			box.Count--
 		}
 	}
+	box.Backlogs = slices.DeleteFunc(box.Backlogs, func(b Backlog) bool { return slices.Contains(c.Drained, b) })
 	s.store(outboxKey(c.Bucket), &box)
 	return &Result{}
 }
@@ -216,6 +230,7 @@ func (s *state) leads(at *object.Spot, id object.InodeID) bool {
 }
 
 func (s *state) settle(c *Settle) *Result {
+	posts := map[object.PartitionID]*Post{}
 	for _, n := range c.Files {
 		key, r := unsettledKey(n.Inode), s.inode(n.Inode)
 		switch {
@@ -227,11 +242,34 @@ func (s *state) settle(c *Settle) *Result {
 		case n.Key == "":
 			r.I.At = nil
 			s.storeInode(r)
+		case n.Event != "" && n.In != 0:
+			post := cmp.Or(posts[n.In.Partition()], &Post{})
+			posts[n.In.Partition()] = post
+			n.Object, n.At, n.In = ObjectOf(&r.I), &object.Spot{Dir: n.In, Name: n.At.Name}, 0
+			post.Files = append(post.Files, n)
 		case n.Event != "":
 			n.Object, n.Inode, n.At = ObjectOf(&r.I), 0, nil
 			s.post(n)
 		}
 		s.drop(key)
+	}
+	for _, id := range slices.Sorted(maps.Keys(posts)) {
+		s.owe(id, &Decide{Post: posts[id]})
+	}
+	return &Result{}
+}
+
+func (s *state) postNamed(c *Post) *Result {
+	for _, n := range c.Files {
+		if e := s.dentry(n.At.Dir, n.At.Name); e != nil && e.Tx != nil {
+			return meet(e.Tx)
+		}
+	}
+	for _, n := range c.Files {
+		if s.leads(n.At, n.Inode) {
+			n.Inode, n.At = 0, nil
+			s.post(n)
+		}
 	}
 	return &Result{}
 }

@@ -233,6 +233,8 @@ type Swap struct {
 	Counted object.InodeID `cbor:"9,keyasint,omitempty"`
 	// Renamed is as in PutDentry.
 	Renamed bool `cbor:"10,keyasint,omitempty"`
+	// Notices are posted with the change, in order with the other notices of its key. Since FragmentProtocol.
+	Notices []Notice `cbor:"11,keyasint,omitempty"`
 }
 
 // Hold judges conditions on an inode and freezes its version. Committed: it

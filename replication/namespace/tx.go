@@ -316,6 +316,8 @@ func (s *state) act(c *Decide) *Result {
 		return s.shareAttrs(c.ShareAttrs)
 	case c.Explicit != 0:
 		return s.makeExplicit(c.Explicit)
+	case c.Post != nil:
+		return s.postNamed(c.Post)
 	case c.Batch != nil:
 		return s.applyBatch(c.Batch)
 	}

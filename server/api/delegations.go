@@ -43,7 +43,7 @@ type DelegatedPage struct {
 }
 
 // DelegatedPart is a split directory itself, which comes first, or one of its fragments. A fragment has
-// the names whose object.HashName modulo Ways is Index.
+// the names whose XXH64 modulo Ways is Index.
 type DelegatedPart struct {
 	ID    ID          `json:"inode"`
 	Ways  uint64      `json:"ways,omitempty"`

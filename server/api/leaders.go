@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
+	"github.com/skshohagmiah/bucketdb/server/internal/fragmenthint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -80,13 +81,28 @@ type leaders struct {
 	now     func() time.Time // monotonic
 	timeout time.Duration    // hintTimeout
 	seed    maphash.Seed
-	dirs    cache.LRU[uint64, object.PartitionID] // by dirHash; a collision is only a wrong hint
+	dirs    cache.LRU[uint64, dirHint] // by dirHash; a collision is only a wrong hint
 	chunks  cache.LRU[fileWindow, chunkHint]
 
 	mu            sync.Mutex // guards the fields below
 	hints         []hint     // by endpoint
 	refreshAt     time.Time
 	affinityUntil time.Time
+}
+
+// dirHint says where the objects of a directory are.
+type dirHint struct {
+	partition object.PartitionID      // of the last object that was elsewhere than expected
+	fragments []fragmenthint.Fragment // if it is split
+	missed    bool                    // there was such an object since it was asked for those
+	askAt     time.Time               // it is not asked for them again before this
+}
+
+func (d *dirHint) partitionOf(key string) object.PartitionID {
+	if id, ok := fragmenthint.Find(d.fragments, key[strings.LastIndexByte(key, '/')+1:]); ok {
+		return id
+	}
+	return d.partition
 }
 
 // hint is what one endpoint last reported.
@@ -100,7 +116,7 @@ type hint struct {
 }
 
 func newLeaders(endpoints int) *leaders {
-	dirs := cache.NewLRU[uint64, object.PartitionID](maxHintedDirs)
+	dirs := cache.NewLRU[uint64, dirHint](maxHintedDirs)
 	chunks := cache.NewLRU[fileWindow, chunkHint](maxHintedWindows)
 	return &leaders{now: time.Now, timeout: hintTimeout, seed: maphash.MakeSeed(), dirs: dirs, chunks: chunks, hints: make([]hint, endpoints)}
 }
@@ -111,14 +127,24 @@ func (l *leaders) dirHash(bucket, key string) uint64 {
 }
 
 // noteObject records that the objects beside a key are in the partition of its inode. That is true
-// of all files that were created in the directory. l may be nil.
+// of all files that were created in the directory, unless it is split. l may be nil.
 func (l *leaders) noteObject(bucket, key string, ino object.InodeID) {
 	if l == nil || ino == 0 || strings.HasSuffix(key, "/") {
 		return
 	}
 	dir := l.dirHash(bucket, key)
-	if known, ok := l.dirs.Peek(dir); !ok || known != ino.Partition() {
-		l.dirs.Add(dir, ino.Partition())
+	if known, ok := l.dirs.Peek(dir); !ok || known.partitionOf(key) != ino.Partition() {
+		known.partition, known.missed = ino.Partition(), ok
+		l.dirs.Add(dir, known)
+	}
+}
+
+// noteFragments records the fragments of a key's directory, which a call has asked for.
+func (l *leaders) noteFragments(k *call, resp *http.Response) {
+	dir := l.dirHash(k.bucket, k.key)
+	if known, ok := l.dirs.Peek(dir); ok {
+		known.fragments, known.missed = fragmenthint.Parse(resp.Header.Get(fragmenthint.Header)), false
+		l.dirs.Add(dir, known)
 	}
 }
 
@@ -126,14 +152,19 @@ func (l *leaders) noteObject(bucket, key string, ino object.InodeID) {
 // chunk of a large read, or -1. prefer is the hint that the call is to ask for, if any.
 func (l *leaders) route(k *call) (endpoint int, prefer string) {
 	partition, known := k.target.Partition(), true
+	var dir dirHint
 	if k.byKey {
-		partition, known = l.dirs.Get(l.dirHash(k.bucket, k.key))
+		dir, known = l.dirs.Get(l.dirHash(k.bucket, k.key))
+		partition = dir.partitionOf(k.key)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
 	if !now.Before(l.refreshAt) {
 		prefer, l.refreshAt = PreferLeads, now.Add(hintRefresh)
+	} else if dir.missed && !now.Before(dir.askAt) {
+		prefer, dir.missed, dir.askAt = fragmenthint.Prefer, false, now.Add(hintRefresh)
+		l.dirs.Add(l.dirHash(k.bucket, k.key), dir)
 	}
 	if k.isLargeRead() {
 		if endpoint, known = l.storedAt(k, now); !known && prefer == "" {
@@ -255,6 +286,9 @@ func (c *Client) hintedEndpoint(k *call, p *payload) (endpoint int, ok bool) {
 func (c *Client) noteHints(k *call, endpoint int, resp *http.Response, err error) {
 	if c.leaders == nil || err != nil && !object.IsKind(err, object.KindNotFound) {
 		return
+	}
+	if k.prefer == fragmenthint.Prefer {
+		c.leaders.noteFragments(k, resp)
 	}
 	if k.byKey {
 		if ino := resp.Header.Get(HeaderInode); ino != "" {

@@ -1,11 +1,5 @@
 package object
 
-import (
-	"strings"
-
-	"github.com/cespare/xxhash/v2"
-)
-
 // A large directory is split: its names move to fragments, which are directories without a name in
 // other partitions. A fragment can be split in turn.
 
@@ -47,15 +41,6 @@ type Fragment struct {
 	Received NameBound `cbor:"4,keyasint"`
 	Steps    uint64    `cbor:"5,keyasint,omitempty"`
 }
-
-// HashName hashes a name. All noncurrent versions of a key get one hash. It is part of the format.
-func HashName(name string) uint64 {
-	stem, _, _ := strings.Cut(name, "\x00")
-	return xxhash.Sum64String(stem)
-}
-
-// Has reports whether a name's hash belongs to the fragment.
-func (f *Fragment) Has(name string) bool { return f.Ways != 0 && HashName(name)%f.Ways == f.Index }
 
 // Directory returns the directory of which it is a fragment, or else its own ID.
 func (i *Inode) Directory() InodeID {

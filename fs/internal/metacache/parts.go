@@ -3,6 +3,7 @@ package metacache
 import (
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/namehash"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -34,7 +35,7 @@ func partsOf(page *api.DelegatedPage) []api.DelegatedPart {
 // partFor returns the part that has a name.
 func (d *record) partFor(name string) part {
 	for _, p := range d.parts[1:] {
-		if (&object.Fragment{Ways: p.ways, Index: p.index}).Has(name) {
+		if p.ways != 0 && namehash.Of(name)%p.ways == p.index {
 			return p
 		}
 	}

@@ -38,7 +38,8 @@ const (
 
 	MethodLoad uint16 = 0x90 // load: the last hour of a node's client traffic
 
-	MethodFind uint16 = 0x98 // paths: read a file by name at its partition's leader
+	MethodFind   uint16 = 0x98 // paths: read a file by name at its partition's leader
+	MethodInodes uint16 = 0x99 // paths: read the inodes of a page there
 
 	MethodEndUploads uint16 = 0xb0 // growth: settle the uploads of a retiring width
 )
@@ -51,7 +52,7 @@ var MethodNames = map[uint16]string{
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
-	MethodFind:           "Find",
+	MethodFind: "Find", MethodInodes: "Inodes",
 	MethodEndUploads:     "EndUploads",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,27 @@ func (co *Coordinator) FragmentOf(dir object.InodeID, name string) object.InodeI
 			return dir
 		}
 		dir = next
+	}
+}
+
+// KnownFragments yields the fragments that have the names of a directory, as far as the node knows. One
+// that is not split has none.
+func (co *Coordinator) KnownFragments(dir object.InodeID) iter.Seq2[object.InodeID, object.Fragment] {
+	return func(yield func(object.InodeID, object.Fragment) bool) {
+		var visit func(id object.InodeID, f object.Fragment) bool
+		visit = func(id object.InodeID, f object.Fragment) bool {
+			split := co.KnownSplit(id)
+			if split == nil {
+				return id == dir || yield(id, f)
+			}
+			for i, below := range split.Fragments {
+				if !visit(below, object.Fragment{Of: dir, Ways: f.Ways * uint64(len(split.Fragments)), Index: f.Index + uint64(i)*f.Ways}) {
+					return false
+				}
+			}
+			return true
+		}
+		visit(dir, object.Fragment{Ways: 1})
 	}
 }
 

@@ -1,6 +1,8 @@
 package outbox
 
 import (
+	"slices"
+
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -38,8 +40,7 @@ func (dp *Dispatcher) readBacklogs(p *coord.Partition, bucket object.InodeID, b 
 	}
 	for _, backlog := range list {
 		box := outboxID{backlog.Partition, bucket}
-		expired := dp.Cluster.Now().UnixNano() - int64(maxEventAge) // older events are dropped, not sent
-		if drained, _ := dp.Outboxes.drained.Get(box); max(drained, expired, b.read[box.partition]) >= backlog.Through {
+		if dp.isDrained(bucket, backlog) || b.read[box.partition] >= backlog.Through {
 			continue
 		}
 		if b.read == nil {
@@ -52,6 +53,23 @@ func (dp *Dispatcher) readBacklogs(p *coord.Partition, bucket object.InodeID, b 
 		b.read[box.partition] = backlog.Through
 	}
 	return nil
+}
+
+func (dp *Dispatcher) isDrained(bucket object.InodeID, backlog namespace.Backlog) bool {
+	drained, _ := dp.Outboxes.drained.Get(outboxID{backlog.Partition, bucket})
+	expired := dp.Cluster.Now().UnixNano() - int64(maxEventAge) // older events are dropped, not sent
+	return max(drained, expired) >= backlog.Through
+}
+
+// drainedIn returns the backlogs that a partition can forget. A later call finds those that it misses.
+func (dp *Dispatcher) drainedIn(p *coord.Partition, bucket object.InodeID) (list []namespace.Backlog) {
+	if r := p.Local(); r != nil && dp.Cluster.HasFloor(namespace.FragmentProtocol) {
+		_ = coord.InLocalView(dp.Background.Context(), r, func(v *namespace.View) (err error) {
+			list, err = v.Backlogs(bucket)
+			return err
+		})
+	}
+	return slices.DeleteFunc(list, func(backlog namespace.Backlog) bool { return !dp.isDrained(bucket, backlog) })
 }
 
 func (dp *Dispatcher) readBacklog(v *namespace.View, box outboxID, through int64, b *backlogs) error {

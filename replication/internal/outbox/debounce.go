@@ -107,6 +107,9 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		if h := dp.Cluster.Webhook(p.Bucket); h != nil && h.Wants(notices.EventPut, p.Key) {
 			notice.Event = notices.EventPut
 		}
+		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() && dp.Cluster.HasFloor(namespace.FragmentProtocol) {
+			notice.In = in
+		}
 		return nil
 	})
 	return notice, types.IgnoreStale(err)

@@ -364,7 +364,7 @@ func (dp *Dispatcher) remove(p *coord.Partition, bucket object.InodeID, list []n
 	for i := range list {
 		ids[i] = list[i].ID
 	}
-	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Told: &namespace.Told{Bucket: bucket, IDs: ids}})
+	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Told: &namespace.Told{Bucket: bucket, IDs: ids, Drained: dp.drainedIn(p, bucket)}})
 	return err
 }
 

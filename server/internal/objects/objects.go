@@ -4,8 +4,10 @@ package objects
 import (
 	"context"
 	"io"
+	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/fragmenthint"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
@@ -30,6 +33,7 @@ type Node interface {
 	CreateUpload(ctx context.Context, bucket, key string, o replication.PutOptions) (replication.Upload, error)
 	Delete(ctx context.Context, bucket, key string, c replication.Conditions) error
 	DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error)
+	FragmentHint(ctx context.Context, bucket, key string) iter.Seq2[object.InodeID, object.Fragment]
 	LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error
 	Parts(ctx context.Context, bucket, key, upload string, after, limit int) ([]replication.Part, error)
 	Put(ctx context.Context, bucket, key string, body io.Reader, o replication.PutOptions) (replication.Object, error)
@@ -56,16 +60,33 @@ type Service struct {
 
 // Register declares the routes.
 func (s *Service) Register(handle rest.Router) {
-	handle("GET", "/objects/:bucket/*key", rest.Counted, rest.Read, s.getObject)
-	handle("HEAD", "/objects/:bucket/*key", rest.Counted, rest.Read, s.headObject)
-	handle("PUT", "/objects/:bucket/*key", rest.Counted, rest.Write, rest.WithPair(s.writeKey, s.putObject))
+	handle("GET", "/objects/:bucket/*key", rest.Counted, rest.Read, s.hinting(s.getObject))
+	handle("HEAD", "/objects/:bucket/*key", rest.Counted, rest.Read, s.hinting(s.headObject))
+	handle("PUT", "/objects/:bucket/*key", rest.Counted, rest.Write, s.hinting(rest.WithPair(s.writeKey, s.putObject)))
 	handle("POST", "/objects/:bucket/*key", rest.Counted, rest.Read, rest.WithPair(rest.BucketAndKey, s.postObject))
 	handle("PATCH", "/objects/:bucket/*key", rest.Counted, rest.Write, rest.WithPair(s.writeKey, s.patchObject))
-	handle("DELETE", "/objects/:bucket/*key", rest.Counted, rest.Write, rest.WithPair(rest.BucketAndKey, s.deleteObject))
+	handle("DELETE", "/objects/:bucket/*key", rest.Counted, rest.Write, s.hinting(rest.WithPair(rest.BucketAndKey, s.deleteObject)))
 	handle("GET", "/buckets/:bucket/objects", rest.Counted, rest.Read, s.listObjects)
 	handle("GET", "/buckets/:bucket/uploads", rest.Counted, rest.Read, s.listUploads)
 	handle("GET", "/buckets/:bucket/versions", rest.Counted, rest.Read, s.listVersions)
 	handle("GET", "/buckets/:bucket/zip", rest.Counted, rest.Read, rest.With(rest.Bucket, s.getZip))
+}
+
+// hinting adds the fragments of the key's directory to a response, if the request asks for them.
+func (s *Service) hinting(h rest.Handler) rest.Handler {
+	return func(c *gin.Context) error {
+		if !slices.Contains(c.Request.Header["Prefer"], fragmenthint.Prefer) {
+			return h(c)
+		}
+		if bucket, key, err := rest.BucketAndKey(c); err == nil { // the handler reports an error
+			var fragments []fragmenthint.Fragment
+			for id, f := range s.Node.FragmentHint(c.Request.Context(), bucket, key) {
+				fragments = append(fragments, fragmenthint.Fragment{Index: f.Index, Ways: f.Ways, Partition: id.Partition()})
+			}
+			c.Header(fragmenthint.Header, fragmenthint.Format(fragments))
+		}
+		return h(c)
+	}
 }
 
 // readKey is BucketAndKey for a read.

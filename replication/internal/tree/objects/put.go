@@ -63,7 +63,7 @@ func (svc *Service) putObject(
 	// A small body has no chunks, so its directory need not be resolved yet.
 	owner, inheritFrom := svc.Coord.RandomPartition(), object.RootInode
 	if isDir || o.Size < 0 || o.Size > object.MaxInline {
-		p, err := svc.Paths.Locate(ctx, bucket, key)
+		p, err := svc.admit(ctx, mut, bucket, key, max(0, o.Size))
 		if err != nil {
 			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		}
@@ -71,9 +71,6 @@ func (svc *Service) putObject(
 		// their settings from the deepest existing one.
 		if inheritFrom = p.Dir; p.Found() {
 			owner = p.Dir.Partition()
-		}
-		if err := svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, max(0, o.Size))); err != nil {
-			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		}
 	}
 	c, err := (*content.Cipher)(nil), error(nil)
@@ -95,6 +92,20 @@ func (svc *Service) putObject(
 		return svc.putDirKey(ctx, mut, bucket, key, o)
 	}
 	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)))
+}
+
+// admit returns where an upload is likely to be stored, or refuses it for the quota before it begins.
+func (svc *Service) admit(ctx context.Context, mut coord.Mutation, bucket, key string, size int64) (paths.Location, error) {
+	p, err := svc.Paths.Guess(ctx, bucket, key)
+	if err == nil {
+		err = svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, size))
+	}
+	if err != nil && p.Unconfirmed {
+		if p, err = svc.Paths.Locate(ctx, bucket, key); err == nil {
+			err = svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, size))
+		}
+	}
+	return p, err
 }
 
 // NewInode returns the inode record of a new object.

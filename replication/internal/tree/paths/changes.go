@@ -54,6 +54,16 @@ func (res *Resolver) ChangeAt(
 	return r, err
 }
 
+// Guess is Locate for a caller that needs only a likely location. That may be Unconfirmed.
+func (res *Resolver) Guess(ctx context.Context, bucket, key string) (Location, error) {
+	if at, _, cacheable := res.splitKey(bucket, key); cacheable {
+		if p, ok := res.locateUnconfirmed(at, key, res.settledEpoch()); ok {
+			return p, nil
+		}
+	}
+	return res.Locate(ctx, bucket, key)
+}
+
 // ConfirmRefusal passes on an error that no log entry has produced. If that refuses a change for what a
 // read has found at p, and the key may have led elsewhere by then, it returns coord.ErrAgain instead.
 func (res *Resolver) ConfirmRefusal(ctx context.Context, p *Location, err error) error {

@@ -34,8 +34,9 @@ type findResponse struct {
 	Follower bool `cbor:"4,keyasint,omitempty"`
 }
 
-// HandleCalls registers the handler for calls from other nodes.
+// HandleCalls registers the handlers for calls from other nodes.
 func (res *Resolver) HandleCalls() {
+	res.Cluster.Net.HandleCall(cluster.MethodInodes, res.serveInodes)
 	res.Cluster.Net.HandleCall(cluster.MethodFind, func(ctx context.Context, _ transport.Peer, b []byte) ([]byte, error) {
 		req := new(findRequest)
 		if err := cbor.Unmarshal(b, req); err != nil {

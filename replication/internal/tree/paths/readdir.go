@@ -184,20 +184,3 @@ func (res *Resolver) readDirOnce(
 	}
 	return page, err
 }
-
-// fillAttrs reads the inodes that live in other partitions, and reports whether all still exist.
-func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (complete bool, err error) {
-	missing := func(e object.DirEntry) bool { return e.Attr == nil }
-	parts := map[object.PartitionID]bool{}
-	for _, e := range entries {
-		if missing(e) {
-			parts[e.Inode.Partition()] = true
-		}
-	}
-	for part := range parts {
-		if err := res.Coord.InView(ctx, part, func(v *namespace.View) error { return v.FillAttrs(entries) }); err != nil {
-			return false, err
-		}
-	}
-	return !slices.ContainsFunc(entries, missing), nil
-}

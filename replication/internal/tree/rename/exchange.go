@@ -32,7 +32,12 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 		return nil, err
 	}
 	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
-	mut = svc.Notices.ForLink(ctx, mut, rn.Dir, rn.Name, other.Inode, other.Type)
+	// The events of a key are in order only if they are in the outbox of its name's partition.
+	if rn.source.Partition() != rn.target.Partition() && svc.Cluster.HasFloor(namespace.FragmentProtocol) {
+		rn.sourceNotices = svc.Notices.ForLink(ctx, coord.Mutation{}, rn.Dir, rn.Name, other.Inode, other.Type).Notices
+	} else {
+		mut = svc.Notices.ForLink(ctx, mut, rn.Dir, rn.Name, other.Inode, other.Type)
+	}
 	var r *namespace.Result
 	if e.Type != object.TypeDirectory && other.Type != object.TypeDirectory {
 		r, err = svc.exchangeFiles(ctx, mut, rn, e, other)
@@ -88,7 +93,8 @@ func (svc *Service) exchangeFiles(
 // planSwap returns the transaction that swaps two names. Preparing the intents verifies what they refer to.
 func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespace.Entry) (coord.Transaction, error) {
 	sides := [...]*namespace.Swap{
-		{Dir: rn.source, Name: rn.Name, Inode: e.Inode, Type: e.Type, To: other.Inode, ToType: other.Type, Explicit: rn.Mount},
+		{Dir: rn.source, Name: rn.Name, Inode: e.Inode, Type: e.Type, To: other.Inode, ToType: other.Type, Explicit: rn.Mount,
+			Notices: rn.sourceNotices},
 		{Dir: rn.target, Name: rn.NewName, Inode: other.Inode, Type: other.Type, To: e.Inode, ToType: e.Type, Explicit: rn.Mount},
 	}
 	var ops []coord.Operation
