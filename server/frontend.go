@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -68,6 +69,9 @@ func (d *Door) Node() *replication.Node { return d.s.node }
 
 // Authority returns the authorizer. It is valid while a request is being served.
 func (d *Door) Authority() *auth.Authority { return d.s.authority }
+
+// SignIn returns what verifies the tokens of identity providers. It is valid while a request is being served.
+func (d *Door) SignIn() *signin.Service { return d.s.signIn }
 
 // MaxObjectSize returns the size limit of one body.
 func (d *Door) MaxObjectSize() int64 { return d.s.opts.MaxObjectSize }

@@ -51,9 +51,9 @@ func TestEveryRouteAsks(t *testing.T) {
 		}
 		open := map[string]bool{"/healthz": true, "/readyz": true, "/openapi.json": true, "/": true, "/dashboard/*file": true}
 		fill := strings.NewReplacer(":bucket", "assets", "*key", "hidden-name", ":inode", object.InodeID(root.Root).String(), ":node", "node1", ":partition", "1",
-			"*file", "app.js", ":snapshot", "s", ":session", strings.Repeat("1", 32), ":user", "root", ":key", f.root.AccessKey)
+			"*file", "app.js", ":snapshot", "s", ":session", strings.Repeat("1", 32), ":provider", "corp", ":user", "root", ":key", f.root.AccessKey)
 		for _, r := range f.s.engine.Routes() {
-			if r.Path == "/login" { // where everybody may try: TestLogin
+			if strings.HasPrefix(r.Path, "/login") { // where everybody may try: TestLogin, TestSignInRefusals
 				continue
 			}
 			target := fill.Replace(r.Path)

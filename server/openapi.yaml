@@ -1312,6 +1312,7 @@ paths:
       summary: Add a client-generated access key to a user
       description: >-
         A user has up to 64 keys. With `instead`, the new key replaces an old one atomically. No request returns the secret.
+        Temporary credentials are refused.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewKey"}}}}
       responses:
         "204": {description: The key works on every node}
@@ -1338,6 +1339,128 @@ paths:
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
       responses:
         "204": {description: The role is set}
+        default: {$ref: "#/components/responses/Problem"}
+  /users/{user}/sessions:
+    parameters: [{$ref: "#/components/parameters/user"}]
+    delete:
+      tags: [users]
+      operationId: revokeSessions
+      summary: End all temporary credentials and logins of a user
+      description: >-
+        The user is a local one, or PROVIDER:SUBJECT. ID tokens that were issued earlier are refused too. Permanent keys stay valid.
+      responses:
+        "204": {description: "This node refuses them at once, and all others within a few seconds"}
+        default: {$ref: "#/components/responses/Problem"}
+  /providers:
+    get:
+      tags: [users]
+      operationId: listProviders
+      summary: The identity providers and their rules, without client secrets
+      description: >-
+        Like every route under /providers, it requires the owner role on all buckets. Rules for deleted buckets are omitted.
+      responses:
+        "200": {description: The providers, content: {application/json: {schema: {$ref: "#/components/schemas/Providers"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /providers/explain:
+    post:
+      tags: [users]
+      operationId: explainToken
+      summary: What an ID token would get, and why
+      description: >-
+        Issues no credentials. A token that would be refused gets 200, with the reason in `refusal`.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [id_token], additionalProperties: false, properties: {id_token: {type: string}}}}}}
+      responses:
+        "200": {description: The explanation, content: {application/json: {schema: {$ref: "#/components/schemas/Explanation"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /providers/{provider}:
+    parameters: [{name: provider, in: path, required: true, schema: {type: string}, description: "a provider's name"}]
+    put:
+      tags: [users]
+      operationId: setProvider
+      summary: Add an OpenID Connect provider, or replace all of it but its rules
+      description: >-
+        A name has 1 to 32 of `A-Za-z0-9-_`, and stays with its issuer for ever. The node first fetches the provider's metadata and keys.
+        Temporary credentials are refused.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ProviderSettings"}}}}
+      responses:
+        "204": {description: The provider is set}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [users]
+      operationId: removeProvider
+      summary: Remove a provider with its rules
+      description: >-
+        Its sessions end, and do not return if it is added again.
+      responses:
+        "204": {description: Removed}
+        default: {$ref: "#/components/responses/Problem"}
+  /providers/{provider}/rules:
+    parameters: [{name: provider, in: path, required: true, schema: {type: string}, description: "a provider's name"}]
+    put:
+      tags: [users]
+      operationId: setRule
+      summary: Give a role to the identities that have some claims
+      description: >-
+        Replaces the rule with the same claims and bucket; the role `none` removes it. A rule does not carry over to a bucket that is created
+        again under the same name.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Rule"}}}}
+      responses:
+        "204": {description: The rule is set}
+        default: {$ref: "#/components/responses/Problem"}
+  /login/providers:
+    get:
+      tags: [users]
+      operationId: loginProviders
+      summary: The providers at which people can sign in
+      description: >-
+        Like every route under /login, it needs no credentials.
+      responses:
+        "200": {description: The providers, content: {application/json: {schema: {$ref: "#/components/schemas/LoginProviders"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /login/browser:
+    post:
+      tags: [users]
+      operationId: beginBrowserLogin
+      summary: Begin a browser's sign-in at a provider
+      description: >-
+        `page` must be one of the provider's dashboard URLs. The response sets a cookie for ten minutes, which binds the sign-in to this browser.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [provider, page], additionalProperties: false, properties: {provider: {type: string}, page: {type: string}}}}}}
+      responses:
+        "200": {description: Where the browser signs in, content: {application/json: {schema: {type: object, required: [url], additionalProperties: false, properties: {url: {type: string}}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /login/browser/finish:
+    post:
+      tags: [users]
+      operationId: finishBrowserLogin
+      summary: Finish a browser's sign-in
+      description: >-
+        `query` is that with which the provider sent the browser back. The response sets the login cookie. Any node can finish a sign-in.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [query], additionalProperties: false, properties: {query: {type: string}}}}}}
+      responses:
+        "200": {description: The user, content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /login/device:
+    post:
+      tags: [users]
+      operationId: beginDeviceLogin
+      summary: Begin a device flow at a provider
+      description: >-
+        Show `url` and `user_code` to the user, and send `device` to POST /login/session every `interval` seconds.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [provider], additionalProperties: false, properties: {provider: {type: string}}}}}}
+      responses:
+        "200": {description: The flow, content: {application/json: {schema: {$ref: "#/components/schemas/DeviceLogin"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /login/session:
+    post:
+      tags: [users]
+      operationId: newSession
+      summary: Get temporary credentials
+      description: >-
+        Give one of an ID token, a device flow, and the `renewal` of an earlier session. The provider may accept a renewal only once, so store
+        the new one. In HTTP Basic and bearer tokens, the session token takes the place of the access key.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, additionalProperties: false, properties: {id_token: {type: string}, device: {type: string}, renewal: {type: string}}}}}}
+      responses:
+        "200": {description: "The credentials, or that a device flow is pending", content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /login:
     get:
@@ -1385,7 +1508,7 @@ paths:
       summary: A file of the dashboard
       description: >-
         Returns one of the scripts, styles and other static files that are built into the node.
-      responses: {"200": {description: The file, content: {"*/*": {schema: {type: string}}}}, "304": {$ref: "#/components/responses/NotModified"}, default: {$ref: "#/components/responses/Problem"}}
+      responses: {"200": {description: The file, content: {"*/*": {schema: {type: string}}}}, "302": {description: The page itself is at /}, "304": {$ref: "#/components/responses/NotModified"}, default: {$ref: "#/components/responses/Problem"}}
   /healthz:
     get:
       tags: [cluster]
@@ -1474,6 +1597,84 @@ components:
         user: {type: string}
         role: {type: string, enum: [read, write, owner], description: the role on all buckets}
         labels: {type: boolean, description: "the user lacks the write role on all buckets, and the cluster lets such users send batches and tickets"}
+        person: {type: string, description: "of temporary credentials: a name for people to read"}
+        expires: {type: string, format: date-time, description: of temporary credentials}
+    LoginProviders:
+      type: object
+      required: [providers]
+      properties:
+        providers: {type: array, items: {type: object, required: [name, dashboard], properties: {name: {type: string}, dashboard: {type: boolean}}}}
+    DeviceLogin:
+      type: object
+      required: [user_code, url, interval, expires_in, device]
+      properties:
+        user_code: {type: string}
+        url: {type: string}
+        complete_url: {type: string, description: includes the code}
+        interval: {type: integer, description: seconds between polls}
+        expires_in: {type: integer, description: seconds}
+        device: {type: string, description: a secret}
+    Session:
+      type: object
+      properties:
+        pending: {type: boolean, description: the user has not finished the device flow}
+        slow_down: {type: boolean, description: add 5 s to the interval}
+        user: {type: string}
+        person: {type: string}
+        access_key: {type: string}
+        secret_key: {type: string}
+        session_token: {type: string}
+        expires: {type: string, format: date-time}
+        expires_in: {type: number, description: seconds}
+        renewal: {type: string, description: a secret that gets the next session}
+    ProviderSettings:
+      type: object
+      required: [issuer]
+      additionalProperties: false
+      properties:
+        issuer: {type: string, description: "an https URL, exactly as in the tokens"}
+        client_id: {type: string}
+        client_secret: {type: string, description: never returned}
+        audiences: {type: array, items: {type: string}, description: accepted besides the client ID}
+        scopes: {type: array, items: {type: string}, description: requested besides openid}
+        dashboard_urls: {type: array, items: {type: string}, description: the only addresses to which browsers are sent back}
+        ca: {type: string, description: "PEM certificates to trust for the provider, instead of the system's"}
+        max_session_seconds: {type: integer, description: "5 to 43200, which is the default"}
+    Providers:
+      type: object
+      required: [providers]
+      properties:
+        providers:
+          type: array
+          items:
+            type: object
+            required: [name, settings, has_client_secret, rules]
+            properties:
+              name: {type: string}
+              settings: {$ref: "#/components/schemas/ProviderSettings"}
+              has_client_secret: {type: boolean}
+              rules: {type: array, items: {$ref: "#/components/schemas/Rule"}}
+    Rule:
+      type: object
+      required: [claims, bucket, role]
+      additionalProperties: false
+      properties:
+        claims: {type: object, additionalProperties: {type: string}, description: a token must have all of them; a value that ends in * is a prefix}
+        bucket: {$ref: "#/components/schemas/Name"}
+        role: {type: string, enum: [none, read, write, owner]}
+    Explanation:
+      type: object
+      required: [rules, grants]
+      properties:
+        refusal: {type: string, description: absent if the token would get credentials}
+        provider: {type: string}
+        user: {type: string}
+        person: {type: string}
+        expires: {type: string, format: date-time, description: of the token}
+        rules:
+          type: array
+          items: {type: object, required: [rule, matches], properties: {rule: {$ref: "#/components/schemas/Rule"}, matches: {type: boolean}, reason: {type: string}}}
+        grants: {type: array, items: {$ref: "#/components/schemas/Grant"}}
     Ticket: {type: string, pattern: "^[0-9a-f]{16}$", description: lets a user with only some buckets use the file after it has lost its name}
     LabelProgress:
       type: object

@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/records"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/server/internal/users"
@@ -52,7 +53,7 @@ func (s *Server) Attach(node *replication.Node) {
 	s.node, s.authority = node, auth.New(node)
 	s.clusterID, s.nodeTag = []string{node.ClusterID()}, []string{chunkhint.Tag(node.NodeID())}
 	s.guard = &guard.Guard{Required: s.opts.RequireAuth, Authority: s.authority, Keys: keys, RestateSnapshot: f.snapshots.Restate}
-	s.scope = scope.New(node, s.guard)
+	s.scope, s.signIn = scope.New(node, s.guard), signin.New(node, s.opts.Env, s.log)
 	newLimit := func() *scope.StreamLimit { return &scope.StreamLimit{MaxStreams: s.opts.MaxStreams} }
 	polls, builder := newLimit(), records.Builder{Node: node, IO: s.io}
 
@@ -66,8 +67,8 @@ func (s *Server) Attach(node *replication.Node) {
 	f.delegations = delegations.Service{Node: node, IO: s.io, Scope: s.scope, Keys: keys, Records: builder, Polls: polls}
 	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Streams: newLimit(), Closing: s.closing}
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
-	f.users = users.Service{Node: node, IO: s.io}
-	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority}
+	f.users = users.Service{Node: node, IO: s.io, SignIn: s.signIn}
+	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
 	s.attached.Store(true)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -28,6 +29,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -89,6 +91,9 @@ type Options struct {
 	// Waiting says what a node that is not attached yet waits for, in words for people; "" or
 	// nil: nothing that it knows of. Safe for concurrent use.
 	Waiting func() string
+
+	// Env is for BucketDB's own tests.
+	Env inject.Env
 }
 
 func (o Options) complete() (Options, error) {
@@ -128,6 +133,7 @@ type Server struct {
 	authority *auth.Authority
 	guard     *guard.Guard
 	scope     *scope.Guard
+	signIn    *signin.Service
 	families  families
 	clusterID []string // value of the header that names the cluster
 	nodeTag   []string // value of the header by which chunk hints name this node

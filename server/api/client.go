@@ -48,7 +48,8 @@ type ClientOptions struct {
 	Session object.ClientID
 	// RootCAs are the authorities whose certificates are believed under https; nil: the system's.
 	RootCAs *x509.CertPool
-	// Authorize adds credentials to each attempt of each request; nil: none.
+	// Authorize adds credentials to each attempt of each request; nil: none. An error of
+	// KindUnavailable is retried like an outage, and any other is KindUnauthenticated.
 	Authorize func(*http.Request) error
 	// Reauthorize is called when a node refuses the credentials of an attempt that began at sent,
 	// after some request of this client has succeeded. If it reports that Authorize has got others
@@ -323,7 +324,9 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	k.addTickets(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)
 	if c.opts.Authorize != nil {
-		if err := c.opts.Authorize(req); err != nil {
+		if err := c.opts.Authorize(req); object.IsKind(err, object.KindUnavailable) {
+			return nil, &object.Error{Kind: object.KindUnavailable, Err: &Problem{Message: err.Error()}} // no node has failed
+		} else if err != nil {
 			return nil, &object.Error{Kind: object.KindUnauthenticated, Err: err}
 		}
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
@@ -19,12 +20,14 @@ func (c Credentials) Text() string {
 // ParseCredentials reads a file of credentials: "access_key = …" and "secret_key = …", a line each.
 // It also takes the names that AWS's tools, rclone and shell scripts use, quoted values, and
 // comments that begin with # or ;. Of a file with [profiles] it reads the only one, or [default].
+// A session token takes the place of the access key, as in Session.Credentials.
 // Errors name a line but never show it: it may be a secret.
 func ParseCredentials(text string) (c Credentials, err error) {
 	lines, inProfile, err := credentialLines(string(textfile.Decode([]byte(text))))
 	if err != nil {
 		return c, err
 	}
+	var token string
 	for _, l := range lines {
 		name, value, ok := strings.Cut(strings.TrimPrefix(l.text, "export "), "=")
 		var field *string
@@ -34,7 +37,7 @@ func ParseCredentials(text string) (c Credentials, err error) {
 		case "secret_key", "secret_access_key":
 			field = &c.SecretKey
 		case "session_token", "security_token":
-			return Credentials{}, badCredentials("line %d has a session token, which BucketDB does not issue", l.number)
+			field = &token
 		case "region", "default_region":
 			continue
 		default:
@@ -54,11 +57,14 @@ func ParseCredentials(text string) (c Credentials, err error) {
 		case len(words) > 1 && !isComment(words[1]):
 			return Credentials{}, badCredentials("the value in line %d contains a space", l.number)
 		}
-		*field = unquote(words[0])
+		if *field = unquote(words[0]); field == &token && !IsSessionToken(token) {
+			return Credentials{}, badCredentials("line %d has a session token that BucketDB did not issue", l.number)
+		}
 	}
 	if c.AccessKey == "" || c.SecretKey == "" {
 		return Credentials{}, badCredentials(`it needs two lines, "access_key = …" and "secret_key = …"`)
 	}
+	c.AccessKey = cmp.Or(token, c.AccessKey)
 	return c, nil
 }
 

@@ -41,6 +41,9 @@ type Login struct {
 	// Labels says that the cluster knows each inode's bucket, so that this user, who lacks the write
 	// role on all buckets, can use batches, tickets and all events in some.
 	Labels bool `json:"labels,omitempty"`
+	// Person and Expires describe temporary credentials. Person is a name for people to read.
+	Person  string    `json:"person,omitempty"`
+	Expires time.Time `json:"expires,omitzero"`
 }
 
 // NewLogin is the body of POST /login.

@@ -10,24 +10,35 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Key is an access key and whose it is.
-type Key struct{ ID, Secret, User string }
+type Key struct {
+	ID, Secret, User string
+	Session          *Session // of temporary credentials, whose ID is the session token
+}
 
 // Identity is who sent a request, once that is proved. The zero value is nobody, who may do nothing.
 type Identity struct {
 	User, AccessKey string
-	Root            bool // may do everything
+	Root            bool     // may do everything
+	Session         *Session // nil: the access key is permanent
 }
 
 // Identity is who has proved to have the key's secret.
 func (k Key) Identity() Identity {
-	return Identity{User: k.User, AccessKey: k.ID, Root: k.User == control.RootUser}
+	who := Identity{User: k.User, AccessKey: k.ID, Session: k.Session}
+	if k.Session != nil {
+		who.AccessKey = k.Session.AccessKey
+	}
+	who.Root = k.User == control.RootUser && who.limits() == nil
+	return who
 }
 
 // Action is what somebody wants to do with a bucket. Each includes those before it.
@@ -49,19 +60,24 @@ const Everything = ""
 
 // Authority knows keys, grants and policies. It is safe for concurrent use.
 type Authority struct {
-	node    *replication.Node
-	logins  *logins
-	buckets *buckets
+	node     *replication.Node
+	logins   *logins
+	buckets  *buckets
+	sessions cache.LRU[string, *Session] // by token
 }
 
 // New makes the authority of a node.
 func New(node *replication.Node) *Authority {
-	return &Authority{node: node, logins: newLogins(), buckets: newBuckets()}
+	return &Authority{node: node, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened)}
 }
 
 // Key finds an access key. KindPermission: there is none. One that was made a moment ago is found
 // through every node; one that was removed is gone everywhere after some seconds (DESIGN.md).
+// A session token is an access key too, and is refused with KindUnauthenticated.
 func (a *Authority) Key(ctx context.Context, id string) (Key, error) {
+	if api.IsSessionToken(id) {
+		return a.session(ctx, id)
+	}
 	u, err := a.node.Users(ctx)
 	if err != nil {
 		return Key{}, err
@@ -111,6 +127,9 @@ func (a *Authority) Everywhere(ctx context.Context, who Identity, what Action) (
 	if who.Root {
 		return true, nil
 	}
+	if who.limits() != nil { // each bucket must be checked against them
+		return false, nil
+	}
 	return a.allowed(ctx, who, what, Everything, false)
 }
 
@@ -120,9 +139,9 @@ func (a *Authority) Somewhere(ctx context.Context, who Identity) (bool, error) {
 	if err != nil || who.Root {
 		return who.Root, err
 	}
-	u := users.ByName[who.User]
+	u, err := userOf(users, who)
 	if u == nil {
-		return false, nil
+		return false, err
 	}
 	for _, g := range u.Grants {
 		if _, err := a.node.GetAttr(ctx, g.Bucket); !object.IsKind(err, object.KindStale) { // else it was deleted: the grant stays
@@ -132,7 +151,7 @@ func (a *Authority) Somewhere(ctx context.Context, who Identity) (bool, error) {
 	return false, nil
 }
 
-// AllowIn is Allow in a bucket that was just read.
+// AllowIn is Allow in a bucket that was just read, for a listing of buckets.
 func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b replication.Bucket) (bool, error) {
 	if who.Root {
 		return true, nil
@@ -141,8 +160,8 @@ func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b re
 	if err != nil {
 		return false, err
 	}
-	u := users.ByName[who.User]
-	return u != nil && (roleIn(u, b) >= control.Role(what)), nil
+	u, err := userOf(users, who)
+	return u != nil && roleIn(u, b) >= control.Role(what) && who.limits().Show(who.User, b.Name), err
 }
 
 // roleIn is what a user may do in a bucket: its owner everything, others what was granted.
@@ -166,11 +185,15 @@ type standing struct {
 	bucket *knownBucket // nil: there is none, or Everything was asked for
 }
 
+// standing is for a decision by role alone, so it refuses a caller who has a session policy.
 func (a *Authority) standing(ctx context.Context, who Identity, bucket string, now bool) (standing, error) {
+	if who.limits() != nil {
+		return standing{}, object.Errorf(object.KindPermission, "this is not an S3 action, so a session policy cannot allow it: use credentials without one")
+	}
 	return a.standingAt(ctx, who, bucket, 0, now)
 }
 
-// standingAt is standing with the bucket's root, if the caller knows it.
+// standingAt is standing for a caller that checks session policies. root is the bucket's, or 0.
 func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string, root object.InodeID, now bool) (s standing, err error) {
 	s.who = who
 	ask := a.node.Users
@@ -181,7 +204,10 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 	if err != nil {
 		return s, err
 	}
-	u := users.ByName[who.User]
+	u, err := userOf(users, who)
+	if err != nil {
+		return s, err
+	}
 	if bucket != Everything {
 		if s.bucket, err = a.bucketAt(ctx, bucket, root, now); err != nil {
 			return s, err
@@ -232,7 +258,7 @@ func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r 
 	}
 	refused := make([]error, count)
 	for _, now := range []bool{false, true} { // what is remembered may lack what was granted a moment ago
-		s, err := a.standing(ctx, who, r.Bucket, now)
+		s, err := a.standingAt(ctx, who, r.Bucket, 0, now)
 		if err != nil {
 			return nil, err
 		}
@@ -273,7 +299,7 @@ func (a *Authority) judgeObject(ctx context.Context, s *standing, what Action, r
 	if err := a.checkLength(ctx, s, r); err != nil {
 		return err
 	}
-	if s.bucket == nil || s.bucket.rules == nil || r.Key == "" {
+	if s.bucket == nil || s.bucket.rules == nil && s.who.limits() == nil || r.Key == "" {
 		r.Tags = nil
 		return s.judge(what, r)
 	}
@@ -307,6 +333,11 @@ func (a *Authority) DeniesSome(ctx context.Context, bucket string) (bool, error)
 
 // judge is nil if the request is allowed.
 func (s *standing) judge(what Action, r *policy.Request) error {
+	if s.who.limits() != nil && (r.Action != "" || what > Read) { // a read without an action is authorized by its handler
+		if err := s.who.CheckLimits(*r); err != nil {
+			return err
+		}
+	}
 	granted := s.role >= control.Role(what)
 	decision := policy.Silent
 	if s.bucket != nil && !(s.role == control.RoleOwner && policy.IsAboutPolicy(r.Action)) { // or an owner could lock everybody out for ever

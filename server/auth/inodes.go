@@ -24,6 +24,13 @@ type InodeRequest struct {
 // AllowInode is Allow for an InodeRequest. It refuses what the bucket's policy could deny on some
 // object. visible reports whether the user may know that the inode exists.
 func (a *Authority) AllowInode(ctx context.Context, who Identity, r InodeRequest) (visible bool, err error) {
+	var limited error
+	if who.limits() != nil {
+		if err := who.CheckWholeBucket(r.HTTP, r.Bucket, a.actionsOf(Read, r.Root)...); err != nil {
+			return false, err
+		}
+		limited = who.CheckWholeBucket(r.HTTP, r.Bucket, a.actionsOf(r.Action, r.Root)...)
+	}
 	for _, now := range []bool{false, true} {
 		s, readErr := a.standingAt(ctx, who, r.Bucket, r.Root, now)
 		if readErr != nil {
@@ -37,7 +44,7 @@ func (a *Authority) AllowInode(ctx context.Context, who Identity, r InodeRequest
 			err = object.Errorf(object.KindPermission, "the policy of bucket %s denies this to user %q, at least for some objects, "+
 				"which a mount cannot tell apart: check its conditions, or use REST or S3", r.Bucket, who.User)
 		default:
-			return true, nil
+			return true, limited
 		}
 		if r.Cached {
 			break
@@ -51,15 +58,20 @@ func (a *Authority) mayDeny(rules *policy.Policy, who Identity, r InodeRequest) 
 	if !rules.Denies() || r.HTTP == nil {
 		return rules.Denies()
 	}
+	return rules.MayDeny(&policy.Request{Bucket: r.Bucket, User: who.User, HTTP: r.HTTP, REST: true}, a.actionsOf(r.Action, r.Root))
+}
+
+// actionsOf returns the S3 actions that a request by inode ID could amount to in a bucket.
+func (a *Authority) actionsOf(what Action, root object.InodeID) []string {
 	actions, onVersions := []string{"s3:GetObject", "s3:ListBucket"}, []string{"s3:GetObjectVersion", "s3:ListBucketVersions"}
-	if r.Action > Read {
+	if what > Read {
 		actions = append(actions, "s3:PutObject", "s3:DeleteObject")
 		onVersions = append(onVersions, "s3:DeleteObjectVersion") // a write in place need not save one
 	}
-	if _, ever := a.node.VersioningOf(r.Root); ever {
+	if _, ever := a.node.VersioningOf(root); ever {
 		actions = append(actions, onVersions...)
 	}
-	return rules.MayDeny(&policy.Request{Bucket: r.Bucket, User: who.User, HTTP: r.HTTP, REST: true}, actions)
+	return actions
 }
 
 // AllowNumber is AllowInode without a request, so that any Deny refuses it.

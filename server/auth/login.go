@@ -59,12 +59,28 @@ func (a *Authority) Login(r *http.Request, c api.Credentials) (Identity, *http.C
 	if !a.logins.tries.of(from).Allow() {
 		return Identity{}, nil, object.Errorf(object.KindOverload, "too many login attempts from %s: wait a few seconds", from)
 	}
-	who, err := a.basic(r.Context(), c.AccessKey, c.SecretKey)
+	k, err := a.basic(r.Context(), c.AccessKey, c.SecretKey)
 	if err != nil {
 		return Identity{}, nil, err
 	}
+	return k.Identity(), a.CookieOf(r, k), nil
+}
+
+// CookieOf returns the cookie that logs a browser in with a verified key.
+func (a *Authority) CookieOf(r *http.Request, k Key) *http.Cookie {
 	nonce := rand.Text()
-	return who, a.cookie(r, nonce+"."+forBrowser(c, nonce).Token(time.Now().Add(loginLife)), int(loginLife/time.Second)), nil
+	token := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).Token(time.Now().Add(loginLife))
+	return a.cookie(r, nonce+"."+token, max(1, int(k.Within(loginLife)/time.Second)))
+}
+
+// SignInCookie returns the cookie that holds a browser's state while it is at its identity provider.
+// With a negative life, the browser forgets it.
+func (a *Authority) SignInCookie(r *http.Request, state string, life time.Duration) *http.Cookie {
+	c := a.cookie(r, state, int(life/time.Second))
+	if c.Name += "-sign-in"; life < 0 {
+		c.MaxAge = -1
+	}
+	return c
 }
 
 // forBrowser are credentials whose tokens are good in a cookie alone, and only with its nonce.

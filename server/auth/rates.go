@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"cmp"
+
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
@@ -25,14 +27,30 @@ func NewRates(perSecond int) *Rates {
 	return newRates(rate.Limit(perSecond), perSecond)
 }
 
+// NewBurstRates is NewRates with a burst of its own.
+func NewBurstRates(perSecond, burst int) *Rates { return newRates(rate.Limit(perSecond), burst) }
+
 func newRates(limit rate.Limit, burst int) *Rates {
 	keys := cache.NewLRU[string, *rate.Limiter](maxRated)
 	return &Rates{limit: limit, burst: burst, keys: keys}
 }
 
-// Take is KindOverload when a key has had its share.
+// TakeSignIn is KindOverload when an address or a user has had its share of sign-ins.
+func (r *Rates) TakeSignIn(from string) error {
+	if r.of(from).Allow() {
+		return nil
+	}
+	return object.Errorf(object.KindOverload, "too many sign-ins from %s: wait a few seconds", from)
+}
+
+// Take is KindOverload when a key has had its share. Sessions cost nothing to make, so they share
+// that of the key which began them, or of their federated user.
 func (r *Rates) Take(who Identity) error {
-	if r == nil || r.of(who.AccessKey).Allow() {
+	key := who.AccessKey
+	if who.Session != nil {
+		key = cmp.Or(who.Session.Parent, who.User)
+	}
+	if r == nil || r.of(key).Allow() {
 		return nil
 	}
 	if who.AccessKey == "" {

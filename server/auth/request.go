@@ -66,23 +66,23 @@ func (a *Authority) guarded(r *http.Request, id, secret string) (Identity, error
 	if a.logins.guesses.spent(from) {
 		return Identity{}, object.Errorf(object.KindOverload, "too many failed attempts for this access key from %s: wait a few seconds", remoteHost(r))
 	}
-	who, err := a.basic(r.Context(), id, secret)
+	k, err := a.basic(r.Context(), id, secret)
 	if object.IsKind(err, object.KindUnauthenticated) {
 		a.logins.guesses.of(from).Allow()
 	}
-	return who, err
+	return k.Identity(), err
 }
 
-func (a *Authority) basic(ctx context.Context, id, secret string) (Identity, error) {
+func (a *Authority) basic(ctx context.Context, id, secret string) (Key, error) {
 	k, err := a.claimed(ctx, id)
 	if err != nil {
-		return Identity{}, err
+		return Key{}, err
 	}
 	given, want := sha256.Sum256([]byte(secret)), sha256.Sum256([]byte(k.Secret))
 	if subtle.ConstantTimeCompare(given[:], want[:]) != 1 || k.ID == "" {
-		return Identity{}, object.Errorf(object.KindUnauthenticated, "the access key or its secret is wrong")
+		return Key{}, object.Errorf(object.KindUnauthenticated, "the access key or its secret is wrong")
 	}
-	return k.Identity(), nil
+	return k, nil
 }
 
 func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) {
@@ -103,11 +103,10 @@ func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) 
 // signed verifies an AWS signature. What was signed of the query is taken out of it, and the
 // body becomes one that fails where it is not what was signed.
 func (a *Authority) signed(r *http.Request) (Identity, error) {
-	var k Key
-	v := sigv4.Verifier{Service: "bucketdb", Secret: func(ctx context.Context, id string) (_ string, err error) {
-		k, err = a.Key(ctx, id)
-		return k.Secret, err
-	}}
+	v, k, err := a.Verifier(r.Context(), sigv4.Verifier{Service: "bucketdb"}, sigv4.Token(r))
+	if err != nil {
+		return Identity{}, err
+	}
 	s, err := v.Verify(r)
 	if err != nil {
 		return Identity{}, err

@@ -140,10 +140,16 @@ func (x bucketCall) createBucket() error {
 		return fail("InvalidBucketAclWithObjectOwnership", "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting")
 	}
 	var tags url.Values
-	location := ""
+	location, locks := "", strings.EqualFold(h.Get("X-Amz-Bucket-Object-Lock-Enabled"), "true")
 	if x.Request.ContentLength != 0 {
 		var err error
 		if tags, location, err = x.constraint(); err != nil {
+			return err
+		}
+	}
+	for action, requested := range map[string]bool{"s3:CreateBucket": true, "s3:PutBucketAcl": opens(h), "s3:PutBucketTagging": len(tags) > 0,
+		"s3:PutBucketOwnershipControls": ownership != "", "s3:PutBucketObjectLockConfiguration": locks} {
+		if err := x.who.CheckLimits(x.asked(action, x.bucket, "")); requested && err != nil {
 			return err
 		}
 	}
@@ -172,7 +178,7 @@ func (x bucketCall) createBucket() error {
 	if err := x.setUp(b, ownership, grants); err != nil {
 		return err
 	}
-	if strings.EqualFold(h.Get("X-Amz-Bucket-Object-Lock-Enabled"), "true") {
+	if locks {
 		err := x.node.SetVersioning(x.ctx, x.bucket, true)
 		if err == nil {
 			err = x.node.SetLocks(x.ctx, x.bucket, replication.Retention{})

@@ -68,7 +68,7 @@ var bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
 // orNoSuchBucket turns a denial in a bucket that does not exist into NoSuchBucket. Every user may
 // create a bucket with a valid name, and so could find that out anyway.
 func (x *call) orNoSuchBucket(bucket string, err error) error {
-	if x.who.User == "" || !bucketName.MatchString(bucket) || !object.IsKind(err, object.KindPermission) {
+	if x.who.User == "" || x.operation == "CreateBucket" || !bucketName.MatchString(bucket) || !object.IsKind(err, object.KindPermission) {
 		return err
 	}
 	if _, missing := x.node.Bucket(x.ctx, bucket); object.IsKind(missing, object.KindBucketNotFound) {

@@ -164,7 +164,7 @@ func verdictOf(c code) verdict {
 		return verdict{400, "The provided 'x-amz-content-sha256' header does not match what was computed."}
 	case code(sigv4.MalformedTrailer):
 		return verdict{400, "The request contained trailing data that was not well-formed or did not conform to our published schema."}
-	case codeAccessForbidden, codeObjectState:
+	case codeAccessForbidden, codeObjectState, codeMissingAuthentication:
 		return verdict{403, ""}
 	case codeNotModified:
 		return verdict{304, ""}
@@ -389,6 +389,9 @@ const (
 
 // refuse answers with an error.
 func (g *Gateway) refuse(c *gin.Context, err error, requestID string) error {
+	if g.isSTS(c.Request) {
+		return g.refuseSTS(c, err, requestID)
+	}
 	p, status := describe(err)
 	h := c.Writer.Header()
 	if status == http.StatusNotModified {

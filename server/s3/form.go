@@ -192,16 +192,18 @@ func (x objectCall) signedForm(f *form) (err error) {
 			return missing(name)
 		}
 	}
-	if old {
-		err = x.g.verifier.VerifyTextV2(x.ctx, key, f.fields["signature"], f.fields["policy"])
-	} else {
-		key, err = x.g.verifier.VerifyText(x.ctx, f.fields["x-amz-algorithm"], f.fields["x-amz-credential"], f.fields["x-amz-date"], f.fields["x-amz-signature"], f.fields["policy"])
-	}
+	v, signer, err := x.g.authority().Verifier(x.ctx, x.g.verifier, f.fields["x-amz-security-token"])
 	if err != nil {
 		return err
 	}
-	k, err := x.g.authority().Key(x.ctx, key)
-	x.who = k.Identity()
+	if old {
+		err = v.VerifyTextV2(x.ctx, key, f.fields["signature"], f.fields["policy"])
+	} else {
+		_, err = v.VerifyText(x.ctx, f.fields["x-amz-algorithm"], f.fields["x-amz-credential"], f.fields["x-amz-date"], f.fields["x-amz-signature"], f.fields["policy"])
+	}
+	if err == nil {
+		x.who = signer.Identity()
+	}
 	return err
 }
 

@@ -47,11 +47,8 @@ type Gateway struct {
 // New makes the gateway of a server.
 func New(s *server.Server, o Options) *Gateway {
 	g := &Gateway{domains: append([]string{"localhost"}, o.Domains...), region: o.Region, table: operations()}
-	g.verifier = sigv4.Verifier{Region: o.Region, Secret: func(ctx context.Context, id string) (string, error) {
-		k, err := g.authority().Key(ctx, id)
-		return k.Secret, err
-	}, Path: g.wholePath}
-	names := []string{unknownOperation}
+	g.verifier = sigv4.Verifier{Region: o.Region, Path: g.wholePath}
+	names := []string{unknownOperation, stsOperation}
 	for _, op := range g.table {
 		names = append(names, op.name)
 	}
@@ -92,6 +89,9 @@ type call struct {
 
 // pick finds the operation that a request asks for.
 func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
+	if g.isSTS(r) {
+		return stsOperation, g.serveSTS
+	}
 	bucket, key, err := g.address(r)
 	var q url.Values
 	if err == nil {
@@ -193,15 +193,14 @@ func (x *call) authenticate() (err error) {
 		}
 		return x.g.door.Enter(x.Context, x.who)
 	}
-	signed, err := x.g.verifier.Verify(x.Request)
+	v, signer, err := x.g.authority().Verifier(x.ctx, x.g.verifier, sigv4.Token(x.Request))
 	if err != nil {
 		return err
 	}
-	k, err := x.g.authority().Key(x.ctx, signed.AccessKey)
-	if err != nil {
+	if x.signed, err = v.Verify(x.Request); err != nil {
 		return err
 	}
-	x.signed, x.who = signed, k.Identity()
+	x.who = signer.Identity()
 	for name, values := range hoisted(x.query) {
 		if _, there := x.Request.Header[name]; !there {
 			x.Request.Header[name] = values

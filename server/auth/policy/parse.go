@@ -81,6 +81,13 @@ func invalid(format string, args ...any) error {
 
 // Parse reads a policy, whose resources have to be in bucket; "": in any one. KindInvalid: it is none, or says what is not understood here.
 func Parse(raw []byte, bucket string) (*Policy, error) {
+	return parseDocument(raw, func(s *statement, w *writtenStatement) error { return s.readBucketScope(w, bucket) })
+}
+
+// scopeReader checks a statement's principal, resources and actions, which differ by the kind of policy.
+type scopeReader func(*statement, *writtenStatement) error
+
+func parseDocument(raw []byte, readScope scopeReader) (*Policy, error) {
 	if len(raw) > MaxSize {
 		return nil, invalid("the policy has %d bytes; up to %d are allowed", len(raw), MaxSize)
 	}
@@ -112,7 +119,7 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 	}
 	p := &Policy{}
 	for i, raw := range list {
-		s, err := parseStatement(raw, bucket)
+		s, err := parseStatement(raw, readScope)
 		if err != nil {
 			return nil, invalid("statement %d: %w", i+1, err)
 		}
@@ -133,7 +140,7 @@ func strictly(raw []byte, out any) error {
 	return invalid("the policy is malformed: %w", err)
 }
 
-func parseStatement(raw []byte, bucket string) (s statement, err error) {
+func parseStatement(raw []byte, readScope scopeReader) (s statement, err error) {
 	var w writtenStatement
 	if err := strictly(raw, &w); err != nil {
 		return s, err
@@ -148,28 +155,37 @@ func parseStatement(raw []byte, bucket string) (s statement, err error) {
 	if w.NotPrincipal != nil {
 		return s, invalid("NotPrincipal is not supported: deny everyone, with a condition on aws:username")
 	}
-	if err := s.readPrincipal(w.Principal); err != nil {
-		return s, err
-	}
 	if s.actions, err = choose("Action", w.Action, w.NotAction); err != nil {
 		return s, err
 	}
 	if s.resources, err = choose("Resource", w.Resource, w.NotResource); err != nil {
 		return s, err
 	}
-	for i, r := range s.resources.any {
-		if s.resources.any[i], err = resource(r, bucket); err != nil {
-			return s, err
-		}
+	if err := readScope(&s, &w); err != nil {
+		return s, err
 	}
 	for i, a := range s.actions.any {
 		s.actions.any[i] = strings.ToLower(a)
-		if err := s.checkAction(a); err != nil {
-			return s, err
-		}
 	}
 	s.conditions, err = parseConditions(w.Condition)
 	return s, err
+}
+
+func (s *statement) readBucketScope(w *writtenStatement, bucket string) (err error) {
+	if err := s.readPrincipal(w.Principal); err != nil {
+		return err
+	}
+	for i, r := range s.resources.any {
+		if s.resources.any[i], err = resource(r, bucket); err != nil {
+			return err
+		}
+	}
+	for _, a := range s.actions.any {
+		if err := s.checkAction(a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // choose is what stands under a name, or all but what stands under Not and the name.

@@ -21,6 +21,7 @@ type statement struct {
 	users      []string
 	actions    patterns // in lower case
 	resources  patterns // keys; see bucketItself
+	withBucket bool     // resources begin with a bucket's name, as in a session policy
 	conditions []condition
 }
 
@@ -118,6 +119,9 @@ func (s *statement) fits(r *Request) bool {
 	resource := bucketItself
 	if r.Key != "" {
 		resource = "/" + r.Key
+	}
+	if s.withBucket {
+		resource = r.Bucket + resource
 	}
 	return (s.everyone || r.User != "" && slices.Contains(s.users, r.User)) && s.actions.fit(r, strings.ToLower(r.Action)) && s.resources.fit(r, resource) &&
 		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.holds(r, s.allow) })

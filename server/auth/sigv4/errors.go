@@ -16,6 +16,8 @@ const (
 	HeaderMalformed  Code = "AuthorizationHeaderMalformed"
 	QueryMalformed   Code = "AuthorizationQueryParametersError"
 	UnknownKey       Code = "InvalidAccessKeyId"
+	ExpiredToken     Code = "ExpiredToken"
+	InvalidToken     Code = "InvalidToken"
 	Mismatch         Code = "SignatureDoesNotMatch"
 	Skewed           Code = "RequestTimeTooSkewed"
 	InvalidRequest   Code = "InvalidRequest"

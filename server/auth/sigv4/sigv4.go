@@ -43,6 +43,8 @@ type Verifier struct {
 	Service string
 	// Path is that of the request with its bucket, as it is sent, for signatures of version 2; nil: that of the URL.
 	Path func(*http.Request) string
+	// Payload is the SHA-256 of the body in hex, for a service whose clients sign that without sending it; "": they send it.
+	Payload string
 	// Now is the clock; nil: time.Now.
 	Now func() time.Time
 }
@@ -73,6 +75,19 @@ func IsSigned(r *http.Request) bool {
 
 func isPresigned(r *http.Request) bool {
 	return strings.Contains(r.URL.RawQuery, "X-Amz-Signature=") || strings.Contains(r.URL.RawQuery, "X-Amz-Algorithm=")
+}
+
+// Token returns the session token in a request's header or query, or "".
+func Token(r *http.Request) string {
+	const name = "X-Amz-Security-Token"
+	if values := r.Header[name]; len(values) > 0 {
+		return values[0]
+	}
+	if !isPresigned(r) && !isV2(r) {
+		return ""
+	}
+	q := r.URL.Query()
+	return cmp.Or(q.Get(name), q.Get(strings.ToLower(name))) // version 2 has it in lower case
 }
 
 // Unsigned is a request without a signature, from nobody: only its body is yet to be verified, where it says something of it.
@@ -117,9 +132,11 @@ func (v *Verifier) Verify(r *http.Request) (*Signed, error) {
 	if err := unsignedHeaders(r.Header, headers); err != nil {
 		return nil, err
 	}
-	payload, err := payloadOf(r.Header, query, presigned)
-	if err != nil {
-		return nil, err
+	payload := v.Payload
+	if payload == "" {
+		if payload, err = payloadOf(r.Header, query, presigned); err != nil {
+			return nil, err
+		}
 	}
 	code := HeaderMalformed
 	if presigned {

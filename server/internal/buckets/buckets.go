@@ -115,7 +115,7 @@ func (s *Service) createBucket(c *gin.Context) error {
 		return err
 	}
 	o := replication.BucketOptions{Compression: in.Compression}
-	if o.Owner, err = s.Guard.NewOwner(c, in.Owner); err != nil {
+	if o.Owner, err = s.Guard.NewOwner(c, string(in.Name), in.Owner); err != nil {
 		return err
 	}
 	if in.Storage != nil {

@@ -29,9 +29,9 @@ type Guard struct {
 	RestateSnapshot func(c *gin.Context, path string, r *policy.Request)
 }
 
-// CallerKey returns the caller's access key, or fails if that has been removed.
+// CallerKey returns the caller's access key, or fails if that has been removed or has expired.
 func (g *Guard) CallerKey(c *gin.Context) (auth.Key, error) {
-	return g.Authority.Key(c.Request.Context(), rest.Caller(c).AccessKey)
+	return g.Authority.KeyOf(c.Request.Context(), rest.Caller(c))
 }
 
 // Everywhere reports whether the caller has a role on all buckets, according to the cached users.
@@ -78,8 +78,11 @@ func (g *Guard) Readable(c *gin.Context, buckets []replication.Bucket) ([]replic
 }
 
 // NewOwner returns the owner of a new bucket: the caller, unless an administrator names another.
-func (g *Guard) NewOwner(c *gin.Context, named string) (string, error) {
+func (g *Guard) NewOwner(c *gin.Context, bucket, named string) (string, error) {
 	who := rest.Caller(c)
+	if err := who.CheckLimits(policy.Request{Action: "s3:CreateBucket", Bucket: bucket, HTTP: c.Request, REST: true}); err != nil {
+		return "", err
+	}
 	if !g.Required || named == who.User {
 		return named, nil
 	}
@@ -178,6 +181,9 @@ func (g *Guard) PermitDirRename(c *gin.Context, buckets ...string) error {
 		return nil
 	}
 	for _, bucket := range buckets {
+		if err := rest.Caller(c).CheckWholeBucket(c.Request, bucket, "s3:GetObject", "s3:PutObject", "s3:DeleteObject"); err != nil {
+			return err
+		}
 		denies, err := g.Authority.DeniesSome(c.Request.Context(), bucket)
 		if err != nil {
 			return err
@@ -220,7 +226,7 @@ func actionOf(method, path string, q url.Values) (action string, plain bool) {
 		return "s3:ListMultipartUploadParts", false
 	case reads:
 		return "s3:GetObject", len(q) == 0
-	case method == http.MethodPost && (q.Has("copy") || q.Has("rename") || q.Has("link")):
+	case method == http.MethodPost && (q.Has("copy") || q.Has("rename") || q.Has("link") || q.Has("share")):
 		return "s3:GetObject", false
 	case method == http.MethodDelete && q.Has("upload"):
 		return "s3:AbortMultipartUpload", false

@@ -1,25 +1,27 @@
-// Package login serves the dashboard and its login.
+// Package login serves the dashboard, its login, and the routes that sign in through a provider.
 package login
 
 import (
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 	"strings"
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/dashboard"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Node is what these routes use of the node.
 type Node interface {
 	TicketSecret(ctx context.Context) ([]byte, error)
+	UsersNow(ctx context.Context) (*control.Users, error)
 }
 
 // Service serves the routes. Its fields must be set before the first request.
@@ -28,6 +30,7 @@ type Service struct {
 	IO        *rest.IO
 	Required  bool // the server requires credentials
 	Authority *auth.Authority
+	SignIn    *signin.Service
 }
 
 // Register declares the routes.
@@ -35,6 +38,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/login", rest.Counted, rest.Public, s.whoAmI)
 	handle("POST", "/login", rest.Counted, rest.Public, s.login)
 	handle("DELETE", "/login", rest.Counted, rest.Public, s.logout)
+	s.registerSignIn(handle)
 	handle("GET", "/", rest.Exempt, rest.Public, s.dashboard)
 	handle("GET", "/dashboard/*file", rest.Exempt, rest.Public, s.dashboard)
 }
@@ -45,6 +49,11 @@ const maxLogin = 4 << 10
 // dashboard is GET / and GET /dashboard/*file. It is served while the node starts.
 func (s *Service) dashboard(c *gin.Context) error {
 	name := cmp.Or(strings.TrimPrefix(c.Param("file"), "/"), dashboard.Index)
+	if name == dashboard.Index && c.Param("file") != "" { // the page finds its files, and a proxy's prefix, by its own address
+		c.Writer.Header()["Location"] = []string{"../"}
+		rest.Begin(c, http.StatusFound, 0)
+		return nil
+	}
 	if !dashboard.Serve(c.Writer, c.Request, name) {
 		return object.Errorf(object.KindNotFound, "the dashboard has no file %q; its start page is /", name)
 	}
@@ -74,17 +83,8 @@ func (s *Service) login(c *gin.Context) error {
 	if !s.Required {
 		return object.Errorf(object.KindInvalid, "this node does not require credentials, so there is no login")
 	}
-	authenticated, err := s.IO.BoundUnauthenticated(c, maxLogin)
+	in, err := readUnauthenticated[api.NewLogin](c, s.IO, maxLogin)
 	if err != nil {
-		return err
-	}
-	defer authenticated()
-	raw, err := io.ReadAll(c.Request.Body)
-	if err != nil {
-		return err
-	}
-	var in api.NewLogin
-	if err := rest.DecodeJSON("body", raw, &in); err != nil {
 		return err
 	}
 	who, cookie, err := s.Authority.Login(c.Request, api.Credentials(in))
@@ -103,6 +103,9 @@ func (s *Service) loggedIn(c *gin.Context, who auth.Identity) error {
 		return err
 	}
 	out := api.Login{Required: true, User: who.User, Role: role}
+	if who.Session != nil {
+		out.Person, out.Expires = who.Session.Person, who.Session.End()
+	}
 	if role == "" || role == auth.Read.String() {
 		secret, err := s.Node.TicketSecret(c.Request.Context())
 		if err != nil {

@@ -39,6 +39,11 @@ func (m *Monitor) Diagnosis(c *gin.Context) error {
 					secrets = append(secrets, k.Secret)
 				}
 			}
+			for _, p := range users.Providers {
+				if p.Settings.ClientSecret != "" {
+					secrets = append(secrets, p.Settings.ClientSecret)
+				}
+			}
 			clean = diagnose.NewCleaner(secrets...)
 		}
 	}

@@ -223,7 +223,7 @@ func (s *Service) share(c *gin.Context, bucket, key string, q url.Values) error 
 		if err != nil {
 			return err
 		}
-		now, life := time.Now(), time.Duration(seconds)*time.Second
+		now, life := time.Now(), k.Within(time.Duration(seconds)*time.Second)
 		out.Path += "?" + sigv4.Presign("bucketdb", c.Request.Host, "/objects/"+bucket+"/"+key, k.ID, k.Secret, now, life).Encode()
 		out.Expires = now.Add(life).UTC().Truncate(time.Second)
 	}

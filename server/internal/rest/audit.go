@@ -89,6 +89,13 @@ func (x *IO) WriteAudit(c *gin.Context, id string, err error) error {
 	r := slog.NewRecord(time.Now(), slog.LevelInfo, what, 0)
 	r.AddAttrs(slog.String("user", who.User), slog.String("access_key", who.AccessKey), slog.String("remote", c.Request.RemoteAddr), boundedAttr("method", c.Request.Method),
 		boundedAttr("path", c.Request.URL.EscapedPath()), slog.Int("status", c.Writer.Status()), slog.String("kind", kind), slog.String("request_id", id))
+	if s := who.Session; s != nil {
+		for _, a := range []slog.Attr{slog.String("person", s.Person), slog.String("session_name", s.Name), slog.String("parent_key", s.Parent)} {
+			if a.Value.String() != "" {
+				r.AddAttrs(a)
+			}
+		}
+	}
 	if details, ok := c.Get(detailsKey); ok {
 		r.AddAttrs(slog.Any("details", details))
 	}

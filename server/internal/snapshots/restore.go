@@ -52,7 +52,7 @@ func (s *Service) restore(c *gin.Context) error {
 		o.Allow = func(key string, deletes bool) error { return s.permitRestore(c, t, in.As, key, deletes) }
 	}
 	if in.As != "" {
-		if o.Owner, err = s.Guard.NewOwner(c, in.Owner); err != nil {
+		if o.Owner, err = s.Guard.NewOwner(c, in.As, in.Owner); err != nil {
 			return err
 		}
 		o.Edit = func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) } // a clone is not public because its source is

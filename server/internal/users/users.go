@@ -1,7 +1,8 @@
-// Package users serves users, their access keys and their roles.
+// Package users serves users, their access keys and their roles, and identity providers.
 package users
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -23,7 +25,7 @@ type Node interface {
 	AddKey(ctx context.Context, user, id, secret, instead string) error
 	AddUser(ctx context.Context, name string) error
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
-	Buckets(ctx context.Context) ([]replication.Bucket, error)
+	ChangeSignIn(ctx context.Context, c control.SignIn) error
 	Grant(ctx context.Context, user string, bucket object.InodeID, role control.Role) error
 	RemoveKey(ctx context.Context, user, id string) error
 	RemoveUser(ctx context.Context, name string) error
@@ -32,8 +34,9 @@ type Node interface {
 
 // Service serves the routes. Its fields must be set before the first request.
 type Service struct {
-	Node Node
-	IO   *rest.IO
+	Node   Node
+	IO     *rest.IO
+	SignIn *signin.Service
 }
 
 // Register declares the routes.
@@ -44,6 +47,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/users/:user/keys", rest.Counted, rest.Own, rest.With(userParam, s.addKey))
 	handle("DELETE", "/users/:user/keys/:key", rest.Counted, rest.Own, rest.With(userParam, s.removeKey))
 	handle("PUT", "/users/:user/grants", rest.Counted, rest.Own, rest.With(userParam, s.grant))
+	s.registerProviders(handle)
 }
 
 // listUsers is GET /users. Grants of buckets that are gone are not shown.
@@ -52,13 +56,9 @@ func (s *Service) listUsers(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	buckets, err := s.Node.Buckets(c.Request.Context())
+	names, err := s.SignIn.BucketNames(c.Request.Context())
 	if err != nil {
 		return object.WithOp(err, "users", "", "")
-	}
-	names := map[object.InodeID]string{object.RootInode: api.AllBuckets}
-	for _, b := range buckets {
-		names[b.Root] = b.Name
 	}
 	out := api.Users{Users: []api.User{}}
 	for _, u := range users.ByName {
@@ -102,7 +102,7 @@ func (s *Service) removeUser(c *gin.Context, name string) error {
 // addKey is POST /users/:user/keys.
 func (s *Service) addKey(c *gin.Context, name string) error {
 	ctx, in, err := rest.JSONMutation[api.NewKey](c, s.IO)
-	if err == nil {
+	if err = cmp.Or(rest.Caller(c).CheckPermanent("create an access key"), err); err == nil {
 		err = s.Node.AddKey(ctx, name, in.AccessKey, in.SecretKey, in.Instead)
 	}
 	return s.IO.NoContent(c, err)
@@ -127,19 +127,21 @@ func (s *Service) grant(c *gin.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	role, err := control.ParseRole(in.Role)
+	g, err := s.grantOf(ctx, in)
 	if err != nil {
 		return err
 	}
-	bucket := object.RootInode
-	if in.Bucket != api.AllBuckets {
-		b, err := s.Node.Bucket(ctx, string(in.Bucket))
-		if err != nil {
-			return err
-		}
-		bucket = b.Root
+	return s.IO.NoContent(c, s.Node.Grant(ctx, name, g.Bucket, g.Role))
+}
+
+// grantOf resolves the names in a grant.
+func (s *Service) grantOf(ctx context.Context, in api.Grant) (control.Grant, error) {
+	role, err := control.ParseRole(in.Role)
+	if err != nil || in.Bucket == api.AllBuckets {
+		return control.Grant{Bucket: object.RootInode, Role: role}, err
 	}
-	return s.IO.NoContent(c, s.Node.Grant(ctx, name, bucket, role))
+	b, err := s.Node.Bucket(ctx, string(in.Bucket))
+	return control.Grant{Bucket: b.Root, Role: role}, err
 }
 
 func userParam(c *gin.Context) (string, error) {

@@ -1,0 +1,336 @@
+package auth
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/seal"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	forSessions = seal.Purpose("session")
+	// maxOpened bounds the sessions that a node keeps decrypted.
+	maxOpened = 4096
+	// MaxPolicyBytes bounds the session policies of a session and its parents together, and with them
+	// the token, which must fit into a proxy's 8 KiB for a header.
+	MaxPolicyBytes = 3072
+)
+
+// Errors of sessions, which stand in the chain of an *object.Error.
+var (
+	ErrExpired       = errors.New("the temporary credentials have expired: sign in again")
+	ErrPolicyTooLong = errors.New("the session policies are too long")
+)
+
+// Terms are the content of a session token. The field numbers are a format: see docs/format.md.
+type Terms struct {
+	AccessKey string `cbor:"1,keyasint"`
+	Secret    string `cbor:"2,keyasint"`
+	User      string `cbor:"3,keyasint"`
+	Expires   int64  `cbor:"4,keyasint"` // seconds since 1970
+	// Generation is that of the users who admitted the session. A later revocation ends it.
+	Generation uint64   `cbor:"5,keyasint"`
+	Name       string   `cbor:"6,keyasint,omitempty"` // chosen by the client
+	Policies   []string `cbor:"7,keyasint,omitempty"`
+
+	// A local user's session ends with the access key that began it.
+	Parent       string `cbor:"8,keyasint,omitempty"`
+	ParentDigest []byte `cbor:"9,keyasint,omitempty"`
+
+	// A federated user has the roles of the provider's rules whose conditions its token met.
+	Provider   string   `cbor:"10,keyasint,omitempty"`
+	Conditions []uint64 `cbor:"11,keyasint,omitempty"`
+	Person     string   `cbor:"12,keyasint,omitempty"` // for people to read; it decides nothing
+}
+
+// Session is a set of temporary credentials. It does not change, and is safe for concurrent use.
+type Session struct {
+	Terms
+	token    string
+	limits   policy.Limits
+	resolved atomic.Pointer[resolution]
+}
+
+// resolution is a session's user, or why the session has ended, as of one generation of the users.
+type resolution struct {
+	generation uint64
+	user       *control.User
+	err        error
+}
+
+// Token is the session token, which stands for the session's access key wherever one is accepted.
+func (s *Session) Token() string { return s.token }
+
+// End is when the session expires.
+func (s *Session) End() time.Time { return time.Unix(s.Expires, 0).UTC() }
+
+// Role is the name in the role ARN of the identity's sessions.
+func (who Identity) Role() string {
+	name, _, _ := strings.Cut(who.User, ":")
+	return name
+}
+
+func (s *Session) key() Key { return Key{ID: s.token, Secret: s.Secret, User: s.User, Session: s} }
+
+// Within shortens the life of something that is made with a key to the whole seconds that the key has left.
+func (k Key) Within(life time.Duration) time.Duration {
+	if k.Session == nil {
+		return life
+	}
+	return max(0, min(life, time.Until(k.Session.End()).Truncate(time.Second)))
+}
+
+// limits are the caller's session policies.
+func (who Identity) limits() policy.Limits {
+	if who.Session == nil {
+		return nil
+	}
+	return who.Session.limits
+}
+
+// userOf returns the caller's grants, or nil if it has none. It fails if its session has been ended.
+func userOf(users *control.Users, who Identity) (*control.User, error) {
+	if who.Session == nil {
+		return users.ByName[who.User], nil
+	}
+	return who.Session.user(users)
+}
+
+func (s *Session) user(users *control.Users) (*control.User, error) {
+	r := s.resolved.Load()
+	if r == nil || r.generation != users.Generation {
+		r = &resolution{generation: users.Generation}
+		r.user, r.err = s.resolve(users)
+		s.resolved.Store(r)
+	}
+	return r.user, r.err
+}
+
+func (s *Session) resolve(users *control.Users) (*control.User, error) {
+	if err := CheckRevoked(users, s.User, s.Provider, s.Generation); err != nil {
+		return nil, err
+	}
+	if s.Provider != "" {
+		u := &control.User{Name: s.User, Grants: GrantsOf(users.Providers[s.Provider], s.Conditions)}
+		if len(u.Grants) == 0 {
+			return nil, object.Errorf(object.KindUnauthenticated, "provider %s no longer has a rule for %s", s.Provider, s.User)
+		}
+		return u, nil
+	}
+	k, u, found := users.Key(s.Parent)
+	switch {
+	case !found || u.Name != s.User || !bytes.Equal(digestOf(k.Secret), s.ParentDigest):
+		return nil, object.Errorf(object.KindUnauthenticated, "the access key that began this session has been removed")
+	case u.Name == control.RootUser: // under a session policy, root is not Identity.Root
+		return &control.User{Name: u.Name, Grants: []control.Grant{{Bucket: object.RootInode, Role: control.RoleOwner}}}, nil
+	}
+	return u, nil
+}
+
+func digestOf(secret string) []byte {
+	sum := sha256.Sum256([]byte(secret))
+	return sum[:16]
+}
+
+// CheckRevoked fails with KindUnauthenticated if what a user began at a generation has been ended.
+// provider is "" for a local user.
+func CheckRevoked(users *control.Users, user, provider string, generation uint64) error {
+	switch p := users.Providers[provider]; {
+	case generation > users.Generation:
+		return object.Errorf(object.KindUnauthenticated, "the session is newer than the cluster's users, which have been restored: sign in again")
+	case users.Revoked[user].Generation > generation:
+		return object.Errorf(object.KindUnauthenticated, "an administrator has revoked the sessions of %s: sign in again", user)
+	case provider != "" && (p == nil || p.Since > generation):
+		return object.Errorf(object.KindUnauthenticated, "provider %s has been removed since this session began", provider)
+	}
+	return nil
+}
+
+// GrantsOf returns the highest role in each bucket that a provider's rules with these conditions
+// grant, sorted by bucket.
+func GrantsOf(p *control.Provider, conditions []uint64) (grants []control.Grant) {
+	roles := map[object.InodeID]control.Role{}
+	for _, r := range p.Rules {
+		if slices.Contains(conditions, r.Condition) {
+			roles[r.Grant.Bucket] = max(roles[r.Grant.Bucket], r.Grant.Role)
+		}
+	}
+	for _, bucket := range slices.Sorted(maps.Keys(roles)) {
+		grants = append(grants, control.Grant{Bucket: bucket, Role: roles[bucket]})
+	}
+	return grants
+}
+
+// session returns the key of a session token. KindUnauthenticated: it is not valid, or has ended.
+func (a *Authority) session(ctx context.Context, token string) (Key, error) {
+	users, err := a.node.Users(ctx)
+	if err != nil {
+		return Key{}, err
+	}
+	s, err := a.open(users, token)
+	if err != nil && !errors.Is(err, ErrExpired) { // another node may have issued it a moment ago
+		if users, err = a.node.UsersNow(ctx); err != nil {
+			return Key{}, err
+		}
+		s, err = a.open(users, token)
+		if behind := users.SessionSecret == nil || s != nil && s.Generation > users.Generation; behind && users.Unconfirmed {
+			return Key{}, object.Errorf(object.KindUnavailable, "this node does not know the session yet, and cannot reach the control group: try again")
+		}
+	}
+	if err != nil {
+		return Key{}, err
+	}
+	return s.key(), nil
+}
+
+// open returns the session of an authentic token, and why it cannot be used.
+func (a *Authority) open(users *control.Users, token string) (*Session, error) {
+	s, cached := a.sessions.Get(token)
+	if !cached {
+		terms, err := seal.Open[Terms](users.SessionSecret, forSessions, strings.TrimPrefix(token, api.SessionTokenPrefix))
+		if err == nil {
+			s, err = newSession(*terms, strings.Clone(token))
+		}
+		if err != nil {
+			return nil, object.Errorf(object.KindUnauthenticated, "the session token is not valid: %w", err)
+		}
+		a.sessions.Add(s.token, s)
+	}
+	if time.Now().Unix() >= s.Expires {
+		return s, &object.Error{Kind: object.KindUnauthenticated, Err: ErrExpired}
+	}
+	_, err := s.user(users)
+	return s, err
+}
+
+func newSession(t Terms, token string) (*Session, error) {
+	s := &Session{Terms: t, token: token}
+	if size := len(strings.Join(t.Policies, "")); size > MaxPolicyBytes {
+		return nil, object.Errorf(object.KindTooLarge, "%w: they have %d bytes together, and up to %d are allowed", ErrPolicyTooLong, size, MaxPolicyBytes)
+	}
+	for _, text := range t.Policies {
+		p, err := policy.ParseSession([]byte(text))
+		if err != nil {
+			return nil, err
+		}
+		s.limits = append(s.limits, p)
+	}
+	return s, nil
+}
+
+// Issue makes temporary credentials on these terms, to which it adds the access key and the secret.
+// It stores nothing. KindInvalid and KindTooLarge are about a session policy.
+func Issue(users *control.Users, t Terms) (Key, error) {
+	made := api.NewCredentials()
+	t.AccessKey, t.Secret = "ASIA"+rand.Text()[:16], made.SecretKey // Amazon's form, which tools recognize as temporary
+	sealed, err := seal.Seal(users.SessionSecret, forSessions, &t)
+	if err != nil {
+		return Key{}, err
+	}
+	s, err := newSession(t, api.SessionTokenPrefix+sealed)
+	if err == nil {
+		_, err = s.user(users)
+	}
+	if err != nil {
+		return Key{}, err
+	}
+	return s.key(), nil
+}
+
+// Wish is what a client asks of a new session.
+type Wish struct {
+	Name   string
+	Policy string        // "": none
+	Life   time.Duration // 0: DefaultLife, or less if that is not allowed
+}
+
+// DefaultLife is how long a session lasts unless its client or its provider says otherwise.
+const DefaultLife = time.Hour
+
+// Narrow applies a wish to terms. It never extends their expiry, nor drops a policy.
+func (t Terms) Narrow(w Wish) Terms {
+	t.Name, t.Expires = w.Name, min(t.Expires, time.Now().Add(cmp.Or(w.Life, DefaultLife)).Unix())
+	if w.Policy != "" {
+		t.Policies = append(slices.Clip(t.Policies), w.Policy)
+	}
+	return t
+}
+
+// AssumeRole makes temporary credentials that have at most the rights of a verified key, and end no
+// later than it does.
+func (a *Authority) AssumeRole(ctx context.Context, from Key, w Wish) (Key, error) {
+	users, err := a.node.UsersNow(ctx)
+	if err == nil && users.SessionSecret == nil {
+		if err = a.node.ChangeSignIn(ctx, control.SignIn{}); err == nil {
+			users, err = a.node.UsersNow(ctx)
+		}
+	}
+	if err != nil {
+		return Key{}, err
+	}
+	if from.Session != nil {
+		return Issue(users, from.Session.Narrow(w))
+	}
+	t := Terms{User: from.User, Expires: time.Now().Add(control.LongestSession).Unix(), Generation: users.Generation,
+		Parent: from.ID, ParentDigest: digestOf(from.Secret)}
+	return Issue(users, t.Narrow(w))
+}
+
+// Verifier completes v for one request, which may have a session token. Once v has verified a
+// signature, signer is the key that made it.
+func (a *Authority) Verifier(ctx context.Context, v sigv4.Verifier, token string) (_ *sigv4.Verifier, signer *Key, err error) {
+	signer = &Key{}
+	if !api.IsSessionToken(token) { // clients send other services' tokens along with a permanent key
+		v.Secret = func(ctx context.Context, id string) (_ string, err error) {
+			*signer, err = a.Key(ctx, id)
+			return signer.Secret, err
+		}
+		return &v, signer, nil
+	}
+	if *signer, err = a.session(ctx, token); err != nil {
+		return nil, nil, tokenRefusal(err)
+	}
+	v.Secret = func(_ context.Context, id string) (string, error) {
+		if id != signer.Session.AccessKey {
+			return "", object.Errorf(object.KindPermission, "the session token belongs to another access key")
+		}
+		return signer.Secret, nil
+	}
+	return &v, signer, nil
+}
+
+// tokenRefusal gives the refusal of a session token its S3 code.
+func tokenRefusal(err error) error {
+	code := sigv4.AccessDenied
+	switch {
+	case !object.IsKind(err, object.KindUnauthenticated):
+		return err
+	case errors.Is(err, ErrExpired):
+		code = sigv4.ExpiredToken
+	case errors.Is(err, seal.ErrInvalid):
+		code = sigv4.InvalidToken
+	}
+	return &object.Error{Kind: object.KindUnauthenticated, Err: &sigv4.Error{Code: code, Message: err.Error()}}
+}
+
+// KeyOf returns the key with which a caller was authenticated, or fails if that has ended since.
+func (a *Authority) KeyOf(ctx context.Context, who Identity) (Key, error) {
+	if who.Session != nil {
+		return a.session(ctx, who.Session.token)
+	}
+	return a.Key(ctx, who.AccessKey)
+}

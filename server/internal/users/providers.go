@@ -1,0 +1,131 @@
+package users
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/signin"
+)
+
+func (s *Service) registerProviders(handle rest.Router) {
+	handle("GET", "/providers", rest.Counted, rest.Own, s.listProviders)
+	handle("POST", "/providers/explain", rest.Counted, rest.Own, s.explain)
+	handle("PUT", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.setProvider))
+	handle("DELETE", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.removeProvider))
+	handle("PUT", "/providers/:provider/rules", rest.Counted, rest.Own, rest.With(providerParam, s.setRule))
+	handle("DELETE", "/users/:user/sessions", rest.Counted, rest.Own, rest.With(userParam, s.revokeSessions))
+}
+
+// listProviders is GET /providers. Rules of buckets that are gone are not shown.
+func (s *Service) listProviders(c *gin.Context) error {
+	users, err := s.Node.UsersNow(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	buckets, err := s.SignIn.BucketNames(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	out := api.Providers{Providers: []api.Provider{}}
+	for _, name := range slices.Sorted(maps.Keys(users.Providers)) {
+		p := users.Providers[name].Settings
+		shown := api.Provider{Name: name, HasSecret: p.ClientSecret != "", Rules: []api.Rule{}, Settings: api.ProviderSettings{
+			Issuer: p.Issuer, ClientID: p.ClientID, Audiences: p.Audiences, Scopes: p.Scopes, DashboardURLs: p.DashboardURLs, CA: p.CA,
+			MaxSession: int64(p.MaxSession / time.Second)}}
+		for _, r := range users.Providers[name].Rules {
+			if rule, exists := signin.RuleOf(r, buckets); exists {
+				shown.Rules = append(shown.Rules, rule)
+			}
+		}
+		out.Providers = append(out.Providers, shown)
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// setProvider is PUT /providers/:provider. The operator of a provider can make credentials for ever.
+func (s *Service) setProvider(c *gin.Context, name string) error {
+	ctx, in, err := rest.JSONMutation[api.ProviderSettings](c, s.IO)
+	if err = cmp.Or(rest.Caller(c).CheckPermanent("set an identity provider"), err); err != nil {
+		return err
+	}
+	const tooLong = int64(1000 * time.Hour / time.Second) // and far from an overflow
+	settings := &control.ProviderSettings{Issuer: in.Issuer, ClientID: in.ClientID, ClientSecret: in.ClientSecret, Audiences: in.Audiences,
+		Scopes: in.Scopes, DashboardURLs: in.DashboardURLs, CA: in.CA,
+		MaxSession: cmp.Or(time.Duration(max(-1, min(in.MaxSession, tooLong)))*time.Second, control.LongestSession)}
+	if err := s.SignIn.Check(ctx, settings); err != nil {
+		return err
+	}
+	s.IO.AuditDetail(c, "issuer", settings.Issuer)
+	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Settings: settings}))
+}
+
+// removeProvider is DELETE /providers/:provider.
+func (s *Service) removeProvider(c *gin.Context, name string) error {
+	ctx, err := rest.Unconditional(c)
+	if err == nil {
+		err = s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Remove: true})
+	}
+	return s.IO.NoContent(c, err)
+}
+
+// setRule is PUT /providers/:provider/rules.
+func (s *Service) setRule(c *gin.Context, name string) error {
+	ctx, in, err := rest.JSONMutation[api.Rule](c, s.IO)
+	if err != nil {
+		return err
+	}
+	rule := &control.Rule{}
+	if rule.Grant, err = s.grantOf(ctx, api.Grant{Bucket: in.Bucket, Role: in.Role}); err != nil {
+		return err
+	}
+	var claims []string
+	for _, claim := range slices.Sorted(maps.Keys(in.Claims)) {
+		rule.Claims = append(rule.Claims, control.Claim{Name: claim, Value: in.Claims[claim]})
+		claims = append(claims, claim+"="+in.Claims[claim])
+	}
+	s.IO.AuditDetail(c, "claims", strings.Join(claims, " "))
+	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Rule: rule}))
+}
+
+// explain is POST /providers/explain.
+func (s *Service) explain(c *gin.Context) error {
+	var in api.TokenToExplain
+	if err := s.IO.ReadJSON(c, &in); err != nil {
+		return err
+	}
+	out, err := s.SignIn.Explain(c.Request.Context(), in.IDToken)
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// revokeSessions is DELETE /users/:user/sessions. A subject may be escaped, as in its user's name,
+// or written as the provider shows it.
+func (s *Service) revokeSessions(c *gin.Context, user string) error {
+	if provider, subject, federated := strings.Cut(user, ":"); federated {
+		if plain, err := url.PathUnescape(subject); err != nil || control.FederatedUser(provider, plain) != user {
+			user = control.FederatedUser(provider, subject)
+		}
+	}
+	ctx, err := rest.Unconditional(c)
+	if err == nil {
+		err = s.Node.ChangeSignIn(ctx, control.SignIn{Revoke: user})
+	}
+	return s.IO.NoContent(c, err)
+}
+
+func providerParam(c *gin.Context) (string, error) {
+	return httpx.DecodeName("provider's name", c.Param("provider"))
+}
