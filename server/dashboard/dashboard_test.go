@@ -15,7 +15,7 @@ func TestFiles(t *testing.T) {
 	if len(files) < 5 {
 		t.Fatalf("only %d files are in the binary", len(files))
 	}
-	asked := regexp.MustCompile(`(?:from "\./|(?:src|href)(?:=|: )"/dashboard/)([^"]+)"`)
+	asked := regexp.MustCompile(`(?:from "\./|(?:src|href)(?:=|: )"dashboard/)([^"]+)"`)
 	found := 0
 	for name, f := range files {
 		w := httptest.NewRecorder()

@@ -9,6 +9,12 @@ export class Problem extends Error {
   }
 }
 
+// prefix is what a reverse proxy puts before the node's paths, or "".
+const prefix = new URL("..", import.meta.url).pathname.slice(0, -1);
+
+// located returns the address at which the browser reaches a path of the API.
+export const located = (path) => prefix + path;
+
 // headersFor returns the headers of every request. No page of another server can send the first.
 // With the second, the node notices if a proxy rewrites the path.
 export function headersFor(url) {
@@ -46,7 +52,7 @@ function lost(error) {
 
 // request sends a request and resolves to the Response. Every other outcome is a Problem.
 export async function request(method, path, { body, signal, ...more } = {}) {
-  const answer = await fetch(path, { method, signal, headers: { ...headersFor(path), ...more.headers }, body }).catch(lost);
+  const answer = await fetch(located(path), { method, signal, headers: { ...headersFor(path), ...more.headers }, body }).catch(lost);
   const foreign = checkSender(answer.status, (name) => answer.headers.get(name));
   if (foreign) throw foreign;
   if (!answer.ok) throw problemOf(answer.status, await answer.text().catch(lost));

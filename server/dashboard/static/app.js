@@ -2,13 +2,14 @@
 import { accessView } from "./access.js";
 import { get, send } from "./api.js";
 import { clusterView } from "./cluster.js";
-import { complain, field, h } from "./dom.js";
+import { complain, field, h, say } from "./dom.js";
 import { eventsView } from "./events.js";
 import { filesView } from "./files.js";
 import { offerInterrupted } from "./interrupted.js";
 import { forgetAll } from "./kept.js";
 import { decodeKey } from "./keys.js";
 import { mountsView } from "./mounts.js";
+import { finishSignIn, providerButtons } from "./signin.js";
 import { snapshotsView } from "./snapshots.js";
 
 // views: each function gets the rest of the address and who is logged in, and returns { element, close }.
@@ -54,10 +55,10 @@ function routeSafely() {
 
 function frame() {
   const links = views.filter((v) => !v.within && v.needs(login)).map((v) => h("a", { href: `#${v.name}`, "data-view": v.name }, v.title));
-  const who = login.required && h("div", { class: "who" }, h("span", {}, login.user), h("button", { onclick: logout }, "Log out"));
+  const who = login.required && h("div", { class: "who" }, h("span", { title: login.person && login.user }, login.person ?? login.user), h("button", { onclick: logout }, "Log out"));
   page.replaceChildren(
     h("button", { class: "skip", onclick: () => main.focus() }, "Skip to the content"),
-    h("header", { class: "top" }, h("a", { class: "brand", href: "#" }, h("img", { src: "/dashboard/icon.svg", alt: "", width: 24, height: 24 }), "BucketDB"),
+    h("header", { class: "top" }, h("a", { class: "brand", href: "#" }, h("img", { src: "dashboard/icon.svg", alt: "", width: 24, height: 24 }), "BucketDB"),
       h("nav", { "aria-label": "Views" }, links), who),
     main,
   );
@@ -76,7 +77,7 @@ async function logout() {
   location.reload(); // nothing stays in the page for who comes next
 }
 
-// loginPage asks for an access key. What was open stays in the address.
+// loginPage offers the identity providers, and asks for an access key. What was open stays in the address.
 function loginPage(note = "") {
   open?.close();
   open = null;
@@ -84,7 +85,7 @@ function loginPage(note = "") {
   const problem = h("p", { class: "problem", role: "alert" }, note);
   const button = h("button", { class: "primary", type: "submit" }, "Log in");
   const form = h("form", { class: "login" },
-    h("img", { src: "/dashboard/icon.svg", alt: "", width: 44, height: 44 }), h("h1", {}, "BucketDB"),
+    h("img", { src: "dashboard/icon.svg", alt: "", width: 44, height: 44 }), h("h1", {}, "BucketDB"), providerButtons(problem),
     field("Access key", { name: "access_key", autocomplete: "username", required: true, autofocus: true }),
     field("Secret key", { name: "secret_key", type: "password", autocomplete: "current-password", required: true }), problem, button,
     h("p", { class: "note" }, "The root credentials are in ", h("code", {}, "root.credentials"), " under the metadata path of each node."));
@@ -109,16 +110,17 @@ function loginPage(note = "") {
 }
 
 // start asks who is there. A node that starts says what it waits for, and is asked again.
-async function start() {
+async function start(note) {
   try {
     login = await get("/login");
   } catch (error) {
     page.replaceChildren(h("main", {}, h("p", { class: "notice", role: "status" }, `${error.message}. This page retries automatically.`)));
-    setTimeout(start, 2000);
+    setTimeout(start, 2000, note);
     return;
   }
-  if (login.required && !login.user) loginPage();
-  else frame();
+  if (login.required && !login.user) return loginPage(note);
+  frame();
+  if (note) say(note, true);
 }
 
 addEventListener("hashchange", () => main.isConnected && routeSafely());
@@ -127,4 +129,4 @@ document.addEventListener("login-needed", () => {
   loginPage("Your login has expired. Log in again to continue.");
 });
 document.body.replaceChildren(page);
-start();
+finishSignIn().then(start);

@@ -1,5 +1,5 @@
 // What can be done with one object besides moving it: links for others, its type, metadata and tags.
-import { get, objectPath, request, send } from "./api.js";
+import { get, located, objectPath, request, send } from "./api.js";
 import { ask, field, h, say } from "./dom.js";
 import { bytes, when } from "./format.js";
 import { encodeKey, fromWire, toWire } from "./keys.js";
@@ -14,8 +14,8 @@ export async function share(bucket, row, ends) {
   else await ask({ title: `Share ${row.name}`, action: "Create a link", submit: make,
     fields: [h("p", {}, "Anyone with the link can read this file, and nothing else."), field("Valid for", { name: "life", value: "86400", options: lives })] });
   if (!link) return;
-  const input = field("Link", { name: "link", value: new URL(link.path, location.href).href, readonly: true, onfocus: (event) => event.target.select() },
-    link.expires ? `It is valid until ${when(link.expires)}, or until your access key is revoked.` : "This node does not require credentials: the link works for anyone who can reach it, as long as the file exists.");
+  const input = field("Link", { name: "link", value: new URL(located(link.path), location.href).href, readonly: true, onfocus: (event) => event.target.select() },
+    link.expires ? `It is valid until ${when(link.expires)}, or until your access key or session is revoked.` : "This node does not require credentials: the link works for anyone who can reach it, as long as the file exists.");
   await ask({ title: `Share ${row.name}`, action: "Copy the link", fields: [input], submit: () => copy(input.querySelector("input")) });
 }
 
@@ -60,8 +60,8 @@ export async function versions(bucket, row, done) {
   const choices = list.map((v) => [v.id, `${when(v.object.last_modified ?? v.object.modified)}, ${bytes(v.object.size)}${v.latest ? " (now)" : ""}`]);
   const path = (id) => `${objectPath(bucket, row.key)}?version=${encodeURIComponent(id)}`;
   const link = h("a", { download: row.name }, "Download it");
-  const show = (event) => { link.href = path(event.target.value); };
-  link.href = path(choices[0][0]);
+  const show = (event) => { link.href = located(path(event.target.value)); };
+  link.href = located(path(choices[0][0]));
   const back = await ask({ title: `Versions of ${row.name}`, action: "Restore", fields: [
     field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, "The current content is also kept as a version."), h("p", {}, link)],
   submit: ({ id }) => send("POST", `${objectPath(bucket, row.key)}?copy&version=${encodeURIComponent(id)}`, { key: toWire(row.key) }) });

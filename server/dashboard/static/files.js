@@ -1,5 +1,5 @@
 // Buckets, and what is in them.
-import { get, objectPath, Problem, request, send } from "./api.js";
+import { get, located, objectPath, Problem, request, send } from "./api.js";
 import { createBucket, held, storageOf, usageLabels } from "./buckets.js";
 import { deletedSource, undelete } from "./deleted.js";
 import { describe, share, versions } from "./details.js";
@@ -177,14 +177,14 @@ function folderView(bucket, folder, login) {
     } });
     const facts = [h("span", { class: "size", title: row.target ? `Link to ${row.target}` : null }, row.folder ? "" : row.type ?? bytes(row.size)), h("span", { class: "date" }, row.folder ? "" : when(row.modified))];
     if (row.lastVersion) {
-      const href = `${objectPath(bucket, row.key)}?version=${encodeURIComponent(row.lastVersion)}`;
+      const href = located(`${objectPath(bucket, row.key)}?version=${encodeURIComponent(row.lastVersion)}`);
       const link = h("a", { class: "name", href, download: row.name.split("/").at(-1) }, row.name);
       return [box, icon(kindOf(row)), link, facts, menu(`Actions for ${row.name}`, () => [["Restore", () => restore([row.key])], ["Download", () => link.click()]])];
     }
     const at = listing; // there is another one as soon as something changes
     const open = (event) => { event.preventDefault(); look(at, row, i); };
     return [box, icon(row.folder ? "folder" : kindOf(row)),
-      row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name) : h("a", { class: "name", href: objectPath(bucket, row.key), onclick: open }, row.name),
+      row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name) : h("a", { class: "name", href: located(objectPath(bucket, row.key)), onclick: open }, row.name),
       facts, menu(`Actions for ${row.name}`, () => [
         row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)],
         !row.folder && ["Share…", () => share(bucket, row, login.required).catch(complain)],
@@ -361,7 +361,7 @@ function folderView(bucket, folder, login) {
 }
 
 export function download(bucket, row) {
-  h("a", { href: objectPath(bucket, row.key), download: row.name }).click();
+  h("a", { href: located(objectPath(bucket, row.key)), download: row.name }).click();
 }
 
 /**
@@ -381,7 +381,7 @@ async function downloadZip(bucket, folder) {
     view.finish("");
     view.close();
   }
-  h("a", { href, download: "" }).click();
+  h("a", { href: located(href), download: "" }).click();
 }
 
 /** @param {{length: number, done: boolean, read?: number}} listing @returns {string} how many rows it has */

@@ -1,5 +1,5 @@
 // A look at one object: pictures, sound, film, PDF and text, read as far as they are shown.
-import { objectPath, request } from "./api.js";
+import { located, objectPath, request } from "./api.js";
 import { h, icon } from "./dom.js";
 import { bytes, when } from "./format.js";
 
@@ -24,7 +24,7 @@ export function kindOf(row) {
 
 // previous and next, where they are given, show what is beside it.
 export function preview(bucket, row, previous, next) {
-  const url = objectPath(bucket, row.key);
+  const path = objectPath(bucket, row.key), url = located(path);
   const place = h("div", { class: "picture" });
   const facts = { "Link to": row.target, Size: bytes(row.size), Changed: when(row.modified), Type: row.content_type || "unknown", ETag: row.etag, "SHA-256": row.sha256, ...row.meta };
   const go = (show) => { dialog.close(); show(); };
@@ -46,7 +46,7 @@ export function preview(bucket, row, previous, next) {
     video: () => place.append(h("video", { src: url, controls: true, onerror: failed })),
     audio: () => place.append(h("audio", { src: url, controls: true, onerror: failed })),
     pdf: () => place.append(h("iframe", { src: url, title: row.name })),
-    text: () => showText(url, row, ending.signal).then((shown) => place.append(...shown), (error) => error.name !== "AbortError" && none(`${error.message}. ${error.hint}.`)),
+    text: () => showText(path, row, ending.signal).then((shown) => place.append(...shown), (error) => error.name !== "AbortError" && none(`${error.message}. ${error.hint}.`)),
     other: () => none("There is no preview for this type. Download it to open it with a program."),
   };
   if (row.size === 0) none("It is empty.");
@@ -55,8 +55,8 @@ export function preview(bucket, row, previous, next) {
   dialog.showModal();
 }
 
-async function showText(url, row, signal) {
-  const answer = await request("GET", url, { signal, headers: { Range: `bytes=0-${maxText - 1}` } });
+async function showText(path, row, signal) {
+  const answer = await request("GET", path, { signal, headers: { Range: `bytes=0-${maxText - 1}` } });
   const text = new TextDecoder().decode(await answer.arrayBuffer());
   return [h("pre", { tabindex: 0 }, text), row.size > maxText && h("p", { class: "note" }, `These are the first ${bytes(maxText)}. Download it to see the rest.`)].filter(Boolean);
 }

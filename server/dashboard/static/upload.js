@@ -1,5 +1,5 @@
 // Uploads: many files at once, large ones in parts, each of which is repeated where it fails. A pause keeps the parts that have arrived.
-import { checkSender, get, headersFor, objectPath, Problem, problemOf, send, unreachable } from "./api.js";
+import { checkSender, get, headersFor, located, objectPath, Problem, problemOf, send, unreachable } from "./api.js";
 import { sentence } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { job } from "./jobs.js";
@@ -32,7 +32,7 @@ function put(method, url, body, more, signal, progress) {
   return new Promise((resolve, reject) => {
     const x = new XMLHttpRequest();
     const abort = () => x.abort();
-    x.open(method, url);
+    x.open(method, located(url));
     for (const [name, value] of Object.entries({ ...headersFor(url), ...more })) x.setRequestHeader(name, value);
     x.upload.onprogress = (event) => progress?.(event.loaded);
     x.onload = () => {
