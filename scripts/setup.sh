@@ -25,7 +25,7 @@ if [ "${1:-}" = ecosystem ]; then
   need rclone rclone
   python3 -c 'import boto3' 2>/dev/null || missing+=(python3-boto3)
   python3 -c 'import requests' 2>/dev/null || missing+=(python3-requests) # the examples use it
-  need node nodejs # S3 through the AWS SDK for JavaScript, and npm brings axe-core
+  need node nodejs # S3 through the AWS SDK for JavaScript, and npm brings axe-core and oidc-provider
   need npm npm
   need chromium chromium # the dashboard is tested in it
   need groff groff-base # reads the manual

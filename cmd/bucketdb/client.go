@@ -33,6 +33,14 @@ func (a *app) clusterFlags(c *cobra.Command) {
 
 // client speaks to the nodes that --endpoint names.
 func (a *app) client(o api.ClientOptions) (*api.Client, error) {
+	keeper, err := a.keeper()
+	if err != nil {
+		return nil, err
+	}
+	if keeper != nil {
+		o.Authorize, o.Reauthorize = keeper.Authorize, keeper.Reauthorize
+		return a.clientAs(nil, o)
+	}
 	given, path, err := a.credentials()
 	if err != nil {
 		return nil, err

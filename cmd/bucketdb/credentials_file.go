@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
@@ -95,6 +96,6 @@ func (f *credentialsFile) reread() {
 	f.reading, f.failing = false, err != nil
 	if found != nil && *found != f.current {
 		f.current, f.sign, f.changedAt, f.refusedAt = *found, found.Authorize(), time.Now(), time.Time{}
-		f.log.Info("using the new key in the credentials file", "access_key", found.AccessKey)
+		f.log.Info("using the new key in the credentials file", "access_key", fmt.Sprintf("%.128s", found.AccessKey)) // not a whole session token
 	}
 }

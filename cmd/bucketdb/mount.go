@@ -187,6 +187,7 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 
 // mount serves a mount until it is unmounted or ctx ends, and calls mounted once programs can use it.
 func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted func() bool) error {
+	a.renewal.patient = true
 	client, err := a.client(api.ClientOptions{RetryFor: o.OpTimeout, Retries: math.MaxInt})
 	if err != nil {
 		return err

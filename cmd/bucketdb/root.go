@@ -18,6 +18,8 @@ type app struct {
 	endpoints []string
 	// credentialsFile is that of --credentials-file.
 	credentialsFile string
+	tokenFile       string
+	renewal         *renewal
 	caFile          string
 	noLeaderHints   bool
 	asJSON          bool // --json
@@ -27,7 +29,7 @@ type app struct {
 
 // newRoot is the whole command line.
 func newRoot(io streams, env lookupEnv) *cobra.Command {
-	a := &app{io: streams{in: io.in, out: cli.Escaping(io.out), err: cli.Escaping(io.err)}, env: env}
+	a := &app{io: streams{in: io.in, out: cli.Escaping(io.out), err: cli.Escaping(io.err)}, env: env, renewal: &renewal{}}
 	root := &cobra.Command{
 		Use:   "bucketdb",
 		Short: "An object store that is also a filesystem",
@@ -71,6 +73,7 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
 	a.completeArguments(root)
+	a.finishRenewals(root)
 	useDecimal(root)
 	hideSwitchValues(root)
 	for _, c := range root.Commands() {

@@ -21,10 +21,10 @@ import (
 // userCommands are the verbs on users, their keys and what they may do.
 func (a *app) userCommands() []*cobra.Command {
 	users := &cobra.Command{Use: "user", Short: "Add, remove and list users"}
-	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand())
+	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand(), a.userRevokeCommand())
 	keys := &cobra.Command{Use: "key", Short: "Add, remove and rotate access keys"}
 	keys.AddCommand(a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
-	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand()}
+	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand(), a.providerCommand(), a.loginCommand(), a.logoutCommand()}
 }
 
 func (a *app) userAddCommand() *cobra.Command {
@@ -148,13 +148,13 @@ func (a *app) tokenCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "token",
 		Short: "Create a bearer token from your credentials",
-		Long: `Create a bearer token from your credentials, without contacting a node. It has the same rights
-until it expires or its access key is removed.
+		Long: `Create a bearer token from your credentials. It has the same rights until it expires, or until
+they are revoked or expire. A node is contacted only to get or renew temporary credentials.
 
   curl -H "Authorization: Bearer $(bucketdb token)" http://127.0.0.1:9080/buckets`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			c, _, err := a.credentials()
+			c, err := a.currentCredentials()
 			switch {
 			case err != nil:
 				return err
@@ -167,13 +167,28 @@ until it expires or its access key is removed.
 			return err
 		},
 	}
+	a.clusterFlags(c)
 	a.credentialsFlag(c)
 	c.Flags().DurationVar(&life, "expires", time.Hour, "`TIME` until it expires")
 	return c
 }
 
 func (a *app) credentialsFlag(c *cobra.Command) {
-	c.Flags().StringVar(&a.credentialsFile, "credentials-file", "", "`FILE` with your access key and secret (default: BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY, or bucketdb/credentials in the user's configuration directory)")
+	c.Flags().StringVar(&a.credentialsFile, "credentials-file", "", "`FILE` with your access key and secret, or your login (default: BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY, or bucketdb/login or bucketdb/credentials in the user's configuration directory)")
+	c.Flags().StringVar(&a.tokenFile, "token-file", "", "`FILE` with an identity provider's ID token, which is exchanged for temporary credentials and read again for each renewal")
+}
+
+// currentCredentials are the temporary credentials, if any apply, or else the permanent ones.
+func (a *app) currentCredentials() (*api.Credentials, error) {
+	keeper, err := a.keeper()
+	if err != nil {
+		return nil, err
+	}
+	if keeper != nil {
+		return new(keeper.Session().Credentials()), nil
+	}
+	c, _, err := a.credentials()
+	return c, err
 }
 
 // credentials are those that requests are sent with: of the file that is named, else of the environment, else

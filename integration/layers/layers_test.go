@@ -152,6 +152,10 @@ var floors = map[string]int{
 	"server/internal/wire":         83,
 	"server/internal/records":      84,
 
+	"server/internal/seal":   0,
+	"server/internal/openid": 50,
+	"server/internal/signin": 82,
+
 	// The families of routes share a floor, so none imports another.
 	"server/internal/buckets":     85,
 	"server/internal/cluster":     85,
@@ -167,6 +171,7 @@ var floors = map[string]int{
 
 	"cmd/bucketdb/internal/cli":       61,
 	"cmd/bucketdb/internal/localfs":   62,
+	"cmd/bucketdb/internal/renew":     62,
 	"cmd/bucketdb/internal/remote":    62,
 	"cmd/bucketdb/internal/filetree":  63,
 	"cmd/bucketdb/internal/top":       63,
@@ -188,6 +193,8 @@ var floors = map[string]int{
 	"integration/simulate":          120,
 	"integration/workload":          90,
 	"integration/internal/planted":  120,
+	"integration/idp":               95,
+	"internal/testissuer":           61,
 	"integration/inotify":           20,
 	"integration/linear":            20,
 	"integration/need":              20,

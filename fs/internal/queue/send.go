@@ -69,7 +69,8 @@ func (q *Queue) sendBatch(b *batch) error {
 // later.
 func isTransient(err error) bool {
 	switch object.KindOf(err) {
-	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled, object.KindOverload:
+	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled, object.KindOverload,
+		object.KindUnauthenticated: // the mount may get other credentials
 		return err != nil
 	}
 	return false

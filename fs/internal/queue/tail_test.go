@@ -1,11 +1,13 @@
 package queue
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
@@ -30,3 +32,24 @@ func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 type noCache struct{ Cache }
 
 func (noCache) Sealing(*Call) {}
+
+// refusingCluster refuses every batch with an error.
+type refusingCluster struct{ err error }
+
+func (c refusingCluster) ApplyBatch(context.Context, api.Batch) (*api.BatchApplied, error) {
+	return nil, c.err
+}
+
+func TestRefusedCredentialsLoseNoCall(t *testing.T) {
+	begin := func() (context.Context, func()) { return t.Context(), func() {} }
+	q := New(Options{Lock: &sync.Mutex{}, Cache: noCache{}, Go: func(func()) bool { return false }, Context: t.Context(), Begin: begin,
+		Keep:    func(context.Context) (context.Context, func()) { return begin() },
+		Cluster: refusingCluster{object.Errorf(object.KindUnauthenticated, "expired")}})
+	q.Lock.Lock()
+	defer q.Lock.Unlock()
+	q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: 1}})
+	q.Seal()
+	if b := q.batches[0]; q.sendBatch(b) == nil || len(b.calls) != 1 {
+		t.Errorf("the batch is not to be repeated, and has %d calls", len(b.calls))
+	}
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func (a *app) providerCommand() *cobra.Command {
+	c := &cobra.Command{Use: "provider", Short: "Set up single sign-on with OpenID Connect providers"}
+	c.AddCommand(a.providerSetCommand(), a.providerGrantCommand(), a.providerListCommand(), a.providerExplainCommand(),
+		a.clientCommand(&cobra.Command{Use: "rm NAME", Short: "Remove a provider with its rules, and end its sessions"}, 1,
+			func(ctx context.Context, client *api.Client, args []string) error {
+				return adviseOnProvider(client.RemoveProvider(ctx, args[0]))
+			}))
+	return c
+}
+
+// adviseOnProvider replaces the standard advice about a missing name, which speaks of objects.
+func adviseOnProvider(err error) error {
+	if object.IsKind(err, object.KindNotFound) {
+		return cli.Advise(err, "Nothing was changed.")
+	}
+	return err
+}
+
+func (a *app) providerSetCommand() *cobra.Command {
+	var (
+		s              api.ProviderSettings
+		secretFile, ca string
+		longest        time.Duration
+	)
+	c := a.clientCommand(&cobra.Command{
+		Use:   "set NAME ISSUER",
+		Short: "Add a provider, or replace its settings",
+		Long: `Add an OpenID Connect provider, or replace all of its settings. Its rules are kept. The node first
+checks that it can reach the provider. Users are named NAME:SUBJECT, so a name stays with its issuer
+for ever. Nobody gets anything until 'bucketdb provider grant' adds a rule.
+
+  bucketdb provider set corp https://id.example/realms/main --client-id bucketdb \
+    --dashboard-url https://store.example:9080/`,
+	}, 2, func(ctx context.Context, client *api.Client, args []string) (err error) {
+		if longest <= 0 || longest%time.Second != 0 {
+			return cli.Usagef("--max-session is %v: give a positive number of whole seconds", longest)
+		}
+		s.Issuer, s.MaxSession = args[1], int64(longest/time.Second)
+		if s.ClientSecret, err = wordIn(secretFile); err != nil {
+			return err
+		}
+		if s.CA, err = wordIn(ca); err != nil {
+			return err
+		}
+		return client.SetProvider(ctx, args[0], s)
+	})
+	f := c.Flags()
+	f.StringVar(&s.ClientID, "client-id", "", "`ID` of the cluster's client at the provider; people need it to sign in")
+	f.StringVar(&secretFile, "client-secret-file", "", "`FILE` with that client's secret, unless the client is public")
+	f.StringArrayVar(&s.Audiences, "audience", nil, "also accept tokens for this `AUDIENCE`; can be repeated")
+	f.StringArrayVar(&s.Scopes, "scope", nil, "request this `SCOPE` besides openid, such as profile or groups; can be repeated")
+	f.StringArrayVar(&s.DashboardURLs, "dashboard-url", nil, "`URL` of the dashboard, to which the provider sends browsers back; can be repeated")
+	f.StringVar(&ca, "provider-ca-file", "", "`FILE` with the CA certificates that the nodes trust for the provider, instead of the system's")
+	f.DurationVar(&longest, "max-session", 12*time.Hour, "longest `TIME` for which temporary credentials are valid")
+	return c
+}
+
+func (a *app) providerGrantCommand() *cobra.Command {
+	c := a.clientCommand(&cobra.Command{
+		Use:   "grant NAME BUCKET read|write|owner|none CLAIM=VALUE...",
+		Short: "Give a role to the identities that have some claims",
+		Long: `Give a role on a bucket, or on '*', to every identity whose token has all of these claims. A claim
+that is a list must contain the value. A value that ends in * is a prefix, and dots in a claim's name
+lead into objects. The role none removes the rule.
+
+  bucketdb provider grant corp photos write groups=editors
+  bucketdb provider grant k8s models read 'sub=system:serviceaccount:serving:*'`,
+	}, 0, func(ctx context.Context, client *api.Client, args []string) error {
+		rule := api.Rule{Bucket: api.Name(args[1]), Role: args[2], Claims: map[string]string{}}
+		for _, arg := range args[3:] {
+			name, value, ok := strings.Cut(arg, "=")
+			if _, twice := rule.Claims[name]; !ok || twice {
+				return cli.Usagef("%q is not CLAIM=VALUE, or names a claim for the second time", arg)
+			}
+			rule.Claims[name] = value
+		}
+		return adviseOnProvider(client.SetRule(ctx, args[0], rule))
+	})
+	c.Args = asUsage(cobra.MinimumNArgs(4))
+	return c
+}
+
+func claimsText(r api.Rule) string {
+	var claims []string
+	for _, name := range slices.Sorted(maps.Keys(r.Claims)) {
+		claims = append(claims, cli.Quote(name+"="+r.Claims[name]))
+	}
+	return strings.Join(claims, " ")
+}
+
+func (a *app) providerListCommand() *cobra.Command {
+	return shown(a, &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the providers and their rules, without secrets"},
+		(*api.Client).Providers, func(list api.Providers) error {
+			w := columns(a.io.out)
+			for i, p := range list.Providers {
+				if i > 0 {
+					fmt.Fprintln(w)
+				}
+				printProvider(w, p)
+			}
+			return w.Flush()
+		})
+}
+
+func printProvider(w io.Writer, p api.Provider) {
+	s, client := p.Settings, p.Settings.ClientID
+	if p.HasSecret {
+		client += ", with a secret"
+	}
+	for _, row := range [][2]string{{"provider", p.Name}, {"issuer", s.Issuer}, {"client", client}, {"audiences", strings.Join(s.Audiences, " ")},
+		{"scopes", strings.Join(s.Scopes, " ")}, {"dashboard", strings.Join(s.DashboardURLs, " ")},
+		{"max session", (time.Duration(s.MaxSession) * time.Second).String()}} {
+		if row[1] != "" {
+			fmt.Fprintf(w, "%s\t%s\n", row[0], cli.Quote(row[1]))
+		}
+	}
+	for _, r := range p.Rules {
+		fmt.Fprintf(w, "rule\t%s:%s for %s\n", cli.Quote(r.Bucket), r.Role, claimsText(r))
+	}
+}
+
+func (a *app) providerExplainCommand() *cobra.Command {
+	c := a.clientCommand(&cobra.Command{
+		Use:   "explain FILE",
+		Short: "Say what an ID token would get, and why",
+		Long: `Say what the ID token in FILE would get, and why. With - it is read from standard input. No
+credentials are issued. The exit code is 1 if the token would be refused.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
+		token, err := a.readToken(args[0])
+		if err != nil {
+			return err
+		}
+		e, err := client.ExplainToken(ctx, token)
+		switch {
+		case err != nil:
+			return err
+		case a.asJSON:
+			err = a.printJSON(e)
+		default:
+			err = a.printExplanation(e)
+		}
+		if err == nil && e.Refusal != "" {
+			err = errors.New("it would be refused: " + e.Refusal)
+		}
+		return err
+	})
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a *app) readToken(path string) (string, error) {
+	if path != "-" {
+		return wordIn(path)
+	}
+	text, err := io.ReadAll(io.LimitReader(a.io.in, 1<<20))
+	return strings.TrimSpace(string(text)), err
+}
+
+func (a *app) printExplanation(e api.Explanation) error {
+	w := columns(a.io.out)
+	if e.User != "" {
+		fmt.Fprintf(w, "user\t%s\ntoken expires\t%s\n", userText(e.User, e.Person), e.Expires.Local().Format(time.DateTime))
+	}
+	for _, o := range e.Rules {
+		if rule := cli.Quote(o.Rule.Bucket) + ":" + o.Rule.Role + " for " + claimsText(o.Rule); o.Matches {
+			fmt.Fprintf(w, "matches\t%s\n", rule)
+		} else {
+			fmt.Fprintf(w, "does not match\t%s: %s\n", rule, cli.Quote(o.Reason))
+		}
+	}
+	for _, g := range e.Grants {
+		fmt.Fprintf(w, "gets\t%s:%s\n", cli.Quote(g.Bucket), g.Role)
+	}
+	return w.Flush()
+}
+
+func (a *app) userRevokeCommand() *cobra.Command {
+	return a.clientCommand(&cobra.Command{
+		Use:   "revoke USER",
+		Short: "End all temporary credentials and logins of a user",
+		Long: `End all temporary credentials and logins of a user, and the links made with them. USER is a local
+user, or PROVIDER:SUBJECT as in the audit log; an email address is not a subject. Permanent keys
+stay valid, and the user can sign in again unless the provider or its rules prevent that.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
+		return adviseOnProvider(client.RevokeSessions(ctx, args[0]))
+	})
+}
