@@ -151,6 +151,13 @@ func TestReleasedDirectoryIsSplitUnderReleasedMounts(t *testing.T) {
 			return err == nil && o.Size == 4
 		})
 	}
+	// A mount of this build queues there, and the old ones see that.
+	queueing := mountWithBinary(t, bin(t), c.Endpoints(2), mountLoadBucket, "--writeback").Dir
+	sh(t, queueing, `ls >/dev/null && for i in $(seq 40); do echo $i > t$i && mv t$i queued$i; done && rm queued1? "$1"`, keys[2])
+	for _, m := range mounts {
+		wantFileBytes(t, filepath.Join(m.root, "queued40"), []byte("40\n"))
+		sh(t, m.root, `! test -e queued19`)
+	}
 	verifyInvariants(t, c.Nodes)
 }
 
@@ -171,76 +178,134 @@ func (f *flatBucket) cpu(call func()) (spent []float64, took time.Duration) {
 	return spent, time.Since(began)
 }
 
-// BenchmarkFlatBucket logs the figures of real processes in docs/performance.md. Use -benchtime 1x.
-func BenchmarkFlatBucket(b *testing.B) {
-	for _, nodes := range []int{3, 9} {
-		b.Run(fmt.Sprint(nodes), func(b *testing.B) { measureFlatBucket(b, nodes) })
+// fill adds up to so many empty files in batches, as a mount would. It stops once the bucket is split.
+func (f *flatBucket) fill(count int) {
+	ctx := api.WithHolder(f.t.Context(), &api.Holder{ID: fmt.Sprintf("%032x", rand.Uint64())})
+	b, err := f.clients[0].Bucket(ctx, mountLoadBucket)
+	check(f.t, err)
+	batch := api.Batch{Conditional: true, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: b.Root}}}
+	for ; count > 0; count -= len(batch.Calls) {
+		applied, err := f.clients[0].ApplyBatch(ctx, batch)
+		if check(f.t, err); applied.Index == 0 {
+			return
+		}
+		batch.Calls = nil
+		for i, key := range flatKeys("filler", api.MaxBatchCalls, false) {
+			id := object.NewInodeID(object.InodeID(b.Root).Partition(), applied.Index, uint8(1+i))
+			batch.Calls = append(batch.Calls, api.BatchCall{Op: api.BatchCreate, Dir: b.Root, Name: api.Name(key), Inode: api.ID(id),
+				Node: &api.NewNode{Type: api.Type(object.TypeRegular)}})
+		}
 	}
 }
 
-func measureFlatBucket(b *testing.B, nodes int) {
-	const requests, unsplit = 4000, 1000
+// measuredBucket sums the processor time of its nodes, above that of idle ones.
+type measuredBucket struct {
+	*flatBucket
+	direct, hinted []*api.Client
+	idle           []float64 // µs a second
+	rows           []string
+	spent          map[string][]float64
+}
+
+const unsplit, flatRounds = 1000, 2
+
+// startSplitBucket returns a bucket with keys from before and after its split, and a directory of unsplit names.
+func startSplitBucket(b *testing.B, nodes int) *measuredBucket {
 	c := newCluster(b, harness.ClusterOptions{Nodes: nodes, Args: []string{"-partitions", "64"}})
 	var ids []string
 	for _, n := range c.Nodes {
 		ids = append(ids, n.ID)
 	}
 	check(b, c.Balanced(b.Context(), c.Nodes[0], ids, settleTime))
-	f := newFlatBucket(b, c)
-	f.send(flatKeys("dir/", unsplit, false), f.put)
-	idle, idleTime := f.cpu(func() { time.Sleep(3 * time.Second) })
-	report := func(what string, count int, call func()) {
-		spent, took := f.cpu(call)
-		sum := 0.0
-		for i := range spent {
-			spent[i] = (spent[i] - idle[i]*took.Seconds()/idleTime.Seconds()) / float64(count)
-			sum += spent[i]
-		}
-		fmt.Printf("%d nodes, %-26s CPU above idle: mean %.1f µs, busiest %.1f µs, all %.1f µs; elapsed %.1f µs\n",
-			nodes, what, sum/float64(nodes), slices.Max(spent), sum, float64(took.Microseconds())/float64(count))
-	}
-	const belowBusy = 4000
-	f.body = make([]byte, 4<<10)
-	report("PUT, not split", belowBusy, func() { f.send(flatKeys("other/", belowBusy, false), f.put) })
-	f.body = nil
-	var slowest time.Duration
-	for !f.isSplit() {
-		slowest = max(slowest, f.send(flatKeys("early", unsplit, false), f.put))
-	}
-	fmt.Printf("%d nodes: the slowest PUT up to the end of the split took %v\n", nodes, slowest)
-	f.send(flatKeys("late", 2*unsplit, false), f.put)
-	f.body = make([]byte, 4<<10)
-	direct := f.clients
 	hinted, err := c.Client(0, api.ClientOptions{})
 	check(b, err)
-	defer hinted.Close()
-	for _, order := range []string{"in turn", "hinted", "ascending"} {
-		if order == "hinted" {
-			f.clients = []*api.Client{hinted}
-			f.send(flatKeys("warm", unsplit/2, false), f.put)
-		}
-		keys := flatKeys("", requests, order == "ascending")
-		report("PUT, "+order, requests, func() { f.send(keys, f.put) })
-		report("GET, "+order, 2*requests, func() { f.send(slices.Repeat(keys, 2), f.get) })
-		report("DELETE, "+order, requests, func() { f.send(keys, f.remove) })
+	b.Cleanup(hinted.Close)
+	f := newFlatBucket(b, c)
+	f.send(flatKeys("dir/", unsplit, false), f.put)
+	slowest := f.send(flatKeys("early", 4*unsplit, false), f.put)
+	for !f.isSplit() {
+		f.fill(splitFrom / 4)
+		slowest = max(slowest, f.send(flatKeys("meanwhile", unsplit/2, false), f.put))
 	}
-	f.clients = direct
+	fmt.Printf("%d nodes: the slowest PUT up to the end of the split took %v\n", nodes, slowest)
+	m := &measuredBucket{flatBucket: f, direct: f.clients, hinted: []*api.Client{hinted}, spent: map[string][]float64{}}
+	f.clients = m.hinted
+	f.send(flatKeys("late", unsplit+1, false), f.put)
+	return m
+}
+
+// measure adds one round of so many requests to a row.
+func (m *measuredBucket) measure(row string, count int, call func()) {
+	if m.spent[row] == nil {
+		m.rows, m.spent[row] = append(m.rows, row), make([]float64, len(m.idle))
+	}
+	spent, took := m.cpu(call)
+	for i := range spent {
+		m.spent[row][i] += (spent[i] - m.idle[i]*took.Seconds()) / float64(flatRounds*count)
+	}
+}
+
+// BenchmarkFlatBucket logs the figures of real processes in docs/performance.md. Use -benchtime 1x. The
+// clusters take turns, because a machine's speed varies.
+func BenchmarkFlatBucket(b *testing.B) {
+	buckets := []*measuredBucket{startSplitBucket(b, 3), startSplitBucket(b, 9)}
+	time.Sleep(2 * time.Second) // for the work that follows a split
+	for _, m := range buckets {
+		const idleTime = 3
+		m.idle, _ = m.cpu(func() { time.Sleep(idleTime * time.Second) })
+		for i := range m.idle {
+			m.idle[i] /= idleTime
+		}
+	}
+	for range flatRounds {
+		for _, work := range []func(*measuredBucket){
+			func(m *measuredBucket) { m.objects("in turn", m.direct, 16, false) },
+			func(m *measuredBucket) { m.objects("hinted", m.hinted, 16, false) },
+			func(m *measuredBucket) { m.objects("hinted, ascending, loaded", m.hinted, 16*len(m.direct)/3, true) },
+			(*measuredBucket).listAndRename,
+		} {
+			for _, m := range buckets {
+				work(m)
+			}
+		}
+	}
+	for _, row := range buckets[0].rows {
+		for _, m := range buckets {
+			sum := 0.0
+			for _, spent := range m.spent[row] {
+				sum += spent
+			}
+			fmt.Printf("%d nodes, %-34s CPU above idle: mean %.1f µs, busiest %.1f µs, all %.1f µs\n",
+				len(m.idle), row, sum/float64(len(m.idle)), slices.Max(m.spent[row]), sum)
+		}
+	}
+}
+
+func (m *measuredBucket) objects(how string, clients []*api.Client, inFlight int, ascending bool) {
+	const requests = 720
+	m.clients, m.inFlight, m.body = clients, inFlight, make([]byte, 4<<10)
+	keys := flatKeys("", requests, ascending)
+	m.measure("PUT, "+how, requests, func() { m.send(keys, m.put) })
+	m.measure("GET, "+how, 3*requests, func() { m.send(slices.Repeat(keys, 3), m.get) })
+	m.measure("DELETE, "+how, requests, func() { m.send(keys, m.remove) })
+}
+
+func (m *measuredBucket) listAndRename() {
+	const pages, saves = 9, 18
 	for _, prefix := range []string{"dir/", "early", "late"} {
-		const pages = 63
-		report("listed key of "+prefix, pages*unsplit, func() {
+		m.measure("listed key of "+prefix, pages*unsplit, func() {
 			for i := range pages {
-				_, err := f.clients[i%nodes].List(b.Context(), mountLoadBucket, api.ListOptions{Prefix: prefix, Limit: unsplit})
-				check(b, err)
+				_, err := m.direct[i%len(m.direct)].List(m.t.Context(), mountLoadBucket, api.ListOptions{Prefix: prefix, Limit: unsplit})
+				check(m.t, err)
 			}
 		})
 	}
 	for _, prefix := range []string{"dir/", "late"} {
-		const saves = 270
-		report("PUT and rename in "+prefix, saves, func() {
+		m.measure("PUT and rename in "+prefix, saves, func() {
 			for i := range saves {
-				c, temporary := f.clients[i%nodes], fmt.Sprint(prefix, i, ".tmp")
-				check(b, f.put(c, temporary))
-				check(b, c.RenameObject(b.Context(), mountLoadBucket, temporary, api.Target{Key: api.Name(prefix + "saved")}))
+				c, temporary := m.direct[i%len(m.direct)], fmt.Sprint(prefix, i, ".tmp")
+				check(m.t, m.put(c, temporary))
+				check(m.t, c.RenameObject(m.t.Context(), mountLoadBucket, temporary, api.Target{Key: api.Name(prefix + "saved")}))
 			}
 		})
 	}

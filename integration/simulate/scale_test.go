@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-var scaleNodes = flag.Int("nodes", 0, "count the work in a flat bucket on this `NUMBER` of nodes with 64 partitions")
+var (
+	scaleNodes = flag.Int("nodes", 0, "count the work in a flat bucket on this `NUMBER` of nodes with 64 partitions")
+	scaleRuns  = flag.String("runs", "in turn,random,ascending", "count these `RUNS` of it; all but the first follow hints")
+)
 
 // work is what one node does: the entries that it applies, and its messages and bytes.
 type work [3]float64
@@ -77,7 +81,7 @@ func (b *flatBucket) measure(keys []string, request func(c *api.Client, key stri
 
 // TestFlatBucketSpreadsItsWork has the figures of docs/performance.md in its log.
 func TestFlatBucketSpreadsItsWork(t *testing.T) {
-	nodes, partitions, requests := *scaleNodes, 64, 4000
+	nodes, partitions, requests := *scaleNodes, 64, max(60**scaleNodes, 900)
 	if nodes == 0 {
 		nodes, partitions, requests = 6, 12, 300
 	}
@@ -124,8 +128,8 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 		b.send(warm, get)
 		time.Sleep(4 * time.Second)
 
-		for _, order := range []string{"in turn", "random", "ascending"} {
-			if order == "random" { // a client of all nodes follows their hints
+		for _, order := range strings.Split(*scaleRuns, ",") {
+			if order != "in turn" && len(b.clients) > 1 { // a client of all nodes follows their hints
 				b.clients = []*api.Client{b.cluster.Client(sim.Net(t).Local, api.ClientOptions{})}
 				b.send(warm, get)
 			}
@@ -137,7 +141,8 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 				mean, most := b.measure(list, op.request)
 				t.Logf("%d nodes, %-9s %-6s mean (busiest / mean): %.3f entries (%.2f), %.2f messages (%.2f), %.0f bytes (%.2f)", nodes, order, op.name,
 					mean[0], most[0]/max(mean[0], 1e-3), mean[1], most[1]/mean[1], mean[2], most[2]/mean[2])
-				if most[1] > 1.5*mean[1] || op.name != "GET" && most[0] > 1.5*mean[0] || op.name != "DELETE" && most[2] > 1.5*mean[2] {
+				countsMessages := op.name != "GET" || order == "in turn" // the others are few beside the heartbeats
+				if countsMessages && most[1] > 1.5*mean[1] || op.name != "GET" && most[0] > 1.5*mean[0] || op.name != "DELETE" && most[2] > 1.5*mean[2] {
 					t.Errorf("%s of %s keys: the busiest node does %v, and the mean is %v", op.name, order, most, mean)
 				}
 				// Besides the object, the leader sends and receives about a kilobyte of headers.

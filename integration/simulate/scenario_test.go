@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -41,6 +42,8 @@ type scenario struct {
 	grants      atomic.Int64 // of delegations with a lease
 	// maySplit is set if a few names make a directory large, and hasSplit if one was split by the end.
 	maySplit, hasSplit bool
+	// mayShed is set if it has spare nodes. The other two say what came of squeeze.
+	mayShed, hasShed, hasRetired bool
 
 	t       *testing.T
 	rng     *rand.Rand
@@ -79,13 +82,14 @@ func (s *scenario) simulate(t *testing.T) {
 	readers[0].CheckKept(t.Context())
 	s.checkCluster()
 	s.hasSplit = s.maySplit && s.findSplit(object.RootInode)
+	s.hasShed, s.hasRetired = bytes.Contains(s.log.Bytes(), []byte("steps, to fit its disks")), bytes.Contains(s.log.Bytes(), []byte("retired an unused"))
 	s.length = time.Since(start)
 }
 
 func (s *scenario) startCluster() {
 	nodes, lease := pick(s.rng, 3, 3, 3, 4, 5), pick(s.rng, 2*time.Second, 5*time.Second, replication.DefaultLeasePeriod)
 	large := pick(s.rng, 0, 2, 6)
-	s.maySplit = large != 0
+	s.maySplit, s.mayShed = large != 0, nodes > 3
 	s.cluster = simcluster.Start(s.t, simcluster.Options{Nodes: nodes, Log: &s.log, Server: server.Options{RequireAuth: true}, LargeDirectory: large,
 		Configure: func(c *replication.Config) { c.Partitions, c.LeasePeriod = partitions, lease }})
 	s.user = s.cluster.RootCredentials()
@@ -137,6 +141,9 @@ func (s *scenario) startClients(working context.Context, clients *sync.WaitGroup
 	}
 	clients.Go(func() { s.run.AdvanceGenerations(working) })
 	clients.Go(func() { s.churnSnapshots(working) })
+	if s.mayShed {
+		clients.Go(func() { s.squeeze(working) })
+	}
 	return readers
 }
 
@@ -150,6 +157,19 @@ func (s *scenario) churnSnapshots(working context.Context) {
 		if err := s.admin.DeleteSnapshot(working, workload.Bucket, fmt.Sprint("s", i-1)); !object.IsKind(err, object.KindBusy) {
 			s.run.Outcome("delete a snapshot", err)
 		}
+	}
+}
+
+// squeeze keeps a node's disk nearly full, so that it sheds data. Meanwhile it changes a bucket's scheme
+// back and forth, so that its width is retired and placed again.
+func (s *scenario) squeeze(working context.Context) {
+	node := s.cluster.Nodes[s.seed%uint64(len(s.cluster.Nodes))]
+	node.Disk.SetNearlyFull(s.seed%3 > 0)
+	defer node.Disk.SetNearlyFull(false)
+	schemes := []api.Storage{{Type: "replicated", Copies: 3}, {Type: "rs", Data: 2, Parity: 2}}
+	for i, pause := 0, 5*time.Second; wait.Sleep(working, pause) == nil; i, pause = i+1, 50*time.Second {
+		_, err := s.admin.SetStorage(working, workload.ShardsBucket, schemes[i%2])
+		fmt.Fprintln(&s.log, "changing the scheme returned", err) // faults may make it fail
 	}
 }
 

@@ -29,7 +29,7 @@ const checkLimit = 2 * time.Minute
 
 // TestSearch runs scenarios until one fails or the budget is spent.
 func TestSearch(t *testing.T) {
-	var scenarios, operations, grants, maySplit, hasSplit, simulated atomic.Int64
+	var scenarios, operations, grants, maySplit, hasSplit, mayShed, hasShed, hasRetired, simulated atomic.Int64
 	var workers sync.WaitGroup
 	start, count := time.Now(), 1
 	if *budget > 0 {
@@ -46,11 +46,11 @@ func TestSearch(t *testing.T) {
 				scenarios.Add(1)
 				operations.Add(int64(s.operations))
 				grants.Add(s.grants.Load())
-				if s.maySplit {
-					maySplit.Add(1)
-				}
-				if s.hasSplit {
-					hasSplit.Add(1)
+				for count, holds := range map[*atomic.Int64]bool{&maySplit: s.maySplit, &hasSplit: s.hasSplit, &mayShed: s.mayShed,
+					&hasShed: s.hasShed, &hasRetired: s.hasRetired} {
+					if holds {
+						count.Add(1)
+					}
 				}
 				simulated.Add(int64(s.length))
 			}
@@ -66,6 +66,10 @@ func TestSearch(t *testing.T) {
 	if hasSplit.Load() == 0 && maySplit.Load() >= enough {
 		t.Error("no directory was split")
 	}
+	if (hasShed.Load() == 0 || hasRetired.Load() == 0) && mayShed.Load() >= 2*enough {
+		t.Error("no node has shed data, or no width was retired")
+	}
+	fmt.Printf("%d scenarios split a directory, %d shed data, %d retired a width\n", hasSplit.Load(), hasShed.Load(), hasRetired.Load())
 	length, cpu := time.Duration(simulated.Load()), cpuTime(t)
 	fmt.Printf("%d scenarios, %d operations, %d delegations, %v of simulated time in %v of CPU time: %.1f simulated minutes for each CPU minute\n",
 		scenarios.Load(), operations.Load(), grants.Load(), length.Round(time.Second), cpu.Round(time.Second), float64(length)/float64(cpu))

@@ -34,6 +34,7 @@ type Disk struct {
 	memory  *vfs.PowerCut
 	latency atomic.Int64
 	full    atomic.Bool
+	tight   atomic.Bool
 }
 
 // NewDisk returns an empty disk.
@@ -64,6 +65,9 @@ func (d *Disk) SetSyncLatency(latency time.Duration) { d.latency.Store(int64(lat
 // SetFull fills the disk, or frees it again. A full disk reports no free space, and fails the
 // writes that would make a file longer.
 func (d *Disk) SetFull(full bool) { d.full.Store(full) }
+
+// SetNearlyFull makes the disk report that 3 % are free, or ends that. Writes go on.
+func (d *Disk) SetNearlyFull(tight bool) { d.tight.Store(tight) }
 
 // Mount returns the filesystem for a process.
 func (d *Disk) Mount(p *Process) vfs.FS {
@@ -136,6 +140,9 @@ func (f *diskFS) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) (v
 
 func (f *diskFS) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 	u, err := f.memory.Usage(op, f.disk.Dir)
+	if f.disk.tight.Load() {
+		u.TotalBytes = u.FreeBytes / 3 * 100
+	}
 	if f.disk.full.Load() {
 		u.FreeBytes = 0
 	}

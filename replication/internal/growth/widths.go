@@ -80,7 +80,10 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 	if used, err := svc.isUsed(ctx, width, u); used || err != nil { // from the start, and conclusive
 		return u.pace(err)
 	}
-	return u.pace(svc.propose(ctx, control.Retire{Width: width, Since: since}))
+	if err = svc.propose(ctx, control.Retire{Width: width, Since: since}); err == nil {
+		svc.Coord.Log.Info("retired an unused storage width", "width", width)
+	}
+	return u.pace(err)
 }
 
 // pace delays the next attempt if this one, which has read much, ended with an error. It returns err.
