@@ -234,7 +234,7 @@ type Swap struct {
 	// Renamed is as in PutDentry.
 	Renamed bool `cbor:"10,keyasint,omitempty"`
 	// Notices are posted with the change, in order with the other notices of its key. Since FragmentProtocol.
-	Notices []Notice `cbor:"11,keyasint,omitempty"`
+	Notices *[]Notice `cbor:"11,keyasint,omitempty"` // a pointer, so that Swap stays comparable
 }
 
 // Hold judges conditions on an inode and freezes its version. Committed: it

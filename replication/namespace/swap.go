@@ -70,7 +70,9 @@ func (s *state) finishSwap(h *Swap, c *Finish) {
 		}
 		s.putDentry(d, h.Name, dentryRec{Inode: h.To, Type: h.ToType, In: h.Counted, Renamed: s.renameStamp(h.Renamed)}, nil)
 		s.touchDir(d, subdirs(h.ToType)-subdirs(h.Type), h.Explicit)
-		s.noted(h.Notices, &Result{})
+		if h.Notices != nil {
+			s.noted(*h.Notices, &Result{})
+		}
 		if s.counting && h.ToType != object.TypeDirectory {
 			s.follow(h.To, d, nil, 0)
 		}

@@ -34,7 +34,9 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
 	if rn.source.Partition() != rn.target.Partition() && svc.Cluster.HasFloor(namespace.FragmentProtocol) {
-		rn.sourceNotices = svc.Notices.ForLink(ctx, coord.Mutation{}, rn.Dir, rn.Name, other.Inode, other.Type).Notices
+		if events := svc.Notices.ForLink(ctx, coord.Mutation{}, rn.Dir, rn.Name, other.Inode, other.Type); events.Notices != nil {
+			rn.sourceNotices = &events.Notices
+		}
 	} else {
 		mut = svc.Notices.ForLink(ctx, mut, rn.Dir, rn.Name, other.Inode, other.Type)
 	}

@@ -62,7 +62,7 @@ type Request struct {
 	whiteout      *object.Inode      // the inode to create at the old name, if any
 	// source and target are the fragments of Dir and NewDir that have the names.
 	source, target object.InodeID
-	sourceNotices  []namespace.Notice // of an exchange, for the partition of source
+	sourceNotices  *[]namespace.Notice // of an exchange, for the partition of source
 }
 
 func (svc *Service) route(rn *Request) {
