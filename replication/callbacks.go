@@ -26,6 +26,12 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 	p.WakeRewriter() // work may be left from the last run
 	if p.ID == object.Control {
 		o.OnControl, o.OnCatalog = n.cluster.NotifyChanged, n.snapshots.Wake
+		o.OnMirror = func(replaced []object.InodeID) {
+			n.mirrors.Wake()
+			for _, bucket := range replaced {
+				n.events.GapIn(bucket, p.ID, store.Applied())
+			}
+		}
 	}
 	return access.NewMachine(o)
 }
@@ -39,6 +45,9 @@ func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
 	}
 	p.WakeGC()
 	p.NoticeAdded.Notify()
+	if p.ID == object.Control {
+		n.mirrors.Wake()
+	}
 	n.locks.OnLeaderChange(p.ID)
 	n.steward.Wake()
 }

@@ -121,6 +121,7 @@ func recordFixture(t *testing.T) {
 	useGrants(t, n)
 	useGrowth(t, n)
 	useSignIn(t, n, root)
+	useMirrors(t, n)
 	forest := newForest(t, n)
 	forest.run(60)
 	forest.checkAtRest()

@@ -42,6 +42,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.snapshots.RunSchedules)
 	n.background.Go(n.snapshots.RunSurveys)
 	n.background.Go(n.snapshots.RunReconciler)
+	n.background.Go(n.mirrors.Run)
 	n.background.Go(n.gc.RunMetadataGC)
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)

@@ -1,10 +1,12 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/delegations"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -45,7 +47,8 @@ func WithHolder(ctx context.Context, id object.ClientID) context.Context {
 
 // Delegate returns a page of a directory, with a grant if its leader delegates it.
 func (n *Node) Delegate(ctx context.Context, req DelegationRequest) (*DelegationPage, error) {
-	return n.delegations.Delegate(ctx, req)
+	return byID(ctx, n, req.Dir, func(dir *mirror.Shown) (*DelegationPage, error) { return n.shownPage(ctx, dir, req) },
+		func() (*DelegationPage, error) { return n.delegations.Delegate(ctx, req) })
 }
 
 // RenewDelegations polls the node that granted a holder's delegations for recalls and leases.
@@ -55,7 +58,16 @@ func (n *Node) RenewDelegations(ctx context.Context, node string, req Delegation
 
 // DelegateWithin is Delegate for a user who may read only the buckets that authorize accepts.
 func (n *Node) DelegateWithin(ctx context.Context, req DelegationRequest, authorize func(buckets []object.InodeID) error) (*DelegationPage, error) {
-	return n.delegations.DelegateWithin(ctx, req, authorize)
+	return byID(ctx, n, req.Dir, func(dir *mirror.Shown) (*DelegationPage, error) {
+		found, err := n.Labels(ctx, req.Dir) // it omits the directories of noncurrent versions
+		if _, ok := found[req.Dir]; !ok {
+			return nil, cmp.Or[error](err, object.Errorf(object.KindStale, "the directory was deleted"))
+		}
+		if err := authorize(dir.Attr.Labels()); err != nil {
+			return nil, err
+		}
+		return n.shownPage(ctx, dir, req)
+	}, func() (*DelegationPage, error) { return n.delegations.DelegateWithin(ctx, req, authorize) })
 }
 
 // RenewDelegationsWithin is RenewDelegations for such a user.

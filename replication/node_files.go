@@ -5,25 +5,42 @@ import (
 	"io"
 	"iter"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Lookup returns the inode that a name in a directory refers to.
 func (n *Node) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
-	i, err := n.paths.Lookup(ctx, dir, name)
-	return n.paths.WithFragments(ctx, i, err)
+	return byID(ctx, n, dir, func(s *mirror.Shown) (*object.Inode, error) { return s.Lookup(ctx, dir, name) }, func() (*object.Inode, error) {
+		i, err := n.paths.Lookup(ctx, dir, name)
+		if err == nil && dir == object.RootInode && n.IsReadOnly(i.ID) {
+			return n.GetAttr(ctx, i.ID)
+		}
+		return n.paths.WithFragments(ctx, i, err)
+	})
 }
 
 // Resolve returns the inode at a path in a bucket. It follows no symlink.
 func (n *Node) Resolve(ctx context.Context, bucket, path string) (*object.Inode, error) {
-	i, err := n.paths.Resolve(ctx, bucket, path)
-	return n.paths.WithFragments(ctx, i, err)
+	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*object.Inode, error) {
+		if path == "" {
+			return n.GetAttr(ctx, base.Snapshot().Root)
+		}
+		return snapshots.Inodes{Tree: base}.Resolve(ctx, path)
+	}, func() (*object.Inode, error) {
+		i, err := n.paths.Resolve(ctx, bucket, path)
+		return n.paths.WithFragments(ctx, i, err)
+	})
 }
 
 // GetAttr returns the record of an inode, or KindStale if it was deleted.
 func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error) {
-	i, err = n.coord.GetAttr(ctx, ino)
-	return n.paths.WithFragments(ctx, i, err)
+	return byID(ctx, n, ino, func(s *mirror.Shown) (*object.Inode, error) { return s.Attr, nil }, func() (*object.Inode, error) {
+		i, err := n.coord.GetAttr(ctx, ino)
+		return n.paths.WithFragments(ctx, i, err)
+	})
 }
 
 // ChangedDir is GetAttr for a directory in which the caller has just changed these names. If it is
@@ -43,12 +60,16 @@ func (n *Node) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*obj
 
 // ReadDir returns up to limit entries after a cursor, and the next cursor ("" at the end).
 func (n *Node) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
-	return n.paths.ReadDir(ctx, dir, cursor, limit, plus)
+	return n.readDir(ctx, dir, cursor, limit, snapshots.OmitShadowed, func() ([]object.DirEntry, string, error) {
+		return n.paths.ReadDir(ctx, dir, cursor, limit, plus)
+	})
 }
 
 // AllEntries is ReadDir with attributes, shadowed files and dangling names.
 func (n *Node) AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error) {
-	return n.paths.AllEntries(ctx, dir, cursor, limit)
+	return n.readDir(ctx, dir, cursor, limit, snapshots.ListShadowed, func() ([]object.DirEntry, string, error) {
+		return n.paths.AllEntries(ctx, dir, cursor, limit)
+	})
 }
 
 // Create creates a file of any type. Unless exclusive is set, it may return an existing one.
@@ -115,7 +136,8 @@ func (n *Node) PunchRanges(ctx context.Context, ino object.InodeID, ranges []Ran
 
 // CopyRange copies bytes by sharing chunks. Like copy_file_range(2), it may copy fewer.
 func (n *Node) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
-	return n.files.CopyRange(ctx, mutationOf(ctx).In(dst), src, srcOff, dst, dstOff, length)
+	open := func() (*Reader, error) { return n.OpenInode(ctx, src) }
+	return n.files.CopyRange(ctx, mutationOf(ctx).In(dst), open, srcOff, dst, dstOff, length)
 }
 
 // Draft creates a nameless file that collects changes of a regular file until Publish.
@@ -141,17 +163,23 @@ func (n *Node) Discard(ctx context.Context, ino, draft object.InodeID) (*object.
 
 // Seek returns the next offset that has data, or that is in a hole.
 func (n *Node) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
-	return n.content.Seek(ctx, ino, off, block, hole)
+	r, err := n.OpenInode(ctx, ino)
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	return content.SeekIn(ctx, r, off, block, hole)
 }
 
 // OpenInode pins the current version of a file for reading.
 func (n *Node) OpenInode(ctx context.Context, ino object.InodeID) (*Reader, error) {
-	return n.content.OpenInode(ctx, ino)
+	return n.OpenInodeAt(ctx, ino, 0, 0)
 }
 
 // OpenInodeAt is OpenInode for a caller that will read [from, to) first.
 func (n *Node) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*Reader, error) {
-	return n.content.OpenInodeAt(ctx, ino, from, to)
+	return byID(ctx, n, ino, func(s *mirror.Shown) (*Reader, error) { return n.mirrors.OpenShown(ctx, s.Tree, s.Attr) },
+		func() (*Reader, error) { return n.content.OpenInodeAt(ctx, ino, from, to) })
 }
 
 // Tmpfile creates a regular file without a name, which the session has open.
@@ -166,7 +194,9 @@ func (n *Node) Accessed(ctx context.Context, reads []Access) error {
 
 // MountEntries is ReadDir with an alias for each entry that no path can name.
 func (n *Node) MountEntries(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
-	return n.paths.MountEntries(ctx, dir, cursor, limit, plus)
+	return n.readDir(ctx, dir, cursor, limit, snapshots.AliasShadowed, func() ([]object.DirEntry, string, error) {
+		return n.paths.MountEntries(ctx, dir, cursor, limit, plus)
+	})
 }
 
 // DirHomes returns the root of a directory's bucket, or two while it moves between buckets.

@@ -19,7 +19,11 @@ type (
 // Labels returns the buckets that inodes are in, by their own records. It omits those that were
 // deleted, and the directories that hold noncurrent versions.
 func (n *Node) Labels(ctx context.Context, inos ...object.InodeID) (map[object.InodeID]Label, error) {
-	return n.labels.Of(ctx, inos...)
+	found, err := n.labels.Of(ctx, inos...)
+	if err == nil {
+		err = n.showLabels(ctx, inos, found)
+	}
+	return found, err
 }
 
 // LabelMarks returns the buckets whose labels may be wrong, as far as this node knows.

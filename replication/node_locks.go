@@ -50,7 +50,11 @@ func (n *Node) CloseLease(ctx context.Context, s object.ClientID) error {
 
 // Hold takes or renews, for one lease period, a session's references to open files.
 func (n *Node) Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
-	return n.openFiles.Acquire(ctx, session, inos)
+	err := n.openFiles.Acquire(ctx, session, inos)
+	if object.IsKind(err, object.KindStale) && n.onlyShown(ctx, inos) {
+		return nil
+	}
+	return err
 }
 
 // Release drops references that Hold took.

@@ -10,12 +10,12 @@ import (
 
 // OpenObject pins the current version of an object for reading.
 func (n *Node) OpenObject(ctx context.Context, bucket, key string) (r *Reader, err error) {
-	return n.paths.OpenObject(ctx, bucket, key)
+	return n.OpenVersion(ctx, bucket, key, "")
 }
 
 // Stat describes an object.
 func (n *Node) Stat(ctx context.Context, bucket, key string) (Object, error) {
-	return n.paths.Stat(ctx, mutationOf(ctx), bucket, key)
+	return n.StatVersion(ctx, bucket, key, "")
 }
 
 // Put stores a body under a key, atomically.
@@ -35,12 +35,16 @@ func (n *Node) LinkObject(ctx context.Context, bucket, key, newBucket, newKey st
 
 // Copy copies an object by sharing its chunks.
 func (n *Node) Copy(ctx context.Context, bucket, key, newBucket, newKey string, o CopyOptions) (Object, error) {
-	return n.objects.Copy(ctx, mutationOf(ctx), bucket, key, newBucket, newKey, o)
+	mut := mutationOf(ctx)
+	return byKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) {
+		return n.objects.CopyFrom(ctx, mut, func() (*Reader, error) { return n.openShown(ctx, base, key, o.Version) }, key, newBucket, newKey, o)
+	}, func() (Object, error) { return n.objects.Copy(ctx, mut, bucket, key, newBucket, newKey, o) })
 }
 
 // List returns a page of keys in byte order.
 func (n *Node) List(ctx context.Context, bucket string, o ListOptions) (ListPage, error) {
-	return n.listing.List(ctx, bucket, o)
+	return byKey(ctx, n, bucket, func(base *SnapshotTree) (ListPage, error) { return base.List(ctx, o) },
+		func() (ListPage, error) { return n.listing.List(ctx, bucket, o) })
 }
 
 // CreateUpload begins a multipart upload.

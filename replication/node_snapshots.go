@@ -27,6 +27,7 @@ const (
 	ChangeAdded    = types.ChangeAdded
 	ChangeRemoved  = types.ChangeRemoved
 	ChangeModified = types.ChangeModified
+	ChangeRenamed  = types.ChangeRenamed
 )
 
 // MaxSnapshots is the most snapshots that one bucket can have.
@@ -71,6 +72,11 @@ func (n *Node) OpenSnapshot(ctx context.Context, bucket, name string) (*Snapshot
 // DiffSnapshots lists what changed from one snapshot to another. If to is "", it compares with the
 // bucket as it is.
 func (n *Node) DiffSnapshots(ctx context.Context, bucket, from, to string, o DiffOptions) (DiffPage, error) {
+	if base, err := n.mirrors.ShownIn(ctx, bucket); err != nil {
+		return DiffPage{}, err
+	} else if base != nil && to == "" {
+		to = base.Snapshot().Name
+	}
 	return n.snapshots.Diff(ctx, bucket, from, to, o)
 }
 

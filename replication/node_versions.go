@@ -84,12 +84,19 @@ func (n *Node) Relock(ctx context.Context, ino object.InodeID, retain *object.Re
 
 // OpenVersion pins a version of an object ("": the current one) for reading.
 func (n *Node) OpenVersion(ctx context.Context, bucket, key, id string) (r *Reader, err error) {
-	return n.versions.OpenVersion(ctx, bucket, key, id)
+	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*Reader, error) { return n.openShown(ctx, base, key, id) },
+		func() (*Reader, error) { return n.versions.OpenVersion(ctx, bucket, key, id) })
 }
 
 // StatVersion describes a version of an object.
 func (n *Node) StatVersion(ctx context.Context, bucket, key, id string) (o Object, err error) {
-	return n.versions.StatVersion(ctx, mutationOf(ctx), bucket, key, id)
+	live := func() (Object, error) { return n.versions.StatVersion(ctx, mutationOf(ctx), bucket, key, id) }
+	return byKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) {
+		if o, ok, err := n.statShown(ctx, base, key, id); ok {
+			return o, err
+		}
+		return live()
+	}, live)
 }
 
 // EndVersion deletes a listed version for good, if it is still noncurrent.

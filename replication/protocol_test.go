@@ -216,7 +216,7 @@ func TestRenameAdvancesLastModifiedAfterItsCallerLeft(t *testing.T) {
 		before := putWith(t, n, "k", "one", PutOptions{})
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()
-		n.rename.Touch(ctx, before.ID)
+		n.rename.Touch(ctx, before.ID, 0, "")
 		if after := statKey(t, n, "k"); after.LastModified() <= before.LastModified() {
 			t.Errorf("Last-Modified is still %d", after.LastModified())
 		}

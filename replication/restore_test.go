@@ -153,7 +153,7 @@ func TestRestoreKeepsWhatIsWrittenAfterItsUndoSnapshot(t *testing.T) {
 		}})
 		must(t, raced)
 		assert.Kind(t, err, object.KindPrecondition)
-		if wantKeys(t, n, "a b d"); done.Failed != 3 || string(mustGet(t, n, "a")) != "newest" {
+		if wantKeys(t, n, "a b d"); done.Failed != 2 || string(mustGet(t, n, "a")) != "newest" { // it never visits d
 			t.Errorf("the restore counts %+v, and left %q", done, mustGet(t, n, "a"))
 		}
 	})

@@ -304,14 +304,13 @@ func TestSnapshotsShowWhatTheBucketHad(t *testing.T) {
 			}
 			m.create()
 			all := m.snapshots()
+			m.diff(all[m.rng.IntN(len(all))])
 			switch s := all[m.rng.IntN(len(all))]; {
 			case round%10 == 9:
 				must(t, m.n.Close())
 				m.n = openNode(t, cfg)
-			case round%10 == 7:
+			case round%5 == 2:
 				m.restore(s, "")
-			case round%10 == 5:
-				m.diff(s)
 			case m.rng.IntN(12) < len(all):
 				m.delete(s)
 			}

@@ -339,7 +339,7 @@ func TestRestoreOfAPathKeepsLinksAndLockedVersions(t *testing.T) {
 			t.Errorf("a denied restore: %+v, %v", done, err)
 		}
 		done, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{Path: "a/b"})
-		if want := (RestoreProgress{Restored: 2, Deleted: 2, Unchanged: 2}); err != nil || done != want {
+		if want := (RestoreProgress{Restored: 2, Deleted: 2, Unchanged: 1}); err != nil || done != want {
 			t.Errorf("restored %+v, %v, want %+v", done, err, want)
 		}
 		if got := keys(t, n, ListOptions{}); !slices.Equal(got, []string{"a/b-", "a/b/file", "a/b/link", "a/b/same", "a/bb"}) {

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -34,6 +35,8 @@ type Status struct {
 	Webhooks WebhookStatus
 	// FailingSchedules counts the snapshot schedules that fail, if this node leads the control group.
 	FailingSchedules int
+	// Mirrors are as this node's replica of the control group has them.
+	Mirrors []api.Mirror
 
 	// The fields below come from the map that this node has adopted, which may be stale. Every node
 	// that is not marked as gone counts as reachable.
@@ -105,6 +108,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Locks = n.locks.Status()
 	s.Webhooks = n.outbox.Status()
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())
+	s.Mirrors = n.mirrors.ListLocal(ctx)
 	n.clusterStatus(&s)
 	return s, nil
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/load"
 	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
@@ -87,6 +88,7 @@ type subsystems struct {
 	buckets     *buckets.Service
 	files       *files.Service
 	snapshots   *snapshots.Service
+	mirrors     *mirror.Service
 	delegations *delegations.Service
 	splitter    *split.Service
 	clients     *clients.Service
@@ -249,6 +251,7 @@ func (n *Node) wireTree() {
 		Log: n.log, MaxObjectSize: n.cfg.MaxObjectSize,
 	}
 	n.history = &history.Service{
+		Current: n,
 		Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Listing: n.listing,
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Rename: n.rename,
 		Objects: n.objects,
@@ -268,6 +271,11 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
 		Dentries: n.dentries, Objects: n.objects, Buckets: n.buckets, Quota: n.quota, Encryption: n.encryption,
 		Peers: n.peers, Interval: janitorEvery,
+	})
+	n.mirrors = mirror.New(mirror.Deps{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
+		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Rename: n.rename, Buckets: n.buckets, Files: n.files,
+		Snapshots: n.snapshots, Log: n.log,
 	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,

@@ -40,6 +40,7 @@ servers: [{url: /}]
 tags:
   - {name: objects, description: Objects by path}
   - {name: buckets, description: Buckets and listings}
+  - {name: mirrors, description: Copies of buckets in other clusters}
   - {name: files, description: Files by inode}
   - {name: cluster, description: Node state and the change stream}
   - {name: users, description: "Users, their access keys, and what they may do"}
@@ -411,9 +412,11 @@ paths:
       operationId: diffSnapshots
       summary: Changes up to snapshot ?to, or now
       description: >-
-        Returns a page of the keys that were added, removed or modified. A rename is a removal and an addition. A cursor means that there is
-        more.
+        Returns a page of the keys that were added, removed or modified. A rename is a removal and an addition, but with `renames` that of a
+        directory is one change. `ranges` adds where the content of each modified file may differ. A cursor means that there is more.
       parameters:
+        - {name: renames, in: query, allowEmptyValue: true, schema: {type: string}}
+        - {name: ranges, in: query, allowEmptyValue: true, schema: {type: string}}
         - {name: to, in: query, schema: {type: string}}
         - {name: prefix, in: query, schema: {type: string}}
         - {$ref: "#/components/parameters/cursor"}
@@ -518,6 +521,119 @@ paths:
         - {name: prefix, in: query, schema: {type: string}}
       responses:
         "200": {description: A zip archive, content: {application/zip: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /cluster/remotes:
+    get:
+      tags: [mirrors]
+      operationId: listRemotes
+      summary: The clusters that buckets can be mirrored to
+      description: >-
+        Requires an administrator. No response has a remote's credentials.
+      responses:
+        "200": {description: The remotes, content: {application/json: {schema: {$ref: "#/components/schemas/RemoteList"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/remotes/{remote}:
+    parameters: [{name: remote, in: path, required: true, schema: {type: string}}]
+    put:
+      tags: [mirrors]
+      operationId: setRemote
+      summary: Add or replace a remote
+      description: >-
+        Requires an administrator. Refused (400) unless the remote answers and accepts the credentials.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewRemote"}}}}
+      responses: {"204": {description: Stored}, default: {$ref: "#/components/responses/Problem"}}
+    delete:
+      tags: [mirrors]
+      operationId: removeRemote
+      summary: Remove a remote
+      description: >-
+        Requires an administrator. Refused (409) while a mirror uses the remote.
+      responses: {"204": {description: Removed}, default: {$ref: "#/components/responses/Problem"}}
+  /cluster/mirrors:
+    get:
+      tags: [mirrors]
+      operationId: listMirrors
+      summary: The mirrors from and to this cluster
+      description: >-
+        Returns them by bucket name. Requires the read role on all buckets.
+      responses:
+        "200": {description: The mirrors, content: {application/json: {schema: {$ref: "#/components/schemas/MirrorList"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/mirror:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [mirrors]
+      operationId: getMirror
+      summary: State, lag and last error of a bucket's mirror
+      description: >-
+        Responds with 404 if the bucket has none.
+      responses:
+        "200": {description: The mirror, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      tags: [mirrors]
+      operationId: setMirror
+      summary: Mirror a bucket to a remote, or change the settings
+      description: >-
+        Requires an administrator. The target must exist, and be empty or a demoted source of this bucket. A request that the target refuses
+        changes nothing.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MirrorSettings"}}}}
+      responses:
+        "200": {description: The mirror, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [mirrors]
+      operationId: removeMirror
+      summary: End a bucket's part in a mirror
+      description: >-
+        Requires the owner role. Deletes the mirror's snapshots. A target is promoted first, and has a mirror until it is writable.
+      responses: {"204": {description: Recorded}, default: {$ref: "#/components/responses/Problem"}}
+  /buckets/{bucket}/mirror/promote:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [mirrors]
+      operationId: promoteMirror
+      summary: Make a target writable, at its last complete point
+      description: >-
+        Requires the owner role. The bucket is writable when its state is `promoted`. At a source, the request cancels a demotion.
+      responses:
+        "202": {description: Recorded, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/mirror/demote:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [mirrors]
+      operationId: demoteMirror
+      summary: Make a source read-only, and send the rest
+      description: >-
+        Requires the owner role. That is complete when the state is `receiving`. If the target was promoted, the bucket returns to the last
+        common point, and `saved` names the snapshot with its unsent changes.
+      responses:
+        "202": {description: Recorded, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/mirror/verify:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [mirrors]
+      operationId: verifyMirror
+      summary: Compare a source with its target by checksum
+      description: >-
+        Requires the owner role. The status is sent before the outcome is known, so read the last line.
+      responses:
+        "200": {description: "Lines of progress, and one with `difference` for each; the last has `done` or `error`", content: {application/x-ndjson: {schema: {type: string}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/mirror/messages:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [mirrors]
+      operationId: sendMirrorMessage
+      summary: A message from a mirror's source
+      description: >-
+        Only another cluster sends these. Requires the mirror role or the owner role.
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "200": {description: The answer, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
 
   /fs/resolve:
@@ -1718,7 +1834,7 @@ components:
       additionalProperties: false
       properties:
         bucket: {$ref: "#/components/schemas/Name"}
-        role: {type: string, enum: [none, read, write, owner], description: each role includes the previous ones; the bucket * means all buckets}
+        role: {type: string, enum: [none, read, write, owner, mirror], description: "owner includes write, and write and mirror include read; the bucket * means all buckets"}
     NewKey:
       type: object
       required: [access_key, secret_key]
@@ -1778,6 +1894,7 @@ components:
         id: {type: string}
         created: {type: string, format: date-time}
         scheduled: {type: boolean}
+        mirror: {type: boolean, description: "a mirror took it, and will delete it"}
         expires: {type: string, format: date-time, description: only of an undo snapshot}
         bytes: {type: integer, format: int64}
     SnapshotSchedule:
@@ -1820,7 +1937,8 @@ components:
       additionalProperties: false
       properties:
         key: {$ref: "#/components/schemas/Name"}
-        kind: {type: string, enum: [added, removed, modified]}
+        kind: {type: string, enum: [added, removed, modified, renamed]}
+        from: {$ref: "#/components/schemas/Name"}
         old: {$ref: "#/components/schemas/Object"}
         new: {$ref: "#/components/schemas/Object"}
     SnapshotDiff:
@@ -1829,7 +1947,75 @@ components:
       additionalProperties: false
       properties:
         changes: {type: array, items: {$ref: "#/components/schemas/SnapshotChange"}}
+        ranges:
+          type: array
+          description: an element for each change
+          items: {type: array, items: {type: object, additionalProperties: false, properties: {offset: {type: integer}, length: {type: integer}}}}
         cursor: {type: string}
+    NewRemote:
+      type: object
+      required: [endpoints]
+      additionalProperties: false
+      properties:
+        endpoints: {type: array, items: {type: string}}
+        access_key: {type: string}
+        secret_key: {type: string}
+        ca: {type: string, description: "certificates in PEM; by default the system's"}
+    RemoteList:
+      type: object
+      required: [remotes]
+      additionalProperties: false
+      properties:
+        remotes:
+          type: array
+          items:
+            type: object
+            required: [name, endpoints]
+            additionalProperties: false
+            properties: {name: {type: string}, endpoints: {type: array, items: {type: string}}}
+    MirrorSettings:
+      type: object
+      required: [remote, remote_bucket, every_seconds]
+      additionalProperties: false
+      properties:
+        remote: {type: string}
+        remote_bucket: {type: string}
+        every_seconds: {type: number}
+        rate: {type: integer, format: int64, description: "bytes per second, after compression; 0 is unlimited"}
+        allow_unencrypted: {type: boolean, description: "send encrypted data without TLS, and into a bucket that does not encrypt"}
+    Mirror:
+      type: object
+      required: [bucket, state, every_seconds, lag_seconds]
+      additionalProperties: false
+      properties:
+        bucket: {type: string}
+        state: {type: string, enum: [sending, demoting, attaching, receiving, reverting, promoting, promoted]}
+        remote: {type: string}
+        remote_bucket: {type: string}
+        every_seconds: {type: number}
+        rate: {type: integer, format: int64, description: "bytes per second, after compression; 0 is unlimited"}
+        allow_unencrypted: {type: boolean, description: "send encrypted data without TLS, and into a bucket that does not encrypt"}
+        snapshot: {type: string, description: has the last complete point; absent during the first copy}
+        transferring: {type: boolean}
+        lag_seconds: {type: number, description: since the source was as the target shows it}
+        behind: {type: boolean, description: the lag exceeds two intervals and half a minute}
+        source_demoted: {type: boolean, description: "the target has everything, and waits to be promoted"}
+        last_success: {type: string, format: date-time}
+        last_error: {type: string}
+        last_error_at: {type: string, format: date-time}
+        failing: {type: boolean, description: nothing has succeeded since the last error}
+        sent_bytes: {type: integer, format: int64, description: "in the latest round, after compression"}
+        left_out:
+          type: object
+          additionalProperties: false
+          properties: {customer_key_objects: {type: integer}, noncurrent_versions: {type: integer}}
+        saved: {type: string, description: the snapshot with the changes that a demoted source had not sent}
+    MirrorList:
+      type: object
+      required: [mirrors]
+      additionalProperties: false
+      properties:
+        mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
     RestoreRequest:
       type: object
       additionalProperties: false
@@ -2390,6 +2576,7 @@ components:
       properties:
         node: {type: string, description: the responding node}
         labels: {$ref: "#/components/schemas/LabelProgress"}
+        mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
         started: {type: string, format: date-time}

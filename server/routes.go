@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/locks"
 	"github.com/skshohagmiah/bucketdb/server/internal/login"
+	"github.com/skshohagmiah/bucketdb/server/internal/mirrors"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/objects"
 	"github.com/skshohagmiah/bucketdb/server/internal/records"
@@ -37,6 +38,7 @@ type families struct {
 	objects     objects.Service
 	buckets     buckets.Service
 	snapshots   snapshots.Service
+	mirrors     mirrors.Service
 	files       files.Service
 	dirs        dirs.Service
 	locks       locks.Service
@@ -61,6 +63,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.buckets = buckets.Service{Node: node, IO: s.io, Guard: s.guard, Forget: s.authority.Forget,
 		Lifecycle: buckets.LifecycleCodec(s.opts.Lifecycle), Log: s.log}
 	f.snapshots = snapshots.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
+	f.mirrors = mirrors.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
 	f.files = files.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Records: builder}
 	f.dirs = dirs.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Keys: keys, Records: builder}
 	f.locks = locks.Service{Node: node, IO: s.io, Waits: newLimit(), Polls: polls, Closing: s.closing}
@@ -84,7 +87,7 @@ func (s *Server) monitoredNode() monitor.Node {
 func (s *Server) routes() {
 	f := &s.families
 	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.files.Register, f.dirs.Register,
-		f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.login.Register} {
+		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.login.Register} {
 		register(s.handle)
 	}
 	s.handle("GET", "/fs/reads", rest.Counted, rest.Member, s.compact.Upgrade)

@@ -102,6 +102,7 @@ var floors = map[string]int{
 	"replication/internal/snapshots":      71,
 	"replication/internal/tree/history":   71,
 	"replication/internal/tree/multipart": 71,
+	"replication/internal/mirror":         72,
 	"replication/internal/clients":        75,
 
 	"replication/internal/delegations/model": 0,
@@ -165,6 +166,7 @@ var floors = map[string]int{
 	"server/internal/files":       85,
 	"server/internal/locks":       85,
 	"server/internal/login":       85,
+	"server/internal/mirrors":     85,
 	"server/internal/objects":     85,
 	"server/internal/snapshots":   85,
 	"server/internal/users":       85,

@@ -130,7 +130,7 @@ func (e *Expirer) eachLed(ctx context.Context, do func(b replication.Bucket, rul
 	}
 	var errs []error
 	for _, b := range buckets {
-		if !e.node.Leads(b.Root) {
+		if !e.node.Leads(b.Root) || e.node.IsReadOnly(b.Root) {
 			continue
 		}
 		root, err := e.node.GetAttr(ctx, b.Root)

@@ -110,6 +110,8 @@ func (s *change) apply(c *Command) *Result {
 		return s.setEncryption(c.SetEncryption)
 	case c.RaiseFloor != nil:
 		return s.raiseFloor(c.RaiseFloor)
+	case c.SetReadOnly != nil:
+		return s.setReadOnly(c.SetReadOnly)
 	case c.SetWebhook != nil:
 		return s.setWebhook(c.SetWebhook)
 	case (c.Grow != nil || c.Refound != nil || c.Shed != nil || c.Retire != nil) && s.floor().Version < GrowthProtocol:

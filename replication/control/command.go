@@ -47,6 +47,7 @@ type Command struct {
 	SetEncryption *SetEncryption `cbor:"71,keyasint,omitempty"`
 	SetWebhook    *SetWebhook    `cbor:"72,keyasint,omitempty"`
 	RaiseFloor    *Floor         `cbor:"73,keyasint,omitempty"`
+	SetReadOnly   *SetReadOnly   `cbor:"74,keyasint,omitempty"` // since MirrorProtocol
 
 	// These need GrowthProtocol.
 	Grow    *Grow    `cbor:"80,keyasint,omitempty"`

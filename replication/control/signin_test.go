@@ -57,14 +57,14 @@ func TestRulesAreIdentifiedByClaimsAndBucket(t *testing.T) {
 	s, refused := withProvider(t)
 	staff, verified := Claim{"groups", "staff"}, Claim{"acr", "mfa"}
 	rule := func(bucket object.InodeID, role Role, claims ...Claim) SignIn {
-		return SignIn{Provider: "corp", Rule: &Rule{Claims: claims, Grant: Grant{bucket, role}}}
+		return SignIn{Provider: "corp", Rule: &Rule{Claims: claims, Grant: Grant{Bucket: bucket, Role: role}}}
 	}
 	for _, c := range []SignIn{rule(7, RoleRead, staff, verified), rule(7, RoleWrite, verified, staff), rule(8, RoleRead, staff, verified),
 		rule(7, RoleRead, staff), rule(9, RoleRead, staff), rule(9, RoleNone, staff), {Provider: "corp", Settings: settingsOf("https://a")}} {
 		s.ok(&Command{SignIn: &c})
 	}
 	r := s.users().Providers["corp"].Rules
-	if len(r) != 3 || r[0].Grant != (Grant{7, RoleWrite}) || r[0].Condition != r[1].Condition || r[0].Condition == r[2].Condition {
+	if len(r) != 3 || r[0].Grant != (Grant{Bucket: 7, Role: RoleWrite}) || r[0].Condition != r[1].Condition || r[0].Condition == r[2].Condition {
 		t.Errorf("the rules are %+v", r)
 	}
 	refused(object.KindNotFound, rule(9, RoleNone, staff))

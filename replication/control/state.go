@@ -63,11 +63,12 @@ type State struct {
 	Nodes      []Node      // sorted by id, removed ones among them
 	Partitions []Partition // by number: 0 is the control group
 	Target     Target
-	Layouts    []*Layout     // sorted by width
-	Quotas     []Quota       // sorted by bucket
-	Versioned  []*Versioning // likewise
-	Encrypted  []*Encryption // likewise
-	Webhooks   []*Webhook    // likewise
+	Layouts    []*Layout        // sorted by width
+	Quotas     []Quota          // sorted by bucket
+	Versioned  []*Versioning    // likewise
+	Encrypted  []*Encryption    // likewise
+	Webhooks   []*Webhook       // likewise
+	ReadOnly   []ReadOnlyBucket // likewise
 	Floor      Floor
 }
 
@@ -247,6 +248,13 @@ func (s *State) loadLists(r Reader, known *Layouts) error {
 	if err := scan([]byte{keyEncryption}, func(bucket, b []byte) error {
 		e, err := decodeEncryption(bucket, b)
 		s.Encrypted = append(s.Encrypted, e)
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := scan([]byte{keyReadOnly}, func(bucket, b []byte) error {
+		r, err := decodeReadOnly(bucket, b)
+		s.ReadOnly = append(s.ReadOnly, r)
 		return err
 	}); err != nil {
 		return err

@@ -50,7 +50,7 @@ func ParseRole(s string) (Role, error) {
 	if i := slices.Index(roles[:], s); i >= 0 {
 		return Role(i), nil
 	}
-	return RoleNone, object.Errorf(object.KindInvalid, "unknown role %q: give read, write, owner, or none to revoke a grant", s)
+	return RoleNone, object.Errorf(object.KindInvalid, "unknown role %q: give read, write, owner, mirror, or none to revoke a grant", s)
 }
 
 // User is one user, key A u. Grants and keys are sorted.
@@ -69,6 +69,8 @@ type User struct {
 type Grant struct {
 	Bucket object.InodeID `cbor:"1,keyasint"`
 	Role   Role           `cbor:"2,keyasint"`
+	// Mirror, with RoleRead, also lets another cluster mirror into the bucket. Since MirrorProtocol.
+	Mirror bool `cbor:"3,keyasint,omitempty"`
 }
 
 // AccessKey is what a user shows. The secret is kept as it is: AWS signatures are verified with it.

@@ -42,6 +42,7 @@ type SetGrant struct {
 	User   string         `cbor:"1,keyasint"`
 	Bucket object.InodeID `cbor:"2,keyasint"`
 	Role   Role           `cbor:"3,keyasint"`
+	Mirror bool           `cbor:"4,keyasint,omitempty"` // as in Grant
 }
 
 // users applies what changes users; nil: the command is none of those.
@@ -263,13 +264,13 @@ func (s *change) setGrant(c *SetGrant) *Result {
 	case found && c.Role == RoleNone:
 		u.Grants = slices.Delete(u.Grants, i, i+1)
 	case found:
-		u.Grants[i].Role = c.Role
+		u.Grants[i].Role, u.Grants[i].Mirror = c.Role, c.Mirror
 	case c.Role == RoleNone:
 		return done()
 	case len(u.Grants) >= MaxGrantsOfUser:
 		return failf(object.KindInvalid, "user %s has %d grants: revoke one first, or grant the role on all buckets", c.User, len(u.Grants))
 	default:
-		u.Grants = slices.Insert(u.Grants, i, Grant{Bucket: c.Bucket, Role: c.Role})
+		u.Grants = slices.Insert(u.Grants, i, Grant{Bucket: c.Bucket, Role: c.Role, Mirror: c.Mirror})
 	}
 	s.putUser(c.User, u, 0)
 	return done()

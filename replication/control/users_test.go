@@ -81,7 +81,7 @@ func TestUsers(t *testing.T) {
 	s.ok(&Command{RemoveKey: &RemoveKey{User: "ana", ID: "key2"}})
 	s.ok(&Command{SetGrant: &SetGrant{User: "ana", Bucket: 9, Role: RoleNone}})
 	u = s.users()
-	if ana := u.ByName["ana"]; len(ana.Keys) != 1 || ana.Keys[0].ID != "key3" || !slices.Equal(ana.Grants, []Grant{{3, RoleRead}}) || len(u.ByKey) != 1 {
+	if ana := u.ByName["ana"]; len(ana.Keys) != 1 || ana.Keys[0].ID != "key3" || !slices.Equal(ana.Grants, []Grant{{Bucket: 3, Role: RoleRead}}) || len(u.ByKey) != 1 {
 		t.Errorf("%+v, keys %v", ana, u.ByKey)
 	}
 	s.ok(&Command{AddKey: &AddKey{User: "bob", Key: secretKey("key1")}}) // it is free again

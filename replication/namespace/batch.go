@@ -193,6 +193,7 @@ func (s *state) reservedDir(c *Put, parent *inodeRec) *inodeRec {
 
 // addDir stores a new directory, which has its ID and attributes, under a free name.
 func (s *state) addDir(parent *inodeRec, name string, r *inodeRec, mount bool) {
+	r.hint(s.spotIn(parent, name))
 	s.storeDir(parent, r)
 	s.putDentry(parent, name, dentryRec{Inode: r.I.ID, Type: r.I.Type}, nil)
 	s.touchDir(parent, 1, mount)

@@ -31,6 +31,8 @@ type SnapshotRec struct {
 	// Restored is when a restore from a scheduled or an undo snapshot last began. An undo snapshot
 	// has it from its creation, which is what marks it.
 	Restored int64 `cbor:"7,keyasint,omitempty"`
+	// Mirror means that a mirror took it, and will delete it. Since control.MirrorProtocol.
+	Mirror bool `cbor:"8,keyasint,omitempty"`
 }
 
 // IsUndo reports whether a restore took the snapshot, of what it was about to replace.
@@ -67,6 +69,9 @@ type CatalogOp struct {
 	Schedule *Schedule    `cbor:"15,keyasint,omitempty"`
 	// Restoring sets Restored in the snapshot of that name and ID.
 	Restoring *SnapshotRec `cbor:"16,keyasint,omitempty"`
+	// Alias gives the snapshot that a mirror's target shows one more name, with the same ID. Since
+	// control.MirrorProtocol.
+	Alias *SnapshotRec `cbor:"17,keyasint,omitempty"`
 }
 
 // BeginSnapshot allocates a snapshot's ID. While another is pending it fails with KindBusy and that
@@ -95,6 +100,8 @@ func (s *state) changeCatalog(c *CatalogOp) *Result {
 		r = s.beginSnapshot(c.Bucket, &cat, c.Begin)
 	case c.Commit != nil:
 		r = s.commitSnapshot(c.Bucket, &cat, c.Commit)
+	case c.Alias != nil:
+		r = s.aliasSnapshot(c.Bucket, &cat, *c.Alias)
 	case c.Abort != 0 && c.Abort == cat.Pending:
 		cat.Pending, cat.Nonce = 0, object.TxID{}
 		s.catalogs = append(s.catalogs, c.Bucket)
@@ -128,7 +135,7 @@ func (s *state) beginSnapshot(bucket object.InodeID, cat *Catalog, c *BeginSnaps
 		r.Snapshot = &SnapshotRec{ID: cat.Pending}
 		return r
 	case cat.Count >= MaxSnapshots:
-		return failf(object.KindQuota, "the bucket has reached its limit of %d snapshots: delete one first", MaxSnapshots)
+		return tooManySnapshots()
 	case s.has(snapshotKey(bucket, c.Name)):
 		return snapshotExists(c.Name)
 	case cat.Pending != 0:
@@ -136,6 +143,26 @@ func (s *state) beginSnapshot(bucket object.InodeID, cat *Catalog, c *BeginSnaps
 	}
 	cat.Pending, cat.Nonce = s.index, c.Nonce
 	return &Result{Snapshot: &SnapshotRec{ID: s.index}}
+}
+
+func tooManySnapshots() *Result {
+	return failf(object.KindQuota, "the bucket has reached its limit of %d snapshots: delete one first", MaxSnapshots)
+}
+
+func (s *state) aliasSnapshot(bucket object.InodeID, cat *Catalog, alias SnapshotRec) *Result {
+	var base SnapshotRec
+	switch m := s.mirror(bucket); {
+	case !m.State.ShowsBase() || !s.load(snapshotKey(bucket, m.Base.Snapshot), &base):
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the bucket was promoted", Again: true}
+	case cat.Count >= MaxSnapshots:
+		return tooManySnapshots()
+	case s.has(snapshotKey(bucket, alias.Name)):
+		return snapshotExists(alias.Name)
+	}
+	alias.ID, alias.Wide, alias.Mixed = base.ID, base.Wide, base.Mixed
+	cat.Count++
+	s.store(snapshotKey(bucket, alias.Name), &alias)
+	return &Result{Snapshot: &alias}
 }
 
 func snapshotExists(name string) *Result {
@@ -146,6 +173,8 @@ func (s *state) commitSnapshot(bucket object.InodeID, cat *Catalog, rec *Snapsho
 	switch {
 	case cat.Pending != rec.ID:
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the snapshot took too long, and was aborted", Again: true}
+	case !rec.Mirror && s.mirror(bucket).State.ShowsBase(): // its cuts may have a part of a transfer
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the bucket has become the target of a mirror", Again: true}
 	case s.has(snapshotKey(bucket, rec.Name)):
 		return snapshotExists(rec.Name)
 	case rec.Wide:
@@ -160,6 +189,9 @@ func (s *state) deleteSnapshot(bucket object.InodeID, cat *Catalog, c *SnapshotR
 	var rec SnapshotRec
 	if !s.load(snapshotKey(bucket, c.Name), &rec) || c.ID != 0 && *c != rec {
 		return failf(object.KindNotFound, "the bucket has no snapshot named %s", c.Name)
+	}
+	if m := s.mirror(bucket); slices.ContainsFunc(m.Points(), func(p MirrorPoint) bool { return p.Snapshot == c.Name }) {
+		return failf(object.KindBusy, "the bucket's mirror needs snapshot %s: \"bucketdb mirror rm\" ends the mirror and deletes it", c.Name)
 	}
 	cat.Count--
 	s.drop(snapshotKey(bucket, c.Name))
@@ -182,6 +214,8 @@ func (s *state) updateSnapshot(bucket object.InodeID, c *SnapshotRec, change fun
 func (s *state) dropCatalog(bucket object.InodeID) *Result {
 	var cat Catalog
 	switch {
+	case s.mirror(bucket).State != 0:
+		return failf(object.KindNotEmpty, "the bucket has a mirror: end it first, with \"bucketdb mirror rm\"")
 	case !s.load(catalogKey(bucket), &cat):
 	case cat.Count > 0:
 		return failf(object.KindNotEmpty, "the bucket has snapshots: delete them first, with \"bucketdb snapshot rm\"")
@@ -224,6 +258,6 @@ func (v *View) Snapshots(bucket object.InodeID) (list []SnapshotRec, err error) 
 		list = append(list, *rec)
 		return true
 	})
-	slices.SortFunc(list, func(a, b SnapshotRec) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b SnapshotRec) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Created, b.Created)) })
 	return list, err
 }

@@ -26,8 +26,8 @@ type Command struct {
 	Counts bool `cbor:"5,keyasint,omitempty"`
 	// Notices are noted if the entry changes what it is to. Since version 6 of the protocol.
 	Notices []Notice `cbor:"6,keyasint,omitempty"`
-	// Protocol selects the rules by which the entry is applied: DelegationProtocol, UnifiedProtocol,
-	// or 0 for the earlier ones.
+	// Protocol selects the rules by which the entry is applied: control.MirrorProtocol,
+	// DelegationProtocol, UnifiedProtocol, or 0 for the earlier ones.
 	Protocol uint64 `cbor:"7,keyasint,omitempty"`
 	// Holder is the mount whose own change this is, if it holds delegations. Since DelegationProtocol.
 	Holder HolderID `cbor:"8,keyasint,omitzero"`
@@ -40,6 +40,9 @@ type Command struct {
 	PathEpoch uint64   `cbor:"160,keyasint,omitempty"`
 	Paths     *PathOp  `cbor:"161,keyasint,omitempty"`
 	Split     *SplitOp `cbor:"162,keyasint,omitempty"`
+	// Generation, unless 0, makes it a mirror's entry. Since control.MirrorProtocol, as is Mirror.
+	Generation uint64    `cbor:"180,keyasint,omitempty"`
+	Mirror     *MirrorOp `cbor:"181,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -206,9 +209,9 @@ func (c *Command) Repeatable() bool {
 	return c.Token != nil || c.Tmpfile != nil || c.Accessed != nil || c.RefuseTx != nil || c.Finish != nil || c.Init != nil || c.RaiseEpoch != nil || c.EndSession != nil ||
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
-		c.RaiseSettings != nil || c.Paths != nil || c.Split != nil ||
+		c.RaiseSettings != nil || c.Paths != nil || c.Split != nil || c.Mirror != nil && c.Mirror.Fence != nil ||
 		c.Ledger != nil || c.CloseShare != nil ||
-		c.Labels != nil || c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil
+		c.Labels != nil || c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil && c.Catalog.Alias == nil
 }
 
 // Grows reports whether the command is a client's that makes the metadata
@@ -403,7 +406,10 @@ type SetAttr struct {
 	Promoted bool `cbor:"22,keyasint,omitempty"`
 	// KeepCtime leaves the ctime, for a change that no program has made. Since TenantProtocol.
 	KeepCtime bool `cbor:"150,keyasint,omitempty"`
-	Change         // of the size
+	// Hint goes with Renamed. Like, alone, has the attributes that a mirror sends. Since control.MirrorProtocol.
+	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
+	Like   *object.Inode `cbor:"181,keyasint,omitempty"`
+	Change               // of the size
 }
 
 // SetXattr sets or removes one extended attribute.

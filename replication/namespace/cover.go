@@ -18,17 +18,21 @@ type coverRec struct {
 	Frozen Frozen `cbor:"3,keyasint,omitzero"`
 	// Crossed is the last entry that may have given an inode of another bucket a name in this one.
 	Crossed uint64 `cbor:"4,keyasint,omitempty"`
+	// Tracked means that new names are listed under the latest cut.
+	Tracked bool `cbor:"5,keyasint,omitempty"`
 }
 
-// coverage has all coverRecs of a partition. It is immutable, so a discarded batch leaves no trace.
+// coverage has all coverRecs of a partition, and its fences. It is immutable, so a discarded batch leaves
+// no trace.
 type coverage struct {
 	of     map[object.InodeID]coverRec
 	wide   []object.InodeID // the buckets with wide cuts, in order
 	frozen []Frozen         // by bucket
+	fences fences
 }
 
-func newCoverage(of map[object.InodeID]coverRec) *coverage {
-	c := &coverage{of: of}
+func newCoverage(of map[object.InodeID]coverRec, f fences) *coverage {
+	c := &coverage{of: of, fences: f}
 	for _, bucket := range slices.Sorted(maps.Keys(of)) {
 		if of[bucket].Wide > 0 {
 			c.wide = append(c.wide, bucket)
@@ -46,7 +50,7 @@ func (s *state) loadCoverage() *coverage {
 		of[object.InodeID(binary.BigEndian.Uint64(k[1:]))] = *rec
 		return true
 	}))
-	return newCoverage(of)
+	return newCoverage(of, s.loadFences())
 }
 
 func (s *state) setCover(bucket object.InodeID, rec coverRec) {
@@ -58,7 +62,7 @@ func (s *state) setCover(bucket object.InodeID, rec coverRec) {
 		of[bucket] = rec
 		s.store(bucketPrefix(keyCover, bucket), &rec)
 	}
-	s.covers = newCoverage(of)
+	s.covers = newCoverage(of, s.covers.fences)
 }
 
 func (r *inodeRec) belongsTo(bucket object.InodeID) bool {

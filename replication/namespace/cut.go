@@ -35,6 +35,8 @@ type CutOp struct {
 	// Drop ends the cut or the freeze. Prune then frees what it kept, and is repeated until Done.
 	Drop  bool `cbor:"15,keyasint,omitempty"`
 	Prune bool `cbor:"16,keyasint,omitempty"`
+	// Hints spare later comparisons a search. Since control.MirrorProtocol.
+	Hints []Hint `cbor:"17,keyasint,omitempty"`
 }
 
 // Freeze makes the partition refuse changes to the bucket until a Thaw.
@@ -50,6 +52,8 @@ type Freeze struct {
 type Thaw struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Cut   bool   `cbor:"2,keyasint,omitempty"`
+	// Track, with Cut, has new names listed from then on. Since control.MirrorProtocol.
+	Track bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Frozen is a freeze in force.
@@ -76,6 +80,8 @@ type cutRec struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Wide  bool   `cbor:"2,keyasint,omitempty"`
 	Bytes int64  `cbor:"3,keyasint,omitempty"` // the sum over its keptRecs
+	// Tracked means that it was never wide, and that every later new name is listed.
+	Tracked bool `cbor:"4,keyasint,omitempty"`
 }
 
 // cutRef is a cut's snapshot ID and index. It is zero for no cut.
@@ -112,6 +118,8 @@ func (s *state) changeCut(c *CutOp) *Result {
 		return s.thaw(c.Snapshot, c.Thaw)
 	case len(c.Enroll) > 0:
 		s.enroll(c.Snapshot.Bucket, c.Enroll)
+	case len(c.Hints) > 0:
+		s.addHints(c.Hints)
 	case c.Narrow:
 		s.narrow(c.Snapshot)
 	case c.Drop:
@@ -230,7 +238,8 @@ func (s *state) thaw(ref SnapshotRef, c *Thaw) *Result {
 		return &Result{}
 	}
 	if c.Cut {
-		s.store(ref.key(keyCut), &cutRec{Index: s.index, Wide: cover.Frozen.Wide})
+		s.store(ref.key(keyCut), &cutRec{Index: s.index, Wide: cover.Frozen.Wide, Tracked: c.Track && !cover.Frozen.Wide})
+		cover.Tracked = cover.Tracked || c.Track
 		if cover.Latest = (cutRef{ref.ID, s.index}); cover.Frozen.Wide {
 			cover.Wide++
 		}

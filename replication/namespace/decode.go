@@ -66,6 +66,8 @@ func commonInode(b []byte) (n *object.Inode, ok bool) {
 			d.bool()
 		case 5, 6, 10, 13, 14, 16, 131:
 			d.uint64()
+		case 17:
+			d.span(cborBytes)
 		default:
 			d.failed = true
 		}

@@ -266,6 +266,7 @@ func (s *state) createNamed(c *Put) *Result {
 		return bad
 	}
 	r := s.reservedDir(c, dir)
+	r.hint(s.spotIn(dir, c.Name))
 	s.storeDir(dir, r)
 	return &Result{Inode: &r.I}
 }

@@ -29,6 +29,8 @@ type keptRec struct {
 	Written uint64 `cbor:"3,keyasint,omitempty"`
 	// NoRecord means that only Bytes counts: the cut has them in an older, longer extent.
 	NoRecord bool `cbor:"4,keyasint,omitempty"`
+	// Added, with NoRecord, stands for a name that the cut lacks.
+	Added bool `cbor:"5,keyasint,omitempty"`
 }
 
 // retiredRec is a replaced extent. Remaining bytes of it were filed anew.
@@ -59,10 +61,7 @@ func historyPrefix(bucket object.InodeID, key []byte) []byte {
 const bucketPrefixSize = 1 + 8
 
 // historyName returns the stored name in the key of a dentry's history.
-func historyName(key []byte) string {
-	escaped := key[bucketPrefixSize+dirPrefixSize : len(key)-2-8]
-	return string(bytes.ReplaceAll(escaped, []byte{0, 0xff}, []byte{0}))
-}
+func historyName(key []byte) string { return unescapeName(key[bucketPrefixSize:]) }
 
 // historyOffset returns the offset in the key of an extent's history.
 func historyOffset(key []byte) int64 { return int64(binary.BigEndian.Uint64(key[len(key)-16:])) }
@@ -106,7 +105,7 @@ func (s *state) preserve(buckets []object.InodeID, key []byte, h historyRec, kep
 
 // keepFor lists a record of the history under a cut, unless the cut has nothing of it.
 func (s *state) keepFor(bucket object.InodeID, cut cutRef, suffix []byte, kept keptRec) {
-	if kept.NoRecord && (kept.Bytes == 0 || !cut.sees(kept.Written)) {
+	if cut.ID == 0 || kept.NoRecord && !kept.Added && (kept.Bytes == 0 || !cut.sees(kept.Written)) {
 		return
 	}
 	ref := SnapshotRef{bucket, cut.ID}
@@ -165,7 +164,11 @@ func (s *state) dropInline(r *inodeRec) {
 
 // preserveDentry preserves an entry of dir that is about to be replaced or dropped. old may be nil.
 func (s *state) preserveDentry(dir *inodeRec, stored string, old *dentryRec) {
-	if buckets := s.covers.preserving(dir); old != nil && s.anySees(buckets, old.Since) {
+	if old == nil {
+		return
+	}
+	buckets := s.covers.preserving(dir)
+	if s.unlistAdded(buckets, dir.I.ID, stored, old.Since); s.anySees(buckets, old.Since) {
 		value, err := codec.enc.Marshal(&dentryRec{Inode: old.Inode, Type: old.Type})
 		s.fail(err)
 		s.preserve(buckets, dentryKey(dir.I.ID, stored), historyRec{old.Since, s.index, value}, keptRec{})
@@ -174,8 +177,9 @@ func (s *state) preserveDentry(dir *inodeRec, stored string, old *dentryRec) {
 
 // storeNewDentry stores an entry that no existing cut has.
 func (s *state) storeNewDentry(dir *inodeRec, stored string, e dentryRec) {
-	if len(s.covers.preserving(dir)) > 0 {
+	if buckets := s.covers.preserving(dir); len(buckets) > 0 {
 		e.Since = s.index
+		s.listAdded(buckets, dir.I.ID, stored)
 	}
 	s.store(dentryKey(dir.I.ID, stored), &e)
 }

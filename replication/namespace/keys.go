@@ -57,6 +57,8 @@ const (
 	keyHistory  = 'h' // bucket(8) key version(8) → historyRec
 	keyKept     = 'z' // bucket(8) snapshot(8) key version(8) → keptRec
 
+	keyMirror = 'O' // see mirror.go
+
 	keyDependent = 'P' // directory(8) partition(2) → dependentRec
 	keySplit     = 'Y' // directory(8) → nothing: it is split
 	keyRecent    = 'X' // directory(8) slot(1) → a stored name that has changed

@@ -29,6 +29,7 @@ type Event struct {
 	Bucket   object.InodeID // of Dir, or else of Inode; 0 unless its label is trusted
 	Version  uint64
 	Time     time.Time
+	Mirrored bool // a mirror's step, which no reader sees
 }
 
 // Options of a Machine.
@@ -52,6 +53,9 @@ type Options struct {
 	// OnCatalog is called with a bucket whose snapshots need work in the background. Called from
 	// Apply; must not block.
 	OnCatalog func(bucket object.InodeID)
+	// OnMirror is called when the record of a mirror has changed. Readers of the replaced buckets get
+	// another state now. Called from Apply; must not block.
+	OnMirror func(replaced []object.InodeID)
 	// MaxKeys and MaxBytes bound one batch of the store.
 	MaxKeys, MaxBytes int
 	Logger            *slog.Logger
@@ -162,6 +166,9 @@ func (m *Machine) notify(s *state) {
 	if s.posted && m.o.OnNotice != nil {
 		m.o.OnNotice()
 	}
+	if s.mirrored && m.o.OnMirror != nil {
+		m.o.OnMirror(s.replaced)
+	}
 	if m.o.OnCatalog != nil {
 		for _, bucket := range s.catalogs {
 			m.o.OnCatalog(bucket)
@@ -224,6 +231,10 @@ type state struct {
 	covers     *coverage
 	marks      *Marks           // nil until labels has read them
 	catalogs   []object.InodeID // for OnCatalog
+	// mirrored and replaced are for OnMirror.
+	mirrored   bool
+	replaced   []object.InodeID
+	generation uint64 // of the entry
 }
 
 func (s *state) apply(e group.Entry) *Result {
@@ -235,6 +246,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
+	s.generation = cmd.Generation
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -250,7 +262,7 @@ func (s *state) apply(e group.Entry) *Result {
 	if r := s.refuseFrozen(cmd); r != nil {
 		return r
 	}
-	r := cmp.Or(s.refuseOutside(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen))
+	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return s.dispatch(cmd) })
 	}
@@ -367,6 +379,8 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.changePaths(c.Paths)
 	case c.Split != nil:
 		return s.changeSplit(c.Split)
+	case c.Mirror != nil:
+		return s.changeMirror(c.Mirror)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:
@@ -453,6 +467,6 @@ func (s *state) scan(start, end []byte, fn func(k, v []byte) bool) {
 }
 
 func (s *state) event(e Event) {
-	e.Index, e.Time = s.index, time.Unix(0, s.now)
+	e.Index, e.Time, e.Mirrored = s.index, time.Unix(0, s.now), s.generation != 0
 	s.events = append(s.events, e)
 }

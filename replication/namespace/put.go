@@ -65,21 +65,22 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 		c.Delegated.Attr.setOnNew(&node)
 	}
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
-	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body))
+	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body, s.spotIn(dir, c.Name)))
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
 	}
 	return &Result{Inode: &node, Created: old == nil}
 }
 
-// storeNew stores a new inode with its content.
-func (s *state) storeNew(node *object.Inode, b *Body) *inodeRec {
+// storeNew stores a new inode with its content. name is its path hint, or nil.
+func (s *state) storeNew(node *object.Inode, b *Body, name *object.Spot) *inodeRec {
 	s.attach(node, b)
 	if !node.Content.IsZero() && (b.Mixed || b.Made != node.Scheme) {
 		s.stray(node.ID)
 	}
 	s.describeNew(node)
 	r := &inodeRec{I: *node}
+	r.hint(name)
 	s.storeInode(r)
 	return r
 }
@@ -350,6 +351,7 @@ func (s *state) move(c *Move) *Result {
 	}
 	if r := s.inode(e.Inode); r != nil {
 		s.moveTo(r, to)
+		r.hint(s.spotIn(to, c.NewName))
 		if !c.Back {
 			s.renamed(&r.I)
 		}
@@ -401,7 +403,9 @@ func (s *state) linkHere(c *LinkHere) *Result {
 		bucket = dir.I.Home()
 	}
 	r.addLink(c.Version, bucket)
-	r.Linkable = false
+	if r.Linkable = false; !c.Version {
+		r.hint(s.spotIn(dir, c.Name))
+	}
 	s.changed(r)
 	s.putDentry(dir, c.Name, dentryRec{Inode: c.Inode, Type: r.I.Type, In: r.inFor(bucket)}, nil)
 	s.arrive(r.I.Home(), dir)

@@ -67,6 +67,8 @@ type inodeRec struct {
 	others []object.InodeID
 	// MarkedIn, of a file, is the directory in which its name was last marked. Since ConditionProtocol.
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
+	// Hints are its latest names. Since control.MirrorProtocol.
+	Hints hints `cbor:"17,keyasint,omitempty"`
 	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
 	// Since TenantProtocol.
 	Unlinked  bool  `cbor:"130,keyasint,omitempty"`
@@ -181,6 +183,8 @@ type Birth struct {
 	Origin *Origin `cbor:"3,keyasint,omitempty"`
 	// ClaimFor claims a new directory for a holder. Since DelegationProtocol.
 	ClaimFor HolderID `cbor:"4,keyasint,omitzero"`
+	// Hint is the name that it is to get. Since control.MirrorProtocol.
+	Hint *object.Spot `cbor:"180,keyasint,omitempty"`
 }
 
 // Dead marks an empty directory so that it takes no entry. Committed: it goes.
@@ -198,7 +202,8 @@ type Raise struct {
 	Version bool           `cbor:"2,keyasint,omitempty"` // as in LinkHere
 	// Quiet leaves the file's ctime and Change. Since TenantProtocol.
 	Quiet  bool           `cbor:"140,keyasint,omitempty"`
-	Bucket object.InodeID `cbor:"3,keyasint,omitempty"` // in which it counts; 0: the inode's own
+	Bucket object.InodeID `cbor:"3,keyasint,omitempty"`   // in which it counts; 0: the inode's own
+	Hint   *object.Spot   `cbor:"180,keyasint,omitempty"` // as in Birth
 }
 
 // Moving marks a dentry that is being moved away. Committed: it goes.
@@ -214,7 +219,8 @@ type Moving struct {
 	// Whiteout, if set, has the attributes of a new inode that takes the name. Since WhiteoutProtocol.
 	Whiteout *object.Inode `cbor:"9,keyasint,omitempty"`
 	// Removal is posted when the name goes, in order with the other notices of its key. Since ScaleProtocol.
-	Removal *Notice `cbor:"165,keyasint,omitempty"`
+	Removal *Notice      `cbor:"165,keyasint,omitempty"`
+	Hint    *object.Spot `cbor:"180,keyasint,omitempty"` // as in Birth
 }
 
 // Swap marks a name that is to lead elsewhere, one side of an exchange. Where a

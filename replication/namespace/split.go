@@ -273,7 +273,7 @@ func (s *state) repairFragment(d *inodeRec, id object.InodeID, c *RepairFragment
 	case d == nil && c.Version == 0:
 		n := c.Node
 		n.ID, n.Version, n.Change, n.Btime, n.Nlink = id, s.index, s.index, s.now, 2
-		s.storeNew(&n, &Body{})
+		s.storeNew(&n, &Body{}, nil)
 	case d != nil && d.I.Version == c.Version && d.I.Fragment.Steps == c.Steps && (d.I.Split == nil || c.Copies != 0 && d.I.Split.Moved.All):
 		if c.Copies != 0 && !s.dropCopies(d, c.Node.Fragment.Received, c.Copies) {
 			s.storeInode(d)

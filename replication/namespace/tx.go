@@ -114,7 +114,7 @@ func (s *state) birth(h *Birth) *Result {
 	if n.IsDir() {
 		n.Nlink = 2
 	}
-	r := s.storeNew(&n, body)
+	r := s.storeNew(&n, body, h.Hint)
 	if !h.ClaimFor.IsZero() {
 		r.Claim = Claim{Holder: h.ClaimFor, Index: s.index}
 		s.storeInode(r)
@@ -147,6 +147,7 @@ func (s *state) raise(h *Raise) *Result {
 		return bad
 	}
 	r.addLink(h.Version, h.Bucket)
+	r.hint(h.Hint)
 	s.changed(r)
 	return &Result{Inode: &r.I}
 }
@@ -589,6 +590,7 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		if !h.Back {
 			s.renamed(&r.I)
 		}
+		r.hint(h.Hint)
 		s.changed(r)
 	}
 }

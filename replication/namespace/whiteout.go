@@ -26,7 +26,7 @@ func (s *state) prepareWhiteout(h *Moving, dir *inodeRec, ref *TxRef) *Result {
 	node.ID, node.Version, node.Change, node.Nlink = s.newID(), s.index, s.index, 1
 	node.Inherit(&dir.I, 0)
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
-	s.storeNew(node, &Body{})
+	s.storeNew(node, &Body{}, s.spotIn(dir, h.Name))
 	if isDir {
 		s.storeNewDentry(dir, h.Name, dentryRec{Inode: node.ID, Type: node.Type, Tx: ref})
 		s.noteName(dir, h.Name)

@@ -299,6 +299,9 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		// Whoever resolved a path to it resolves again.
 		return &Result{Failed: true, Kind: object.KindStale, Message: "the file was deleted", Again: c.Explicit || c.Unmark}
 	}
+	if c.Like != nil {
+		return s.imprint(r, c.Like)
+	}
 	if c.Moving {
 		r.I.Moved, r.I.Modified = s.now, s.now
 		s.storeInode(r)
@@ -343,6 +346,7 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		r.uncountVersion()
 	}
 	s.applyAttr(r, c)
+	r.hint(c.Hint)
 	ctime := r.I.Ctime
 	if s.changed(r); c.KeepCtime {
 		r.I.Ctime = ctime

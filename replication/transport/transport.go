@@ -50,9 +50,10 @@ const (
 // 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
 // 18: path epochs and split directories. 19: added partitions, full nodes that shed data, and retired widths.
 // 20: identity providers and temporary credentials. 21: delegations and batches in split directories.
+// 22: mirrors, path hints, and the lists of changes since a snapshot.
 const (
 	MinVersion = 3
-	MaxVersion = 21
+	MaxVersion = 22
 )
 
 // Peer is the other end of a connection, as authenticated.

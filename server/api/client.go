@@ -258,6 +258,7 @@ type call struct {
 	mutation bool
 	slow     bool // its answer takes as long as an object is large; the body is in memory
 	stream   bool // its answer has no end: the idle timeout is the caller's
+	once     bool // it is not repeated
 	anyState bool // a node answers it even before it knows its cluster
 
 	// consume reads the answer as a part of the attempt, so that one that breaks

@@ -21,6 +21,8 @@ type Cluster struct {
 
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
+	// Mirrors are those of all buckets.
+	Mirrors []Mirror `json:"mirrors,omitempty"`
 	// Labels is set while the cluster verifies which buckets its files are in.
 	Labels *LabelProgress `json:"labels,omitempty"`
 

@@ -70,7 +70,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if k.slow {
 			left += 2 * slowAnswer // one that hung leaves time to ask another node
 		}
-		if !retryable(err) || attempt >= c.opts.Retries || left < 0 || !again(ctx, p, left) {
+		if !retryable(err) || k.once || attempt >= c.opts.Retries || left < 0 || !again(ctx, p, left) {
 			return nil, k.fail(ended(ctx, err))
 		}
 		c.opts.Logger.Debug("trying again", "op", k.op, "endpoint", c.nodes.urls[k.node].Host, "attempt", attempt+1, "delay", delay, "error", err)

@@ -16,9 +16,10 @@ const SnapshotsDir = ".snapshots"
 // Snapshot describes a read-only state of a whole bucket.
 type Snapshot struct {
 	Name      string    `json:"name"`
-	ID        uint64    `json:"id,string"` // never reused
+	ID        uint64    `json:"id,string"` // never reused; on a mirror's target, the snapshots of one point share it
 	Created   time.Time `json:"created"`
 	Scheduled bool      `json:"scheduled,omitempty"` // the schedule created it, and will delete it
+	Mirror    bool      `json:"mirror,omitempty"`    // likewise, a mirror
 	// Expires is when an undo snapshot, which a restore took, is deleted. It is zero for the others.
 	Expires time.Time `json:"expires,omitzero"`
 	// Bytes is what it has that neither a later snapshot nor the bucket has; nil unless requested.
@@ -63,7 +64,9 @@ type SnapshotSettings struct {
 // SnapshotChange is one difference between two states of a bucket.
 type SnapshotChange struct {
 	Key  Name   `json:"key"`  // a directory's ends in "/"
-	Kind string `json:"kind"` // "added", "removed" or "modified"
+	Kind string `json:"kind"` // "added", "removed", "modified" or, if that was asked for, "renamed"
+	// From is the key that Old had, if a directory was renamed since.
+	From Name `json:"from,omitempty"`
 	// Old and New are nil on the side that lacks the key.
 	Old *Object `json:"old,omitempty"`
 	New *Object `json:"new,omitempty"`
@@ -73,6 +76,24 @@ type SnapshotChange struct {
 type SnapshotDiff struct {
 	Changes []SnapshotChange `json:"changes"`
 	Cursor  string           `json:"cursor,omitempty"` // asks for the next page; "" on the last
+	// Ranges, if they were asked for, has an element for each change: where the content of a modified file
+	// may differ.
+	Ranges [][]ChangedRange `json:"ranges,omitempty"`
+}
+
+// ChangedRange is a range of a file's bytes.
+type ChangedRange struct {
+	Offset int64 `json:"offset"`
+	Length int64 `json:"length"`
+}
+
+// DiffOptions are the options of CompareSnapshots. Delimiter and After do not apply.
+type DiffOptions struct {
+	ListOptions
+	// Renames reports a renamed directory as one change, and the changes in it under their new keys. If it
+	// has replaced another, the removal of that one comes first, and stands for all that was in it.
+	Renames bool
+	Ranges  bool // fills SnapshotDiff.Ranges
 }
 
 // RestoreOptions are the options of RestoreSnapshot.
@@ -164,12 +185,23 @@ func (c *Client) DeleteSnapshot(ctx context.Context, bucket, name string) error 
 // DiffSnapshots returns a page of what changed from one snapshot to another or, if to is "", to the
 // bucket as it is. Delimiter and After do not apply.
 func (c *Client) DiffSnapshots(ctx context.Context, bucket, from, to string, o ListOptions) (page SnapshotDiff, err error) {
+	return c.CompareSnapshots(ctx, bucket, from, to, DiffOptions{ListOptions: o})
+}
+
+// CompareSnapshots is DiffSnapshots with more options.
+func (c *Client) CompareSnapshots(ctx context.Context, bucket, from, to string, o DiffOptions) (page SnapshotDiff, err error) {
 	k, err := snapshotCall("diff snapshots", "GET", bucket, from, "/diff")
 	if err != nil {
 		return page, err
 	}
 	if k.query, k.slow = o.query(), true; to != "" {
 		k.query.Set("to", to)
+	}
+	if o.Renames {
+		k.query.Set("renames", "")
+	}
+	if o.Ranges {
+		k.query.Set("ranges", "")
 	}
 	err = c.doJSON(ctx, k, &page)
 	return page, err

@@ -56,11 +56,11 @@ func (m *Member) IsVersioned(i *object.Inode) bool {
 // SettingsDigest returns the digest of the adopted state.
 func (m *Member) SettingsDigest() string { return SettingsDigest(m.State()) }
 
-// SettingsDigest hashes the versioning, encryption, webhook and quota settings and the number of
-// partitions, for comparison between nodes. s may be nil.
+// SettingsDigest hashes the versioning, encryption, webhook and quota settings, the read-only buckets
+// and the number of partitions, for comparison between nodes. s may be nil.
 func SettingsDigest(s *control.State) string {
 	quotas := s != nil && len(s.Quotas) > 0 && s.Floor.Version >= namespace.TenantProtocol
-	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) == 0 && !quotas && s.Announced == 0 {
+	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks)+len(s.ReadOnly) == 0 && !quotas && s.Announced == 0 {
 		return ""
 	}
 	settings := any(s.Versioned)
@@ -75,6 +75,9 @@ func SettingsDigest(s *control.State) string {
 	}
 	if s.Announced != 0 { // it stops a removed node that still runs on an older map
 		settings = []any{settings, s.AnnouncedPartitions()}
+	}
+	if len(s.ReadOnly) > 0 {
+		settings = []any{settings, s.ReadOnly}
 	}
 	raw, err := json.Marshal(settings)
 	if err != nil { // these types always marshal

@@ -8,19 +8,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Seek returns the first offset at or after off that is data, or a hole if hole is set. The end of
+// SeekIn returns the first offset at or after off that is data, or a hole if hole is set. The end of
 // the file counts as a hole, and a block with any data counts as data. It returns KindRange if off
 // is outside the file or no data follows.
-func (store *Store) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
-	r, err := store.OpenInode(ctx, ino)
-	if err != nil {
-		return 0, err
-	}
-	defer r.Close()
-	return SeekIn(ctx, r, off, block, hole)
-}
-
-// SeekIn is Seek in an open file.
 func SeekIn(ctx context.Context, r *Reader, off, block int64, hole bool) (int64, error) {
 	if block < 1 || block > object.MaxFileSize {
 		return 0, object.Errorf(object.KindInvalid, "invalid block size %d: it must be from 1 to %d",

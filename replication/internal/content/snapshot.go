@@ -51,3 +51,12 @@ func (r *Reader) extentsAt(v *namespace.View, from, to int64, limit int) ([]obje
 	}
 	return cut.Extents(r.inode.Content, from, to, limit)
 }
+
+// DescribedAs returns r, which nobody has used yet, with the attributes of an earlier record of the same
+// content.
+func DescribedAs(r *Reader, earlier *object.Inode) *Reader {
+	n := *earlier
+	n.Content, n.Change = r.inode.Content, r.inode.Change // they select the pinned extents
+	r.inode = &n
+	return r
+}

@@ -26,7 +26,10 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder = co.Holder(ctx)
 	}
-	cmd.Now, cmd.Counts = co.Cluster.Now().UnixNano(), true
+	cmd.Now, cmd.Counts, cmd.Generation = co.Cluster.Now().UnixNano(), true, generationOf(ctx)
+	if cmd.Generation != 0 { // no reader sees these steps
+		cmd.Notices = nil
+	}
 	data, err := cmd.Encode()
 	if err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
 
 // nextFloor returns the highest version above the floor that all members support, or 0.
 func nextFloor(s *control.State) uint64 {
-	for _, version := range [...]uint64{namespace.FragmentProtocol, control.SignInProtocol, control.GrowthProtocol,
+	for _, version := range [...]uint64{control.MirrorProtocol, namespace.FragmentProtocol, control.SignInProtocol, control.GrowthProtocol,
 		namespace.ScaleProtocol, types.PackProtocol,
 		namespace.TreeProtocol, namespace.WhiteoutProtocol,
 		namespace.TenantProtocol, namespace.ConditionProtocol,
@@ -99,5 +99,8 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 	}
 	if co.Cluster.HasFloor(namespace.DelegationProtocol) {
 		c.Protocol = namespace.DelegationProtocol
+	}
+	if co.Cluster.HasFloor(control.MirrorProtocol) {
+		c.Protocol = control.MirrorProtocol
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	FormatNewest     = 19 // the newest that this release supports
+	FormatNewest     = 20 // the newest that this release supports
 	formatFirst      = 1
 	formatVersioning = 2  // would not keep versions
 	formatEncryption = 3  // would read encrypted content as plaintext
@@ -32,6 +32,7 @@ const (
 	formatGrowth     = 17 // would ignore added partitions
 	formatSignIn     = 18 // would not replay providers and revocations
 	formatFragments  = 19 // would not replay the calls that were queued in a split directory
+	formatMirrors    = 20 // would let clients change the target of a mirror
 )
 
 // journalProtocol is the first protocol version whose builds all replay the chunk journal.
@@ -122,6 +123,8 @@ func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
 
 func formatFor(s *control.State) int {
 	switch {
+	case s.Floor.Version >= control.MirrorProtocol:
+		return formatMirrors
 	case s.Floor.Version >= namespace.FragmentProtocol:
 		return formatFragments
 	case s.Floor.Version >= control.SignInProtocol:

@@ -93,6 +93,9 @@ func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 	}
 	svc.Coord.LearnSplit(dir, d.Split)
 	bucket := d.Home()
+	if svc.Cluster.State().IsReadOnly(bucket) {
+		return false
+	}
 	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
 }
 

@@ -132,7 +132,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 
 // grant delegates what was read in w, or returns nil.
 func (svc *Service) grant(req *Request, w *window, page *Page, state *control.State, arrived time.Time) *Grant {
-	if !svc.restart.record() {
+	if state.IsReadOnly(page.Dir.Home()) || !svc.restart.record() {
 		return nil
 	}
 	g := svc.table.grant(req, w, page, state, arrived)
@@ -163,6 +163,17 @@ func (svc *Service) readEntries(ctx context.Context, req *Request, page *Page) (
 			return plain, nil
 		}
 	}
+}
+
+// PlainPage returns a page that delegates nothing.
+func (svc *Service) PlainPage(dir *object.Inode, entries []object.DirEntry, next string) *Page {
+	page := &Page{Dir: dir, Cursor: []byte(next)}
+	for _, e := range entries {
+		out := svc.entryOf(dir.ID, e)
+		out.Covered, out.Attr.Xattrs = false, nil
+		page.Entries = append(page.Entries, out)
+	}
+	return page
 }
 
 func (svc *Service) entryOf(dir object.InodeID, e object.DirEntry) Entry {

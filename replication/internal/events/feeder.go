@@ -200,7 +200,7 @@ func (h *hub) ingest(generation uint64, a *feedResponse) {
 	}
 	for _, g := range a.Gaps {
 		if last, ok := h.last[object.PartitionID(g.ID)]; !ok || g.Index > last {
-			h.gapLocked(object.PartitionID(g.ID), g.Index)
+			h.gapLocked(0, object.PartitionID(g.ID), g.Index)
 		}
 	}
 	// An entry's events arrive in one response, so any at or below the previous position are

@@ -40,23 +40,26 @@ func (h *hub) Start(p object.PartitionID, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if last, ok := h.last[p]; h.subs > 0 && (!ok || last < applied) { // a feed had not got that far
-		h.gapLocked(p, applied)
+		h.gapLocked(0, p, applied)
 	}
 	h.lost[p] = max(h.lost[p], applied)
 	h.last[p] = max(h.last[p], applied)
 }
 
 // Gap tells subscribers that a partition's events up to an index are unavailable.
-func (h *hub) Gap(p object.PartitionID, applied uint64) {
+func (h *hub) Gap(p object.PartitionID, applied uint64) { h.GapIn(0, p, applied) }
+
+// GapIn is Gap for changes that only readers of a bucket need to hear of.
+func (h *hub) GapIn(bucket object.InodeID, p object.PartitionID, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.gapLocked(p, applied)
+	h.gapLocked(bucket, p, applied)
 }
 
-func (h *hub) gapLocked(p object.PartitionID, applied uint64) {
+func (h *hub) gapLocked(bucket object.InodeID, p object.PartitionID, applied uint64) {
 	h.lost[p] = max(h.lost[p], applied)
 	h.last[p] = max(h.last[p], applied)
-	h.add(Event{Partition: p, Index: applied, Kind: KindGap, Time: time.Now()})
+	h.add(Event{Partition: p, Index: applied, Kind: KindGap, Bucket: bucket, Time: time.Now()})
 	close(h.wake)
 	h.wake = make(chan struct{})
 }
@@ -71,7 +74,7 @@ func (h *hub) Publish(p object.PartitionID, events []namespace.Event) {
 	defer h.mu.Unlock()
 	at, added := h.last[p], false
 	for _, e := range events {
-		if e.Index > at {
+		if e.Index > at && !e.Mirrored {
 			h.add(asEvent(p, e))
 			h.last[p], added = e.Index, true
 		}

@@ -86,6 +86,13 @@ func (svc *Service) heritage(ctx context.Context) (entries []namespace.Command, 
 			return err
 		}
 		entries = []namespace.Command{{RaiseEpoch: &namespace.RaiseEpoch{Epoch: epoch}}}
+		mirrors, err := v.MirrorFences()
+		if err != nil {
+			return err
+		}
+		for i := range mirrors {
+			entries = append(entries, namespace.Command{Mirror: &namespace.MirrorOp{Fence: &mirrors[i]}})
+		}
 		fences, ended, err := v.Refusals()
 		for i := range fences {
 			entries = append(entries, namespace.Command{Token: &fences[i], Fence: &namespace.Fence{}})

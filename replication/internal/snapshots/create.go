@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -31,6 +32,8 @@ var errCrossed = errors.New("files of another bucket may have entered this one")
 
 // ErrLimit is in the chain of the KindQuota error of a bucket that can have no more snapshots.
 var ErrLimit = fmt.Errorf("the bucket has reached its limit of %d snapshots", namespace.MaxSnapshots)
+
+func errLimit() error { return object.Errorf(object.KindQuota, "%w: delete one first", ErrLimit) }
 
 // Create takes a snapshot. An empty name stands for the time.
 func (svc *Service) Create(ctx context.Context, mut coord.Mutation, bucket, name string) (types.Snapshot, error) {
@@ -62,6 +65,9 @@ type creation struct {
 	name      string
 	scheduled bool
 	undoOf    uint64 // for an undo snapshot, the one that is being restored
+	// forMirror exempts it from the quota. With a prefix for its name, it is a user's all the same.
+	forMirror bool
+	prefix    string
 
 	pending uint64 // the ID of the latest attempt
 	wide    bool
@@ -71,6 +77,11 @@ func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.Snaps
 	r, err := c.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		if err := c.checkQuota(ctx); err != nil {
 			return nil, err
+		}
+		if shows, err := c.showsBase(ctx); err != nil {
+			return nil, notCreated(err)
+		} else if shows && !c.forMirror {
+			return c.alias(ctx, mut)
 		}
 		rec, err := c.cutWithRetries(ctx)
 		if err != nil {
@@ -140,7 +151,7 @@ func (c *creation) begin(ctx context.Context) error {
 			if c.displaceUndo(ctx) {
 				continue
 			}
-			return object.Errorf(object.KindQuota, "%w: delete one first", ErrLimit)
+			return errLimit()
 		}
 		if !object.IsKind(err, object.KindBusy) || r == nil || r.Snapshot == nil {
 			return err
@@ -165,11 +176,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
 	wide := c.wide || base == 0 && !c.Cluster.HasFloor(namespace.TenantProtocol) // a freeze says if labels suffice
 	last := c.Coord.LastAnnounced()
-	err = c.eachPartition(func(id object.PartitionID) error {
-		_, err := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
-		return err
-	})
-	if err != nil {
+	if err := c.recall(ctx, ref, wide); err != nil {
 		return rec, err
 	}
 
@@ -189,23 +196,46 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	if err == nil && !wide && (walking || crossed) {
 		err = errCrossed
 	}
+	track := c.Cluster.HasFloor(control.MirrorProtocol)
 	thawErr := eachUpTo(last, func(id object.PartitionID) error {
 		if frozen[id].Index == 0 {
 			return nil
 		}
-		_, thawErr := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{Index: frozen[id].Index, Cut: err == nil}})
+		_, thawErr := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{Index: frozen[id].Index, Cut: err == nil, Track: track}})
 		return thawErr
 	})
 	if err == nil {
 		err = thawErr
 	}
-	rec = namespace.SnapshotRec{ID: ref.ID, Name: c.name, Created: now.UnixNano(), Scheduled: c.scheduled, Wide: wide, Mixed: walking}
-	if c.undoOf != 0 {
-		rec.Name, rec.Restored = freeName(earlier, undoPrefix, now), rec.Created
-	} else if rec.Name == "" {
-		rec.Name = freeName(earlier, "", now)
-	}
+	rec = c.record(earlier, now)
+	rec.ID, rec.Wide, rec.Mixed = ref.ID, wide, walking
 	return rec, err
+}
+
+// record returns the snapshot's record, without what depends on its cuts.
+func (c *creation) record(earlier []namespace.SnapshotRec, now time.Time) namespace.SnapshotRec {
+	rec := namespace.SnapshotRec{Name: c.name, Created: now.UnixNano(), Scheduled: c.scheduled}
+	switch {
+	case c.undoOf != 0:
+		rec.Name, rec.Restored = freeName(earlier, undoPrefix, now), rec.Created
+	case c.forMirror && c.prefix == "":
+		rec.Name, rec.Mirror = freeName(earlier, "mirror-", now), true
+	case rec.Name == "":
+		rec.Name = freeName(earlier, c.prefix, now)
+	}
+	return rec
+}
+
+// Recall returns once the mounts have committed the calls that they had queued in a bucket.
+func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
+	return svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
+}
+
+func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide bool) error {
+	return svc.eachPartition(func(id object.PartitionID) error {
+		_, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
+		return err
+	})
 }
 
 // freeze freezes a partition, and resolves the renames that have intents there.

@@ -7,7 +7,6 @@ import (
 	"maps"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,12 +14,6 @@ import (
 
 // dirPage is how many entries a walk holds of each directory.
 const dirPage = 512
-
-// liveEntries is a listing.DirReader for the buckets as they are.
-func (svc *Service) liveEntries(ctx context.Context, dir object.InodeID, from string, limit int) ([]object.DirEntry, error) {
-	_, list, _, err := svc.Paths.ReadEntries(ctx, nil, dir, paths.Names{From: from, Limit: limit}, true, false)
-	return list, err
-}
 
 // dirCursor reads a directory in order. Directory 0 is empty.
 type dirCursor struct {

@@ -15,6 +15,7 @@ func (svc *Service) Retained(ctx context.Context, bucket string) (sum int64, err
 	bytes, err := svc.Usage(ctx, bucket)
 	for _, s := range list {
 		sum += bytes[s.ID]
+		delete(bytes, s.ID) // on a mirror's target, a snapshot can have several names
 	}
 	return sum, err
 }
@@ -23,7 +24,7 @@ func (svc *Service) Retained(ctx context.Context, bucket string) (sum int64, err
 // to the bucket are never refused for that, because deletes must work.
 func (c *creation) checkQuota(ctx context.Context) error {
 	limit := c.Cluster.Quota(c.root).SnapshotBytes
-	if limit == 0 {
+	if limit == 0 || c.forMirror { // a mirror frees what its earlier snapshot retains
 		return nil
 	}
 	retained, err := c.Retained(ctx, c.bucket)

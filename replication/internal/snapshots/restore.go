@@ -34,6 +34,9 @@ type restorer struct {
 	o    types.RestoreOptions
 	src  *object.Inode // the snapshot's root
 	keys []string      // of the path, in order
+	// rollsBack marks a mirror's restore, which no quota refuses.
+	rollsBack bool
+	compared  *Comparison // of the snapshot with the target
 
 	// target is the bucket to change. For a clone that is yet to be created it has no Root.
 	target    types.Bucket
@@ -70,7 +73,9 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
-	if limited := r.target.Quota.Limits(); limited || r.cipher != nil {
+	if r.rollsBack {
+		r.mut.Prepaid = true
+	} else if limited := r.target.Quota.Limits(); limited || r.cipher != nil {
 		p := r.newPass(newPlan(), types.RestoreOptions{})
 		if err = p.walk(ctx); err == nil {
 			err = r.checkFit(ctx, p.plan)
@@ -115,8 +120,16 @@ func (r *restorer) prepare(ctx context.Context) (err error) {
 	if r.cipher, err = r.Encryption.ForObject(ctx, r.from.info.Bucket, nil); err != nil {
 		return err
 	}
-	if r.o.As != "" {
+	r.compared = r.compareAll(r.from, live{r.Service}, scope{})
+	switch last := r.keys[len(r.keys)-1]; {
+	case r.o.As != "":
 		return r.findClone(ctx)
+	case r.Cluster.State().IsReadOnly(r.target.Root) && !r.rollsBack:
+		return object.Errorf(object.KindReadOnly, "bucket %s is the read-only side of a mirror: promote it, or restore into a new bucket", r.target.Name)
+	case r.o.Edit == nil && (last == "" || strings.HasSuffix(last, "/")):
+		if r.compared, err = r.compare(ctx, r.from, live{r.Service}, scope{prefix: r.o.Path, links: true}); err != nil {
+			return err
+		}
 	}
 	return r.findDisplaced(ctx)
 }

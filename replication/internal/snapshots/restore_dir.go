@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -16,13 +14,8 @@ import (
 
 // This file restores the attributes of directories, and creates the root of a clone.
 
-const (
-	// settingsPrefix begins the attributes in which a bucket's root keeps its policy and settings.
-	// A restore leaves them as they are.
-	settingsPrefix = "trusted.bucketdb."
-	// attrCloning marks the root of an unfinished clone, and says of what.
-	attrCloning = settingsPrefix + "cloning"
-)
+// attrCloning marks the root of an unfinished clone, and says of what.
+const attrCloning = namespace.SettingsXattr + "cloning"
 
 // restoreAttributes gives a directory the attributes of src, and reports whether any but its times
 // differed.
@@ -33,7 +26,7 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 	}
 	want := *src
 	if key == "" {
-		want.Meta, want.Xattrs = now.Meta, withSettingsOf(src.Xattrs, now.Xattrs)
+		want.Meta, want.Xattrs = now.Meta, namespace.WithSettingsOf(src.Xattrs, now.Xattrs)
 	}
 	changed = !sameAttributes(&want, now)
 	if !changed && want.Mtime == now.Mtime {
@@ -55,26 +48,13 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 	set := &namespace.SetAttr{Inode: dir, Mode: &want.Mode, UID: &want.UID, GID: &want.GID, Atime: &want.Atime, Mtime: &want.Mtime,
 		ContentType: &want.ContentType, Meta: want.Meta, SetMeta: true, Explicit: now.Implicit && !want.Implicit}
 	if want.Implicit && !now.Implicit { // which only a directory with entries can be
-		entries, err := r.liveEntries(ctx, dir, "", 1)
+		entries, err := live{r.Service}.names(ctx, dir, firstVisible, 1)
 		if err != nil {
 			return false, err
 		}
 		set.Unmark = len(entries) > 0
 	}
 	return changed, r.commit(ctx, dir, &namespace.Command{SetAttr: set})
-}
-
-// withSettingsOf returns the attributes of a bucket's root with the settings of another.
-func withSettingsOf(xattrs, other map[string][]byte) map[string][]byte {
-	merged := map[string][]byte{}
-	maps.Copy(merged, xattrs)
-	maps.DeleteFunc(merged, func(name string, _ []byte) bool { return strings.HasPrefix(name, settingsPrefix) })
-	for name, value := range other {
-		if strings.HasPrefix(name, settingsPrefix) {
-			merged[name] = value
-		}
-	}
-	return merged
 }
 
 // xattrChanges returns the operations that turn one set of attributes into another, removals first.
@@ -127,7 +107,7 @@ func (r *restorer) findClone(ctx context.Context) error {
 func (r *restorer) openClone(ctx context.Context) error {
 	if r.target.Root == 0 {
 		want := r.edited(r.src)
-		xattrs := withSettingsOf(want.Xattrs, map[string][]byte{attrCloning: r.cloneMarker()})
+		xattrs := namespace.WithSettingsOf(want.Xattrs, map[string][]byte{attrCloning: r.cloneMarker()})
 		root, err := r.Buckets.CreateRoot(ctx, coord.Mutation{}, r.o.As,
 			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, Compression: r.target.Compression},
 			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})

@@ -114,6 +114,9 @@ func (r *pass) write(ctx context.Context, at *paths.Location, src *object.Inode,
 		defer data.Close()
 	}
 	node := newLike(src)
+	if r.rollsBack {
+		node.Btime, node.Modified, node.Moved = src.Btime, src.LastModified(), src.Moved
+	}
 	if c != nil {
 		node.SSE = c.SSE()
 		if shares, err := content.IsUnder(ctx, data, c); err != nil {

@@ -73,7 +73,7 @@ func (r *pass) restoreDir(ctx context.Context, base string, src *object.Inode, d
 	if !r.selects(base) {
 		start, _ = listing.StartIn(base, r.o.Path)
 	}
-	err := r.eachPair(ctx, base, dirCursor{read: r.from.entries, dir: src.ID, from: start}, dst)
+	err := r.eachPair(ctx, base, src.ID, dst, start)
 	if err != nil || dst == 0 || !created && !r.selects(base) || r.deleting && r.plan != nil {
 		return err
 	}
@@ -100,8 +100,8 @@ func (r *pass) restoreDir(ctx context.Context, base string, src *object.Inode, d
 	return r.record(base, unchanged, err)
 }
 
-// eachPair makes the entries of dst equal to those of src, as far as this walk does.
-func (r *pass) eachPair(ctx context.Context, base string, src dirCursor, dst object.InodeID) (err error) {
+// eachPair makes the entries of dst equal to those of src from a stored name on, as far as this walk does.
+func (r *pass) eachPair(ctx context.Context, base string, src, dst object.InodeID, from string) (err error) {
 	files, ctx := errgroup.WithContext(ctx)
 	files.SetLimit(restoreWorkers)
 	start := func(work func() error) error {
@@ -111,8 +111,8 @@ func (r *pass) eachPair(ctx context.Context, base string, src dirCursor, dst obj
 		files.Go(work)
 		return nil
 	}
-	last, all := r.keys[len(r.keys)-1], src.dir == 0
-	for p, readErr := range pairs(ctx, src, dirCursor{read: r.liveEntries, dir: dst, from: src.from}) {
+	last, all := r.keys[len(r.keys)-1], src == 0
+	for p, readErr := range r.compared.pairs(ctx, src, dst, from) {
 		key := base + p.stored
 		selected := all || r.selects(key)
 		if err = readErr; err != nil || !selected && key > last {
@@ -156,7 +156,7 @@ func (r *pass) eachPair(ctx context.Context, base string, src dirCursor, dst obj
 // deleteTree removes a file, or a directory with all below it.
 func (r *pass) deleteTree(ctx context.Context, at *paths.Location, e *object.DirEntry) error {
 	if at.IsDir {
-		if err := r.eachPair(ctx, at.Key, dirCursor{}, e.Inode); err != nil {
+		if err := r.eachPair(ctx, at.Key, 0, e.Inode, ""); err != nil {
 			return err
 		}
 	}

@@ -76,16 +76,16 @@ func expired(s namespace.Schedule, list []namespace.SnapshotRec) []namespace.Sna
 		return nil
 	}
 	list = slices.DeleteFunc(slices.Clone(list), func(rec namespace.SnapshotRec) bool { return !rec.Scheduled })
-	kept := map[uint64]bool{}
+	kept := map[string]bool{}
 	for _, t := range tiers {
 		for i, rec := range slices.Backward(list) {
 			if t.keep > 0 && (i == 0 || t.periodOf(list[i-1].Created) != t.periodOf(rec.Created)) {
-				kept[rec.ID] = true
+				kept[rec.Name] = true
 				t.keep--
 			}
 		}
 	}
-	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return kept[rec.ID] })
+	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return kept[rec.Name] })
 }
 
 // displacedAt returns the snapshots that one taken at now would expire, except the newest scheduled

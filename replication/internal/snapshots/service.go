@@ -48,7 +48,8 @@ type Deps struct {
 // Service is safe for concurrent use.
 type Service struct {
 	Deps
-	dirs cache.LRU[dirKey, resolvedDir]
+	dirs  cache.LRU[dirKey, resolvedDir]
+	diffs cache.LRU[diffKey, *sharedComparison]
 
 	toSchedule, toSurvey, toReconcile *worklist
 	failures                          scheduleFailures
@@ -56,7 +57,7 @@ type Service struct {
 
 // New returns a service. Its owner runs RunSchedules, RunSurveys and RunReconciler.
 func New(d Deps) *Service {
-	return &Service{Deps: d, dirs: cache.NewLRU[dirKey, resolvedDir](4096),
+	return &Service{Deps: d, dirs: cache.NewLRU[dirKey, resolvedDir](4096), diffs: cache.NewLRU[diffKey, *sharedComparison](cachedDiffs),
 		toSchedule: newWorklist(), toSurvey: newWorklist(), toReconcile: newWorklist(),
 		failures: scheduleFailures{byBucket: map[object.InodeID]types.ScheduleFailure{}}}
 }
@@ -73,7 +74,7 @@ func checkName(name string) error {
 
 func describe(bucket string, root object.InodeID, rec namespace.SnapshotRec) types.Snapshot {
 	return types.Snapshot{Bucket: bucket, Name: rec.Name, ID: rec.ID, Root: root, Created: time.Unix(0, rec.Created),
-		Scheduled: rec.Scheduled, Expires: expiryOf(rec)}
+		Scheduled: rec.Scheduled, Mirror: rec.Mirror, Expires: expiryOf(rec)}
 }
 
 // inCatalog calls fn with a bucket's root and a view of the control group.

@@ -42,14 +42,24 @@ func (t *Tree) ref() namespace.SnapshotRef {
 	return namespace.SnapshotRef{Bucket: t.info.Root, ID: t.info.ID}
 }
 
+// inCut reads a cut. It never changes, so a local replica that has it will do, however far that lags.
 func (t *Tree) inCut(ctx context.Context, id object.PartitionID, fn func(*namespace.CutView) error) error {
-	return t.svc.Coord.InView(ctx, id, func(v *namespace.View) error {
+	found := false
+	read := func(v *namespace.View) error {
 		cut, err := v.At(t.ref())
-		if err != nil {
+		if found = err == nil; !found {
 			return err
 		}
 		return fn(cut)
-	})
+	}
+	if p, err := t.svc.Coord.Partition(id); err != nil {
+		return err
+	} else if r := p.Local(); r != nil {
+		if err := coord.InLocalView(ctx, r, read); found {
+			return err
+		}
+	}
+	return t.svc.Coord.InView(ctx, id, read)
 }
 
 // dirKey is a directory of a snapshot. Its key is "" or ends in "/".
@@ -94,31 +104,31 @@ func (t *Tree) find(ctx context.Context, key string) (n *object.Inode, moved int
 	if err != nil {
 		return nil, 0, err
 	}
-	var id object.InodeID
-	for next := dir.id; next != 0 && err == nil; {
+	id, err := t.lookup(ctx, dir.id, stored)
+	if err == nil && id == 0 {
+		err = types.ErrNoObject()
+	} else if err == nil {
+		n, err = t.inode(ctx, id)
+	}
+	return n, dir.moved, err
+}
+
+func (t *Tree) lookup(ctx context.Context, dir object.InodeID, stored string) (id object.InodeID, err error) {
+	for next := dir; next != 0 && err == nil; {
 		fragment := next
 		next = 0
 		err = t.inCut(ctx, fragment.Partition(), func(cut *namespace.CutView) (err error) {
-			switch id, err = cut.Lookup(fragment, stored); {
-			case err != nil:
-			case id == 0:
-				var in *object.Inode
-				if in, _, err = cut.Inode(fragment); in != nil {
-					next = namespace.MovedTo(in.Split, strings.TrimSuffix(stored, "/"))
-				}
-			case id.Partition() == fragment.Partition():
-				n, _, err = cut.Inode(id)
+			if id, err = cut.Lookup(fragment, stored); err != nil || id != 0 {
+				return err
+			}
+			in, _, err := cut.Inode(fragment)
+			if in != nil {
+				next = namespace.MovedTo(in.Split, strings.TrimSuffix(stored, "/"))
 			}
 			return err
 		})
 	}
-	switch {
-	case err == nil && id == 0:
-		err = types.ErrNoObject()
-	case err == nil && n == nil:
-		n, err = t.inode(ctx, id)
-	}
-	return n, dir.moved, err
+	return id, err
 }
 
 func (t *Tree) inode(ctx context.Context, id object.InodeID) (n *object.Inode, err error) {
@@ -171,7 +181,7 @@ func (t *Tree) Open(ctx context.Context, key string) (*content.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.svc.Content.OpenInSnapshot(ctx, t.ref(), o.Inode)
+	return t.open(ctx, o.Inode)
 }
 
 // Seek returns a file's next offset that has data, or that is in a hole.
@@ -203,25 +213,17 @@ func (t *Tree) ReadDir(ctx context.Context, key, cursor string, limit int) (list
 	if err != nil {
 		return nil, "", object.WithOp(err, "list", t.info.Bucket, key)
 	}
-	if limit <= 0 || limit > types.MaxListLimit {
-		limit = types.DefaultListLimit
-	}
-	if cursor != "" {
-		cursor += "\x00"
-	}
-	if list, err = t.entries(ctx, dir.id, cursor, limit+1); len(list) > limit {
-		list, next = list[:limit], listing.StoredName(list[limit-1])
-	}
+	list, next, err = t.page(ctx, dir.id, cursor, limit)
 	return list, next, object.WithOp(err, "list", t.info.Bucket, key)
 }
 
 // entries is a listing.DirReader. It skips the noncurrent versions.
 func (t *Tree) entries(ctx context.Context, dir object.InodeID, from string, limit int) ([]object.DirEntry, error) {
-	return t.allEntries(ctx, dir, max(from, paths.VersionsDir+"/\x00"), limit, func(*object.Inode) {})
+	return t.list(ctx, dir, max(from, firstVisible), limit)
 }
 
-// allEntries reads entries with their inodes, and reports the foreign ones.
-func (t *Tree) allEntries(
+// dentries reads entries without their inodes, and reports the foreign fragments.
+func (t *Tree) dentries(
 	ctx context.Context, dir object.InodeID, from string, limit int, foreign func(*object.Inode),
 ) (list []object.DirEntry, err error) {
 	var split *object.Inode
@@ -233,8 +235,16 @@ func (t *Tree) allEntries(
 		return err
 	})
 	if err == nil && split != nil {
-		list, err = t.mergeFragments(ctx, split, from, limit, foreign)
+		return t.mergeFragments(ctx, split, from, limit, foreign)
 	}
+	return list, err
+}
+
+// allEntries reads entries with their inodes, and reports the foreign ones.
+func (t *Tree) allEntries(
+	ctx context.Context, dir object.InodeID, from string, limit int, foreign func(*object.Inode),
+) ([]object.DirEntry, error) {
+	list, err := t.dentries(ctx, dir, from, limit, foreign)
 	if err != nil {
 		return nil, err
 	}

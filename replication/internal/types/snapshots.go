@@ -10,11 +10,13 @@ import (
 // Snapshot describes a read-only state of a whole bucket.
 type Snapshot struct {
 	Bucket, Name string
-	// ID is never reused, and rises with each snapshot.
+	// ID is never reused, and rises with each snapshot. On a mirror's target, the snapshots of one point
+	// share it.
 	ID        uint64
 	Root      object.InodeID // the bucket's root directory
 	Created   time.Time
 	Scheduled bool // the schedule created it, and will delete it
+	Mirror    bool // likewise, a mirror
 	// Expires is when an undo snapshot, which a restore took, is deleted. It is zero for the others.
 	Expires time.Time
 }
@@ -37,6 +39,7 @@ const (
 	ChangeAdded    ChangeKind = "added"
 	ChangeRemoved  ChangeKind = "removed"
 	ChangeModified ChangeKind = "modified" // in content or attributes
+	ChangeRenamed  ChangeKind = "renamed"  // only with DiffOptions.Renames
 )
 
 // Change is one difference between two states of a bucket. A directory's key ends in "/".
@@ -44,6 +47,8 @@ type Change struct {
 	Key      string
 	Kind     ChangeKind
 	Old, New *object.Inode // nil on the side that lacks the key
+	// From is the key that Old had, if a directory was renamed since.
+	From string
 }
 
 // DiffOptions select a page of changes.
@@ -51,12 +56,19 @@ type DiffOptions struct {
 	Prefix string
 	After  string // the Next of the previous page
 	Limit  int    // 1..MaxListLimit; 0: DefaultListLimit
+	// Renames reports a renamed directory as one change, and the changes in it under their new keys. If it
+	// has replaced another, the removal of that one comes first, and stands for all that was in it.
+	Renames bool
+	// Ranges fills DiffPage.Ranges.
+	Ranges bool
 }
 
 // DiffPage is a page of changes in key order. It may be empty although more follow: check Next.
 type DiffPage struct {
 	Changes []Change
-	Next    string // "" on the last page
+	// Ranges has, by the key of a modified file, where its new content may differ from the old.
+	Ranges map[string][]Range
+	Next   string // "" on the last page
 }
 
 // RestoreOptions are the options of restoring from a snapshot.
@@ -86,7 +98,8 @@ type RestoreOptions struct {
 	OnUsage func(namespace.Usage)
 }
 
-// RestoreProgress counts the files and directories that a restore has handled.
+// RestoreProgress counts the files and directories that a restore has handled. It passes over most of
+// those that are unchanged.
 type RestoreProgress struct {
 	Restored, Deleted, Unchanged, Failed int64
 }

@@ -66,6 +66,14 @@ func (svc *Service) Grant(ctx context.Context, mut coord.Mutation, user string, 
 	return svc.change(ctx, mut, "grant", &control.Command{SetGrant: &control.SetGrant{User: user, Bucket: bucket, Role: role}})
 }
 
+// GrantMirror gives a user the mirror role, in place of any other.
+func (svc *Service) GrantMirror(ctx context.Context, mut coord.Mutation, user string, bucket object.InodeID) error {
+	if err := svc.Coord.RequireProtocol(ctx, control.MirrorProtocol); err != nil {
+		return err
+	}
+	return svc.change(ctx, mut, "grant", &control.Command{SetGrant: &control.SetGrant{User: user, Bucket: bucket, Role: control.RoleRead, Mirror: true}})
+}
+
 // change commits a command, then refreshes this node's cache.
 func (svc *Service) change(ctx context.Context, mut coord.Mutation, op string, c *control.Command) error {
 	if err := svc.Coord.Administer(ctx, mut, op, c); err != nil {

@@ -81,6 +81,7 @@ func (s *Service) cluster(c *gin.Context) error {
 	for i, p := range st.Partitions {
 		out.Partitions[i] = api.Partition{ID: p.ID, Leader: p.Leader, Term: p.Term, Applied: p.Applied, Durable: p.Durable}
 	}
+	out.Mirrors = st.Mirrors
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
 	if v, err := s.Node.View(ctx); err == nil {
 		for _, f := range v.FailingSchedules {

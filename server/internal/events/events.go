@@ -201,7 +201,7 @@ func (f *streamFilter) apply(ctx context.Context, events []replication.Event) []
 	for _, e := range events {
 		subject := cmp.Or(e.Bucket, e.Dir, e.Inode)
 		err, known := verdicts[subject]
-		if !known && e.Kind != replication.EventGap {
+		if !known && (e.Kind != replication.EventGap || e.Bucket != 0) {
 			err = f.authorize(ctx, e)
 			verdicts[subject] = err
 		}

@@ -50,6 +50,14 @@ func (g *Guard) Allow(c *gin.Context, what auth.Action, bucket string) error {
 	return g.Authority.Allow(c.Request.Context(), rest.Caller(c), what, bucket)
 }
 
+// AllowMirror fails unless the caller may mirror into a bucket.
+func (g *Guard) AllowMirror(c *gin.Context, bucket string) error {
+	if !g.Required {
+		return nil
+	}
+	return g.Authority.AllowMirror(c.Request.Context(), rest.Caller(c), bucket)
+}
+
 // AllowRootChange requires the owner role on all buckets to remove or replace names in the root
 // directory, because those are the buckets.
 func (g *Guard) AllowRootChange(c *gin.Context, dirs ...object.InodeID) error {

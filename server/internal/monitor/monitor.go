@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
@@ -128,6 +129,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.NewInvalidMetric(readyDesc, err)
 	} else {
 		emitStatus(collect, st)
+		emitMirrors(collect, st.Mirrors)
 	}
 }
 
@@ -155,6 +157,25 @@ func emitDelegations(e emitter, stats replication.DelegationStats) {
 	e.counter("delegation_grants_total", int64(stats.Grants), "Directories that this node has delegated to mounts.")
 	e.counter("delegation_recalls_total", int64(stats.Recalls), "Delegations that this node has recalled.")
 	e.gauge("delegated_inodes", int64(stats.Inodes), "Directories and files that this node has delegated now.")
+}
+
+func emitMirrors(e emitter, mirrors []api.Mirror) {
+	lag, success, failure := map[string]uint64{}, map[string]uint64{}, map[string]uint64{}
+	var behind, failing int64
+	for _, m := range mirrors {
+		lag[m.Bucket], success[m.Bucket], failure[m.Bucket] = uint64(m.LagSeconds), uint64(max(0, m.LastSuccess.Unix())), uint64(max(0, m.LastErrorAt.Unix()))
+		if m.Behind {
+			behind++
+		}
+		if m.Failing {
+			failing++
+		}
+	}
+	e.gauge("mirrors_behind", behind, "Mirrors, from or to this cluster, whose lag exceeds two intervals and half a minute.")
+	e.gauge("mirrors_failing", failing, "Mirrors whose latest attempt failed.")
+	e.gauges("mirror_lag_seconds", "bucket", lag, "Seconds since a mirror's source was as its target shows it.")
+	e.gauges("mirror_last_success_timestamp_seconds", "bucket", success, "Unix time of a mirror's last complete round; 0 if never.")
+	e.gauges("mirror_last_error_timestamp_seconds", "bucket", failure, "Unix time of a mirror's last failure; 0 if never.")
 }
 
 func emitStatus(e emitter, st replication.Status) {

@@ -2,6 +2,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -65,7 +66,7 @@ const (
 )
 
 func snapshotOf(s replication.Snapshot) api.Snapshot {
-	return api.Snapshot{Name: s.Name, ID: s.ID, Created: s.Created.UTC(), Scheduled: s.Scheduled, Expires: s.Expires.UTC()}
+	return api.Snapshot{Name: s.Name, ID: s.ID, Created: s.Created.UTC(), Scheduled: s.Scheduled, Mirror: s.Mirror, Expires: s.Expires.UTC()}
 }
 
 func bucketAndSnapshot(c *gin.Context) (bucket, name string, err error) {
@@ -169,13 +170,13 @@ func (s *Service) diff(c *gin.Context, _, from string) error {
 		in    []string // the snapshot of each side, or "" for the live bucket
 	)
 	err = wire.FitPage(limit, func(limit int) (count, bytes int, err error) {
-		o := replication.DiffOptions{Prefix: q.Get("prefix"), After: after, Limit: limit}
+		o := replication.DiffOptions{Prefix: q.Get("prefix"), After: after, Limit: limit, Renames: q.Has("renames"), Ranges: q.Has("ranges")}
 		diff, err = s.Node.DiffSnapshots(c.Request.Context(), bucket, from, to, o)
 		sides, in = nil, nil
 		for _, change := range diff.Changes {
 			for i, n := range []*object.Inode{change.Old, change.New} {
 				if n != nil {
-					sides = append(sides, replication.Object{Key: change.Key, Inode: n})
+					sides = append(sides, replication.Object{Key: []string{cmp.Or(change.From, change.Key), change.Key}[i], Inode: n})
 					in = append(in, []string{from, to}[i])
 				}
 			}
@@ -208,7 +209,18 @@ func (s *Service) diff(c *gin.Context, _, from string) error {
 	}
 	out := api.SnapshotDiff{Changes: make([]api.SnapshotChange, len(diff.Changes)), Cursor: wire.EncodeCursor(diff.Next)}
 	for i, change := range diff.Changes {
-		out.Changes[i] = api.SnapshotChange{Key: api.Name(change.Key), Kind: string(change.Kind), Old: side(change.Old), New: side(change.New)}
+		first := next
+		out.Changes[i] = api.SnapshotChange{Key: api.Name(change.Key), Kind: string(change.Kind), From: api.Name(change.From),
+			Old: side(change.Old), New: side(change.New)}
+		ranges := []api.ChangedRange{}
+		for _, r := range diff.Ranges[change.Key] {
+			if cmp.Or(refused[first:next]...) == nil {
+				ranges = append(ranges, api.ChangedRange(r))
+			}
+		}
+		if diff.Ranges != nil {
+			out.Ranges = append(out.Ranges, ranges)
+		}
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }

@@ -27,6 +27,7 @@ type Node interface {
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
 	ChangeSignIn(ctx context.Context, c control.SignIn) error
 	Grant(ctx context.Context, user string, bucket object.InodeID, role control.Role) error
+	GrantMirror(ctx context.Context, user string, bucket object.InodeID) error
 	RemoveKey(ctx context.Context, user, id string) error
 	RemoveUser(ctx context.Context, name string) error
 	UsersNow(ctx context.Context) (*control.Users, error)
@@ -75,7 +76,7 @@ func userOf(u *control.User, buckets map[object.InodeID]string) api.User {
 	}
 	for _, g := range u.Grants {
 		if name, there := buckets[g.Bucket]; there {
-			out.Grants = append(out.Grants, api.Grant{Bucket: api.Name(name), Role: g.Role.String()})
+			out.Grants = append(out.Grants, api.Grant{Bucket: api.Name(name), Role: g.RoleName()})
 		}
 	}
 	return out
@@ -127,9 +128,16 @@ func (s *Service) grant(c *gin.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	mirrors := in.Role == control.MirrorRole
+	if mirrors {
+		in.Role = control.RoleRead.String()
+	}
 	g, err := s.grantOf(ctx, in)
 	if err != nil {
 		return err
+	}
+	if mirrors {
+		return s.IO.NoContent(c, s.Node.GrantMirror(ctx, name, g.Bucket))
 	}
 	return s.IO.NoContent(c, s.Node.Grant(ctx, name, g.Bucket, g.Role))
 }

@@ -189,8 +189,9 @@ func (ed *Editor) MakeDir(
 	}
 	defer done()
 	var created *object.Inode
+	birth := &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name)}
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor}}}},
+		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
 		Decider:      dir.Partition(),
 		Via:          via,
 		FinishLazily: true,

@@ -27,9 +27,14 @@ func (ed *Editor) Link(
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version}})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	r, err := ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime}, put, via)
+	raise := namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime}
+	if !version {
+		raise.Hint = ed.Coord.Hint(dir, name)
+	}
+	r, err := ed.linkRemote(ctx, mut, raise, put, via)
 	if r != nil && r.Crosses {
-		return ed.linkRemote(ctx, mut, namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime, Bucket: r.From}, put, via)
+		raise.Bucket = r.From
+		return ed.linkRemote(ctx, mut, raise, put, via)
 	}
 	return r, err
 }

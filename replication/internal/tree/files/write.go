@@ -90,10 +90,10 @@ func (svc *Service) Punch(
 	return r.Inode, nil
 }
 
-// CopyRange copies bytes from src to dst in one log entry, sharing chunks where encryption allows.
-// Like copy_file_range, it returns the number of bytes copied, which may be short.
+// CopyRange copies bytes from the file that open returns to dst in one log entry, sharing chunks where
+// encryption allows. Like copy_file_range, it returns the number of bytes copied, which may be short.
 func (svc *Service) CopyRange(
-	ctx context.Context, mut coord.Mutation, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64,
+	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), srcOff int64, dst object.InodeID, dstOff, length int64,
 ) (*object.Inode, int64, error) {
 	if srcOff < 0 || dstOff < 0 || length < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "an offset or the length is negative")
@@ -101,7 +101,7 @@ func (svc *Service) CopyRange(
 	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
 		return spliceResult(r, err) // the source may have changed or been deleted since
 	}
-	r, err := svc.Content.OpenInode(ctx, src)
+	r, err := open()
 	if err != nil {
 		return spliceResult(svc.Coord.OrStoredResult(ctx, mut, err))
 	}
@@ -111,7 +111,7 @@ func (svc *Service) CopyRange(
 		ino, err := svc.Coord.GetAttr(ctx, dst)
 		return ino, 0, err
 	}
-	if src == dst && srcOff < dstOff+length && dstOff < srcOff+length {
+	if r.Inode().ID == dst && srcOff < dstOff+length && dstOff < srcOff+length {
 		return nil, 0, object.Errorf(object.KindInvalid, "the ranges overlap")
 	}
 	exts, end, err := content.ExtentPage(ctx, r, srcOff, srcOff+length)

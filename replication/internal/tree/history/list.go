@@ -33,6 +33,7 @@ type Service struct {
 	Versions *versions.Store
 	Rename   *rename.Service
 	Objects  *objects.Service
+	Current  Current
 }
 
 // Version is one version of an object.
@@ -73,6 +74,12 @@ type versionEntry struct {
 	common bool
 }
 
+// Current reads the current versions of objects, as readers of the bucket get them.
+type Current interface {
+	Stat(ctx context.Context, bucket, key string) (types.Object, error)
+	List(ctx context.Context, bucket string, o types.ListOptions) (types.ListPage, error)
+}
+
 // List lists the versions of a bucket's objects. In a bucket that was never versioned, each object
 // has the one version NullVersion. A concurrent change may appear in its old or new state; a
 // version that exists throughout the call is never omitted.
@@ -98,11 +105,12 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	// rather than in neither.
 	var atCursor *object.Inode // the current version of o.After
 	if o.AfterID != "" {
-		if atCursor, err = svc.Paths.StatKey(ctx, bucket, o.After); err != nil && !object.IsKind(err, object.KindNotFound) {
+		at, err := svc.Current.Stat(ctx, bucket, o.After)
+		if atCursor = at.Inode; types.IgnoreNotFound(err) != nil {
 			return false, err
 		}
 	}
-	live, err := svc.Listing.List(ctx, bucket,
+	live, err := svc.Current.List(ctx, bucket,
 		types.ListOptions{Prefix: o.Prefix, Delimiter: o.Delimiter, After: o.After, Limit: o.Limit})
 	if err != nil {
 		return false, err

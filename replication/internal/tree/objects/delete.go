@@ -35,7 +35,7 @@ func (svc *Service) deleteFile(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond,
 ) (*namespace.Result, error) {
 	mut = svc.Notices.ForRemoval(mut, p.Bucket, p.Key)
-	if v := svc.Cluster.Versioning(p.Bucket); v != nil {
+	if v := svc.versioningFor(ctx, p.Bucket); v != nil {
 		return svc.Versions.Delete(ctx, mut, p, c, v)
 	}
 	return svc.Dentries.Unlink(ctx, mut, p, c)

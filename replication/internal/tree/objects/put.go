@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -181,10 +182,19 @@ func (svc *Service) swap(
 	defer done()
 	mut = svc.Notices.ForKey(mut, p.Bucket, p.Key, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
 	put.Node.At = svc.Notices.WatchedName(p)
-	if v := svc.Cluster.Versioning(p.Bucket); v != nil {
+	if v := svc.versioningFor(ctx, p.Bucket); v != nil {
 		return svc.Versions.Replace(ctx, mut, p, put, v)
 	}
 	return svc.Dentries.Put(ctx, mut, p, put)
+}
+
+// versioningFor returns the versioning that applies to a change. A mirror's rollback keeps no versions,
+// because what it undoes is incomplete or in a snapshot. Object lock needs them all the same.
+func (svc *Service) versioningFor(ctx context.Context, bucket object.InodeID) *control.Versioning {
+	if locks, _ := svc.Cluster.ObjectLockOf(bucket); coord.IsMirror(ctx) && !locks {
+		return nil
+	}
+	return svc.Cluster.Versioning(bucket)
 }
 
 // growthOfPut returns the quota usage of storing size bytes at p.

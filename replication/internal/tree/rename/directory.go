@@ -62,9 +62,18 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 	r, err := svc.moveDirs(ctx, svc.addMoveEvents(ctx, mut, &rn, e), &dirRename{Request: rn, entry: e,
 		plan: func() (coord.Transaction, error) { return svc.planMove(ctx, rn, e) }})
 	if err == nil && !r.Recalled && rn.Dir == rn.NewDir {
-		svc.Touch(ctx, e.Inode)
+		svc.Touch(ctx, e.Inode, rn.NewDir, rn.NewName)
 	}
 	return r, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err)
+}
+
+// MoveDir moves the directory e of dir to a free name in the same bucket. It takes names as they are
+// stored, has no webhook events, and removes no implicit directory.
+func (svc *Service) MoveDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, e *namespace.Entry, newDir object.InodeID, newName string) (*namespace.Result, error) {
+	rn := Request{Dir: dir, Name: e.Name, NewDir: newDir, NewName: newName, flags: types.RenameFlags{NoReplace: true}}
+	svc.route(&rn)
+	return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e,
+		plan: func() (coord.Transaction, error) { return svc.planMove(ctx, rn, e) }})
 }
 
 // againIfMoved restarts a rename that was refused for the state of its names, if one of them has changed

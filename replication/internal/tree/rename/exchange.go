@@ -125,8 +125,8 @@ func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespac
 
 // finishExchange updates both ctimes, and gives files the scheme of their new directories.
 func (svc *Service) finishExchange(ctx context.Context, rn Request, e, other *namespace.Entry) {
-	svc.Touch(ctx, e.Inode)
-	svc.Touch(ctx, other.Inode)
+	svc.Touch(ctx, e.Inode, rn.NewDir, rn.NewName)
+	svc.Touch(ctx, other.Inode, rn.Dir, rn.Name)
 	if e.Type != object.TypeDirectory {
 		svc.Background.LogFailure("updating the scheme of an exchanged file", svc.adopt(ctx, rn.NewDir, e.Inode, e.Type))
 	}

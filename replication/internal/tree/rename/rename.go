@@ -251,6 +251,7 @@ func (svc *Service) moveName(
 		put.Replace = old.Inode
 	}
 	ops := []coord.Operation{rn.SourceIntent(e)}
+	ops[0].Do.Moving.Hint = svc.Coord.Hint(rn.NewDir, rn.NewName)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
 	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.HasFloor(namespace.ScaleProtocol) {
 		ops[0].Do.Moving.Removal = &mut.Notices[i]
@@ -287,8 +288,8 @@ func isRemoval(n namespace.Notice) bool { return n.Event != "" && !n.Created() }
 const touchTimeout = 2 * time.Second
 
 // Touch advances the ctime and Last-Modified of a renamed inode whose partition took no part in the
-// rename. The rename has committed, and stands if Touch fails.
-func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
+// rename, and records its new name. The rename has committed, and stands if Touch fails.
+func (svc *Service) Touch(ctx context.Context, ino, dir object.InodeID, name string) {
 	timeout := touchTimeout
 	if detached := context.WithoutCancel(ctx); svc.Coord.Upgraded(detached) { // caches rely on Last-Modified
 		ctx, timeout = detached, background.StepTimeout
@@ -296,7 +297,7 @@ func (svc *Service) Touch(ctx context.Context, ino object.InodeID) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := svc.Coord.Apply(ctx, ino.Partition(),
-		&namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true}}); err != nil {
+		&namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true, Hint: svc.Coord.Hint(dir, name)}}); err != nil {
 		svc.Log.Debug("could not update ctime and Last-Modified after a rename", "inode", ino, "err", err)
 	}
 }
@@ -313,7 +314,7 @@ func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
 // 0 if both names were links to one file. The state machine updates the scheme itself.
 func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.Entry, r *namespace.Result, err error) {
 	if err == nil && r.Made != 0 && e.Inode.Partition() != svc.Coord.FragmentOf(rn.Dir, rn.Name).Partition() {
-		svc.Touch(ctx, e.Inode)
+		svc.Touch(ctx, e.Inode, rn.NewDir, rn.NewName)
 	}
 }
 

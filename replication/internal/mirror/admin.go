@@ -1,0 +1,177 @@
+package mirror
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// These operations only store a state, whose work the control leader then does. Each may be repeated.
+
+// The bounds of a mirror's settings.
+const (
+	minEvery, maxEvery = time.Second, 366 * 24 * time.Hour
+	minRate            = 16 << 10
+)
+
+// Add makes a bucket the source of a mirror, or changes the settings of the one that it has.
+func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings) (api.Mirror, error) {
+	m, err := svc.open(ctx, bucket)
+	if err == nil {
+		err = checkSettings(s)
+	}
+	if err == nil {
+		err = mayAdd(m, s)
+	}
+	if err == nil {
+		err = svc.Coord.RequireProtocol(ctx, control.MirrorProtocol)
+	}
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	set := func(m *record) {
+		m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted = s.Remote, s.RemoteBucket, s.Rate, s.AllowUnencrypted
+		m.Every = time.Duration(s.EverySeconds * float64(time.Second))
+	}
+	planned := *m
+	if set(&planned); m.State != namespace.MirrorSending {
+		err = svc.attachTarget(ctx, &planned)
+	}
+	if err == nil {
+		err = svc.update(ctx, m, func(m *record) error {
+			err := mayAdd(m, s)
+			if set(m); m.State != namespace.MirrorSending {
+				m.State, m.Since = namespace.MirrorSending, svc.now()
+			}
+			return err
+		})
+	}
+	return svc.describe(m), err
+}
+
+func checkSettings(s api.MirrorSettings) error {
+	switch {
+	case !(s.EverySeconds >= minEvery.Seconds() && s.EverySeconds <= maxEvery.Seconds()):
+		return object.Errorf(object.KindInvalid, "a mirror's interval is from one second to one year")
+	case s.Rate != 0 && s.Rate < minRate:
+		return object.Errorf(object.KindInvalid, "a mirror's rate is at least %d bytes per second, or 0 for no limit", minRate)
+	}
+	return paths.CheckBucketName(s.RemoteBucket)
+}
+
+func mayAdd(m *record, s api.MirrorSettings) error {
+	switch {
+	case m.State == namespace.MirrorSending && (m.Remote != s.Remote || m.RemoteBucket != s.RemoteBucket):
+		return object.Errorf(object.KindExists, "bucket %s is mirrored to %s/%s already: \"bucketdb mirror rm\" ends that", m.Name, m.Remote, m.RemoteBucket)
+	case m.State.ReadOnly():
+		return object.Errorf(object.KindReadOnly, "bucket %s is the read-only side of a mirror: promote it first, with \"bucketdb mirror promote\"", m.Name)
+	}
+	return nil
+}
+
+// attachTarget makes the remote bucket the target of m.
+func (svc *Service) attachTarget(ctx context.Context, m *record) error {
+	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+		return err
+	}
+	p, err := svc.dial(ctx, m, probeFor)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	attach := &attachRequest{Base: m.Base.ID, Every: m.Every}
+	if attach.Encrypted, err = p.mustEncrypt(svc.Cluster.Encrypts(m.Bucket)); err != nil {
+		return err
+	}
+	if _, err := p.call(ctx, request{Attach: attach}); err != nil {
+		return refusedBy(m.Remote, err)
+	}
+	return nil
+}
+
+// change applies a change to the record of a bucket that has a mirror.
+func (svc *Service) change(ctx context.Context, bucket string, change func(*record) error) (*record, error) {
+	m, err := svc.open(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	return m, svc.update(ctx, m, func(m *record) error {
+		if m.State == 0 {
+			return errNoMirror(m)
+		}
+		m.Failing = false // whoever waits for the new state is to see only its failures
+		return change(m)
+	})
+}
+
+// Promote begins to make a target writable, at its last complete point. It also ends a demotion.
+func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, error) {
+	m, err := svc.change(ctx, bucket, func(m *record) error {
+		switch {
+		case m.State == namespace.MirrorSending:
+			return object.Errorf(object.KindInvalid, "bucket %s is the source of its mirror, and is writable: promote the target, at its own site", m.Name)
+		case m.State == namespace.MirrorDemoting && m.Remote != "":
+			m.State, m.Then = namespace.MirrorOpening, namespace.MirrorSending
+		case m.State == namespace.MirrorDemoting:
+			m.State, m.Then = namespace.MirrorOpening, namespace.MirrorPromoted
+		case m.State == namespace.MirrorPromoting, m.State == namespace.MirrorOpening, m.State == namespace.MirrorPromoted:
+		case m.Base.ID.IsZero():
+			return object.Errorf(object.KindInvalid,
+				"bucket %s has not received a complete point: \"bucketdb mirror rm\" makes it writable, with the part that has arrived", m.Name)
+		default:
+			m.State, m.Then = namespace.MirrorPromoting, namespace.MirrorPromoted
+		}
+		return nil
+	})
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return svc.describe(m), nil
+}
+
+// Demote begins to make a source, or a promoted bucket, a target.
+func (svc *Service) Demote(ctx context.Context, bucket string) (api.Mirror, error) {
+	m, err := svc.change(ctx, bucket, func(m *record) error {
+		switch m.State {
+		case namespace.MirrorSending, namespace.MirrorPromoted:
+			m.State, m.Saved = namespace.MirrorDemoting, ""
+		case namespace.MirrorPromoting, namespace.MirrorOpening:
+			return object.Errorf(object.KindBusy, "bucket %s is being promoted: wait until that has ended", m.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return svc.describe(m), nil
+}
+
+// Remove ends a bucket's part in a mirror, and deletes the mirror's snapshots. A read-only bucket keeps
+// its record until it is writable. The other side stays as it is.
+func (svc *Service) Remove(ctx context.Context, bucket string) error {
+	m, err := svc.change(ctx, bucket, func(m *record) error {
+		switch m.Then = 0; {
+		case !m.State.ReadOnly():
+			m.State = 0
+		case m.State.ShowsBase() && !m.Base.ID.IsZero():
+			m.State = namespace.MirrorPromoting
+		default:
+			m.State = namespace.MirrorOpening
+		}
+		return nil
+	})
+	if err != nil || m.State != 0 {
+		return err
+	}
+	return svc.deleteSnapshots(ctx, m)
+}
+
+// deleteSnapshots deletes the snapshots of a mirror that has ended.
+func (svc *Service) deleteSnapshots(ctx context.Context, m *record) error {
+	return svc.Snapshots.PruneMirrored(ctx, &record{Bucket: m.Bucket}, 0, 0)
+}

@@ -1,0 +1,215 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// create applies an operation of the phase files.
+func (a *applier) create(ctx context.Context, o *op) error {
+	if strings.HasSuffix(o.Key, "/") {
+		_, err := a.dir(ctx, o.Key)
+		return err
+	}
+	for _, p := range o.Pieces {
+		if sum := sha256.Sum256(p.Data); len(p.Data) > 0 && !bytes.Equal(sum[:], p.SHA256) {
+			return object.Errorf(object.KindDigest, "the %d bytes at offset %d do not have their checksum", p.Length, p.Offset)
+		}
+	}
+	dir, name, err := a.parent(ctx, o.Key)
+	if err != nil {
+		return err
+	}
+	if whole, ok := o.wholeContent(); ok {
+		_, err := a.put(ctx, dir, name, o, whole)
+		return err
+	}
+	file, err := a.openFile(ctx, dir, name, o)
+	if err == nil {
+		err = a.write(ctx, file, o.Pieces)
+	}
+	if err == nil && o.Finish {
+		err = a.imprint(ctx, file, o.Attr)
+	}
+	return err
+}
+
+// wholeContent returns the only piece of a new file that one entry can create, or nil if it has no data.
+func (o *op) wholeContent() (_ *piece, ok bool) {
+	if o.Open != openNew || !o.Finish || len(o.Pieces) > 1 {
+		return nil, false
+	}
+	if len(o.Pieces) == 0 {
+		return nil, true
+	}
+	p := &o.Pieces[0]
+	return p, o.Attr.Type == object.TypeRegular && p.Offset == 0 && len(p.Data) > 0 && p.Length == o.Attr.Size
+}
+
+// openFile returns an operation's file, which then has its name and its size.
+func (a *applier) openFile(ctx context.Context, dir object.InodeID, name string, o *op) (file object.InodeID, err error) {
+	switch o.Open {
+	case openAgain:
+		return a.lookup(ctx, dir, name)
+	case openNew:
+		return a.put(ctx, dir, name, o, nil)
+	case openExisting:
+		file, err = a.lookup(ctx, dir, name)
+	case openCopy:
+		file, err = a.put(ctx, dir, name, o, nil)
+	default:
+		if file, err = a.stashed(ctx, o); err == nil {
+			err = a.link(ctx, file, dir, name)
+		}
+	}
+	if err != nil || o.Attr.Type != object.TypeRegular {
+		return file, err
+	}
+	n, err := a.Coord.GetAttr(ctx, file)
+	if err == nil && n.Size != o.Attr.Size {
+		_, err = a.Files.SetAttr(ctx, coord.Mutation{}, file, types.SetAttr{Size: &o.Attr.Size})
+	}
+	return file, err
+}
+
+func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
+	e, _, err := a.Paths.Entries(ctx, dir, name)
+	if e == nil && err == nil {
+		err = object.Errorf(object.KindCorrupt, "it lacks the file that the source has changed: compare both with \"bucketdb mirror verify\"")
+	}
+	if err != nil {
+		return 0, err
+	}
+	return e.Inode, nil
+}
+
+// stashed returns an operation's file in the stash.
+func (a *applier) stashed(ctx context.Context, o *op) (object.InodeID, error) {
+	stash, err := a.dir(ctx, a.stash+"/")
+	if err != nil {
+		return 0, err
+	}
+	file, err := a.lookup(ctx, stash, o.Stashed.String())
+	if o.Open != openLinked || !object.IsKind(err, object.KindCorrupt) {
+		return file, err
+	}
+	if file, err = a.put(ctx, stash, o.Stashed.String(), o, nil); object.IsKind(err, object.KindExists) { // for another of its names
+		return a.lookup(ctx, stash, o.Stashed.String())
+	}
+	return file, err
+}
+
+// put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
+func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *op, whole *piece) (file object.InodeID, _ error) {
+	put := namespace.Put{Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
+	put.Node.Ctime = time.Now().UnixNano()
+	if _, complete := o.wholeContent(); !complete { // a rollback must not take it for the file that it replaces
+		put.Node.ETagValue, put.Node.SHA256 = "", nil
+	}
+	var cipher *content.Cipher
+	var err error
+	if o.Attr.Type == object.TypeRegular {
+		if cipher, err = a.cipher(ctx, o.Attr); err != nil {
+			return 0, err
+		}
+		put.Node.SSE, put.Body = cipher.SSE(), namespace.Body{Size: o.Attr.Size, Content: types.NewContentID()}
+	}
+	var rc *content.Received
+	if whole != nil {
+		body := content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256))
+		if rc, err = a.Content.Receive(ctx, a.Coord.FragmentOf(dir, name).Partition(), dir, body, whole.Length, object.MaxFileSize, cipher); err != nil {
+			return 0, err
+		}
+	}
+	r, err := a.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (r *namespace.Result, err error) {
+		at, put, size := a.locate(dir, name), put, int64(0)
+		switch put.Dir = at.Dir; {
+		case rc != nil:
+			err = a.Content.Adopt(ctx, rc, at.Dir.Partition())
+			put.Body, size = rc.Body, rc.Body.Size
+		case o.Open == openCopy:
+			if put.Body, size, err = a.share(ctx, o.Shared, at.Dir, cipher); err == nil {
+				defer func() { a.Content.FinishStaged(at.Dir.Partition(), put.Body, r, err) }()
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		mut, done, err := a.Quota.Spend(ctx, mut,
+			quota.Growth{In: at.Dir, Usage: namespace.Usage{Bytes: size, Inodes: 1}, Freed: a.Quota.FreedByReplacing(at.Dir, name)})
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+		return a.Dentries.Put(ctx, mut, at, &put)
+	})
+	if rc != nil {
+		a.Content.FinishUpload(rc, r, err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return r.Inode.ID, nil
+}
+
+// cipher returns the cipher for a new file, or nil.
+func (a *applier) cipher(ctx context.Context, attr *attributes) (*content.Cipher, error) {
+	switch {
+	case a.Cluster.Encrypts(a.m.Bucket): // the request has confirmed the settings
+		return a.Content.ClusterCipher()
+	case attr.Encrypted:
+		return a.Encryption.ForObject(ctx, a.m.Name, &types.Encryption{})
+	}
+	return nil, nil
+}
+
+// share stages the content of a file of the base for a new one in dir, and returns the bytes that it takes.
+func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *content.Cipher) (body namespace.Body, size int64, _ error) {
+	n, _, err := a.base.Find(ctx, key)
+	if err != nil {
+		return body, 0, err
+	}
+	if n.Type != object.TypeRegular || n.SSE.Customer() {
+		return body, 0, badMessage("%q has no content to share", key)
+	}
+	r, err := a.base.OpenInode(ctx, n)
+	if err != nil {
+		return body, 0, err
+	}
+	defer r.Close()
+	if c != nil && n.SSE == nil {
+		body, err = a.Content.Reencrypt(ctx, r, dir, c)
+	} else {
+		body, err = a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
+	}
+	return body, n.Blocks, err
+}
+
+// write writes pieces, which do not overlap, in place.
+func (a *applier) write(ctx context.Context, file object.InodeID, pieces []piece) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(applyWorkers)
+	for _, p := range pieces {
+		g.Go(func() (err error) {
+			if len(p.Data) == 0 {
+				_, err = a.Files.Punch(ctx, coord.Mutation{}, file, p.Offset, p.Length, false)
+			} else {
+				_, _, err = a.Files.Write(ctx, coord.Mutation{}, file, p.Offset, bytes.NewReader(p.Data), types.WriteOptions{Size: p.Length})
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}

@@ -1,0 +1,84 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/pace"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// retryFor is how long a round waits for a target that does not answer, and answerTimeout for one
+	// request.
+	retryFor      = 10 * time.Second
+	answerTimeout = time.Minute
+)
+
+// peer is the target, as a source calls it. It is safe for concurrent use.
+type peer struct {
+	codec                  *codec
+	client                 *api.Client
+	source, remote, bucket string
+	tls, allowUnencrypted  bool
+	pacer                  *pace.Pacer // or nil
+	sent                   atomic.Int64
+}
+
+func (svc *Service) dial(ctx context.Context, m *record, retryFor time.Duration) (*peer, error) {
+	r, err := svc.remote(ctx, m.Remote)
+	if err != nil {
+		return nil, err
+	}
+	p := &peer{codec: svc.codec, source: svc.identity(m), remote: m.Remote, bucket: m.RemoteBucket, tls: usesTLS(r), allowUnencrypted: m.AllowUnencrypted}
+	if m.Rate > 0 {
+		p.pacer = pace.New(m.Rate, 0)
+	}
+	p.client, err = svc.connect(r, retryFor)
+	return p, err
+}
+
+// identity names a bucket among those of all clusters.
+func (svc *Service) identity(m *record) string {
+	return fmt.Sprintf("%s/%s", svc.Cluster.State().Header.Cluster, m.Bucket)
+}
+
+func (p *peer) close() { p.client.Close() }
+
+// mustEncrypt reports whether the target must encrypt what is to be sent. It fails if the way there would not.
+func (p *peer) mustEncrypt(encrypted bool) (bool, error) {
+	if !encrypted || p.allowUnencrypted {
+		return false, nil
+	}
+	if !p.tls {
+		return false, object.Errorf(object.KindInvalid,
+			"the data is encrypted, but remote %s has an endpoint without TLS: use https, or pass --allow-unencrypted", p.remote)
+	}
+	return true, nil
+}
+
+// call sends a request. One that changes files is sent only once.
+func (p *peer) call(ctx context.Context, req request) (*response, error) {
+	req.Version, req.Source = wireVersion, p.source
+	message, err := encode(p.codec, &req)
+	if err == nil && p.pacer != nil {
+		err = p.pacer.Wait(ctx, int64(len(message)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.sent.Add(int64(len(message)))
+	answer, err := p.client.SendMirrorMessage(ctx, p.bucket, message, req.Apply == nil)
+	switch kind := object.KindOf(err); {
+	case err == nil:
+		return decode[response](p.codec, answer)
+	case kind == object.KindNotSupported:
+		return nil, object.Errorf(object.KindVersion, "the target runs a version of BucketDB without mirrors: upgrade it: %v", err)
+	case kind == object.KindPermission:
+		return nil, object.Errorf(kind, "bucket %s must exist at the target, and the remote's user needs the mirror role in it: %v", p.bucket, err)
+	}
+	return nil, err
+}

@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has the work of the states in which a bucket becomes a target, or stops being one.
+
+// refuseClients makes a bucket read-only, after the mounts have committed what they had queued.
+func (svc *Service) refuseClients(ctx context.Context, m *record) error {
+	if err := svc.announce(ctx, m); err != nil {
+		return err
+	}
+	for range 2 { // a queued mkdir brings a claim of its own
+		if err := svc.Snapshots.Recall(ctx, m.Bucket); err != nil {
+			return err
+		}
+	}
+	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
+		return err
+	}
+	// The fence goes by labels, which a directory that has just moved into the bucket may lack.
+	for {
+		var marks namespace.Marks
+		err := svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+			marks, err = v.Marks()
+			return err
+		})
+		if err != nil || marks.Started && !marks.Covers(m.Bucket) {
+			return err
+		}
+		if err := wait.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// becomeTarget makes an empty bucket a target, or gives up if a file has arrived before the fence.
+func (svc *Service) becomeTarget(ctx context.Context, m *record) error {
+	if err := svc.refuseClients(ctx, m); err != nil {
+		return err
+	}
+	if empty, err := svc.Buckets.IsEmpty(ctx, m.Name, m.Bucket); err != nil {
+		return err
+	} else if !empty {
+		return svc.update(ctx, m, whileIn(m, func(m *record) { m.State, m.Then = namespace.MirrorOpening, 0 }))
+	}
+	return svc.rebase(ctx, m, namespace.MirrorReceiving)
+}
+
+// rebase takes the snapshot of a bucket that is as its base says, and moves on to a state.
+func (svc *Service) rebase(ctx context.Context, m *record, next namespace.MirrorState) error {
+	rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
+	if err != nil {
+		return err
+	}
+	return svc.update(ctx, m, whileIn(m, func(m *record) {
+		m.State, m.Next, m.Failing = next, nil, false
+		m.Base.Snapshot, m.Base.SnapshotID = rec.Name, rec.ID
+	}))
+}
+
+// rollBack undoes an incomplete transfer. The restored files are other inodes, so the base is taken again.
+func (svc *Service) rollBack(ctx context.Context, m *record) error {
+	next := namespace.MirrorReceiving
+	if m.State == namespace.MirrorPromoting {
+		next = namespace.MirrorOpening
+	}
+	if m.Next == nil {
+		return svc.update(ctx, m, whileIn(m, func(m *record) { m.State = next }))
+	}
+	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
+		return err
+	}
+	if err := svc.Snapshots.RollBack(coord.WithGeneration(ctx, m.Generation), svc.base(m)); err != nil {
+		return err
+	}
+	return svc.rebase(ctx, m, next)
+}
+
+// admitClients makes a bucket writable, and ends the last generation of its mirror.
+func (svc *Service) admitClients(ctx context.Context, m *record) error {
+	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
+		return err
+	}
+	ctx, cancel := svc.Background.Detached() // the next state ends the worker
+	defer cancel()
+	err := svc.update(ctx, m, whileIn(m, func(m *record) {
+		m.State, m.Then, m.Source, m.SourceDemoted, m.Failing = m.Then, 0, "", false, false
+	}))
+	if err == nil && m.State == 0 {
+		svc.Background.LogFailure("deleting the snapshots of a mirror", svc.deleteSnapshots(ctx, m))
+	}
+	return err
+}
+
+// demote makes a source a target. If its own target has not been promoted, that gets everything first.
+func (svc *Service) demote(ctx context.Context, m *record) error {
+	if err := svc.refuseClients(ctx, m); err != nil {
+		return err
+	}
+	if m.Remote == "" {
+		return svc.followPromoted(ctx, m)
+	}
+	p, err := svc.dial(ctx, m, retryFor)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	for current := false; !current; {
+		if current, err = svc.round(ctx, m, p); errors.Is(err, errPromoted) {
+			return svc.followPromoted(ctx, m)
+		} else if err != nil {
+			return err
+		}
+	}
+	if _, err := p.call(ctx, request{Commit: &commitRequest{Point: m.Base.ID, Every: m.Every, Demoted: true}}); err != nil {
+		return err
+	}
+	return svc.update(ctx, m, whileIn(m, func(m *record) { stopSending(m, namespace.MirrorReceiving) }))
+}
+
+func stopSending(m *record, next namespace.MirrorState) {
+	m.State, m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted, m.Sent = next, "", "", 0, false, 0
+	m.Next, m.Abandoned, m.Failing = nil, namespace.MirrorPoint{}, false
+}
+
+// followPromoted has a bucket return to its base, from which the other side has gone on. What it has
+// changed since stays in a snapshot.
+func (svc *Service) followPromoted(ctx context.Context, m *record) error {
+	if m.Base.Snapshot == "" {
+		return object.Errorf(object.KindConflict, "the target is writable, and never had a complete point: \"bucketdb mirror rm\" ends this mirror")
+	}
+	unsent, err := svc.Snapshots.CreateForMirror(ctx, m, "unsent-")
+	if err != nil {
+		return err
+	}
+	differs, err := svc.differs(ctx, svc.base(m), svc.Snapshots.OpenPoint(m, namespace.MirrorPoint{Snapshot: unsent.Name, SnapshotID: unsent.ID}))
+	if err == nil && !differs {
+		err, unsent.Name = svc.Snapshots.Delete(ctx, coord.Mutation{}, m.Name, unsent.Name), ""
+	}
+	if err != nil {
+		return err
+	}
+	return svc.update(ctx, m, whileIn(m, func(m *record) {
+		stopSending(m, namespace.MirrorReverting)
+		m.Next, m.Saved = &namespace.MirrorTransfer{}, unsent.Name // there is something to roll back
+	}))
+}
+
+var errDiffers = errors.New("the snapshots differ")
+
+func (svc *Service) differs(ctx context.Context, old, now *snapshots.Tree) (bool, error) {
+	c, err := svc.Snapshots.Compare(ctx, old, now)
+	if err == nil {
+		err = c.Walk(ctx, "", func(p snapshots.Pair) error {
+			if snapshots.Identical(p.Old, p.New) {
+				return nil
+			}
+			return errDiffers
+		})
+	}
+	if errors.Is(err, errDiffers) {
+		return true, nil
+	}
+	return false, err
+}

@@ -1,0 +1,173 @@
+// Package mirror keeps a bucket of another cluster equal to snapshots of a bucket of this one, and is
+// that other side too. DESIGN.md has the protocol.
+package mirror
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Deps is everything that a Service uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Peers      *peers.Tracker
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Dentries   *dentries.Editor
+	Rename     *rename.Service
+	Buckets    *buckets.Service
+	Files      *files.Service
+	Snapshots  *snapshots.Service
+	Log        *slog.Logger
+}
+
+// Service is safe for concurrent use.
+type Service struct {
+	Deps
+	codec   *codec
+	changed wait.Signal
+}
+
+// New returns a service. Its owner runs Run.
+func New(d Deps) *Service { return &Service{Deps: d, codec: newCodec(), changed: wait.NewSignal()} }
+
+// Wake makes Run look at the records again. It never blocks.
+func (svc *Service) Wake() { svc.changed.Notify() }
+
+// record is a bucket's state in a mirror. It is zero, but for the bucket, if there is none.
+type record = namespace.Mirror
+
+func (svc *Service) now() int64 { return svc.Cluster.Now().UnixNano() }
+
+func (svc *Service) since(at int64) time.Duration { return max(0, time.Duration(svc.now()-at)) }
+
+// open returns the record of a bucket.
+func (svc *Service) open(ctx context.Context, bucket string) (*record, error) {
+	_, root, err := svc.Paths.Root(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	m := &record{Bucket: root, Name: bucket}
+	return m, svc.reload(ctx, m)
+}
+
+func (svc *Service) reload(ctx context.Context, m *record) error {
+	return svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		now, err := v.Mirror(m.Bucket)
+		if err == nil {
+			now.Bucket, now.Name = m.Bucket, m.Name
+			*m = now
+		}
+		return err
+	})
+}
+
+// update applies change to the current record, stores the result, and leaves it in m. change must refuse
+// a record that it does not expect.
+func (svc *Service) update(ctx context.Context, m *record, change func(*record) error) error {
+	return svc.store(ctx, m, false, change)
+}
+
+// updateFenced is update under a new generation, which it then records in every partition.
+func (svc *Service) updateFenced(ctx context.Context, m *record, change func(*record) error) error {
+	if err := svc.store(ctx, m, true, change); err != nil {
+		return err
+	}
+	return svc.fence(ctx, m)
+}
+
+func (svc *Service) store(ctx context.Context, m *record, newGeneration bool, change func(*record) error) error {
+	return svc.Coord.Retry(ctx, func() error {
+		next := *m
+		if err := svc.reload(ctx, &next); err != nil {
+			return err
+		}
+		if err := change(&next); err != nil {
+			return err
+		}
+		r, err := svc.commit(ctx, coord.Mutation{}, &namespace.Command{Mirror: &namespace.MirrorOp{Put: &next, NewGeneration: newGeneration},
+			Named: &namespace.Named{Dir: object.RootInode, Name: m.Name + "/", Inode: m.Bucket}})
+		if object.IsKind(err, object.KindPrecondition) {
+			return coord.Again(err)
+		} else if err != nil {
+			return err
+		}
+		if next.Revision = r.Index; newGeneration {
+			next.Generation = r.Index
+		}
+		*m = next
+		return nil
+	})
+}
+
+func (svc *Service) commit(ctx context.Context, mut coord.Mutation, cmd *namespace.Command) (*namespace.Result, error) {
+	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, object.Control, cmd)
+	})
+}
+
+// fence records the generation of a record in every partition.
+func (svc *Service) fence(ctx context.Context, m *record) error {
+	f := m.Fence()
+	return svc.Coord.InEvery(ctx, 64, func(ctx context.Context, id object.PartitionID) (err error) {
+		if id != object.Control {
+			_, err = svc.Coord.Apply(ctx, id, &namespace.Command{Mirror: &namespace.MirrorOp{Fence: &f}})
+		}
+		return err
+	})
+}
+
+// announce returns once no node that responds takes a read-only bucket for an ordinary one.
+func (svc *Service) announce(ctx context.Context, m *record) error {
+	err := svc.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.IsReadOnly(m.Bucket) })
+	if err == nil {
+		err = svc.Coord.AnnounceSettings(ctx)
+	}
+	if err == nil {
+		err = svc.Peers.AwaitSettings(ctx)
+	}
+	return err
+}
+
+// whileIn returns a change that applies only as long as a record has the state and the generation of m.
+func whileIn(m *record, change func(*record)) func(*record) error {
+	state, generation, since := m.State, m.Generation, m.Since
+	return func(now *record) error {
+		if now.State != state || now.Generation != generation || now.Since != since {
+			return namespace.Superseded().Err()
+		}
+		change(now)
+		return nil
+	}
+}
+
+// base returns the snapshot of a record's base, or nil if it has none.
+func (svc *Service) base(m *record) *snapshots.Tree {
+	if m.Base.Snapshot == "" {
+		return nil
+	}
+	return svc.Snapshots.OpenPoint(m, m.Base)
+}

@@ -1,0 +1,201 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// send runs a round if one is due, and returns the time until the next.
+func (svc *Service) send(ctx context.Context, m *record) (time.Duration, error) {
+	if age := time.Duration(svc.now() - m.Base.At); m.Next == nil && !m.Failing && m.Succeeded > m.Since && age >= 0 && age < m.Every {
+		return min(m.Every-age, upkeepEvery), svc.Snapshots.PruneMirrored(ctx, m, 0, 0)
+	}
+	p, err := svc.dial(ctx, m, retryFor)
+	if err != nil {
+		return 0, err
+	}
+	defer p.close()
+	_, err = svc.round(ctx, m, p)
+	return 0, err
+}
+
+var errPromoted = errors.New(`the target has been promoted: "bucketdb mirror demote" makes this bucket follow it`)
+
+// round brings the target to a new point. current says that it began the point itself, and did not
+// resume an earlier one.
+func (svc *Service) round(ctx context.Context, m *record, p *peer) (current bool, _ error) {
+	target, err := p.call(ctx, request{})
+	if err == nil {
+		err = svc.agreeOnBase(ctx, m, target)
+	}
+	if err != nil {
+		return false, err
+	}
+	if current = m.Next == nil; current {
+		if confirmed, err := svc.confirmBase(ctx, m, p); confirmed || err != nil {
+			return true, err
+		}
+		if err := svc.takePoint(ctx, m); err != nil {
+			return false, err
+		}
+	}
+	p.sent.Store(m.Sent)
+	point := m.Next.MirrorPoint
+	if err := svc.transfer(ctx, m, p); isFull(err) {
+		return false, errors.Join(err, svc.noteUsage(ctx, m))
+	} else if err != nil {
+		return false, err
+	}
+	err = svc.updateNext(ctx, m, point.ID, func(m *record) {
+		m.Base, m.Next, m.Abandoned, m.Sent = m.Next.MirrorPoint, nil, namespace.MirrorPoint{}, p.sent.Load()
+		m.Succeeded, m.Failing = svc.now(), false
+	})
+	if err == nil {
+		err = svc.Snapshots.PruneMirrored(ctx, m, 0, 0)
+	}
+	return current, err
+}
+
+// updateNext changes a source's record while it has its base, and the transfer of a point or, for zero, none.
+func (svc *Service) updateNext(ctx context.Context, m *record, point object.TxID, change func(*record)) error {
+	base, inState := m.Base.ID, whileIn(m, change)
+	return svc.update(ctx, m, func(m *record) error {
+		if m.Base.ID != base || nextOf(m) != point {
+			return namespace.Superseded().Err()
+		}
+		return inState(m)
+	})
+}
+
+func nextOf(m *record) (point object.TxID) {
+	if m.Next != nil {
+		point = m.Next.ID
+	}
+	return point
+}
+
+// agreeOnBase adopts the target's base, and abandons a transfer that is not worth resuming.
+func (svc *Service) agreeOnBase(ctx context.Context, m *record, target *response) error {
+	base := m.Base
+	for _, point := range m.Points() {
+		if point.ID == target.Base {
+			base = point
+		}
+	}
+	if base.ID != target.Base {
+		return object.Errorf(object.KindConflict,
+			"the target has a state that this bucket never sent: remove the mirror, and add one to an empty bucket")
+	}
+	resume := m.Next != nil && target.Next == m.Next.ID && base.ID == m.Base.ID
+	if resume && m.Next.Usage != 0 {
+		now, err := svc.usage(ctx, m)
+		if resume = now >= m.Next.Usage; err != nil {
+			return err
+		}
+	}
+	if dropped := m.Abandoned; !resume && (m.Next != nil || base.ID != m.Base.ID) {
+		err := svc.updateNext(ctx, m, nextOf(m), func(m *record) {
+			if m.Abandoned = (namespace.MirrorPoint{}); m.Next != nil && m.Next.ID != base.ID {
+				m.Abandoned = m.Next.MirrorPoint
+			}
+			m.Base, m.Next = base, nil
+		})
+		if err == nil && dropped.Snapshot != "" && dropped.ID != base.ID {
+			err = svc.Snapshots.DeleteMirrored(ctx, m.Bucket, dropped)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if target.Promoted {
+		return errPromoted
+	}
+	return nil
+}
+
+func (svc *Service) usage(ctx context.Context, m *record) (int64, error) {
+	u, err := svc.Quota.BucketUsage(ctx, types.Bucket{Name: m.Name, Root: m.Bucket})
+	return u.Bytes + u.Inodes, err
+}
+
+// noteUsage records how large the bucket is when its target turns out to be full.
+func (svc *Service) noteUsage(ctx context.Context, m *record) error {
+	if m.Next == nil || m.Next.Usage != 0 {
+		return nil
+	}
+	usage, err := svc.usage(ctx, m)
+	if err != nil {
+		return err
+	}
+	return svc.updateNext(ctx, m, m.Next.ID, func(m *record) { m.Next.Usage = usage })
+}
+
+// confirmBase tells the target if the bucket has not changed since the base, and reports whether it did.
+func (svc *Service) confirmBase(ctx context.Context, m *record, p *peer) (bool, error) {
+	if m.Base.Snapshot == "" || m.Abandoned.Snapshot != "" {
+		return false, nil
+	}
+	at := svc.now()
+	if unchanged, err := svc.Snapshots.Unchanged(ctx, svc.base(m)); !unchanged || err != nil {
+		return false, err
+	}
+	if _, err := p.call(ctx, request{Commit: &commitRequest{Point: m.Base.ID, Age: svc.since(at), Every: m.Every}}); err != nil {
+		return false, err
+	}
+	return true, svc.updateNext(ctx, m, object.TxID{}, func(m *record) {
+		m.Base.At, m.Succeeded, m.Failing, m.Sent = at, svc.now(), false, p.sent.Load()
+	})
+}
+
+// takePoint takes the snapshot that is to be sent next.
+func (svc *Service) takePoint(ctx context.Context, m *record) error {
+	at := svc.now()
+	rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
+	if err != nil {
+		return err
+	}
+	point := namespace.MirrorPoint{ID: types.RandomID(), Snapshot: rec.Name, SnapshotID: rec.ID, At: at}
+	ctx, cancel := svc.Background.Detached()
+	defer cancel()
+	err = svc.updateNext(ctx, m, object.TxID{}, func(m *record) { m.Next, m.Sent = &namespace.MirrorTransfer{MirrorPoint: point}, 0 })
+	if err != nil { // this is refused if the record has the point after all
+		svc.Background.LogFailure("deleting a mirror's unused snapshot", svc.Snapshots.DeleteMirrored(ctx, m.Bucket, point))
+	}
+	return err
+}
+
+// transfer sends the record's Next, from where the target has got to.
+func (svc *Service) transfer(ctx context.Context, m *record, p *peer) error {
+	t := &transfer{svc: svc, m: m, peer: p, point: m.Next.MirrorPoint}
+	if err := t.survey(ctx); err != nil {
+		return err
+	}
+	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
+		return err
+	}
+	begin := &beginRequest{Base: m.Base.ID, Point: t.point.ID, Growth: t.growth}
+	_, err := p.mustEncrypt(t.hasEncrypted)
+	if err == nil {
+		begin.Encrypted, err = p.mustEncrypt(svc.Cluster.Encrypts(m.Bucket))
+	}
+	if err == nil && t.leftOut != t.point.LeftOut {
+		err = svc.updateNext(ctx, m, t.point.ID, func(m *record) { m.Next.LeftOut = t.leftOut })
+	}
+	if err != nil {
+		return err
+	}
+	target, err := p.call(ctx, request{Begin: begin})
+	if err != nil || target.Base == t.point.ID {
+		return err
+	}
+	if err := t.sendPhases(ctx, target.Generation, target.Done); err != nil {
+		return err
+	}
+	_, err = p.call(ctx, request{Commit: &commitRequest{Point: t.point.ID, Generation: target.Generation, Age: svc.since(t.point.At), Every: m.Every}})
+	return err
+}

@@ -1,0 +1,94 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// lagSlack is how far the lag may exceed two intervals before a mirror counts as behind.
+const lagSlack = 30 * time.Second
+
+var stateNames = map[namespace.MirrorState]api.MirrorState{
+	namespace.MirrorSending:   api.MirrorSending,
+	namespace.MirrorDemoting:  api.MirrorDemoting,
+	namespace.MirrorAttaching: api.MirrorAttaching,
+	namespace.MirrorReceiving: api.MirrorReceiving,
+	namespace.MirrorReverting: api.MirrorReverting,
+	namespace.MirrorPromoting: api.MirrorPromoting,
+	namespace.MirrorOpening:   api.MirrorPromoting,
+	namespace.MirrorPromoted:  api.MirrorPromoted,
+}
+
+func (svc *Service) describe(m *record) api.Mirror {
+	at := func(unixNano int64) time.Time {
+		if unixNano == 0 {
+			return time.Time{}
+		}
+		return time.Unix(0, unixNano).UTC()
+	}
+	out := api.Mirror{Bucket: m.Name, State: stateNames[m.State], Transferring: m.Next != nil, SourceDemoted: m.SourceDemoted,
+		MirrorSettings: api.MirrorSettings{Remote: m.Remote, RemoteBucket: m.RemoteBucket, EverySeconds: m.Every.Seconds(),
+			Rate: m.Rate, AllowUnencrypted: m.AllowUnencrypted},
+		LastSuccess: at(m.Succeeded), LastError: m.Error, LastErrorAt: at(m.Failed), Failing: m.Failing, Saved: m.Saved}
+	if !m.Base.ID.IsZero() {
+		out.Snapshot = m.Base.Snapshot
+	}
+	out.SentBytes, out.LeftOut = m.Sent, api.MirrorLeftOut{CustomerKeyObjects: m.Base.LeftOut.CustomerKeys, NoncurrentVersions: m.Base.LeftOut.Versions}
+	if m.State != namespace.MirrorPromoted && !m.SourceDemoted {
+		lag := svc.since(cmp.Or(m.Base.At, m.Since))
+		out.LagSeconds, out.Behind = lag.Round(time.Millisecond).Seconds(), lag > 2*m.Every+lagSlack
+	}
+	return out
+}
+
+// Status describes a bucket's mirror, or fails with KindNotFound.
+func (svc *Service) Status(ctx context.Context, bucket string) (api.Mirror, error) {
+	m, err := svc.open(ctx, bucket)
+	if err == nil && m.State == 0 {
+		err = errNoMirror(m)
+	}
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return svc.describe(m), nil
+}
+
+func errNoMirror(m *record) error {
+	return object.Errorf(object.KindNotFound, "bucket %s has no mirror", m.Name)
+}
+
+// List describes all mirrors, by bucket name.
+func (svc *Service) List(ctx context.Context) (list []api.Mirror, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		list, err = svc.describeAll(v)
+		return err
+	})
+	return list, err
+}
+
+// ListLocal is List by this node's replica of the control group. If that is cut off, the lags grow.
+func (svc *Service) ListLocal(ctx context.Context) (list []api.Mirror) {
+	if r := svc.Coord.Partitions()[object.Control].Local(); r != nil {
+		svc.Background.LogFailure("reading the mirrors", coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+			list, err = svc.describeAll(v)
+			return err
+		}))
+	}
+	return list
+}
+
+func (svc *Service) describeAll(v *namespace.View) (list []api.Mirror, _ error) {
+	records, err := v.Mirrors()
+	for i := range records {
+		list = append(list, svc.describe(&records[i]))
+	}
+	slices.SortFunc(list, func(a, b api.Mirror) int { return cmp.Compare(a.Bucket, b.Bucket) })
+	return list, err
+}

@@ -1,0 +1,290 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// attachFor is how long a request waits for a bucket to become a target.
+const attachFor = 15 * time.Second
+
+// Receive answers a message from the source of a mirror into a bucket.
+func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) ([]byte, error) {
+	req, err := decode[request](svc.codec, message)
+	if err != nil {
+		return nil, err
+	}
+	if req.Version != wireVersion {
+		return nil, object.Errorf(object.KindVersion, "the source speaks version %d of the mirror protocol, and the target %d: upgrade the older one", req.Version, wireVersion)
+	}
+	if req.Source == "" || len(req.Source) > object.MaxName {
+		return nil, badMessage("it does not name its source")
+	}
+	m, err := svc.open(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	resp := &response{}
+	if err := svc.handle(ctx, m, req, resp); err != nil {
+		return nil, err
+	}
+	resp.Promoted, resp.Base, resp.Generation = !isTarget(m), m.Base.ID, m.Generation
+	if m.Next != nil && m.State == namespace.MirrorReceiving {
+		resp.Next, resp.Done = m.Next.ID, m.Next.Done
+	}
+	return encode(svc.codec, resp)
+}
+
+func isTarget(m *record) bool {
+	return m.State == namespace.MirrorAttaching || m.State == namespace.MirrorReceiving || m.State == namespace.MirrorReverting
+}
+
+func (svc *Service) handle(ctx context.Context, m *record, req *request, resp *response) error {
+	switch {
+	case req.Attach != nil:
+		return svc.attach(ctx, m, req.Source, req.Attach)
+	case req.Begin != nil:
+		return svc.begin(ctx, m, req.Source, req.Begin)
+	case req.Commit != nil:
+		return svc.complete(ctx, m, req.Source, req.Commit)
+	case req.Apply == nil && req.Verify == nil && m.State != 0 && !isTarget(m): // its source is to learn the base
+		return nil
+	}
+	switch err := accepts(m, req.Source); {
+	case err != nil:
+		return err
+	case req.Apply != nil:
+		return svc.apply(ctx, m, req.Apply, resp)
+	case req.Verify != nil:
+		return svc.describeFiles(ctx, m, req.Verify, resp)
+	}
+	return nil
+}
+
+// accepts fails unless a bucket takes transfers from a source.
+func accepts(m *record, source string) error {
+	switch {
+	case m.State == 0:
+		return object.Errorf(object.KindNotFound, "bucket %s is no longer the target of a mirror: remove the mirror at the source too", m.Name)
+	case !isTarget(m):
+		return object.Errorf(object.KindReadOnly, "bucket %s has been promoted, and takes nothing more from its source", m.Name)
+	case m.Source != "" && m.Source != source:
+		return errOtherSource(m)
+	case m.State != namespace.MirrorReceiving:
+		return object.Errorf(object.KindBusy, "bucket %s is returning to its last complete point", m.Name)
+	}
+	return nil
+}
+
+func errOtherSource(m *record) error {
+	return object.Errorf(object.KindExists, "bucket %s is the target of another mirror: choose an empty bucket", m.Name)
+}
+
+// attach makes a bucket the target of a source.
+func (svc *Service) attach(ctx context.Context, m *record, source string, req *attachRequest) error {
+	if err := svc.Coord.RequireProtocol(ctx, control.MirrorProtocol); err != nil {
+		return err
+	}
+	if err := svc.checkTarget(ctx, m, source, req); err != nil {
+		return err
+	}
+	isNew := m.State == 0
+	err := svc.update(ctx, m, func(m *record) error {
+		switch {
+		case m.State == 0 && isNew:
+			m.State, m.Since = namespace.MirrorAttaching, svc.now()
+		case !isTarget(m):
+			return object.Errorf(object.KindExists,
+				"bucket %s is writable, and has a mirror of its own: to reverse that, run \"bucketdb mirror demote %[1]s\" there first", m.Name)
+		case m.Source != "" && m.Source != source:
+			return errOtherSource(m)
+		case m.Base.ID != req.Base:
+			return object.Errorf(object.KindNotEmpty, "bucket %s is not empty, and has no point in common with the source", m.Name)
+		}
+		m.Source, m.Every, m.SourceDemoted = source, req.Every, false
+		return nil
+	})
+	for start := time.Now(); err == nil && m.State == namespace.MirrorAttaching; {
+		if time.Since(start) > attachFor {
+			return object.Errorf(object.KindBusy, "bucket %s has not become read-only yet: try again", m.Name)
+		}
+		err = cmp.Or(wait.Sleep(ctx, 20*time.Millisecond), svc.reload(ctx, m))
+	}
+	if err == nil && !isTarget(m) {
+		return errNotEmpty(m)
+	}
+	return err
+}
+
+func errNotEmpty(m *record) error {
+	return object.Errorf(object.KindNotEmpty, "bucket %s is not empty: a new mirror needs an empty target", m.Name)
+}
+
+// checkTarget refuses a bucket that cannot be a source's target.
+func (svc *Service) checkTarget(ctx context.Context, m *record, source string, req *attachRequest) error {
+	if err := svc.checkTargetSettings(ctx, m, req.Encrypted); err != nil {
+		return err
+	}
+	switch {
+	case source == svc.identity(m):
+		return object.Errorf(object.KindInvalid, "a bucket cannot be its own target")
+	case m.State != 0:
+		return nil
+	case !req.Base.IsZero():
+		return object.Errorf(object.KindInvalid,
+			"bucket %s does not have the source's last point: to start anew, run \"bucketdb mirror rm\" at the source first", m.Name)
+	}
+	empty, err := svc.Buckets.IsEmpty(ctx, m.Name, m.Bucket)
+	if err == nil && !empty {
+		return errNotEmpty(m)
+	}
+	return err
+}
+
+// checkTargetSettings refuses a target whose settings rule a transfer out.
+func (svc *Service) checkTargetSettings(ctx context.Context, m *record, mustEncrypt bool) error {
+	err := svc.Coord.ConfirmSettings(ctx)
+	switch locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); {
+	case err != nil:
+	case locks:
+		return object.Errorf(object.KindInvalid, "bucket %s has object lock, but a mirror has to replace and delete its files", m.Name)
+	case mustEncrypt && !svc.Cluster.Encrypts(m.Bucket):
+		return object.Errorf(object.KindInvalid,
+			"the source is encrypted, but its target %s is not: turn the target's encryption on, or pass --allow-unencrypted", m.Name)
+	}
+	return err
+}
+
+// begin starts an attempt at a transfer.
+func (svc *Service) begin(ctx context.Context, m *record, source string, req *beginRequest) error {
+	check := func(m *record) error {
+		if err := accepts(m, source); err != nil {
+			return err
+		}
+		if m.Base.ID != req.Base || req.Point.IsZero() {
+			return namespace.Superseded().Err()
+		}
+		return nil
+	}
+	if accepts(m, source) == nil && m.Base.ID == req.Point {
+		return nil
+	}
+	if err := cmp.Or(check(m), svc.checkTargetSettings(ctx, m, req.Encrypted)); err != nil {
+		return err
+	}
+	if m.Next == nil {
+		if err := svc.checkFit(ctx, m, req.Growth); err != nil {
+			return err
+		}
+	}
+	err := svc.updateFenced(ctx, m, func(m *record) error {
+		switch err := check(m); {
+		case err != nil:
+			return err
+		case m.Next == nil:
+			m.Next = &namespace.MirrorTransfer{MirrorPoint: namespace.MirrorPoint{ID: req.Point}}
+		case m.Next.ID != req.Point:
+			m.State = namespace.MirrorReverting
+		}
+		m.Next.Encrypted, m.Source, m.SourceDemoted = req.Encrypted, source, false
+		return nil
+	})
+	return cmp.Or(err, accepts(m, source))
+}
+
+// checkFit fails if a bucket cannot grow by so much.
+func (svc *Service) checkFit(ctx context.Context, m *record, growth namespace.Usage) error {
+	b, err := svc.Paths.Bucket(ctx, m.Name)
+	if err == nil && growth.Bytes > 0 {
+		if err = svc.Quota.CheckDisks(ctx, b.Scheme, growth.Bytes); err != nil {
+			return object.Errorf(object.KindOf(err), "the target is full: %w", err)
+		}
+	}
+	if err != nil || !b.Quota.Limits() {
+		return err
+	}
+	used, err := svc.Quota.BucketUsage(ctx, b)
+	exceeds := func(what string, would, quota int64) error {
+		return object.Errorf(object.KindQuota, "the target is full: bucket %s would have %d %s, and its quota is %d", m.Name, would, what, quota)
+	}
+	switch q, final := b.Quota, used.Plus(growth); {
+	case err != nil:
+	case q.Bytes > 0 && growth.Bytes > 0 && final.Bytes > q.Bytes:
+		return exceeds("bytes", final.Bytes, q.Bytes)
+	case q.Inodes > 0 && growth.Inodes > 0 && final.Inodes > q.Inodes:
+		return exceeds("files and directories", final.Inodes, q.Inodes)
+	}
+	return err
+}
+
+// apply stores how far a transfer is, and then applies a request's operations.
+func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, resp *response) (err error) {
+	if m.Next == nil || m.Generation != req.Generation || req.Done.Phase < m.Next.Done.Phase {
+		return namespace.Superseded().Err()
+	}
+	if len(req.Ops) > maxOps || req.Done.Phase > phaseFinish {
+		return badMessage("it has %d operations, in phase %d", len(req.Ops), req.Done.Phase)
+	}
+	for i := range req.Ops {
+		if err := req.Ops[i].check(req.Done.Phase); err != nil {
+			return err
+		}
+	}
+	if err := svc.checkTargetSettings(ctx, m, m.Next.Encrypted); err != nil {
+		return err
+	}
+	if isBefore(m.Next.Done, req.Done) {
+		err := svc.update(ctx, m, whileIn(m, func(m *record) {
+			if m.Next != nil && isBefore(m.Next.Done, req.Done) {
+				m.Next.Done = req.Done
+			}
+		}))
+		if err != nil || m.Next == nil {
+			return cmp.Or(err, namespace.Superseded().Err())
+		}
+	}
+	resp.More, err = svc.newApplier(m).run(coord.WithGeneration(ctx, m.Generation), req.Done.Phase, req.Ops)
+	return err
+}
+
+func isBefore(a, b position) bool {
+	return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Offset, b.Offset)) < 0
+}
+
+// complete makes a transfer's point the base, or confirms the base.
+func (svc *Service) complete(ctx context.Context, m *record, source string, req *commitRequest) error {
+	if err := accepts(m, source); err != nil {
+		return err
+	}
+	point, at := m.Base, svc.now()-int64(max(0, req.Age))
+	if point.ID != req.Point {
+		if m.Next == nil || m.Next.ID != req.Point || m.Generation != req.Generation || m.Next.Done.Phase != phaseFinish {
+			return namespace.Superseded().Err()
+		}
+		rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
+		if err != nil {
+			return err
+		}
+		point.ID, point.Snapshot, point.SnapshotID = req.Point, rec.Name, rec.ID
+	}
+	err := svc.update(ctx, m, whileIn(m, func(m *record) {
+		if m.Next != nil && m.Next.ID == req.Point { // otherwise it is the base, perhaps through a repetition of this request
+			m.Base, m.Next = point, nil
+		}
+		if m.Base.ID == req.Point {
+			m.Base.At, m.Succeeded, m.Every, m.Failing = at, svc.now(), req.Every, false
+			m.Source, m.SourceDemoted = source, req.Demoted
+		}
+	}))
+	if err == nil {
+		svc.Background.LogFailure("deleting earlier points of a mirror", svc.Snapshots.PruneMirrored(ctx, m, earlierPoints, earlierPointsFor))
+	}
+	return err
+}

@@ -1,0 +1,90 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has what package mirror needs of snapshots.
+
+// CreateForMirror takes a snapshot of a mirror's bucket. Without a prefix it is the mirror's own, which
+// the mirror deletes; with one, a user's, whose name begins so.
+func (svc *Service) CreateForMirror(ctx context.Context, m *namespace.Mirror, prefix string) (namespace.SnapshotRec, error) {
+	c := &creation{Service: svc, bucket: m.Name, root: m.Bucket, prefix: prefix, forMirror: true}
+	return c.run(ctx, coord.Mutation{})
+}
+
+// OpenPoint returns the snapshot of a mirror's point. It asks nobody.
+func (svc *Service) OpenPoint(m *namespace.Mirror, p namespace.MirrorPoint) *Tree {
+	return &Tree{svc, types.Snapshot{Bucket: m.Name, Name: p.Snapshot, ID: p.SnapshotID, Root: m.Bucket, Mirror: true}}
+}
+
+// RollBack makes a read-only bucket equal to a snapshot, whatever its quota. ctx must have the mirror's
+// generation.
+func (svc *Service) RollBack(ctx context.Context, to *Tree) error {
+	r := &restorer{Service: svc, from: to, o: types.RestoreOptions{NoUndo: true}, rollsBack: true}
+	_, err := r.run(ctx)
+	return err
+}
+
+// PruneMirrored deletes the snapshots that a mirror took before its Base, but for the newest few whose
+// successor is younger than grace, and for those that it needs. Without a Base it deletes all.
+func (svc *Service) PruneMirrored(ctx context.Context, m *namespace.Mirror, few int, grace time.Duration) error {
+	list, _, err := svc.records(ctx, m.Bucket)
+	now, needed := svc.Cluster.Now(), m.Points()
+	if now.UnixNano() < m.VerifyUntil {
+		needed = append(needed, m.Verifying)
+	}
+	var successor time.Time
+	for _, rec := range slices.Backward(slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return !rec.Mirror })) {
+		switch {
+		case m.State != 0 && rec.ID >= m.Base.SnapshotID: // it may be about to become a point
+		case slices.ContainsFunc(needed, func(p namespace.MirrorPoint) bool { return p.SnapshotID == rec.ID }):
+		case few > 0 && now.Sub(successor) < grace:
+			few--
+		case err == nil:
+			err = svc.deleteUnchanged(ctx, m.Bucket, rec)
+		}
+		successor = time.Unix(0, rec.Created)
+	}
+	return err
+}
+
+// DeleteMirrored deletes the snapshot of a point that a mirror no longer needs.
+func (svc *Service) DeleteMirrored(ctx context.Context, root object.InodeID, p namespace.MirrorPoint) error {
+	list, _, err := svc.records(ctx, root)
+	if i := slices.IndexFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Mirror && rec.ID == p.SnapshotID }); i >= 0 {
+		return svc.deleteUnchanged(ctx, root, list[i])
+	}
+	return err
+}
+
+// showsBase reports whether the bucket is a mirror's target, whose snapshots are names for the last
+// complete point.
+func (c *creation) showsBase(ctx context.Context) (shows bool, err error) {
+	err = c.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		m, err := v.Mirror(c.root)
+		shows = m.State.ShowsBase()
+		return err
+	})
+	return shows, err
+}
+
+func (c *creation) alias(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+	earlier, _, err := c.records(ctx, c.root)
+	if err != nil {
+		return nil, err
+	}
+	rec := c.record(earlier, c.Cluster.Now())
+	r, err := c.Coord.Commit(ctx, mut, object.Control, &namespace.Command{Catalog: &namespace.CatalogOp{Bucket: c.root, Alias: &rec}})
+	if object.IsKind(err, object.KindQuota) {
+		err = errLimit()
+	}
+	return r, err
+}

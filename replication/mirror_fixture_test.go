@@ -1,0 +1,49 @@
+package replication
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// useMirrors makes a bucket a target, and changes it as a transfer does.
+func useMirrors(t *testing.T, n *Node) {
+	ctx := t.Context()
+	b, err := n.CreateBucket(ctx, "target", "me")
+	must(t, errors.Join(err, n.AddUser(ctx, "site"), n.GrantMirror(ctx, "site", b.Root)))
+	file, err := n.Put(ctx, "target", "d/file", strings.NewReader("text"), PutOptions{Size: 4})
+	must(t, err)
+	apply := func(id object.PartitionID, op namespace.MirrorOp) uint64 {
+		r, err := n.coord.Apply(ctx, id, &namespace.Command{Mirror: &op})
+		must(t, err)
+		return r.Index
+	}
+	for _, name := range []string{"kept", "gone"} {
+		apply(object.Control, namespace.MirrorOp{PutRemote: &namespace.Remote{Name: name, Endpoints: []string{"https://dr.example"}, AccessKey: "key", SecretKey: "secret"}})
+	}
+	apply(object.Control, namespace.MirrorOp{DropRemote: "gone"})
+	m := &namespace.Mirror{Bucket: b.Root, Name: b.Name, State: namespace.MirrorReceiving, Source: "cluster/1", Every: time.Minute,
+		Next: &namespace.MirrorTransfer{Done: namespace.MirrorPosition{Phase: 4, Key: "d/file", Offset: 2}}}
+	base, err := n.snapshots.CreateForMirror(ctx, m, "")
+	must(t, err)
+	m.Base = namespace.MirrorPoint{ID: object.TxID{1}, Snapshot: base.Name, SnapshotID: base.ID, At: 1}
+	m.Generation = apply(object.Control, namespace.MirrorOp{Put: m, NewGeneration: true})
+	for id := range n.coord.PartitionIDs(coord.FirstData) {
+		apply(id, namespace.MirrorOp{Fence: new(m.Fence())})
+	}
+	if err := n.Delete(ctx, "target", "d/file", Conditions{}); !object.IsKind(err, object.KindReadOnly) {
+		t.Fatalf("a client's change: %v", err)
+	}
+	transfer, like := coord.WithGeneration(ctx, m.Generation), object.Inode{Type: object.TypeRegular, Size: 4, Mode: 0o600, Mtime: 5, ETagValue: "etag"}
+	_, err = n.coord.Apply(transfer, file.Inode.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: file.Inode.ID, Like: &like}})
+	must(t, err)
+	_, err = n.dentries.Link(transfer, coord.Mutation{}, file.Inode.ID, b.Root, "link", coord.Resolution{}, false)
+	must(t, err)
+	_, err = n.CreateSnapshot(ctx, "target", "alias")
+	must(t, err)
+}

@@ -1,0 +1,97 @@
+package namespace
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// What a cut keeps is also the list of what has changed since, but for new names. This file adds
+// those, and reads the list. See "Comparing" in ../internal/snapshots/DESIGN.md. Since
+// control.MirrorProtocol.
+
+// addedKey returns the key that lists a new name under a cut. No preserved record has version 0.
+func addedKey(ref SnapshotRef, dir object.InodeID, stored string) []byte {
+	return append(ref.key(keyKept), historyKey(ref.Bucket, dentryKey(dir, stored), 0)[bucketPrefixSize:]...)
+}
+
+// listAdded lists a new name under the latest cut of each bucket.
+func (s *state) listAdded(buckets []object.InodeID, dir object.InodeID, stored string) {
+	for _, bucket := range buckets {
+		if cover := s.covers.of[bucket]; cover.Tracked {
+			s.store(addedKey(SnapshotRef{bucket, cover.Latest.ID}, dir, stored), &keptRec{NoRecord: true, Added: true})
+		}
+	}
+}
+
+// unlistAdded undoes listAdded for a name that goes before any cut has had it.
+func (s *state) unlistAdded(buckets []object.InodeID, dir object.InodeID, stored string, since uint64) {
+	for _, bucket := range buckets {
+		if cover := s.covers.of[bucket]; cover.Tracked && !cover.Latest.sees(since) {
+			s.drop(addedKey(SnapshotRef{bucket, cover.Latest.ID}, dir, stored))
+		}
+	}
+}
+
+// Changes is what may differ between two states of a bucket in one partition.
+type Changes struct {
+	// Names are stored names, each in its directory or fragment.
+	Names []object.Spot
+	// Inodes existed in the earlier state.
+	Inodes []object.InodeID
+	// Tracked means that the labels were right in both states, and that the lists lack nothing
+	// unless they are Truncated.
+	Tracked, Truncated bool
+}
+
+// Changes lists up to limit changes between two snapshots of a bucket. Snapshot 0 is the bucket as it is.
+func (v *View) Changes(bucket object.InodeID, a, b uint64, limit int) (c Changes, _ error) {
+	for _, id := range []uint64{a, b} {
+		tracked, found, err := v.isTracked(SnapshotRef{bucket, id})
+		if err != nil || found && !tracked {
+			return Changes{}, err
+		}
+		c.Truncated = c.Truncated || !found // the partition is younger
+	}
+	if c.Tracked = true; c.Truncated {
+		return c, nil
+	}
+	from, to := min(a, b), max(a, b)
+	if from == 0 {
+		from, to = to, math.MaxUint64
+	}
+	const suffix = bucketPrefixSize + 8
+	err := v.snap.Ascend(SnapshotRef{bucket, from}.key(keyKept), SnapshotRef{bucket, to}.key(keyKept), func(k, _ []byte) (bool, error) {
+		own := k[suffix:]
+		if own[0] != keyDentry && own[0] != keyInode { // content changes only with its inode
+			return true, nil
+		}
+		if c.Truncated = len(c.Names)+len(c.Inodes) == limit; c.Truncated {
+			return false, nil
+		}
+		if id := object.InodeID(binary.BigEndian.Uint64(own[1:])); own[0] == keyInode {
+			c.Inodes = append(c.Inodes, id)
+		} else {
+			c.Names = append(c.Names, object.Spot{Dir: id, Name: unescapeName(own)})
+		}
+		return true, nil
+	})
+	return c, err
+}
+
+func (v *View) isTracked(ref SnapshotRef) (tracked, found bool, err error) {
+	if ref.ID == 0 {
+		marks, err := v.Marks()
+		return marks.Started && !marks.Covers(ref.Bucket), true, err
+	}
+	var rec cutRec
+	found, err = v.load(ref.key(keyCut), &rec)
+	return rec.Tracked, found, err
+}
+
+// unescapeName returns the stored name in a dentry's key as the history has it, without the bucket.
+func unescapeName(key []byte) string {
+	return string(bytes.ReplaceAll(key[dirPrefixSize:len(key)-2-8], []byte{0, 0xff}, []byte{0}))
+}

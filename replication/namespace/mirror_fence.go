@@ -1,0 +1,157 @@
+package namespace
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Every partition decides by itself who may change a bucket that takes part in a mirror. Since
+// control.MirrorProtocol.
+
+// SettingsXattr begins the attributes in which a bucket's root keeps its policy and settings.
+const SettingsXattr = "trusted.bucketdb."
+
+// MirrorFence admits only the mirror's entries of one generation, and clients' unless it is ReadOnly.
+// It is never dropped, and a lower generation never replaces it.
+type MirrorFence struct {
+	Bucket     object.InodeID `cbor:"1,keyasint"`
+	Generation uint64         `cbor:"2,keyasint"`
+	ReadOnly   bool           `cbor:"3,keyasint,omitempty"`
+}
+
+// Fence returns the fence of the record's generation.
+func (m *Mirror) Fence() MirrorFence {
+	return MirrorFence{m.Bucket, m.Generation, m.State.ReadOnly() && m.State != MirrorOpening}
+}
+
+// MirrorFences returns the partition's fences.
+func (v *View) MirrorFences() ([]MirrorFence, error) {
+	return allMirrorRecords[MirrorFence](v, mirrorFences)
+}
+
+// fences has all fences of a partition. It is immutable, like a coverage.
+type fences struct {
+	of          map[object.InodeID]MirrorFence
+	anyReadOnly bool
+}
+
+func (f fences) with(list ...MirrorFence) fences {
+	next := fences{of: map[object.InodeID]MirrorFence{}}
+	maps.Copy(next.of, f.of)
+	for _, one := range list {
+		next.of[one.Bucket] = one
+	}
+	for _, one := range next.of {
+		next.anyReadOnly = next.anyReadOnly || one.ReadOnly
+	}
+	return next
+}
+
+func (s *state) loadFences() fences {
+	var list []MirrorFence
+	s.fail(eachRecord(s.txn, []byte{keyMirror, mirrorFences}, func(_ []byte, f *MirrorFence) bool {
+		list = append(list, *f)
+		return true
+	}))
+	return fences{}.with(list...)
+}
+
+func (s *state) raiseMirrorFence(f MirrorFence) {
+	if f.Generation > s.covers.fences.of[f.Bucket].Generation {
+		s.store(mirrorKey(mirrorFences, f.Bucket), &f)
+		covers := *s.covers
+		covers.fences = covers.fences.with(f)
+		s.covers = &covers
+	}
+}
+
+// refuseFenced refuses a client's change of a read-only bucket, and a mirror's of an earlier generation.
+func (s *state) refuseFenced(c *Command) *Result {
+	if c.Generation == 0 && !s.covers.fences.anyReadOnly {
+		return nil
+	}
+	for _, bucket := range s.bucketsChangedBy(c) {
+		switch f, fenced := s.covers.fences.of[bucket]; {
+		case !fenced:
+		case c.Generation == 0 && f.ReadOnly:
+			return failf(object.KindReadOnly, "the bucket is the read-only side of a mirror: \"bucketdb mirror promote\" makes it writable")
+		case c.Generation != 0 && c.Generation != f.Generation:
+			return Superseded()
+		}
+	}
+	return nil
+}
+
+// Superseded is the result of a mirror's step whose generation has ended.
+func Superseded() *Result {
+	return failf(object.KindBusy, "a later attempt or a promotion has superseded this transfer")
+}
+
+// bucketsChangedBy returns the buckets whose files a command changes. The cluster's own upkeep changes
+// none, and neither does a step that cannot be refused, or a bucket's setting.
+func (s *state) bucketsChangedBy(c *Command) (buckets []object.InodeID) {
+	var inodes []object.InodeID
+	switch a, x, d := c.SetAttr, c.SetXattr, c.Decide; {
+	case c.NewUpload != nil:
+		return []object.InodeID{c.NewUpload.Rec.Bucket}
+	case c.Tmpfile != nil:
+		inodes = []object.InodeID{c.Tmpfile.Dir}
+	case c.Draft != nil:
+		inodes = []object.InodeID{c.Draft.Inode}
+	case c.Labels != nil, c.Paths != nil, c.Split != nil, c.Unclaim != nil, c.SetScheme != nil, c.Publish != nil && c.Publish.Discard:
+	case a != nil && (a.Parent != 0 || a.Renamed || a.Moving): // they follow a rename
+	case x != nil && strings.HasPrefix(x.Name, SettingsXattr) && s.isBucketRoot(x.Inode):
+	case d != nil && (d.Lower != nil || d.SetScheme != nil || d.Split != nil || d.Explicit != 0):
+	case c.Prepare != nil && !slices.ContainsFunc(c.Prepare.Halves, func(h Half) bool { return h.Recount == nil }):
+	default:
+		inodes = c.Footprint()
+	}
+	for _, id := range inodes {
+		if r := s.inode(id); r != nil {
+			buckets = append(buckets, r.I.Labels()...)
+		}
+	}
+	return buckets
+}
+
+func (s *state) isBucketRoot(id object.InodeID) bool {
+	r := s.inode(id)
+	return r != nil && r.I.Parent == object.RootInode
+}
+
+// imprint gives an inode exactly the attributes that a mirror sends. A bucket's root keeps its owner
+// and its settings.
+func (s *state) imprint(r *inodeRec, like *object.Inode) *Result {
+	n := &r.I
+	if n.Type != like.Type || n.Type == object.TypeRegular && n.Size != like.Size {
+		return failf(object.KindInvalid, "inode %s has another type or size than the source's", n.ID)
+	}
+	if n.Parent == object.RootInode {
+		n.Xattrs = WithSettingsOf(like.Xattrs, n.Xattrs)
+	} else {
+		n.Xattrs, n.Meta, n.Implicit, n.Btime = like.Xattrs, like.Meta, like.Implicit, like.Btime
+	}
+	n.Mode, n.UID, n.GID, n.ContentType, n.ETagValue, n.SHA256 = like.Mode, like.UID, like.GID, like.ContentType, like.ETagValue, like.SHA256
+	n.Atime, n.Mtime, n.Modified, n.Moved = like.Atime, like.Mtime, like.Modified, like.Moved
+	if n.Split != nil {
+		r.MtimeSet = s.index
+	}
+	s.changed(r)
+	return &Result{}
+}
+
+// WithSettingsOf returns the attributes of a bucket's root with the settings of another.
+func WithSettingsOf(xattrs, other map[string][]byte) map[string][]byte {
+	merged := map[string][]byte{}
+	maps.Copy(merged, xattrs)
+	maps.DeleteFunc(merged, func(name string, _ []byte) bool { return strings.HasPrefix(name, SettingsXattr) })
+	for name, value := range other {
+		if strings.HasPrefix(name, SettingsXattr) {
+			merged[name] = value
+		}
+	}
+	return merged
+}

@@ -1,0 +1,115 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func boxWithFiles(t *testing.T, n *Node, from, to int) {
+	for i := from; i < to; i++ {
+		putWith(t, n, fmt.Sprintf("d%d/f%d", i%4, i), "text", PutOptions{})
+	}
+}
+
+func openBox(t *testing.T) *Node {
+	n := openNode(t, testConfig(t))
+	_, err := n.CreateBucket(t.Context(), "box", "me")
+	must(t, err)
+	return n
+}
+
+func TestRestoreVisitsOnlyWhatChanged(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := openBox(t), t.Context()
+		for _, size := range []int{8, 200} {
+			boxWithFiles(t, n, 0, size)
+			s, err := n.CreateSnapshot(ctx, "box", "")
+			must(t, err)
+			file, err := n.Resolve(ctx, "box", "d1/f1")
+			must(t, err)
+			writeAt(t, n, file.ID, 0, []byte("x"))
+			putWith(t, n, "d2/new", "", PutOptions{})
+			got, err := n.RestoreSnapshot(ctx, "box", s.Name, RestoreOptions{NoUndo: true})
+			if must(t, err); got.Restored != 1 || got.Deleted != 1 || got.Unchanged > 3 {
+				t.Errorf("in %d files: %+v", size, got)
+			}
+		}
+	})
+}
+
+func TestDiffHasRenamedDirectoriesAndChangedRanges(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := openBox(t), t.Context()
+		boxWithFiles(t, n, 0, 12)
+		large := mustPut(t, n, "d0/large", randomBytes(1, 300_000)).Inode.ID
+		_, err := n.CreateSnapshot(ctx, "box", "one")
+		must(t, errors.Join(err, n.RenameObject(ctx, "box", "d0/", "box", "d1/moved/", RenameFlags{})))
+		writeAt(t, n, large, 100_000, randomBytes(2, 4096))
+		_, err = n.CreateSnapshot(ctx, "box", "two")
+		must(t, err)
+		for _, to := range []string{"two", ""} {
+			page, err := n.DiffSnapshots(ctx, "box", "one", to, DiffOptions{Renames: true, Ranges: true})
+			must(t, err)
+			var got []string
+			for _, c := range page.Changes {
+				got = append(got, fmt.Sprint(c.Kind, " ", c.From, " ", c.Key, " ", page.Ranges[c.Key]))
+			}
+			if want := []string{"renamed d0/ d1/moved/ []", "modified d0/large d1/moved/large [{100000 4096}]"}; !slices.Equal(got, want) {
+				t.Errorf("up to %q:\n got %q\nwant %q", to, got, want)
+			}
+		}
+		if page, err := n.DiffSnapshots(ctx, "box", "one", "two", DiffOptions{}); err != nil || len(page.Changes) < 8 {
+			t.Errorf("without renames there are %d changes: %v", len(page.Changes), err)
+		}
+	})
+}
+
+func TestFirstSearchGivesAllOldFilesTheirHints(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := openBox(t), t.Context()
+		asBefore := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+			cmd, err := namespace.DecodeCommand(entry)
+			must(t, err)
+			cmd.Protocol = min(cmd.Protocol, control.MirrorProtocol-1)
+			entry, err = cmd.Encode()
+			must(t, err)
+			return n.coord.Access.Propose(ctx, id, entry)
+		}
+		n.coord.Hooks.Propose.Store(&asBefore)
+		boxWithFiles(t, n, 0, 12)
+		n.coord.Hooks.Propose.Store(nil)
+		_, inodes := liveState(t, n, "box")
+		hinted := func() (count int) {
+			for key, id := range inodes {
+				must(t, n.coord.InView(ctx, id.Partition(), func(v *namespace.View) error {
+					found, err := v.HintedInode(id)
+					if err == nil && len(found.Hints) > 0 && strings.Contains(key, "/f") {
+						count++
+					}
+					return err
+				}))
+			}
+			return count
+		}
+		_, err := n.CreateSnapshot(ctx, "box", "one")
+		must(t, err)
+		writeAt(t, n, inodes["d1/f5"], 0, []byte("x"))
+		for _, want := range []int{0, 12} {
+			if got := hinted(); got != want {
+				t.Errorf("%d files have hints, want %d", got, want)
+			}
+			if page, err := n.DiffSnapshots(ctx, "box", "one", "", DiffOptions{}); err != nil || len(page.Changes) != 1 || page.Changes[0].Key != "d1/f5" {
+				t.Fatalf("the changes are %+v: %v", page.Changes, err)
+			}
+		}
+	})
+}
