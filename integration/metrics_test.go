@@ -25,6 +25,9 @@ func TestMetricsCatalogue(t *testing.T) {
 	check(t, err)
 	m := mount(t, n, "", "--cache-dir", t.TempDir(), "--notify", "--metrics", address)
 	sh(t, m.Dir, `mkdir box && echo hello > box/f`)
+	cli(t, n, "mb", "copy")
+	cli(t, n, "remote", "add", "here", "--endpoint", n.URL())
+	cli(t, n, "mirror", "add", "box", "here/copy")
 	shown := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "$1/metrics"`, n.URL()))
 	ofMount := metricLines(t, sh(t, m.Dir, `cat .stats`))
 	if scraped := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "http://$1/metrics"`, address)); !slices.Equal(slices.Sorted(slices.Values(scraped)), slices.Sorted(slices.Values(ofMount))) {

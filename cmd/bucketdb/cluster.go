@@ -99,6 +99,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	for _, f := range s.FailingSchedules {
 		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", cli.Quote(f.Bucket), failureText(f))
 	}
+	for _, m := range s.Mirrors {
+		fmt.Fprintf(w, "mirror\t%s\n", mirrorText(m))
+	}
 	if s.Labels != nil {
 		fmt.Fprintf(w, "labels\t%s\n", labelsText(*s.Labels))
 	}

@@ -25,7 +25,10 @@ func envName(flag string) string {
 // settle gives each flag that the command line left out its value. The order is: flag,
 // environment, config file, BUCKETDB_DEFAULT_ variable, built-in default.
 func settle(cmd *cobra.Command, env lookupEnv) error {
-	set := cmd.Flags()
+	return settleFlags(cmd.Root(), cmd.Flags(), env)
+}
+
+func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
 	config := set.Lookup("config") // a flag of the root: it is there
 	if err := fromEnv(config, set, env, envName(config.Name)); err != nil {
 		return err
@@ -34,7 +37,7 @@ func settle(cmd *cobra.Command, env lookupEnv) error {
 		return err
 	}
 	path := config.Value.String()
-	file, err := readConfig(path, flagNames(cmd.Root()))
+	file, err := readConfig(path, flagNames(root))
 	if err != nil {
 		return err
 	}

@@ -108,6 +108,8 @@ func (a *app) printSnapshots(list []api.Snapshot) error {
 		}
 		if s.Scheduled {
 			origin = "schedule"
+		} else if s.Mirror {
+			origin = "mirror"
 		} else if s.IsUndo() {
 			origin = "restore, expires " + s.Expires.Local().Format(time.DateTime)
 		}
@@ -138,42 +140,6 @@ func adviseSnapshots(err error, bucket string) error {
 		return cli.Advise(err, "List the snapshots with 'bucketdb snapshot ls %s'.", remote.BucketName(bucket))
 	}
 	return err
-}
-
-func (a *app) snapshotDiffCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "diff BUCKET[/PREFIX] FROM [TO]",
-		Short: "List what changed between two snapshots",
-		Long: "List the keys that were added, removed or modified from snapshot FROM to snapshot TO or, without\n" +
-			"TO, to the bucket as it is. A rename is a removal and an addition.",
-		Args: cobra.RangeArgs(2, 3),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			at, err := remote.Parse(args[0])
-			if err != nil {
-				return err
-			}
-			for o := (api.ListOptions{Prefix: at.Key}); ; {
-				page, err := client.DiffSnapshots(ctx, at.Bucket, args[1], optionalArg(args, 2), o)
-				if err != nil {
-					return adviseSnapshots(err, at.Bucket)
-				}
-				for _, change := range page.Changes {
-					if err := a.printChange(change); err != nil {
-						return err
-					}
-				}
-				if o.Cursor = page.Cursor; o.Cursor == "" {
-					return nil
-				}
-			}
-		}),
-	}
-	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each entry")
-	return c
-}
-
-func (a *app) printChange(change api.SnapshotChange) error {
-	return a.printLine(change, "%-8s  %s", change.Kind, cli.Quote(change.Key))
 }
 
 func (a *app) snapshotScheduleCommand() *cobra.Command {
@@ -266,7 +232,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if show(line.RestoreProgress); line.Change == nil {
 				return nil
 			}
-			return a.printChange(*line.Change)
+			return a.printChange(shownChange{SnapshotChange: *line.Change})
 		})
 		hide()
 		if !o.DryRun && (object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout)) {

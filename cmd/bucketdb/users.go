@@ -133,11 +133,12 @@ func userOfKey(ctx context.Context, client *api.Client, id string) (string, erro
 
 func (a *app) grantCommand() *cobra.Command {
 	return a.clientCommand(&cobra.Command{
-		Use:   "grant USER BUCKET read|write|owner|none",
+		Use:   "grant USER BUCKET read|write|owner|mirror|none",
 		Short: "Set a user's role on a bucket",
 		Long: `Set a user's role on a bucket: read, write (includes read), owner (can also change the bucket's
 settings and delete it), or none to revoke access. '*' means all buckets; an owner of '*' is an
-administrator, who manages the cluster and its users.`,
+administrator, who manages the cluster and its users. The mirror role reads, and lets another
+cluster mirror into the bucket.`,
 	}, 3, func(ctx context.Context, client *api.Client, args []string) error {
 		return client.Grant(ctx, args[0], api.Grant{Bucket: api.Name(args[1]), Role: args[2]})
 	})

@@ -57,6 +57,20 @@ groups:
         annotations:
           summary: "{{ $value }} buckets are not getting their scheduled snapshots"
           description: "'bucketdb cluster status' names the buckets and the errors."
+      - alert: BucketDBMirrorBehind
+        expr: max(bucketdb_mirrors_behind) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mirrors lag by more than two intervals"
+          description: "'bucketdb mirror status' at the source has the lag and the last error."
+      - alert: BucketDBMirrorFailing
+        expr: max(bucketdb_mirrors_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mirrors keep failing"
+          description: "'bucketdb mirror status' names the buckets and the errors."
       - alert: BucketDBErrors
         expr: |
           sum by (instance) (rate(bucketdb_http_requests_total{status="5xx"}[5m]))

@@ -16,6 +16,8 @@ tests:
       - {series: 'bucketdb_capacity_inodes{instance="n1", state="free"}', values: "0x60"} # btrfs counts none
       - {series: 'bucketdb_capacity_inodes{instance="n1", state="total"}', values: "0x60"}
       - {series: 'bucketdb_snapshot_schedules_failing{instance="n1"}', values: "0x20 1x40"}
+      - {series: 'bucketdb_mirrors_behind{instance="n1"}', values: "0x20 1x40"}
+      - {series: 'bucketdb_mirrors_failing{instance="n1"}', values: "0x20 1x40"}
       - {series: 'bucketdb_http_requests_total{instance="n1", method="GET", route="/", status="2xx"}', values: "0+100x60"}
       - {series: 'bucketdb_http_requests_total{instance="n1", method="GET", route="/", status="5xx"}', values: "0+0x20 0+25x40"}
     promql_expr_test:
@@ -31,4 +33,6 @@ tests:
           - {labels: '{alertname="BucketDBDamagedCopies", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBDiskNearlyFull", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBSnapshotScheduleFailing", severity="warning"}', value: 1}
+          - {labels: '{alertname="BucketDBMirrorBehind", severity="warning"}', value: 1}
+          - {labels: '{alertname="BucketDBMirrorFailing", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBErrors", severity="warning"}', value: 1}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -41,6 +42,38 @@ func (b *bench) snapshotLines() []line {
 		snapshots("slowest PUT during 5", 1, 0, func(_ *target, c *api.Client) (float64, error) {
 			_, put, err := b.snapshotsBesideWriter(c)
 			return put, err
+		}),
+	}
+}
+
+// snapshotScaleLines compare two sizes of a bucket in which one object has changed since a snapshot.
+func (b *bench) snapshotScaleLines() []line {
+	changedOne := func(what string, do func(c *api.Client, snapshot string) error) line {
+		return line{row: row{"scale: snapshot " + what + ", one changed file", milliseconds}, samples: 4, stage: scaled, on: isBuild, prepare: b.needObjects,
+			measure: b.withRoot(func(_ *target, c *api.Client) (float64, error) {
+				s, err := c.CreateSnapshot(b.ctx, s3Bucket, "")
+				if err == nil {
+					_, err = c.Put(b.ctx, s3Bucket, scaleKey(0, 0, 0), bytes.NewReader(noise(smallSize)), api.PutOptions{})
+				}
+				if err != nil {
+					return 0, err
+				}
+				start := time.Now()
+				err = do(c, s.Name)
+				return 1e3 * time.Since(start).Seconds(), errors.Join(err, c.DeleteSnapshot(b.ctx, s3Bucket, s.Name))
+			})}
+	}
+	return []line{
+		changedOne("diff", func(c *api.Client, snapshot string) error {
+			page, err := c.DiffSnapshots(b.ctx, s3Bucket, snapshot, "", api.ListOptions{})
+			if err == nil && (len(page.Changes) != 1 || page.Cursor != "") {
+				err = fmt.Errorf("the first page has %d changes, and the cursor %q", len(page.Changes), page.Cursor)
+			}
+			return err
+		}),
+		changedOne("restore", func(c *api.Client, snapshot string) error {
+			_, err := c.RestoreSnapshot(b.ctx, s3Bucket, snapshot, api.RestoreOptions{NoUndo: true}, nil)
+			return err
 		}),
 	}
 }

@@ -39,9 +39,9 @@ func (b *bench) selectLines() ([]line, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-only: %w", err)
 	}
-	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.objectLines(), b.nodeLines(), b.snapshotLines(), b.failureLines())
+	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.objectLines(), b.nodeLines(), b.snapshotLines(), b.mirrorLines(), b.failureLines())
 	if strings.Contains(strings.ToLower(b.only), "scale") { // a bare "GET" does not ask for these
-		lines = slices.Concat(lines, b.objectScaleLines(), b.mountScaleLines())
+		lines = slices.Concat(lines, b.objectScaleLines(), b.snapshotScaleLines(), b.mountScaleLines())
 	}
 	lines = slices.DeleteFunc(lines, func(l line) bool {
 		return !only.MatchString(l.name) || l.optional && b.only == "" && !b.all || !b.installed(l.name, l.programs...)

@@ -18,6 +18,8 @@ type unit struct {
 var (
 	milliseconds  = unit{"ms", true}
 	percentOfCore = unit{"% of a core", true}
+	kibibytes     = unit{"KiB", true}
+	intervals     = unit{"intervals", true}
 	mebibytes     = unit{"MiB", true}
 	bytesPerByte  = unit{"B/B", true}
 	perSecond     = unit{"/s", false}

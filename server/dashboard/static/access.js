@@ -46,7 +46,7 @@ async function showUsers(place, load) {
 }
 
 function grantText({ bucket, role }) {
-  const what = { read: "read", write: "read and write", owner: "everything" }[role] ?? role;
+  const what = { read: "read", write: "read and write", owner: "everything", mirror: "read and mirror" }[role] ?? role;
   return `${what} in ${bucket === "*" ? "all buckets" : bucket}`;
 }
 
@@ -99,7 +99,7 @@ async function grant(user, load) {
   const { buckets } = await get("/buckets");
   const done = await ask({ title: `Grant access to ${user}`, action: "Grant", fields: [
     field("Bucket", { name: "bucket", options: [...buckets.map((b) => [b.name, b.name]), ["*", "All buckets, and the state of the cluster"]] }),
-    field("Role", { name: "role", options: [["read", "Read"], ["write", "Read and write"], ["owner", "Owner: everything"]] }),
+    field("Role", { name: "role", options: [["read", "Read"], ["write", "Read and write"], ["owner", "Owner: everything"], ["mirror", "Mirror: read, and receive from another cluster"]] }),
   ], submit: (values) => send("PUT", `/users/${encodeURIComponent(user)}/grants`, values) });
   if (done) load();
 }

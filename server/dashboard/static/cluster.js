@@ -4,6 +4,7 @@ import { sure } from "./access.js";
 import { complain, h, menu, setText } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { loadSection } from "./load.js";
+import { mirrorProblem, mirrorsSection } from "./mirrors.js";
 
 const every = 3000; // milliseconds between looks
 const maxCells = 20000; // of the map; with more only the counts are shown
@@ -14,8 +15,8 @@ export function clusterView(_, login) {
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
-  const load = loadSection();
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
+  const load = loadSection(), mirrors = mirrorsSection();
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
 
   const cards = new Map();
   const ending = new AbortController();
@@ -38,6 +39,7 @@ export function clusterView(_, login) {
     state.className = `state ${kind}`;
     setText(state, text);
     showFacts(facts, cluster, placement.partitions);
+    mirrors.update(cluster.mirrors);
     const there = cluster.nodes.filter((n) => n.state !== "removed");
     members = there;
     for (const node of there) {
@@ -55,7 +57,7 @@ export function clusterView(_, login) {
 }
 
 // judge says in one sentence how the cluster is, the worst first.
-function judge({ old, nodes, progress: p, tolerance, failing_schedules: failing = [] }) {
+function judge({ old, nodes, progress: p, tolerance, mirrors, failing_schedules: failing = [] }) {
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
   const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
   if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
@@ -67,6 +69,7 @@ function judge({ old, nodes, progress: p, tolerance, failing_schedules: failing 
   if (away) return ["warn", away.trim()];
   const full = nodes.filter((n) => n.full).map((n) => n.id);
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
+  if (mirrorProblem(mirrors)) return ["warn", mirrorProblem(mirrors)];
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
   const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
   if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];

@@ -1,0 +1,199 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func (a *app) mirrorCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "mirror",
+		Short: "Keep a consistent copy of a bucket in another cluster",
+		Long: `A mirror sends snapshots of a bucket, its source, to a bucket of another cluster, its target. The
+target is read-only, and always shows the source as it was at one instant.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(a.mirrorAddCommand(), a.mirrorStatusCommand(), a.mirrorPromoteCommand(), a.mirrorDemoteCommand(),
+		a.mirrorVerifyCommand(), a.mirrorRmCommand())
+	return c
+}
+
+func (a *app) mirrorAddCommand() *cobra.Command {
+	var s api.MirrorSettings
+	every := age(time.Minute)
+	c := a.adminCommand(&cobra.Command{
+		Use:   "add BUCKET REMOTE/BUCKET",
+		Short: "Mirror a bucket to a remote, or change its mirror's settings",
+		Long: `Mirror a bucket to a bucket of a remote. That bucket must exist, and be empty or a demoted source
+of this one. The cluster sends in the background. For a bucket that has this mirror already, the
+command replaces all settings. Only an administrator may run it.`,
+	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+		s.Remote, s.RemoteBucket, _ = strings.Cut(strings.TrimSuffix(args[1], "/"), "/")
+		if s.EverySeconds = time.Duration(every).Seconds(); s.Remote == "" || s.RemoteBucket == "" {
+			return "", cli.Usagef("the target is %q; write it as REMOTE/BUCKET", args[1])
+		}
+		m, err := client.SetMirror(ctx, remote.BucketName(args[0]), s)
+		return fmt.Sprintf("%s is mirrored to %s every %s; 'bucketdb mirror status' shows the progress.",
+			cli.Quote(m.Bucket), cli.Quote(targetOf(m)), &every), err
+	})
+	c.Flags().Var(&every, "every", "send the changes at this interval")
+	c.Flags().Var((*size)(&s.Rate), "rate", "send at most this many bytes per second, after compression; 0 is unlimited")
+	c.Flags().BoolVar(&s.AllowUnencrypted, "allow-unencrypted", false, "send encrypted data without TLS, and into a bucket that does not encrypt")
+	return c
+}
+
+func targetOf(m api.Mirror) string { return m.Remote + "/" + m.RemoteBucket }
+
+func (a *app) mirrorStatusCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status [BUCKET]",
+		Short: "Show the lag, last success and last error of mirrors",
+		Long: `Show the mirrors from and to this cluster, or that of one bucket. The lag is the time since the
+source was as the target shows it.`,
+		Args: asUsage(cobra.MatchAll(cobra.MaximumNArgs(1), noEmptyArgs)),
+	}
+	return shown(a, c, func(client *api.Client, ctx context.Context) (api.MirrorList, error) {
+		if c.Flags().NArg() == 0 {
+			list, err := client.Mirrors(ctx)
+			return api.MirrorList{Mirrors: append([]api.Mirror{}, list...)}, err
+		}
+		m, err := client.Mirror(ctx, remote.BucketName(c.Flags().Arg(0)))
+		return api.MirrorList{Mirrors: []api.Mirror{m}}, err
+	}, a.printMirrors)
+}
+
+func (a *app) printMirrors(list api.MirrorList) error {
+	if len(list.Mirrors) == 0 {
+		return a.printLine(list, "No bucket has a mirror.")
+	}
+	w := columns(a.io.out)
+	for i, m := range list.Mirrors {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		for _, row := range describeMirror(m) {
+			if row[1] != "" {
+				fmt.Fprintf(w, "%s\t%s\n", row[0], cli.OneLine(row[1]))
+			}
+		}
+	}
+	return w.Flush()
+}
+
+func describeMirror(m api.Mirror) [][2]string {
+	rows := [][2]string{{"bucket", cli.Quote(m.Bucket)}, {"state", mirrorStateText(m)}, {"lag", lagText(m)},
+		{"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}, {"snapshot", m.Snapshot}, {"unsent changes", m.Saved}}
+	if m.Remote != "" || m.LeftOut != (api.MirrorLeftOut{}) {
+		rows = append(rows, [2]string{"left out", leftOutText(m.LeftOut)})
+	}
+	if m.Remote == "" {
+		return rows
+	}
+	rate := ""
+	if m.Rate > 0 {
+		rate = cli.Bytes(uint64(m.Rate)) + "/s"
+	}
+	return append(rows, [][2]string{{"every", seconds(m.EverySeconds).String()}, {"rate limit", rate},
+		{"sent", cli.Bytes(uint64(m.SentBytes)) + " in the latest round"}}...)
+}
+
+func leftOutText(l api.MirrorLeftOut) string {
+	return plural(int(l.NoncurrentVersions), "noncurrent version") + " and " + plural(int(l.CustomerKeyObjects), "SSE-C object")
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+func mirrorStateText(m api.Mirror) string {
+	text := string(m.State)
+	if m.Remote != "" {
+		text += ", target " + cli.Quote(targetOf(m))
+	}
+	switch {
+	case m.SourceDemoted:
+		return text + ", complete: its source was demoted"
+	case m.Snapshot == "" && m.State != api.MirrorPromoted:
+		return text + ", first copy"
+	}
+	return text
+}
+
+// lagText is "" for a bucket that follows nothing.
+func lagText(m api.Mirror) string {
+	switch lag := seconds(m.LagSeconds).Round(time.Second).String(); {
+	case m.State == api.MirrorPromoted || m.SourceDemoted:
+		return ""
+	case m.Behind:
+		return lag + ", BEHIND"
+	default:
+		return lag
+	}
+}
+
+func lastSuccessText(m api.Mirror) string {
+	if m.LastSuccess.IsZero() {
+		return "never"
+	}
+	return m.LastSuccess.Local().Format(time.DateTime)
+}
+
+func lastErrorText(m api.Mirror) string {
+	if m.LastError == "" {
+		return ""
+	}
+	text := m.LastErrorAt.Local().Format(time.DateTime) + ": " + m.LastError
+	if m.Failing {
+		return "FAILING, " + text
+	}
+	return text
+}
+
+// mirrorText describes a mirror in one line.
+func mirrorText(m api.Mirror) string {
+	text := fmt.Sprintf("%s: %s", cli.Quote(m.Bucket), mirrorStateText(m))
+	for _, part := range [][2]string{{"lag", lagText(m)}, {"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}} {
+		if part[1] != "" {
+			text += "; " + part[0] + " " + part[1]
+		}
+	}
+	return cli.OneLine(text)
+}
+
+func (a *app) mirrorVerifyCommand() *cobra.Command {
+	c := a.clientCommand(&cobra.Command{
+		Use:   "verify BUCKET",
+		Short: "Compare a source with its target by checksum",
+		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
+of all content. Run it at the source. Only checksums travel, and the mirror continues meanwhile.
+
+The exit code is 0 if both sides are equal, and 1 otherwise.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
+		last, err := client.VerifyMirror(ctx, remote.BucketName(args[0]), func(line api.MirrorCheck) error {
+			if d := line.Difference; d != nil {
+				return a.printLine(line, "%s: %s", cli.Quote(cmp.Or(d.Key, "/")), cli.OneLine(d.Problem))
+			}
+			return nil
+		})
+		if err == nil {
+			err = a.printLine(last, "Compared %d files and directories (%s) of snapshot %s: %s.", last.Files, cli.Bytes(uint64(last.Bytes)),
+				cli.Quote(last.Snapshot), plural(int(last.Differences), "difference"))
+		}
+		if err == nil && last.Differences > 0 {
+			return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),
+				"Run 'bucketdb cluster check' at both sites. To copy everything again, remove the mirror and add one to an empty bucket.")
+		}
+		return err
+	})
+	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each difference, and one at the end")
+	return c
+}

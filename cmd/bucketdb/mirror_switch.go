@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// mirrorSwitch is a command that changes a bucket's part in a mirror, and waits for the cluster to finish that.
+type mirrorSwitch struct {
+	begin   func(*api.Client, context.Context, string) (api.Mirror, error)
+	through []api.MirrorState // the states on the way
+	ends    []api.MirrorState // "" stands for no mirror
+	message func(bucket string, m api.Mirror) string
+}
+
+func (a *app) awaitedCommand(c *cobra.Command, s mirrorSwitch) *cobra.Command {
+	var wait waitFlags
+	a.adminCommand(c, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+		bucket := remote.BucketName(args[0])
+		m, err := s.begin(client, ctx, bucket)
+		if err != nil || wait.noWait {
+			return "The change is recorded; 'bucketdb mirror status' shows the progress.", err
+		}
+		err = a.pollProgress(ctx, wait, c.Name(), func(ctx context.Context) (progress, error) {
+			if m, err = client.Mirror(ctx, bucket); object.IsKind(err, object.KindNotFound) {
+				m, err = api.Mirror{}, nil
+			}
+			switch {
+			case err != nil || slices.Contains(s.ends, m.State):
+				return progress{done: true}, err
+			case !slices.Contains(s.through, m.State):
+				return progress{}, object.Errorf(object.KindConflict, "another command has changed the mirror of bucket %s meanwhile", bucket)
+			case m.Failing:
+				return progress{}, cli.Advise(fmt.Errorf("bucket %s is still %s: %s", bucket, m.State, m.LastError),
+					"The cluster keeps trying, and the bucket stays read-only meanwhile. 'bucketdb mirror promote' cancels a demotion.")
+			}
+			return progress{left: 1, remark: string(m.State)}, nil
+		})
+		return s.message(cli.Quote(bucket), m), err
+	})
+	wait.flags(c)
+	return c
+}
+
+func (a *app) mirrorPromoteCommand() *cobra.Command {
+	return a.awaitedCommand(&cobra.Command{
+		Use:   "promote BUCKET",
+		Short: "Make a target writable, at its last complete point",
+		Long: `Make a mirror's target writable. Run it at the target's site; the source need not be reachable.
+From then on the source can no longer write here. An incomplete transfer is rolled back first. At a
+source that is being demoted, the command cancels the demotion.
+
+The exit code is 0 when the bucket is writable (with --no-wait: when the change is recorded).`,
+	}, mirrorSwitch{
+		begin:   (*api.Client).PromoteMirror,
+		through: []api.MirrorState{api.MirrorPromoting},
+		ends:    []api.MirrorState{api.MirrorPromoted, api.MirrorSending, ""},
+		message: func(bucket string, m api.Mirror) string {
+			if m.State != api.MirrorPromoted {
+				return bucket + " is writable."
+			}
+			return fmt.Sprintf("%s is writable. The snapshot %s has the point that it started from.", bucket, cli.Quote(m.Snapshot))
+		},
+	})
+}
+
+func (a *app) mirrorDemoteCommand() *cobra.Command {
+	return a.awaitedCommand(&cobra.Command{
+		Use:   "demote BUCKET",
+		Short: "Make a source read-only, and send the rest",
+		Long: `Turn a mirror's source into a target. The mounts commit what they have queued, the bucket becomes
+read-only, and its target gets the rest. Then promote the target, at its site.
+
+If the target was promoted already, this bucket returns to the last point that both have. A snapshot
+keeps the changes that it had not sent. In both cases 'bucketdb mirror add' at the other site then
+reverses the mirror.
+
+The exit code is 0 when that is done (with --no-wait: when the change is recorded).`,
+	}, mirrorSwitch{
+		begin:   (*api.Client).DemoteMirror,
+		through: []api.MirrorState{api.MirrorDemoting, api.MirrorReverting, api.MirrorAttaching},
+		ends:    []api.MirrorState{api.MirrorReceiving},
+		message: func(bucket string, m api.Mirror) string {
+			if m.Saved != "" {
+				return fmt.Sprintf("%s is read-only, and back at the last point that both sites have. The snapshot %s has its unsent changes.",
+					bucket, cli.Quote(m.Saved))
+			}
+			if m.LeftOut != (api.MirrorLeftOut{}) {
+				return bucket + " is read-only, and the other site has all of it but " + leftOutText(m.LeftOut) + "."
+			}
+			return bucket + " is read-only, and the other site has all of it."
+		},
+	})
+}
+
+func (a *app) mirrorRmCommand() *cobra.Command {
+	return a.awaitedCommand(&cobra.Command{
+		Use:   "rm BUCKET",
+		Short: "End a bucket's part in a mirror, and keep its files",
+		Long: `End a bucket's part in a mirror, and delete the snapshots that the mirror took here. A target is
+promoted first. The other side stays as it is. Without those snapshots, a new mirror has to copy
+everything again, into an empty bucket.`,
+	}, mirrorSwitch{
+		begin: func(client *api.Client, ctx context.Context, bucket string) (api.Mirror, error) {
+			return api.Mirror{}, client.RemoveMirror(ctx, bucket)
+		},
+		through: []api.MirrorState{api.MirrorPromoting},
+		ends:    []api.MirrorState{""},
+		message: func(bucket string, _ api.Mirror) string { return bucket + " has no mirror, and is writable." },
+	})
+}
