@@ -431,6 +431,18 @@ func TestRevocationEndsEverythingOfOneIdentity(t *testing.T) {
 			f.want(401, "GET", "/buckets", "", bearerOf(bob))
 		}
 
+		t.Log("a token has one spelling")
+		padded := again.Credentials()
+		padded.AccessKey += "\n"
+		f.want(401, "GET", "/buckets", "", "Authorization: Basic "+base64.StdEncoding.EncodeToString([]byte(padded.AccessKey+":"+padded.SecretKey)))
+
+		t.Log("a local user's login ends too")
+		cookie = f.logIn(f.root)
+		check(t, f.client.RevokeSessions(t.Context(), "root"))
+		f.want(401, "GET", "/buckets", "", cookie)
+		time.Sleep(2 * time.Second)
+		f.want(200, "GET", "/buckets", "", f.logIn(f.root))
+
 		t.Log("a provider that returns brings no session back")
 		check(t, f.client.RemoveProvider(t.Context(), "corp"))
 		f.setProvider()

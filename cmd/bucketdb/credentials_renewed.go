@@ -110,8 +110,11 @@ func (a *app) loginSource() (_ renew.Source, meant bool, _ error) {
 	if here.caFile, err = absolute(a.caFile); err != nil {
 		return nil, false, err
 	}
-	return renew.LoginFile{File: path, Connect: func(l renew.Login) (renew.SignIn, error) {
-		if sharesEndpoint(here.endpoints, l.Endpoints) { // the file may have been replaced by a login elsewhere
+	accept := func(l renew.Login) bool {
+		return sharesEndpoint(l.Endpoints, slices.Concat(stored.Endpoints, a.endpoints))
+	}
+	return renew.LoginFile{File: path, Accept: accept, Connect: func(l renew.Login) (renew.SignIn, error) {
+		if sharesEndpoint(here.endpoints, l.Endpoints) {
 			return here.signInAt(here.endpoints, here.caFile)
 		}
 		return here.signInAt(l.Endpoints, l.CAFile)

@@ -78,7 +78,8 @@ func (c Credentials) Authorize() func(*http.Request) error {
 	return func(r *http.Request) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if now := time.Now(); value == "" || now.Sub(made) > clientRenew || now.Before(made) {
+		// The monotonic clock stops while a machine sleeps.
+		if now := time.Now().Round(0); value == "" || now.Sub(made) > clientRenew || now.Before(made) {
 			value, made = "Bearer "+c.Token(now.Add(clientSkew+2*clientRenew)), now
 		}
 		r.Header["Authorization"] = []string{value}

@@ -131,7 +131,14 @@ func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err e
 	if err != nil {
 		return who, "", err
 	}
+	users, err := a.node.Users(r.Context())
+	if err != nil {
+		return who, "", err
+	}
 	now := time.Now()
+	if ends := time.Unix(0, users.Revoked[k.User].Time).Add(loginLife); k.Session == nil && ends.After(now) {
+		now = ends // by which every cookie from before the revocation has expired
+	}
 	bad := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).CheckToken(token, now)
 	if bad != nil || k.ID == "" || a.logins.ended.Contains(nonce) {
 		return who, "", object.Errorf(object.KindUnauthenticated, "the login has expired: log in again")

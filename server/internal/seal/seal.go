@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
+	"strings"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -39,7 +40,7 @@ func Open[T any](secret []byte, purpose Purpose, text string) (*T, error) {
 		return nil, ErrInvalid
 	}
 	sealed, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil {
+	if err != nil || strings.ContainsAny(text, "\r\n") { // the decoder skips them, and a value must have one text
 		return nil, ErrInvalid
 	}
 	plain, err := aead.Open(nil, nil, sealed, nil)

@@ -44,7 +44,7 @@ func (s *Service) admit(ctx context.Context, p *control.Provider, t *openid.Toke
 	}
 	for _, g := range auth.GrantsOf(p, conditions) {
 		if _, err := s.node.GetAttr(ctx, g.Bucket); !object.IsKind(err, object.KindStale) { // else the bucket was deleted
-			return conditions, err
+			return conditions, nil // also in an outage: a renewal has spent its refresh token by now
 		}
 	}
 	var has strings.Builder

@@ -188,7 +188,7 @@ func (k *Keeper) isDue() bool {
 	waited := time.Since(k.attemptedAt) >= max(k.delay, tick)
 	if failed && !k.usable() && !k.stranded && k.Patient {
 		k.stranded = true
-		k.Log.Error("there are no valid credentials: calls wait as in an outage, and unsent data is kept, until 'bucketdb login' or a new token",
+		k.Log.Error("there are no valid credentials: calls wait as in an outage, and unsent data is kept unless the mount holds a lock, until 'bucketdb login' or a new token",
 			"file", k.Source.Path(), "error", k.failure)
 	}
 	k.mu.Unlock()

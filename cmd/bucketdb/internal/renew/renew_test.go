@@ -134,6 +134,22 @@ func TestFailedRenewalIsAnOutageUntilTheSameUserLogsIn(t *testing.T) {
 	})
 }
 
+func TestLoginAtAnotherClusterIsNotAdopted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, path := &cluster{}, filepath.Join(t.TempDir(), "login")
+		c.login(t, path, "ana")
+		source := c.loginFile(path).(LoginFile)
+		source.Accept = func(l Login) bool { return l.Term.Session.Token == "token1" }
+		k := c.keep(t, source, true)
+		time.Sleep(20 * time.Second)
+		c.login(t, path, "ana")
+		time.Sleep(20 * time.Second)
+		if err := authorize(k); err != nil || k.Session().Token != "token1" {
+			t.Errorf("the session is %+v: %v", k.Session(), err)
+		}
+	})
+}
+
 func TestRefusedSessionIsReplacedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, path := &cluster{}, filepath.Join(t.TempDir(), "token")

@@ -158,6 +158,16 @@ type LoginFile struct {
 	File string
 	// Connect returns how to sign in at the cluster of a login.
 	Connect func(Login) (SignIn, error)
+	// Accept, if set, reports whether a login is still for the cluster that the process uses.
+	Accept func(Login) bool
+}
+
+func (f LoginFile) read() (Login, error) {
+	l, err := ReadLogin(f.File)
+	if err == nil && f.Accept != nil && !f.Accept(l) {
+		return Login{}, object.Errorf(object.KindUnauthenticated, "the login in %s is now for another cluster", f.File)
+	}
+	return l, err
 }
 
 // Path implements Source.
@@ -165,13 +175,13 @@ func (f LoginFile) Path() string { return f.File }
 
 // Next implements Source. It renews the login unless another process has.
 func (f LoginFile) Next(ctx context.Context, current Term) (Term, error) {
-	l, err := ReadLogin(f.File)
+	l, err := f.read()
 	fresh := func() bool { return l.Term.Session.Token != current.Session.Token && !l.Term.due() }
 	if err != nil || fresh() {
 		return l.Term, err
 	}
 	err = locked(ctx, f.File, func() (err error) {
-		if l, err = ReadLogin(f.File); err != nil || fresh() {
+		if l, err = f.read(); err != nil || fresh() {
 			return err
 		}
 		if l.Term.Session.Renewal == "" {
