@@ -21,7 +21,7 @@ const (
 	// siteRoundTrip is added between two sites.
 	siteRoundTrip = 50 * time.Millisecond
 	// steadyPuts is the PUTs per second of the steady writes.
-	steadyPuts = 200
+	steadyPuts = 100
 )
 
 // sites is a target's deployment, and a second one behind slow links.
