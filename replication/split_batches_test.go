@@ -116,6 +116,29 @@ func TestBatchInASplitDirectoryKeepsVersionsAndEvents(t *testing.T) {
 	}
 }
 
+func TestQueuedRenameInASplitDirectory(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		dir := splitWithFiles(t, n, "dir", []object.PartitionID{1, 2, 3})
+		q := newSplitQueue(t, n, dir.ID, dir.ID, "before", "after")
+		file := q.ids["before"]
+		q.send(q.inPart(q.mkdir("sub"), q.rename("before", "renamed"))...)
+		must(t, n.coord.InView(ctx, file.Partition(), func(v *namespace.View) error {
+			found, err := v.HintedInode(file)
+			if err == nil && found.Hints[0].Name != "renamed" {
+				t.Errorf("the file has the hints %v", found.Hints)
+			}
+			return err
+		}))
+
+		q.file("refused", "") // its create is never applied
+		if applied, err := q.apply(false, q.file("sub/file", ""), q.rename("refused", "other")); err != nil || applied.Calls != 1 {
+			t.Errorf("a batch that ends with the rename of a missing file: %+v, %v", applied, err)
+		}
+		checkWholeAtRest(t, n)
+	})
+}
+
 func TestRefusalInASplitDirectoryLeavesAPrefix(t *testing.T) {
 	for _, refuser := range []string{"name", "file", "decider"} {
 		simulateCase(t, refuser, func(t *testing.T) {

@@ -96,7 +96,7 @@ func (s *state) stepApart(c *Step) *Result {
 		r = s.createNamed(c.Put)
 	case c.Move != nil && c.Named != nil:
 		if r = s.unchanged(c.Seen); r == nil {
-			r = s.renameApart(c.Named.Inode)
+			r = s.renameApart(host, c.Named.Inode, c.Move.NewName)
 		}
 	case c.Rmdir != nil:
 		r = s.rmdirApart(c.Rmdir.Inode)
@@ -114,15 +114,18 @@ func (s *state) stepApart(c *Step) *Result {
 	return r
 }
 
-func (s *state) renameApart(id object.InodeID) *Result {
+func (s *state) renameApart(host *inodeRec, id object.InodeID, newName string) *Result {
 	r := s.inode(id)
 	switch {
 	case r == nil || r.I.IsDir():
 		return failf(object.KindStale, "another client has removed the file since the call was queued")
 	case r.I.Retain.Holds(s.now, false):
 		return lockedIn()
+	case !s.labels().Trusts(&host.I): // the name could pass behind the verifier
+		return failf(object.KindUnavailable, "a directory is moving between buckets: try again")
 	}
 	s.renamed(&r.I)
+	r.hint(s.spotIn(host, newName))
 	s.changed(r)
 	return &Result{Made: id}
 }

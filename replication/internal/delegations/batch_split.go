@@ -168,6 +168,9 @@ func (svc *Service) commitBatch(ctx context.Context, mut coord.Mutation, id obje
 		if err != nil {
 			return nil, err
 		}
+		if len(tx.Operations) == 0 { // it was cut before its first step in a split directory
+			return svc.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: tx.Decide(nil).Batch})
+		}
 		r, err := svc.Coord.Transact(coord.ForHolder(ctx), mut, tx)
 		switch {
 		case err == nil || r == nil:

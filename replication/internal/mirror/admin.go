@@ -104,7 +104,7 @@ func (svc *Service) change(ctx context.Context, bucket string, change func(*reco
 		if m.State == 0 {
 			return errNoMirror(m)
 		}
-		m.Failing = false // whoever waits for the new state is to see only its failures
+		m.Failing = false // a caller that waits for the new state must see only its failures
 		return change(m)
 	})
 }

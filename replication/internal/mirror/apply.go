@@ -83,7 +83,7 @@ func (a *applier) run(ctx context.Context, phase uint8, ops []op) (more bool, _ 
 	return true, nil
 }
 
-// once commits a change exactly once. try must route its names anew each time.
+// once commits a change exactly once. try must route its names again each time.
 func (a *applier) once(ctx context.Context, try func(coord.Mutation) (*namespace.Result, error)) error {
 	_, err := a.Coord.Idempotent(ctx, coord.Mutation{}, try)
 	return err

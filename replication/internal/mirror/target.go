@@ -139,7 +139,7 @@ func (svc *Service) checkTarget(ctx context.Context, m *record, source string, r
 		return nil
 	case !req.Base.IsZero():
 		return object.Errorf(object.KindInvalid,
-			"bucket %s does not have the source's last point: to start anew, run \"bucketdb mirror rm\" at the source first", m.Name)
+			"bucket %s does not have the source's last point: to start over, run \"bucketdb mirror rm\" at the source first", m.Name)
 	}
 	empty, err := svc.Buckets.IsEmpty(ctx, m.Name, m.Bucket)
 	if err == nil && !empty {
