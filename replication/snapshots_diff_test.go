@@ -46,6 +46,23 @@ func TestRestoreVisitsOnlyWhatChanged(t *testing.T) {
 	})
 }
 
+func TestRestoreKeepsALinkOutOfARenamedDirectory(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := openBox(t), t.Context()
+		for _, outside := range []string{"a", "z"} { // before and after the directory
+			mustPut(t, n, "dir/sub/"+outside, []byte("text"))
+			must(t, n.LinkObject(ctx, "box", "dir/sub/"+outside, "box", outside))
+		}
+		_, err := n.CreateSnapshot(ctx, "box", "one")
+		must(t, errors.Join(err, n.RenameObject(ctx, "box", "dir/", "box", "moved/", RenameFlags{})))
+		_, err = n.RestoreSnapshot(ctx, "box", "one", RestoreOptions{NoUndo: true})
+		must(t, err)
+		if _, inodes := liveState(t, n, "box"); inodes["a"] != inodes["dir/sub/a"] || inodes["z"] != inodes["dir/sub/z"] {
+			t.Errorf("the links are broken: %v", inodes)
+		}
+	})
+}
+
 func TestDiffHasRenamedDirectoriesAndChangedRanges(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := openBox(t), t.Context()

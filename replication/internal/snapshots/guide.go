@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -115,20 +116,27 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 	return g, err
 }
 
-// addLinks adds all old names of the changed files that have or had several, so that a restore can link
-// them again.
+// addLinks adds all old names of the files that have or had several, and that have changed or moved with
+// their directory, so that a restore can link them again.
 func (c *Comparison) addLinks(ctx context.Context, changes namespace.Changes) error {
-	ids := changes.Inodes
+	ids, read := changes.Inodes, map[object.InodeID]bool{}
 	for _, at := range changes.Names {
 		dir, err := c.old.dir(ctx, at.Dir)
-		id := object.InodeID(0)
+		var was, now object.InodeID
 		if dir != nil {
-			id, err = c.old.state.lookup(ctx, dir.inode, at.Name)
+			was, err = c.old.state.lookup(ctx, dir.inode, at.Name)
+		}
+		switch {
+		case was == 0:
+		case !strings.HasSuffix(at.Name, "/"):
+			ids = append(ids, was)
+		case c.includes(dir.key()+at.Name) || strings.HasPrefix(c.prefix, dir.key()+at.Name):
+			if now, err = c.new.state.lookup(ctx, dir.inode, at.Name); err == nil && now != was {
+				ids, err = c.appendLinked(ctx, ids, was, read)
+			}
 		}
 		if err != nil {
 			return err
-		} else if id != 0 {
-			ids = append(ids, id)
 		}
 	}
 	var files []*namespace.HintedInode
@@ -148,6 +156,27 @@ func (c *Comparison) addLinks(ctx context.Context, changes namespace.Changes) er
 	found, err := c.old.files(ctx, files, false)
 	c.guide.addPlaces(found)
 	return err
+}
+
+// appendLinked appends the files with several names below a directory of the old state, unless it was read.
+func (c *Comparison) appendLinked(ctx context.Context, ids []object.InodeID, dir object.InodeID, read map[object.InodeID]bool) ([]object.InodeID, error) {
+	if read[dir] {
+		return ids, nil
+	}
+	read[dir] = true
+	for p, err := range pairs(ctx, dirCursor{read: c.old.state.list, dir: dir}, dirCursor{}) {
+		switch {
+		case err != nil || p.a.Attr == nil:
+		case p.a.Attr.IsDir():
+			ids, err = c.appendLinked(ctx, ids, p.a.Inode, read)
+		case p.a.Attr.Names() > 1:
+			ids = append(ids, p.a.Inode)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
 }
 
 func distinct(ids []object.InodeID) []object.InodeID {
