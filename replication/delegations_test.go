@@ -335,7 +335,8 @@ func TestFootprintsCoverWhatEntriesChange(t *testing.T) {
 							now[i].Attr = nil // it has lost another link, which no delegation covered
 						}
 					}
-					if reflect.DeepEqual(before[dir], now) {
+					neverNamed := cmd.Finish != nil && !cmd.Finish.Committed && now == nil // an aborted mkdir
+					if neverNamed || reflect.DeepEqual(before[dir], now) {
 						continue
 					}
 					checked++
