@@ -22,6 +22,7 @@ type Release string
 const (
 	First  Release = "c783976c3c81a7ab63b06f1059cd03a1bbb10a1b"
 	Second Release = "a035df3e394d7e20e8d20ace42f8e99cb4c65374"
+	Third  Release = "57f6719eee88839ad057d317c5fc8a2ca7fc0252"
 	Latest         = Second
 )
 

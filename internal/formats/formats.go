@@ -1,0 +1,150 @@
+// Package formats is the table of BucketDB's releases, and of what each added to the node protocol
+// and to the stored data. Every gate that depends on a format asks this table.
+//
+// A cluster's protocol floor is the version that all its members speak, now and for good. A node
+// uses a Feature only if the floor includes it. See docs/format.md.
+package formats
+
+import "fmt"
+
+const (
+	// Release is the version number of this build.
+	Release = "0.4.0"
+	// Protocol is the newest node protocol of this build. All changes of one release share it.
+	Protocol = 23
+	// Directory is the directory format that goes with Protocol.
+	Directory = 21
+	// Revision tells apart the builds that lead to Release. Raise it with every change of what
+	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
+	Revision = 1
+
+	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
+	PreviousRelease = "0.3.0"
+	// PreviousProtocol is its newest protocol. Up to this version the floor rises by itself.
+	PreviousProtocol = 22
+)
+
+// Feature is something that a build without it would refuse or misread. Its number is not stored.
+type Feature uint8
+
+// The features, in the order of the table.
+const (
+	Users Feature = iota
+	Versioning
+	Encryption
+	Webhooks
+	Drafts
+	UnifiedRules
+	LeaderLeases
+	Delegations
+	Snapshots
+	PagedChunks
+	QueuedConditions
+	Tenants
+	Whiteouts
+	QueuedTrees
+	Packs
+	Splits
+	Growth
+	SignIn
+	SplitDelegations
+	Mirrors
+	Revisions
+
+	featureCount
+)
+
+// row describes a feature.
+type row struct {
+	release   string // the first that has it
+	protocol  uint64
+	directory int // the format in STORE.json that keeps older builds out
+	name      string
+}
+
+// table is ordered by protocol. A new feature gets Release, Protocol and Directory as literals.
+var table = [featureCount]row{
+	Users:      {"0.1.0", 2, 1, "users"},
+	Versioning: {"0.1.0", 4, 2, "versioning"},
+	Encryption: {"0.1.0", 5, 3, "encryption"},
+	Webhooks:   {"0.1.0", 6, 4, "webhooks"},
+	Drafts:     {"0.1.0", 7, 5, "drafts"},
+
+	UnifiedRules: {"0.2.0", 8, 6, "the same times, ETags and owners through every API"},
+	LeaderLeases: {"0.2.0", 9, 7, "leader leases"},
+	Delegations:  {"0.2.0", 10, 8, "delegations and cached locks"},
+	Snapshots:    {"0.2.0", 11, 9, "snapshots"},
+	PagedChunks:  {"0.2.0", 12, 10, "paged chunks"},
+
+	QueuedConditions: {"0.3.0", 13, 11, "conditional queued calls"},
+	Tenants:          {"0.3.0", 14, 12, "bucket labels and quota grants"},
+	Whiteouts:        {"0.3.0", 15, 13, "whiteouts"},
+	QueuedTrees:      {"0.3.0", 16, 14, "queued rmdir, symbolic links and content"},
+	Packs:            {"0.3.0", 17, 15, "packs"},
+	Splits:           {"0.3.0", 18, 16, "path epochs and split directories"},
+	Growth:           {"0.3.0", 19, 17, "added partitions"},
+	SignIn:           {"0.3.0", 20, 18, "identity providers and temporary credentials"},
+	SplitDelegations: {"0.3.0", 21, 19, "delegations in split directories"},
+	Mirrors:          {"0.3.0", 22, 20, "mirrors and path hints"},
+
+	Revisions: {"0.4.0", 23, 21, "format revisions"},
+}
+
+// Features returns all features, oldest first.
+func Features() []Feature {
+	all := make([]Feature, featureCount)
+	for i := range all {
+		all[i] = Feature(i)
+	}
+	return all
+}
+
+// In reports whether a protocol version includes the feature.
+func (f Feature) In(protocol uint64) bool { return protocol >= table[f].protocol }
+
+// Protocol returns the first protocol version that includes the feature.
+func (f Feature) Protocol() uint64 { return table[f].protocol }
+
+// Directory returns the first directory format that includes the feature.
+func (f Feature) Directory() int { return table[f].directory }
+
+// Release returns the version number of the first release that has the feature.
+func (f Feature) Release() string { return table[f].release }
+
+// String names the feature for messages.
+func (f Feature) String() string { return table[f].name }
+
+// DirectoryOf returns the directory format of a store under a protocol floor.
+func DirectoryOf(floor uint64) int {
+	directory := 1
+	for _, r := range table {
+		if r.protocol <= floor {
+			directory = r.directory
+		}
+	}
+	return directory
+}
+
+// RevisionOf returns the revision of a protocol that this build reads and writes. Versions up to
+// 22 have none.
+func RevisionOf(protocol uint64) uint64 {
+	if protocol == Protocol {
+		return Revision
+	}
+	return 0
+}
+
+// ReleaseOf names the build whose newest protocol is the given one. Builds before 0.4.0 do not
+// report a version number. A build between two releases is named after the later, as "0.3.0-dev".
+func ReleaseOf(protocol uint64) string {
+	for i, r := range table {
+		if r.protocol < protocol {
+			continue
+		}
+		if r.protocol > protocol || i+1 < len(table) && table[i+1].release == r.release && table[i+1].protocol > protocol {
+			return r.release + "-dev"
+		}
+		return r.release
+	}
+	return fmt.Sprintf("newer than %s", Release)
+}
