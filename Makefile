@@ -116,7 +116,7 @@ bench-full: go setup
 
 ## docker: an image FROM scratch around the static binary
 docker: build
-	@docker build -t bucketdb .
+	@docker build -t bucketdb -t "$$(bin/bucketdb --version | tr ' ' :)" .
 
 ## release: dist/ with tarballs for Linux, macOS and Windows, what is in them (SBOM), and SHA256SUMS; the same bytes for everybody
 release:

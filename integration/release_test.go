@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
 // TestEcosystemRelease: two clones in different places make the same bytes, and what they make is whole.
@@ -37,13 +38,13 @@ scripts/release.sh`, root))
 (cd dist && sha256sum --quiet -c SHA256SUMS)
 grep -q 'pkg:golang/github.com/hashicorp/raft@' dist/*linux-amd64.cdx.json
 grep -q 'pkg:npm/uplot@' dist/*linux-amd64.cdx.json
-tar xzf dist/*linux-amd64.tar.gz && cd bucketdb-*
+tar xzf "dist/bucketdb-$1-linux-amd64.tar.gz" && cd "bucketdb-$1-linux-amd64"
 ls LICENSE uPlot.LICENSE.txt README.md docs/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb.service >/dev/null
 for page in man/*.1; do groff -man -Tutf8 -ww "$page" >/dev/null; done 2>&1 | head
 grep -q '"Jan 2026"' man/bucketdb-cp.1
-./bucketdb version; git rev-parse HEAD`)
+./bucketdb version; git rev-parse HEAD`, formats.Release)
 	lines := strings.Split(strings.TrimSpace(said), "\n")
-	if len(lines) != 5 || lines[1] != "commit   "+lines[4]+" 2026-01-02T03:04:05Z" {
+	if len(lines) != 6 || lines[0] != "bucketdb "+formats.Release || lines[1] != "commit   "+lines[5]+" 2026-01-02T03:04:05Z" {
 		t.Errorf("the binary is of another commit, or the manual has mistakes:\n%s", said)
 	}
 }

@@ -17,7 +17,7 @@ build() { [ -e "$tmp/$1-$2" ] || GOOS=$1 GOARCH=$2 go build -buildvcs=true -trim
 build "$(go env GOHOSTOS)" "$(go env GOHOSTARCH)"
 here=$tmp/$(go env GOHOSTOS)-$(go env GOHOSTARCH)
 "$here" man "$tmp/man" # with the date of the commit
-version=$("$here" --version)
+version=$("$here" --version) # formats.Release
 version=${version#bucketdb }
 mkdir -p "$out" "$tmp/completions"
 out=$(cd "$out" && pwd)
@@ -42,7 +42,7 @@ for target in $targets; do
   git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
   [[ $target != linux-* ]] || cp -r scripts/systemd "$tmp/$name/"
   tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="$(git log -1 --format=@%ct)" -c "$name" | gzip -n >"$out/$name.tar.gz"
-  go run -trimpath github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
+  go run -trimpath github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "v$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
     { cat "$tmp/log" >&2; exit 1; }
   awk -v more="$uplot" '{ print } /^  "components": \[$/ { print "    " more ","; found = 1 } END { exit !found }' "$tmp/sbom" >"$out/$name.cdx.json"
 done

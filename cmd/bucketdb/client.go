@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -80,7 +81,7 @@ func (a *app) clientAs(given *api.Credentials, o api.ClientOptions) (*api.Client
 		}
 	}
 	o.Logger, o.NoLeaderHints = logger, a.noLeaderHints
-	o.UserAgent = "bucketdb/" + buildVersion()
+	o.UserAgent = "bucketdb/" + formats.Release
 	return api.NewClient(a.endpoints, o)
 }
 

@@ -107,7 +107,7 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	fmt.Fprintf(w, "used\t%s\n", storedText(s.Nodes...))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
-	fmt.Fprintf(w, "version\t%s\n", s.Version)
+	fmt.Fprintf(w, "version\t%s\n", connectedRelease(s))
 	fmt.Fprintf(w, "started\t%s\n", s.Started.Local().Format(time.DateTime))
 	fmt.Fprintf(w, "ready\t%t\n", s.Ready)
 	fmt.Fprintf(w, "disk\t%s free of %s\n", cli.Bytes(s.Usage.FreeBytes), cli.Bytes(s.Usage.TotalBytes))
@@ -272,14 +272,17 @@ func (a *app) printNotes(nodes []api.ClusterNode) error {
 func (a *app) nodesCommand() *cobra.Command {
 	return shown(a, &cobra.Command{
 		Use:   "nodes",
-		Short: "List the nodes with their addresses, state and data",
+		Short: "List the nodes with their addresses, state, data and version",
 	}, (*api.Client).ClusterNodes, func(list api.Nodes) error {
 		w := columns(a.io.out)
 		fmt.Fprintln(w, "NODE\tSTATE\tAPI\tPEER\tZONE\tWEIGHT\tREPLICAS\tLEADS\tCHUNK GROUPS\tFREE\tVERSION\tUSED")
 		for _, n := range list.Nodes {
 			free, version := "-", "-"
 			if n.Reachable {
-				free, version = cli.Bytes(n.Usage.FreeBytes), n.Version
+				free = cli.Bytes(n.Usage.FreeBytes)
+			}
+			if n.State != "removed" {
+				version = orDash(cli.Quote(releaseOf(n)))
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(cli.Quote(n.Zone)), n.Weight,
 				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version, storedText(n))

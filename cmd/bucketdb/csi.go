@@ -14,13 +14,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/csidriver"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 var csiDriverName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,61}[a-zA-Z0-9])?$`)
 
 func (a *app) csiCommand() *cobra.Command {
-	d := csidriver.Driver{Version: buildVersion(), Dial: a.dialAs, RemoveBucket: remote.RemoveBucket,
+	d := csidriver.Driver{Version: formats.Release, Dial: a.dialAs, RemoveBucket: remote.RemoveBucket,
 		Unmount: func(ctx context.Context, dir string) error { return a.flushAndUnmount(ctx, dir, false, 0) }}
 	c := &cobra.Command{
 		Use:   "csi --socket FILE [--node-id NAME --mounter-socket FILE]",

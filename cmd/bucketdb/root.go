@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
 // app is what all commands share.
@@ -43,7 +44,7 @@ overrides the file, and the file overrides the BUCKETDB_DEFAULT_* variables (suc
 BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Version:       buildVersion(),
+		Version:       formats.Release,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil

@@ -21,6 +21,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -252,7 +253,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 			filepath.Join(cfg.MetadataPath, "cluster.secret"), token)
 	}
 	logger.Info("ready", "api", scheme+"://"+ln.Addr().String(), "node", s.id, "metadata", cfg.MetadataPath, "storage", s.storage,
-		"version", buildVersion(), "took", time.Since(start).Round(time.Millisecond))
+		"version", formats.Release, "took", time.Since(start).Round(time.Millisecond))
 	tellSystemd(logger, daemon.SdNotifyReady)
 	select {
 	case err = <-served: // it never ends by itself but by an error

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
@@ -46,7 +47,7 @@ func startTraces(env lookupEnv, logger *slog.Logger, service, instance string) (
 		return func() {}
 	}
 	about, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(), resource.WithAttributes(attribute.String("service.name", service),
-		attribute.String("service.version", buildVersion()), attribute.String("service.instance.id", instance)), resource.WithFromEnv())
+		attribute.String("service.version", formats.Release), attribute.String("service.instance.id", instance)), resource.WithFromEnv())
 	if err != nil { // it has what could be found out
 		log.Warn("some trace resource attributes are missing", "error", err)
 	}

@@ -11,13 +11,15 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Print the version, the commit and the supported protocol versions",
+		Short: "Print the version, the commit, the supported protocol versions and the format revision",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			commit := strings.TrimSpace(stamped("vcs.revision") + " " + stamped("vcs.time"))
@@ -27,23 +29,31 @@ func (a *app) versionCommand() *cobra.Command {
 			if stamped("vcs.modified") == "true" {
 				commit += ", with local changes"
 			}
-			_, err := fmt.Fprintf(a.io.out, "bucketdb %s\ncommit   %s\nprotocol %d; compatible with nodes of protocol %d to %d\nbuilt by %s for %s/%s\n",
-				buildVersion(), commit, transport.MaxVersion, transport.MinVersion, transport.MaxVersion, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+			_, err := fmt.Fprintf(a.io.out, "bucketdb %s\ncommit   %s\nprotocol %d; compatible with nodes of protocol %d to %d\nrevision %d of its formats\nbuilt by %s for %s/%s\n",
+				formats.Release, commit, transport.MaxVersion, transport.MinVersion, transport.MaxVersion, formats.Revision, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 			return err
 		},
 	}
 }
 
-// buildVersion is what the go command stamped into the binary: the module's
-// version, or "devel" and the commit.
-func buildVersion() string {
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
+// releaseOf returns a node's version number. Nodes up to 0.3.0 report the version of their Go
+// module instead, and none for a node that does not respond.
+func releaseOf(n api.ClusterNode) string {
+	if n.MaxProtocol > 0 && (n.MaxProtocol <= formats.PreviousProtocol || n.Version == "") {
+		return formats.ReleaseOf(n.MaxProtocol)
 	}
-	if commit := stamped("vcs.revision"); commit != "" {
-		return "devel-" + commit[:min(12, len(commit))]
+	return n.Version
+}
+
+// connectedRelease returns the version number of the node that sent s.
+func connectedRelease(s api.Cluster) string {
+	for _, n := range s.Nodes {
+		if n.ID == s.Node {
+			n.Version = s.Version
+			return releaseOf(n)
+		}
 	}
-	return "devel"
+	return s.Version
 }
 
 // stamped is a setting of the build; "" when the binary has none of that name.

@@ -69,7 +69,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: bucketdb, app.kubernetes.io/instance: bucketdb}
       containers:
         - name: bucketdb
-          image: "bucketdb:latest"
+          image: "bucketdb:0.4.0"
           args:
             - server
             - --id=$(POD_NAME)

@@ -7,7 +7,8 @@ found: false
 replicas: 3
 
 # There is no public image yet: "make docker" makes one; push it to your registry.
-image: bucketdb:latest
+# Give each version its own tag: "helm rollback" returns to a tag, whatever that names by then.
+image: bucketdb:0.4.0
 
 # A secret with the key cluster.secret ("bucketdb cluster secret" prints one), and with root-user and root-password, or without them:
 # then the first node makes root's credentials, and shows them in its log once.

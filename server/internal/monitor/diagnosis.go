@@ -14,6 +14,7 @@ import (
 	"github.com/gin-gonic/gin"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
@@ -83,11 +84,12 @@ func (m *Monitor) Diagnosis(c *gin.Context) error {
 }
 
 func buildText() (string, error) {
+	text := fmt.Sprintf("bucketdb %s, format revision %d\n", formats.Release, formats.Revision)
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return "", fmt.Errorf("the binary has no build information")
+		return text, fmt.Errorf("the binary has no build information")
 	}
-	return info.String(), nil
+	return text + info.String(), nil
 }
 
 func systemText() (string, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -54,7 +55,10 @@ func New(attached func() Node, log *diagnose.Log, settings string) *Monitor {
 		Received: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_http_received_bytes_total", Help: "Bytes of object and file data received."}),
 		InFlight: prometheus.NewGauge(prometheus.GaugeOpts{Name: "bucketdb_http_requests_in_flight", Help: "Requests being served now."}),
 	}
-	m.Registry.MustRegister(m.requests, m.seconds, m.sent, m.Received, m.InFlight, collector{m},
+	build := prometheus.NewGauge(prometheus.GaugeOpts{Name: "bucketdb_build_info",
+		Help: "Always 1; the label is the version that this node runs.", ConstLabels: prometheus.Labels{"version": formats.Release}})
+	build.Set(1)
+	m.Registry.MustRegister(m.requests, m.seconds, m.sent, m.Received, m.InFlight, build, collector{m},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
