@@ -1,6 +1,9 @@
 package api
 
-import "context"
+import (
+	"context"
+	"fmt"
+)
 
 // CheckResult is the answer to GET /cluster/check: what the node that answered
 // looked at, and which invariants of its store do not hold.
@@ -17,6 +20,11 @@ type CheckResult struct {
 	// may be about a change that is not finished.
 	Open    int `json:"open"`
 	Garbage int `json:"garbage"`
+
+	// Replicas counts the replicas of partitions that were compared with each other. Uncompared has a
+	// sentence for each node that is too old for that, which is not a fault.
+	Replicas   int      `json:"replicas"`
+	Uncompared []string `json:"uncompared,omitempty"`
 
 	Findings  []Finding `json:"findings"`            // one a kind, the gravest first
 	Truncated bool      `json:"truncated,omitempty"` // there are more problems than the findings list
@@ -47,6 +55,7 @@ const (
 	FindingLocks      FindingKind = "locks"        // the locks of a file do not fit together
 	FindingUsage      FindingKind = "usage"        // a bucket's usage is not what its files add up to
 	FindingSnapshots  FindingKind = "snapshots"    // what a partition keeps for snapshots is inconsistent
+	FindingReplicas   FindingKind = "replicas"     // the replicas of a partition differ
 )
 
 // Problems is the number of problems that the findings list.
@@ -62,5 +71,13 @@ func (r *CheckResult) Problems() (n int) {
 // nothing comes before it is done: give ctx and ClientOptions.AnswerTimeout the
 // time that a store of that size needs. KindBusy: another check is running.
 func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
-	return r, c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/check"}, &r)
+	const absent = -1
+	r.Replicas = absent
+	if err := c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/check"}, &r); err != nil {
+		return CheckResult{}, err
+	}
+	if r.Replicas == absent {
+		r.Replicas, r.Uncompared = 0, []string{fmt.Sprintf("node %s ran the check, and its version does not compare replicas", r.Node)}
+	}
+	return r, nil
 }

@@ -261,6 +261,9 @@ type call struct {
 	once     bool // it is not repeated
 	anyState bool // a node answers it even before it knows its cluster
 
+	since string // the first release that has its route, if older endpoints are to be passed over
+	older []int  // the endpoints that lack it
+
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
 	consume func(*http.Response) error

@@ -25,6 +25,8 @@ type Cluster struct {
 	Mirrors []Mirror `json:"mirrors,omitempty"`
 	// Labels is set while the cluster verifies which buckets its files are in.
 	Labels *LabelProgress `json:"labels,omitempty"`
+	// Upgrade is absent from nodes before 0.4.0, and from one that has no map yet.
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
 
 	Cluster  string        `json:"cluster"` // its id
 	Epoch    uint64        `json:"epoch"`   // of the cluster's map

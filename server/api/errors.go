@@ -92,7 +92,7 @@ func verdictOfFault(k object.Kind) verdict {
 	case object.KindBusy:
 		return verdict{409, "it is in use: try again later"}
 	case object.KindVersion:
-		return verdict{500, "run the same version of bucketdb everywhere"}
+		return verdict{500, "run the same version of bucketdb everywhere; 'bucketdb cluster upgrade' shows the nodes' versions and the next step"}
 	case object.KindBucketNotFound:
 		return verdict{404, "create the bucket first (POST /buckets), or check its name"}
 	case object.KindBucketExists:

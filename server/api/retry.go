@@ -64,6 +64,14 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if c.mayReauthorize(err) && c.opts.Reauthorize(ctx, start) && again(ctx, p, c.opts.RetryFor) {
 			continue
 		}
+		if k.noteOlder(err) {
+			if len(k.older) == len(c.nodes.urls) {
+				return nil, k.fail(errAllOlder(k))
+			}
+			k.node = c.nextNode(k)
+			attempt-- // nothing has failed
+			continue
+		}
 		delay := backoff(attempt, len(c.nodes.urls))
 		spent += time.Since(p.gotOn(start)) + delay
 		left := c.opts.RetryFor - spent
@@ -77,7 +85,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if err := sleep(ctx, delay); err != nil {
 			return nil, k.fail(err)
 		}
-		k.node = c.nodes.next(k.node)
+		k.node = c.nextNode(k)
 	}
 }
 

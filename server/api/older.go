@@ -1,0 +1,36 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// noteOlder reports whether err means that k's node is too old for k's route. The call then stays
+// away from that node.
+func (k *call) noteOlder(err error) bool {
+	if k.since == "" || !object.IsKind(err, object.KindNotSupported) {
+		return false
+	}
+	k.older = append(k.older, k.node)
+	return true
+}
+
+// nextNode returns the endpoint of k's next attempt. Some endpoint must not be in k.older.
+func (c *Client) nextNode(k *call) int {
+	at := c.nodes.next(k.node)
+	for slices.Contains(k.older, at) {
+		at = (at + 1) % len(c.nodes.urls)
+	}
+	return at
+}
+
+// errAllOlder is the error of a call whose route no endpoint has.
+func errAllOlder(k *call) error {
+	return &object.Error{Kind: object.KindNotSupported, Err: &Problem{
+		Kind:    object.KindNotSupported.String(),
+		Message: fmt.Sprintf("this needs a node of version %s or later, and every endpoint runs an older one", k.since),
+		Hint:    "upgrade a node, and give it as an endpoint",
+	}}
+}
