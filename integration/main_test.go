@@ -46,7 +46,8 @@ func runTests(m *testing.M) int {
 	return isolate.Run(m, isolate.Order{First: []string{
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade", "TestUpgradeFromFirstRelease",
-		"TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
+		"TestUpgradeFromSecondRelease", "TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole",
+		"TestDataOfSecondReleaseOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
 	}})
 }

@@ -106,7 +106,6 @@ func (f *flatBucket) isSplit() bool {
 // TestReleasedDirectoryIsSplitUnderReleasedMounts upgrades a cluster with a large directory, in which
 // mounts of the release keep creating and renaming files while it is split.
 func TestReleasedDirectoryIsSplitUnderReleasedMounts(t *testing.T) {
-	need.Long(t)
 	need.FUSE(t)
 	oldBinary := releasedBinary(t, released.Second)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary})

@@ -71,7 +71,7 @@ func (b *releasedBackup) verify(t *testing.T, cluster *gateStore, records []*wri
 	cluster.run(t, "backup", "check", b.dir)
 
 	// The new node has a master key of its own: a backup must not depend on the cluster's.
-	s := &gateStore{restored: true, keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
+	s := &gateStore{release: cluster.release, restored: true, keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
 	writeMasterKey(t, bin(t), s.keyFile)
 	s.connect(t, startNode(t, "-partitions", "2", "-s3", s.s3Address, "--encryption-key-file", s.keyFile))
 	records = restorableRecords(records)

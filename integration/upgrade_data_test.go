@@ -67,10 +67,9 @@ const (
 
 func TestReleasedDataOpensWhole(t *testing.T) { testDataOpensWhole(t, released.Latest) }
 
-func TestDataOfFirstReleaseOpensWhole(t *testing.T) {
-	need.Long(t)
-	testDataOpensWhole(t, released.First)
-}
+func TestDataOfSecondReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, released.Second) }
+
+func TestDataOfFirstReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, released.First) }
 
 // testDataOpensWhole has a released build write every kind of record and two backups, kills it, and
 // verifies the store and the backups with this build.
@@ -90,7 +89,7 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 
 	records = append(records, writeEveryKind(t, s, release, inWAL)...)
 	saved.writeIncremental(t, s, records)
-	if release != released.First {
+	if release == released.Second { // the only one that writes the chunk journal
 		records = append(records, writeJournaled(t, c, s))
 	}
 	for _, n := range c.Nodes {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -65,6 +66,9 @@ func (f recordFixture) asHolder(t *testing.T) (context.Context, object.InodeID) 
 	return api.WithHolder(t.Context(), holder), object.InodeID(f.bucketInfo(t).Root)
 }
 
+// conditional reports whether the release's mounts make their queued calls conditional.
+func (f recordFixture) conditional() bool { return !f.release.Before(released.Third) }
+
 func regularFile() *api.NewNode {
 	return &api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644, Exclusive: true}
 }
@@ -73,7 +77,8 @@ func regularFile() *api.NewNode {
 // directory, and reserved inode IDs.
 func writeClaim(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
-	made, err := f.rest.CreateDelegated(ctx, root, "first", api.DelegatedCreate{Node: *regularFile(), Claim: true, Reserve: true}, nil)
+	create := api.DelegatedCreate{Node: *regularFile(), Claim: true, Reserve: true, Conditional: f.conditional()}
+	made, err := f.rest.CreateDelegated(ctx, root, "first", create, nil)
 	check(t, err)
 	wantSame(t, "claim granted", made.Claimed, true)
 	f.reserved = api.ID(object.NewInodeID(root.Partition(), made.Attr.Inode().Change, 1))
@@ -83,7 +88,7 @@ func writeClaim(t *testing.T, f recordFixture) {
 func verifyClaim(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
 	content := f.content("deferred", inlineSize)
-	_, err := f.rest.CreateDelegated(ctx, root, "deferred", api.DelegatedCreate{Node: *regularFile(), Inode: f.reserved}, content)
+	_, err := f.rest.CreateDelegated(ctx, root, "deferred", api.DelegatedCreate{Node: *regularFile(), Inode: f.reserved, Conditional: f.conditional()}, content)
 	check(t, err)
 	f.wantKeys(t, "deferred", "first") // a listing ends the claim
 	f.wantObject(t, "deferred", content)
@@ -97,7 +102,7 @@ func writeQueuedBatch(t *testing.T, f recordFixture) {
 	f.marked = api.ID(f.inode(t, "marked"))
 	ctx, root := f.asHolder(t)
 	claim := api.BatchCall{Op: api.BatchClaim, Dir: api.ID(root), Names: []api.Name{"marked"}}
-	applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{claim}, Reserve: true})
+	applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{claim}, Reserve: true, Conditional: f.conditional()})
 	if check(t, err); applied.Index == 0 {
 		t.Fatal("the claim was not granted")
 	}
@@ -112,7 +117,7 @@ func verifyQueuedBatch(t *testing.T, f recordFixture) {
 		{Op: api.BatchCreate, Dir: api.ID(root), Name: "queued", Inode: f.reserved, Node: regularFile(), Size: len(content), Content: content},
 		{Op: api.BatchUnlink, Dir: api.ID(root), Name: "marked", Inode: f.marked},
 	}; len(calls) > 0; {
-		applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: calls})
+		applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: calls, Conditional: f.conditional()})
 		check(t, err)
 		calls = calls[applied.Calls:]
 	}

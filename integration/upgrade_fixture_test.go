@@ -30,7 +30,8 @@ const (
 
 // gateStore is a cluster or a single node with a client for each frontend.
 type gateStore struct {
-	restored bool // from a backup
+	release  released.Release // that wrote it
+	restored bool             // from a backup
 
 	node      *harness.Node // serves all clients; the mount and the CLI use its binary
 	keyFile   string        // master keys for server-side encryption
@@ -69,7 +70,7 @@ type recordFixture struct {
 func startReleasedCluster(t *testing.T, release released.Release) (*harness.Cluster, *gateStore) {
 	t.Helper()
 	dir, oldBinary := dataDir(t), releasedBinary(t, release)
-	s := &gateStore{keyFile: filepath.Join(dir, "keys"), s3Address: addresses(t, 1)[0], webhooks: startWebhookSink(t)}
+	s := &gateStore{release: release, keyFile: filepath.Join(dir, "keys"), s3Address: addresses(t, 1)[0], webhooks: startWebhookSink(t)}
 	writeMasterKey(t, oldBinary, s.keyFile)
 
 	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Dir: dir,

@@ -13,12 +13,18 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The mounts of a user of one bucket, of both builds, keep working while the nodes are upgraded. The
-// cluster then corrects the labels that the release has left wrong.
-func TestUpgradeUnderTenants(t *testing.T) {
+func TestUpgradeUnderTenants(t *testing.T) { testUpgradeUnderTenants(t, released.Latest) }
+
+// The second release leaves the labels of moved and linked files wrong. The cluster corrects them.
+func TestUpgradeFromSecondReleaseUnderTenants(t *testing.T) {
+	testUpgradeUnderTenants(t, released.Second)
+}
+
+// testUpgradeUnderTenants upgrades the nodes while the mounts of a user of one bucket, of both
+// builds, keep working. Afterwards the user reaches by inode ID what is in that bucket, and no more.
+func testUpgradeUnderTenants(t *testing.T, from released.Release) {
 	need.FUSE(t)
-	need.Long(t)
-	oldBinary, newBinary := releasedBinary(t, released.Latest), bin(t)
+	oldBinary, newBinary := releasedBinary(t, from), bin(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Auth: true})
 	as := deployBucket(t, c.Nodes[0], harness.Bucket{Tenant: true, Quota: true}, mountLoadBucket)
 	all := mountWithBinary(t, oldBinary, c.Endpoints(0), "", deployBucket(t, c.Nodes[0], harness.Bucket{}, "other"))

@@ -21,10 +21,9 @@ const upgradeTimeout = 2 * time.Minute
 
 func TestUpgrade(t *testing.T) { testUpgrade(t, released.Latest) }
 
-func TestUpgradeFromFirstRelease(t *testing.T) {
-	need.Long(t)
-	testUpgrade(t, released.First)
-}
+func TestUpgradeFromSecondRelease(t *testing.T) { testUpgrade(t, released.Second) }
+
+func TestUpgradeFromFirstRelease(t *testing.T) { testUpgrade(t, released.First) }
 
 // testUpgrade replaces three released nodes by this build, one at a time, while REST clients and
 // mounts of both builds keep writing. No operation fails, every client makes progress with every
@@ -125,8 +124,13 @@ func verifyInvariants(t *testing.T, nodes []*harness.Node) {
 	}
 }
 
+// releasedBinary returns the path of a release's bucketdb. Building one takes long, so the quick
+// tier has only the latest, for the data gate: any other caller is a long test.
 func releasedBinary(t *testing.T, release released.Release) string {
 	t.Helper()
+	if release != released.Latest || t.Name() != "TestReleasedDataOpensWhole" {
+		need.Long(t)
+	}
 	need.Command(t, "git", "tar")
 	if _, err := release.Source(t.Context()); err != nil {
 		need.Skip(t, "the git history lacks the releases: %v", err)

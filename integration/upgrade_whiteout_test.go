@@ -9,13 +9,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// The releases before whiteouts must not take such a rename for a plain one.
 func TestReleasedNodesRefuseAWhiteout(t *testing.T) {
 	t.Parallel()
-	for _, release := range released.All() {
+	for _, release := range []released.Release{released.First, released.Second} {
 		ctx, n := t.Context(), newNode(t)
-		var err error
-		n.Binary, err = release.Binary(ctx)
-		check(t, err)
+		n.Binary = releasedBinary(t, release)
 		check(t, n.Start(ctx))
 		c := client(t, n, api.ClientOptions{})
 		b, err := c.CreateBucket(ctx, "box", "")

@@ -113,10 +113,6 @@ func (b *bench) starter(t *target, nodes int) func() error {
 			t.name = "before"
 			return build(b.before)
 		}
-		if clients.mounts.Versioning && released.Latest == released.Second {
-			clients.mounts.Versioning = false
-			b.note("%s mounts a bucket without versioning: with it, such a user could not write.", released.Latest.Name())
-		}
 		return release(released.Latest)
 	case firstRelease:
 		b.note("The client of %s is root.", released.First.Name())

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
@@ -18,19 +19,26 @@ import (
 // Release is a commit whose programs and data every later build must support.
 type Release string
 
-// The releases. Latest is the base of the benchmark.
+// The releases. Latest is the base of the upgrade tests and the benchmark.
 const (
 	First  Release = "c783976c3c81a7ab63b06f1059cd03a1bbb10a1b"
 	Second Release = "a035df3e394d7e20e8d20ace42f8e99cb4c65374"
 	Third  Release = "57f6719eee88839ad057d317c5fc8a2ca7fc0252"
-	Latest         = Second
+	Latest         = Third
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second} }
+func All() []Release { return []Release{First, Second, Third} }
 
-// Name is the short form of the commit, for messages and tables.
-func (r Release) Name() string { return string(r[:7]) }
+// Name is the release's version number, such as "0.3.0".
+func (r Release) Name() string {
+	return map[Release]string{First: "0.1.0", Second: "0.2.0", Third: "0.3.0"}[r]
+}
+
+// Before reports whether r is older than other.
+func (r Release) Before(other Release) bool {
+	return slices.Index(All(), r) < slices.Index(All(), other)
+}
 
 // Source returns a directory with the release's files, taken from the git history of the module
 // that contains the working directory. The directory is cached and shared: do not write to it.
@@ -45,7 +53,7 @@ func (r Release) Source(ctx context.Context) (string, error) {
 		git.Stderr = &stderr
 		archive, err := git.Output()
 		if err != nil {
-			return fmt.Errorf("read commit %s from the git history (a shallow clone needs `git fetch --unshallow`): %w\n%s",
+			return fmt.Errorf("read release %s from the git history (a shallow clone needs `git fetch --unshallow`): %w\n%s",
 				r.Name(), err, &stderr)
 		}
 		tar := exec.CommandContext(ctx, "tar", "-x", "-C", dir)
