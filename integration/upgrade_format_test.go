@@ -50,7 +50,7 @@ func TestFormatPageMatchesCode(t *testing.T) {
 func packageSources(t *testing.T, root string) map[string]string {
 	t.Helper()
 	sources := map[string]string{}
-	for _, dir := range []string{"backup", "replication", "storage"} {
+	for _, dir := range []string{"backup", "internal/formats", "replication", "storage"} {
 		check(t, filepath.WalkDir(filepath.Join(root, dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

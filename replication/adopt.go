@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,10 +50,10 @@ func (n *Node) adoptState() {
 	}
 	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
 	n.background.LogFailure("recording the number of partitions", n.dir.AdoptPartitions(s))
-	if n.dir.AllowsPacks() {
+	if n.dir.Allows(formats.Packs) {
 		n.chunks.EnablePacks()
 	}
-	if n.dir.AllowsPages() {
+	if n.dir.Allows(formats.PagedChunks) {
 		n.chunks.EnablePages()
 	}
 	n.cluster.Net.SetFloor(s.Floor.Version)

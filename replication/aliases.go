@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
 )
 
@@ -62,6 +63,10 @@ type (
 	GroupsOfWidth   = admin.GroupsOfWidth
 	Progress        = admin.Progress
 
+	UpgradeStatus = upgrade.Status
+	UpgradeState  = upgrade.State
+	UpgradeNode   = upgrade.Node
+
 	ProblemKind = check.ProblemKind
 	Problem     = check.Problem
 	CheckReport = check.Report
@@ -101,7 +106,14 @@ const (
 	ProblemLocks      = check.ProblemLocks
 	ProblemUsage      = check.ProblemUsage
 	ProblemSnapshots  = check.ProblemSnapshots
+	ProblemReplicas   = check.ProblemReplicas
 	MaxProblems       = check.MaxProblems
+
+	UpgradeMixed     = upgrade.Mixed
+	UpgradePending   = upgrade.Pending
+	UpgradeHeld      = upgrade.Held
+	UpgradeFinishing = upgrade.Finishing
+	UpgradeFinished  = upgrade.Finished
 
 	DefaultCompression = content.DefaultCompression
 
@@ -117,6 +129,9 @@ const (
 
 // ProblemKinds returns all kinds of problems, in their order.
 func ProblemKinds() []ProblemKind { return check.ProblemKinds() }
+
+// UpgradeStates returns all states of an upgrade.
+func UpgradeStates() []UpgradeState { return upgrade.States() }
 
 // Unsummed wraps a body whose SHA-256 the node need not compute. At the body's end, sum returns the
 // one that the caller knows by then, or nil. It is not for parts of a multipart upload.

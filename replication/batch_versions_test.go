@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -28,7 +29,7 @@ type queue struct {
 }
 
 func newQueue(t *testing.T, n *Node, dir object.InodeID) *queue {
-	must(t, n.coord.RequireProtocol(t.Context(), namespace.TenantProtocol))
+	must(t, n.coord.Require(t.Context(), formats.Tenants))
 	q := &queue{testHolder: newHolder(t, n), ids: map[string]object.InodeID{".": dir}}
 	applied, err := n.ApplyBatch(q.own(), DelegatedBatch{Reserve: true, Calls: []DelegatedCall{{Op: DelegatedClaim, Dir: dir}}})
 	if must(t, err); applied.Index == 0 {

@@ -1,8 +1,8 @@
 package replication
 
 import (
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/access"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -65,5 +65,5 @@ func (n *Node) onRestore(p *coord.Partition, applied uint64) {
 
 // usesLeases reports whether reads may rely on leader leases.
 func (n *Node) usesLeases() bool {
-	return !n.cfg.NoLeaderLeases && n.cluster.HasFloor(cluster.LeaseProtocol)
+	return !n.cfg.NoLeaderLeases && n.cluster.Uses(formats.LeaderLeases)
 }

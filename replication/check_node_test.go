@@ -110,7 +110,7 @@ func TestDamageOfARealStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, k := range ProblemKinds() {
-			if k != ProblemUnchecked && k != ProblemLocks && !slices.ContainsFunc(want.Problems, func(p Problem) bool { return p.Kind == k }) {
+			if k != ProblemUnchecked && k != ProblemLocks && k != ProblemReplicas && !slices.ContainsFunc(want.Problems, func(p Problem) bool { return p.Kind == k }) {
 				t.Errorf("no problem of kind %s: %v", k, want.Problems)
 			}
 		}

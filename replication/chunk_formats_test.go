@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -27,7 +27,7 @@ func TestPacksStartWithProtocol17(t *testing.T) {
 			must(t, err)
 			_, err = n.CreateBucket(t.Context(), "box", "me")
 			must(t, err)
-			must(t, n.coord.RequireProtocol(t.Context(), protocol))
+			must(t, n.coord.RaiseFloor(t.Context(), protocol))
 			for i := range puts {
 				mustPut(t, n, fmt.Sprint(i), randomBytes(int64(i), 64<<10))
 			}
@@ -50,7 +50,7 @@ func TestPagedChunksStartWithProtocol12(t *testing.T) {
 			n, err := speaking(t, cfg, transport.MinVersion, protocol)
 			must(t, err)
 			_, err = n.CreateBucket(t.Context(), "box", "me")
-			must(t, errors.Join(err, n.coord.RequireProtocol(t.Context(), protocol)))
+			must(t, errors.Join(err, n.coord.RaiseFloor(t.Context(), protocol)))
 			mustPut(t, n, "k", randomBytes(1, 1<<20))
 			files, err := filepath.Glob(filepath.Join(cfg.StoragePaths[0], "chunks", "*", "*", "*"))
 			if err != nil || len(files) != 1 {
@@ -71,7 +71,7 @@ func TestNodeCompactsPacks(t *testing.T) {
 		cfg := testConfig(t)
 		n := openNode(t, cfg)
 		_, err := n.CreateBucket(t.Context(), "box", "me")
-		must(t, errors.Join(err, n.coord.RequireProtocol(t.Context(), types.PackProtocol)))
+		must(t, errors.Join(err, n.coord.Require(t.Context(), formats.Packs)))
 		kept := randomBytes(1, testChunk)
 		mustPut(t, n, "kept", kept)
 		mustPut(t, n, "replaced", randomBytes(2, 8*testChunk))

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -92,6 +93,9 @@ type Config struct {
 	// NoLeaderLeases makes every read that this node serves as a leader ask a majority first. Set it
 	// on all nodes if a machine's clock may stop while the others run, as in a paused VM.
 	NoLeaderLeases bool
+	// HoldUpgrade keeps an upgrade from finishing by itself while this node runs. FinishUpgrade
+	// still finishes it.
+	HoldUpgrade bool
 	// Waiting, if set, receives a sentence on what Open is waiting for whenever that changes. It
 	// must not block, and may be called from several goroutines.
 	Waiting func(what string)
@@ -125,7 +129,7 @@ func (c *Config) complete() error {
 	c.adaptiveRepair = c.adaptiveRepair || c.RepairRate == 0
 	def(&c.RepairRate, DefaultRepairRate)
 	if c.versions == [2]uint64{} {
-		c.versions = [2]uint64{transport.MinVersion, transport.MaxVersion}
+		c.versions = [2]uint64{transport.MinVersion, cmp.Or(c.Env.Protocol, transport.MaxVersion)}
 	}
 	if c.Env.ChunkGroups == 0 {
 		c.Env.ChunkGroups = chunkGroups
@@ -184,7 +188,7 @@ func (c Config) dir() *datadir.Dir {
 	c.defaultEnvironment()
 	return &datadir.Dir{
 		FS: c.FS, Log: c.Logger, MetadataPath: c.MetadataPath, StoragePaths: c.StoragePaths,
-		NodeID: c.NodeID, Partitions: c.Partitions, Join: c.Join,
+		NodeID: c.NodeID, Partitions: c.Partitions, Join: c.Join, Protocol: c.versions[1],
 		MemTable: c.Env.MemTable, WALSegment: c.Env.WALSegment,
 	}
 }

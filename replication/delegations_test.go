@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -33,7 +34,7 @@ type testHolder struct {
 }
 
 func newHolder(t *testing.T, n *Node) *testHolder {
-	must(t, n.coord.RequireProtocol(t.Context(), namespace.ConditionProtocol))
+	must(t, n.coord.Require(t.Context(), formats.QueuedConditions))
 	return &testHolder{t: t, n: n, id: types.RandomID(), session: types.RandomID()}
 }
 

@@ -3,13 +3,14 @@ package replication
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// useTrees makes the queued calls of namespace.TreeProtocol, and some that the log must refuse.
+// useTrees makes the queued calls of formats.QueuedTrees, and some that the log must refuse.
 func useTrees(t *testing.T, n *Node, root object.InodeID) {
 	h, directory, file := newHolder(t, n), NewNode{Type: object.TypeDirectory, Mode: 0o755}, NewNode{Type: object.TypeRegular, Mode: 0o644}
 	dir := createIn(t, n, root, "tree", directory)
@@ -113,7 +114,7 @@ func TestReaderOfAMarkedDirectoryEndsTheClaim(t *testing.T) {
 func TestOlderClusterTakesNoCallsForTrees(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
-		cfg.versions = [2]uint64{transport.MinVersion, namespace.TreeProtocol - 1}
+		cfg.versions = [2]uint64{transport.MinVersion, formats.QueuedTrees.Protocol() - 1}
 		n := openNode(t, cfg)
 		_, err := n.CreateBucket(t.Context(), "box", "me")
 		must(t, err)

@@ -30,7 +30,7 @@ func grown(t *testing.T, total int, nodes ...*Node) {
 	}
 }
 
-// useGrowth leaves each command of control.GrowthProtocol in the log.
+// useGrowth leaves each command of formats.Growth in the log.
 func useGrowth(t *testing.T, n *Node) {
 	grown(t, n.coord.DataPartitions()+1, n)
 	propose := func(c *control.Command) *control.Result {

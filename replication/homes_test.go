@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -19,7 +20,7 @@ import (
 // TestHomesOfAMove: what is under a directory whose rename to another bucket was left half way is in both; the next rename ends that.
 func TestHomesOfAMove(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, err := speaking(t, testConfig(t), transport.MinVersion, namespace.ScaleProtocol-1)
+		n, err := speaking(t, testConfig(t), transport.MinVersion, formats.Splits.Protocol()-1)
 		must(t, err)
 		ctx := t.Context()
 		_, err = n.CreateBucket(ctx, "box", "me")

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -58,7 +59,7 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 func (n *Node) openTransport() (err error) {
 	n.book = steward.NewBook()
 	n.cluster.Net, err = transport.Open(transport.Options{
-		Node: n.cfg.NodeID, Advertise: n.peerAddress, Release: version(), Versions: n.cfg.versions,
+		Node: n.cfg.NodeID, Advertise: n.peerAddress, Release: formats.ReleaseOf(n.cfg.versions[1]), Versions: n.cfg.versions,
 		Secrets: n.secrets.Current, Resolve: n.book.Resolve, Greeted: n.book.Greeted, Takes: n.admission.AcceptAppend,
 		Methods: cluster.MethodNames, Logger: n.log, Env: n.cfg.Env,
 	})
@@ -81,8 +82,12 @@ func (n *Node) openSteward() error {
 	if err != nil {
 		return err
 	}
+	var floor uint64
+	if n.dir.Sealed() { // a new store; one that only restores its records keeps its floor
+		floor = formats.Protocol
+	}
 	n.steward, err = steward.Open(steward.Config{
-		Self: self, Secrets: n.secrets.Current, Dir: n.cfg.MetadataPath, FS: n.cfg.FS, Seeds: n.cfg.Join,
+		Self: self, Floor: floor, Secrets: n.secrets.Current, Dir: n.cfg.MetadataPath, FS: n.cfg.FS, Seeds: n.cfg.Join,
 		ReplicaDir: n.dir.ReplicaPath(), Dropped: n.gc.NoteDrop,
 		Host: n.host, Transport: n.cluster.Net, Book: n.book,
 		Propose: n.coord.ProposeControl, State: n.coord.ControlState,

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -209,7 +209,7 @@ func TestLabelsAreVerifiedAfterAnUpgrade(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Second
-		old, err := speaking(t, cfg, transport.MinVersion, namespace.TenantProtocol-1)
+		old, err := speaking(t, cfg, transport.MinVersion, formats.Tenants.Protocol()-1)
 		must(t, err)
 		f := newForest(t, old)
 		f.run(120)
@@ -224,7 +224,7 @@ func TestLabelsAreVerifiedAfterAnUpgrade(t *testing.T) {
 		must(t, old.Close())
 
 		f.n = openNode(t, cfg)
-		waitFor(t, "the node's versions to be on record", func() bool { return f.n.cluster.State().AllSpeak(namespace.TenantProtocol) })
+		waitFor(t, "the node's versions to be on record", func() bool { return f.n.cluster.State().AllSpeak(formats.Tenants.Protocol()) })
 		if p := f.n.LabelProgress(t.Context()); p != nil {
 			t.Errorf("before the first write: %+v", p)
 		}
@@ -238,7 +238,7 @@ func TestLabelsAreVerifiedAfterAnUpgrade(t *testing.T) {
 			return nil
 		}
 		f.n.coord.Hooks.BeforePropose.Store(&stall)
-		must(t, f.n.coord.RequireProtocol(t.Context(), namespace.TenantProtocol))
+		must(t, f.n.coord.Require(t.Context(), formats.Tenants))
 		waitFor(t, "the verifier to stall", func() bool { return left.Load() < 0 })
 		if p := f.n.LabelProgress(t.Context()); p == nil || !p.All || p.Partitions != cfg.Partitions {
 			t.Errorf("after the start: %+v", p)

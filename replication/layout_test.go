@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
@@ -136,7 +137,7 @@ func newerLog(b []byte) []byte {
 func TestRefusedStoreIsLeftAsItIs(t *testing.T) {
 	t.Parallel()
 	other := t.TempDir()
-	if err := datadir.WriteIdentity(vfs.OS(), other, &datadir.Identity{Version: datadir.FormatNewest, Store: "another"}); err != nil {
+	if err := datadir.WriteIdentity(vfs.OS(), other, &datadir.Identity{Version: formats.Directory, Revision: formats.Revision, Store: "another"}); err != nil {
 		t.Fatal(err)
 	}
 	for name, tc := range map[string]struct {

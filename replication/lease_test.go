@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 )
@@ -13,17 +13,17 @@ import (
 func TestLeaseProtocolStartsWithTheFirstWriteAfterAnUpgrade(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
-		old, err := speaking(t, cfg, transport.MinVersion, cluster.LeaseProtocol-1)
+		old, err := speaking(t, cfg, transport.MinVersion, formats.LeaderLeases.Protocol()-1)
 		must(t, err)
 		_, err = old.CreateBucket(t.Context(), "box", "me")
 		must(t, err)
-		if !old.cluster.Unified() || old.usesLeases() {
+		if !old.cluster.Uses(formats.UnifiedRules) || old.usesLeases() {
 			t.Errorf("a cluster of the earlier protocol has the floor %v", old.cluster.State().Floor)
 		}
 		must(t, old.Close())
 
 		n := openNode(t, cfg)
-		waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(cluster.LeaseProtocol) })
+		waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(formats.LeaderLeases.Protocol()) })
 		if n.usesLeases() {
 			t.Error("leases are allowed before the floor has risen")
 		}
@@ -32,7 +32,7 @@ func TestLeaseProtocolStartsWithTheFirstWriteAfterAnUpgrade(t *testing.T) {
 		must(t, n.Close())
 
 		cfg.NoLeaderLeases = true
-		if n = openNode(t, cfg); n.usesLeases() || !n.cluster.HasFloor(cluster.LeaseProtocol) {
+		if n = openNode(t, cfg); n.usesLeases() || !n.cluster.Uses(formats.LeaderLeases) {
 			t.Error("leases are allowed although they are turned off")
 		}
 	})

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -46,7 +46,7 @@ func TestRecallsOfCachedLocks(t *testing.T) {
 		must(t, err)
 		settled(t, nodes[0])
 		for _, n := range nodes {
-			must(t, n.coord.RequireProtocol(t.Context(), namespace.DelegationProtocol))
+			must(t, n.coord.Require(t.Context(), formats.Delegations))
 		}
 		f, k := newFile(t, nodes[0], boxRoot(t, nodes[0]), "f", "x").ID, exclusive(1, 0, 9)
 		holder, other := newLocker(t, nodes[1]), newLocker(t, nodes[2])
@@ -88,7 +88,7 @@ func TestRecallsOfCachedLocks(t *testing.T) {
 
 func TestMarkersNeedProtocol10(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, err := speaking(t, memberConfig(t, "n1"), transport.MinVersion, namespace.DelegationProtocol-1)
+		n, err := speaking(t, memberConfig(t, "n1"), transport.MinVersion, formats.Delegations.Protocol()-1)
 		must(t, err)
 		_, err = n.CreateBucket(t.Context(), "box", "me")
 		must(t, err)

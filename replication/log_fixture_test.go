@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -29,6 +30,9 @@ type partitionFixture struct {
 }
 
 func fixturePath(protocol uint64) string {
+	if revision := formats.RevisionOf(protocol); revision != 0 {
+		return filepath.Join("testdata", fmt.Sprintf("protocol%d-r%d.json", protocol, revision))
+	}
 	return filepath.Join("testdata", fmt.Sprintf("protocol%d.json", protocol))
 }
 
@@ -79,11 +83,9 @@ func recordsOf(t *testing.T, store *meta.Partition) map[string]string {
 	return records
 }
 
-// recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
-func recordFixture(t *testing.T) {
-	cfg, ctx := testConfig(t), t.Context()
-	cfg.Partitions = 2
-	n := openNode(t, cfg)
+// usePreviousFeatures leaves every operation of the previous release in the logs of a new node.
+func usePreviousFeatures(t *testing.T, n *Node) {
+	ctx := t.Context()
 	_, err := n.CreateBucket(ctx, "box", "me")
 	must(t, err)
 	root := boxRoot(t, n)
@@ -126,8 +128,10 @@ func recordFixture(t *testing.T) {
 	forest.run(60)
 	forest.checkAtRest()
 	checkWholeAtRest(t, n)
+}
 
-	var partitions []partitionFixture
+// logsOf returns the whole log and the records of each partition.
+func logsOf(t *testing.T, n *Node) (partitions []partitionFixture) {
 	for _, p := range n.coord.Partitions() {
 		f := partitionFixture{Partition: p.ID, Records: recordsOf(t, n.meta.Partition(p.ID))}
 		for index := uint64(1); index <= n.meta.Partition(p.ID).Applied(); index++ {
@@ -139,7 +143,16 @@ func recordFixture(t *testing.T) {
 		}
 		partitions = append(partitions, f)
 	}
-	text, err := json.MarshalIndent(partitions, "", " ")
+	return partitions
+}
+
+// recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
+func recordFixture(t *testing.T) {
+	cfg := testConfig(t)
+	cfg.Partitions = 2
+	n := openNode(t, cfg)
+	usePreviousFeatures(t, n)
+	text, err := json.MarshalIndent(logsOf(t, n), "", " ")
 	must(t, err)
 	must(t, os.MkdirAll("testdata", 0o755))
 	must(t, os.WriteFile(fixturePath(transport.MaxVersion), append(text, '\n'), 0o644))

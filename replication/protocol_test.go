@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
@@ -66,7 +67,7 @@ func TestProtocol8StartsWithTheFloor(t *testing.T) {
 
 		n := openNode(t, cfg)
 		waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(8) })
-		if n.cluster.Unified() {
+		if n.cluster.Uses(formats.UnifiedRules) {
 			t.Error("the floor rose without a write")
 		}
 		after, err := n.SetAttr(ctx, before.ID, SetAttr{Mtime: new(int64(5))})
@@ -77,7 +78,7 @@ func TestProtocol8StartsWithTheFloor(t *testing.T) {
 		if i := putWith(t, n, "new", "a", PutOptions{Meta: meta}); i.UID != 7 {
 			t.Errorf("protocol 8 stored %+v", i)
 		}
-		if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version != datadir.FormatNewest {
+		if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version != formats.DirectoryOf(formats.PreviousProtocol) {
 			t.Errorf("the directory format is %+v: %v", l, err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -54,7 +55,7 @@ func (g *grantee) reserve(n *Node, least, most int64) (Reservation, error) {
 
 func (g *grantee) wantReserved(n *Node, least, most int64, want Reservation) {
 	g.t.Helper()
-	want.Anywhere = n.cluster.HasFloor(namespace.TenantProtocol)
+	want.Anywhere = n.cluster.Uses(formats.Tenants)
 	want.Granted = want.Anywhere
 	if got, err := g.reserve(n, least, most); err != nil || got != want {
 		g.t.Fatalf("asked for %d to %d, got %+v, %v, want %+v", least, most, got, err, want)
@@ -343,7 +344,7 @@ func TestLoweredQuotaEndsTheNodesShares(t *testing.T) {
 
 func TestQuotaHoldsBeforeGrants(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, err := speaking(t, testConfig(t), 1, namespace.TenantProtocol-1)
+		n, err := speaking(t, testConfig(t), 1, formats.Tenants.Protocol()-1)
 		must(t, err)
 		ctx := t.Context()
 		mkBox(t, n, "box", object.DefaultScheme)

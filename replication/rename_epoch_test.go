@@ -3,6 +3,7 @@ package replication
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -15,7 +16,7 @@ import (
 func TestRenameAfterAFencedOneRejectsOldPaths(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, flags := range []RenameFlags{{}, {Exchange: true}} {
-			n, err := speaking(t, testConfig(t), transport.MinVersion, namespace.ScaleProtocol-1)
+			n, err := speaking(t, testConfig(t), transport.MinVersion, formats.Splits.Protocol()-1)
 			must(t, err)
 			ctx := t.Context()
 			_, err = n.CreateBucket(ctx, "box", "me")

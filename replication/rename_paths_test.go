@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -243,7 +244,7 @@ func TestCompetingMovesFormNoLoop(t *testing.T) {
 func TestUpgradedClusterFencesPathsWithoutGuards(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := testConfig(t), t.Context()
-		n, err := speaking(t, cfg, transport.MinVersion, namespace.ScaleProtocol-1)
+		n, err := speaking(t, cfg, transport.MinVersion, formats.Splits.Protocol()-1)
 		must(t, err)
 		_, err = n.CreateBucket(ctx, "box", "me")
 		must(t, err)

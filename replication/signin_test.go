@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// useSignIn leaves each change of control.SignInProtocol in the log.
+// useSignIn leaves each change of formats.SignIn in the log.
 func useSignIn(t *testing.T, n *Node, bucket object.InodeID) {
 	for _, c := range []control.SignIn{
 		{Provider: "corp", Settings: &control.ProviderSettings{Issuer: "https://id.example", ClientID: "store", ClientSecret: "secret",

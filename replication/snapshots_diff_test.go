@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -96,7 +96,7 @@ func TestFirstSearchGivesAllOldFilesTheirHints(t *testing.T) {
 		asBefore := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
 			cmd, err := namespace.DecodeCommand(entry)
 			must(t, err)
-			cmd.Protocol = min(cmd.Protocol, control.MirrorProtocol-1)
+			cmd.Protocol = min(cmd.Protocol, formats.Mirrors.Protocol()-1)
 			entry, err = cmd.Encode()
 			must(t, err)
 			return n.coord.Access.Propose(ctx, id, entry)

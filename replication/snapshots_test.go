@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -266,7 +267,7 @@ func TestSnapshotNames(t *testing.T) {
 
 func TestSnapshotsNeedProtocol11(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, err := speaking(t, memberConfig(t, "n1"), transport.MinVersion, namespace.SnapshotProtocol-1)
+		n, err := speaking(t, memberConfig(t, "n1"), transport.MinVersion, formats.Snapshots.Protocol()-1)
 		must(t, err)
 		_, err = n.CreateBucket(t.Context(), "box", "me")
 		must(t, err)
@@ -381,7 +382,7 @@ func TestSnapshotCreationCrashesAtEveryStep(t *testing.T) {
 		for entries, err := 0, errCrash; err != nil; entries++ {
 			bucket := fmt.Sprint("box", entries)
 			_, err = n.CreateBucket(ctx, bucket, "me")
-			must(t, errors.Join(err, putAgain(t, n, bucket, "dir/file", []byte("old")), n.coord.RequireProtocol(ctx, namespace.SnapshotProtocol)))
+			must(t, errors.Join(err, putAgain(t, n, bucket, "dir/file", []byte("old")), n.coord.Require(ctx, formats.Snapshots)))
 			crashAfter(n, entries, func() { _, err = n.CreateSnapshot(ctx, bucket, "crashed") })
 			buckets = append(buckets, bucket)
 		}

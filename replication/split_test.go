@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -626,7 +627,7 @@ func TestStoredDirectoryIsSplitAsTheClusterGrows(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := memberConfig(t, "n1"), t.Context()
 		cfg.Partitions, cfg.Env.LargeDirectory = 8, 20
-		n, err := speaking(t, cfg, transport.MinVersion, namespace.ScaleProtocol-1)
+		n, err := speaking(t, cfg, transport.MinVersion, formats.Splits.Protocol()-1)
 		must(t, err)
 		_, err = n.CreateBucket(ctx, "box", "me")
 		must(t, err)

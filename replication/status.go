@@ -2,10 +2,10 @@ package replication
 
 import (
 	"context"
-	"runtime/debug"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
@@ -46,6 +46,7 @@ type Status struct {
 	Progress  Progress
 	Tolerance Tolerance
 	Settings  Settings
+	Upgrade   UpgradeState
 }
 
 // Stored is the disk space that a node's own files take; zero if unknown.
@@ -66,10 +67,10 @@ type PartitionStatus struct {
 // describe returns the info that other nodes get. A node whose disks do not respond is not ready.
 func (n *Node) describe(ctx context.Context) peers.Info {
 	f := peers.Info{
-		Incarnation: n.cluster.Incarnation, Version: version(), Started: n.started, Ready: n.Ready() == nil,
+		Incarnation: n.cluster.Incarnation, Version: formats.ReleaseOf(n.cfg.versions[1]), Started: n.started, Ready: n.Ready() == nil,
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
 		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
-		Disks: n.diskSet.List(),
+		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(),
 	}
 	failing := n.snapshots.FailingSchedules()
 	f.FailingSchedules = failing[:min(len(failing), peers.MaxFailingSchedules)]
@@ -92,7 +93,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	s := Status{Node: n.cfg.NodeID, Version: version(), Started: n.started, Ready: n.Ready() == nil, Usage: u}
+	s := Status{Node: n.cfg.NodeID, Version: formats.ReleaseOf(n.cfg.versions[1]), Started: n.started, Ready: n.Ready() == nil, Usage: u}
 	for _, p := range n.coord.Partitions() {
 		r := p.Local()
 		if r == nil {
@@ -109,6 +110,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Webhooks = n.outbox.Status()
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())
 	s.Mirrors = n.mirrors.ListLocal(ctx)
+	s.Upgrade = n.upgrade.LocalState(ctx)
 	n.clusterStatus(&s)
 	return s, nil
 }
@@ -125,11 +127,4 @@ func (n *Node) clusterStatus(s *Status) {
 	})
 	s.Cluster, s.Epoch, s.Nodes, s.Progress, s.Settings = o.Cluster, o.Epoch, o.Nodes, o.Progress, o.Settings
 	s.Tolerance = o.Tolerance
-}
-
-func version() string {
-	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" {
-		return b.Main.Version
-	}
-	return "(devel)"
 }

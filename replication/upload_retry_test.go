@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -31,7 +32,7 @@ func TestAbortedUploadCanBeRetried(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n, _ := newNode(t)
 				file, token := mustPut(t, n, "file", nil).Inode.ID, Token{Session: types.RandomID(), Seq: 1}
-				must(t, n.coord.RequireProtocol(t.Context(), namespace.DelegationProtocol))
+				must(t, n.coord.Require(t.Context(), formats.Delegations))
 				r, w := io.Pipe()
 				defer w.Close()
 				sent := make(chan error, 1)

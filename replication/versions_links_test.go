@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,7 +17,7 @@ func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 			cfg.Partitions = partitions
 			n := openNode(t, cfg)
 			_, err := n.CreateBucket(ctx, "box", "me")
-			must(t, errors.Join(err, n.SetVersioning(ctx, "box", true), n.coord.RequireProtocol(ctx, namespace.ConditionProtocol)))
+			must(t, errors.Join(err, n.SetVersioning(ctx, "box", true), n.coord.Require(ctx, formats.QueuedConditions)))
 			file := mustPut(t, n, "a", []byte("x")).Inode
 			version := n.VersionOf(ctx, "box", file)
 			want := func(after string, names, links uint32) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
@@ -185,7 +186,7 @@ func TestWhiteoutSendsWebhookEvents(t *testing.T) {
 func TestWhiteoutNeedsEveryNodeUpgraded(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes := members(t, 2, func(i int, cfg *Config) {
-			cfg.versions = [2]uint64{transport.MinVersion, namespace.WhiteoutProtocol - uint64(i)}
+			cfg.versions = [2]uint64{transport.MinVersion, formats.Whiteouts.Protocol() - uint64(i)}
 		})
 		n, old := nodes[0], nodes[1]
 		mustChange(t, n, func(ctx context.Context) error {
@@ -204,7 +205,7 @@ func TestWhiteoutNeedsEveryNodeUpgraded(t *testing.T) {
 		cfg := old.cfg
 		cfg.versions = n.cfg.versions
 		openMember(t, cfg)
-		waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(namespace.WhiteoutProtocol) })
+		waitFor(t, "the node's versions to be on record", func() bool { return n.cluster.State().AllSpeak(formats.Whiteouts.Protocol()) })
 		mustChange(t, n, rename)
 		wantNames(t, n, root, map[string]string{"from": "w", "to": "text1"})
 		if id, err := datadir.ReadIdentity(n.cfg.FS, n.cfg.MetadataPath); err != nil || id.Version < 13 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admission"
@@ -45,6 +46,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/split"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
@@ -66,6 +68,7 @@ type subsystems struct {
 	locks       *locks.Manager
 	peers       *peers.Tracker
 	admission   *admission.Control
+	upgrade     *upgrade.Service
 	admin       *admin.Service
 	orphans     *orphans.Auditor
 	repair      *chunks.Manager
@@ -154,7 +157,7 @@ func (n *Node) wireChunks() (err error) {
 	}
 	n.copies = n.repair.Copies
 	n.checker = &check.Service{
-		Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans, Copies: n.copies,
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans, Copies: n.copies,
 		Store:     n.chunks,
 		Placement: n.repair.Placement,
 	}
@@ -188,9 +191,13 @@ func (n *Node) wireServices() {
 		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,
 		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
 	}
+	n.upgrade = &upgrade.Service{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Dir: n.dir,
+		Log: n.log, Hold: n.cfg.HoldUpgrade,
+	}
 	n.admin = &admin.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
-		Peers: n.peers, Admission: n.admission, Log: n.log,
+		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Log: n.log,
 		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
 	n.gc = &gc.Collector{
@@ -313,6 +320,10 @@ func (n *Node) handleCalls() {
 	n.clients.HandleCalls()
 	n.load.HandleCalls()
 	n.growth.HandleCalls()
+	if formats.Revisions.In(n.cfg.versions[1]) { // a test may play an earlier release
+		n.upgrade.HandleCalls()
+		n.checker.HandleCalls()
+	}
 }
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.

@@ -78,6 +78,7 @@ var floors = map[string]int{
 	"replication/internal/openfiles":      64,
 	"replication/internal/orphans":        64,
 	"replication/internal/replicas":       64,
+	"replication/internal/upgrade":        64,
 	"replication/internal/users":          64,
 	"replication/internal/admin":          65,
 	"replication/internal/chunks":         65,

@@ -32,6 +32,7 @@ const (
 	Users Feature = iota
 	Versioning
 	Encryption
+	EmbeddedMembers
 	Webhooks
 	Drafts
 	UnifiedRules
@@ -64,11 +65,12 @@ type row struct {
 
 // table is ordered by protocol. A new feature gets Release, Protocol and Directory as literals.
 var table = [featureCount]row{
-	Users:      {"0.1.0", 2, 1, "users"},
-	Versioning: {"0.1.0", 4, 2, "versioning"},
-	Encryption: {"0.1.0", 5, 3, "encryption"},
-	Webhooks:   {"0.1.0", 6, 4, "webhooks"},
-	Drafts:     {"0.1.0", 7, 5, "drafts"},
+	Users:           {"0.1.0", 2, 1, "users"},
+	Versioning:      {"0.1.0", 4, 2, "versioning"},
+	Encryption:      {"0.1.0", 5, 3, "encryption"},
+	EmbeddedMembers: {"0.1.0", 5, 3, "members without an address for clients"},
+	Webhooks:        {"0.1.0", 6, 4, "webhooks"},
+	Drafts:          {"0.1.0", 7, 5, "drafts"},
 
 	UnifiedRules: {"0.2.0", 8, 6, "the same times, ETags and owners through every API"},
 	LeaderLeases: {"0.2.0", 9, 7, "leader leases"},

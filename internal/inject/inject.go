@@ -23,6 +23,9 @@ type Env struct {
 	WALSegment, MemTable int64 // sizes in bytes
 	ChunkGroups          int   // of a cluster that the node founds
 	LargeDirectory       int   // the number of names from which a directory is split
+
+	Protocol     uint64        // the newest that the node speaks, as if it ran an earlier release
+	UpgradeAfter time.Duration // the running time after which an upgrade finishes by itself
 }
 
 // Dialer returns e.Dial under d's timeout, or d's own function if e.Dial is nil.

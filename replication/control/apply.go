@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -114,8 +115,8 @@ func (s *change) apply(c *Command) *Result {
 		return s.setReadOnly(c.SetReadOnly)
 	case c.SetWebhook != nil:
 		return s.setWebhook(c.SetWebhook)
-	case (c.Grow != nil || c.Refound != nil || c.Shed != nil || c.Retire != nil) && s.floor().Version < GrowthProtocol:
-		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", GrowthProtocol)
+	case (c.Grow != nil || c.Refound != nil || c.Shed != nil || c.Retire != nil) && !s.floor().Has(formats.Growth):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", formats.Growth.Protocol())
 	case c.Grow != nil:
 		return s.grow(c.Grow)
 	case c.Refound != nil:
@@ -293,12 +294,8 @@ func (s *change) bump() uint64 {
 	return s.header.Epoch
 }
 
-// settingsEpochVersion is the version of the protocol from which every change of versioning,
-// encryption, a webhook or a quota has an epoch of its own.
-const settingsEpochVersion = 14
-
 func (s *change) bumpForSettings() {
-	if s.floor().Version >= settingsEpochVersion {
+	if s.floor().Has(formats.Tenants) {
 		s.bump()
 	}
 }

@@ -47,9 +47,9 @@ type Command struct {
 	SetEncryption *SetEncryption `cbor:"71,keyasint,omitempty"`
 	SetWebhook    *SetWebhook    `cbor:"72,keyasint,omitempty"`
 	RaiseFloor    *Floor         `cbor:"73,keyasint,omitempty"`
-	SetReadOnly   *SetReadOnly   `cbor:"74,keyasint,omitempty"` // since MirrorProtocol
+	SetReadOnly   *SetReadOnly   `cbor:"74,keyasint,omitempty"` // since formats.Mirrors
 
-	// These need GrowthProtocol.
+	// These need formats.Growth.
 	Grow    *Grow    `cbor:"80,keyasint,omitempty"`
 	Refound *Refound `cbor:"81,keyasint,omitempty"`
 	Shed    *Shed    `cbor:"82,keyasint,omitempty"`
@@ -89,7 +89,7 @@ type Join struct {
 	Zone        string      `cbor:"6,keyasint,omitempty"`
 	Weight      uint32      `cbor:"7,keyasint"`
 	Versions    Versions    `cbor:"8,keyasint"`
-	// Partitions is set by builds before GrowthProtocol, whose stores work with no other number.
+	// Partitions is set by builds before formats.Growth, whose stores work with no other number.
 	Partitions int `cbor:"9,keyasint,omitempty"`
 }
 

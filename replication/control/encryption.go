@@ -4,16 +4,13 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // keyEncryption is followed by the number of a bucket's root directory (8 bytes) → Encryption. That of number 0 says that
 // something in the cluster may be encrypted, and stays for ever.
 const keyEncryption = 'C'
-
-// encryptionVersion is the version of the protocol from which on nodes encrypt: one of before would hand out, and keep as plain
-// content, what others encrypted.
-const encryptionVersion = 5
 
 // Encryption says of a bucket that what is written in it is encrypted, whether the request asks for that or not.
 type Encryption struct {
@@ -41,7 +38,7 @@ func (s *change) setEncryption(c *SetEncryption) *Result {
 		}
 		return done()
 	}
-	if n := olderThan(s.nodes(), encryptionVersion); n != nil {
+	if n := olderThan(s.nodes(), formats.Encryption.Protocol()); n != nil {
 		return failf(object.KindVersion, "node %s runs a release that cannot read encrypted data: upgrade it first", n.ID)
 	}
 	s.store(encryptionKey(0), &Encryption{})
@@ -54,7 +51,7 @@ func (s *change) setEncryption(c *SetEncryption) *Result {
 
 // knowsEncryption refuses a node of a release that would take what is encrypted for the content itself.
 func (s *change) knowsEncryption(id NodeID, v Versions) *Result {
-	if v.Max >= encryptionVersion {
+	if formats.Encryption.In(v.Max) {
 		return nil
 	}
 	_, some, err := s.txn.Get(encryptionKey(0))

@@ -3,6 +3,7 @@ package control
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -24,10 +25,10 @@ func besideAnOlder(t *testing.T, version uint64) (s *store, old *Join, update fu
 // TestOldNodesAndEncryption: nothing is encrypted while a member could not read it; once something may be, no such node comes in, or
 // back, whatever became of the bucket that wanted it.
 func TestOldNodesAndEncryption(t *testing.T) {
-	s, old, update := besideAnOlder(t, encryptionVersion)
+	s, old, update := besideAnOlder(t, formats.Encryption.Protocol())
 	s.refused(object.KindVersion, "upgrade", &Command{SetEncryption: &SetEncryption{}})
 	s.refused(object.KindVersion, "upgrade", &Command{SetEncryption: &SetEncryption{Bucket: 9}})
-	s.ok(update(2, encryptionVersion))
+	s.ok(update(2, formats.Encryption.Protocol()))
 	s.ok(&Command{SetEncryption: &SetEncryption{Bucket: 9}})
 	s.ok(&Command{SetEncryption: &SetEncryption{Bucket: 9, Off: true}})
 	s.ok(&Command{SetEncryption: &SetEncryption{Off: true}})
@@ -37,7 +38,7 @@ func TestOldNodesAndEncryption(t *testing.T) {
 	if err != nil || !state.Encrypts(0) || state.Encrypts(9) {
 		t.Fatalf("%+v, %v", state.Encrypted, err)
 	}
-	s.refused(object.KindVersion, "upgrade", update(3, encryptionVersion-1))
+	s.refused(object.KindVersion, "upgrade", update(3, formats.Encryption.Protocol()-1))
 	another := joinOf("n2", 3)
 	another.Versions = old.Versions
 	s.refused(object.KindVersion, "upgrade", &Command{Join: another})
@@ -47,12 +48,12 @@ func TestOldNodesAndEncryption(t *testing.T) {
 func TestJoinWithoutAnAPI(t *testing.T) {
 	s := newStore(t)
 	c := bootstrapOf("n0", 2, 3)
-	c.Bootstrap.Node.Versions = Versions{1, bareVersion - 1}
+	c.Bootstrap.Node.Versions = Versions{1, formats.EmbeddedMembers.Protocol() - 1}
 	s.ok(c)
 	bare := joinOf("n1", 2)
-	bare.API, bare.Versions = "", Versions{1, bareVersion}
+	bare.API, bare.Versions = "", Versions{1, formats.EmbeddedMembers.Protocol()}
 	s.refused(object.KindInvalid, "upgrade", &Command{Join: bare})
 	n := c.Bootstrap.Node
-	s.ok(&Command{Update: &UpdateNode{Node: "n0", Store: n.Store, Incarnation: Incarnation{1, 9}, API: n.API, Peer: n.Peer, Versions: Versions{1, bareVersion}}})
+	s.ok(&Command{Update: &UpdateNode{Node: "n0", Store: n.Store, Incarnation: Incarnation{1, 9}, API: n.API, Peer: n.Peer, Versions: Versions{1, formats.EmbeddedMembers.Protocol()}}})
 	s.ok(&Command{Join: bare})
 }

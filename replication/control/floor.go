@@ -1,6 +1,9 @@
 package control
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // keyFloor → Floor. There is none until somebody needs one.
 const keyFloor = 'F'
@@ -10,6 +13,9 @@ const keyFloor = 'F'
 type Floor struct {
 	Version uint64 `cbor:"1,keyasint"`
 }
+
+// Has reports whether the cluster may use a feature.
+func (f Floor) Has(feature formats.Feature) bool { return feature.In(f.Version) }
 
 func (s *change) floor() (f Floor) {
 	b, some, err := s.txn.Get([]byte{keyFloor})

@@ -9,10 +9,6 @@ import (
 
 // See "Adding partitions" in ../DESIGN.md for the states, and "New partitions" in DESIGN.md.
 
-// GrowthProtocol is the version of the node protocol from which partitions are added, full nodes shed
-// data, and widths are retired.
-const GrowthProtocol = 19
-
 // Stage is how far a new partition is. The numbers are stored.
 type Stage uint8
 

@@ -4,16 +4,17 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// growable is a cluster of one with two partitions, at GrowthProtocol.
+// growable is a cluster of one with two partitions, at formats.Growth.
 func growable(t *testing.T) memory {
 	m, first := memory{}, bootstrapOf("n1", 2, 2)
-	first.Bootstrap.Node.Versions.Max = GrowthProtocol
+	first.Bootstrap.Node.Versions.Max = formats.Growth.Protocol()
 	must(t, m, first)
 	mustFail(t, m, object.KindVersion, &Command{Grow: &Grow{3, StageForming}})
-	must(t, m, &Command{RaiseFloor: &Floor{GrowthProtocol}})
+	must(t, m, &Command{RaiseFloor: &Floor{formats.Growth.Protocol()}})
 	return m
 }
 

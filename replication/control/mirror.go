@@ -7,10 +7,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// MirrorProtocol is the version of the node protocol that introduced mirrors, the mirror role, and
-// the records that let a snapshot diff cost what has changed.
-const MirrorProtocol = 22
-
 // keyReadOnly is followed by a bucket's root directory (8 bytes) → ReadOnlyBucket.
 const keyReadOnly = 'J'
 

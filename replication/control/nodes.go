@@ -3,13 +3,10 @@ package control
 import (
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// bareVersion is the version of the protocol from which on a node may join without an address for clients: a program
-// that embeds one need not serve any. Those of before refuse it, and all have to judge an entry alike.
-const bareVersion = encryptionVersion
 
 // maxAddress and MaxZone bound what a Join carries, in bytes.
 const (
@@ -63,7 +60,7 @@ func (s *change) join(c *Join) *Result {
 	if s.err != nil {
 		return nil
 	}
-	if c.API == "" && olderThan(all, bareVersion) != nil {
+	if c.API == "" && olderThan(all, formats.EmbeddedMembers.Protocol()) != nil {
 		return failf(object.KindInvalid, "node %s has no client address, which nodes of an older release require: start it with -api, or upgrade them", c.Node)
 	}
 	if bad := admissible(all, c); bad != nil {

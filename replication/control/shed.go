@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -59,7 +60,7 @@ func (s *State) weightScale() uint64 {
 // relieve cuts the share of a full node by a step, or gives a step back to one that has space again.
 // A joining node may take what no other could, so the steps of a node that is still full start again.
 func (v *view) relieve() {
-	if !v.current || v.s.Floor.Version < GrowthProtocol {
+	if !v.current || !v.s.Floor.Has(formats.Growth) {
 		return
 	}
 	joining := slices.ContainsFunc(v.s.Nodes, func(n Node) bool { return n.Life == NodeJoining && v.up(n.ID) })

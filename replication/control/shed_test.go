@@ -3,6 +3,7 @@ package control
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 )
 
@@ -26,7 +27,7 @@ func TestStepsOfAFullNode(t *testing.T) {
 			s.Nodes = append(s.Nodes, Node{ID: nodeName(i + 1), Zone: string(zone), Weight: 1, Life: NodeUp})
 			o.Nodes[nodeName(i+1)] = NodeSeen{Up: true, Steady: true, NearFull: i == 0, Free: 20}
 		}
-		s.Floor.Version, s.Nodes[0].Shed, s.Nodes[3].Life = GrowthProtocol, 5, c.life
+		s.Floor.Version, s.Nodes[0].Shed, s.Nodes[3].Life = formats.Growth.Protocol(), 5, c.life
 		s.Target.Data = &placement.Map{Partitions: [][]NodeID{{"n1", "n2", "n3"}}}
 		s.Partitions = []Partition{{}, {ID: 1, Replicas: []Replica{{ID: ReplicaID{Node: "n1"}, State: InForce}}}}
 		v, got := &view{s: s, o: o, current: true}, uint8(5)

@@ -10,10 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// SignInProtocol is the version of the node protocol from which the control group has identity
-// providers, revocations and the secret of temporary credentials. They share the users' generation.
-const SignInProtocol = 20
-
 // Bounds of providers and their sessions.
 const (
 	MaxProviders       = 256 // including removed ones

@@ -6,10 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// SignIn changes a provider, revokes sessions, or does neither. It needs SignInProtocol.
+// SignIn changes a provider, revokes sessions, or does neither. It needs formats.SignIn.
 type SignIn struct {
 	// Secret becomes the secret of temporary credentials, unless there is one.
 	Secret []byte `cbor:"1,keyasint,omitempty"`
@@ -27,8 +28,8 @@ type SignIn struct {
 func accessKeyOf(kind byte, name string) []byte { return append([]byte{keyAccess, kind}, name...) }
 
 func (s *change) signIn(c *SignIn) *Result {
-	if s.floor().Version < SignInProtocol {
-		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", SignInProtocol)
+	if !s.floor().Has(formats.SignIn) {
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", formats.SignIn.Protocol())
 	}
 	users := load(s, usersKey(), decodeUsersRecord)
 	if users == nil {

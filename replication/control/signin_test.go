@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -16,7 +17,7 @@ func settingsOf(issuer string) *ProviderSettings {
 // withProvider is a cluster of one with the provider "corp".
 func withProvider(t *testing.T) (*store, func(object.Kind, SignIn)) {
 	s, first := newStore(t), bootstrapOf("n0", 2, 3)
-	first.Bootstrap.Node.Versions = Versions{1, SignInProtocol}
+	first.Bootstrap.Node.Versions = Versions{1, formats.SignIn.Protocol()}
 	s.ok(first)
 	refused := func(kind object.Kind, c SignIn) {
 		t.Helper()
@@ -28,7 +29,7 @@ func withProvider(t *testing.T) (*store, func(object.Kind, SignIn)) {
 	}
 	add := SignIn{Provider: "corp", Settings: settingsOf("https://a"), Secret: bytes.Repeat([]byte{1}, SessionSecretSize)}
 	refused(object.KindVersion, add)
-	s.ok(&Command{RaiseFloor: &Floor{SignInProtocol}})
+	s.ok(&Command{RaiseFloor: &Floor{formats.SignIn.Protocol()}})
 	s.ok(&Command{SignIn: &add})
 	return s, refused
 }

@@ -24,10 +24,6 @@ const (
 // RootUser is the name of the user who may do everything. It is there from the first start on.
 const RootUser = "root"
 
-// usersVersion is the version of the protocol from which on nodes know users: commands about
-// them are refused while an older node is a member, which could not apply them.
-const usersVersion = 2
-
 // Role is what a user may do with a bucket; each includes those before it. The numbers are stored.
 type Role uint8
 
@@ -69,7 +65,7 @@ type User struct {
 type Grant struct {
 	Bucket object.InodeID `cbor:"1,keyasint"`
 	Role   Role           `cbor:"2,keyasint"`
-	// Mirror, with RoleRead, also lets another cluster mirror into the bucket. Since MirrorProtocol.
+	// Mirror, with RoleRead, also lets another cluster mirror into the bucket. Since formats.Mirrors.
 	Mirror bool `cbor:"3,keyasint,omitempty"`
 }
 

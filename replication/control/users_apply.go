@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -66,7 +67,7 @@ func (s *change) users(c *Command) *Result {
 	default:
 		return nil
 	}
-	if n := olderThan(s.nodes(), usersVersion); n != nil {
+	if n := olderThan(s.nodes(), formats.Users.Protocol()); n != nil {
 		return failf(object.KindVersion, "node %s runs a release that does not support users: upgrade it first", n.ID)
 	}
 	if s.err != nil {
@@ -77,7 +78,7 @@ func (s *change) users(c *Command) *Result {
 
 // knowsUsers refuses a node of a release that could not apply what is about users, once there are some.
 func (s *change) knowsUsers(id NodeID, v Versions) *Result {
-	if _, found := s.get(usersKey()); found && v.Max < usersVersion {
+	if _, found := s.get(usersKey()); found && !formats.Users.In(v.Max) {
 		return failf(object.KindVersion, "node %s runs a release that does not support users, which this cluster has: upgrade it", id)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -13,7 +14,7 @@ import (
 func withUsers(t *testing.T) *store {
 	s := newStore(t)
 	c := bootstrapOf("n0", 2, 3)
-	c.Bootstrap.Node.Versions = Versions{1, usersVersion}
+	c.Bootstrap.Node.Versions = Versions{1, formats.Users.Protocol()}
 	s.ok(c)
 	return s
 }
@@ -124,10 +125,10 @@ func TestRootCredentials(t *testing.T) {
 func TestOldNodesAndUsers(t *testing.T) {
 	s := withUsers(t)
 	old := joinOf("n1", 2)
-	old.Versions = Versions{1, usersVersion - 1}
+	old.Versions = Versions{1, formats.Users.Protocol() - 1}
 	s.ok(&Command{Join: old})
 	s.refused(object.KindVersion, "upgrade", &Command{AddUser: &AddUser{Name: "ana"}})
-	s.ok(&Command{Update: &UpdateNode{Node: "n1", Store: old.Store, Incarnation: Incarnation{2, 2}, API: old.API, Peer: old.Peer, Versions: Versions{1, usersVersion}}})
+	s.ok(&Command{Update: &UpdateNode{Node: "n1", Store: old.Store, Incarnation: Incarnation{2, 2}, API: old.API, Peer: old.Peer, Versions: Versions{1, formats.Users.Protocol()}}})
 	s.ok(&Command{AddUser: &AddUser{Name: "ana"}})
 	s.refused(object.KindVersion, "upgrade", &Command{Update: &UpdateNode{Node: "n1", Store: old.Store, Incarnation: Incarnation{2, 3}, API: old.API, Peer: old.Peer, Versions: old.Versions}})
 	another := joinOf("n2", 3)

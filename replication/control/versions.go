@@ -6,15 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // keyVersions is followed by the number of a bucket's root directory (8 bytes) → Versioning.
 const keyVersions = 'V'
-
-// versionsVersion is the version of the protocol from which on nodes keep versions: a bucket gets
-// them when all members do, or one of them would replace objects for good.
-const versionsVersion = 4
 
 // Versioning says of a bucket that it keeps what is replaced or deleted. Every node has all of them, and goes by
 // them where it makes a change (package replication). A bucket without one never kept versions.
@@ -58,7 +55,7 @@ func versionsKey(bucket object.InodeID) []byte {
 }
 
 func (s *change) setVersioning(c *SetVersioning) *Result {
-	if n := olderThan(s.nodes(), versionsVersion); n != nil {
+	if n := olderThan(s.nodes(), formats.Versioning.Protocol()); n != nil {
 		return failf(object.KindVersion, "node %s runs a release that does not support versioning: upgrade it first", n.ID)
 	}
 	key := versionsKey(c.Bucket)
@@ -95,7 +92,7 @@ func (s *change) setVersioning(c *SetVersioning) *Result {
 
 // knowsVersions refuses a node of a release that would replace objects of which versions are to be kept.
 func (s *change) knowsVersions(id NodeID, v Versions) *Result {
-	if v.Max >= versionsVersion {
+	if formats.Versioning.In(v.Max) {
 		return nil
 	}
 	some := false

@@ -10,16 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // keyWebhook is followed by the number of a bucket's root directory (8 bytes) → Webhook. That of number 0 says that some bucket
 // had one, and stays for ever.
 const keyWebhook = 'H'
-
-// webhookVersion is the version of the protocol from which on nodes note what webhooks are to be told: one of before would change
-// objects without a word, and lose notes when it applies entries.
-const webhookVersion = 6
 
 // webhookKept is for how long the webhook of a deleted bucket is there, for what still is to be told.
 const webhookKept = 7 * 24 * time.Hour
@@ -117,7 +114,7 @@ func webhookKey(bucket object.InodeID) []byte {
 }
 
 func (s *change) setWebhook(c *SetWebhook) *Result {
-	if n := olderThan(s.nodes(), webhookVersion); n != nil {
+	if n := olderThan(s.nodes(), formats.Webhooks.Protocol()); n != nil {
 		return failf(object.KindVersion, "node %s runs a release that does not support webhooks: upgrade it first", n.ID)
 	}
 	key := webhookKey(c.Bucket)
@@ -141,7 +138,7 @@ func (s *change) setWebhook(c *SetWebhook) *Result {
 
 // knowsWebhooks refuses a node of a release that would change objects without noting what a webhook is to be told.
 func (s *change) knowsWebhooks(id NodeID, v Versions) *Result {
-	if v.Max >= webhookVersion {
+	if formats.Webhooks.In(v.Max) {
 		return nil
 	}
 	_, some, err := s.txn.Get(webhookKey(0))

@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestOldNodesAndWebhooks: no bucket has a webhook while a member would not tell it, and once one had, no such node comes in, or back.
 // That of a bucket that was deleted is there for a week more.
 func TestOldNodesAndWebhooks(t *testing.T) {
-	s, old, update := besideAnOlder(t, webhookVersion)
+	s, old, update := besideAnOlder(t, formats.Webhooks.Protocol())
 	set := func(bucket object.InodeID, url string) *Command {
 		c := &SetWebhook{Bucket: bucket}
 		if url != "" {
@@ -20,7 +21,7 @@ func TestOldNodesAndWebhooks(t *testing.T) {
 	}
 	s.refused(object.KindVersion, "upgrade", set(9, "http://a"))
 	s.refused(object.KindVersion, "upgrade", set(9, ""))
-	s.ok(update(2, webhookVersion))
+	s.ok(update(2, formats.Webhooks.Protocol()))
 	s.refused(object.KindInvalid, "bucket", set(0, "http://a"))
 	want := func(bucket object.InodeID, url string) *Webhook {
 		t.Helper()
@@ -44,7 +45,7 @@ func TestOldNodesAndWebhooks(t *testing.T) {
 	if h := want(9, "http://a"); h.Over(time.Unix(0, 2).Add(webhookKept)) || !h.Over(time.Unix(0, 3).Add(webhookKept)) {
 		t.Errorf("%+v does not end after a week", h)
 	}
-	s.refused(object.KindVersion, "upgrade", update(3, webhookVersion-1))
+	s.refused(object.KindVersion, "upgrade", update(3, formats.Webhooks.Protocol()-1))
 	another := joinOf("n2", 3)
 	another.Versions = old.Versions
 	s.refused(object.KindVersion, "upgrade", &Command{Join: another})

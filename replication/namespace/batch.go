@@ -7,20 +7,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ConditionProtocol is the version of the node protocol from which a queued call applies only to
-// the state that its mount saw.
-const ConditionProtocol = 13
-
-// TreeProtocol is the version of the node protocol from which a mount may queue an rmdir, a
-// symbolic link or a Fill. The lookups of earlier nodes ignore the mark on a directory's name.
-const TreeProtocol = 16
-
 // MaxSteps bounds a Batch. Each step may leave one piece of garbage, whose ordinal is a byte.
 const MaxSteps = 128
 
 // Batch is a run of calls that the command's holder has queued, all in this partition. The steps
 // are applied in order until one is refused. If that is the first, the entry fails; otherwise
-// Result.Length counts those that were applied. Since DelegationProtocol.
+// Result.Length counts those that were applied. Since formats.Delegations.
 type Batch struct {
 	Steps []Step `cbor:"1,keyasint"`
 	// Reserve reserves this entry's inode IDs for the holder, if every step is applied.
@@ -33,16 +25,16 @@ type Step struct {
 	Named *Named `cbor:"1,keyasint,omitempty"`
 	// At is when the call was made. It becomes the mtime of a directory whose entries change.
 	At int64 `cbor:"2,keyasint,omitempty"`
-	// Seen, if set, is a condition. Since ConditionProtocol.
+	// Seen, if set, is a condition. Since formats.QueuedConditions.
 	Seen *Seen `cbor:"3,keyasint,omitempty"`
 
 	// Displaced and Reborn keep a bucket's versions.
-	// Notices are stored if the step is applied. Since TenantProtocol.
+	// Notices are stored if the step is applied. Since formats.Tenants.
 	Displaced *Displaced `cbor:"140,keyasint,omitempty"`
 	Reborn    *Reborn    `cbor:"141,keyasint,omitempty"`
 	Notices   *[]Notice  `cbor:"143,keyasint,omitempty"` // a pointer, so that steps stay comparable
 	// Host, if set, says that the step's names are in a split directory, and that participants change
-	// them. It is the part of that directory in this partition. Since FragmentProtocol.
+	// them. It is the part of that directory in this partition. Since formats.SplitDelegations.
 	Host object.InodeID `cbor:"170,keyasint,omitempty"`
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
@@ -54,7 +46,7 @@ type Step struct {
 	// Rmdir removes an empty directory that lives in its parent's partition. Since protocol 12.
 	Rmdir *DropDentry `cbor:"15,keyasint,omitempty"`
 	// Fill writes the first content of the file that Named leads to, and ends its mark. Since
-	// TreeProtocol.
+	// formats.QueuedTrees.
 	Fill *Splice `cbor:"16,keyasint,omitempty"`
 }
 
@@ -63,10 +55,10 @@ type Step struct {
 type ClaimNames struct {
 	Dir   object.InodeID `cbor:"1,keyasint"`
 	Names []string       `cbor:"2,keyasint,omitempty"`
-	// Inodes marks the files' inodes too. Since ConditionProtocol.
+	// Inodes marks the files' inodes too. Since formats.QueuedConditions.
 	Inodes bool `cbor:"3,keyasint,omitempty"`
 	// Part says that Dir is a split directory or a fragment, and that the holder claims all the others too.
-	// Files are marked although their names are in one of those. Since FragmentProtocol.
+	// Files are marked although their names are in one of those. Since formats.SplitDelegations.
 	Part  bool             `cbor:"4,keyasint,omitempty"`
 	Files []object.InodeID `cbor:"5,keyasint,omitempty"`
 }

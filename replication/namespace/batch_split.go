@@ -4,7 +4,7 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 
 // A batch with calls in a split directory is a transaction. The fragments prepare the changes of the
 // names, and the batch decides them, with what happens to the inodes. All of it is since
-// FragmentProtocol. See "Split directories" in ../internal/delegations/DESIGN.md.
+// formats.SplitDelegations. See "Split directories" in ../internal/delegations/DESIGN.md.
 
 // NameChange is what a QueuedName does.
 type NameChange uint8

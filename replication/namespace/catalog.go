@@ -11,9 +11,6 @@ import (
 // The catalog, in the control group, says which snapshots exist. Their data is in the cuts of the
 // other partitions. See ../internal/snapshots/DESIGN.md.
 
-// SnapshotProtocol is the version of the node protocol that introduced snapshots.
-const SnapshotProtocol = 11
-
 // MaxSnapshots is the most snapshots that one bucket can have.
 const MaxSnapshots = 1024
 
@@ -31,7 +28,7 @@ type SnapshotRec struct {
 	// Restored is when a restore from a scheduled or an undo snapshot last began. An undo snapshot
 	// has it from its creation, which is what marks it.
 	Restored int64 `cbor:"7,keyasint,omitempty"`
-	// Mirror means that a mirror took it, and will delete it. Since control.MirrorProtocol.
+	// Mirror means that a mirror took it, and will delete it. Since formats.Mirrors.
 	Mirror bool `cbor:"8,keyasint,omitempty"`
 }
 
@@ -55,7 +52,7 @@ type Catalog struct {
 	Nonce   object.TxID `cbor:"4,keyasint,omitzero"`
 }
 
-// CatalogOp changes one bucket's catalog. Exactly one operation is set. Since SnapshotProtocol.
+// CatalogOp changes one bucket's catalog. Exactly one operation is set. Since formats.Snapshots.
 type CatalogOp struct {
 	Bucket object.InodeID `cbor:"1,keyasint"`
 
@@ -70,7 +67,7 @@ type CatalogOp struct {
 	// Restoring sets Restored in the snapshot of that name and ID.
 	Restoring *SnapshotRec `cbor:"16,keyasint,omitempty"`
 	// Alias gives the snapshot that a mirror's target shows one more name, with the same ID. Since
-	// control.MirrorProtocol.
+	// formats.Mirrors.
 	Alias *SnapshotRec `cbor:"17,keyasint,omitempty"`
 }
 

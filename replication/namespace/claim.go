@@ -9,9 +9,6 @@ import (
 // This file has the replicated part of exclusive delegations: claims on directories, and reserved
 // inode IDs. See ../internal/delegations/DESIGN.md.
 
-// DelegationProtocol is the version of the node protocol that introduced delegations.
-const DelegationProtocol = 10
-
 // HolderID identifies a mount as the holder of delegations.
 type HolderID = object.ClientID
 
@@ -35,7 +32,7 @@ type DelegatedPut struct {
 	Reserve bool `cbor:"4,keyasint,omitempty"`
 	// Batched means that the holder has shown the content already, as the version of the ID's birth.
 	Batched bool `cbor:"5,keyasint,omitempty"`
-	// Unfilled marks the name, because the holder may queue a Fill. Since TreeProtocol.
+	// Unfilled marks the name, because the holder may queue a Fill. Since formats.QueuedTrees.
 	Unfilled bool `cbor:"6,keyasint,omitempty"`
 }
 

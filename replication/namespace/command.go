@@ -7,10 +7,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// TenantProtocol is the version of the node protocol that introduced bucket labels, quota grants,
-// and versions and events in batches.
-const TenantProtocol = 14
-
 // Command is one log entry of a partition: a header and exactly one operation.
 // Everything that is not determined by the state (clocks, random ids) is
 // chosen by the proposer and stands in here.
@@ -26,21 +22,21 @@ type Command struct {
 	Counts bool `cbor:"5,keyasint,omitempty"`
 	// Notices are noted if the entry changes what it is to. Since version 6 of the protocol.
 	Notices []Notice `cbor:"6,keyasint,omitempty"`
-	// Protocol selects the rules by which the entry is applied: control.MirrorProtocol,
-	// DelegationProtocol, UnifiedProtocol, or 0 for the earlier ones.
+	// Protocol selects the rules by which the entry is applied. It is that of the latest feature
+	// that changed them and that the cluster uses, or 0.
 	Protocol uint64 `cbor:"7,keyasint,omitempty"`
-	// Holder is the mount whose own change this is, if it holds delegations. Since DelegationProtocol.
+	// Holder is the mount whose own change this is, if it holds delegations. Since formats.Delegations.
 	Holder HolderID `cbor:"8,keyasint,omitzero"`
-	// Seen, if set, is a condition. Since ConditionProtocol.
+	// Seen, if set, is a condition. Since formats.QueuedConditions.
 	Seen *Seen `cbor:"9,keyasint,omitempty"`
-	// Within, if set, is a condition. Since TenantProtocol.
+	// Within, if set, is a condition. Since formats.Tenants.
 	Within *Within `cbor:"120,keyasint,omitempty"`
 	// PathEpoch is this partition's path epoch under which the paths hold; 0: none is needed. Since
-	// ScaleProtocol, as are the operations Paths and Split.
+	// formats.Splits, as are the operations Paths and Split.
 	PathEpoch uint64   `cbor:"160,keyasint,omitempty"`
 	Paths     *PathOp  `cbor:"161,keyasint,omitempty"`
 	Split     *SplitOp `cbor:"162,keyasint,omitempty"`
-	// Generation, unless 0, makes it a mirror's entry. Since control.MirrorProtocol, as is Mirror.
+	// Generation, unless 0, makes it a mirror's entry. Since formats.Mirrors, as is Mirror.
 	Generation uint64    `cbor:"180,keyasint,omitempty"`
 	Mirror     *MirrorOp `cbor:"181,keyasint,omitempty"`
 
@@ -90,7 +86,7 @@ type Command struct {
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
 	Labels  *LabelOp   `cbor:"121,keyasint,omitempty"`
 
-	// Spend is a condition, and Ledger and CloseShare are operations. Since TenantProtocol.
+	// Spend is a condition, and Ledger and CloseShare are operations. Since formats.Tenants.
 	Spend      *Spend      `cbor:"130,keyasint,omitempty"`
 	Ledger     *LedgerOp   `cbor:"131,keyasint,omitempty"`
 	CloseShare *CloseShare `cbor:"132,keyasint,omitempty"`
@@ -297,7 +293,7 @@ type Put struct {
 	// which it is a copy. Both since version 8 of the protocol.
 	Ownership *Ownership `cbor:"14,keyasint,omitempty"`
 	Origin    *Origin    `cbor:"15,keyasint,omitempty"`
-	// Delegated has what only the holder of a delegation asks for. Since DelegationProtocol.
+	// Delegated has what only the holder of a delegation asks for. Since formats.Delegations.
 	Delegated *DelegatedPut `cbor:"16,keyasint,omitempty"`
 }
 
@@ -357,7 +353,7 @@ type LinkHere struct {
 	Dir   object.InodeID `cbor:"2,keyasint"`
 	Name  string         `cbor:"3,keyasint"`
 	Mount bool           `cbor:"4,keyasint,omitempty"`
-	// Version counts the link as a noncurrent version. Since ConditionProtocol.
+	// Version counts the link as a noncurrent version. Since formats.QueuedConditions.
 	Version bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -402,11 +398,11 @@ type SetAttr struct {
 	Renamed bool `cbor:"20,keyasint,omitempty"`
 	// Moving only records the time in a directory that is about to be renamed. Since version 8 of the protocol.
 	Moving bool `cbor:"21,keyasint,omitempty"`
-	// Promoted: a link that is a noncurrent version is about to become a name. Since ConditionProtocol.
+	// Promoted: a link that is a noncurrent version is about to become a name. Since formats.QueuedConditions.
 	Promoted bool `cbor:"22,keyasint,omitempty"`
-	// KeepCtime leaves the ctime, for a change that no program has made. Since TenantProtocol.
+	// KeepCtime leaves the ctime, for a change that no program has made. Since formats.Tenants.
 	KeepCtime bool `cbor:"150,keyasint,omitempty"`
-	// Hint goes with Renamed. Like, alone, has the attributes that a mirror sends. Since control.MirrorProtocol.
+	// Hint goes with Renamed. Like, alone, has the attributes that a mirror sends. Since formats.Mirrors.
 	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
 	Like   *object.Inode `cbor:"181,keyasint,omitempty"`
 	Change               // of the size
@@ -548,19 +544,19 @@ type Decide struct {
 	SetScheme  *SetScheme  `cbor:"13,keyasint,omitempty"` // never refused
 	Watch      *Watch      `cbor:"14,keyasint,omitempty"` // likewise
 
-	// Links are noncurrent versions. Since TenantProtocol.
+	// Links are noncurrent versions. Since formats.Tenants.
 	Links   *[]PutDentry `cbor:"140,keyasint,omitempty"` // a pointer, so that Decide stays comparable
 	Relabel *RelabelName `cbor:"120,keyasint,omitempty"`
 	// In is the Hold.In of the transaction, which the name that Put or Unlink drops must have.
 	In object.InodeID `cbor:"121,keyasint,omitempty"`
 
-	// Since ScaleProtocol. Create is the counterpart of a Naming. ShareAttrs and Explicit, which makes
+	// Since formats.Splits. Create is the counterpart of a Naming. ShareAttrs and Explicit, which makes
 	// a directory so, are never refused.
 	Split      *BeginSplit    `cbor:"160,keyasint,omitempty"`
 	Create     *Put           `cbor:"161,keyasint,omitempty"`
 	ShareAttrs *ShareAttrs    `cbor:"162,keyasint,omitempty"`
 	Explicit   object.InodeID `cbor:"163,keyasint,omitempty"`
-	// Since FragmentProtocol. Batch has steps with a Host. Post is never refused.
+	// Since formats.SplitDelegations. Batch has steps with a Host. Post is never refused.
 	Batch *Batch `cbor:"170,keyasint,omitempty"`
 	Post  *Post  `cbor:"171,keyasint,omitempty"`
 }
@@ -592,7 +588,7 @@ type PutDentry struct {
 	// Counted is the bucket in which a file's link is known to count, and In its Entry.In.
 	Counted object.InodeID `cbor:"120,keyasint,omitempty"`
 	In      object.InodeID `cbor:"121,keyasint,omitempty"`
-	// Renamed gives the name of a directory an Entry.Renamed. Since ScaleProtocol.
+	// Renamed gives the name of a directory an Entry.Renamed. Since formats.Splits.
 	Renamed bool `cbor:"160,keyasint,omitempty"`
 }
 
@@ -637,7 +633,7 @@ type Init struct{}
 // RaiseEpoch tells a partition of a newer rename epoch.
 type RaiseEpoch struct {
 	Epoch uint64 `cbor:"1,keyasint"`
-	// Mark has the buckets between which that rename moves a directory. Since TenantProtocol.
+	// Mark has the buckets between which that rename moves a directory. Since formats.Tenants.
 	Mark *[2]object.InodeID `cbor:"2,keyasint,omitempty"`
 }
 
@@ -652,14 +648,14 @@ type BeginRename struct {
 	NewDir  object.InodeID `cbor:"6,keyasint"`
 	NewName string         `cbor:"7,keyasint"`
 	Back    object.InodeID `cbor:"8,keyasint,omitempty"` // as in DirRename
-	// Local chooses an epoch from LocalEpoch on. Since ScaleProtocol.
+	// Local chooses an epoch from LocalEpoch on. Since formats.Splits.
 	Local bool `cbor:"9,keyasint,omitempty"`
 }
 
 // EndRename gives the record back.
 type EndRename struct {
 	Nonce object.TxID `cbor:"1,keyasint"`
-	// Local sets DirRename.Local. Since ScaleProtocol.
+	// Local sets DirRename.Local. Since formats.Splits.
 	Local bool `cbor:"2,keyasint,omitempty"`
 }
 

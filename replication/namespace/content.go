@@ -7,9 +7,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// UnifiedProtocol is the version of the protocol whose rules DESIGN.md describes.
-const UnifiedProtocol = 8
-
 // emptyETag is the MD5 of nothing.
 const emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
 

@@ -18,7 +18,7 @@ type SnapshotRef struct {
 }
 
 // CutOp is one step in the life of a cut. Exactly one operation is set, and each may be repeated.
-// Since SnapshotProtocol.
+// Since formats.Snapshots.
 type CutOp struct {
 	Snapshot SnapshotRef `cbor:"1,keyasint"`
 	// Wide extends Recall and Freeze, and the cut that follows, to every bucket.
@@ -35,7 +35,7 @@ type CutOp struct {
 	// Drop ends the cut or the freeze. Prune then frees what it kept, and is repeated until Done.
 	Drop  bool `cbor:"15,keyasint,omitempty"`
 	Prune bool `cbor:"16,keyasint,omitempty"`
-	// Hints spare later comparisons a search. Since control.MirrorProtocol.
+	// Hints spare later comparisons a search. Since formats.Mirrors.
 	Hints []Hint `cbor:"17,keyasint,omitempty"`
 }
 
@@ -52,7 +52,7 @@ type Freeze struct {
 type Thaw struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Cut   bool   `cbor:"2,keyasint,omitempty"`
-	// Track, with Cut, has new names listed from then on. Since control.MirrorProtocol.
+	// Track, with Cut, has new names listed from then on. Since formats.Mirrors.
 	Track bool `cbor:"3,keyasint,omitempty"`
 }
 

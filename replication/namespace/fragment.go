@@ -6,7 +6,7 @@ import (
 )
 
 // A fragment behaves like a directory of its own. This file has the differences: which names it has,
-// which attributes it shares with its directory, and what a listing needs. Since ScaleProtocol.
+// which attributes it shares with its directory, and what a listing needs. Since formats.Splits.
 
 // FirstMovable sorts before every name that a split moves, and after the hidden ones, which stay.
 const FirstMovable = "\x01"

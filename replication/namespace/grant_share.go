@@ -7,7 +7,7 @@ import (
 )
 
 // This file has the shares of grants, as the partitions that spend them record them. Since
-// TenantProtocol.
+// formats.Tenants.
 
 // ShareState is a share and how much of it is spent.
 type ShareState struct {

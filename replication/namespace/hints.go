@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // An inode's path hints say where it has been given names. They lead from a changed inode to its keys,
-// and may be outdated or incomplete: a reader looks each one up. Since control.MirrorProtocol.
+// and may be outdated or incomplete: a reader looks each one up. Since formats.Mirrors.
 
 // MaxHints is the most names that an inode remembers.
 const MaxHints = 16
@@ -47,7 +47,7 @@ func (r *inodeRec) hint(at *object.Spot) {
 
 // spotIn returns the hint for a name in a directory, or nil in an entry of an earlier protocol.
 func (s *state) spotIn(dir *inodeRec, name string) *object.Spot {
-	if s.protocol < control.MirrorProtocol {
+	if !formats.Mirrors.In(s.protocol) {
 		return nil
 	}
 	return &object.Spot{Dir: dir.I.ID, Name: name}

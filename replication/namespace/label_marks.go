@@ -37,7 +37,7 @@ func (m *Marks) Covers(bucket object.InodeID) bool { return !m.Started || m.All 
 func (m *Marks) Trusts(n *object.Inode) bool { return n.Buckets == nil && !m.Covers(n.Home()) }
 
 // LabelOp is one step of verifying labels. Exactly one operation is set, and each may be repeated.
-// Since TenantProtocol.
+// Since formats.Tenants.
 type LabelOp struct {
 	Start *StartLabels `cbor:"1,keyasint,omitempty"`
 	// Enqueue has the labels of these directories, and of all that is below them, corrected.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -73,7 +74,8 @@ type Machine struct {
 	names   names
 	layouts control.Layouts // of partition 0
 	// covers is nil until a batch has read it from the store.
-	covers atomic.Pointer[coverage]
+	covers   atomic.Pointer[coverage]
+	captures captures
 }
 
 // New makes a machine.
@@ -121,7 +123,8 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 		}
 		// A control state change is written alone, which bounds the replay after a crash
 		// (../DESIGN.md, "Start and stop").
-		if keys, bytes := txn.Size(); s.controlled || keys > m.o.MaxKeys/2 || bytes > m.o.MaxBytes/2 {
+		if keys, bytes := txn.Size(); s.controlled || keys > m.o.MaxKeys/2 || bytes > m.o.MaxBytes/2 ||
+			m.captures.awaits(s.marker) {
 			break
 		}
 	}
@@ -145,6 +148,7 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 	}
 	m.txLow.Store(s.txLow)
 	m.covers.Store(s.covers)
+	m.captures.deliver(s.marker, last, m.o.Store)
 	m.notify(s)
 	return n, nil
 }
@@ -203,7 +207,7 @@ type state struct {
 	now      int64
 	counting bool   // Command.Counts
 	protocol uint64 // of the command
-	unified  bool   // Command.Protocol is at least UnifiedProtocol
+	unified  bool   // Command.Protocol is at least formats.UnifiedRules
 	holder   HolderID
 	within   *Within
 	calledAt int64 // Step.At, during a step
@@ -216,6 +220,7 @@ type state struct {
 	idle     bool   // it changed nothing that a notice is of, and succeeded
 	// preserved is the bytes that it has copied to the history of snapshots.
 	preserved int
+	marker    *Unstage // its operation, if that may be the marker of a Capture
 
 	// of the whole batch
 	txLow   uint64
@@ -244,9 +249,9 @@ func (s *state) apply(e group.Entry) *Result {
 		return &Result{Failed: true, Kind: object.KindOf(err), Message: err.Error(), Index: e.Index}
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
-	s.counting, s.unified, s.posts, s.idle = cmd.Counts, cmd.Protocol >= UnifiedProtocol, 0, false
+	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
-	s.generation = cmd.Generation
+	s.generation, s.marker = cmd.Generation, cmd.Unstage
 	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}

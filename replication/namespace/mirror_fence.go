@@ -9,7 +9,7 @@ import (
 )
 
 // Every partition decides by itself who may change a bucket that takes part in a mirror. Since
-// control.MirrorProtocol.
+// formats.Mirrors.
 
 // SettingsXattr begins the attributes in which a bucket's root keeps its policy and settings.
 const SettingsXattr = "trusted.bucketdb."

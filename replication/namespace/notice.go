@@ -31,7 +31,7 @@ type Notice struct {
 	// Time is the proposer's clock, ns, and rises with each notice of a bucket in a partition.
 	Time int64 `cbor:"5,keyasint,omitempty"`
 	// In, in a Settle, is the directory or fragment that has the name, if that is in another partition than
-	// the file. Since FragmentProtocol.
+	// the file. Since formats.SplitDelegations.
 	In object.InodeID `cbor:"7,keyasint,omitempty"`
 	Object
 }
@@ -67,7 +67,7 @@ type NoticeID struct {
 type Told struct {
 	Bucket object.InodeID `cbor:"1,keyasint"`
 	IDs    []NoticeID     `cbor:"2,keyasint"`
-	// Drained are backlogs of which nothing is left to wait for. Since FragmentProtocol.
+	// Drained are backlogs of which nothing is left to wait for. Since formats.SplitDelegations.
 	Drained []Backlog `cbor:"3,keyasint,omitempty"`
 }
 
@@ -93,7 +93,7 @@ type Settle struct {
 type outboxRec struct {
 	Count int64 `cbor:"1,keyasint,omitempty"`
 	Last  int64 `cbor:"2,keyasint,omitempty"`
-	// Backlogs has one for each partition from which names have moved here. Since ScaleProtocol.
+	// Backlogs has one for each partition from which names have moved here. Since formats.Splits.
 	Backlogs []Backlog `cbor:"160,keyasint,omitempty"`
 }
 

@@ -9,9 +9,6 @@ import (
 // This file has what lets a directory rename involve only some partitions: path epochs, dependents,
 // and the intent on a parent pointer. See "Directory renames" in ../internal/tree/DESIGN.md.
 
-// ScaleProtocol is the version of the node protocol that introduced path epochs and split directories.
-const ScaleProtocol = 18
-
 // LocalEpoch is the lowest rename epoch in which a path must be guarded by a path epoch, because
 // renames within a bucket no longer raise the rename epoch.
 const LocalEpoch = 1 << 40
@@ -71,7 +68,7 @@ func (s *state) refuseOutdated(c *Command) *Result {
 	return r
 }
 
-// PathOp has exactly one operation, and may be repeated. Since ScaleProtocol.
+// PathOp has exactly one operation, and may be repeated. Since formats.Splits.
 type PathOp struct {
 	// Renaming is a directory whose name has the intent of a rename. The entry records the time in
 	// it, raises the path epoch, and returns its dependents.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -193,9 +194,9 @@ func (s *state) checkExtents(list []object.Extent, existing bool) *Result {
 }
 
 // lostBody refuses an entry whose chunks were given up, as when its node was removed during the
-// upload. Since DelegationProtocol the refusal is not stored for the token, so a retry can succeed.
+// upload. Since formats.Delegations the refusal is not stored for the token, so a retry can succeed.
 func (s *state) lostBody(cause string) *Result {
-	if s.protocol < DelegationProtocol {
+	if !formats.Delegations.In(s.protocol) {
 		return failf(object.KindConflict, "%s: send it again", cause)
 	}
 	return failf(object.KindUnavailable, "%s: send it again", cause)

@@ -29,7 +29,7 @@ type dentryRec struct {
 	Renamed uint64         `cbor:"6,keyasint,omitempty"`
 	In      object.InodeID `cbor:"120,keyasint,omitempty"`
 	// Copied is the Split.Ways of the first inode from which a split has copied this entry, or 0. Since
-	// FragmentProtocol.
+	// formats.SplitDelegations.
 	Copied uint64 `cbor:"7,keyasint,omitempty"`
 }
 
@@ -65,15 +65,15 @@ type inodeRec struct {
 	Also   []object.InodeID `cbor:"15,keyasint,omitempty"`
 	home   object.InodeID
 	others []object.InodeID
-	// MarkedIn, of a file, is the directory in which its name was last marked. Since ConditionProtocol.
+	// MarkedIn, of a file, is the directory in which its name was last marked. Since formats.QueuedConditions.
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
-	// Hints are its latest names. Since control.MirrorProtocol.
+	// Hints are its latest names. Since formats.Mirrors.
 	Hints hints `cbor:"17,keyasint,omitempty"`
 	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
-	// Since TenantProtocol.
+	// Since formats.Tenants.
 	Unlinked  bool  `cbor:"130,keyasint,omitempty"`
 	Uncharged int64 `cbor:"131,keyasint,omitempty"`
-	// Reparenting is moving the directory to another parent. Since ScaleProtocol, as is what follows.
+	// Reparenting is moving the directory to another parent. Since formats.Splits, as is what follows.
 	Reparenting *TxRef `cbor:"150,keyasint,omitempty"`
 	// MtimeSet is the entry that last set the mtime of a split directory; its fragments have a copy.
 	// SharedAt, of a fragment, is the last ShareAttrs.Index. shared is what its own fragments are to have.
@@ -150,7 +150,7 @@ type txRec struct {
 	Owed *Decide `cbor:"5,keyasint,omitempty"`
 	// Began is the proposer's clock, for people who look at it.
 	Began int64 `cbor:"6,keyasint"`
-	// Holder has queued the batch that decides it. Since FragmentProtocol.
+	// Holder has queued the batch that decides it. Since formats.SplitDelegations.
 	Holder HolderID `cbor:"7,keyasint,omitzero"`
 }
 
@@ -166,10 +166,10 @@ type Half struct {
 	Stay   *Named  `cbor:"8,keyasint,omitempty"` // the name stays as it is until the end, however it ends
 
 	Recount *Recount `cbor:"9,keyasint,omitempty"`
-	// Since ScaleProtocol:
+	// Since formats.Splits:
 	Reparent *Reparent `cbor:"10,keyasint,omitempty"`
 	Naming   *Naming   `cbor:"11,keyasint,omitempty"`
-	// Since FragmentProtocol. Step is no operation: it is the step of the deciding batch, from 1, with
+	// Since formats.SplitDelegations. Step is no operation: it is the step of the deciding batch, from 1, with
 	// which the operation is committed.
 	Queued *QueuedName `cbor:"12,keyasint,omitempty"`
 	Step   int         `cbor:"13,keyasint,omitempty"`
@@ -181,9 +181,9 @@ type Birth struct {
 	// Body and Origin make it a copy of a file, as the version before that. Since version 8 of the protocol.
 	Body   *Body   `cbor:"2,keyasint,omitempty"`
 	Origin *Origin `cbor:"3,keyasint,omitempty"`
-	// ClaimFor claims a new directory for a holder. Since DelegationProtocol.
+	// ClaimFor claims a new directory for a holder. Since formats.Delegations.
 	ClaimFor HolderID `cbor:"4,keyasint,omitzero"`
-	// Hint is the name that it is to get. Since control.MirrorProtocol.
+	// Hint is the name that it is to get. Since formats.Mirrors.
 	Hint *object.Spot `cbor:"180,keyasint,omitempty"`
 }
 
@@ -192,7 +192,7 @@ type Dead struct {
 	Dir object.InodeID `cbor:"1,keyasint"`
 	// Implicit: only if the directory is one.
 	Implicit bool `cbor:"2,keyasint,omitempty"`
-	// Whole says that the transaction also marks its fragments. Since ScaleProtocol.
+	// Whole says that the transaction also marks its fragments. Since formats.Splits.
 	Whole bool `cbor:"3,keyasint,omitempty"`
 }
 
@@ -200,7 +200,7 @@ type Dead struct {
 type Raise struct {
 	Inode   object.InodeID `cbor:"1,keyasint"`
 	Version bool           `cbor:"2,keyasint,omitempty"` // as in LinkHere
-	// Quiet leaves the file's ctime and Change. Since TenantProtocol.
+	// Quiet leaves the file's ctime and Change. Since formats.Tenants.
 	Quiet  bool           `cbor:"140,keyasint,omitempty"`
 	Bucket object.InodeID `cbor:"3,keyasint,omitempty"`   // in which it counts; 0: the inode's own
 	Hint   *object.Spot   `cbor:"180,keyasint,omitempty"` // as in Birth
@@ -216,9 +216,9 @@ type Moving struct {
 	Explicit bool            `cbor:"6,keyasint,omitempty"` // the directory stays when it becomes empty
 	Back     bool            `cbor:"7,keyasint,omitempty"` // as in Move
 	In       *object.InodeID `cbor:"8,keyasint,omitempty"` // if set, the Entry.In that it must have
-	// Whiteout, if set, has the attributes of a new inode that takes the name. Since WhiteoutProtocol.
+	// Whiteout, if set, has the attributes of a new inode that takes the name. Since formats.Whiteouts.
 	Whiteout *object.Inode `cbor:"9,keyasint,omitempty"`
-	// Removal is posted when the name goes, in order with the other notices of its key. Since ScaleProtocol.
+	// Removal is posted when the name goes, in order with the other notices of its key. Since formats.Splits.
 	Removal *Notice      `cbor:"165,keyasint,omitempty"`
 	Hint    *object.Spot `cbor:"180,keyasint,omitempty"` // as in Birth
 }
@@ -239,7 +239,7 @@ type Swap struct {
 	Counted object.InodeID `cbor:"9,keyasint,omitempty"`
 	// Renamed is as in PutDentry.
 	Renamed bool `cbor:"10,keyasint,omitempty"`
-	// Notices are posted with the change, in order with the other notices of its key. Since FragmentProtocol.
+	// Notices are posted with the change, in order with the other notices of its key. Since formats.SplitDelegations.
 	Notices *[]Notice `cbor:"11,keyasint,omitempty"` // a pointer, so that Swap stays comparable
 }
 
@@ -253,11 +253,11 @@ type Hold struct {
 	// Final: the version is deleted for good, unless a lock holds it; Bypass as in SetAttr.
 	Final  bool `cbor:"4,keyasint,omitempty"`
 	Bypass bool `cbor:"5,keyasint,omitempty"`
-	// Version means that the link to remove is a noncurrent version. Since ConditionProtocol.
+	// Version means that the link to remove is a noncurrent version. Since formats.QueuedConditions.
 	Version bool `cbor:"6,keyasint,omitempty"`
 	// In is the Entry.In of that link.
 	In object.InodeID `cbor:"7,keyasint,omitempty"`
-	// Seen is the condition of a queued unlink. Since FragmentProtocol.
+	// Seen is the condition of a queued unlink. Since formats.SplitDelegations.
 	Seen *Seen `cbor:"8,keyasint,omitempty"`
 }
 

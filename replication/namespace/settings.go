@@ -10,7 +10,7 @@ import (
 // hold, so that a node can confirm its settings without the control group. See "Bucket settings"
 // in ../DESIGN.md.
 
-// RaiseSettings raises a data partition's settings epoch. Since TenantProtocol.
+// RaiseSettings raises a data partition's settings epoch. Since formats.Tenants.
 type RaiseSettings struct {
 	Epoch uint64 `cbor:"1,keyasint"`
 }

@@ -11,11 +11,7 @@ import (
 )
 
 // This file splits a directory and moves its names to the fragments. fragment.go has how fragments
-// behave. See ../internal/tree/split/DESIGN.md. All of it is since ScaleProtocol.
-
-// FragmentProtocol is the version of the node protocol from which fragments are delegated and claimed,
-// and tell the names that they were sent from their own.
-const FragmentProtocol = 21
+// behave. See ../internal/tree/split/DESIGN.md. All of it is since formats.Splits.
 
 const (
 	// MaxFragments bounds one Split. An entry may owe an operation to each fragment of two.
@@ -60,7 +56,7 @@ type RepairFragment struct {
 	Version uint64 `cbor:"2,keyasint,omitempty"`
 	Steps   uint64 `cbor:"3,keyasint,omitempty"`
 	// Copies, if set, is the Split.Ways of the source. Its copies beyond the new bound are dropped first,
-	// and the result is Partial until none is left. Since FragmentProtocol.
+	// and the result is Partial until none is left. Since formats.SplitDelegations.
 	Copies uint64 `cbor:"4,keyasint,omitempty"`
 }
 
@@ -70,7 +66,7 @@ type MovingNames struct {
 	Names   []MovingName     `cbor:"2,keyasint,omitempty"`
 	// Backlogs may have events of these names.
 	Backlogs []Backlog `cbor:"3,keyasint,omitempty"`
-	// Passed means that the fragment is split, and its own fragments have the names. Since FragmentProtocol.
+	// Passed means that the fragment is split, and its own fragments have the names. Since formats.SplitDelegations.
 	Passed bool `cbor:"4,keyasint,omitempty"`
 }
 

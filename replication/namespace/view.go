@@ -113,7 +113,7 @@ type Entry struct {
 	Marked bool
 	// In is the bucket in which a file's link counts; 0 stands for the file's own Bucket.
 	In object.InodeID
-	// Renamed identifies the rename that gave a directory this name. It is 0 if none has since ScaleProtocol.
+	// Renamed identifies the rename that gave a directory this name. It is 0 if none has since formats.Splits.
 	Renamed uint64
 }
 

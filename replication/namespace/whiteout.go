@@ -5,9 +5,6 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 // This file has the whiteout that a rename leaves at its source. See ../internal/tree/DESIGN.md,
 // "Whiteouts".
 
-// WhiteoutProtocol is the version of the node protocol that introduced Moving.Whiteout.
-const WhiteoutProtocol = 15
-
 // CreatesInode reports whether preparing the operation creates an inode.
 func (h Half) CreatesInode() bool {
 	return h.Birth != nil || h.Moving != nil && h.Moving.Whiteout != nil

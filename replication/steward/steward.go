@@ -91,6 +91,9 @@ type Config struct {
 	// Secrets are those the transport was opened with; they are kept with what is joined (SetSecrets).
 	Secrets []transport.Secret
 
+	// Floor, unless 0, is the protocol floor with which Bootstrap starts a cluster.
+	Floor uint64
+
 	Dir string // where records and identity are kept, beside the store's layout file
 	FS  vfs.FS // nil: vfs.OS()
 	// ReplicaDir is the replicas' group.Config.Dir, from which Bootstrap restores lost records; "": none.
@@ -384,12 +387,18 @@ func (s *Steward) Bootstrap(ctx context.Context, b control.Bootstrap) error {
 	if err := s.replicas.bootstrap(ctx, b.Partitions); err != nil {
 		return err
 	}
-	r, err := s.cfg.Propose(ctx, &control.Command{Bootstrap: &b})
-	if err != nil {
-		return err
+	commands := []*control.Command{{Bootstrap: &b}}
+	if s.cfg.Floor != 0 { // while it is founding, no node can join
+		commands = append(commands, &control.Command{RaiseFloor: &control.Floor{Version: s.cfg.Floor}})
 	}
-	if err := r.Err(); err != nil {
-		return err
+	for _, c := range commands {
+		r, err := s.cfg.Propose(ctx, c)
+		if err != nil {
+			return err
+		}
+		if err := r.Err(); err != nil {
+			return err
+		}
 	}
 	return s.belong(b.Cluster, nil, peers, false)
 }

@@ -5,25 +5,36 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 // SetFloor ends Raft traffic with peers that do not speak a version of the protocol. A node that was
 // rolled back would otherwise catch up before its registration is refused, and apply newer entries
 // by its old rules. Calls still pass, so that it learns why it is refused.
+//
+// A peer with another revision of that version loses its calls too: its registration names no
+// revision, and would succeed.
 func (n *Node) SetFloor(version uint64) {
 	if n.floor.Swap(version) == version {
 		return
 	}
 	for _, w := range n.wires() {
-		if v := w.raftVersion.Load(); v != 0 && v < version {
+		if peer := w.greeting.Load(); peer != nil && n.fitsFloor(peer) != nil {
 			_ = w.Close() // its user dials again, and is told why
 		}
 	}
 }
 
-// checkFloor refuses a Raft connection with a peer below the floor.
+// checkFloor refuses a connection that SetFloor would end.
 func (n *Node) checkFloor(w *wire, r role, peer hello) error {
-	if r == roleCall {
-		return nil
-	}
-	w.raftVersion.Store(peer.max) // first: either SetFloor sees this, or this sees the new floor
-	if floor := n.floor.Load(); peer.max < floor {
-		return object.Errorf(object.KindVersion, "node %s supports protocol versions up to %d, but the cluster uses version %d: upgrade it", peer.peer.Node, peer.max, floor)
+	peer.role = r
+	w.greeting.Store(&peer) // first: either SetFloor sees this, or this sees the new floor
+	return n.fitsFloor(&peer)
+}
+
+func (n *Node) fitsFloor(peer *hello) error {
+	switch floor := n.floor.Load(); {
+	case peer.max < floor && peer.role != roleCall:
+		return object.Errorf(object.KindVersion, "node %s supports protocol versions up to %d, but the cluster uses version %d: upgrade it",
+			peer.peer.Node, peer.max, floor)
+	case peer.max == floor && n.opt.Versions[1] == floor && peer.revision != n.opt.revision:
+		return object.Errorf(object.KindVersion, "node %s has revision %d of protocol version %d, and node %s revision %d: "+
+			"builds between two releases do not mix, so run the same one on all nodes",
+			peer.peer.Node, peer.revision, floor, n.opt.Node, n.opt.revision)
 	}
 	return nil
 }

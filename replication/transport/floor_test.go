@@ -1,10 +1,12 @@
 package transport
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -42,5 +44,26 @@ func TestPeerBelowTheFloorGetsNoRaftTraffic(t *testing.T) {
 			}
 		}
 		must(t, echo(t, old, "a", "calls pass"))
+	})
+}
+
+func TestPeerOfAnotherRevisionIsRefusedOnceItsProtocolIsUsed(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		secrets, bk := []Secret{NewSecret()}, &book{}
+		a := open(t, bk, Options{Node: "a", Secrets: secrets})
+		same := open(t, bk, Options{Node: "same", Secrets: secrets})
+		other := open(t, bk, Options{Node: "other", Secrets: secrets, revision: formats.Revision + 1})
+		a.SetFloor(MaxVersion - 1)
+		must(t, echo(t, other, "a", "the upgrade is open"))
+		must(t, echo(t, a, "other", "the upgrade is open"))
+
+		a.SetFloor(MaxVersion)
+		for from, to := range map[*Node]string{a: "other", other: "a"} {
+			eventually(t, "the refusal of calls to "+to, func() bool {
+				err := echo(t, from, to, "it is finished")
+				return object.IsKind(err, object.KindVersion) && strings.Contains(err.Error(), "revision")
+			})
+		}
+		must(t, echo(t, same, "a", "it is finished"))
 	})
 }

@@ -22,6 +22,7 @@ type hello struct {
 	meant    string // the node the dialler means; "": any
 	err      error  // of an answer: why the dialler is refused
 	features uint64 // featureTraces
+	revision uint64 // of max
 }
 
 func (h hello) encode(t frameType) []byte {
@@ -37,7 +38,7 @@ func (h hello) encode(t frameType) []byte {
 	} else {
 		b = append(b, 0)
 	}
-	return finishFrame(binary.AppendUvarint(b, h.features), 0)
+	return finishFrame(binary.AppendUvarint(binary.AppendUvarint(b, h.features), h.revision), 0)
 }
 
 func decodeHello(payload []byte) (hello, error) {
@@ -51,13 +52,17 @@ func decodeHello(payload []byte) (hello, error) {
 	if r.err == nil && len(r.b) > 0 { // nodes of builds before say nothing here
 		h.features = r.uvarint()
 	}
+	if r.err == nil && len(r.b) > 0 { // since release 0.4.0
+		h.revision = r.uvarint()
+	}
 	return h, r.err
 }
 
 func (n *Node) hello(r role, meant string) hello {
 	return hello{
 		min: n.opt.Versions[0], max: n.opt.Versions[1], role: r, meant: meant, release: n.opt.Release, features: featureTraces,
-		peer: Peer{Cluster: n.id.clusterID(), Node: n.opt.Node, Address: n.opt.Advertise},
+		revision: n.opt.revision,
+		peer:     Peer{Cluster: n.id.clusterID(), Node: n.opt.Node, Address: n.opt.Advertise},
 	}
 }
 

@@ -6,6 +6,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -41,19 +43,10 @@ const (
 	tickEvery = time.Second
 )
 
-// The versions of the protocol that this build speaks. 2: users in the control state (replication/control), and kinds of log
-// entries that nodes of before refuse while others apply them: the two cannot work side by side. 3: entries that count
-// what buckets hold, and quotas. 4: buckets that keep versions. 5: encrypted content. 6: buckets with webhooks. 7: drafts of files.
-// 8: Last-Modified, ETags, ownership and shared versions, as in replication/namespace/DESIGN.md. 9: leader leases.
-// 10: delegations. 11: snapshots. 12: paged chunks. 13: conditional queued calls.
-// 14: bucket labels, quota grants, and versions and events in batches. 15: renames that leave a whiteout.
-// 16: rmdir, symbolic links and the first content of a file as queued calls. 17: packs.
-// 18: path epochs and split directories. 19: added partitions, full nodes that shed data, and retired widths.
-// 20: identity providers and temporary credentials. 21: delegations and batches in split directories.
-// 22: mirrors, path hints, and the lists of changes since a snapshot.
+// The versions of the protocol that this build speaks. Package formats says what each has added.
 const (
 	MinVersion = 3
-	MaxVersion = 22
+	MaxVersion = formats.Protocol
 )
 
 // Peer is the other end of a connection, as authenticated.
@@ -107,6 +100,8 @@ type Options struct {
 	// Versions of the protocol that are spoken, the lowest and the highest; zero: this
 	// build's, MinVersion and MaxVersion. Others are for tests of mixed clusters.
 	Versions [2]uint64
+
+	revision uint64 // of the highest version; tests set another
 }
 
 func (o *Options) complete() error {
@@ -146,6 +141,7 @@ func (o *Options) complete() error {
 	if o.Versions == [2]uint64{} {
 		o.Versions = [2]uint64{MinVersion, MaxVersion}
 	}
+	o.revision = cmp.Or(o.revision, formats.RevisionOf(o.Versions[1]))
 	return nil
 }
 

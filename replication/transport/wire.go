@@ -38,10 +38,10 @@ type wire struct {
 	bulk     bool   // it was dialled for HTTP; then peer never changes
 	features uint64 // of the peer, if this node dialled for frames
 
-	heard       atomic.Int64  // the clock at the last byte received
-	raftVersion atomic.Uint64 // the peer's newest protocol, if this carries Raft; else 0
-	onTick      atomic.Pointer[func(now int64)]
-	once        sync.Once
+	heard    atomic.Int64          // the clock at the last byte received
+	greeting atomic.Pointer[hello] // the peer's, with the role of this connection
+	onTick   atomic.Pointer[func(now int64)]
+	once     sync.Once
 }
 
 // Read notes that the peer lives.

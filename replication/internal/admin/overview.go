@@ -6,9 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -25,6 +27,7 @@ type NodeStatus struct {
 	Incarnation string // of its process
 	// MinProtocol and MaxProtocol are the versions of the node protocol that it supports.
 	MinProtocol, MaxProtocol uint64
+	Version                  string // the number of its release
 
 	Replicas        int // partition replicas; in the control group only a voter counts
 	PlannedReplicas int // replicas in the plan
@@ -37,7 +40,6 @@ type NodeStatus struct {
 	Error     string // why it did not respond
 	Ready     bool
 	Full      bool // its metadata disk is at the reserve, so it refuses growth
-	Version   string
 	Started   time.Time
 	Usage     types.Usage
 	Stored    types.Stored
@@ -62,6 +64,7 @@ type Overview struct {
 	Progress   Progress
 	Tolerance  Tolerance
 	Disks      []types.Disk // of the responding nodes
+	Upgrade    upgrade.Status
 }
 
 // PlacedPartition describes a partition's current and planned replicas.
@@ -151,6 +154,7 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	o := OverviewOf(s, responds)
 	o.Old = old
 	o.addNodeInfo(all)
+	o.Upgrade = svc.Upgrade.StatusOf(ctx, s, !old, all)
 	o.Tolerance = toleranceOf(s, responds, func(id control.NodeID) bool {
 		info := all[string(id)].Info
 		uncounted := info.Chunks.Compared == 0 && types.FailedDisks(info.Disks) > 0
@@ -214,7 +218,8 @@ func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview 
 // nodeStatus describes a node from the control state.
 func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	out := NodeStatus{ID: string(c.ID), State: c.State().String(), API: c.API, Peer: c.Peer, Zone: c.Zone, Weight: c.Weight,
-		Incarnation: object.IncarnationID(c.Incarnation).String(), MinProtocol: c.Versions.Min, MaxProtocol: c.Versions.Max}
+		Incarnation: object.IncarnationID(c.Incarnation).String(), MinProtocol: c.Versions.Min, MaxProtocol: c.Versions.Max,
+		Version: formats.ReleaseOf(c.Versions.Max)}
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		for _, r := range p.Replicas {
@@ -363,7 +368,7 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 			continue
 		}
 		at.Reachable, at.Ready, at.Full = true, resp.Ready, resp.Full
-		at.Version, at.Started, at.Leads = resp.Version, resp.Started, len(resp.Leads)
+		at.Version, at.Started, at.Leads = upgrade.ReleaseOf(at.MaxProtocol, resp), resp.Started, len(resp.Leads)
 		at.Usage, at.Stored, at.Chunks = resp.Usage, resp.Stored, resp.Chunks
 		at.FailedDisks = types.FailedDisks(resp.Disks)
 		for _, d := range resp.Disks {

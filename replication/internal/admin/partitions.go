@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -13,7 +14,7 @@ import (
 // shows when they take data. It fails with KindInvalid if the cluster has more, and with KindVersion if
 // a node runs an older release.
 func (svc *Service) Grow(ctx context.Context, mut coord.Mutation, total int) error {
-	if err := svc.Coord.RequireProtocol(ctx, control.GrowthProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Growth); err != nil {
 		return object.WithOp(err, "add partitions", "", "")
 	}
 	return svc.Coord.Administer(ctx, mut, "add partitions", &control.Command{Grow: &control.Grow{Partitions: total, To: control.StageForming}})

@@ -263,7 +263,7 @@ func TestLargeStoreIsCheckedWithinLimits(t *testing.T) {
 	}
 	want := f.problems()
 	for k := range problemKinds {
-		if k != ProblemUnchecked && k != ProblemLocks && k != ProblemUsage && k != ProblemSnapshots &&
+		if k != ProblemUnchecked && k != ProblemLocks && k != ProblemUsage && k != ProblemSnapshots && k != ProblemReplicas &&
 			!slices.ContainsFunc(want, func(p Problem) bool { return p.Kind == k }) {
 			t.Errorf("no problem of kind %s", k)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -19,20 +20,24 @@ import (
 
 // Service runs consistency checks. It is safe for concurrent use.
 type Service struct {
-	Cluster *cluster.Member
-	Coord   *coord.Coordinator
-	Orphans *orphans.Auditor
-	Copies  *copies.Store
-	Store   *chunk.Store
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Orphans    *orphans.Auditor
+	Copies     *copies.Store
+	Store      *chunk.Store
 
 	Placement *chunks.Placement
+
+	captures captureTable
 }
 
 // Check verifies that every dentry refers to an inode, every inode has a name, link counts are
 // right, every extent's chunk is recorded with the right reference count and is on disk, no chunk
 // file is an orphan, locks do not conflict, and recorded bucket usage is right. It looks for each
 // chunk on all its replica nodes, but for orphans only on this node. It is exact on an idle store;
-// concurrent changes may appear as problems.
+// concurrent changes may appear as problems. It also compares each partition's replicas, which is
+// exact under load too.
 //
 // Check uses at most 64 MiB at any store size. It walks all metadata once, and once more for every
 // 256 Ki suspect IDs (see DESIGN.md). It stops when ctx ends.
@@ -42,7 +47,11 @@ func (svc *Service) Check(ctx context.Context) (*Report, error) {
 
 // CheckWithin is like Check, with the given limits.
 func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, error) {
-	return newChecker(nodeTarget{svc}, limits).run(ctx)
+	c := newChecker(nodeTarget{svc}, limits)
+	if err := svc.compareReplicas(ctx, c); err != nil {
+		return nil, err
+	}
+	return c.run(ctx)
 }
 
 // Limits bounds the resources of a check.

@@ -13,10 +13,11 @@ const (
 	ProblemReferences                    // a chunk's reference count is wrong
 	ProblemNames                         // names, inodes and link counts disagree
 	ProblemStray                         // an orphan chunk: a file that no record refers to
-	ProblemUnchecked                     // a node did not respond, so its chunks were not checked
+	ProblemUnchecked                     // a node did not respond, so its chunks or replicas were not checked
 	ProblemLocks                         // a file's locks are inconsistent
 	ProblemUsage                         // a bucket's recorded usage differs from the sum of its inodes
 	ProblemSnapshots                     // what a partition keeps for snapshots is inconsistent
+	ProblemReplicas                      // a partition's replicas have different records
 
 	problemKinds
 )
@@ -40,6 +41,8 @@ func (k ProblemKind) String() string {
 		return "usage"
 	case ProblemSnapshots:
 		return "snapshots"
+	case ProblemReplicas:
+		return "replicas"
 	}
 	return fmt.Sprintf("ProblemKind(%d)", uint8(k))
 }
@@ -68,6 +71,10 @@ type Report struct {
 	// Open counts transactions in progress, and Garbage the items awaiting reclamation. Neither is
 	// a fault, but when both are zero every count must be exact.
 	Open, Garbage int
+	// Replicas counts the replicas that were compared with others of their partition.
+	Replicas int
+	// Uncompared has a sentence for each node whose release cannot compare replicas.
+	Uncompared []string
 	// Problems lists at most MaxProblems of each kind, sorted by kind and text.
 	Problems []Problem
 	// Unlisted counts the omitted problems of each kind that has any. Which problems are listed is

@@ -42,6 +42,10 @@ const (
 	MethodInodes uint16 = 0x99 // paths: read the inodes of a page there
 
 	MethodEndUploads uint16 = 0xb0 // growth: settle the uploads of a retiring width
+
+	MethodSeal    uint16 = 0xc0 // upgrade: make the previous release refuse the node's directories
+	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
+	MethodDigest  uint16 = 0xc2 // check: hash that state
 )
 
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
@@ -53,7 +57,7 @@ var MethodNames = map[uint16]string{
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
 	MethodFind: "Find", MethodInodes: "Inodes",
-	MethodEndUploads:     "EndUploads",
+	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -131,14 +131,9 @@ func (m *Member) NearFirst(s *control.State, places []access.Place) {
 	slices.SortStableFunc(places, func(a, b access.Place) int { return m.Distance(s, a.Node) - m.Distance(s, b.Node) })
 }
 
-// LeaseProtocol is the version of the node protocol that introduced leader leases.
-const LeaseProtocol = 9
-
-// HasFloor reports whether all current and future members support a protocol version.
-func (m *Member) HasFloor(version uint64) bool {
+// Uses reports whether the cluster may use a feature, because all current and future members have
+// it. It goes by the adopted state, so it may say no for a moment after the floor has risen.
+func (m *Member) Uses(f formats.Feature) bool {
 	s := m.State()
-	return s != nil && s.Floor.Version >= version
+	return s != nil && s.Floor.Has(f)
 }
-
-// Unified reports whether entries are applied by the rules of namespace.UnifiedProtocol.
-func (m *Member) Unified() bool { return m.HasFloor(namespace.UnifiedProtocol) }

@@ -5,9 +5,9 @@ import (
 	"encoding/hex"
 	"encoding/json"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -59,7 +59,7 @@ func (m *Member) SettingsDigest() string { return SettingsDigest(m.State()) }
 // SettingsDigest hashes the versioning, encryption, webhook and quota settings, the read-only buckets
 // and the number of partitions, for comparison between nodes. s may be nil.
 func SettingsDigest(s *control.State) string {
-	quotas := s != nil && len(s.Quotas) > 0 && s.Floor.Version >= namespace.TenantProtocol
+	quotas := s != nil && len(s.Quotas) > 0 && s.Floor.Has(formats.Tenants)
 	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks)+len(s.ReadOnly) == 0 && !quotas && s.Announced == 0 {
 		return ""
 	}
@@ -118,5 +118,5 @@ func (m *Member) HasWebhookFor(i *object.Inode) bool {
 // WalksToBucket reports whether a tree walk must move an inode to a bucket, as it does until the
 // cluster keeps labels.
 func (m *Member) WalksToBucket(i *object.Inode, bucket object.InodeID) bool {
-	return i.CountsElsewhere(bucket) && !m.HasFloor(namespace.TenantProtocol)
+	return i.CountsElsewhere(bucket) && !m.Uses(formats.Tenants)
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -209,7 +210,7 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 
 // sendNames gives each fragment of a split its share of a step.
 func (co *Coordinator) sendNames(ctx context.Context, split *object.Split, step uint64, shares []namespace.MovingNames) error {
-	marksCopies := co.Cluster.HasFloor(namespace.FragmentProtocol)
+	marksCopies := co.Cluster.Uses(formats.SplitDelegations)
 	var g errgroup.Group
 	for i, fragment := range split.Fragments {
 		share := &shares[i]

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,7 +50,7 @@ func (co *Coordinator) InSplit(ctx context.Context, dir object.InodeID) context.
 // Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
 func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 	id, ok := ctx.Value(holderKey{}).(namespace.HolderID)
-	if !ok || !co.Cluster.HasFloor(namespace.DelegationProtocol) {
+	if !ok || !co.Cluster.Uses(formats.Delegations) {
 		return namespace.HolderID{}
 	}
 	return id

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -78,7 +79,7 @@ func (co *Coordinator) decidersOf(ctx context.Context, mut Mutation) ([]object.P
 		fragments, err = co.Fragments(ctx, in)
 	}
 	switch {
-	case object.IsKind(err, object.KindStale) && co.Cluster.HasFloor(namespace.ScaleProtocol):
+	case object.IsKind(err, object.KindStale) && co.Cluster.Uses(formats.Splits):
 		return nil, nil // it may have had fragments, which are gone, unlike their results
 	case types.IgnoreStale(err) != nil:
 		return nil, err

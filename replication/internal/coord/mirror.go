@@ -3,7 +3,7 @@ package coord
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,7 +26,7 @@ func IsMirror(ctx context.Context) bool { return generationOf(ctx) != 0 }
 
 // Hint returns the path hint for a name in a directory, or nil until every node stores hints.
 func (co *Coordinator) Hint(dir object.InodeID, name string) *object.Spot {
-	if !co.Cluster.HasFloor(control.MirrorProtocol) {
+	if !co.Cluster.Uses(formats.Mirrors) {
 		return nil
 	}
 	return &object.Spot{Dir: dir, Name: name}

@@ -4,17 +4,38 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RequireProtocol raises the protocol floor to version, which binds current and future members. It
-// fails with KindVersion if a member does not support that version.
-func (co *Coordinator) RequireProtocol(ctx context.Context, version uint64) error {
+// Require returns once the cluster uses a feature, and otherwise fails with KindVersion. It raises
+// the protocol floor for a feature of an earlier release. One of this release needs a finished
+// upgrade.
+func (co *Coordinator) Require(ctx context.Context, f formats.Feature) error {
+	if co.Cluster.Uses(f) {
+		return nil
+	}
+	if f.In(formats.PreviousProtocol) {
+		return co.RaiseFloor(ctx, f.Protocol())
+	}
+	s, err := co.Control(ctx) // another node may just have finished the upgrade
+	if err != nil {
+		return err
+	}
+	if !s.Floor.Has(f) {
+		return object.Errorf(object.KindVersion, "this needs the formats of release %s (%s), but the cluster's upgrade is not "+
+			"finished: run 'bucketdb cluster upgrade finish', after which no node can return to %s", f.Release(), f, formats.PreviousRelease)
+	}
+	return co.Cluster.AwaitEpoch(ctx, s.Epoch)
+}
+
+// RaiseFloor raises the protocol floor to version, which binds current and future members. It fails
+// with KindVersion if a member does not support that version. Only package upgrade may go beyond
+// formats.PreviousProtocol.
+func (co *Coordinator) RaiseFloor(ctx context.Context, version uint64) error {
 	switch s := co.Cluster.State(); {
 	case s != nil && s.Floor.Version >= version:
 		return nil
@@ -42,14 +63,14 @@ type floorRaiser struct {
 	failed time.Time
 }
 
-// Upgraded reports whether the cluster uses version 8 of the protocol. It first raises the floor
-// as far as all members allow, after which no older node can join or return.
-func (co *Coordinator) Upgraded(ctx context.Context) bool {
+// Unified reports whether the cluster uses formats.UnifiedRules. It first raises the floor as far
+// as it may rise by itself.
+func (co *Coordinator) Unified(ctx context.Context) bool {
 	floor := nextFloor(co.Cluster.State())
 	if floor == 0 {
-		return co.Cluster.Unified()
+		return co.Cluster.Uses(formats.UnifiedRules)
 	}
-	if co.Cluster.Unified() { // no write needs a later version, so none waits for it
+	if co.Cluster.Uses(formats.UnifiedRules) { // no write needs a later version, so none waits for it
 		if co.floor.mu.TryLock() {
 			co.Background.Go(func() { co.raiseFloorAndUnlock(co.Background.Context(), floor) })
 		}
@@ -57,7 +78,7 @@ func (co *Coordinator) Upgraded(ctx context.Context) bool {
 	}
 	co.floor.mu.Lock()
 	co.raiseFloorAndUnlock(ctx, floor)
-	return co.Cluster.Unified()
+	return co.Cluster.Uses(formats.UnifiedRules)
 }
 
 // raiseFloorAndUnlock makes one attempt, unless another failed a moment ago, and releases floor.mu.
@@ -69,38 +90,37 @@ func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
 	own, cancel := context.WithTimeout(co.Background.Context(), raiseTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	if err := co.RequireProtocol(own, floor); err != nil && ctx.Err() == nil {
+	if err := co.RaiseFloor(own, floor); err != nil && ctx.Err() == nil {
 		co.floor.failed = time.Now()
 		co.Background.LogFailure("raising the protocol version", err)
 	}
 }
 
-// nextFloor returns the highest version above the floor that all members support, or 0.
+// nextFloor returns the highest version above the floor that all members support, or 0. It stops at
+// the protocol of the previous release, so that nodes can return to that.
 func nextFloor(s *control.State) uint64 {
-	for _, version := range [...]uint64{control.MirrorProtocol, namespace.FragmentProtocol, control.SignInProtocol, control.GrowthProtocol,
-		namespace.ScaleProtocol, types.PackProtocol,
-		namespace.TreeProtocol, namespace.WhiteoutProtocol,
-		namespace.TenantProtocol, namespace.ConditionProtocol,
-		types.PageProtocol, namespace.SnapshotProtocol, namespace.DelegationProtocol, cluster.LeaseProtocol, namespace.UnifiedProtocol} {
-		if s != nil && s.Floor.Version < version && s.AllSpeak(version) {
+	for version := uint64(formats.PreviousProtocol); s != nil && version > s.Floor.Version && formats.UnifiedRules.In(version); version-- {
+		if s.AllSpeak(version) {
 			return version
 		}
 	}
 	return 0
 }
 
+// ruleChanges are the features that changed how entries are applied, newest first.
+var ruleChanges = [...]formats.Feature{formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
+
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
-// floor, so a cluster that was upgraded but not written to can still be downgraded.
+// floor, so a cluster that was not written to can still return to the build that it came from.
 func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
-	changes := c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil ||
-		c.Prepare != nil || c.Batch != nil
-	if changes && co.Upgraded(ctx) || co.Cluster.Unified() {
-		c.Protocol = namespace.UnifiedProtocol
+	if c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil ||
+		c.Prepare != nil || c.Batch != nil {
+		co.Unified(ctx)
 	}
-	if co.Cluster.HasFloor(namespace.DelegationProtocol) {
-		c.Protocol = namespace.DelegationProtocol
-	}
-	if co.Cluster.HasFloor(control.MirrorProtocol) {
-		c.Protocol = control.MirrorProtocol
+	for _, f := range ruleChanges {
+		if co.Cluster.Uses(f) {
+			c.Protocol = f.Protocol()
+			return
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -86,7 +87,7 @@ func (co *Coordinator) repair(ctx context.Context, parent *object.Inode, i int, 
 	id := parent.Split.Fragments[i]
 	c := &namespace.RepairFragment{Node: namespace.NewFragments(parent, len(parent.Split.Fragments))[i]}
 	c.Node.Fragment.Steps, c.Node.Fragment.Received = from.Steps, from.Moved
-	if co.Cluster.HasFloor(namespace.FragmentProtocol) {
+	if co.Cluster.Uses(formats.SplitDelegations) {
 		c.Copies = from.Ways
 	}
 	if found != nil {

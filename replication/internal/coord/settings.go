@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -39,7 +40,7 @@ func (co *Coordinator) ConfirmSettingsIn(ctx context.Context, id object.Partitio
 	if err != nil {
 		return err
 	}
-	if !co.Cluster.HasFloor(namespace.TenantProtocol) {
+	if !co.Cluster.Uses(formats.Tenants) {
 		p = co.Partitions()[object.Control]
 	}
 	ctx, cancel := context.WithTimeout(ctx, co.Timeout())
@@ -98,7 +99,7 @@ func errStaleSettings(cause error) error {
 // the change's commit, and precede the wait for other nodes.
 func (co *Coordinator) AnnounceSettings(ctx context.Context) error {
 	state, err := co.Control(ctx)
-	if err != nil || state.Floor.Version < namespace.TenantProtocol {
+	if err != nil || !state.Floor.Has(formats.Tenants) {
 		return err // a node that has adopted a higher floor has adopted the change too
 	}
 	var g errgroup.Group

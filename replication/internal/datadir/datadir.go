@@ -13,14 +13,13 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
-
-// These are the directory formats. A store's format rises when it first uses a feature that an
-// older release would mishandle, as noted for each.
 
 const (
 	identityFile  = "STORE.json"
@@ -39,6 +38,8 @@ type Dir struct {
 	NodeID       string
 	Partitions   int      // of a new store
 	Join         []string // as in replication.Config
+	// Protocol is the newest that the node speaks. A cluster that it founds starts with it.
+	Protocol uint64
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.
 	MemTable, WALSegment int64
 
@@ -49,6 +50,10 @@ type Dir struct {
 	adopted int // the highest format that AdoptFormat has stored
 	// partitions is Identity.Partitions as it is stored now.
 	partitions atomic.Int64
+	sealed     atomic.Bool
+
+	rewriting wait.Mutex // held while the identity is changed; guards unsynced
+	unsynced  bool       // the last change of the format failed
 }
 
 func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger") }
@@ -91,9 +96,13 @@ func (d *Dir) Claim() error {
 	switch founds := s.identity == nil && len(d.Join) == 0; {
 	case founds && s.store.Cluster == "":
 		s.store.Cluster = types.RandomID().String() // the cluster that it will found
+		if !s.hasLog && d.Protocol >= formats.Protocol {
+			s.store.setFormat(formats.Directory)
+		}
 		fresh = true
 	case !founds && s.identity == nil && s.store.Cluster != "":
 		s.store.Cluster = "" // it joins a cluster instead of founding one
+		s.store.setFormat(formatFirst)
 		fresh = true
 	}
 	if fresh {
@@ -103,6 +112,7 @@ func (d *Dir) Claim() error {
 	}
 	d.Identity = *s.store
 	d.partitions.Store(int64(s.store.Partitions))
+	d.sealed.Store(s.store.Version == formats.Directory)
 	d.Unused = s.identity == nil && (!s.hasLog || s.store.Cluster == "")
 	return nil
 }

@@ -4,44 +4,21 @@ import (
 	"encoding/json"
 	"path/filepath"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-const (
-	FormatNewest     = 20 // the newest that this release supports
-	formatFirst      = 1
-	formatVersioning = 2  // would not keep versions
-	formatEncryption = 3  // would read encrypted content as plaintext
-	formatWebhooks   = 4  // would change objects without webhook events
-	formatDrafts     = 5  // would lose drafts when it replays the log
-	formatUnified    = 6  // would replay a log of protocol 8 to a different state
-	formatJournal    = 7  // would not replay the chunk journal
-	formatClaims     = 8  // would replay deferred creates with other inode IDs
-	formatSnapshots  = 9  // would reclaim what snapshots keep
-	formatPages      = 10 // would not read paged chunks
-	formatConditions = 11 // would replay queued calls that their conditions refused
-	formatTenants    = 12 // would ignore bucket labels and quota grants
-	formatWhiteouts  = 13 // would replay a rename without its whiteout
-	formatTrees      = 14 // would not replay the queued content of a file
-	formatPacks      = 15 // would not find the chunks in packs
-	formatSplits     = 16 // would not find the names in split directories
-	formatGrowth     = 17 // would ignore added partitions
-	formatSignIn     = 18 // would not replay providers and revocations
-	formatFragments  = 19 // would not replay the calls that were queued in a split directory
-	formatMirrors    = 20 // would let clients change the target of a mirror
-)
-
-// journalProtocol is the first protocol version whose builds all replay the chunk journal.
-const journalProtocol = 9
+// formatFirst is the directory format of a store that uses no feature. It rises with the first
+// feature that an older build would mishandle.
+const formatFirst = 1
 
 // Identity describes a store. It is kept in the metadata path, and each storage path repeats the
 // store's ID, so that directories that do not belong together are refused before they are used.
 type Identity struct {
 	Version    int    `json:"version"`
+	Revision   uint64 `json:"revision,omitempty"` // of Version, since formats.Revisions
 	Store      string `json:"store"`
 	Partitions int    `json:"partitions,omitempty"` // announced data partitions, as last adopted
 	Node       string `json:"node,omitempty"`
@@ -59,12 +36,25 @@ func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {
 	if err := json.Unmarshal(b, &ident); err != nil || ident.Store == "" {
 		return nil, object.Errorf(object.KindCorrupt, "%s in %s cannot be read: restore it from a backup", identityFile, dir)
 	}
-	if ident.Version > FormatNewest {
+	if ident.Version > formats.Directory {
 		return nil, object.Errorf(object.KindVersion,
 			"%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program",
-			dir, ident.Version, FormatNewest)
+			dir, ident.Version, formats.Directory)
+	}
+	if ident.Version == formats.Directory && ident.Revision != formats.Revision {
+		return nil, object.Errorf(object.KindVersion, "%s was written by another build of BucketDB %s (revision %d of format %d; "+
+			"this program supports revision %d): builds between two releases do not share data, so move it with a backup",
+			dir, formats.Release, ident.Revision, ident.Version, formats.Revision)
 	}
 	return &ident, nil
+}
+
+// setFormat sets the directory format, and the revision that goes with it.
+func (ident *Identity) setFormat(version int) {
+	ident.Version, ident.Revision = version, 0
+	if version == formats.Directory {
+		ident.Revision = formats.Revision
+	}
 }
 
 // WriteIdentity writes the identity in dir, atomically and durably.
@@ -95,13 +85,21 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 	return nil
 }
 
+// Seal stores the newest directory format, so that earlier releases refuse the store from then on.
+func (d *Dir) Seal() error { return d.raiseFormat(formats.Directory) }
+
+// Sealed reports whether the store has the newest directory format.
+func (d *Dir) Sealed() bool { return d.sealed.Load() }
+
 // AdoptPartitions stores the number of announced partitions, for the commands that work on a stopped
-// node. Older builds compare it with their flag. Calls must not overlap, nor with AdoptFormat.
+// node. Older builds compare it with their flag.
 func (d *Dir) AdoptPartitions(s *control.State) error {
 	count := s.AnnouncedPartitions()
 	if int64(count) == d.partitions.Load() {
 		return nil
 	}
+	d.rewriting.Lock()
+	defer d.rewriting.Unlock()
 	ident, err := ReadIdentity(d.FS, d.MetadataPath)
 	if err != nil || ident == nil {
 		return err
@@ -114,63 +112,44 @@ func (d *Dir) AdoptPartitions(s *control.State) error {
 	return nil
 }
 
-// AllowsPacks reports whether the stored format keeps out builds that ignore packs. Calls must not
+// Allows reports whether the adopted format keeps out the builds that lack a feature. Calls must not
 // overlap with AdoptFormat.
-func (d *Dir) AllowsPacks() bool { return d.adopted >= formatPacks }
+func (d *Dir) Allows(f formats.Feature) bool { return d.adopted >= f.Directory() }
 
-// AllowsPages is AllowsPacks for paged chunks.
-func (d *Dir) AllowsPages() bool { return d.adopted >= formatPages }
-
+// formatFor returns the directory format that a state needs. Features from before the protocol
+// floor existed show in their records.
 func formatFor(s *control.State) int {
+	format := formats.DirectoryOf(s.Floor.Version)
 	switch {
-	case s.Floor.Version >= control.MirrorProtocol:
-		return formatMirrors
-	case s.Floor.Version >= namespace.FragmentProtocol:
-		return formatFragments
-	case s.Floor.Version >= control.SignInProtocol:
-		return formatSignIn
-	case s.Floor.Version >= control.GrowthProtocol:
-		return formatGrowth
-	case s.Floor.Version >= namespace.ScaleProtocol:
-		return formatSplits
-	case s.Floor.Version >= types.PackProtocol:
-		return formatPacks
-	case s.Floor.Version >= namespace.TreeProtocol:
-		return formatTrees
-	case s.Floor.Version >= namespace.WhiteoutProtocol:
-		return formatWhiteouts
-	case s.Floor.Version >= namespace.TenantProtocol:
-		return formatTenants
-	case s.Floor.Version >= namespace.ConditionProtocol:
-		return formatConditions
-	case s.Floor.Version >= types.PageProtocol:
-		return formatPages
-	case s.Floor.Version >= namespace.SnapshotProtocol:
-		return formatSnapshots
-	case s.Floor.Version >= namespace.DelegationProtocol:
-		return formatClaims
-	case s.Floor.Version >= journalProtocol:
-		return formatJournal
-	case s.Floor.Version >= namespace.UnifiedProtocol:
-		return formatUnified
-	case s.Floor.Version >= types.DraftsProtocol:
-		return formatDrafts
 	case len(s.Webhooks) > 0:
-		return formatWebhooks
+		return max(format, formats.Webhooks.Directory())
 	case len(s.Encrypted) > 0:
-		return formatEncryption
+		return max(format, formats.Encryption.Directory())
 	case len(s.Versioned) > 0:
-		return formatVersioning
+		return max(format, formats.Versioning.Directory())
 	}
-	return formatFirst
+	return format
 }
 
 // raiseFormat raises the directory format to at least the given version.
 func (d *Dir) raiseFormat(to int) error {
+	d.rewriting.Lock()
+	defer d.rewriting.Unlock()
 	ident, err := ReadIdentity(d.FS, d.MetadataPath)
-	if err != nil || ident == nil || ident.Version >= to {
+	if err != nil {
 		return err
 	}
-	ident.Version = to
-	return WriteIdentity(d.FS, d.MetadataPath, ident)
+	if ident == nil {
+		return object.Errorf(object.KindCorrupt, "%s has lost its file %s: restore it from a backup", d.MetadataPath, identityFile)
+	}
+	// After a failed write the file may have the version, but not durably.
+	if ident.Version < to || d.unsynced {
+		ident.setFormat(max(to, ident.Version))
+		err = WriteIdentity(d.FS, d.MetadataPath, ident)
+		if d.unsynced = err != nil; err != nil {
+			return err
+		}
+	}
+	d.sealed.Store(ident.Version == formats.Directory)
+	return nil
 }

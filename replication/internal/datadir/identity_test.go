@@ -4,8 +4,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -16,7 +16,7 @@ func TestAdoptFormatRetriesAfterAFailure(t *testing.T) {
 	if err := WriteIdentity(disk, d.MetadataPath, &Identity{Version: formatFirst, Store: "s"}); err != nil {
 		t.Fatal(err)
 	}
-	state := &control.State{Floor: control.Floor{Version: namespace.UnifiedProtocol}}
+	state := &control.State{Floor: control.Floor{Version: formats.UnifiedRules.Protocol()}}
 
 	disk.Fail(OpRead, syscall.EIO)
 	if d.AdoptFormat(state) == nil {
@@ -26,7 +26,7 @@ func TestAdoptFormatRetriesAfterAFailure(t *testing.T) {
 	if err := d.AdoptFormat(state); err != nil {
 		t.Fatal(err)
 	}
-	if ident, err := ReadIdentity(disk, d.MetadataPath); err != nil || ident.Version != formatUnified {
-		t.Errorf("the identity is %+v (%v), want format %d", ident, err, formatUnified)
+	if ident, err := ReadIdentity(disk, d.MetadataPath); err != nil || ident.Version != formats.UnifiedRules.Directory() {
+		t.Errorf("the identity is %+v (%v), want format %d", ident, err, formats.UnifiedRules.Directory())
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -91,12 +92,12 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 		return Applied{Calls: 1}, nil
 	}
 	if slices.ContainsFunc(b.Calls, func(c Call) bool { return c.SeenChange != 0 }) {
-		if err := svc.Coord.RequireProtocol(ctx, namespace.ConditionProtocol); err != nil {
+		if err := svc.Coord.Require(ctx, formats.QueuedConditions); err != nil {
 			return Applied{}, err
 		}
 	}
 	if slices.ContainsFunc(b.Calls, Call.needsTrees) {
-		if err := svc.Coord.RequireProtocol(ctx, namespace.TreeProtocol); err != nil {
+		if err := svc.Coord.Require(ctx, formats.QueuedTrees); err != nil {
 			return Applied{}, err
 		}
 	}
@@ -249,7 +250,7 @@ func (svc *Service) commitCalls(
 	for i, c := range calls {
 		batch.Steps[i] = c.step()
 		if claim := batch.Steps[i].Claim; claim != nil {
-			claim.Inodes = svc.Cluster.HasFloor(namespace.ConditionProtocol)
+			claim.Inodes = svc.Cluster.Uses(formats.QueuedConditions)
 		}
 		if put := batch.Steps[i].Put; put != nil && put.Node.Type == object.TypeRegular {
 			g.Go(func() (err error) {
@@ -273,7 +274,7 @@ func (svc *Service) commitCalls(
 			if svc.wasSplit(calls[0]) {
 				return nil, errSplit
 			}
-			if !svc.Cluster.HasFloor(namespace.TenantProtocol) {
+			if !svc.Cluster.Uses(formats.Tenants) {
 				return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
 			}
 			svc.route(calls, batch.Steps)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -28,7 +29,7 @@ func (c Call) marks(before Call) bool {
 
 // checkPart fails unless an inode is a part of a directory, and the cluster delegates parts.
 func (svc *Service) checkPart(ctx context.Context, dir, part object.InodeID) error {
-	if err := svc.Coord.RequireProtocol(ctx, namespace.FragmentProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.SplitDelegations); err != nil {
 		return err
 	}
 	if split := svc.Coord.KnownSplit(dir); part == dir || split != nil && slices.Contains(split.Fragments, part) {

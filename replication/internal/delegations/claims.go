@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -74,7 +75,7 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 // requireHolder returns the holder of ctx, and fails if there is none.
 func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderID, _ error) {
 	// This node may be the last to learn of the floor.
-	if err := svc.Coord.RequireProtocol(ctx, namespace.DelegationProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Delegations); err != nil {
 		return holder, err
 	}
 	if holder = svc.Coord.Holder(ctx); holder.IsZero() {
@@ -96,7 +97,7 @@ func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 	if svc.Cluster.State().IsReadOnly(bucket) {
 		return false
 	}
-	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.HasFloor(namespace.TenantProtocol) || !svc.keepsHistory(bucket))
+	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.Uses(formats.Tenants) || !svc.keepsHistory(bucket))
 }
 
 func (svc *Service) keepsHistory(bucket object.InodeID) bool {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,7 +31,7 @@ type Request struct {
 	Limit  int                `cbor:"6,keyasint"`
 	Scope  *Scope             `cbor:"7,keyasint,omitempty"` // set by DelegateWithin
 	// TakesParts says that the holder can use the parts of a split directory. Part is set in a node's
-	// request for one. Since namespace.FragmentProtocol.
+	// request for one. Since formats.SplitDelegations.
 	TakesParts bool         `cbor:"8,keyasint,omitempty"`
 	Part       *PartRequest `cbor:"9,keyasint,omitempty"`
 }
@@ -62,7 +63,7 @@ type Grant struct {
 	Claim uint64 `cbor:"4,keyasint,omitempty"`
 	// Conditional says that every node evaluates the conditions of queued calls.
 	Conditional bool `cbor:"5,keyasint,omitempty"`
-	// Trees says that every node speaks namespace.TreeProtocol.
+	// Trees says that every node speaks formats.QueuedTrees.
 	Trees bool `cbor:"6,keyasint,omitempty"`
 }
 
@@ -88,7 +89,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 	}
 	id, state := req.Dir.Partition(), svc.Cluster.State()
 	var w *window
-	if id != object.Control && svc.Cluster.HasFloor(namespace.DelegationProtocol) {
+	if id != object.Control && svc.Cluster.Uses(formats.Delegations) {
 		w = svc.table.openWindow(ctx, req.Dir)
 	}
 	if w != nil {
@@ -137,7 +138,7 @@ func (svc *Service) grant(req *Request, w *window, page *Page, state *control.St
 	}
 	g := svc.table.grant(req, w, page, state, arrived)
 	if g != nil {
-		g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.HasFloor(namespace.ConditionProtocol), svc.Cluster.HasFloor(namespace.TreeProtocol)
+		g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
 	}
 	return g
 }

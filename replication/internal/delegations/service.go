@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -16,7 +17,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -83,7 +83,7 @@ func (svc *Service) Delegate(ctx context.Context, req Request) (*Page, error) {
 		return nil, err
 	}
 	ctx = coord.WithHolder(ctx, req.Holder)
-	if leader, ok := svc.Coord.Access.Leader(id); ok && leader != svc.Cluster.NodeID && svc.Cluster.HasFloor(namespace.DelegationProtocol) {
+	if leader, ok := svc.Coord.Access.Leader(id); ok && leader != svc.Cluster.NodeID && svc.Cluster.Uses(formats.Delegations) {
 		if page, err := call[Page](ctx, svc, leader, cluster.MethodDelegate, &req, 0); err == nil && page.Dir != nil {
 			return page, nil
 		}

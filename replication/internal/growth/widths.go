@@ -7,6 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -40,7 +41,7 @@ func (svc *Service) RunRetirement() {
 	uses := map[int]*use{}
 	svc.Background.Every(retireInterval, func() {
 		s := svc.Cluster.State()
-		if s == nil || s.Floor.Version < control.GrowthProtocol || svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
+		if s == nil || !s.Floor.Has(formats.Growth) || svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
 			return
 		}
 		for _, l := range s.Layouts {

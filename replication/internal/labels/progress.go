@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -31,7 +32,7 @@ type Progress struct {
 // Progress returns nil if no bucket is marked, or the cluster is too old to keep labels.
 func (svc *Service) Progress(ctx context.Context) *Progress {
 	marks := svc.LocalMarks()
-	if !marks.Any() || !svc.Cluster.HasFloor(namespace.TenantProtocol) {
+	if !marks.Any() || !svc.Cluster.Uses(formats.Tenants) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)

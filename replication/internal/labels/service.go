@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -153,7 +154,7 @@ func (svc *Service) Secret(ctx context.Context) (_ []byte, err error) {
 		return *secret, nil
 	}
 	marks := svc.LocalMarks()
-	if s := svc.Cluster.State(); !marks.Started && (s == nil || s.AllSpeak(namespace.TenantProtocol)) {
+	if s := svc.Cluster.State(); !marks.Started && (s == nil || s.AllSpeak(formats.Tenants.Protocol())) {
 		marks, err = svc.marksOf(ctx, object.Control)
 	}
 	if marks.Started {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -31,7 +32,7 @@ const (
 func (svc *Service) Run() {
 	leads := func() bool { return svc.Coord.Partitions()[object.Control].LeaderReplica() != nil }
 	svc.Background.Every(pollInterval, func() {
-		if !leads() || !svc.Cluster.HasFloor(namespace.TenantProtocol) {
+		if !leads() || !svc.Cluster.Uses(formats.Tenants) {
 			return
 		}
 		if marks := svc.LocalMarks(); marks.Any() {
@@ -44,7 +45,7 @@ func (svc *Service) Run() {
 // leaves failures to Run.
 func (svc *Service) PrepareFirstBucket(ctx context.Context) {
 	marks, s := svc.LocalMarks(), svc.Cluster.State()
-	if marks.Started && !marks.All || s == nil || !s.AllSpeak(namespace.TenantProtocol) {
+	if marks.Started && !marks.All || s == nil || !s.AllSpeak(formats.Tenants.Protocol()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstBucketWait)
@@ -57,7 +58,7 @@ func (svc *Service) PrepareFirstBucket(ctx context.Context) {
 		})
 	})
 	if err == nil && empty {
-		if err = svc.Coord.RequireProtocol(ctx, namespace.TenantProtocol); err == nil {
+		if err = svc.Coord.Require(ctx, formats.Tenants); err == nil {
 			err = svc.Verify(ctx, func() bool { return true })
 		}
 	}
@@ -65,7 +66,7 @@ func (svc *Service) PrepareFirstBucket(ctx context.Context) {
 }
 
 // Verify corrects all labels and then removes the marks, as long as proceed reports true. Any node
-// may run it, also beside another. The cluster must use namespace.TenantProtocol.
+// may run it, also beside another. The cluster must use formats.Tenants.
 func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 	if err := svc.lock(ctx); err != nil {
 		return err

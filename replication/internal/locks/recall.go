@@ -10,6 +10,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -119,9 +120,9 @@ func (mgr *Manager) serveRecall(_ context.Context, _ transport.Peer, request []b
 
 // checkMarker refuses a marker while some node may not know how to apply it.
 func (mgr *Manager) checkMarker(l *object.Lock) error {
-	if l.Class == object.LockMarker && !mgr.Cluster.HasFloor(namespace.DelegationProtocol) {
+	if l.Class == object.LockMarker && !mgr.Cluster.Uses(formats.Delegations) {
 		return object.Errorf(object.KindNotSupported,
-			"cached locks need protocol %d: upgrade every node", namespace.DelegationProtocol)
+			"cached locks need protocol %d: upgrade every node", formats.Delegations.Protocol())
 	}
 	return nil
 }

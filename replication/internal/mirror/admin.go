@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -29,7 +29,7 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 		err = mayAdd(m, s)
 	}
 	if err == nil {
-		err = svc.Coord.RequireProtocol(ctx, control.MirrorProtocol)
+		err = svc.Coord.Require(ctx, formats.Mirrors)
 	}
 	if err != nil {
 		return api.Mirror{}, err

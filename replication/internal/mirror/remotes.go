@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -30,7 +31,7 @@ func (svc *Service) SetRemote(ctx context.Context, mut coord.Mutation, name stri
 	if err := checkRemote(&r); err != nil {
 		return err
 	}
-	if err := svc.Coord.RequireProtocol(ctx, control.MirrorProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
 		return err
 	}
 	client, err := svc.connect(r, probeFor)
@@ -105,7 +106,7 @@ func refusedBy(remote string, err error) error {
 
 // RemoveRemote removes a remote that no mirror uses.
 func (svc *Service) RemoveRemote(ctx context.Context, mut coord.Mutation, name string) error {
-	if !svc.Cluster.HasFloor(control.MirrorProtocol) || name == "" { // an older node must not get the entry
+	if !svc.Cluster.Uses(formats.Mirrors) || name == "" { // an older node must not get the entry
 		if _, err := svc.remote(ctx, name); err != nil {
 			return err
 		}

@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -89,7 +89,7 @@ func errOtherSource(m *record) error {
 
 // attach makes a bucket the target of a source.
 func (svc *Service) attach(ctx context.Context, m *record, source string, req *attachRequest) error {
-	if err := svc.Coord.RequireProtocol(ctx, control.MirrorProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
 		return err
 	}
 	if err := svc.checkTarget(ctx, m, source, req); err != nil {

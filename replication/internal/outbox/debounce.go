@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -107,7 +108,7 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		if h := dp.Cluster.Webhook(p.Bucket); h != nil && h.Wants(notices.EventPut, p.Key) {
 			notice.Event = notices.EventPut
 		}
-		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() && dp.Cluster.HasFloor(namespace.FragmentProtocol) {
+		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() && dp.Cluster.Uses(formats.SplitDelegations) {
 			notice.In = in
 		}
 		return nil

@@ -37,8 +37,20 @@ type Info struct {
 	Keys           []string             `json:"keys,omitempty"`      // sse.File.Prints
 	SettingsDigest string               `json:"versioned,omitempty"` // cluster.Member.SettingsDigest
 
+	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
+
 	// FailingSchedules has the first MaxFailingSchedules, and only at the control leader.
 	FailingSchedules []types.ScheduleFailure `json:"failing_schedules,omitempty"`
+}
+
+// UpgradeInfo is a node's part in an upgrade.
+type UpgradeInfo struct {
+	Protocol uint64        `json:"protocol"` // the newest that it speaks
+	Revision uint64        `json:"revision"` // of that
+	Floor    uint64        `json:"floor"`    // that it has adopted
+	Ran      time.Duration `json:"ran,omitempty"`
+	Held     bool          `json:"held,omitempty"`   // by its configuration
+	Sealed   bool          `json:"sealed,omitempty"` // the previous release refuses its directories
 }
 
 // MaxFailingSchedules bounds the size of an Info.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -39,12 +40,12 @@ func grantOf(ctx context.Context, mut coord.Mutation) namespace.GrantID {
 // UsesGrants reports whether quotas are enforced by grants. It raises the protocol floor if all
 // members allow that.
 func (enf *Enforcer) UsesGrants(ctx context.Context) bool {
-	return enf.Cluster.HasFloor(namespace.TenantProtocol) || enf.Coord.RequireProtocol(ctx, namespace.TenantProtocol) == nil
+	return enf.Cluster.Uses(formats.Tenants) || enf.Coord.Require(ctx, formats.Tenants) == nil
 }
 
 // Grants reports whether a bucket has a quota of which clients can get grants.
 func (enf *Enforcer) Grants(bucket object.InodeID) bool {
-	return enf.Cluster.Quota(bucket).Limits() && enf.Cluster.HasFloor(namespace.TenantProtocol)
+	return enf.Cluster.Quota(bucket).Limits() && enf.Cluster.Uses(formats.Tenants)
 }
 
 // AllowsQueue reports whether a bucket's quota cannot refuse what the client of ctx queues.

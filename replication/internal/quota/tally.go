@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -280,7 +281,7 @@ func (enf *Enforcer) eachPartition(fn func(object.PartitionID)) {
 
 // ledger reads a bucket's ledger linearizably. It is empty in a cluster without grants.
 func (enf *Enforcer) ledger(ctx context.Context, bucket object.InodeID) (l *namespace.Ledger, err error) {
-	if !enf.Cluster.HasFloor(namespace.TenantProtocol) {
+	if !enf.Cluster.Uses(formats.Tenants) {
 		return &namespace.Ledger{Bucket: bucket}, nil
 	}
 	err = enf.Coord.InView(ctx, bucket.Partition(), func(v *namespace.View) (err error) {

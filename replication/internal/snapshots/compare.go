@@ -5,7 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -50,7 +50,7 @@ func (svc *Service) compareAll(old *Tree, new state, s scope) *Comparison {
 // compare returns a comparison that visits only what has changed, if the partitions know that.
 func (svc *Service) compare(ctx context.Context, old *Tree, new state, s scope) (*Comparison, error) {
 	c, root, limit := svc.compareAll(old, new, s), old.info.Root, maxGuided
-	if !svc.Cluster.HasFloor(control.MirrorProtocol) {
+	if !svc.Cluster.Uses(formats.Mirrors) {
 		return c, nil
 	}
 	if new.snapshotID() == 0 {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -49,7 +49,7 @@ func (svc *Service) createNamed(ctx context.Context, mut coord.Mutation, bucket,
 	if err != nil {
 		return types.Snapshot{}, err
 	}
-	if err := svc.Coord.RequireProtocol(ctx, namespace.SnapshotProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Snapshots); err != nil {
 		return types.Snapshot{}, err
 	}
 	c := &creation{Service: svc, bucket: bucket, root: root, name: name}
@@ -174,7 +174,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 		return rec, err
 	}
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
-	wide := c.wide || base == 0 && !c.Cluster.HasFloor(namespace.TenantProtocol) // a freeze says if labels suffice
+	wide := c.wide || base == 0 && !c.Cluster.Uses(formats.Tenants) // a freeze says if labels suffice
 	last := c.Coord.LastAnnounced()
 	if err := c.recall(ctx, ref, wide); err != nil {
 		return rec, err
@@ -196,7 +196,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	if err == nil && !wide && (walking || crossed) {
 		err = errCrossed
 	}
-	track := c.Cluster.HasFloor(control.MirrorProtocol)
+	track := c.Cluster.Uses(formats.Mirrors)
 	thawErr := eachUpTo(last, func(id object.PartitionID) error {
 		if frozen[id].Index == 0 {
 			return nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -34,7 +35,7 @@ func (svc *Service) SetSchedule(ctx context.Context, mut coord.Mutation, bucket 
 	}
 	_, root, err := svc.Paths.Root(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.RequireProtocol(ctx, namespace.SnapshotProtocol)
+		err = svc.Coord.Require(ctx, formats.Snapshots)
 	}
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -145,7 +146,7 @@ func (svc *Service) Usage(ctx context.Context, bucket string) (map[uint64]int64,
 // Delete removes a snapshot from the catalog. The leaders then drop its cuts.
 func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, name string) error {
 	_, root, err := svc.Paths.Root(ctx, bucket)
-	if err == nil && !svc.Cluster.HasFloor(namespace.SnapshotProtocol) {
+	if err == nil && !svc.Cluster.Uses(formats.Snapshots) {
 		_, err = svc.Open(ctx, bucket, name) // an older node must not get the entry
 	}
 	if err == nil {

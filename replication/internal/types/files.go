@@ -61,12 +61,6 @@ type RenameFlags struct {
 	UID, GID uint32
 }
 
-// DraftsProtocol is the protocol version that introduced drafts.
-const DraftsProtocol = 7
-
-// PageProtocol is the version of the node protocol from which nodes write paged chunks, and may
-// remove a directory with one log entry.
-const PageProtocol = 12
-
-// PackProtocol is the version of the node protocol from which nodes write small chunks into packs.
-const PackProtocol = 17
+// ClusterXattrs starts the names of the root directory's extended attributes that the cluster keeps
+// for itself. No mount shows such a name, and no client may change it.
+const ClusterXattrs = "bucketdb.cluster."

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -18,7 +19,7 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut coord.Mutation, c cont
 			return object.WithOp(err, op, "", "")
 		}
 	}
-	if err := svc.Coord.RequireProtocol(ctx, control.SignInProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.SignIn); err != nil {
 		return object.WithOp(err, op, "", "")
 	}
 	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.Cluster.Now().UnixNano()

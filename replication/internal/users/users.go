@@ -4,6 +4,7 @@ package users
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -68,7 +69,7 @@ func (svc *Service) Grant(ctx context.Context, mut coord.Mutation, user string, 
 
 // GrantMirror gives a user the mirror role, in place of any other.
 func (svc *Service) GrantMirror(ctx context.Context, mut coord.Mutation, user string, bucket object.InodeID) error {
-	if err := svc.Coord.RequireProtocol(ctx, control.MirrorProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
 		return err
 	}
 	return svc.change(ctx, mut, "grant", &control.Command{SetGrant: &control.SetGrant{User: user, Bucket: bucket, Role: control.RoleRead, Mirror: true}})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -67,13 +68,13 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 		return types.Bucket{}, err
 	}
 	if q.SnapshotBytes != 0 {
-		if err := svc.Coord.RequireProtocol(ctx, namespace.TenantProtocol); err != nil {
+		if err := svc.Coord.Require(ctx, formats.Tenants); err != nil {
 			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
 		}
 	}
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
 		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}}}
-	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.HasFloor(namespace.TenantProtocol) {
+	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.Uses(formats.Tenants) {
 		// Start a tree walk to count what has not been counted yet.
 		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(),
 			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
@@ -84,7 +85,7 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 			return now.Bytes == q.Bytes && now.Inodes == q.Inodes && now.SnapshotBytes == q.SnapshotBytes
 		})
 	}
-	if err == nil && svc.Cluster.HasFloor(namespace.TenantProtocol) {
+	if err == nil && svc.Cluster.Uses(formats.Tenants) {
 		err = svc.awaitSettings(ctx)
 	}
 	if err != nil {

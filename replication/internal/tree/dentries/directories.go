@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
@@ -74,7 +75,7 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 // mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.
 // Holders are the clients that create directories in their parent's partition.
 func (ed *Editor) mayBatchRmdir(ctx context.Context, mut coord.Mutation) bool {
-	return !mut.Token.Session.IsZero() && !ed.Coord.Holder(ctx).IsZero() && ed.Coord.Cluster.HasFloor(types.PageProtocol)
+	return !mut.Token.Session.IsZero() && !ed.Coord.Holder(ctx).IsZero() && ed.Coord.Cluster.Uses(formats.PagedChunks)
 }
 
 // RemoveDir removes the empty directory ino and its name in one transaction.
@@ -106,7 +107,7 @@ func (ed *Editor) RemoveDir(
 
 // inheritOwner gives an implicit directory the owner, the group and the default ACL of its parent.
 func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
-	if !ed.Coord.Upgraded(ctx) {
+	if !ed.Coord.Unified(ctx) {
 		return nil
 	}
 	parent, err := ed.Coord.GetAttr(ctx, dir.Parent)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -13,7 +14,7 @@ import (
 
 // CountsVersion reports whether the link that mut adds or removes belongs in Inode.VersionLinks.
 func (ed *Editor) CountsVersion(mut coord.Mutation) bool {
-	return mut.InVersions && ed.Coord.Cluster.HasFloor(namespace.ConditionProtocol)
+	return mut.InVersions && ed.Coord.Cluster.Uses(formats.QueuedConditions)
 }
 
 // Link adds a name for an existing inode.

@@ -3,6 +3,7 @@ package files
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -15,7 +16,7 @@ import (
 // its file or after 120 client lease periods without a write. Draft returns KindVersion if a node's
 // release lacks drafts. See fs/DESIGN.md, "Drafts".
 func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.InodeID) (*object.Inode, error) {
-	if err := svc.Coord.RequireProtocol(ctx, types.DraftsProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
 		return nil, err
 	}
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
@@ -54,7 +55,7 @@ func (svc *Service) Discard(ctx context.Context, mut coord.Mutation, ino, draft 
 func (svc *Service) endDraft(
 	ctx context.Context, mut coord.Mutation, c *namespace.Publish,
 ) (file *object.Inode, steps []uint64, err error) {
-	if err := svc.Coord.RequireProtocol(ctx, types.DraftsProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline and makes progress

@@ -21,7 +21,7 @@ const maxHashed = 4 << 20
 // hashWrite wraps the body of a write that could be a whole file, and returns a function that
 // yields its MD5 once it has been read. For other writes the function yields "".
 func (svc *Service) hashWrite(ctx context.Context, off int64, body io.Reader, o types.WriteOptions) (io.Reader, func() string) {
-	if off != 0 && !o.Append || o.Size <= 0 || o.Size > maxHashed || !svc.Coord.Upgraded(ctx) {
+	if off != 0 && !o.Append || o.Size <= 0 || o.Size > maxHashed || !svc.Coord.Unified(ctx) {
 		return body, func() string { return "" }
 	}
 	h := md5.New()
@@ -54,7 +54,7 @@ func hasMD5ETag(i *object.Inode) bool {
 
 // hashDraft sets the ETag of a Publish whose draft replaces all of a small file.
 func (svc *Service) hashDraft(ctx context.Context, c *namespace.Publish) error {
-	if c.Discard || c.Size > max(maxHashed, svc.ChunkSize) || !svc.Coord.Upgraded(ctx) {
+	if c.Discard || c.Size > max(maxHashed, svc.ChunkSize) || !svc.Coord.Unified(ctx) {
 		return nil
 	}
 	if c.Cut == nil || *c.Cut != 0 {

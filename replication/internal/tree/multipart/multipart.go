@@ -95,7 +95,7 @@ func (svc *Service) createUpload(
 	id := types.RandomID()
 	node := svc.Objects.NewInode(ctx, o, &content.Received{Cipher: c})
 	given := objects.ExplicitIn(o)
-	if svc.Coord.Upgraded(ctx) {
+	if svc.Coord.Unified(ctx) {
 		given.RecordOwner(&node)
 	}
 	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node,

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
@@ -105,7 +106,7 @@ func (svc *Service) copyObject(
 	if reencryption != nil {
 		return svc.copyData(ctx, mut, r, newBucket, newKey, put, reencryption.Cipher)
 	}
-	if sameKey && o.Version == "" && svc.Cluster.Unified() {
+	if sameKey && o.Version == "" && svc.Cluster.Uses(formats.UnifiedRules) {
 		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
 	}
 	res, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {

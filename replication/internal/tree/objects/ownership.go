@@ -71,7 +71,7 @@ func UploadInode(rec *namespace.UploadRec) (object.Inode, Explicit) {
 // of node take precedence over those in its user metadata.
 func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Conditions, given Explicit) namespace.Put {
 	put := namespace.Put{Node: node, Cond: types.LogConditions(c), Inherit: !given.Mode}
-	if !svc.Coord.Upgraded(ctx) {
+	if !svc.Coord.Unified(ctx) {
 		return put
 	}
 	stated := given.override(namespace.ParsePOSIXMetadata(node.Meta, false), &node)
@@ -85,7 +85,7 @@ func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Condi
 // newCopyPut is NewPut for a copy, whose node has the source's attributes. A copy to another key is
 // owned like a new object; a copy onto its own key keeps its owner.
 func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.CopyOptions, sameKey bool) namespace.Put {
-	if !svc.Coord.Upgraded(ctx) || sameKey && !o.Replace {
+	if !svc.Coord.Unified(ctx) || sameKey && !o.Replace {
 		return namespace.Put{Node: node, Cond: types.LogConditions(o.Cond)}
 	}
 	node.Mode &= 0o1777
@@ -105,7 +105,7 @@ func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.C
 func (svc *Service) applyDirAttributes(ctx context.Context, a *namespace.SetAttr, o types.PutOptions) error {
 	given := object.Inode{Mode: o.Mode & 0o7777, UID: o.UID, GID: o.GID, Mtime: o.Mtime.UnixNano()}
 	stated := ExplicitIn(o).override(namespace.ParsePOSIXMetadata(o.Meta, true), &given)
-	if stated == (namespace.POSIXMetadata{}) || !svc.Coord.Upgraded(ctx) {
+	if stated == (namespace.POSIXMetadata{}) || !svc.Coord.Unified(ctx) {
 		return nil
 	}
 	a.UID, a.GID, a.Mtime = stated.UID, stated.GID, stated.Mtime

@@ -120,7 +120,7 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 	node.SSE = rc.Cipher.SSE()
 	if !o.Mtime.IsZero() {
 		node.Mtime = o.Mtime.UnixNano()
-		if o.ETag != "" && svc.Coord.Upgraded(ctx) { // an import keeps both validators of its source
+		if o.ETag != "" && svc.Coord.Unified(ctx) { // an import keeps both validators of its source
 			node.Modified = node.Mtime
 		}
 	}

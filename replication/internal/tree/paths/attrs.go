@@ -7,6 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -51,7 +52,7 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 
 // fillFromLeader reads inodes of a partition without a local replica. It reports false if a view has to.
 func (res *Resolver) fillFromLeader(ctx context.Context, id object.PartitionID, entries []object.DirEntry) bool {
-	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil || !res.Cluster.HasFloor(namespace.FragmentProtocol) {
+	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil || !res.Cluster.Uses(formats.SplitDelegations) {
 		return false
 	}
 	leader, known := res.Coord.Access.Leader(id)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -89,7 +90,7 @@ func (res *Resolver) LocateForChange(ctx context.Context, bucket, key string) (L
 // the change involves more than the key's directory.
 func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (p Location, ok bool) {
 	// An older node does not wait out the settings lease, and counts on a read for each change.
-	if settled == 0 || !res.Cluster.HasFloor(types.PageProtocol) {
+	if settled == 0 || !res.Cluster.Uses(formats.PagedChunks) {
 		return p, false
 	}
 	chain, ok := res.chains.Get(at)

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -105,7 +106,7 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 		return tx, object.Errorf(object.KindExists, "the destination already exists")
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
-		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.HasFloor(namespace.ScaleProtocol)}
+		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.Uses(formats.Splits)}
 	tx = coord.Transaction{
 		Operations: []coord.Operation{rn.SourceIntent(e)},
 		Decider:    rn.target.Partition(),

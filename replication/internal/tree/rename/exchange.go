@@ -3,6 +3,7 @@ package rename
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -33,7 +34,7 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	}
 	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
-	if rn.source.Partition() != rn.target.Partition() && svc.Cluster.HasFloor(namespace.FragmentProtocol) {
+	if rn.source.Partition() != rn.target.Partition() && svc.Cluster.Uses(formats.SplitDelegations) {
 		if events := svc.Notices.ForLink(ctx, coord.Mutation{}, rn.Dir, rn.Name, other.Inode, other.Type); events.Notices != nil {
 			rn.sourceNotices = &events.Notices
 		}
@@ -101,11 +102,11 @@ func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespac
 	}
 	var ops []coord.Operation
 	for _, side := range sides {
-		side.Renamed = side.ToType == object.TypeDirectory && svc.Cluster.HasFloor(namespace.ScaleProtocol)
+		side.Renamed = side.ToType == object.TypeDirectory && svc.Cluster.Uses(formats.Splits)
 		ops = append(ops, coord.Operation{Partition: side.Dir.Partition(), Do: namespace.Half{Swap: side}})
 	}
 	for i, from := range sides {
-		if to := sides[1-i]; from.Type != object.TypeDirectory && svc.Cluster.HasFloor(namespace.TenantProtocol) {
+		if to := sides[1-i]; from.Type != object.TypeDirectory && svc.Cluster.Uses(formats.Tenants) {
 			recount, err := svc.recount(ctx, from.Dir, from.Name, from.Inode, to.Dir)
 			if err != nil {
 				return coord.Transaction{}, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -62,7 +63,7 @@ func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespa
 
 // relabel queues a renamed directory if it lacks the label of its new parent.
 func (svc *Service) relabel(ctx context.Context, rec *namespace.DirRename, moved object.InodeID) error {
-	if !rec.Marked && (rec.Labeled || !svc.Cluster.HasFloor(namespace.TenantProtocol)) {
+	if !rec.Marked && (rec.Labeled || !svc.Cluster.Uses(formats.Tenants)) {
 		return nil
 	}
 	dir, err := svc.Coord.DirAtRest(ctx, moved, nil)

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -108,7 +109,7 @@ func (svc *Service) revalidate(ctx context.Context, rn *dirRename) error {
 }
 
 func (svc *Service) recordMoveTimes(ctx context.Context, rn *dirRename) error {
-	if !svc.Coord.Upgraded(ctx) {
+	if !svc.Coord.Unified(ctx) {
 		return nil
 	}
 	for _, m := range rn.moves() {
@@ -299,7 +300,7 @@ func (svc *Service) isLocal() bool {
 
 // switchToPathEpochs outdates all paths that were resolved without a guard, as a rename of nothing.
 func (svc *Service) switchToPathEpochs(ctx context.Context) error {
-	if err := svc.Coord.RequireProtocol(ctx, namespace.ScaleProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
 		return err
 	}
 	return svc.withRecord(ctx, &namespace.BeginRename{Local: true}, func(rec *namespace.DirRename) (_ bool, err error) {
@@ -322,7 +323,7 @@ const (
 // Prepare gives a cluster path epochs if all its nodes support them, so that not even the first rename in
 // a new cluster involves every partition. It leaves failures to WatchRecord.
 func (svc *Service) Prepare(ctx context.Context) {
-	if s := svc.Cluster.State(); svc.isLocal() || s == nil || !s.AllSpeak(namespace.ScaleProtocol) {
+	if s := svc.Cluster.State(); svc.isLocal() || s == nil || !s.AllSpeak(formats.Splits.Protocol()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, prepareWait)
@@ -336,7 +337,7 @@ func (svc *Service) WatchRecord() {
 	var owner object.TxID
 	var since time.Time
 	svc.Background.Every(watchEvery, func() {
-		if svc.Coord.Partitions()[object.Control].LeaderReplica() == nil || !svc.Cluster.HasFloor(namespace.ScaleProtocol) {
+		if svc.Coord.Partitions()[object.Control].LeaderReplica() == nil || !svc.Cluster.Uses(formats.Splits) {
 			return
 		}
 		switch rec, ctx := svc.localRecord(), svc.Background.Context(); {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -253,7 +254,7 @@ func (svc *Service) moveName(
 	ops := []coord.Operation{rn.SourceIntent(e)}
 	ops[0].Do.Moving.Hint = svc.Coord.Hint(rn.NewDir, rn.NewName)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
-	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.HasFloor(namespace.ScaleProtocol) {
+	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.Uses(formats.Splits) {
 		ops[0].Do.Moving.Removal = &mut.Notices[i]
 		mut.Notices = slices.Concat(mut.Notices[:i], mut.Notices[i+1:])
 	}
@@ -291,7 +292,7 @@ const touchTimeout = 2 * time.Second
 // rename, and records its new name. The rename has committed, and stands if Touch fails.
 func (svc *Service) Touch(ctx context.Context, ino, dir object.InodeID, name string) {
 	timeout := touchTimeout
-	if detached := context.WithoutCancel(ctx); svc.Coord.Upgraded(detached) { // caches rely on Last-Modified
+	if detached := context.WithoutCancel(ctx); svc.Coord.Unified(detached) { // caches rely on Last-Modified
 		ctx, timeout = detached, background.StepTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -3,6 +3,7 @@ package rename
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -14,7 +15,7 @@ import (
 // addWhiteout sets rn.whiteout, and returns the mutation that spends its quota. The caller must call
 // done when the rename has ended. See ../DESIGN.md, "Whiteouts".
 func (svc *Service) addWhiteout(ctx context.Context, mut coord.Mutation, rn *Request) (_ coord.Mutation, done func(), err error) {
-	if err = svc.Coord.RequireProtocol(ctx, namespace.WhiteoutProtocol); object.IsKind(err, object.KindVersion) {
+	if err = svc.Coord.Require(ctx, formats.Whiteouts); object.IsKind(err, object.KindVersion) {
 		err = object.Errorf(object.KindNotSupported, "a rename with a whiteout is not supported until every node is upgraded")
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -133,7 +134,7 @@ func (svc *Service) Run() {
 	svc.Background.Every(tick, func() {
 		review := time.Since(reviewed) >= reviewEvery
 		due := svc.activity.take(review)
-		if svc.Cluster.Alone() || !svc.Cluster.HasFloor(namespace.ScaleProtocol) {
+		if svc.Cluster.Alone() || !svc.Cluster.Uses(formats.Splits) {
 			return
 		}
 		ctx := svc.Background.Context()

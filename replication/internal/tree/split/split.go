@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -62,7 +63,7 @@ func (svc *Service) Split(ctx context.Context, id object.InodeID, partitions []o
 
 // Begin is Split, but moves no name.
 func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
-	if err := svc.Coord.RequireProtocol(ctx, namespace.ScaleProtocol); err != nil {
+	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
 		return err
 	}
 	return svc.Coord.Retry(ctx, func() error {

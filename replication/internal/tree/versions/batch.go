@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -28,7 +29,7 @@ func (vs *Store) PrepareBatch(ctx context.Context, id object.PartitionID, b name
 // or one entry cannot do that.
 func (vs *Store) CommitCall(ctx context.Context, mut coord.Mutation, step namespace.Step) (_ *namespace.Result, done bool, _ error) {
 	at, displaces := step.DisplacedAt()
-	if !displaces || !vs.Cluster.HasFloor(namespace.TenantProtocol) {
+	if !displaces || !vs.Cluster.Uses(formats.Tenants) {
 		return nil, false, nil
 	}
 	pl, err := vs.prepare(ctx, at.Dir.Partition(), namespace.Batch{Steps: []namespace.Step{step}})

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -50,7 +51,7 @@ func (vs *Store) Snapshot(ctx context.Context, ino, dir object.InodeID, name str
 // ChargeCopy charges the quota for the version that SaveCopy is about to create, in a cluster whose
 // versions share no bytes. Otherwise the entry that creates the version spends a grant.
 func (vs *Store) ChargeCopy(ctx context.Context, p *paths.Location, file *object.Inode) (done func(), err error) {
-	if vs.Coord.Upgraded(ctx) {
+	if vs.Coord.Unified(ctx) {
 		return func() {}, nil
 	}
 	g := quota.Growth{In: file.ID, Usage: namespace.Usage{Bytes: file.Blocks, Inodes: 1}}
@@ -81,7 +82,7 @@ func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *objec
 	latest, err := vs.LatestTime(ctx, p, v, current)
 	if err == nil {
 		_, err = vs.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID,
-			Born: max(time.Now().UnixNano(), latest+1), Cond: c, KeepCtime: vs.Cluster.HasFloor(namespace.TenantProtocol)}})
+			Born: max(time.Now().UnixNano(), latest+1), Cond: c, KeepCtime: vs.Cluster.Uses(formats.Tenants)}})
 	}
 	return err
 }
@@ -169,7 +170,7 @@ func (vs *Store) putSnapshot(
 	ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader,
 ) (*namespace.Result, error) {
 	mut := coord.Mutation{InVersions: true}
-	if !vs.Coord.Upgraded(ctx) {
+	if !vs.Coord.Unified(ctx) {
 		body, err := vs.Content.Share(ctx, []*content.Reader{r}, at.Dir.Partition())
 		if err != nil {
 			return nil, err
