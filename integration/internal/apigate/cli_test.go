@@ -23,6 +23,10 @@ func TestCommandLineIsKept(t *testing.T) {
 		if len(cli.Commands) < 40 || len(cli.ConfigKeys) < 40 {
 			t.Fatalf("the reference has only %d commands and %d config keys", len(cli.Commands), len(cli.ConfigKeys))
 		}
+		if !release.Before(released.Third) {
+			cli.names().require(t, "mirror promote", "remote add --credentials-file", "provider set --audience", "login",
+				"sync --max-delete", "mount --notify", "mount --token-file")
+		}
 		t.Logf("%d commands, %d config keys", len(cli.Commands), len(cli.ConfigKeys))
 		report(t, newProber(t).breaks(cli))
 	})
@@ -68,6 +72,19 @@ type command struct {
 
 type flag struct{ Name, Shorthand, Type string }
 
+// names spells each command, alone and with each of its flags.
+func (cli commandLine) names() names {
+	all := names{}
+	for _, c := range cli.Commands {
+		path := strings.Join(c.Path, " ")
+		all[path] = true
+		for _, f := range c.Flags {
+			all[path+" --"+f.Name] = true
+		}
+	}
+	return all
+}
+
 // releasedCLI reads the release's command tree, including hidden commands and flags.
 func releasedCLI(t *testing.T, release released.Release) (cli commandLine) {
 	source, err := release.Source(t.Context())
@@ -75,7 +92,7 @@ func releasedCLI(t *testing.T, release released.Release) (cli commandLine) {
 	describe, err := filepath.Abs("testdata/describe_cli.go")
 	check(t, err)
 	overlay := writeJSON(t, map[string]any{"Replace": map[string]string{filepath.Join(source, "cmd/bucketdb/describe_cli.go"): describe}})
-	cmd := exec.CommandContext(t.Context(), "go", "run", "-overlay", overlay, "./cmd/bucketdb")
+	cmd := exec.CommandContext(t.Context(), "go", "run", "-trimpath", "-ldflags=-s -w", "-overlay", overlay, "./cmd/bucketdb")
 	cmd.Dir, cmd.Stderr = source, t.Output()
 	check(t, json.Unmarshal(must(t, cmd.Output), &cli))
 	return cli
@@ -132,7 +149,7 @@ func (p *prober) flagProbes(c command, f flag) []probe {
 		"bool": {"false"}, "string": {"any text"}, "stringSlice": {"a,b"}, "stringArray": {`a,"b`},
 		"int": {"-2147483649"}, "int32": {"-2147483648"}, "int64": {"-2147483649"},
 		"duration": {"1m30s"}, "SIZE": {"4096", "4MiB"}, "OPTIONS": {"ro"},
-		"DURATION": {"1m30s", "7d"}, "PATTERN": {"*.tmp"},
+		"DURATION": {"1m30s", "7d"}, "PATTERN": {"*.tmp"}, "N": {"0", "2147483648"},
 	}[f.Type]
 	if !ok {
 		p.t.Fatalf("no sample value for --%s of type %s", f.Name, f.Type)
