@@ -1376,6 +1376,41 @@ paths:
       responses:
         "200": {description: All current settings, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /cluster/upgrade:
+    get:
+      tags: [cluster]
+      operationId: upgrade
+      summary: Each node's version, and whether the nodes can return to the previous release
+      description: >-
+        Queries every node, and needs no quorum. Until an upgrade is finished, the cluster keeps the formats of the previous release. Nodes
+        before 0.4.0 have none of the routes under /cluster/upgrade (404, NotSupported).
+      responses:
+        "200": {description: The upgrade, content: {application/json: {schema: {$ref: "#/components/schemas/Upgrade"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/upgrade/hold:
+    put:
+      tags: [cluster]
+      operationId: holdUpgrade
+      summary: Keep the upgrade from finishing by itself
+      description: >-
+        The hold is replicated, and outlasts restarts and returns to the previous release. Refused (409, Conflict) if the upgrade is
+        finishing or finished. It is safe to repeat.
+      responses: {"204": {description: Held}, default: {$ref: "#/components/responses/Problem"}}
+    delete:
+      tags: [cluster]
+      operationId: undoUpgradeHold
+      summary: Let the upgrade finish by itself again
+      description: Time under the hold counts towards the seven days, so the upgrade may finish at once. Without a hold, nothing changes.
+      responses: {"204": {description: Not held}, default: {$ref: "#/components/responses/Problem"}}
+  /cluster/upgrade/finish:
+    post:
+      tags: [cluster]
+      operationId: finishUpgrade
+      summary: Switch to the new formats, after which no node can return to the previous release
+      description: >-
+        Overrides a hold, and responds when every node uses the new formats. Refused if a node runs an older version (500, Version) or does
+        not respond (503, Unavailable). An interrupted finish completes by itself once every node responds. It is safe to repeat.
+      responses: {"204": {description: Finished}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/check:
     get:
       tags: [cluster]
@@ -1383,8 +1418,9 @@ paths:
       summary: Check the consistency of this node's store
       description: |
         Checks that every name refers to an inode, every inode has its names, counts are correct, and the recorded chunks match those on
-        disk. It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
-        so that a change in progress is not mistaken for one. The result is exact if `open` and `garbage` are 0. One check runs at a time
+        disk. It also compares the replicas of each partition by hash, for which it appends one empty entry to the partition's log.
+        It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
+        so that a change in progress is not mistaken for one; a difference between replicas needs only one pass. The result is exact if `open` and `garbage` are 0. One check runs at a time
         (otherwise 409, Busy). It uses at most 64 MiB regardless of the store's size, and responds when it is done, within 30 minutes.
       responses:
         "200": {description: The findings; `ok` is true if there are none but `stray-data`, content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
@@ -2576,6 +2612,7 @@ components:
       properties:
         node: {type: string, description: the responding node}
         labels: {$ref: "#/components/schemas/LabelProgress"}
+        upgrade: {$ref: "#/components/schemas/Upgrade"}
         mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
@@ -2603,6 +2640,36 @@ components:
             required: [id, term, applied, durable]
             additionalProperties: false
             properties: {id: {type: integer}, leader: {type: string}, term: {type: integer}, applied: {type: integer}, durable: {type: integer}}
+    Upgrade:
+      type: object
+      required: [state, release, nodes]
+      additionalProperties: false
+      properties:
+        state:
+          type: string
+          enum: [pending, mixed, held, finishing, finished]
+          description: >-
+            `pending`: all nodes run the new version, and it finishes by itself. `mixed`: a node runs an older version. `held`: it does not
+            finish by itself. `finishing`: it completes once every node responds. `finished`: the cluster uses the new formats. If several
+            apply, the last of them is reported.
+        release: {type: string, description: the version of the responding node}
+        protocol: {type: integer, description: the peer protocol version that the cluster uses}
+        return_to: {type: string, description: the release to which every node can still return; absent if there is none}
+        finishes_in_ns: {type: integer, format: int64, description: "while pending, the running time that is left; absent if it is due or a node does not respond"}
+        nodes: {type: array, items: {$ref: "#/components/schemas/UpgradeNode"}}
+    UpgradeNode:
+      type: object
+      required: [id, release, protocol, reachable, can_return]
+      additionalProperties: false
+      properties:
+        id: {type: string}
+        release: {type: string, description: its version}
+        protocol: {type: integer, description: the newest peer protocol version that it supports}
+        reachable: {type: boolean}
+        error: {type: string, description: why it is not reachable}
+        ran_ns: {type: integer, format: int64, description: for how long it has run the new version while the upgrade is open}
+        held: {type: boolean, description: the program that embeds it holds the upgrade}
+        can_return: {type: boolean}
     Disk:
       type: object
       required: [id, path, state, total_bytes, free_bytes]
@@ -2837,5 +2904,6 @@ components:
         `references`: a chunk's reference count is wrong. `names`: names, inodes, types and link counts are inconsistent. `stray-data`: a
         chunk file is on disk but not recorded. `not-checked`: a node did not respond, so its data was not checked. `locks`: the locks on a
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.
-      enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots]
+        `replicas`: the replicas of a partition differ.
+      enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots, replicas]
     Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}}}

@@ -66,14 +66,31 @@ func persistentProblems(ctx context.Context, check func(context.Context) (*repli
 }
 
 // inBoth returns the problems in both reports, and all current ones of a truncated kind.
+//
+// Two kinds are not matched by their text, which names a log index or a cause. Replicas are compared
+// at one index, so a single pass proves a difference.
 func inBoth(before, now *replication.CheckReport) []replication.Problem {
 	had := make(map[replication.Problem]bool, len(before.Problems))
 	for _, p := range before.Problems {
 		had[p] = true
 	}
-	return slices.DeleteFunc(slices.Clone(now.Problems), func(p replication.Problem) bool {
+	problems := slices.DeleteFunc(slices.Clone(now.Problems), func(p replication.Problem) bool {
+		switch p.Kind {
+		case replication.ProblemReplicas:
+			return false
+		case replication.ProblemUnchecked:
+			return len(ofKind(before, p.Kind)) == 0
+		}
 		return !had[p] && !before.Truncated(p.Kind) && !now.Truncated(p.Kind)
 	})
+	if len(ofKind(now, replication.ProblemReplicas)) == 0 {
+		problems = append(problems, ofKind(before, replication.ProblemReplicas)...)
+	}
+	return problems
+}
+
+func ofKind(r *replication.CheckReport, kind replication.ProblemKind) []replication.Problem {
+	return slices.DeleteFunc(slices.Clone(r.Problems), func(p replication.Problem) bool { return p.Kind != kind })
 }
 
 // isFault reports whether a problem violates an invariant. An orphan chunk does not: a crash leaves
@@ -83,14 +100,12 @@ func isFault(p replication.Problem) bool { return p.Kind != replication.ProblemS
 // resultOf groups a report's problems by kind.
 func resultOf(node string, r *replication.CheckReport) api.CheckResult {
 	out := api.CheckResult{Node: node, OK: !slices.ContainsFunc(r.Problems, isFault), Inodes: r.Inodes, Dentries: r.Dentries, Extents: r.Extents, Chunks: r.Chunks,
-		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0}
+		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0, Replicas: r.Replicas, Uncompared: r.Uncompared}
 	for _, kind := range replication.ProblemKinds() {
 		f := finding(kind)
 		f.Truncated, f.Unlisted = r.Truncated(kind), r.Unlisted[kind]
-		for _, p := range r.Problems {
-			if p.Kind == kind {
-				f.Problems = append(f.Problems, p.Text)
-			}
+		for _, p := range ofKind(r, kind) {
+			f.Problems = append(f.Problems, p.Text)
 		}
 		if len(f.Problems) > 0 {
 			out.Findings = append(out.Findings, f)
@@ -112,7 +127,7 @@ func finding(kind replication.ProblemKind) api.Finding {
 		f.Meaning = "An orphan chunk is using space. No data is affected."
 		f.Advice = "Nothing: the node audits its chunks at startup and every hour, and deletes orphans. Report it if it is still there after two hours. Do not delete files by hand."
 	case replication.ProblemUnchecked:
-		f.Meaning = "A node did not respond, so its copies and shards were not checked. Data is not necessarily affected: problems on the other nodes are listed separately."
+		f.Meaning = "A node did not respond, so its copies, shards or replicas were not checked. Data is not necessarily affected: problems on the other nodes are listed separately."
 		f.Advice = "Make sure that the node is running and reachable from the node that ran the check, then check again."
 	case replication.ProblemLocks:
 		f.Meaning = "The records of a file's locks are inconsistent. Two programs may hold the same lock, or none may be able to get it; stored data is not affected."
@@ -123,6 +138,10 @@ func finding(kind replication.ProblemKind) api.Finding {
 	case replication.ProblemSnapshots:
 		f.Meaning = "What a partition keeps for snapshots is inconsistent. A snapshot may lack files or show a wrong size, or space is never freed; the buckets themselves are not affected."
 		f.Advice = "Take a new snapshot, and do not rely on the older ones. This is a bug in BucketDB: report it with this output."
+	case replication.ProblemReplicas:
+		f.Meaning = "The replicas of a partition hold different metadata after the same log entries. Clients may see different files, depending on which node leads the partition."
+		f.Advice = "Do not finish an open upgrade: hold it with 'bucketdb cluster upgrade hold'. Stop the node that differs, keep a copy of its metadata directory, and " +
+			"replace it with a node on empty directories, as docs/recovery.md describes. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemReferences:
 		f.Meaning = "A chunk's reference count is wrong. If it is too high, the space is never reclaimed. If it is too low, deleting one file could delete data that another needs."
 		f.Advice = "Make a backup before you delete anything that was copied or linked. This is a bug in BucketDB: report it with this output."

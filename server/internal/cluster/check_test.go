@@ -54,8 +54,13 @@ func TestOnlyPersistentProblemsAreReported(t *testing.T) {
 		r := replication.CheckReport{Unlisted: truncated}
 		for _, text := range texts {
 			kind := replication.ProblemReferences
-			if strings.HasPrefix(text, "stray") {
+			switch word, _, _ := strings.Cut(text, " "); word {
+			case "stray":
 				kind = replication.ProblemStray
+			case "differs":
+				kind = replication.ProblemReplicas
+			case "silent":
+				kind = replication.ProblemUnchecked
 			}
 			r.Problems = append(r.Problems, replication.Problem{Kind: kind, Text: text})
 		}
@@ -67,15 +72,19 @@ func TestOnlyPersistentProblemsAreReported(t *testing.T) {
 		passes passes
 		want   replication.CheckReport
 	}{
-		"sound":                     {passes{report(nil)}, report(nil)},
-		"one that goes":             {passes{report(nil, "a"), report(nil)}, report(nil)},
-		"one goes, one comes":       {passes{report(nil, "a"), report(nil, "b")}, report(nil)},
-		"one stays":                 {passes{report(nil, "a", "b"), report(nil, "b", "c"), report(nil, "c", "b")}, report(nil, "b")},
-		"of another kind":           {passes{report(nil, "a"), {Problems: []replication.Problem{{Kind: replication.ProblemNames, Text: "a"}}}}, report(nil)},
-		"more strays than listed":   {passes{report(stray, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
-		"which hide nothing":        {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "a"), report(stray, "stray 3", "a")}, report(stray, "stray 3", "a")},
-		"and make no others stay":   {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "b"), report(stray, "stray 3", "c")}, report(stray, "stray 3")},
-		"a list that is cut in one": {passes{report(nil, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
+		"sound":                      {passes{report(nil)}, report(nil)},
+		"one that goes":              {passes{report(nil, "a"), report(nil)}, report(nil)},
+		"a replica at three indexes": {passes{report(nil, "differs at 1"), report(nil, "differs at 2"), report(nil, "differs at 3")}, report(nil, "differs at 3")},
+		"a replica in one pass":      {passes{report(nil, "differs at 1"), report(nil), report(nil)}, report(nil, "differs at 1")},
+		"a node with three causes":   {passes{report(nil, "silent 1"), report(nil, "silent 2"), report(nil, "silent 3")}, report(nil, "silent 3")},
+		"a node that returns":        {passes{report(nil, "silent 1"), report(nil)}, report(nil)},
+		"one goes, one comes":        {passes{report(nil, "a"), report(nil, "b")}, report(nil)},
+		"one stays":                  {passes{report(nil, "a", "b"), report(nil, "b", "c"), report(nil, "c", "b")}, report(nil, "b")},
+		"of another kind":            {passes{report(nil, "a"), {Problems: []replication.Problem{{Kind: replication.ProblemNames, Text: "a"}}}}, report(nil)},
+		"more strays than listed":    {passes{report(stray, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
+		"which hide nothing":         {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "a"), report(stray, "stray 3", "a")}, report(stray, "stray 3", "a")},
+		"and make no others stay":    {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "b"), report(stray, "stray 3", "c")}, report(stray, "stray 3")},
+		"a list that is cut in one":  {passes{report(nil, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
 	} {
 		n := 0
 		r, err := persistentProblems(t.Context(), func(context.Context) (*replication.CheckReport, error) {
@@ -116,7 +125,7 @@ func TestEveryProblemHasAKindAndAdvice(t *testing.T) {
 		t.Fatal(err)
 	}
 	documented := contract.Components.Schemas["FindingKind"].Enum
-	clients := []api.FindingKind{api.FindingMissing, api.FindingReferences, api.FindingNames, api.FindingStray, api.FindingUnchecked, api.FindingLocks, api.FindingUsage, api.FindingSnapshots}
+	clients := []api.FindingKind{api.FindingMissing, api.FindingReferences, api.FindingNames, api.FindingStray, api.FindingUnchecked, api.FindingLocks, api.FindingUsage, api.FindingSnapshots, api.FindingReplicas}
 	kinds := replication.ProblemKinds()
 	if len(documented) != len(kinds) || len(clients) != len(kinds) {
 		t.Fatalf("%v, documented are %v, the client knows %v", kinds, documented, clients)
@@ -131,5 +140,13 @@ func TestEveryProblemHasAKindAndAdvice(t *testing.T) {
 		if f.Kind != kind.String() || f.Kind != clients[i] || documented[i] != kind.String() || f.Meaning == "" || f.Advice == "" || !f.Truncated || f.Unlisted != 3 {
 			t.Errorf("%s (documented %v, client %s): %+v", kind, documented[i], clients[i], f)
 		}
+	}
+}
+
+func TestResultCountsTheReplicas(t *testing.T) {
+	t.Parallel()
+	r := resultOf("n1", &replication.CheckReport{Replicas: 8, Uncompared: []string{"node n3 is old"}})
+	if !r.OK || r.Replicas != 8 || len(r.Uncompared) != 1 {
+		t.Errorf("%+v", r)
 	}
 }

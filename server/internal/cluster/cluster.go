@@ -26,7 +26,9 @@ type Node interface {
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	Drain(ctx context.Context, node string, undo bool) error
 	EvictClient(ctx context.Context, session object.ClientID) (replication.ClientEviction, error)
+	FinishUpgrade(ctx context.Context) error
 	Grow(ctx context.Context, total int) error
+	HoldUpgrade(ctx context.Context, hold bool) error
 	LabelProgress(ctx context.Context) *replication.LabelProgress
 	LoadHistory(ctx context.Context) replication.LoadHistory
 	Remove(ctx context.Context, node string) error
@@ -35,6 +37,7 @@ type Node interface {
 	Settings(ctx context.Context) (replication.Settings, error)
 	Status(ctx context.Context) (replication.Status, error)
 	TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error)
+	Upgrade(ctx context.Context) (*replication.UpgradeStatus, error)
 	View(ctx context.Context) (*replication.Overview, error)
 }
 
@@ -64,6 +67,10 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/cluster/partitions/:partition/transfer", rest.Counted, rest.Own, s.transfer)
 	handle("GET", "/cluster/settings", rest.Counted, rest.Read, s.settings)
 	handle("PATCH", "/cluster/settings", rest.Counted, rest.Own, s.configure)
+	handle("GET", "/cluster/upgrade", rest.Counted, rest.Read, s.upgrade)
+	handle("POST", "/cluster/upgrade/finish", rest.Counted, rest.Own, s.finishUpgrade)
+	handle("PUT", "/cluster/upgrade/hold", rest.Counted, rest.Own, s.holdUpgrade)
+	handle("DELETE", "/cluster/upgrade/hold", rest.Counted, rest.Own, s.holdUpgrade)
 }
 
 // cluster is GET /cluster. A node that has no map yet reports its own status.
@@ -89,7 +96,7 @@ func (s *Service) cluster(c *gin.Context) error {
 		}
 		out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
 		out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)
-		tolerance = api.Tolerance(v.Tolerance)
+		tolerance, out.Upgrade = api.Tolerance(v.Tolerance), upgradeOf(&v.Upgrade)
 		for _, d := range v.Disks {
 			out.Disks = append(out.Disks, api.Disk(d))
 		}

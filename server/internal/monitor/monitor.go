@@ -198,6 +198,13 @@ func emitStatus(e emitter, st replication.Status) {
 	for _, n := range st.Nodes {
 		nodes[n.State]++
 	}
+	upgrade := map[string]uint64{}
+	for _, state := range replication.UpgradeStates() {
+		upgrade[string(state)] = 0
+	}
+	if st.Upgrade != "" {
+		upgrade[string(st.Upgrade)] = 1
+	}
 	e(prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, ready))
 	if st.Stored != (replication.Stored{}) {
 		e.gauges("stored_bytes", "kind", map[string]uint64{"chunks": uint64(st.Stored.ChunkBytes), "metadata": uint64(st.Stored.MetadataBytes)},
@@ -209,6 +216,7 @@ func emitStatus(e emitter, st replication.Status) {
 		"Inodes of the storage paths, by state (total, free).")
 	e.gauges("disks", "state", disks, "Data disks of this node, by state (ok, draining, failed, missing, unused).")
 	e.gauges("nodes", "state", nodes, "Nodes in the cluster, by state (joining, up, draining, gone, removed).")
+	e.gauges("upgrade_state", "state", upgrade, "1 for the state of the upgrade as this node sees it (mixed, pending, held, finishing, finished), and 0 for the others.")
 	e.gauges("moves_left", "what", map[string]uint64{"partitions": uint64(st.Progress.PartitionsLeft), "chunk_groups": uint64(st.Progress.GroupsLeft)},
 		"Items not in their planned location (partitions, chunk_groups), according to this node's map.")
 	e.gauge("partitions", int64(len(st.Partitions)), "Raft groups on this node.")

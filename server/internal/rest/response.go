@@ -162,8 +162,21 @@ func ProblemOf(err error, requestID string) api.Problem {
 	if errors.Is(err, replication.ErrSnapshotLimit) { // the hint of its kind would not help
 		p.Hint = "delete snapshots that you no longer need, or let the bucket's schedule keep fewer"
 	}
+	if h, ok := errors.AsType[hinted](err); ok {
+		p.Hint = h.hint
+	}
 	return p
 }
+
+type hinted struct {
+	error
+	hint string
+}
+
+func (h hinted) Unwrap() error { return h.error }
+
+// WithHint gives an error's response another hint than that of its kind.
+func WithHint(err error, hint string) error { return hinted{err, hint} }
 
 // challenges returns the authentication schemes to offer. Basic makes a browser open a dialog,
 // which is useless for what a page loads.
