@@ -155,10 +155,12 @@ func writeDraft(t *testing.T, f recordFixture) {
 func verifyDraft(t *testing.T, f recordFixture) {
 	want := f.content("published", chunkedSize)
 	f.wantKeys(t, "file")
-	f.wantObject(t, "file", want)
+	if !f.finished {
+		f.wantObject(t, "file", want)
 
-	_, err := f.rest.Publish(t.Context(), f.inode(t, "file"), api.Publish{Draft: api.ID(f.draft)})
-	check(t, err)
+		_, err := f.rest.Publish(t.Context(), f.inode(t, "file"), api.Publish{Draft: api.ID(f.draft)})
+		check(t, err)
+	}
 	copy(want[draftOffset:], f.content("draft", 50_000))
 	f.wantObject(t, "file", want)
 }
@@ -200,6 +202,10 @@ func verifyFileLock(t *testing.T, f recordFixture) {
 	inode, want := f.inode(t, "file"), exclusiveRange()
 	conflict, err := f.rest.TestLock(t.Context(), inode, want)
 	check(t, err)
+	if f.finished {
+		wantSame(t, "lock after the end of its client lease", conflict, nil)
+		return
+	}
 	if conflict == nil {
 		t.Fatal("the lock is gone")
 	}

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -39,14 +40,20 @@ func writeUser(t *testing.T, f recordFixture) {
 }
 
 func verifyUser(t *testing.T, f recordFixture) {
-	user, get := s3Client(f.s3Address, f.key), &s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")}
+	f.wantReadRole(t, s3Client(f.s3Address, f.key))
+	_, err := s3Client(f.s3Address, f.revoked).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")})
+	wantS3ErrorCode(t, "read with the revoked key", err, "InvalidAccessKeyId")
+}
+
+// wantReadRole checks that a user can read the key "object", and cannot delete it.
+func (f recordFixture) wantReadRole(t *testing.T, user *s3.Client) {
+	t.Helper()
+	get := &s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")}
 	got, err := user.GetObject(t.Context(), get)
 	check(t, err)
 	wantStream(t, "object", got.Body, f.content("object", 10))
 	_, err = user.DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: get.Bucket, Key: get.Key})
 	wantS3ErrorCode(t, "delete with the read role", err, "AccessDenied")
-	_, err = s3Client(f.s3Address, f.revoked).GetObject(t.Context(), get)
-	wantS3ErrorCode(t, "read with the revoked key", err, "InvalidAccessKeyId")
 }
 
 func smallQuota() api.Quota { return api.Quota{Bytes: 50_000, Files: 10} }
@@ -63,6 +70,49 @@ func verifyQuota(t *testing.T, f recordFixture) {
 	wantSame(t, "usage", b.Usage, &api.BucketUsage{Bytes: 30_000, Files: 1})
 	_, err := f.rest.Put(t.Context(), f.bucket, "excess", bytes.NewReader(make([]byte, 30_000)), api.PutOptions{})
 	wantErrorKind(t, "write over the quota", err, object.KindQuota)
+}
+
+// The sizes of writeQuotaGrant.
+const grantQuota, grantSize, grantSpending = 100_000, 50_000, 10_000
+
+// asGrantee returns a context for the requests of the client that has the record's quota grant.
+func (f recordFixture) asGrantee(t *testing.T) context.Context {
+	return api.WithGrant(t.Context(), fmt.Sprintf("%x", f.content("grant", 16)))
+}
+
+// spend writes a file by its inode, as a mount does: a PUT spends no client's grant.
+func (f recordFixture) spend(ctx context.Context, key string, size int) error {
+	file, err := f.rest.Put(ctx, f.bucket, key, bytes.NewReader(nil), api.PutOptions{})
+	if err == nil {
+		_, _, err = f.rest.Write(ctx, object.InodeID(file.Inode), 0, bytes.NewReader(f.content(key, size)), api.WriteOptions{})
+	}
+	return err
+}
+
+// writeQuotaGrant leaves what a mount leaves that has accepted data under a quota: a grant in the
+// ledger, and a share of it that is partly spent.
+func writeQuotaGrant(t *testing.T, f recordFixture) {
+	_, err := f.rest.SetQuota(t.Context(), f.bucket, api.Quota{Bytes: grantQuota})
+	check(t, err)
+	got, err := f.rest.Reserve(f.asGrantee(t), object.InodeID(f.bucketInfo(t).Root), grantSize, grantSize)
+	if check(t, err); !got.Granted || got.Bytes != grantSize {
+		t.Fatalf("the reservation is no grant of %d bytes: %+v", grantSize, got)
+	}
+	check(t, f.spend(f.asGrantee(t), "spent", grantSpending))
+}
+
+// verifyQuotaGrant lets others fill the quota, which they can once the grant has lapsed. Only the
+// stored grant then admits a write.
+func verifyQuotaGrant(t *testing.T, f recordFixture) {
+	if !f.finished {
+		check(t, harness.Poll(t.Context(), upgradeTimeout, func() error { return f.spend(t.Context(), "rest", grantQuota-grantSpending) }))
+	}
+	wantErrorKind(t, "write without the grant", f.spend(t.Context(), "excess", grantSpending), object.KindQuota)
+	check(t, f.spend(f.asGrantee(t), f.phase(), grantSpending))
+	wantErrorKind(t, "write of more than is left of the grant", f.spend(f.asGrantee(t), "excess", grantSize), object.KindQuota)
+	for _, key := range []string{"spent", f.phase()} {
+		f.wantObject(t, key, f.content(key, grantSpending))
+	}
 }
 
 // anonymousS3 sends an unsigned request to the S3 API and discards the response's body.
@@ -228,8 +278,8 @@ func verifyWebhook(t *testing.T, f recordFixture) {
 		t.Fatal("the webhook is gone")
 	}
 	wantSame(t, "webhook", *hook, api.Webhook{URL: f.webhooks.url, Suffix: ".txt", Authorized: true, Signed: true})
-	f.put(t, "new.txt", nil)
-	for _, key := range []string{"queued.txt", "debounced.txt", "new.txt"} {
+	f.put(t, f.phase()+".txt", nil)
+	for _, key := range []string{"queued.txt", "debounced.txt", f.phase() + ".txt"} {
 		f.webhooks.await(t, "s3:ObjectCreated:Put "+f.bucket+"/"+key)
 	}
 }

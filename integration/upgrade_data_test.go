@@ -8,13 +8,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
 // recordKind is one kind of stored state. Each kind gets a bucket of its own.
 type recordKind struct {
 	name string
 	// write runs against the released build. verify runs against this build, and may change the
-	// bucket to show that a rule still acts.
+	// bucket to show that a rule still acts. It runs again once the upgrade is finished.
 	write, verify func(t *testing.T, f recordFixture)
 	// inBackup means that verify must also pass on a bucket restored from a backup.
 	inBackup bool
@@ -56,6 +57,15 @@ func recordKinds(release released.Release) []recordKind {
 			recordKind{"claim", writeClaim, verifyClaim, false},
 			recordKind{"queued-batch", writeQueuedBatch, verifyQueuedBatch, false})
 	}
+	if !release.Before(released.Third) {
+		kinds = append(kinds,
+			recordKind{"packs", writePacks, verifyPacks, false},
+			recordKind{"whiteout", writeWhiteout, verifyWhiteout, true},
+			recordKind{"added-partition", writeAddedPartition, verifyAddedPartition, false},
+			recordKind{"mirror", writeMirror, verifyMirror, false},
+			recordKind{"provider", writeProvider, verifyProvider, false},
+			recordKind{"quota-grant", writeQuotaGrant, verifyQuotaGrant, false})
+	}
 	return append(kinds, recordKind{"webhook", writeWebhook, verifyWebhook, false}) // last: one of its events takes seconds
 }
 
@@ -72,7 +82,8 @@ func TestDataOfSecondReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, rel
 func TestDataOfFirstReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, released.First) }
 
 // testDataOpensWhole has a released build write every kind of record and two backups, kills it, and
-// verifies the store and the backups with this build.
+// verifies the store and the backups with this build. It then finishes the upgrade, and verifies the
+// store again.
 func testDataOpensWhole(t *testing.T, release released.Release) {
 	need.FUSE(t)
 	newBinary := bin(t)
@@ -81,6 +92,10 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 
 	records := writeEveryKind(t, s, release, inTables)
 	saved.writeFull(t, s, records)
+	var split *writtenRecord
+	if !release.Before(released.Third) {
+		split = writeSplitDirectory(t, s)
+	}
 	for _, n := range c.Nodes {
 		check(t, n.Stop())
 	}
@@ -89,6 +104,10 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 
 	records = append(records, writeEveryKind(t, s, release, inWAL)...)
 	saved.writeIncremental(t, s, records)
+	if split != nil {
+		changeSplitDirectory(t, recordFixture{s, split}, inWAL)
+		records = append(records, split)
+	}
 	if release == released.Second { // the only one that writes the chunk journal
 		records = append(records, writeJournaled(t, c, s))
 	}
@@ -110,6 +129,9 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 	}
 	t.Run("invariants", func(t *testing.T) { verifyInvariants(t, c.Nodes) })
 	t.Run("backup", func(t *testing.T) { saved.verify(t, s, records) })
+	s.finishUpgrade(t)
+	verifyRecords(t, "finished", s, records)
+	t.Run("invariants when finished", func(t *testing.T) { verifyInvariants(t, c.Nodes) })
 	t.Run("parity", func(t *testing.T) {
 		check(t, c.Nodes[2].Stop())
 		for _, r := range records {
@@ -141,6 +163,20 @@ func verifyRecords(t *testing.T, name string, s *gateStore, records []*writtenRe
 			t.Run(r.bucket, func(t *testing.T) { r.kind.verify(t, recordFixture{s, r}) })
 		}
 	})
+}
+
+// finishUpgrade switches the cluster to the formats of this build, which it must not use yet.
+func (s *gateStore) finishUpgrade(t *testing.T) {
+	t.Helper()
+	protocol := func() uint64 {
+		u, err := s.rest.Upgrade(t.Context())
+		check(t, err)
+		return u.Protocol
+	}
+	wantSame(t, "protocol before the upgrade is finished", protocol(), formats.PreviousProtocol)
+	check(t, s.rest.FinishUpgrade(t.Context()))
+	eventually(t, "the protocol of this build", func() bool { return protocol() == formats.Protocol })
+	s.finished = true
 }
 
 // restartCluster starts all nodes together: none becomes ready without a quorum.

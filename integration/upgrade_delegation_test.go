@@ -88,8 +88,10 @@ func writeClaim(t *testing.T, f recordFixture) {
 func verifyClaim(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
 	content := f.content("deferred", inlineSize)
-	_, err := f.rest.CreateDelegated(ctx, root, "deferred", api.DelegatedCreate{Node: *regularFile(), Inode: f.reserved, Conditional: f.conditional()}, content)
-	check(t, err)
+	if !f.finished {
+		_, err := f.rest.CreateDelegated(ctx, root, "deferred", api.DelegatedCreate{Node: *regularFile(), Inode: f.reserved, Conditional: f.conditional()}, content)
+		check(t, err)
+	}
 	f.wantKeys(t, "deferred", "first") // a listing ends the claim
 	f.wantObject(t, "deferred", content)
 	wantSame(t, "inode", f.inode(t, "deferred"), object.InodeID(f.reserved))
@@ -113,13 +115,15 @@ func writeQueuedBatch(t *testing.T, f recordFixture) {
 func verifyQueuedBatch(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
 	content := f.content("queued", 20_000)
-	for calls := []api.BatchCall{
-		{Op: api.BatchCreate, Dir: api.ID(root), Name: "queued", Inode: f.reserved, Node: regularFile(), Size: len(content), Content: content},
-		{Op: api.BatchUnlink, Dir: api.ID(root), Name: "marked", Inode: f.marked},
-	}; len(calls) > 0; {
-		applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: calls, Conditional: f.conditional()})
-		check(t, err)
-		calls = calls[applied.Calls:]
+	if !f.finished {
+		for calls := []api.BatchCall{
+			{Op: api.BatchCreate, Dir: api.ID(root), Name: "queued", Inode: f.reserved, Node: regularFile(), Size: len(content), Content: content},
+			{Op: api.BatchUnlink, Dir: api.ID(root), Name: "marked", Inode: f.marked},
+		}; len(calls) > 0; {
+			applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: calls, Conditional: f.conditional()})
+			check(t, err)
+			calls = calls[applied.Calls:]
+		}
 	}
 	f.wantKeys(t, "queued")
 	f.wantObject(t, "queued", content)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -28,13 +29,18 @@ const (
 	chunkedSize   = 300_000
 )
 
+// gatePartitions is the number of data partitions with which the cluster is founded.
+const gatePartitions = 4
+
 // gateStore is a cluster or a single node with a client for each frontend.
 type gateStore struct {
 	release  released.Release // that wrote it
+	finished bool             // the upgrade to this build
 	restored bool             // from a backup
 
-	node      *harness.Node // serves all clients; the mount and the CLI use its binary
-	keyFile   string        // master keys for server-side encryption
+	nodes     []*harness.Node // of the cluster
+	node      *harness.Node   // serves all clients; the mount and the CLI use its binary
+	keyFile   string          // master keys for server-side encryption
 	s3Address string
 	rest      *api.Client
 	s3        *s3.Client // as root
@@ -58,6 +64,8 @@ type writtenRecord struct {
 	tokenCtx     context.Context // carries the idempotency token of a completed request
 	marked       api.ID          // the file that a holder may unlink
 	reserved     api.ID          // the first inode ID that is reserved for a holder
+	keys         []string        // those that the bucket must have, where they depend on the server
+	signIns      signIns
 }
 
 // recordFixture is a record together with the store in which it is written or verified.
@@ -74,7 +82,7 @@ func startReleasedCluster(t *testing.T, release released.Release) (*harness.Clus
 	writeMasterKey(t, oldBinary, s.keyFile)
 
 	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Dir: dir,
-		Args: []string{"-partitions", "4", gateChunkFlag, "--encryption-key-file", s.keyFile}})
+		Args: []string{"-partitions", fmt.Sprint(gatePartitions), gateChunkFlag, "--encryption-key-file", s.keyFile}})
 	check(t, err)
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
@@ -88,6 +96,7 @@ func startReleasedCluster(t *testing.T, release released.Release) (*harness.Clus
 	first.Args = append([]string{"-s3", s.s3Address}, first.Args...)
 	check(t, c.Start(t.Context()))
 	check(t, c.Settled(t.Context(), first, 3, settleTime))
+	s.nodes = c.Nodes
 	s.connect(t, first)
 	return c, s
 }
@@ -118,6 +127,14 @@ func (s *gateStore) run(t *testing.T, args ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
+}
+
+// phase is a name that differs between the verifications before and after the upgrade is finished.
+func (s *gateStore) phase() string {
+	if s.finished {
+		return "finished"
+	}
+	return "held"
 }
 
 // path is the location of a key in the mount.

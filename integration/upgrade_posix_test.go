@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // This file has the record kinds that are written through the mount.
@@ -111,14 +114,18 @@ func writeLinks(t *testing.T, f recordFixture) {
 }
 
 func verifyLinks(t *testing.T, f recordFixture) {
-	file, link := f.lstat(t, "file"), f.lstat(t, "dir/link")
-	wantSame(t, "inode of the link", link.Ino, file.Ino)
-	wantSame(t, "link count", file.Nlink, 2)
+	if !f.finished {
+		file, link := f.lstat(t, "file"), f.lstat(t, "dir/link")
+		wantSame(t, "inode of the link", link.Ino, file.Ino)
+		wantSame(t, "link count", file.Nlink, 2)
+	}
 	target, err := os.Readlink(f.path("dir/symlink"))
 	check(t, err)
 	wantSame(t, "symlink target", target, "../file")
 
-	check(t, os.Remove(f.path("file")))
+	if !f.finished {
+		check(t, os.Remove(f.path("file")))
+	}
 	wantFileBytes(t, f.path("dir/link"), f.content("file", 20_000))
 }
 
@@ -147,6 +154,18 @@ func verifySpecialFiles(t *testing.T, f recordFixture) {
 		st := f.lstat(t, name)
 		wantSame(t, name, specialFile{st.Mode, st.Rdev}, want)
 	}
+}
+
+func writeWhiteout(t *testing.T, f recordFixture) {
+	f.put(t, "from", f.content("moved", inlineSize))
+	root := object.InodeID(f.bucketInfo(t).Root)
+	check(t, f.rest.Rename(t.Context(), root, "from", root, "to", api.RenameFlags{Whiteout: true}))
+}
+
+func verifyWhiteout(t *testing.T, f recordFixture) {
+	st := f.lstat(t, "from")
+	wantSame(t, "whiteout", specialFile{st.Mode, st.Rdev}, specialFile{unix.S_IFCHR, 0})
+	f.wantObject(t, "to", f.content("moved", inlineSize))
 }
 
 // namedUserACL is "u::rw,u:1234:r,g::,m::r,o::" as Linux encodes it in an extended attribute.

@@ -86,23 +86,28 @@ func writeVersions(t *testing.T, f recordFixture) {
 
 func verifyVersions(t *testing.T, f recordFixture) {
 	wantSame(t, "versioning", f.bucketInfo(t).Versioning, "enabled")
-	f.wantKeys(t)
 	page, err := f.rest.Versions(t.Context(), f.bucket, api.ListOptions{})
 	check(t, err)
 	contents := f.versionContents()
-	markerID := f.versionIDs[len(contents)]
+	markerID, want := f.versionIDs[len(contents)], f.versionIDs
+	if f.finished {
+		want = want[:len(contents)]
+	}
 	var ids []string
 	for _, v := range slices.Backward(page.Versions) {
 		ids = append(ids, v.ID)
 		wantSame(t, v.ID+" is a delete marker", v.Marker, v.ID == markerID)
 	}
-	wantSame(t, "version IDs", ids, f.versionIDs)
+	wantSame(t, "version IDs", ids, want)
 	for i, content := range contents {
 		got := f.wantS3Object(t, "dir/key", content, s3.GetObjectInput{VersionId: &f.versionIDs[i]})
 		wantSame(t, "ETag", aws.ToString(got.ETag), md5ETag(content))
 	}
 
-	check(t, f.rest.DeleteVersion(t.Context(), f.bucket, "dir/key", markerID))
+	if !f.finished {
+		f.wantKeys(t)
+		check(t, f.rest.DeleteVersion(t.Context(), f.bucket, "dir/key", markerID))
+	}
 	f.wantObject(t, "dir/key", contents[2])
 }
 
@@ -213,6 +218,10 @@ func writeOpenUpload(t *testing.T, f recordFixture) {
 }
 
 func verifyOpenUpload(t *testing.T, f recordFixture) {
+	if f.finished {
+		f.wantS3Object(t, "object", slices.Concat(f.uploadParts()...), s3.GetObjectInput{})
+		return
+	}
 	f.wantKeys(t)
 	open, err := f.s3.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &f.bucket})
 	check(t, err)

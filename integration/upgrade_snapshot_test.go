@@ -32,6 +32,11 @@ func writeSnapshots(t *testing.T, f recordFixture) {
 }
 
 func verifySnapshots(t *testing.T, f recordFixture) {
+	if f.finished { // only the second snapshot is left
+		f.put(t, "dir/patched", nil)
+		f.restoreSecondSnapshot(t)
+		return
+	}
 	list, err := f.rest.Snapshots(t.Context(), f.bucket, false)
 	check(t, err)
 	var names []string
@@ -57,9 +62,14 @@ func verifySnapshots(t *testing.T, f recordFixture) {
 	}
 
 	check(t, f.rest.DeleteSnapshot(t.Context(), f.bucket, "first"))
-	_, err = f.rest.RestoreSnapshot(t.Context(), f.bucket, "second", api.RestoreOptions{}, nil)
+	f.restoreSecondSnapshot(t)
+}
+
+func (f recordFixture) restoreSecondSnapshot(t *testing.T) {
+	t.Helper()
+	_, err := f.rest.RestoreSnapshot(t.Context(), f.bucket, "second", api.RestoreOptions{}, nil)
 	check(t, err)
 	f.wantKeys(t, "dir/patched", "replaced")
-	f.wantObject(t, "dir/patched", original)
+	f.wantObject(t, "dir/patched", f.content("patched", chunkedSize))
 	f.wantObject(t, "replaced", f.content("second", 20_000))
 }
