@@ -66,6 +66,10 @@ type Config struct {
 	// rules of their buckets make due. Set it on every node: each applies the rules of the buckets
 	// that it leads. Without it the node logs a warning for each such bucket.
 	LifecycleExpiry bool
+	// HoldUpgrade keeps an upgrade from finishing by itself while this node runs, so that the program
+	// can return to the previous release. Otherwise it finishes once every node has run this version
+	// for seven days. BucketDB.FinishUpgrade overrides it, and a new store has nothing to hold.
+	HoldUpgrade bool
 	// Cluster makes the node part of a cluster; its zero value is a node alone.
 	Cluster ClusterConfig
 	// Logger receives what a person should know; nil: nothing is logged.
@@ -248,6 +252,7 @@ func (c *Config) node() replication.Config {
 		MaxObjectSize:     c.MaxObjectSize,
 		Compression:       c.CompressionType,
 		BufferMemory:      max(cmp.Or(c.BufferMemory, replication.DefaultBufferMemory), 2*c.ChunkSize),
+		HoldUpgrade:       c.HoldUpgrade,
 		Logger:            logger,
 
 		ReplicationFactor: c.Cluster.ReplicationFactor,
