@@ -21,8 +21,12 @@ func (a *app) checkCommand() *cobra.Command {
 		Short: "Check the consistency of the store on the connected node",
 		Long: `Check the consistency of the store on the connected node: every name refers to an inode, every
 inode has its names, counts are correct, and the recorded chunks match those on disk. The check
-reads all metadata and no data, and changes nothing. The node keeps serving, and uses up to
+reads all metadata and no data, and changes no data. The node keeps serving, and uses up to
 64 MiB of extra memory.
+
+The check also compares the replicas of each partition: it appends an empty entry to the
+partition's log, and every replica hashes its metadata as of that entry. Nodes before 0.4.0 cannot
+take part. The report names them, and they do not change the exit code.
 
 The report explains each kind of finding and what to do about it. For scripts, --json lists
 the kinds under "findings":
@@ -34,6 +38,7 @@ the kinds under "findings":
   locks         the locks on a file are inconsistent
   usage         a bucket's recorded usage is wrong
   snapshots     the records kept for snapshots are inconsistent
+  replicas      the replicas of a partition differ
 
 The exit code is 0 if all invariants hold, which stray-data alone does not change; 1 if one is
 violated or the check could not run; and 2 for a usage error.`,
@@ -88,6 +93,12 @@ func (a *app) printCheck(r api.CheckResult) error {
 	fmt.Fprintf(w, "node\t%s\n", r.Node)
 	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
 	fmt.Fprintf(w, "in progress\t%d changes, %d removals (not errors)\n", r.Open, r.Garbage)
+	if r.Replicas > 0 {
+		fmt.Fprintf(w, "replicas\t%d compared by hash\n", r.Replicas)
+	}
+	for _, why := range r.Uncompared {
+		fmt.Fprintf(w, "not compared\t%s\n", cli.OneLine(why))
+	}
 	result := "every invariant holds"
 	if !r.OK {
 		result = problemsText(r)
@@ -152,6 +163,10 @@ func verdict(r api.CheckResult) error {
 	if slices.ContainsFunc(r.Findings, unchecked) && !slices.ContainsFunc(r.Findings, fault) {
 		return cli.Advise(object.Errorf(object.KindUnavailable, "the check is incomplete, because a node did not respond"),
 			"Nothing is wrong with the rest. Check again when all nodes are up.")
+	}
+	if slices.ContainsFunc(r.Findings, func(f api.Finding) bool { return f.Kind == api.FindingReplicas }) {
+		return cli.Advise(object.Errorf(object.KindCorrupt, "the cluster's replicas differ: %s", problemsText(r)),
+			"The report names the node that differs and says what to do. Do not finish an open upgrade.")
 	}
 	err := object.Errorf(object.KindCorrupt, "the store of node %s is inconsistent: %s", r.Node, problemsText(r))
 	if r.Open > 0 {

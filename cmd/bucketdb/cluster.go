@@ -24,7 +24,7 @@ func (a *app) clusterCommand() *cobra.Command {
 These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
-		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
+		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.upgradeCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
 }
 
@@ -95,6 +95,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	if s.Tolerance != nil {
 		fmt.Fprintf(w, "survives\t%s\n", toleranceText(*s.Tolerance))
+	}
+	if u := openUpgrade(s); u != nil {
+		fmt.Fprintf(w, "upgrade\t%s\n", upgradeSummary(*u))
 	}
 	for _, f := range s.FailingSchedules {
 		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", cli.Quote(f.Bucket), failureText(f))

@@ -56,14 +56,14 @@ func (c *Client) HoldUpgrade(ctx context.Context, hold bool) error {
 	if hold {
 		method = "PUT"
 	}
-	return c.doJSON(ctx, &call{op: "hold upgrade", method: method, path: "/cluster/upgrade/hold", since: upgradeRelease}, nil)
+	return c.doJSON(ctx, &call{op: "upgrade hold", method: method, path: "/cluster/upgrade/hold", since: upgradeRelease}, nil)
 }
 
 // FinishUpgrade switches the cluster to the new formats, even under a hold. No node can return to
 // the previous release afterwards. It fails with KindVersion if a member runs an older build, and
 // with KindUnavailable if one does not respond. It is safe to repeat.
 func (c *Client) FinishUpgrade(ctx context.Context) error {
-	return c.doJSON(ctx, &call{op: "finish upgrade", method: "POST", path: "/cluster/upgrade/finish", since: upgradeRelease, slow: true}, nil)
+	return c.doJSON(ctx, &call{op: "upgrade finish", method: "POST", path: "/cluster/upgrade/finish", since: upgradeRelease, slow: true}, nil)
 }
 
 // upgradeRelease is the first release that has these routes.

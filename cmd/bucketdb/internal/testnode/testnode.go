@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -26,11 +27,32 @@ type Node struct {
 
 // Start runs a node until the test ends. peer is its address for other nodes, or "".
 func Start(t *testing.T, peer string, o server.Options) (Node, *replication.Node) {
+	return serve(t, newConfig(t, peer), o)
+}
+
+// Upgraded runs a node on a store with the formats of the previous release, so its upgrade is open.
+func Upgraded(t *testing.T) Node {
+	n, config := Node{T: t}, newConfig(t, "")
+	previous := config
+	previous.Env.Protocol = formats.PreviousProtocol
+	node, err := replication.Open(t.Context(), previous)
+	n.Check(err)
+	n.Check(node.Close())
+	n, _ = serve(t, config, server.Options{})
+	return n
+}
+
+func newConfig(t *testing.T, peer string) replication.Config {
+	return replication.Config{NodeID: "n1", Peer: peer, MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()},
+		Partitions: 4, ChunkSize: 64 << 10, BufferMemory: 8 << 20}
+}
+
+func serve(t *testing.T, config replication.Config, o server.Options) (Node, *replication.Node) {
 	n := Node{T: t}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	n.Check(err)
-	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: peer,
-		MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, ChunkSize: 64 << 10, BufferMemory: 8 << 20})
+	config.API = l.Addr().String()
+	node, err := replication.Open(t.Context(), config)
 	n.Check(err)
 	t.Cleanup(func() { _ = node.Close() })
 	s, err := server.New(node, o)

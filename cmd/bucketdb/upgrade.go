@@ -1,0 +1,187 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func (a *app) upgradeCommand() *cobra.Command {
+	c := shown(a, &cobra.Command{
+		Use:   "upgrade",
+		Short: "Show each node's version, and whether the nodes can return to the previous one",
+		Long: `Show each node's version, the state of the upgrade and the next step. Upgraded nodes keep the
+formats of the previous release until the upgrade is finished, so any of them can return to that
+release. The upgrade finishes by itself once every node has run the new version for seven days.
+
+  mixed      a node runs an older version
+  pending    all nodes run the new version, and the upgrade will finish by itself
+  held       the upgrade will not finish by itself
+  finishing  the way back is closing; that completes once every node responds
+  finished   the cluster uses the new formats, and no node can return
+
+Only an upgraded node knows of a hold. If no endpoint is one, the state is shown as mixed.`,
+	}, fetchUpgrade, a.printUpgrade)
+	c.AddCommand(a.holdUpgradeCommand(), a.finishUpgradeCommand())
+	return c
+}
+
+// fetchUpgrade returns the state of the upgrade, also if all endpoints are too old to report it.
+func fetchUpgrade(client *api.Client, ctx context.Context) (api.Upgrade, error) {
+	s, err := client.Cluster(ctx)
+	if err != nil {
+		return api.Upgrade{}, err
+	}
+	// A silent endpoint is waited for only if an upgraded node could be behind it.
+	if !hasOnlyOldNodes(s, isUpgradedAndUp) {
+		if u, err := client.Upgrade(ctx); !object.IsKind(err, object.KindNotSupported) {
+			return u, err
+		}
+	}
+	return inferUpgrade(s), nil
+}
+
+// hasOnlyOldNodes reports whether s comes from an old node, and no member counts as upgraded.
+func hasOnlyOldNodes(s api.Cluster, upgraded func(api.ClusterNode) bool) bool {
+	return s.Upgrade == nil && len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, upgraded)
+}
+
+func isUpgradedMember(n api.ClusterNode) bool {
+	return n.State != "removed" && n.MaxProtocol > formats.PreviousProtocol
+}
+
+func isUpgradedAndUp(n api.ClusterNode) bool { return n.Reachable && isUpgradedMember(n) }
+
+// inferUpgrade derives the upgrade from the status of an old node. That the node runs shows that
+// the upgrade is open. The protocol in use, the running times and a hold remain unknown.
+func inferUpgrade(s api.Cluster) api.Upgrade {
+	u := api.Upgrade{State: api.UpgradeMixed, Release: connectedRelease(s), ReturnTo: formats.PreviousRelease, Nodes: []api.UpgradeNode{}}
+	for _, n := range s.Nodes {
+		if n.State != "removed" {
+			u.Nodes = append(u.Nodes, api.UpgradeNode{ID: n.ID, Release: releaseOf(n), Protocol: n.MaxProtocol, Reachable: n.Reachable, Error: n.Error, CanReturn: true})
+		}
+	}
+	return u
+}
+
+// changeUpgrade calls change, and explains a failure that is due to old nodes.
+func changeUpgrade(ctx context.Context, client *api.Client, change func(api.Cluster) error) error {
+	s, err := client.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if hasOnlyOldNodes(s, isUpgradedMember) {
+		return cli.Advise(object.Errorf(object.KindNotSupported, "no node has version %s, and older ones cannot hold or finish an upgrade", formats.Release),
+			"Upgrade a node first. Its upgrade cannot finish while another node runs an older version.")
+	}
+	err = change(s)
+	if i := slices.IndexFunc(s.Nodes, isUpgradedMember); i >= 0 && object.IsKind(err, object.KindNotSupported) {
+		return cli.Advise(err, "Node %s is upgraded: give its address (%s) with --endpoint.", s.Nodes[i].ID, orDash(s.Nodes[i].API))
+	}
+	return err
+}
+
+func (a *app) holdUpgradeCommand() *cobra.Command {
+	var undo bool
+	c := a.adminCommand(&cobra.Command{
+		Use:   "hold",
+		Short: "Keep the upgrade from finishing by itself, so that the way back stays open",
+		Long: `Keep the upgrade from finishing by itself, so that nodes can return to the previous release for
+as long as you need. The hold can be set as soon as one node is upgraded, through that node. It
+outlasts restarts and returns, until --undo or 'bucketdb cluster upgrade finish'.
+
+Time under a hold counts towards the seven days, so the upgrade may finish right after --undo.`,
+	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
+		err := changeUpgrade(ctx, client, func(api.Cluster) error { return client.HoldUpgrade(ctx, !undo) })
+		switch {
+		case object.IsKind(err, object.KindConflict):
+			return "", cli.Advise(err, "An upgrade can be held only before it is finished; 'bucketdb cluster upgrade' shows its state.")
+		case err != nil:
+			return "", err
+		case !undo:
+			return "The upgrade is held: it stays open until 'bucketdb cluster upgrade finish' or 'hold --undo'.", nil
+		}
+		u, err := client.Upgrade(ctx)
+		if err != nil {
+			return "", fmt.Errorf("the hold is undone, but the state of the upgrade is unknown: %w", err)
+		}
+		return "The hold is undone. The upgrade is " + upgradeSummary(u) + ".", nil
+	})
+	c.Flags().BoolVar(&undo, "undo", false, "let the upgrade finish by itself again")
+	return c
+}
+
+func (a *app) finishUpgradeCommand() *cobra.Command {
+	var yes bool
+	c := a.adminCommand(&cobra.Command{
+		Use:   "finish",
+		Short: "Switch to the new formats, after which no node can return to the previous release",
+		Long: `Switch the cluster to the formats of the new version, even if the upgrade is held. This cannot be
+undone: the previous release refuses the nodes' directories afterwards. On a terminal, the command
+asks first.
+
+Every node must run the new version and respond; start or remove one that is down. If the command
+is interrupted, the cluster completes what it has begun once every node responds. The command is
+safe to repeat.
+
+The exit code is 0 when every node uses the new formats, and 1 otherwise.`,
+	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
+		err := changeUpgrade(ctx, client, func(s api.Cluster) error {
+			if !yes && (s.Upgrade == nil || s.Upgrade.ReturnTo != "") {
+				if err := a.confirm(ctx, "After this, no node can return to the previous release. Finish the upgrade?"); err != nil {
+					return err
+				}
+			}
+			if away := unreachable(s.Nodes); len(away) > 0 && openUpgrade(s) != nil {
+				fmt.Fprintf(a.io.err, "Waiting for a response from %s.\n", strings.Join(away, ", "))
+			}
+			return adviseOnFinish(client.FinishUpgrade(ctx))
+		})
+		return "The upgrade is finished: every node uses the new formats.", err
+	})
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation on a terminal")
+	return c
+}
+
+func adviseOnFinish(err error) error {
+	switch object.KindOf(err) {
+	case object.KindVersion:
+		return cli.Advise(err, "Upgrade every node first; 'bucketdb cluster upgrade' shows their versions.")
+	case object.KindUnavailable, object.KindTimeout:
+		return cli.Advise(err, "Every node must respond: start or remove one that is down. 'bucketdb cluster upgrade' shows whether the finish has begun.")
+	}
+	return err
+}
+
+// confirm asks a question if a person is at the terminal, and fails unless the answer is yes.
+func (a *app) confirm(ctx context.Context, question string) error {
+	if in, ok := a.io.in.(*os.File); !ok || cli.Terminal(in) == nil || cli.Terminal(a.io.err) == nil {
+		return nil
+	}
+	fmt.Fprintf(a.io.err, "%s [y/N] ", question)
+	answer := make(chan string, 1)
+	go func() { // a read of the terminal cannot be interrupted
+		line, _ := bufio.NewReader(a.io.in).ReadString('\n') // no answer is a refusal
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case line := <-answer:
+		if line != "y" && line != "yes" {
+			return errors.New("not confirmed; nothing was changed")
+		}
+		return nil
+	}
+}

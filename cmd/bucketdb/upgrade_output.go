@@ -1,0 +1,162 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+func (a *app) printUpgrade(u api.Upgrade) error {
+	w := columns(a.io.out)
+	fmt.Fprintf(w, "state\t%s: %s\n", u.State, versionsText(u))
+	if u.Protocol > 0 {
+		fmt.Fprintf(w, "protocol\t%d\n", u.Protocol)
+	}
+	fmt.Fprintf(w, "way back\t%s\n", wayBackText(u))
+	if u.State != api.UpgradeFinished {
+		fmt.Fprintf(w, "finishes\t%s\n", finishText(u))
+		fmt.Fprintf(w, "next\t%s\n", nextStepText(u))
+	}
+	fmt.Fprintln(w, "\nNODE\tVERSION\tPROTOCOL\tRAN FOR\tCAN RETURN")
+	for _, n := range u.Nodes {
+		ran, canReturn := "-", "no"
+		if n.Ran > 0 {
+			ran = roughDuration(n.Ran)
+		}
+		switch {
+		case n.CanReturn:
+			canReturn = "yes"
+		case !n.Reachable && u.State != api.UpgradeFinished:
+			canReturn = "unknown"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", n.ID, orDash(cli.Quote(n.Release)), n.Protocol, ran, canReturn)
+	}
+	for _, n := range u.Nodes {
+		if !n.Reachable {
+			fmt.Fprintf(w, "\n%s: %s\n", n.ID, cli.OneLine(cmp.Or(n.Error, "not reachable")))
+		}
+	}
+	return w.Flush()
+}
+
+// openUpgrade returns the upgrade that a status has a line for, or nil.
+func openUpgrade(s api.Cluster) *api.Upgrade {
+	if s.Upgrade != nil {
+		if s.Upgrade.State == api.UpgradeFinished {
+			return nil
+		}
+		return s.Upgrade
+	}
+	if u := inferUpgrade(s); len(upgradeNodes(u, isUpgraded)) > 0 && len(upgradeNodes(u, isOld)) > 0 {
+		return &u
+	}
+	return nil
+}
+
+// upgradeSummary describes an upgrade in one line that begins with its state.
+func upgradeSummary(u api.Upgrade) string {
+	text := u.State + ": " + versionsText(u)
+	if u.State != api.UpgradeMixed && u.State != api.UpgradeFinished {
+		text += "; it finishes " + finishText(u)
+	}
+	if u.ReturnTo != "" {
+		text += "; nodes can return to " + u.ReturnTo
+	}
+	return text
+}
+
+// versionsText says how many nodes run each version.
+func versionsText(u api.Upgrade) string {
+	var releases []string
+	for _, n := range u.Nodes {
+		releases = append(releases, n.Release)
+	}
+	slices.Sort(releases)
+	if releases = slices.Compact(releases); len(releases) == 1 {
+		return "every node runs " + cli.Quote(releases[0])
+	}
+	for i, release := range releases {
+		ids := upgradeNodes(u, func(n api.UpgradeNode) bool { return n.Release == release })
+		releases[i] = cli.Quote(release) + " on " + plural(len(ids), "node")
+	}
+	return strings.Join(releases, ", ")
+}
+
+func wayBackText(u api.Upgrade) string {
+	switch {
+	case u.ReturnTo == "":
+		return "closed: an older version refuses this cluster's data"
+	case len(upgradeNodes(u, isUpgraded)) == 0:
+		return "open: an upgraded node will be able to return to " + u.ReturnTo
+	}
+	return "open: every node can return to " + u.ReturnTo
+}
+
+// finishText says when an open upgrade finishes.
+func finishText(u api.Upgrade) string {
+	silent, holding := upgradeNodes(u, isSilent), upgradeNodes(u, isHolding)
+	switch {
+	case u.State == api.UpgradeHeld && len(holding) > 0:
+		return "only on request (Config.HoldUpgrade on " + strings.Join(holding, ", ") + ")"
+	case u.State == api.UpgradeHeld:
+		return "only on request"
+	case u.State == api.UpgradeMixed:
+		return "by itself once every node has run the new version for seven days, unless it is held"
+	case len(silent) > 0:
+		return "only after a response from " + strings.Join(silent, ", ")
+	case u.State == api.UpgradePending && u.FinishesIn > 0:
+		return "by itself in " + roughDuration(u.FinishesIn)
+	}
+	return "in a moment"
+}
+
+// nextStepText says what the operator of an open upgrade does next.
+func nextStepText(u api.Upgrade) string {
+	silent, old := upgradeNodes(u, isSilent), upgradeNodes(u, isOld)
+	switch {
+	case len(silent) > 0:
+		return "start " + strings.Join(silent, ", ") + "; 'bucketdb cluster remove' removes a node that is lost"
+	case len(old) > 0:
+		return "upgrade one node at a time: " + strings.Join(old, ", ")
+	case u.State == api.UpgradeFinishing:
+		return "wait, or run 'bucketdb cluster upgrade finish' again"
+	case u.State == api.UpgradeHeld:
+		return "'bucketdb cluster upgrade finish' once you trust the new version"
+	}
+	return "wait, or run 'bucketdb cluster upgrade finish'; 'bucketdb cluster upgrade hold' keeps the way back open"
+}
+
+func isOld(n api.UpgradeNode) bool      { return n.Protocol <= formats.PreviousProtocol }
+func isUpgraded(n api.UpgradeNode) bool { return !isOld(n) }
+func isSilent(n api.UpgradeNode) bool   { return !n.Reachable }
+func isHolding(n api.UpgradeNode) bool  { return n.Held }
+
+// upgradeNodes returns the ids of the members that match.
+func upgradeNodes(u api.Upgrade, match func(api.UpgradeNode) bool) (ids []string) {
+	for _, n := range u.Nodes {
+		if match(n) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// roughDuration formats a time in its two largest units, rounded down, such as 6d 23h.
+func roughDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= day:
+		return fmt.Sprintf("%dd %dh", d/day, d%day/time.Hour)
+	case d >= time.Hour:
+		return fmt.Sprintf("%dh %dm", d/time.Hour, d%time.Hour/time.Minute)
+	case d >= time.Minute:
+		return fmt.Sprintf("%dm %ds", d/time.Minute, d%time.Minute/time.Second)
+	}
+	return fmt.Sprintf("%ds", d/time.Second)
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// wantRun runs a command, and checks its exit code and that each pattern matches a line.
+func wantRun(t *testing.T, endpoints, command string, code int, patterns ...string) string {
+	t.Helper()
+	got, out := runAt(t, endpoints, command)
+	if got != code {
+		t.Errorf("%s: exit code %d, want %d:\n%s", command, got, code, out)
+	}
+	wantLines(t, out, patterns...)
+	return out
+}
+
+// oldNode responds as a node of 0.3.0 with the given peers does, and returns its URL.
+func oldNode(t *testing.T, peers ...api.ClusterNode) string {
+	self := api.ClusterNode{ID: "n1", State: "up", Reachable: true, MaxProtocol: 22, Version: "(devel)"}
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/cluster" {
+			w.Header().Set(api.HeaderError, object.KindNotSupported.String())
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n1", Version: self.Version, Nodes: append([]api.ClusterNode{self}, peers...)})
+	}))
+	t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+func TestUpgradeIsShownHeldAndFinished(t *testing.T) {
+	t.Parallel()
+	at := testnode.Upgraded(t).Addr
+	wantRun(t, at, "mb box", exitOK) // the first write records the protocol
+	wantRun(t, at, "cluster upgrade", exitOK, "state +pending: every node runs "+formats.Release, "protocol +22",
+		"way back +open: every node can return to "+formats.PreviousRelease, "finishes +by itself in (7d 0h|6d 23h)", "next .*upgrade hold.*", "n1 +"+formats.Release+" .* yes")
+	wantRun(t, at, "cluster status", exitOK, "health +good", "upgrade +pending: .*; nodes can return to "+formats.PreviousRelease)
+	wantRun(t, at, "cluster upgrade hold", exitOK, "The upgrade is held.*")
+	var u api.Upgrade
+	if out := wantRun(t, at, "cluster upgrade --json", exitOK); json.Unmarshal([]byte(out), &u) != nil || u.State != api.UpgradeHeld || len(u.Nodes) != 1 {
+		t.Errorf("as JSON: %s", out)
+	}
+	wantRun(t, at, "cluster upgrade hold --undo", exitOK, "The hold is undone. The upgrade is pending.*")
+	wantRun(t, at, "cluster upgrade finnish", exitUsage)
+	for range 2 {
+		wantRun(t, at, "cluster upgrade finish", exitOK, "The upgrade is finished.*")
+	}
+	wantRun(t, at, "cluster upgrade", exitOK, "state +finished: .*", "way back +closed.*", "n1 .* no")
+	wantRun(t, at, "cluster upgrade hold", exitFailure, ".*only before it is finished.*")
+	if out := wantRun(t, at, "cluster status", exitOK); strings.Contains(out, "upgrade") {
+		t.Errorf("the status of a finished upgrade:\n%s", out)
+	}
+}
+
+func TestUpgradeCommandsWithOnlyOldNodes(t *testing.T) {
+	t.Parallel()
+	at := oldNode(t, api.ClusterNode{ID: "n2", State: "up", MaxProtocol: 22, Error: "refused"}, api.ClusterNode{ID: "n3", State: "removed"})
+	out := wantRun(t, at, "cluster upgrade", exitOK, `state +mixed: every node runs 0\.3\.0`, `n1 +0\.3\.0 +22 .*`, `n2 +0\.3\.0 +22 .*`, "n2: refused")
+	if strings.Contains(out, "n3") {
+		t.Errorf("a removed node is listed:\n%s", out)
+	}
+	for _, command := range []string{"hold", "hold --undo", "finish"} {
+		wantRun(t, at, "cluster upgrade "+command, exitFailure, "bucketdb: no node has version .*")
+	}
+	if out := wantRun(t, at, "cluster status", exitOK); strings.Contains(out, "upgrade") {
+		t.Errorf("the status of a cluster without an upgrade:\n%s", out)
+	}
+}
+
+func TestUpgradeCommandsFindTheUpgradedNode(t *testing.T) {
+	t.Parallel()
+	upgraded := testnode.Upgraded(t).Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		r.Header.Del(api.HeaderCluster) // the fake node's cluster has another id
+		node.ServeHTTP(w, r)
+	}).Addr
+	old := oldNode(t, api.ClusterNode{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded})
+	wantRun(t, old, "cluster status", exitOK, `upgrade +mixed: 0\.3\.0 on 1 node, .* on 1 node; nodes can return to .*`)
+	wantRun(t, old, "cluster upgrade", exitOK, "state +mixed: .*", "next +upgrade one node at a time: n1")
+	wantRun(t, old, "cluster upgrade hold", exitFailure, ".*Node n2 is upgraded: give its address \\("+upgraded+"\\).*")
+	wantRun(t, old+","+upgraded, "cluster upgrade hold", exitOK)
+	wantRun(t, old+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")
+}
+
+func TestUpgradeTextsNameWhatItWaitsFor(t *testing.T) {
+	t.Parallel()
+	up := api.UpgradeNode{ID: "n1", Protocol: formats.Protocol, Reachable: true}
+	silent, holding := api.UpgradeNode{ID: "n2", Protocol: formats.Protocol}, api.UpgradeNode{ID: "n2", Protocol: formats.Protocol, Reachable: true, Held: true}
+	for _, c := range []struct {
+		state          string
+		left           time.Duration
+		other          api.UpgradeNode
+		finishes, next string
+	}{
+		{api.UpgradePending, 90 * time.Minute, up, "by itself in 1h 30m", "wait"},
+		{api.UpgradePending, 0, up, "in a moment", "wait"},
+		{api.UpgradePending, 0, silent, "only after a response from n2", "start n2"},
+		{api.UpgradeFinishing, 0, silent, "only after a response from n2", "start n2"},
+		{api.UpgradeHeld, 0, holding, "only on request (Config.HoldUpgrade on n2)", "'bucketdb cluster upgrade finish'"},
+	} {
+		u := api.Upgrade{State: c.state, FinishesIn: c.left, Nodes: []api.UpgradeNode{up, c.other}}
+		if finishes, next := finishText(u), nextStepText(u); finishes != c.finishes || !strings.HasPrefix(next, c.next) {
+			t.Errorf("%+v finishes %q, and the next step is %q", u, finishes, next)
+		}
+	}
+}
+
+func TestCheckReportsTheReplicas(t *testing.T) {
+	t.Parallel()
+	at := func(r api.CheckResult) string {
+		srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(r) }))
+		t.Cleanup(srv.Close)
+		return srv.URL
+	}
+	wantRun(t, at(api.CheckResult{Node: "n1", OK: true, Replicas: 8, Uncompared: []string{"n3 runs 0.3.0"}}), "cluster check", exitOK,
+		"replicas +8 compared by hash", "not compared +n3 runs 0.3.0")
+	differs := api.Finding{Kind: api.FindingReplicas, Problems: []string{"partition 2 differs on n2"}}
+	wantRun(t, at(api.CheckResult{Node: "n1", Replicas: 12, Findings: []api.Finding{differs}}), "cluster check", exitFailure,
+		" +partition 2 differs on n2", "bucketdb: the cluster's replicas differ: 1 problem")
+}
