@@ -177,3 +177,19 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 		return nil
 	}))
 }
+
+// TestEcosystemChartNotes checks that the notes of an upgrade give the way back.
+func TestEcosystemChartNotes(t *testing.T) {
+	need.Command(t, "helm")
+	root, err := harness.Root()
+	check(t, err)
+	// Without a cluster, Helm prints notes only as a part of a manifest.
+	notes := sh(t, t.TempDir(), `cp -r "$1"/deploy/helm/bucketdb chart && mv chart/templates/NOTES.txt chart/
+echo 'notes: {{ tpl (.Files.Get "NOTES.txt") . | toJson }}' >chart/templates/notes.yaml
+helm template store chart --is-upgrade --show-only templates/notes.yaml`, root)
+	for _, want := range []string{"statefulset/store", "bucketdb cluster upgrade hold", "bucketdb cluster upgrade finish", "helm rollback store REVISION"} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("the notes lack %q:\n%s", want, notes)
+		}
+	}
+}
