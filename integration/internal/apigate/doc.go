@@ -7,7 +7,7 @@
 //	consumers_test.go the release's examples and external tests compile against the working tree
 //	json_test.go      JSON fields, from type information
 //	cli_test.go       commands, flags, mount options, config keys and environment variables
-//	http_test.go      routes and metrics of a running node and a running mount
+//	http_test.go      routes and metrics of a running node and a running mount; the metrics catalogue
 //
 // The tests need neither FUSE nor root. They read the tree through the go command, which the test
 // cache does not track: run them with -count=1.

@@ -15,7 +15,12 @@ import (
 
 func TestExportedGoAPIIsCompatible(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		report(t, must(t, sources)[release].api)
+		r := must(t, sources)[release]
+		r.exported.require(t, "server/api.Client")
+		if !release.Before(released.Third) {
+			r.exported.require(t, "server/api.Mirror", "server/api.ProviderSettings", "server/api.WithGrant")
+		}
+		report(t, r.api)
 	})
 }
 
@@ -50,6 +55,19 @@ func isNewProtocol(change string) bool {
 	var from, to int
 	_, err := fmt.Sscanf(change, "replication/transport.MaxVersion: value changed from %d to %d", &from, &to)
 	return err == nil && to > from
+}
+
+// exportedNames returns the package-level names that other modules can use.
+func exportedNames(m *module) names {
+	found := names{}
+	for _, p := range m.packages {
+		for _, name := range p.Types.Scope().Names() {
+			if obj := p.Types.Scope().Lookup(name); obj.Exported() && importable(p) {
+				found[m.qualified(obj)] = true
+			}
+		}
+	}
+	return found
 }
 
 func importPaths(m *module) names {

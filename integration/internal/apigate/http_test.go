@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,11 +32,45 @@ func TestRoutesAndMetricsAreKept(t *testing.T) {
 		before := scrapeNode(t, binary)
 		before.require(t, "route PUT /objects/{}/{}", "node metric bucketdb_ready (gauge)",
 			`node metric bucketdb_http_requests_total{route="PutObject"}`, "mount metric bucketdb_mount_cache_bytes (gauge)")
+		if !release.Before(released.Third) {
+			before.require(t, "route POST /buckets/{}/mirror/promote", "route POST /login/session", "route POST /cluster/partitions")
+		}
 		if current == nil {
 			current = scrapeNode(t, must(t, currentBinary))
 		}
 		report(t, before.missingFrom(current))
 	})
+}
+
+// Some metrics appear only with a feature that scrapeNode does not use, such as a mirror, or cannot,
+// such as --notify. TestMetricsCatalogue uses those, and keeps the catalogue equal to what it sees.
+func TestCataloguedMetricsAreKept(t *testing.T) {
+	eachRelease(t, func(t *testing.T, release released.Release) {
+		source, err := release.Source(t.Context())
+		check(t, err)
+		before := cataloguedMetrics(t, source)
+		before.require(t, "metric bucketdb_ready (gauge)", "label route of metric bucketdb_http_requests_total")
+		if !release.Before(released.Third) {
+			before.require(t, "label bucket of metric bucketdb_mirror_lag_seconds", "metric bucketdb_mount_notify_calls_total (counter)")
+		}
+		report(t, before.missingFrom(cataloguedMetrics(t, must(t, harness.Root))))
+	})
+}
+
+var catalogueRow = regexp.MustCompile("(?m)^\\| `(bucketdb_\\w+)` \\| (\\w+) \\|([^|]*)")
+
+// cataloguedMetrics returns the metrics in a module's docs/metrics.md, with their types and labels.
+func cataloguedMetrics(t *testing.T, module string) names {
+	page, err := os.ReadFile(filepath.Join(module, "docs", "metrics.md"))
+	check(t, err)
+	found := names{}
+	for _, row := range catalogueRow.FindAllStringSubmatch(string(page), -1) {
+		found[fmt.Sprintf("metric %s (%s)", row[1], row[2])] = true
+		for label := range strings.FieldsSeq(row[3]) {
+			found[fmt.Sprintf("label %s of metric %s", strings.Trim(label, "`,"), row[1])] = true
+		}
+	}
+	return found
 }
 
 func TestHTTPGateReportsBreaks(t *testing.T) {

@@ -20,6 +20,9 @@ func TestJSONFieldsAreKept(t *testing.T) {
 		if release == released.First { // an unexported type, which has since been renamed
 			r.jsonFields.require(t, "replication.factSheet usage.TotalBytes")
 		}
+		if !release.Before(released.Third) {
+			r.jsonFields.require(t, "server/api.Mirror lag_seconds", "server/api.Session session_token", "server/api.Growth partitions")
+		}
 		report(t, r.json)
 	})
 }

@@ -23,7 +23,7 @@ type module struct {
 }
 
 func loadModule(dir string) (*module, error) {
-	pkgs, err := packages.Load(&packages.Config{Dir: dir, BuildFlags: []string{"-buildvcs=false"},
+	pkgs, err := packages.Load(&packages.Config{Dir: dir, BuildFlags: []string{"-trimpath", "-buildvcs=false"},
 		Mode: packages.LoadSyntax | packages.NeedModule}, "./...")
 	if err != nil {
 		return nil, fmt.Errorf("load %s: %w", dir, err)
@@ -72,7 +72,7 @@ type sourceReport struct {
 	api, consumers, json, environment []string // breaks
 
 	// The references, for tests to confirm that they are not empty.
-	consumerDirs, jsonFields, variables names
+	exported, consumerDirs, jsonFields, variables names
 }
 
 // compareSources runs all source gates on one load of each version, since loading is their main cost.
@@ -90,6 +90,7 @@ func compareSources(releaseDir, currentDir string) (r sourceReport, err error) {
 	r.jsonFields, r.json = jsonBreaks(release, current)
 	r.variables = environmentVariables(release)
 	r.environment = r.variables.missingFrom(environmentVariables(current))
+	r.exported = exportedNames(release)
 	r.api = apiBreaks(release, current) // last: it modifies the types
 	return r, nil
 }
