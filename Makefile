@@ -63,7 +63,7 @@ test-ecosystem: go setup-ecosystem
 ## slowest: the ten slowest tests of the last run of each tier
 slowest:
 	@echo "The ten slowest tests:"
-	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(GO) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
+	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(STATIC) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
 
 ## failures: why tests failed in the last run of each tier, without the nodes' logs
 failures:
@@ -104,6 +104,7 @@ check-vet:
 check-static: check-vet
 	@$(STATIC) tool staticcheck ./...
 check-gates: check-vet
+	@$(STATIC) run ./integration/internal/prepare
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
 ## bench: this build beside the latest release, go-fuse's loopback and installed peers, as a tenant, on one node and on three; ARGS are flags

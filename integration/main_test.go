@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/isolate"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -38,6 +39,10 @@ func runTests(m *testing.M) int {
 		path, err := harness.Build(context.Background(), dir, os.Getenv("BUCKETDB_RACE_BINARY") == "1")
 		if err == nil {
 			err = os.Setenv(binaryEnv, path)
+		}
+		// A selection of tests may need no release, so there the first that does builds it.
+		if flag.Parse(); err == nil && flag.Lookup("test.run").Value.String() == "" {
+			err = released.Prepare(context.Background(), os.Stderr, testing.Short())
 		}
 		if err != nil {
 			panic(err)

@@ -47,9 +47,26 @@ race | race-selection)
   ;;
 esac
 
+# Whatever the tests compile or download is built before the first of them starts, and so before any
+# deadline, one command at a time.
+
+# static ARGUMENTS...: go with the settings of `make build`, whose compiled packages it shares.
+static() { CGO_ENABLED=0 GOFLAGS=-trimpath "$go" "$@"; }
+
+# compile PACKAGES...: those, and all that their tests import. go test then adds only the test files.
+compile() {
+  local imported
+  imported=$("$go" list "${flags[@]}" -test -deps -f '{{if not .ForTest}}{{.ImportPath}}{{end}}' "$@" | grep -v '\.test$') || return
+  mapfile -t imported <<<"$imported"
+  "$go" list "${flags[@]}" -export "${imported[@]}" >/dev/null
+}
+
+echo "Compiling. The first time takes several minutes."
+static build -modfile=scripts/tools/go.mod -o bin/tools/ gotest.tools/gotestsum
+
 # run PART ARGUMENTS...: go test, with a line for each package and the failures at the end.
 run() {
-  "$go" tool -modfile=scripts/tools/go.mod gotestsum --format=pkgname --format-hide-empty-pkg --hide-summary=skipped \
+  bin/tools/gotestsum --format=pkgname --format-hide-empty-pkg --hide-summary=skipped \
     --jsonfile="bin/test-$tier.$1.json" -- "${flags[@]}" "${test_flags[@]}" -vet=off -count=1 \
     -timeout="${TIMEOUT:-$timeout}" "${@:2}"
 }
@@ -62,9 +79,12 @@ run_all() {
   local longest=(./replication ./server ./cmd/bucketdb) # these start first, or they would end the run by themselves
   local named others status=0
   named=$("$go" list "${first[@]}" "${in_check[@]}")
-  # -export compiles what both parts need, or each would do that for itself.
-  others=$("$go" list "${flags[@]}" -export ./... | grep -vxF "$named") || return
+  others=$("$go" list ./... | grep -vxF "$named") || return
   mapfile -t others <<<"$others"
+  compile "${first[@]}" "${others[@]}" || return
+  static run ./integration/internal/prepare "${test_flags[@]}" || status=$?
+  # Tests build a program with the library, and vet one that imports fmt.
+  static build . && static vet log || status=$?
   { trap - INT QUIT; run processes -skip='^TestEcosystem' -p=2 -parallel="$1" "${first[@]}"; } & # Ctrl-C ends it too
   TMPDIR=$scratch run others -skip='^TestEcosystem' -p="$cores" -parallel=4 "${longest[@]}" "${others[@]}" || status=$?
   wait $! && return $status
@@ -78,6 +98,8 @@ race) run_all "$cores" || status=$? ;;
 race-selection)
   mapfile -t packages < <(awk '/^[^#[:space:]]/ && !seen[$1]++ { print "./" $1 }' scripts/race.txt)
   tests=$(awk '/^[^#[:space:]]/ { print $2 }' scripts/race.txt | paste -sd '|')
+  compile "${packages[@]}" ./cmd/bucketdb
+  static run ./integration/internal/prepare -short || status=$?
   TMPDIR=$scratch run all -run="^($tests)\$" -p=2 -parallel=$((2 * cores)) "${packages[@]}" || status=$?
   ;;
 ecosystem)
@@ -85,6 +107,11 @@ ecosystem)
   while read -r dir; do
     if grep -qs '^func TestEcosystem' "$dir"/*_test.go; then packages+=("$dir"); fi
   done <<<"$dirs"
+  compile "${packages[@]}" ./cmd/bucketdb
+  # If one of these fails, its test fails too and says why.
+  static -C integration/versity build -o /dev/null . || true
+  static tool -modfile=scripts/tools/go.mod -n csi-sanity >/dev/null || true
+  static run "$(grep -o 'github.com/CycloneDX/[^ ]*' scripts/release.sh)" version >/dev/null || true
   run all -run='^TestEcosystem' -parallel="$cores" "${packages[@]}" || status=$?
   ;;
 esac
@@ -94,5 +121,5 @@ for report in "$scratch"/race.*; do
   cat "$report"
   status=1
 done
-cat /dev/null "bin/test-$tier".*.json | CGO_ENABLED=0 "$go" run -trimpath ./integration/internal/skipped || status=$?
+cat /dev/null "bin/test-$tier".*.json | static run ./integration/internal/skipped || status=$?
 exit $status

@@ -210,6 +210,7 @@ var floors = map[string]int{
 	"integration":                   110,
 	"integration/bench":             120,
 	"integration/internal/apigate":  120,
+	"integration/internal/prepare":  120,
 	"integration/internal/soak":     120,
 	"integration/internal/skipped":  0,
 }

@@ -5,13 +5,13 @@ package released
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
@@ -69,7 +69,7 @@ func (r Release) Binary(ctx context.Context) (string, error) {
 		if err != nil {
 			return err
 		}
-		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", dir, "./cmd/bucketdb")
+		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "./cmd/bucketdb")
 		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
 		return run(build)
 	})
@@ -79,22 +79,55 @@ func (r Release) Binary(ctx context.Context) (string, error) {
 	return filepath.Join(dir, "bucketdb"), nil
 }
 
-// cached returns a directory in the user's cache, and has fill populate it if it is missing. The
-// directory appears by one rename, so concurrent processes never see a partial one.
-func (r Release) cached(name string, fill func(dir string) error) (string, error) {
+// Prepare builds the binaries that the tests need and the cache lacks, and names each in progress.
+// With short that is only Latest. It passes over a release that the git history lacks, whose tests
+// are skipped.
+func Prepare(ctx context.Context, progress io.Writer, short bool) error {
+	for _, r := range All() {
+		if short && r != Latest {
+			continue
+		}
+		if _, err := r.Source(ctx); err != nil {
+			continue
+		}
+		if dir, err := r.cacheDir("bin"); err != nil || !exists(dir) {
+			fmt.Fprintf(progress, "Building release %s for the tests. This happens once.\n", r.Name())
+		}
+		if _, err := r.Binary(ctx); err != nil {
+			return fmt.Errorf("build release %s: %w", r.Name(), err)
+		}
+	}
+	return nil
+}
+
+func (r Release) cacheDir(name string) (string, error) {
 	cache, err := os.UserCacheDir()
+	return filepath.Join(cache, "bucketdb-tests", string(r), name), err
+}
+
+// cached returns a directory in the user's cache, and has fill populate it if it is missing. One
+// caller fills it while those of all processes wait. It appears by one rename, so an interrupted
+// fill leaves none.
+func (r Release) cached(name string, fill func(dir string) error) (string, error) {
+	dir, err := r.cacheDir(name)
+	if err != nil || exists(dir) {
+		return dir, err
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return "", err
+	}
+	lock, err := os.Create(dir + ".lock")
 	if err != nil {
 		return "", err
 	}
-	parent := filepath.Join(cache, "bucketdb-tests", string(r))
-	dir := filepath.Join(parent, name)
-	if _, err := os.Stat(dir); err == nil {
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
+	}
+	if exists(dir) {
 		return dir, nil
 	}
-	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return "", err
-	}
-	partial, err := os.MkdirTemp(parent, name+".partial-")
+	partial, err := os.MkdirTemp(filepath.Dir(dir), name+".partial-")
 	if err != nil {
 		return "", err
 	}
@@ -102,10 +135,12 @@ func (r Release) cached(name string, fill func(dir string) error) (string, error
 	if err := fill(partial); err != nil {
 		return "", err
 	}
-	if err := os.Rename(partial, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another process was first
-		return "", err
-	}
-	return dir, nil
+	return dir, os.Rename(partial, dir)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
 }
 
 func run(cmd *exec.Cmd) error {

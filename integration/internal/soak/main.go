@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
@@ -92,6 +93,9 @@ func prepare(ctx context.Context, seed uint64) (cleanUp func(), err error) {
 		if err := errors.Join(os.Chmod(dir, os.ModeSticky|0o777), os.Setenv(name, dir)); err != nil { // tests act as other users
 			return cleanUp, err
 		}
+	}
+	if err := released.Prepare(ctx, os.Stderr, false); err != nil {
+		return cleanUp, err
 	}
 	binary, err := harness.Build(ctx, os.TempDir(), os.Getenv("BUCKETDB_RACE_BINARY") == "1")
 	return cleanUp, errors.Join(err, os.Setenv("BUCKETDB_TEST_BINARY", binary), os.Setenv(testrand.Env, fmt.Sprint(seed)),
