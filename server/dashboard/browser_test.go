@@ -101,11 +101,15 @@ func (p *page) said() []string {
 	return slices.Clone(p.problems)
 }
 
-// serve starts the node and its server.
-func (p *page) serve(keys string) {
+// serve starts the node and its server. prepare may create the store first.
+func (p *page) serve(keys string, prepare ...func(replication.Config)) {
 	t := p.t
-	node, err := replication.Open(t.Context(), replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys,
-		LeasePeriod: time.Hour}) // no test renews a client lease
+	config := replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys,
+		LeasePeriod: time.Hour} // no test renews a client lease
+	for _, f := range prepare {
+		f(config)
+	}
+	node, err := replication.Open(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import { complain, h, menu, setText } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { loadSection } from "./load.js";
 import { mirrorProblem, mirrorsSection } from "./mirrors.js";
+import { upgradeSection } from "./upgrade.js";
 
 const every = 3000; // milliseconds between looks
 const maxCells = 20000; // of the map; with more only the counts are shown
@@ -15,8 +16,8 @@ export function clusterView(_, login) {
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
-  const load = loadSection(), mirrors = mirrorsSection();
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
+  const load = loadSection(), mirrors = mirrorsSection(), upgrade = upgradeSection();
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
 
   const cards = new Map();
   const ending = new AbortController();
@@ -39,6 +40,7 @@ export function clusterView(_, login) {
     state.className = `state ${kind}`;
     setText(state, text);
     showFacts(facts, cluster, placement.partitions);
+    upgrade.update(cluster.upgrade);
     mirrors.update(cluster.mirrors);
     const there = cluster.nodes.filter((n) => n.state !== "removed");
     members = there;
