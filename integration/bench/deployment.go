@@ -14,11 +14,11 @@ import (
 // deployment is one node or a cluster of one build, with default settings and S3 enabled.
 type deployment struct {
 	*harness.Cluster
-	setup
-	keys   map[string]api.Credentials // of the clients, by their bucket
-	binary string
-	dir    string   // holds the directories of the nodes
-	s3     []string // the S3 address of each node
+	buckets harness.Bucket             // their settings, and who uses them
+	keys    map[string]api.Credentials // of the clients, by their bucket
+	binary  string
+	dir     string   // holds the directories of the nodes
+	s3      []string // the S3 address of each node
 }
 
 const (
@@ -27,7 +27,7 @@ const (
 )
 
 // deploy starts a deployment and returns when it has settled.
-func (b *bench) deploy(binary string, s setup, nodes int) (*deployment, error) {
+func (b *bench) deploy(binary string, buckets harness.Bucket, nodes int) (*deployment, error) {
 	dir, err := os.MkdirTemp(b.dir, "nodes-")
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (b *bench) deploy(binary string, s setup, nodes int) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &deployment{Cluster: c, setup: s, keys: map[string]api.Credentials{}, binary: binary, dir: dir}
+	d := &deployment{Cluster: c, buckets: buckets, keys: map[string]api.Credentials{}, binary: binary, dir: dir}
 	for _, n := range c.Nodes {
 		address, err := harness.FreeAddress()
 		if err != nil {

@@ -88,13 +88,13 @@ func (b *bench) names(d *frontend) error {
 
 // gateway returns the S3 API of a deployment.
 func (b *bench) gateway(d *deployment) (*frontend, error) {
-	key, err := d.bucketKey(b.ctx, d.objects, s3Bucket)
+	key, err := d.bucketKey(b.ctx, d.buckets, s3Bucket)
 	return b.s3Frontend(key, d.s3...), err
 }
 
 // restGateway returns the REST API of a deployment.
 func (b *bench) restGateway(d *deployment) (*frontend, error) {
-	key, err := d.bucketKey(b.ctx, d.objects, restBucket)
+	key, err := d.bucketKey(b.ctx, d.buckets, restBucket)
 	return restFrontend(key.Authorize(), d.Endpoints(0)...), err
 }
 
@@ -165,7 +165,7 @@ func crcOf(p []byte) string {
 
 // clientFrontend reads the objects of the REST API through the working tree's api.Client.
 func (b *bench) clientFrontend(d *deployment) (*frontend, error) {
-	as, err := d.bucketKey(b.ctx, d.objects, restBucket)
+	as, err := d.bucketKey(b.ctx, d.buckets, restBucket)
 	if err != nil {
 		return nil, err
 	}

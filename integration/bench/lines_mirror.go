@@ -67,7 +67,7 @@ func (b *bench) mirrorLines() []line {
 
 // secondSite starts a deployment like a target's, which ends with it.
 func (b *bench) secondSite(t *target) (*sites, error) {
-	far, err := b.deploy(t.nodes.binary, t.nodes.setup, len(t.nodes.Nodes))
+	far, err := b.deploy(t.nodes.binary, t.nodes.buckets, len(t.nodes.Nodes))
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,8 @@ func (s *sites) interval() time.Duration { return min(5*time.Second, max(time.Se
 func (s *sites) newBucket() (string, error) {
 	s.buckets++
 	name := fmt.Sprint("mirrored", s.buckets)
-	_, near := s.near.bucketKey(s.ctx, s.near.objects, name)
-	_, far := s.far.bucketKey(s.ctx, s.far.objects, name)
+	_, near := s.near.bucketKey(s.ctx, s.near.buckets, name)
+	_, far := s.far.bucketKey(s.ctx, s.far.buckets, name)
 	return name, errors.Join(near, far)
 }
 
@@ -154,7 +154,7 @@ func (s *sites) awaitPoint(bucket string, reached func(api.Mirror) bool) (m api.
 }
 
 func (s *sites) syncTree(d *deployment, endpoints []string, bucket string) error {
-	flags, err := d.credentialFlags(s.ctx, d.objects, bucket)
+	flags, err := d.credentialFlags(s.ctx, d.buckets, bucket)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (b *bench) putAll(c *api.Client, count, perDirectory int, data []byte) (flo
 
 // lockLapse kills a mount that has a lock, and takes the lock on another one.
 func (b *bench) lockLapse(t *target) (float64, error) {
-	flags, err := t.nodes.credentialFlags(b.ctx, t.nodes.mounts, "locks")
+	flags, err := t.nodes.credentialFlags(b.ctx, t.nodes.buckets, "locks")
 	if err != nil {
 		return 0, err
 	}

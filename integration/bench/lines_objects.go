@@ -116,7 +116,7 @@ func (b *bench) uploadTree(t *target) (float64, error) {
 	tree, to := filepath.Join(b.in.dir, "tree"), fmt.Sprintf("%s/tree%d", s3Bucket, t.keys)
 	cmd := exec.CommandContext(b.ctx, "rclone", "sync", tree, ":s3:"+to)
 	if isBuild(t) {
-		flags, err := t.nodes.credentialFlags(b.ctx, t.nodes.objects, s3Bucket)
+		flags, err := t.nodes.credentialFlags(b.ctx, t.nodes.buckets, s3Bucket)
 		if err != nil {
 			return 0, err
 		}

@@ -66,7 +66,7 @@ func (b *bench) mountBucket(d *deployment, bucket string, endpoints []string) (*
 	if err != nil {
 		return nil, err
 	}
-	flags, err := d.credentialFlags(b.ctx, d.mounts, bucket)
+	flags, err := d.credentialFlags(b.ctx, d.buckets, bucket)
 	if err != nil {
 		return nil, err
 	}

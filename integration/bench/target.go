@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
@@ -93,9 +94,9 @@ func (b *bench) withTargets(roles []role, nodes int, measure func([]*target) err
 
 // starter returns the function that starts a target, or nil if its program is not installed.
 func (b *bench) starter(t *target, nodes int) func() error {
-	clients := b.setup(b.root || t.role == asRoot || t.role == firstRelease)
+	buckets := b.bucketsOf(b.root || t.role == asRoot || t.role == firstRelease)
 	build := func(binary string) func() error {
-		return func() error { return b.startBuild(t, binary, clients, nodes) }
+		return func() error { return b.startBuild(t, binary, buckets, nodes) }
 	}
 	release := func(r released.Release) func() error {
 		t.name = r.Name()
@@ -134,8 +135,8 @@ func (b *bench) starter(t *target, nodes int) func() error {
 }
 
 // startBuild makes t a deployment of a build.
-func (b *bench) startBuild(t *target, binary string, clients setup, nodes int) error {
-	d, err := b.deploy(binary, clients, nodes)
+func (b *bench) startBuild(t *target, binary string, buckets harness.Bucket, nodes int) error {
+	d, err := b.deploy(binary, buckets, nodes)
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.name, err)
 	}

@@ -9,17 +9,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// setup says who uses a deployment, and in what buckets.
-type setup struct{ objects, mounts harness.Bucket }
-
-// setup returns that of root in plain buckets, or else of tenants.
-func (o options) setup(root bool) setup {
+// bucketsOf returns the plain buckets of root, or else those of tenants.
+func (o options) bucketsOf(root bool) harness.Bucket {
 	if root {
-		return setup{}
+		return harness.Bucket{}
 	}
 	tenancy := harness.Tenancy()
 	tenancy.Versioning = o.versioning
-	return setup{tenancy, tenancy}
+	return tenancy
 }
 
 // bucketKey returns the key of a bucket's clients, and creates both if they are missing.
@@ -44,7 +41,7 @@ func (d *deployment) credentialFlags(ctx context.Context, settings harness.Bucke
 
 // shareWithS3 lets the user of the S3 lines write to a target's mounted bucket.
 func (b *bench) shareWithS3(t *target) error {
-	if !t.nodes.objects.Tenant {
+	if !t.nodes.buckets.Tenant {
 		return nil
 	}
 	client, err := t.nodes.Client(0, api.ClientOptions{})
