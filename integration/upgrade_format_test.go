@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
 // TestFormatPageMatchesCode compares the newest version of each format in docs/format.md with the
@@ -42,6 +44,21 @@ func TestFormatPageMatchesCode(t *testing.T) {
 			t.Errorf("package %s has no constant %s", c.pkg, c.name)
 		} else if match[1] != strconv.Itoa(want) {
 			t.Errorf("%s.%s is %s, but docs/format.md says %d", c.pkg, c.name, match[1], want)
+		}
+	}
+}
+
+// The page lists every protocol that can be a floor, with its release and directory format.
+func TestFormatPageListsEveryProtocol(t *testing.T) {
+	t.Parallel()
+	root, err := harness.Root()
+	check(t, err)
+	page, err := os.ReadFile(filepath.Join(root, "docs", "format.md"))
+	check(t, err)
+	for _, f := range formats.Features() {
+		row := fmt.Sprintf(`(?m)^\| %s \| %d \| [0-9a-f]{7,} \| %d \| [0-9a-f]{7,} \|`, regexp.QuoteMeta(f.Release()), f.Protocol(), f.Directory())
+		if formats.Drafts.In(f.Protocol()) && !regexp.MustCompile(row).Match(page) {
+			t.Errorf("docs/format.md has no row for %s: want %s", f, row)
 		}
 	}
 }
