@@ -193,6 +193,7 @@ func TestDrainNeedsRoom(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		time.Sleep(time.Second) // until its leader lease has ended, n1 knows that its state is current
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()

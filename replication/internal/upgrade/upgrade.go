@@ -91,7 +91,9 @@ func (svc *Service) finishIfDue() error {
 		return nil
 	}
 	s, members, err := svc.survey(ctx)
-	if err != nil {
+	if object.IsKind(err, object.KindUnavailable) { // it waits for a member, which the status shows
+		return nil
+	} else if err != nil {
 		return err
 	}
 	if status := svc.StatusOf(ctx, s, true, members); status.State != Pending || status.FinishesIn > 0 {
