@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -51,13 +52,32 @@ func (b *bench) deploy(binary string, buckets harness.Bucket, nodes int) (*deplo
 	if nodes == 1 {
 		c.Nodes[0].Peer, c.Nodes[0].Secret = "", "" // standalone, as "make run" starts it
 	}
-	if err = c.Start(b.ctx); err == nil && nodes > 1 {
+	if b.openUpgrade && binary == b.binary {
+		err = b.foundWithRelease(c.Nodes[0])
+	}
+	if err == nil {
+		err = c.Start(b.ctx)
+	}
+	if err == nil && nodes > 1 {
 		err = b.awaitSettled(c)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return d, nil
+}
+
+// foundWithRelease has the latest release create a node's cluster, so that the node's own build
+// finds an open upgrade.
+func (b *bench) foundWithRelease(n *harness.Node) (err error) {
+	defer func(own string) { n.Binary = own }(n.Binary)
+	if n.Binary, err = released.Latest.Binary(b.ctx); err != nil {
+		return err
+	}
+	if err := n.Start(b.ctx); err != nil {
+		return err
+	}
+	return n.Stop()
 }
 
 // awaitSettled waits until every partition has a voter on each node, nothing is being moved, and

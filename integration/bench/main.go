@@ -32,6 +32,7 @@ func main() {
 	flag.BoolVar(&o.list, "list", false, "print the selected lines, and measure nothing")
 	flag.StringVar(&o.beside, "beside", "release,loopback,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), loopback, disk, http (servers that store nothing), minio, weed")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
+	flag.BoolVar(&o.openUpgrade, "open-upgrade", false, "measure this build in the formats of the latest release, as before an upgrade is finished")
 	flag.BoolVar(&o.short, "short", false, "tiny sizes, to see that everything works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
 	flag.StringVar(&o.tree, "tree", "", "copy and read this `DIRECTORY` of GOROOT/src")
@@ -54,7 +55,7 @@ func main() {
 type options struct {
 	parent, only, beside, before, tree, mountFlags string
 	all, list, short, full, noDelay                bool
-	root, versioning                               bool
+	root, versioning, openUpgrade                  bool
 	nodes, repeat, objectCount, overwrite          int
 }
 
