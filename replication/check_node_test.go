@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/check"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -236,4 +237,40 @@ func (s slowListing) ReadDir(op vfs.Op, name string) ([]fs.DirEntry, error) {
 	time.Sleep(sim.SyncLatency)
 	defer time.Sleep(sim.SyncLatency)
 	return s.FS.ReadDir(op, name)
+}
+
+// A node reads a partition without a current local replica from another node, which takes many
+// requests. Only each of them has a deadline, not their sum.
+func TestCheckReadsARemotePartitionForLongerThanOneDeadline(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var hosts []*sim.Host
+		nodes := twoNodes(t, func(i int, cfg *Config) {
+			hosts = append(hosts, sim.Net(t).NewHost())
+			cfg.Env, cfg.ReplicationFactor = hosts[i].Env(), 1
+		})
+		inForce(t, nodes[0], 2, 1)
+		var remote string // a directory in a partition of n2
+		for i := 0; remote == ""; i++ {
+			if dir := fmt.Sprint(i); nodes[0].coord.Partitions()[mustPut(t, nodes[0], dir+"/f", nil).Inode.ID.Partition()].Local() == nil {
+				remote = dir
+			}
+		}
+		for i := range 300 {
+			mustPut(t, nodes[1], fmt.Sprint(remote, "/", i), []byte("x"))
+		}
+		const deadline = 500 * time.Millisecond
+		nodes[0].coord.Hooks.Timeout.Store(int64(deadline))
+		sim.Net(t).Delay(hosts[0], hosts[1], deadline/4)
+		if r, err := nodes[0].checker.CheckWithin(t.Context(), wholeCheck); err != nil || len(r.Problems) > 0 || r.Inodes < 300 {
+			t.Errorf("the check found %+v, %v", r, err)
+		}
+
+		sim.Net(t).Cut(hosts[0], hosts[1])
+		for _, p := range nodes[0].coord.Partitions() {
+			if p.Local() == nil {
+				_, err := nodes[0].coord.ScanView(t.Context(), p.ID)
+				assert.Kind(t, err, object.KindUnavailable)
+			}
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -54,26 +55,38 @@ func (c nodeTarget) views(ctx context.Context, parts []object.PartitionID) ([]ta
 	}
 	list := make([]targetView, len(parts))
 	for i, id := range parts { // local views open without waiting
-		v, err := c.viewOf(ctx, id, local[i])
-		if err != nil {
-			closeViews(list[:i])
-			return nil, err
-		}
-		list[i] = v
+		list[i] = c.viewOf(id, local[i])
 	}
 	return list, nil
 }
 
-// viewOf opens a view of a partition. It uses the local replica if that was just found current and
+// viewOf returns a view of a partition. It uses the local replica if that was just found current and
 // is not being replaced by a snapshot.
-func (c nodeTarget) viewOf(ctx context.Context, id object.PartitionID, local bool) (targetView, error) {
+func (c nodeTarget) viewOf(id object.PartitionID, local bool) targetView {
 	if r := c.svc.Coord.Partitions()[id].Local(); local && r != nil {
 		if v, err := r.Machine.Local(); err == nil {
-			return v, nil
+			return v
 		}
 	}
-	return c.svc.Coord.View(ctx, id)
+	return laterView{c.svc.Coord, id}
 }
+
+// laterView opens when it is walked, because another node soon ends a view that is not read.
+type laterView struct {
+	coord *coord.Coordinator
+	id    object.PartitionID
+}
+
+func (l laterView) Walk(ctx context.Context, visitor namespace.Visitor) error {
+	v, err := l.coord.ScanView(ctx, l.id)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.Walk(ctx, visitor)
+}
+
+func (laterView) Close() {}
 
 func (c nodeTarget) owners() ([]object.PartitionID, error) { return c.svc.Store.Partitions() }
 

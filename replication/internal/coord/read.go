@@ -31,6 +31,28 @@ func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namesp
 	return v, nil
 }
 
+// ScanView is View for a reader that may take any time. Opening has a deadline and so has each
+// remote read, but not their sum.
+func (co *Coordinator) ScanView(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	opening := time.AfterFunc(co.Timeout(), cancel)
+	v, err := co.Access.View(ctx, id)
+	if err == nil {
+		v.OnClose(cancel)
+		_, err = v.Epoch() // a remote view looks for a replica with its first read
+	}
+	if !opening.Stop() {
+		err = object.Errorf(object.KindUnavailable, "partition %d could not be reached in time: try again", id)
+	}
+	if err != nil {
+		if cancel(); v != nil {
+			v.Close()
+		}
+		return nil, err
+	}
+	return v, nil
+}
+
 // InLocalView calls read with the replica's own state, which may be stale.
 func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) error) error {
 	if err := ctx.Err(); err != nil {
