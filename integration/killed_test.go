@@ -38,6 +38,7 @@ type load struct {
 	t       testing.TB
 	c       *harness.Cluster
 	writers []*writer
+	rate    rate.Limit // of each writer
 	stop    context.CancelFunc
 	done    sync.WaitGroup
 
@@ -48,7 +49,14 @@ type load struct {
 // startLoad has this many writers work through all nodes until end.
 func startLoad(t testing.TB, c *harness.Cluster, writers int, seed uint64) *load {
 	t.Helper()
-	l := &load{t: t, c: c}
+	// Unpaced, the load would take all processors for as long as the test waits.
+	return startPacedLoad(t, c, writers, seed, need.Size(10, rate.Inf))
+}
+
+// startPacedLoad is startLoad with a limit on each writer's changes per second.
+func startPacedLoad(t testing.TB, c *harness.Cluster, writers int, seed uint64, limit rate.Limit) *load {
+	t.Helper()
+	l := &load{t: t, c: c, rate: limit}
 	for i := range writers {
 		w := newWriter(fmt.Sprintf("w%d/", i), seed+uint64(i))
 		w.sizes = []int{0, 100, 4096, 16<<10 + 1, 100_000}
@@ -69,13 +77,14 @@ func (l *load) resume() {
 }
 
 func (l *load) work(working context.Context, c *api.Client, w *writer) {
-	// Unpaced, the load would take all processors for as long as the test waits.
-	pace := rate.NewLimiter(need.Size(10, rate.Inf), 1)
+	pace := rate.NewLimiter(l.rate, 1)
 	for pace.Wait(working) == nil {
 		w.pending = maps.Clone(w.state)
 		start := time.Now()
 		if err := w.change(l.t.Context(), c); err != nil {
-			l.t.Errorf("after %s: %s: %v", time.Since(start).Round(time.Millisecond), w.prefix, err)
+			if l.t.Context().Err() == nil { // else the test has ended early, for another reason
+				l.t.Errorf("after %s: %s: %v", time.Since(start).Round(time.Millisecond), w.prefix, err)
+			}
 			return
 		}
 		w.state, w.pending = w.pending, nil

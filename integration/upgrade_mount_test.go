@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -32,6 +34,11 @@ type mountLoad struct {
 
 func startMountLoad(t *testing.T, name string, m *harness.Mount) *mountLoad {
 	t.Helper()
+	return startPacedMountLoad(t, name, m, mountLoadPace)
+}
+
+func startPacedMountLoad(t *testing.T, name string, m *harness.Mount, pace time.Duration) *mountLoad {
+	t.Helper()
 	l := &mountLoad{name: name, root: m.Dir}
 	check(t, os.Mkdir(filepath.Join(l.root, name), 0o755))
 	journal, err := os.OpenFile(filepath.Join(l.root, name, "journal"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -40,7 +47,7 @@ func startMountLoad(t *testing.T, name string, m *harness.Mount) *mountLoad {
 	ctx, cancel := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		if err := errors.Join(l.run(ctx, journal), journal.Close()); err != nil {
+		if err := errors.Join(l.run(ctx, journal, pace), journal.Close()); err != nil {
 			t.Errorf("%s mount: %v", name, err)
 		}
 	})
@@ -49,8 +56,8 @@ func startMountLoad(t *testing.T, name string, m *harness.Mount) *mountLoad {
 	return l
 }
 
-func (l *mountLoad) run(ctx context.Context, journal *os.File) error {
-	for pace := time.Tick(mountLoadPace); ; l.files.Add(1) {
+func (l *mountLoad) run(ctx context.Context, journal *os.File, interval time.Duration) error {
+	for pace := time.Tick(interval); ; l.files.Add(1) {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -122,16 +129,39 @@ func (l *mountLoad) verifyVisibleTo(t *testing.T, other *mountLoad) {
 	wantFileBytes(t, awaitName(key), want)
 }
 
+// verifyFiles reads the files that are complete so far from a node.
+func (l *mountLoad) verifyFiles(t *testing.T, n *harness.Node) {
+	t.Helper()
+	wantNumberedObjects(t, n, mountLoadBucket, l.files.Load(), l.key, l.content)
+}
+
+// wantNumberedObjects reads the objects 0 to count-1 from a node, several at a time.
+func wantNumberedObjects(t *testing.T, n *harness.Node, bucket string, count int64, key func(int64) string, content func(int64) []byte) {
+	t.Helper()
+	c := client(t, n, api.ClientOptions{})
+	var reads errgroup.Group
+	reads.SetLimit(8)
+	for i := range count {
+		reads.Go(func() error {
+			r, err := c.Get(t.Context(), bucket, key(i), api.GetOptions{})
+			if err == nil {
+				wantStream(t, bucket+"/"+key(i), r, content(i))
+			}
+			return err
+		})
+	}
+	check(t, reads.Wait())
+}
+
 // verifyStored reads every acknowledged write from a node. The load must be stopped.
 func (l *mountLoad) verifyStored(t *testing.T, n *harness.Node) {
 	t.Helper()
-	c := client(t, n, api.ClientOptions{})
+	l.verifyFiles(t, n)
 	var journal bytes.Buffer
 	for i := range l.files.Load() {
-		wantObjectBytes(t, c, mountLoadBucket, l.key(i), l.content(i))
 		fmt.Fprintln(&journal, i)
 	}
-	wantObjectBytes(t, c, mountLoadBucket, l.name+"/journal", journal.Bytes())
+	wantObjectBytes(t, client(t, n, api.ClientOptions{}), mountLoadBucket, l.name+"/journal", journal.Bytes())
 }
 
 // patchFile overwrites a few bytes at each offset, both in the file and in content.
