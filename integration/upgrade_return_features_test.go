@@ -1,0 +1,191 @@
+package integration
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"sync"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// upgradeFeature is one row of TestUpgradeAndReturn. At each stage, write gets a new bucket. At the
+// next stage, verify gets that bucket, and may change it. All later stages read its objects again.
+// So the previous release verifies what this build wrote, and reads what this build's verify left.
+type upgradeFeature struct {
+	name          string
+	write, verify func(t *testing.T, f recordFixture)
+	// tryEarly is set for a feature that needs the new format. Until the upgrade is finished, it runs
+	// instead of write wherever this build serves, and must get an error that names `upgrade finish`.
+	tryEarly func(t *testing.T, f recordFixture) error
+}
+
+// upgradeFeatures has a row for each feature. Rows run concurrently. The functions of a recordKind fit;
+// gateStore.finished stays false, because each bucket is verified only once.
+func upgradeFeatures() []upgradeFeature {
+	return []upgradeFeature{
+		{name: "objects", write: writeObjects, verify: verifyObjects},
+		{name: "compression", write: writeCompressed, verify: verifyCompressed},
+		{name: "shared-chunks", write: writeSharedChunks, verify: verifySharedChunks},
+		{name: "reed-solomon", write: writeErasureCoded, verify: verifyErasureCoded},
+		{name: "scheme-change", write: writeSchemeChange, verify: verifySchemeChange},
+		{name: "files", write: writeFiles, verify: verifyFiles},
+		{name: "sparse", write: writeSparseFile, verify: verifySparseFile},
+		{name: "links", write: writeLinks, verify: verifyLinks},
+		{name: "special-files", write: writeSpecialFiles, verify: verifySpecialFiles},
+		{name: "xattrs", write: writeXattrsAndACLs, verify: verifyXattrsAndACLs},
+		{name: "s3-attributes", write: writeS3Attributes, verify: verifyS3Attributes},
+		{name: "versions", write: writeVersions, verify: verifyVersions},
+		{name: "object-lock", write: writeObjectLock, verify: verifyObjectLock},
+		{name: "sse-s3", write: writeSSES3, verify: verifySSES3},
+		{name: "sse-c", write: writeSSEC, verify: verifySSEC},
+		{name: "multipart", write: writeOpenUpload, verify: verifyOpenUpload},
+		{name: "draft", write: writeDraft, verify: verifyDraft},
+		{name: "file-lock", write: writeFileLock, verify: verifyFileLock},
+		{name: "idempotency", write: writeStoredResult, verify: verifyStoredResult},
+		{name: "users", write: writeUser, verify: verifyUser},
+		{name: "quota", write: writeQuota, verify: verifyQuota},
+		{name: "policy", write: writePolicy, verify: verifyPolicy},
+		{name: "cors", write: writeCORS, verify: verifyCORS},
+		{name: "lifecycle", write: writeLifecycle, verify: verifyLifecycle},
+		{name: "snapshots", write: writeSnapshots, verify: verifySnapshots},
+		{name: "batches", write: writeBatches, verify: verifyBatches},
+		{name: "claim", write: writeClaim, verify: verifyClaim},
+		{name: "queued-batch", write: writeQueuedBatch, verify: verifyQueuedBatch},
+		{name: "webhook", write: writeWebhook, verify: verifyWebhook},
+		{name: "whiteout", write: writeWhiteout, verify: verifyWhiteout},
+		{name: "provider", write: writeProvider, verify: verifyProvider},
+		{name: "quota-grant", write: writeQuotaGrant, verify: verifyQuotaGrant},
+		{name: "mirror", write: writeMirror, verify: verifyAndEndMirror},
+		{name: "settings", write: writeRepairRate, verify: verifyRepairRate},
+		{name: "growth", write: writeGrowth, verify: verifyGrowth},
+	}
+}
+
+// verifyAndEndMirror keeps the mirrors of all stages from running at once.
+func verifyAndEndMirror(t *testing.T, f recordFixture) {
+	verifyMirror(t, f)
+	check(t, f.rest.RemoveMirror(t.Context(), f.bucket))
+}
+
+// featureRuns runs each feature in a subtest of its own, which lasts through all stages: what a write
+// starts, such as a client lease, must last until its verify.
+type featureRuns struct {
+	store    *gateStore
+	runs     []*featureRun
+	subtests sync.WaitGroup
+}
+
+type featureRun struct {
+	upgradeFeature
+	stages chan string   // starts a stage
+	done   chan struct{} // receives its end; closed when the subtest has ended
+
+	written  *writtenRecord               // at the last stage, or nil
+	verified map[string]map[string]string // the objects of each earlier bucket after its verify
+}
+
+// lastStage only verifies.
+const lastStage = "last"
+
+// startFeatures starts the subtests. The test must defer stop.
+func startFeatures(t *testing.T, s *gateStore) *featureRuns {
+	all := &featureRuns{store: s}
+	for _, feature := range upgradeFeatures() {
+		run := &featureRun{upgradeFeature: feature, stages: make(chan string, 1), done: make(chan struct{}, 1),
+			verified: map[string]map[string]string{}}
+		all.runs = append(all.runs, run)
+		all.subtests.Go(func() {
+			defer close(run.done)
+			t.Run(run.name, func(t *testing.T) {
+				for stage := range run.stages {
+					run.exercise(t, s, stage)
+					run.done <- struct{}{}
+				}
+			})
+		})
+	}
+	return all
+}
+
+func (all *featureRuns) stop() {
+	for _, run := range all.runs {
+		close(run.stages)
+	}
+	all.subtests.Wait()
+}
+
+// exercise runs a stage of all features at once, with a mount of the build that the store's node runs.
+func (all *featureRuns) exercise(t *testing.T, stage string) {
+	t.Helper()
+	all.store.mountAll(t)
+	for _, run := range all.runs {
+		select {
+		case <-run.done: // -run does not select it
+		default:
+			run.stages <- stage
+		}
+	}
+	for _, run := range all.runs {
+		<-run.done
+	}
+	if t.Failed() {
+		t.Fatalf("stage %q has failed", stage)
+	}
+	check(t, all.store.mount.Unmount())
+}
+
+func (run *featureRun) exercise(t *testing.T, s *gateStore, stage string) {
+	for bucket, want := range run.verified {
+		wantSame(t, "the objects of "+bucket, describeObjects(t, s.rest, bucket), want)
+	}
+	if r := run.written; r != nil {
+		run.verify(t, recordFixture{s, r})
+		run.written, run.verified[r.bucket] = nil, describeObjects(t, s.rest, r.bucket)
+	}
+	if stage == lastStage {
+		return
+	}
+	f := bucketFixture(s, run.name+"-"+stage)
+	_, err := s.rest.CreateBucket(t.Context(), f.bucket, "")
+	check(t, err)
+	switch {
+	case run.tryEarly == nil || directoryFormat(t, s.node) > previousDirectoryFormat:
+		run.write(t, f)
+		run.written = f.writtenRecord
+	case runsThisBuild(t, s.node):
+		wantWords(t, fmt.Sprint(run.tryEarly(t, f)), "upgrade finish")
+	}
+}
+
+// describeObjects returns the attributes of each object in a bucket, and a hash of its first megabyte.
+func describeObjects(t *testing.T, c *api.Client, bucket string) map[string]string {
+	t.Helper()
+	objects := map[string]string{}
+	for options := (api.ListOptions{}); ; {
+		page, err := c.List(t.Context(), bucket, options)
+		check(t, err)
+		for _, o := range page.Objects {
+			objects[string(o.Key)] = fmt.Sprintf("inode %v, %d bytes, ETag %s, %s", o.Inode, o.Size, o.ETag, hashObjectStart(t, c, bucket, string(o.Key)))
+		}
+		if options.Cursor = page.Cursor; options.Cursor == "" {
+			return objects
+		}
+	}
+}
+
+func hashObjectStart(t *testing.T, c *api.Client, bucket, key string) string {
+	t.Helper()
+	r, err := c.Get(t.Context(), bucket, key, api.GetOptions{})
+	if object.IsKind(err, object.KindPermission) {
+		return "needs the customer's key"
+	}
+	check(t, err)
+	defer r.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, io.LimitReader(r, 1<<20))
+	check(t, err)
+	return fmt.Sprintf("SHA-256 %x", sum.Sum(nil))
+}
