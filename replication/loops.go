@@ -20,7 +20,6 @@ func (n *Node) startLoops() {
 	n.background.Go(n.disks.WatchNearlyFull)
 	n.background.Go(n.disks.WatchStored)
 	n.background.Go(n.peers.Run)
-	n.background.Go(n.upgrade.Run)
 	n.background.Go(n.users.KeepFresh)
 	n.background.Go(n.watchControlLeader)
 	n.background.Go(n.admin.RunLeadershipShedding)
@@ -53,6 +52,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.locks.DetectDeadlocks)
 	n.background.Go(func() { n.copies.Run(n.background.Context()) })
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
+	n.upgrade.Start()
 }
 
 // startPartitionLoops starts the background work of the partitions that have none yet. The caller

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -112,6 +113,58 @@ func TestNodeThatJoinsAnOpenUpgradeCanReturn(t *testing.T) {
 	})
 }
 
+func TestStoreThatFailedToJoinFoundsAtTheNewestFormat(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg := memberConfig(t, "n1")
+		cfg.Join = []string{freeAddress(t)}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := Open(ctx, cfg); err == nil {
+			t.Fatal("it joined a cluster that does not exist")
+		}
+		cfg.Join = nil
+		wantFormat(t, formats.Protocol, openMember(t, cfg))
+	})
+}
+
+// A single node that has lost these files founds its cluster again, on the data that it has.
+func TestRestoringLostRecordsLeavesAnUpgradeOpen(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := openUpgrade(t, 1)[0]
+		must(t, n.Close())
+		for _, name := range []string{steward.RecordsName, steward.IdentityName} {
+			must(t, os.Remove(filepath.Join(n.cfg.MetadataPath, name)))
+		}
+		n = switchTo(t, n, formats.Protocol)
+		awaitUpgrade(t, n, UpgradePending)
+		wantFormat(t, formats.PreviousProtocol, n)
+	})
+}
+
+func TestUpgradeIsHeldOnAFullDisk(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := openUpgrade(t, 1)[0]
+		n.cfg.MetadataReserve = 1 << 50
+		n = switchTo(t, n, formats.Protocol)
+		assert.Kind(t, putAgain(t, n, "box", "k", []byte("new")), object.KindNoSpace)
+		must(t, n.HoldUpgrade(t.Context(), true))
+		awaitUpgrade(t, n, UpgradeHeld)
+	})
+}
+
+func TestBriefRunKeepsTheRunningTime(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := openUpgrade(t, 1)[0]
+		time.Sleep(trial / 2)
+		for range 3 {
+			n = switchTo(t, n, formats.Protocol)
+		}
+		if ran := n.upgrade.Describe().Ran; ran < trial/2 {
+			t.Errorf("it has run for %s", ran)
+		}
+	})
+}
+
 func TestFinishNeedsEveryMemberOnThisBuild(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := previousCluster(t, 3), t.Context()
@@ -150,7 +203,6 @@ func TestUpgradeFinishesAfterEveryNodeHasRunThePeriod(t *testing.T) {
 		nodes[0] = switchTo(t, nodes[0], formats.Protocol) // keeps its count
 		nodes[1] = switchTo(t, switchTo(t, nodes[1], formats.PreviousProtocol), formats.Protocol)
 		returned := time.Now()
-		waitFor(t, "the counts to be loaded", func() bool { return nodes[1].upgrade.Describe().Ran > 0 })
 		status := awaitUpgrade(t, nodes[2], UpgradePending)
 		if status.Nodes[0].Ran < trial/2 || status.Nodes[1].Ran > trial/2 || status.FinishesIn != trial-status.Nodes[1].Ran {
 			t.Errorf("after n1 restarted and n2 returned: %+v", status)
@@ -187,7 +239,7 @@ func TestHoldOutlastsAReturnOfAllNodes(t *testing.T) {
 			t.Fatalf("the root has the attributes %q", root.Xattrs)
 		}
 		for name := range root.Xattrs {
-			assert.Kind(t, n.RemoveXattr(ctx, object.RootInode, name), object.KindPermission)
+			assert.Kind(t, n.RemoveXattr(ctx, object.RootInode, name), object.KindInvalid) // as in the previous release
 		}
 		n = switchTo(t, switchTo(t, n, formats.PreviousProtocol), formats.Protocol)
 		time.Sleep(2 * trial)

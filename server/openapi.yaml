@@ -1408,7 +1408,7 @@ paths:
       operationId: finishUpgrade
       summary: Switch to the new formats, after which no node can return to the previous release
       description: >-
-        Overrides a hold, and responds when every node uses the new formats. Refused if a node runs an older version (500, Version) or does
+        Overrides a hold, and responds when the cluster uses the new formats. Refused if a node runs an older version (500, Version) or does
         not respond (503, Unavailable). An interrupted finish completes by itself once every node responds. It is safe to repeat.
       responses: {"204": {description: Finished}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/check:

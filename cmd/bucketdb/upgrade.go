@@ -31,7 +31,8 @@ release. The upgrade finishes by itself once every node has run the new version 
   finishing  the way back is closing; that completes once every node responds
   finished   the cluster uses the new formats, and no node can return
 
-Only an upgraded node knows of a hold. If no endpoint is one, the state is shown as mixed.`,
+Only an upgraded node knows of a hold or a finish. If no endpoint is one, the state is shown as
+mixed.`,
 	}, fetchUpgrade, a.printUpgrade)
 	c.AddCommand(a.holdUpgradeCommand(), a.finishUpgradeCommand())
 	return c
@@ -63,13 +64,18 @@ func isUpgradedMember(n api.ClusterNode) bool {
 
 func isUpgradedAndUp(n api.ClusterNode) bool { return n.Reachable && isUpgradedMember(n) }
 
-// inferUpgrade derives the upgrade from the status of an old node. That the node runs shows that
-// the upgrade is open. The protocol in use, the running times and a hold remain unknown.
+// inferUpgrade derives the upgrade from the status of an old node. The protocol in use, the running
+// times and a hold remain unknown. So does whether upgraded nodes can return: a finish may have
+// begun on them.
 func inferUpgrade(s api.Cluster) api.Upgrade {
-	u := api.Upgrade{State: api.UpgradeMixed, Release: connectedRelease(s), ReturnTo: formats.PreviousRelease, Nodes: []api.UpgradeNode{}}
+	u := api.Upgrade{State: api.UpgradeMixed, Release: connectedRelease(s), Nodes: []api.UpgradeNode{}}
+	if !slices.ContainsFunc(s.Nodes, isUpgradedMember) {
+		u.ReturnTo = formats.PreviousRelease
+	}
 	for _, n := range s.Nodes {
 		if n.State != "removed" {
-			u.Nodes = append(u.Nodes, api.UpgradeNode{ID: n.ID, Release: releaseOf(n), Protocol: n.MaxProtocol, Reachable: n.Reachable, Error: n.Error, CanReturn: true})
+			u.Nodes = append(u.Nodes, api.UpgradeNode{ID: n.ID, Release: releaseOf(n), Protocol: n.MaxProtocol, Reachable: n.Reachable,
+				Error: n.Error, CanReturn: !isUpgradedMember(n)})
 		}
 	}
 	return u
@@ -135,7 +141,7 @@ Every node must run the new version and respond; start or remove one that is dow
 is interrupted, the cluster completes what it has begun once every node responds. The command is
 safe to repeat.
 
-The exit code is 0 when every node uses the new formats, and 1 otherwise.`,
+The exit code is 0 when the cluster uses the new formats, and 1 otherwise.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
 		err := changeUpgrade(ctx, client, func(s api.Cluster) error {
 			if !yes && (s.Upgrade == nil || s.Upgrade.ReturnTo != "") {
@@ -144,11 +150,11 @@ The exit code is 0 when every node uses the new formats, and 1 otherwise.`,
 				}
 			}
 			if away := unreachable(s.Nodes); len(away) > 0 && openUpgrade(s) != nil {
-				fmt.Fprintf(a.io.err, "Waiting for a response from %s.\n", strings.Join(away, ", "))
+				fmt.Fprintf(a.io.err, "Waiting for a response from %s.\n", cli.OneLine(strings.Join(away, ", ")))
 			}
 			return adviseOnFinish(client.FinishUpgrade(ctx))
 		})
-		return "The upgrade is finished: every node uses the new formats.", err
+		return "The upgrade is finished: the cluster uses the new formats.", err
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation on a terminal")
 	return c

@@ -14,7 +14,7 @@ import (
 
 func (a *app) printUpgrade(u api.Upgrade) error {
 	w := columns(a.io.out)
-	fmt.Fprintf(w, "state\t%s: %s\n", u.State, versionsText(u))
+	fmt.Fprintf(w, "state\t%s: %s\n", cli.Quote(u.State), versionsText(u))
 	if u.Protocol > 0 {
 		fmt.Fprintf(w, "protocol\t%d\n", u.Protocol)
 	}
@@ -32,14 +32,14 @@ func (a *app) printUpgrade(u api.Upgrade) error {
 		switch {
 		case n.CanReturn:
 			canReturn = "yes"
-		case !n.Reachable && u.State != api.UpgradeFinished:
+		case u.State == api.UpgradeMixed, !n.Reachable && u.State != api.UpgradeFinished:
 			canReturn = "unknown"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", n.ID, orDash(cli.Quote(n.Release)), n.Protocol, ran, canReturn)
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", cli.Quote(n.ID), orDash(cli.Quote(n.Release)), n.Protocol, ran, canReturn)
 	}
 	for _, n := range u.Nodes {
 		if !n.Reachable {
-			fmt.Fprintf(w, "\n%s: %s\n", n.ID, cli.OneLine(cmp.Or(n.Error, "not reachable")))
+			fmt.Fprintf(w, "\n%s: %s\n", cli.Quote(n.ID), cli.OneLine(cmp.Or(n.Error, "not reachable")))
 		}
 	}
 	return w.Flush()
@@ -61,12 +61,12 @@ func openUpgrade(s api.Cluster) *api.Upgrade {
 
 // upgradeSummary describes an upgrade in one line that begins with its state.
 func upgradeSummary(u api.Upgrade) string {
-	text := u.State + ": " + versionsText(u)
+	text := cli.Quote(u.State) + ": " + versionsText(u)
 	if u.State != api.UpgradeMixed && u.State != api.UpgradeFinished {
 		text += "; it finishes " + finishText(u)
 	}
 	if u.ReturnTo != "" {
-		text += "; nodes can return to " + u.ReturnTo
+		text += "; nodes can return to " + cli.Quote(u.ReturnTo)
 	}
 	return text
 }
@@ -90,12 +90,14 @@ func versionsText(u api.Upgrade) string {
 
 func wayBackText(u api.Upgrade) string {
 	switch {
+	case u.ReturnTo == "" && u.State == api.UpgradeMixed:
+		return "unknown: only an upgraded node can tell, so give one with --endpoint"
 	case u.ReturnTo == "":
 		return "closed: an older version refuses this cluster's data"
 	case len(upgradeNodes(u, isUpgraded)) == 0:
-		return "open: an upgraded node will be able to return to " + u.ReturnTo
+		return "open: an upgraded node will be able to return to " + cli.Quote(u.ReturnTo)
 	}
-	return "open: every node can return to " + u.ReturnTo
+	return "open: every node can return to " + cli.Quote(u.ReturnTo)
 }
 
 // finishText says when an open upgrade finishes.
@@ -137,11 +139,11 @@ func isUpgraded(n api.UpgradeNode) bool { return !isOld(n) }
 func isSilent(n api.UpgradeNode) bool   { return !n.Reachable }
 func isHolding(n api.UpgradeNode) bool  { return n.Held }
 
-// upgradeNodes returns the ids of the members that match.
+// upgradeNodes returns the IDs of the members that match, quoted for a terminal.
 func upgradeNodes(u api.Upgrade, match func(api.UpgradeNode) bool) (ids []string) {
 	for _, n := range u.Nodes {
 		if match(n) {
-			ids = append(ids, n.ID)
+			ids = append(ids, cli.Quote(n.ID))
 		}
 	}
 	return ids

@@ -85,8 +85,8 @@ func TestUpgradeCommandsFindTheUpgradedNode(t *testing.T) {
 		node.ServeHTTP(w, r)
 	}).Addr
 	old := oldNode(t, api.ClusterNode{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded})
-	wantRun(t, old, "cluster status", exitOK, `upgrade +mixed: 0\.3\.0 on 1 node, .* on 1 node; nodes can return to .*`)
-	wantRun(t, old, "cluster upgrade", exitOK, "state +mixed: .*", "next +upgrade one node at a time: n1")
+	wantRun(t, old, "cluster status", exitOK, `upgrade +mixed: 0\.3\.0 on 1 node, .* on 1 node`)
+	wantRun(t, old, "cluster upgrade", exitOK, "state +mixed: .*", "way back +unknown: .*", "n2 .* unknown", "next +upgrade one node at a time: n1")
 	wantRun(t, old, "cluster upgrade hold", exitFailure, ".*Node n2 is upgraded: give its address \\("+upgraded+"\\).*")
 	wantRun(t, old+","+upgraded, "cluster upgrade hold", exitOK)
 	wantRun(t, old+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")

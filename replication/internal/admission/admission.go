@@ -44,10 +44,16 @@ func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entr
 	if refusal == nil {
 		return nil
 	}
-	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() {
+	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() || changesRootXattr(cmd) {
 		return nil
 	}
 	return refusal
+}
+
+// changesRootXattr reports whether an entry changes an attribute of the root directory. Those are
+// bounded, and one holds an upgrade, which must work while a bad release fills the disks.
+func changesRootXattr(cmd *namespace.Command) bool {
+	return cmd.SetXattr != nil && cmd.SetXattr.Inode == object.RootInode
 }
 
 // CheckGrowth returns nil if a partition that this node leads may grow. That takes a majority of

@@ -26,6 +26,8 @@ const (
 	compareAttempts = 2
 	// captureTimeout bounds the request to capture, which does no I/O.
 	captureTimeout = 10 * time.Second
+	// digestTimeout bounds the hashing of one replica, so that a hung disk is reported.
+	digestTimeout = 5 * time.Minute
 )
 
 // comparison compares the replicas of all partitions. See "Replicas" in DESIGN.md.
@@ -117,7 +119,9 @@ func (run *comparison) collect(ctx context.Context, id object.PartitionID, nodes
 	if _, err := run.svc.Coord.Propose(ctx, id, &namespace.Command{Unstage: &namespace.Unstage{Content: m.ID}}); err != nil {
 		return nil, nil, err
 	}
-	digests := callEach(ctx, run.svc.Cluster, slices.Collect(maps.Keys(capturing)), cluster.MethodDigest, run.svc.digest, m, failures)
+	digestCtx, cancel := context.WithTimeout(ctx, digestTimeout)
+	defer cancel()
+	digests := callEach(digestCtx, run.svc.Cluster, slices.Collect(maps.Keys(capturing)), cluster.MethodDigest, run.svc.digest, m, failures)
 
 	// The log may have the marker twice, and a replica may have skipped the first.
 	first := ^uint64(0)

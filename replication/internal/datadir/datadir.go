@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -93,12 +94,14 @@ func (d *Dir) Claim() error {
 	if fresh {
 		s.store = &Identity{Version: formatFirst, Store: types.RandomID().String(), Partitions: d.Partitions, Node: d.NodeID}
 	}
-	switch founds := s.identity == nil && len(d.Join) == 0; {
+	founds := s.identity == nil && len(d.Join) == 0
+	if founds && d.Protocol >= formats.Protocol && s.store.Version < formats.Directory && d.isNew(s) {
+		s.store.setFormat(formats.Directory)
+		fresh = true
+	}
+	switch {
 	case founds && s.store.Cluster == "":
 		s.store.Cluster = types.RandomID().String() // the cluster that it will found
-		if !s.hasLog && d.Protocol >= formats.Protocol {
-			s.store.setFormat(formats.Directory)
-		}
 		fresh = true
 	case !founds && s.identity == nil && s.store.Cluster != "":
 		s.store.Cluster = "" // it joins a cluster instead of founding one
@@ -115,6 +118,13 @@ func (d *Dir) Claim() error {
 	d.sealed.Store(s.store.Version == formats.Directory)
 	d.Unused = s.identity == nil && (!s.hasLog || s.store.Cluster == "")
 	return nil
+}
+
+// isNew reports whether a store without a cluster identity certainly never had a replica: it has no
+// log, or only that of a start that failed to join. Any other may hold an open upgrade.
+func (d *Dir) isNew(s survey) bool {
+	_, err := d.FS.Stat(OpRead, filepath.Join(d.MetadataPath, steward.RecordsName))
+	return !s.hasLog || s.store.Cluster == "" && errors.Is(err, fs.ErrNotExist)
 }
 
 // LockDisk locks a storage path. It fails with KindBusy if another process uses it.

@@ -60,7 +60,3 @@ type RenameFlags struct {
 	Whiteout bool
 	UID, GID uint32
 }
-
-// ClusterXattrs starts the names of the root directory's extended attributes that the cluster keeps
-// for itself. No mount shows such a name, and no client may change it.
-const ClusterXattrs = "bucketdb.cluster."

@@ -36,7 +36,7 @@ type runtimeRecord struct {
 type runtime struct {
 	// zero is when the count would have begun had the node never stopped; nil until it is loaded.
 	zero  atomic.Pointer[time.Time]
-	saved time.Time // only Run uses it
+	saved time.Time // used by one goroutine at a time
 }
 
 func (r *runtime) total() time.Duration {
@@ -49,18 +49,19 @@ func (r *runtime) total() time.Duration {
 func (svc *Service) runtimePath() string { return filepath.Join(svc.Dir.MetadataPath, runtimeFile) }
 
 // countRuntime starts the count if need be, and stores it every saveInterval.
-func (svc *Service) countRuntime() error {
+func (svc *Service) countRuntime() {
+	const activity = "recording how long this build has run"
 	if svc.runtime.zero.Load() == nil {
 		s, err := svc.Coord.Control(svc.Background.Context()) // the adopted state may lack this start
 		if err != nil {
-			return err
+			svc.Background.LogFailure(activity, err)
+			return
 		}
 		svc.runtime.zero.Store(new(time.Now().Add(-svc.earlierRuntime(s.Node(control.NodeID(svc.Cluster.NodeID))))))
 	}
-	if time.Since(svc.runtime.saved) < saveInterval {
-		return nil
+	if time.Since(svc.runtime.saved) >= saveInterval {
+		svc.Background.LogFailure(activity, svc.saveRuntime())
 	}
-	return svc.saveRuntime()
 }
 
 // earlierRuntime returns the stored count, if the process before this one wrote it with this build.
@@ -97,7 +98,6 @@ func (svc *Service) saveRuntime() error {
 }
 
 func (svc *Service) removeRuntime() error {
-	svc.runtime.zero.Store(nil)
 	_, err := svc.Dir.FS.Stat(opRuntime, svc.runtimePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -45,25 +45,33 @@ func (svc *Service) HandleCalls() { svc.Cluster.Net.HandleCall(cluster.MethodSea
 // Describe returns this node's part, for its info.
 func (svc *Service) Describe() peers.UpgradeInfo {
 	info := peers.UpgradeInfo{Protocol: svc.Dir.Protocol, Revision: formats.RevisionOf(svc.Dir.Protocol),
-		Ran: svc.runtime.total(), Held: svc.Hold, Sealed: svc.Dir.Sealed()}
+		Held: svc.Hold, Sealed: svc.Dir.Sealed()}
 	if s := svc.Cluster.State(); s != nil {
 		info.Floor = s.Floor.Version
+	}
+	if !svc.finished() {
+		info.Ran = svc.runtime.total()
 	}
 	return info
 }
 
-// Run counts this node's running time and finishes the upgrade when that is due. It returns once
-// the upgrade is finished, or the node closes.
-func (svc *Service) Run() {
+// Start counts this node's running time, and finishes the upgrade when that is due, until the
+// upgrade is finished or the node closes. It records this start before it returns, so that even a
+// process that ends at once keeps the count.
+func (svc *Service) Start() {
 	if svc.Dir.Protocol < formats.Protocol {
 		return
 	}
 	if !svc.finished() {
 		svc.Log.Info("the upgrade is not finished: the cluster keeps the formats of the previous release, and this node "+
 			"can return to it; see 'bucketdb cluster upgrade'", "previous", formats.PreviousRelease)
+		svc.countRuntime()
 	}
+	svc.Background.Go(svc.run)
+}
+
+func (svc *Service) run() {
 	for !svc.finished() {
-		svc.Background.LogFailure("recording how long this build has run", svc.countRuntime())
 		svc.Background.LogFailure("finishing the upgrade", svc.finishIfDue())
 		if !svc.Background.Sleep(checkInterval) {
 			if err := svc.saveRuntime(); err != nil {
@@ -71,6 +79,7 @@ func (svc *Service) Run() {
 			}
 			return
 		}
+		svc.countRuntime()
 	}
 	svc.Background.LogFailure("removing "+runtimeFile, svc.removeRuntime())
 }

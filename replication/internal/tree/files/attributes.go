@@ -3,7 +3,6 @@ package files
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -71,9 +70,6 @@ func (svc *Service) RemoveXattr(ctx context.Context, mut coord.Mutation, ino obj
 func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *namespace.SetXattr) error {
 	if c.Name == "" || len(c.Name) > object.MaxName {
 		return object.Errorf(object.KindInvalid, "an attribute name must have 1 to %d bytes", object.MaxName)
-	}
-	if c.Inode == object.RootInode && strings.HasPrefix(c.Name, types.ClusterXattrs) {
-		return object.Errorf(object.KindPermission, "the root directory's attributes %s* belong to the cluster", types.ClusterXattrs)
 	}
 	c.ACL = c.Name == object.XattrACL || c.Name == object.XattrDefaultACL
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
