@@ -49,6 +49,7 @@ func runTests(m *testing.M) int {
 		}
 	}
 	return isolate.Run(m, isolate.Order{First: []string{
+		"TestUpgradeAndReturn", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade", "TestUpgradeFromFirstRelease",
 		"TestUpgradeFromSecondRelease", "TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole",
