@@ -58,10 +58,11 @@ func previousFields() map[string][]string {
 // on what that leaves.
 func switchBuild(t *testing.T, n *harness.Node, binary string, end func() error) {
 	t.Helper()
-	check(t, end())
-	wantPreviousFormat(t, n)
-	n.Binary = binary
-	check(t, n.Start(t.Context()))
+	check(t, n.Replace(t.Context(), binary, func() error {
+		check(t, end())
+		wantPreviousFormat(t, n)
+		return nil
+	}))
 }
 
 // wantPreviousFormat checks that a stopped node has only the files and fields of the previous release.

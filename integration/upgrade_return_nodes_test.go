@@ -50,11 +50,13 @@ func TestSingleNodeUpgradesAndReturns(t *testing.T) {
 	cli(t, n, "cluster", "upgrade", "finish")
 	awaitUpgradeState(t, nodes, api.UpgradeFinished)
 	exercise()
+	for _, m := range mounts {
+		m.stop() // with a file open on a mount, no process could start while the node is down
+	}
 	wantRefusedByPrevious(t, n, n.Stop)
 	awaitUpgradeState(t, nodes, api.UpgradeFinished)
-	exercise()
-	for _, m := range mounts {
-		m.stop()
+	for i, m := range mounts {
+		m.verifyVisibleTo(t, mounts[i^1])
 		m.verifyStored(t, n)
 	}
 	verifyInvariants(t, nodes)

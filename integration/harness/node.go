@@ -92,6 +92,38 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := n.Launch(); err != nil {
 		return err
 	}
+	return n.awaitStart(ctx)
+}
+
+// Replace calls end, which must end the node, and then starts binary in its place as Start does.
+//
+// It creates the new process first. A child closes the files that it inherits, which flushes those on
+// a mount, and that would wait for the very node that is to start.
+func (n *Node) Replace(ctx context.Context, binary string, end func() error) error {
+	next := *n
+	next.Binary = binary
+	server := next.Command()
+	cmd := exec.Command("sh", append([]string{"-c", `read -r go && exec "$@"`, "sh"}, server.Args...)...)
+	cmd.Env = server.Env
+	release, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	defer release.Close() // without a line, the shell exits
+	if err := next.launch(cmd); err != nil {
+		return err
+	}
+	if err := end(); err != nil {
+		return err
+	}
+	n.Binary, n.proc = binary, next.proc
+	if _, err := fmt.Fprintln(release); err != nil {
+		return err
+	}
+	return n.awaitStart(ctx)
+}
+
+func (n *Node) awaitStart(ctx context.Context) error {
 	if err := n.Ready(ctx); err != nil {
 		return fmt.Errorf("the node is not ready: %w\n%s", err, n.Log(4<<10))
 	}
@@ -99,13 +131,14 @@ func (n *Node) Start(ctx context.Context) error {
 }
 
 // Launch runs the node and does not wait.
-func (n *Node) Launch() error {
+func (n *Node) Launch() error { return n.launch(n.Command()) }
+
+func (n *Node) launch(cmd *exec.Cmd) error {
 	log, err := os.OpenFile(filepath.Join(n.Dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	cmd := n.Command()
 	cmd.Stdout, cmd.Stderr = log, log
 	n.proc, err = spawn(cmd)
 	return err
