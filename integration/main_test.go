@@ -49,13 +49,13 @@ func runTests(m *testing.M) int {
 		}
 	}
 	return isolate.Run(m, isolate.Order{First: []string{
-		"TestUpgradeAndReturn", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
+		"TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade", "TestUpgradeFromFirstRelease",
 		"TestUpgradeFromSecondRelease", "TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole",
 		"TestDataOfSecondReleaseOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
-	}})
+	}, Alone: []string{"TestUpgradeAndReturn"}})
 }
 
 // memoryDir is a directory in a tmpfs with room for it, or else on the disk.

@@ -92,10 +92,6 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 
 	records := writeEveryKind(t, s, release, inTables)
 	saved.writeFull(t, s, records)
-	var split *writtenRecord
-	if !release.Before(released.Third) {
-		split = writeSplitDirectory(t, s)
-	}
 	for _, n := range c.Nodes {
 		check(t, n.Stop())
 	}
@@ -104,10 +100,6 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 
 	records = append(records, writeEveryKind(t, s, release, inWAL)...)
 	saved.writeIncremental(t, s, records)
-	if split != nil {
-		changeSplitDirectory(t, recordFixture{s, split}, inWAL)
-		records = append(records, split)
-	}
 	if release == released.Second { // the only one that writes the chunk journal
 		records = append(records, writeJournaled(t, c, s))
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -106,10 +108,41 @@ func verifyAddedPartition(t *testing.T, f recordFixture) {
 	}
 }
 
+// A split needs so many names that it is no row of recordKinds. The previous release also reads what
+// this build has changed in the fragments.
+func TestReleasedSplitDirectoryOpensWhole(t *testing.T) {
+	need.Long(t)
+	need.FUSE(t)
+	c, s := startReleasedCluster(t, released.Latest)
+	f := recordFixture{s, writeSplitDirectory(t, s)}
+	restartWith := func(binary string, end func(*harness.Node) error) {
+		for _, n := range c.Nodes {
+			check(t, end(n))
+			n.Binary = binary
+		}
+		restartCluster(t, c)
+	}
+	verify := func(suffix string) {
+		s.mountAll(t)
+		verifySplitDirectory(t, f, suffix)
+		check(t, s.mount.Unmount())
+	}
+	restartWith(previousBinary(t), (*harness.Node).Stop) // which flushes the split to Badger's tables
+	changeSplitDirectory(t, f, inWAL)
+	restartWith(bin(t), (*harness.Node).Kill)
+	verify("open")
+	restartWith(previousBinary(t), (*harness.Node).Kill)
+	verify("returned")
+	restartWith(bin(t), (*harness.Node).Kill)
+	s.finishUpgrade(t)
+	verify("finished")
+	verifyInvariants(t, c.Nodes[:1])
+}
+
 // writeSplitDirectory fills a bucket's root until it is split. That takes too long to do twice, so
 // only changeSplitDirectory leaves its entries in the log.
 func writeSplitDirectory(t *testing.T, s *gateStore) *writtenRecord {
-	f := recordFixture{s, &writtenRecord{kind: recordKind{verify: verifySplitDirectory}, place: inTables, bucket: "split"}}
+	f := recordFixture{s, &writtenRecord{place: inTables, bucket: "split"}}
 	_, err := s.rest.CreateBucket(t.Context(), f.bucket, "")
 	check(t, err)
 	eventually(t, "a large directory", func() bool {
@@ -172,10 +205,11 @@ func (f recordFixture) spreads(t *testing.T, prefix string) bool {
 	return len(partitions) > 1
 }
 
-func verifySplitDirectory(t *testing.T, f recordFixture) {
+// verifySplitDirectory reads the directory, and changes it with new names that have the suffix.
+func verifySplitDirectory(t *testing.T, f recordFixture, suffix string) {
 	inFragment := f.keys[len(f.keys)-1]
 	wantFileBytes(t, f.path(inFragment), []byte(inFragment))
-	changeSplitDirectory(t, f, f.phase())
+	changeSplitDirectory(t, f, suffix)
 	var listed []string
 	for options := (api.ListOptions{}); ; {
 		page, err := f.rest.List(t.Context(), f.bucket, options)

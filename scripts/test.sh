@@ -30,6 +30,7 @@ if [ "$tier" = quick ] && [ "${BUCKETDB_REQUIRE_ALL:-}" != 1 ]; then
   test_flags=(-short)
 else
   export BUCKETDB_TEST_DEADLINE=${BUCKETDB_TEST_DEADLINE:-8m}
+  timeout=45m
 fi
 case $tier in
 quick | all | ecosystem) ;;

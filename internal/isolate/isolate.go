@@ -52,6 +52,17 @@ func testDeadline() (time.Duration, error) {
 type Order struct {
 	// First start before the rest. The slowest belong here, or they end the run by themselves.
 	First []string
+	// Alone run one at a time after the rest. A long chain of steps under its own load belongs here:
+	// beside other tests it would get too little of the processors to meet its deadline.
+	Alone []string
+}
+
+// rank is a test's place in the order.
+func (o Order) rank(name string) int {
+	if i := slices.Index(o.First, name); i >= 0 {
+		return i
+	}
+	return len(o.First) + 1 + slices.Index(o.Alone, name)
 }
 
 // Run replaces m.Run in a TestMain and returns the exit code. It runs -test.parallel tests at a time.
@@ -86,9 +97,8 @@ func Run(m *testing.M, order Order) int {
 		fmt.Printf("%s: %v\n", deadlineEnv, err)
 		return 1
 	}
-	rank := func(name string) uint { return uint(slices.Index(order.First, name)) } // -1 sorts last
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	if !runAll(binary, names, limit) {
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(order.rank(a), order.rank(b)) })
+	if !runAll(binary, names, order.Alone, limit) {
 		fmt.Println(framing() + "FAIL")
 		return 1
 	}
@@ -130,7 +140,7 @@ func selected(binary string) ([]string, error) {
 }
 
 // runAll prints the output of each test when it ends, and reports whether all passed.
-func runAll(binary string, names []string, limit time.Duration) (passed bool) {
+func runAll(binary string, names, alone []string, limit time.Duration) (passed bool) {
 	timeout, start := testFlag("timeout").Get().(time.Duration), time.Now()
 	_, subtests, _ := strings.Cut(testFlag("run").String(), "/")
 	// The children would overwrite each other's log of opened files. Without it nothing is cached.
@@ -139,6 +149,9 @@ func runAll(binary string, names []string, limit time.Duration) (passed bool) {
 	var group errgroup.Group
 	group.SetLimit(testFlag("parallel").Get().(int))
 	for _, name := range names {
+		if slices.Contains(alone, name) {
+			_ = group.Wait() // the last Wait returns the first error again
+		}
 		group.Go(func() error {
 			left := limit
 			if timeout > 0 {

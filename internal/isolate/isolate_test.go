@@ -29,7 +29,11 @@ func TestMain(m *testing.M) {
 	if os.Getenv(subjectEnv) == "" {
 		os.Exit(m.Run())
 	}
-	os.Exit(Run(m, Order{First: []string{"TestSubjectB"}}))
+	order := Order{First: []string{"TestSubjectB"}}
+	if name, ok := strings.CutPrefix(os.Getenv(subjectEnv), "alone "); ok {
+		order.Alone = []string{name}
+	}
+	os.Exit(Run(m, order))
 }
 
 // subject prints its process, then does what subjectEnv says for it.
@@ -42,6 +46,14 @@ func subject(t *testing.T) {
 		t.Fatal(syscall.Kill(os.Getpid(), syscall.SIGKILL))
 	case "wedge " + t.Name():
 		wedge(t)
+	case "alone " + t.Name():
+		if ended, err := os.ReadDir(os.Getenv(dirEnv)); err != nil || len(ended) != 3 {
+			t.Errorf("only %v have ended before it: %v", ended, err)
+		}
+	case "alone TestSubjectA": // in the others
+		if _, err := os.MkdirTemp(os.Getenv(dirEnv), ""); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
@@ -84,6 +96,15 @@ func TestRunEndsAWedgedChild(t *testing.T) {
 		if wait.Sleep(ctx, 10*time.Millisecond) != nil {
 			t.Fatalf("%d threads of the test remain", len(threads))
 		}
+	}
+}
+
+func TestRunStartsAnAloneTestAfterTheRest(t *testing.T) {
+	t.Parallel()
+	cmd := exec.Command(os.Args[0], "-test.run=^TestSubject", "-test.parallel=3")
+	cmd.Env = append(os.Environ(), subjectEnv+"=alone TestSubjectA", dirEnv+"="+t.TempDir())
+	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("TestSubjectA runs in")) {
+		t.Errorf("exit %v:\n%s", err, out)
 	}
 }
 
