@@ -91,10 +91,10 @@ func TestTraces(t *testing.T) {
 
 // TestGreetingOfBefore: nodes of builds before this say nothing of features.
 func TestGreetingOfBefore(t *testing.T) {
-	f := hello{min: 3, max: 4, role: roleCall, peer: Peer{Node: "b"}, features: featureTraces}.encode(frameHello)[frameHeader:]
-	for payload, want := range map[string]uint64{string(f): featureTraces, string(f[:len(f)-1]): 0} {
-		if h, err := decodeHello([]byte(payload)); err != nil || h.features != want || h.peer.Node != "b" {
-			t.Errorf("%+v, %v; want the features %b", h, err, want)
+	f := hello{min: 3, max: 4, role: roleCall, peer: Peer{Node: "b"}, features: featureTraces, revision: 2}.encode(frameHello)[frameHeader:]
+	for missing, want := range []struct{ features, revision uint64 }{{featureTraces, 2}, {featureTraces, 0}, {0, 0}} {
+		if h, err := decodeHello(f[:len(f)-missing]); err != nil || h.features != want.features || h.revision != want.revision || h.peer.Node != "b" {
+			t.Errorf("%+v, %v; want %+v", h, err, want)
 		}
 	}
 }
