@@ -124,26 +124,34 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 	useGrowth(t, n)
 	useSignIn(t, n, root)
 	useMirrors(t, n)
+}
+
+// useForest adds random changes across buckets. They may take so long that the logs are trimmed.
+func useForest(t *testing.T, n *Node) {
 	forest := newForest(t, n)
 	forest.run(60)
 	forest.checkAtRest()
 	checkWholeAtRest(t, n)
 }
 
-// logsOf returns the whole log and the records of each partition.
-func logsOf(t *testing.T, n *Node) (partitions []partitionFixture) {
+// logsOf returns the log and the records of each partition, and whether entries were trimmed.
+func logsOf(t *testing.T, n *Node) (partitions []partitionFixture, trimmed bool) {
 	for _, p := range n.coord.Partitions() {
 		f := partitionFixture{Partition: p.ID, Records: recordsOf(t, n.meta.Partition(p.ID))}
 		for index := uint64(1); index <= n.meta.Partition(p.ID).Applied(); index++ {
 			var e raft.Log
-			must(t, n.wal.Group(p.ID).GetLog(index, &e))
-			if e.Type == raft.LogCommand {
+			err := n.wal.Group(p.ID).GetLog(index, &e)
+			if errors.Is(err, raft.ErrLogNotFound) {
+				trimmed = true
+				continue
+			}
+			if must(t, err); e.Type == raft.LogCommand {
 				f.Entries = append(f.Entries, group.Entry{Index: e.Index, Term: e.Term, Data: e.Data})
 			}
 		}
 		partitions = append(partitions, f)
 	}
-	return partitions
+	return partitions, trimmed
 }
 
 // recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
@@ -152,7 +160,12 @@ func recordFixture(t *testing.T) {
 	cfg.Partitions = 2
 	n := openNode(t, cfg)
 	usePreviousFeatures(t, n)
-	text, err := json.MarshalIndent(logsOf(t, n), "", " ")
+	useForest(t, n)
+	partitions, trimmed := logsOf(t, n)
+	if trimmed {
+		t.Fatal("a log was trimmed: record again, with another seed")
+	}
+	text, err := json.MarshalIndent(partitions, "", " ")
 	must(t, err)
 	must(t, os.MkdirAll("testdata", 0o755))
 	must(t, os.WriteFile(fixturePath(transport.MaxVersion), append(text, '\n'), 0o644))

@@ -117,9 +117,15 @@ func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
 		usePreviousFeatures(t, n)
+		early, trimmed := logsOf(t, n)
+		if trimmed {
+			t.Error("entries were trimmed before they were inspected")
+		}
+		useForest(t, n)
+		late, _ := logsOf(t, n)
 		wantFormat(t, formats.PreviousProtocol, n)
 		var puts [][]byte
-		for _, p := range logsOf(t, n) {
+		for _, p := range slices.Concat(early, late) {
 			for _, e := range p.Entries {
 				if unknown := previous.unknownIn(t, e.Data); len(unknown) > 0 {
 					t.Errorf("entry %d of partition %d has %q, which release %s lacks", e.Index, p.Partition, unknown, formats.PreviousRelease)
