@@ -29,7 +29,7 @@ func (co *Coordinator) Require(ctx context.Context, f formats.Feature) error {
 		return object.Errorf(object.KindVersion, "this needs the formats of release %s (%s), but the cluster's upgrade is not "+
 			"finished: run 'bucketdb cluster upgrade finish', after which no node can return to %s", f.Release(), f, formats.PreviousRelease)
 	}
-	return co.Cluster.AwaitEpoch(ctx, s.Epoch)
+	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Floor.Has(f) })
 }
 
 // RaiseFloor raises the protocol floor to version, which binds current and future members. It fails
