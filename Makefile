@@ -67,7 +67,7 @@ slowest:
 
 ## failures: why tests failed in the last run of each tier, without the nodes' logs
 failures:
-	@scripts/failures.py bin/test*.json
+	@cat bin/test*.json | $(STATIC) run ./integration/internal/failures
 
 ## full: tests at their full sizes, for BUDGET; SEED repeats a run. full-PART spends all of BUDGET on one part.
 full: go setup-ecosystem

@@ -212,6 +212,7 @@ var floors = map[string]int{
 	"integration/internal/apigate":  120,
 	"integration/internal/prepare":  120,
 	"integration/internal/soak":     120,
+	"integration/internal/failures": 0,
 	"integration/internal/skipped":  0,
 }
 
