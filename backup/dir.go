@@ -70,7 +70,7 @@ func Create(path string) (*Dir, error) {
 		return nil, err
 	}
 	if err := d.prepare(); err != nil {
-		f.Close()
+		d.Close()
 		return nil, err
 	}
 	return d, nil
@@ -95,7 +95,10 @@ func (d *Dir) prepare() error {
 }
 
 // Close ends the use of the directory.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error {
+	d.unlock()
+	return d.lock.Close()
+}
 
 func (d *Dir) piecePath(sum []byte) string {
 	name := hex.EncodeToString(sum)

@@ -14,3 +14,6 @@ func (d *Dir) lockForWriting() error {
 	}
 	return nil
 }
+
+// unlock precedes the close, because a child process shares the lock between its fork and its exec.
+func (d *Dir) unlock() { _ = unix.Flock(int(d.lock.Fd()), unix.LOCK_UN) }

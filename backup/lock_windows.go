@@ -6,3 +6,5 @@ import "errors"
 func (d *Dir) lockForWriting() error {
 	return errors.New("a backup cannot be written on Windows: use Linux or macOS")
 }
+
+func (d *Dir) unlock() {}

@@ -260,7 +260,7 @@ func TestDamageThatCannotBeNoted(t *testing.T) {
 		t.Errorf("the bad blocks are gone: %v", err)
 	}
 	broken.Store(false) // Badger ends by itself, for the next test's sake
-	must(t, db.badger.Close())
+	must(t, db.badger.DB.Close())
 }
 
 // accounts is a ledger for tests.

@@ -71,7 +71,7 @@ type Options struct {
 
 // DB is one node's metadata. Safe for concurrent use.
 type DB struct {
-	badger *badger.DB
+	badger lockedBadger
 	dir    *directory // nil in memory
 	log    *slog.Logger
 	lines  *badgerLog
@@ -137,12 +137,12 @@ func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
 		return nil, object.Errorf(object.KindOf(err), "opening the metadata database in %s: %w", opts.Dir, err)
 	}
 	db := &DB{badger: b, dir: dir, log: log, lines: lines, bufferDelay: bufferDelay, partitions: map[object.PartitionID]*Partition{}, stopSpares: make(chan struct{})}
-	db.spares.Go(func() { dropSpares(allocators(b), db.stopSpares) })
+	db.spares.Go(func() { dropSpares(allocators(b.DB), db.stopSpares) })
 	// Badger wants strictly less than its limits, and counts one entry and some
 	// bytes of its own.
 	db.maxKeys = int(b.MaxBatchCount()) - 8
 	db.maxBytes = int(b.MaxBatchSize()) - 4<<10
-	ledger := &tables{db: b}
+	ledger := &tables{db: b.DB}
 	if dir != nil {
 		ledger.dir = dir.data()
 	}
@@ -163,21 +163,21 @@ func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
 // startBadger is badger.Open, but when that fails while a compaction runs, which
 // nobody can check then: it is held for ever, and Badger's own end waits for it. The
 // old tables are whole, so that the next process may find nothing amiss.
-func startBadger(o badger.Options, lines *badgerLog) (*badger.DB, error) {
+func startBadger(o badger.Options, lines *badgerLog) (lockedBadger, error) {
 	type opened struct {
-		db  *badger.DB
+		db  lockedBadger
 		err error
 	}
 	done := make(chan opened, 1)
 	go func() {
-		db, err := badger.Open(o)
+		db, err := openLocked(o)
 		done <- opened{db, err}
 	}()
 	select {
 	case got := <-done:
 		return got.db, got.err
 	case err := <-lines.unopened:
-		return nil, object.Errorf(object.KindUnavailable, "%w (a concurrent compaction was not installed; restart the process before you try again)", err)
+		return lockedBadger{}, object.Errorf(object.KindUnavailable, "%w (a concurrent compaction was not installed; restart the process before you try again)", err)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 func TestMemoryOfBuiltTablesIsGivenBack(t *testing.T) {
 	db := open(t, small(t.TempDir()))
 	defer db.Close()
-	pool := allocators(db.badger)
+	pool := allocators(db.badger.DB)
 	var refs []uint64
 	for range spareAllocators {
 		a := z.NewAllocator(1<<20, t.Name())

@@ -15,6 +15,9 @@ import (
 
 func (osFS) Lock(_ Op, name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	if errors.Is(err, syscall.EISDIR) {
+		f, err = os.Open(name)
+	}
 	if err != nil {
 		return nil, err
 	}
