@@ -7,6 +7,7 @@ package sim
 
 import (
 	"fmt"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -42,11 +43,20 @@ func RunSerial(t *testing.T, test func(t *testing.T)) {
 			networks.Store(t, newNetwork())
 			t.Cleanup(func() { networks.Delete(t) })
 			t.Cleanup(w.start())
+			defer failOnPanic(t)
 			test(t)
 		})
 	}()
 	if err := w.await(done); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// failOnPanic turns a panic of the test's own goroutine into its failure. In a bubble, package
+// testing would end the process without naming the test.
+func failOnPanic(t testing.TB) {
+	if p := recover(); p != nil {
+		t.Errorf("%s\nthe test panicked: %v", debug.Stack(), p)
 	}
 }
 
