@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
@@ -89,6 +90,9 @@ func killedStore(t *testing.T) Config {
 func copyTree(t *testing.T, from, to string) {
 	t.Helper()
 	eventually(t, "a copy of "+from, func() error {
+		if sim.Active(t) {
+			synctest.Wait() // for Badger, whose files would not fit together; the clock then stands until cp ends
+		}
 		must(t, os.RemoveAll(to))
 		if out, err := exec.Command("cp", "-a", "--sparse=always", from, to).CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)

@@ -682,6 +682,7 @@ func TestDelegatedDirectoryIsNotSplit(t *testing.T) {
 func TestFilesFromBeforeASplitAreListedInFewCalls(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := members(t, 4, nil), t.Context()
+		inForce(t, nodes[0], 4, 3)
 		placed(t, nodes[0], 3, nodes...)
 		mkBox(t, nodes[0], "box", object.DefaultScheme)
 		root := boxRoot(t, nodes[0])
@@ -689,7 +690,9 @@ func TestFilesFromBeforeASplitAreListedInFewCalls(t *testing.T) {
 			mustPut(t, nodes[0], fmt.Sprintf("%03d", i*37%400), nil)
 		}
 		must(t, nodes[0].splitter.Split(ctx, root, partitionsApart(nodes[0], root, 2)))
-		n := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return n.coord.Partitions()[root.Partition()].Local() == nil })]
+		lacksRoot := func(n *Node) bool { return n.coord.Partitions()[root.Partition()].Local() == nil }
+		waitFor(t, "a node without the directory's partition", func() bool { return slices.ContainsFunc(nodes, lacksRoot) })
+		n := nodes[slices.IndexFunc(nodes, lacksRoot)]
 		eventually(t, "a listing with few calls", func() error { // background work makes calls too
 			before := n.coord.Access.Calls()
 			page, err := n.List(ctx, "box", ListOptions{Limit: 40})
