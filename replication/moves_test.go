@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -494,9 +495,8 @@ func TestCorruptFilesRepaired(t *testing.T) {
 		for _, c := range list {
 			damageChunk(t, nodes[1], c.ID)
 		}
-		if err := missingAt(list[:1], nodes[1].repair.Placement, nodes[1:2]); err == nil {
-			t.Fatal("the damage did nothing")
-		}
+		// A read would miss damage in the header of a chunk that is open, and return the right bytes.
+		assert.Kind(t, nodes[1].chunks.Verify(t.Context(), list[0].ID), object.KindCorrupt)
 		untilChunks(t, nodes[1], "the end of the scrub that the first damage began", func(st ChunkStatus) bool { return st.Scrubbed != 0 && st.Corrupt >= int64(len(list)) })
 		eventually(t, "the damaged chunks whole again", func() error { return missingAt(list, nodes[1].repair.Placement, nodes) })
 		untilChunks(t, nodes[1], "every repair to be counted", func(st ChunkStatus) bool { return st.Repaired >= int64(len(list)) })
