@@ -89,7 +89,7 @@ func TestRepairUsesAllNodes(t *testing.T) {
 			t.Errorf("for 7 nodes with 4 partitions: %+v, %v", o, err)
 		}
 		mkBox(t, nodes[0], "box", object.DefaultScheme)
-		objectSet{}.put(t, nodes[0], "f", 400*64<<10)
+		objectSet{}.put(t, nodes[0], "f", 1200*64<<10) // enough for chance to spread them evenly
 		complete(t, nodes)
 		must(t, nodes[6].Close())
 		nodes = nodes[:6]
