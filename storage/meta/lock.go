@@ -19,7 +19,7 @@ type lockedBadger struct {
 
 func openLocked(o badger.Options) (b lockedBadger, err error) {
 	if !o.InMemory {
-		if b.lock, err = vfs.OS().Lock(OpLock, o.Dir); err != nil {
+		if b.lock, err = vfs.LockDir(o.Dir); err != nil {
 			return b, err
 		}
 	}

@@ -15,13 +15,24 @@ import (
 
 func (osFS) Lock(_ Op, name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
-	if errors.Is(err, syscall.EISDIR) {
-		f, err = os.Open(name)
-	}
 	if err != nil {
 		return nil, err
 	}
-	err = retryEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
+	return lockOrClose(f)
+}
+
+// LockDir is FS.Lock for an existing directory of the operating system.
+func LockDir(path string) (io.Closer, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	return lockOrClose(f)
+}
+
+func lockOrClose(f *os.File) (io.Closer, error) {
+	name := f.Name()
+	err := retryEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
 	if err == nil {
 		return lockedFile{f}, nil
 	}

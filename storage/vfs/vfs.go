@@ -39,8 +39,7 @@ type FS interface {
 	Stat(op Op, name string) (fs.FileInfo, error)
 	// Lock takes an exclusive advisory lock on name, creating it, and fails at
 	// once with ErrLocked when another process (or handle) holds it. Closing
-	// the result releases it; so does the death of the process. OS also locks
-	// a directory.
+	// the result releases it; so does the death of the process.
 	Lock(op Op, name string) (io.Closer, error)
 	// Usage tells the capacity of the disk that holds dir.
 	Usage(op Op, dir string) (Usage, error)
