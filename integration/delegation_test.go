@@ -4,11 +4,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,49 +19,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-var requestCounter = regexp.MustCompile(`(?m)^bucketdb_http_requests_total\{method="(\w+)",route="(/fs/[^"]*)",status="..."\} (\S+)$`)
-
-// requestsOf returns the requests by inode ID that a node serves while work runs, by method and
-// route. It omits those that a mount sends on its own schedule.
-func requestsOf(t *testing.T, n *harness.Node, work func()) map[string]int {
-	t.Helper()
-	counts := map[string]int{}
-	add := func(sign int) {
-		resp, err := n.Metrics(t.Context())
-		check(t, err)
-		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
-		check(t, err)
-		for _, m := range requestCounter.FindAllStringSubmatch(string(text), -1) {
-			count, err := strconv.ParseFloat(m[3], 64)
-			check(t, err)
-			counts[m[1]+" "+m[2]] += sign * int(count)
-		}
-	}
-	add(-1)
-	work()
-	add(1)
-	maps.DeleteFunc(counts, func(route string, count int) bool {
-		return count == 0 || strings.HasSuffix(route, "/renew") || strings.HasSuffix(route, "/unclaim") ||
-			strings.HasSuffix(route, "/accessed") || strings.HasSuffix(route, "/usage")
-	})
-	return counts
-}
-
-// expectRequests repeats an attempt until it sends exactly these requests. A stalled machine makes
-// leases lapse, which costs more.
-func expectRequests(t *testing.T, want map[string]int, attempt func(i int) map[string]int) {
-	t.Helper()
-	i := 0
-	check(t, harness.Poll(t.Context(), time.Minute, func() error {
-		i++
-		if got := attempt(i); !maps.Equal(got, want) {
-			return fmt.Errorf("the requests were %v, want %v", got, want)
-		}
-		return nil
-	}))
-}
 
 const (
 	routeDelegate = "GET /fs/dirs/:inode/delegation"

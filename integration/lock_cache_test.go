@@ -25,14 +25,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// lockRequestsOf is requestsOf for the routes that change locks.
-func lockRequestsOf(t *testing.T, n *harness.Node, work func()) map[string]int {
-	t.Helper()
-	counts := requestsOf(t, n, work)
-	maps.DeleteFunc(counts, func(route string, _ int) bool { return !strings.Contains(route, "/locks") })
-	return counts
-}
-
 // cycleLock takes and releases an OFD write lock on one byte.
 func cycleLock(f *os.File, at int64) error {
 	return errors.Join(fstest.SetLock(f, unix.F_OFD_SETLK, unix.F_WRLCK, at, 1), fstest.SetLock(f, unix.F_OFD_SETLK, unix.F_UNLCK, at, 1))
@@ -45,7 +37,9 @@ func cacheLock(t *testing.T, n *harness.Node, cycle func() error) {
 		for range 20 {
 			check(t, cycle())
 		}
-		return lockRequestsOf(t, n, func() { check(t, cycle()) })
+		counts := requestsWhileBusy(t, n, cycle, func() { check(t, cycle()) })
+		maps.DeleteFunc(counts, func(route string, _ int) bool { return !strings.Contains(route, "/locks") })
+		return counts
 	})
 }
 
@@ -151,7 +145,7 @@ func TestCachedLocks(t *testing.T) {
 	})
 	t.Run("--no-delegations", func(t *testing.T) {
 		f := opened(t, b.Dir+"/uncached")
-		got := lockRequestsOf(t, n, func() {
+		got := requestsOf(t, n, func() {
 			for range 30 {
 				check(t, cycleLock(f, 0))
 			}
@@ -294,11 +288,12 @@ func TestSQLiteWithCachedLocks(t *testing.T) {
 	// and removes the journal.
 	const writes = "writes"
 	want := map[string]int{routeCreate: 5, writes: 15, "DELETE /fs/dirs/:inode/entry": 5}
+	query := func() error { return first("SELECT v FROM t WHERE rowid = 0;") } // it locks, and prints nothing
 	expectRequests(t, want, func(int) map[string]int {
 		rows += 10
 		check(t, first(strings.Repeat(transaction, 5)))
 		got := map[string]int{}
-		for route, count := range requestsOf(t, n, func() { check(t, first(strings.Repeat(transaction, 5))) }) {
+		for route, count := range requestsWhileBusy(t, n, query, func() { check(t, first(strings.Repeat(transaction, 5))) }) {
 			switch {
 			case strings.HasSuffix(route, "/content") && !strings.HasPrefix(route, "GET"):
 				got[writes] += count
