@@ -16,27 +16,46 @@ type Runner struct {
 	log    *slog.Logger
 	ctx    context.Context
 	cancel context.CancelFunc
-	work   sync.WaitGroup
+
+	// A sync.WaitGroup would panic if a peer's request called Go while Stop waits.
+	ended   *sync.Cond // its lock guards running
+	running int
 }
 
 // New returns a Runner that reports failures to log.
 func New(log *slog.Logger) *Runner {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Runner{log: log, ctx: ctx, cancel: cancel}
+	return &Runner{log: log, ctx: ctx, cancel: cancel, ended: sync.NewCond(new(sync.Mutex))}
 }
 
 // Context returns a context that ends when Stop is called.
 func (bg *Runner) Context() context.Context { return bg.ctx }
 
-// Go runs fn in a goroutine that Stop waits for.
+// Go runs fn in a goroutine that Stop waits for, unless Stop has returned.
 func (bg *Runner) Go(fn func()) {
-	bg.work.Go(fn)
+	bg.count(1)
+	go func() {
+		defer bg.count(-1)
+		fn()
+	}()
+}
+
+func (bg *Runner) count(change int) {
+	bg.ended.L.Lock()
+	defer bg.ended.L.Unlock()
+	if bg.running += change; bg.running == 0 {
+		bg.ended.Broadcast()
+	}
 }
 
 // Stop ends the context and waits for every goroutine.
 func (bg *Runner) Stop() {
 	bg.cancel()
-	bg.work.Wait()
+	bg.ended.L.Lock()
+	defer bg.ended.L.Unlock()
+	for bg.running > 0 {
+		bg.ended.Wait()
+	}
 }
 
 // Every calls fn at intervals of d until Stop is called.
