@@ -11,9 +11,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/filelock"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,8 +37,9 @@ var extractPy []byte
 
 // Dir is a directory with backups. It is safe for concurrent use.
 type Dir struct {
-	path string
-	lock *os.File // the directory itself
+	path   string
+	root   *os.File  // the directory itself
+	closer io.Closer // closes root, and unlocks it if this is the writer
 }
 
 // Open opens a directory with backups.
@@ -45,7 +48,7 @@ func Open(path string) (*Dir, error) {
 		return nil, fmt.Errorf("%s has no backup: 'bucketdb backup create %s' creates one (%w)", path, path, err)
 	}
 	f, err := os.Open(path)
-	return &Dir{path: path, lock: f}, err
+	return &Dir{path: path, root: f, closer: f}, err
 }
 
 // Create is Open for who writes, one at a time. It makes the directory where there is none.
@@ -60,20 +63,27 @@ func Create(path string) (*Dir, error) {
 	if len(names) > 0 && !slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == snapshotsDir }) {
 		return nil, object.Errorf(object.KindInvalid, "%s contains other files: give a directory that is new, empty, or contains backups", path)
 	}
-	f, err := os.Open(path)
+	lock, err := lockForWriting(path)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, lock: f}
-	if err := d.lockForWriting(); err != nil {
-		f.Close()
-		return nil, err
-	}
+	d := &Dir{path: path, root: lock.File, closer: lock}
 	if err := d.prepare(); err != nil {
 		d.Close()
 		return nil, err
 	}
 	return d, nil
+}
+
+func lockForWriting(path string) (*filelock.File, error) {
+	lock, err := filelock.Take(path, os.O_RDONLY)
+	switch {
+	case errors.Is(err, filelock.ErrLocked):
+		return nil, object.Errorf(object.KindBusy, "another backup is writing to %s: wait for it to finish", path)
+	case runtime.GOOS == "windows": // it can neither lock nor sync a directory
+		return nil, errors.New("a backup cannot be written on Windows: use Linux or macOS")
+	}
+	return lock, err
 }
 
 func (d *Dir) prepare() error {
@@ -95,10 +105,7 @@ func (d *Dir) prepare() error {
 }
 
 // Close ends the use of the directory.
-func (d *Dir) Close() error {
-	d.unlock()
-	return d.lock.Close()
-}
+func (d *Dir) Close() error { return d.closer.Close() }
 
 func (d *Dir) piecePath(sum []byte) string {
 	name := hex.EncodeToString(sum)

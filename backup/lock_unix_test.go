@@ -17,7 +17,7 @@ func TestClosedDirectoryIsFreeWhileAChildHasItsDescriptor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inherited, err := unix.Dup(int(d.lock.Fd()))
+		inherited, err := unix.Dup(int(d.root.Fd()))
 		if err != nil {
 			t.Fatal(err)
 		}

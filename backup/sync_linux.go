@@ -11,7 +11,7 @@ func syncPiece(string) error { return nil }
 
 // sync makes everything durable that was written.
 func (d *Dir) sync() error {
-	if err := unix.Syncfs(int(d.lock.Fd())); err != nil {
+	if err := unix.Syncfs(int(d.root.Fd())); err != nil {
 		return fmt.Errorf("sync %s: %w", d.path, err)
 	}
 	return nil

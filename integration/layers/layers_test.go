@@ -20,6 +20,7 @@ var floors = map[string]int{
 	"internal/chunktest":      20,
 	"internal/namehash":       0,
 	"internal/escape":         0,
+	"internal/filelock":       0,
 	"internal/formats":        0,
 	"internal/inject":         0,
 	"internal/sim":            25,

@@ -2,11 +2,11 @@ package meta
 
 import (
 	"errors"
-	"io"
+	"os"
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/skshohagmiah/bucketdb/storage/vfs"
+	"github.com/skshohagmiah/bucketdb/internal/filelock"
 )
 
 // lockedBadger is Badger with the lock on its directory, which Badger would otherwise take itself.
@@ -14,12 +14,12 @@ import (
 // and its exec would keep it, and the next Open would fail.
 type lockedBadger struct {
 	*badger.DB
-	lock io.Closer // nil in memory
+	lock *filelock.File // nil in memory
 }
 
 func openLocked(o badger.Options) (b lockedBadger, err error) {
 	if !o.InMemory {
-		if b.lock, err = vfs.LockDir(o.Dir); err != nil {
+		if b.lock, err = filelock.Take(o.Dir, os.O_RDONLY); err != nil {
 			return b, err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/internal/filelock"
 )
 
 func TestClosedLockIsFreeWhileAChildHasItsDescriptor(t *testing.T) {
@@ -16,7 +18,7 @@ func TestClosedLockIsFreeWhileAChildHasItsDescriptor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inherited, err := unix.Dup(int(lock.(lockedFile).file.Fd()))
+		inherited, err := unix.Dup(int(lock.(*filelock.File).Fd()))
 		if err != nil {
 			t.Fatal(err)
 		}

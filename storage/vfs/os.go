@@ -4,10 +4,12 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+
+	"github.com/skshohagmiah/bucketdb/internal/filelock"
 )
 
 // ErrLocked is Lock's error when somebody else holds the lock.
-var ErrLocked = errors.New("locked by another process")
+var ErrLocked = filelock.ErrLocked
 
 // OS is the real filesystem of this machine.
 func OS() FS { return osFS{} }

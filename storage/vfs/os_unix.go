@@ -4,51 +4,22 @@ package vfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/internal/filelock"
 )
 
 func (osFS) Lock(_ Op, name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := filelock.Take(name, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
-	return lockOrClose(f)
-}
-
-// LockDir is FS.Lock for an existing directory of the operating system.
-func LockDir(path string) (io.Closer, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	return lockOrClose(f)
-}
-
-func lockOrClose(f *os.File) (io.Closer, error) {
-	name := f.Name()
-	err := retryEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
-	if err == nil {
-		return lockedFile{f}, nil
-	}
-	f.Close()
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
-	}
-	return nil, &fs.PathError{Op: "flock", Path: name, Err: err}
-}
-
-type lockedFile struct{ file *os.File }
-
-// Close unlocks first, because a child process shares the lock between its fork and its exec.
-func (l lockedFile) Close() error {
-	_ = unix.Flock(int(l.file.Fd()), unix.LOCK_UN) // closing releases it too
-	return l.file.Close()
+	return f, nil
 }
 
 func (osFS) Usage(_ Op, dir string) (Usage, error) {

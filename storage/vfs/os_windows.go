@@ -11,9 +11,6 @@ var errWindows = errors.New("a BucketDB node does not run on Windows: use Linux 
 
 func (osFS) Lock(Op, string) (io.Closer, error) { return nil, errWindows }
 
-// LockDir is FS.Lock for an existing directory of the operating system.
-func LockDir(string) (io.Closer, error) { return nil, errWindows }
-
 func (osFS) Usage(Op, string) (Usage, error) { return Usage{}, errWindows }
 
 func (f osFile) Sync(_ Op) error { return f.File.Sync() }
