@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -67,15 +68,18 @@ func TestSequentialReadsArePrefetched(t *testing.T) {
 
 // A long stream asks for whole chunks.
 func TestLongStreamsUseLongSegments(t *testing.T) {
-	const size = 256 << 20
-	requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
-		for off := int64(0); off < size; off += maxRead {
-			read(off, maxRead)
+	synctest.Test(t, func(t *testing.T) {
+		const size = 256 << 20
+		requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
+			for off := int64(0); off < size; off += maxRead {
+				read(off, maxRead)
+				synctest.Wait() // prefetches that lag keep their memory, which shortens later segments
+			}
+		})
+		if requests > size/longSegment+24 || bytes != size {
+			t.Errorf("%d requests fetched %d bytes of %d", requests, bytes, size)
 		}
 	})
-	if requests > size/longSegment+24 || bytes != size {
-		t.Errorf("%d requests fetched %d bytes of %d", requests, bytes, size)
-	}
 }
 
 // Random reads fetch little more than they read.
