@@ -7,6 +7,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/events"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -92,6 +94,14 @@ func Handles(s *Server) int {
 	defer s.fs.handles.mu.Unlock()
 	return len(s.fs.handles.m)
 }
+
+// InvalidateAttrs queues an invalidation of an inode's attributes.
+func InvalidateAttrs(s *Server, ino object.InodeID) {
+	s.fs.kernel.InvalidateInode(ino, false, events.Always)
+}
+
+// SizeWait is how long queued invalidations wait for the kernel to request a new size.
+const SizeWait = kernel.SizeWait
 
 // InvalidationsSent reports whether the invalidation queue is drained.
 func InvalidationsSent(s *Server) bool { return s.fs.kernel.IsIdle() }

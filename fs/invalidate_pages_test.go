@@ -69,15 +69,26 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	awaitEventStream(t, fake)
-	fs.WithoutRecalls(s) // a recall can void the reply that lowers the size, and the copy then fails
 	fake.HoldEvents(true)
+	stalls := 0
 	for i := range 200 { // an invalidation that races with the reply rarely hits it
 		name := "log" + strconv.Itoa(i)
 		ino := fake.PutRaw(root(t, fake), name, []byte("0123456789"))
 		openBare(t, dir+"/"+name, unix.O_RDONLY)
 		_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Size: new(int64(2))})
 		ok(t, err)
+		if i%2 == 1 { // as a poll or a recall does
+			fake.SetBefore(func(context.Context, string) error { fs.InvalidateAttrs(s, ino); return nil })
+		}
+		start := time.Now()
 		fd, from, to := openBare(t, dir+"/"+name, unix.O_RDWR), int64(0), int64(4)
+		fake.SetBefore(nil)
+		if time.Since(start) >= fs.SizeWait { // the machine stalled for longer than invalidations wait
+			if stalls++; stalls > 20 {
+				t.Fatalf("%d of %d opens took %v or longer", stalls, i+1, fs.SizeWait)
+			}
+			continue
+		}
 		_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
 		ok(t, err)
 		if got := content(t, fake, name); got != "01\x00\x0001" {

@@ -184,7 +184,7 @@ func (k *Kernel) send(n invalidation) {
 		}
 		if k.server.InodeNotify(k.NodeID(n.ino), from, 0) == fuse.ENOENT && k.Cache.LongTTL() && !n.again && k.Inodes.Has(n.ino) {
 			// The inode's first reply is still in flight, and carries a long TTL.
-			time.AfterFunc(sizeWait, func() { k.enqueue(invalidation{ino: n.ino, again: true}, events.Always) })
+			time.AfterFunc(SizeWait, func() { k.enqueue(invalidation{ino: n.ino, again: true}, events.Always) })
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (k *Kernel) beforeSize(n *object.Inode) {
 	if fl == nil || !k.table.hasPerms(n) {
 		return
 	}
-	if at := fl.permsChangedAt.Load(); at != nil && time.Since(*at) < sizeWait {
+	if at := fl.permsChangedAt.Load(); at != nil && time.Since(*at) < SizeWait {
 		return // an event may have voided that reply, and this is the kernel's retry
 	}
 	if !k.beforeVersion(fl, n) {
@@ -104,12 +104,13 @@ func (k *Kernel) beforeReply(fl *File, notify func()) {
 
 // NeedsLookup reports whether the kernel must look a file up again before opening it for writing.
 // After a remote truncation its size may be too large, and it would refuse a copy within the file
-// whose ranges overlap only past the real end. Only a reply can lower the size, and no late event
-// may void that reply.
+// whose ranges overlap only past the real end. Only a reply can lower the size, and no late
+// event, poll or recall may void that reply.
 func (k *Kernel) NeedsLookup(ctx context.Context, n *object.Inode, flags uint32) bool {
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY || flags&(syscall.O_TRUNC|syscall.O_APPEND) != 0 || !k.table.lowerSize(n.ID, k.Overlay(n).Size) {
 		return false
 	}
+	k.table.expectGetattr(n.ID) // first, so that no invalidation starts behind the one that supersede awaits
 	k.BeforeKernelDrop(ctx, n)
 	return true
 }

@@ -14,7 +14,7 @@ import (
 // reply arrives would make it discard the reply and end reads at the old size, so invalidations are
 // held back for these periods.
 const (
-	sizeWait  = 500 * time.Millisecond // for the request
+	SizeWait  = 500 * time.Millisecond // for the request
 	sizeReply = 50 * time.Millisecond  // for the reply to arrive
 )
 
@@ -171,7 +171,7 @@ func (t *table) expectGetattr(ino object.InodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.quietUntil, n.sizeAwaited = time.Now().Add(sizeWait), true
+		n.quietUntil, n.sizeAwaited = time.Now().Add(SizeWait), true
 	}
 }
 
