@@ -42,6 +42,9 @@ func (n *Node) BucketUsage(ctx context.Context, b Bucket) (BucketUsage, error) {
 
 // SetQuota sets a bucket's quota.
 func (n *Node) SetQuota(ctx context.Context, bucket string, q Quota) (Bucket, error) {
+	if err := n.mirrors.CheckQuota(ctx, bucket, q); err != nil {
+		return Bucket{}, object.WithOp(err, "set quota", bucket, "")
+	}
 	b, err := n.buckets.SetQuota(ctx, mutationOf(ctx), bucket, q)
 	if err == nil { // otherwise the sweeper does it
 		n.background.LogFailure("recalling the shares of a quota", n.quota.RecallFromNodes(ctx, b.Root))
@@ -106,6 +109,11 @@ func (n *Node) Encrypts(root object.InodeID) bool {
 
 // SetEncryption turns the encryption of new data in a bucket on or off.
 func (n *Node) SetEncryption(ctx context.Context, bucket string, on bool) error {
+	if !on {
+		if err := n.mirrors.CheckEncryptionOff(ctx, bucket); err != nil {
+			return object.WithOp(err, "set encryption", bucket, "")
+		}
+	}
 	return n.buckets.SetEncryption(ctx, mutationOf(ctx), bucket, on)
 }
 

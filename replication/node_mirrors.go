@@ -47,6 +47,12 @@ func (n *Node) DemoteMirror(ctx context.Context, bucket string) (api.Mirror, err
 	return m, object.WithOp(err, "demote mirror", bucket, "")
 }
 
+// PreviewMirrorDemotion says what DemoteMirror would do now, and changes nothing.
+func (n *Node) PreviewMirrorDemotion(ctx context.Context, bucket string) (api.MirrorDemotion, error) {
+	d, err := n.mirrors.PreviewDemotion(ctx, bucket)
+	return d, object.WithOp(err, "demote mirror", bucket, "")
+}
+
 // Mirror describes a bucket's mirror, or fails with KindNotFound.
 func (n *Node) Mirror(ctx context.Context, bucket string) (api.Mirror, error) {
 	return n.mirrors.Status(ctx, bucket)

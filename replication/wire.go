@@ -190,6 +190,7 @@ func (n *Node) wireServices() {
 	n.admission = &admission.Control{
 		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,
 		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
+		MayUseReserve: func(ctx context.Context, generation uint64) bool { return n.mirrors.MayUseReserve(ctx, generation) },
 	}
 	n.upgrade = &upgrade.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Dir: n.dir,
@@ -282,7 +283,7 @@ func (n *Node) wireTree() {
 	n.mirrors = mirror.New(mirror.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
 		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Rename: n.rename, Buckets: n.buckets, Files: n.files,
-		Snapshots: n.snapshots, Log: n.log,
+		Versions: n.versions, Snapshots: n.snapshots, Log: n.log,
 	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,

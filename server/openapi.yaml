@@ -612,6 +612,17 @@ paths:
       responses:
         "202": {description: Recorded, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/mirror/demotion:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [mirrors]
+      operationId: previewMirrorDemotion
+      summary: What a demotion would do
+      description: >-
+        Requires the owner role. A source asks its target, and nothing is changed.
+      responses:
+        "200": {description: The preview, content: {application/json: {schema: {$ref: "#/components/schemas/MirrorDemotion"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/mirror/verify:
     parameters: [{$ref: "#/components/parameters/bucket"}]
     post:
@@ -2046,6 +2057,15 @@ components:
           additionalProperties: false
           properties: {customer_key_objects: {type: integer}, noncurrent_versions: {type: integer}}
         saved: {type: string, description: the snapshot with the changes that a demoted source had not sent}
+        customer_key_snapshot: {type: string, description: the latest snapshot with SSE-C objects that a point from the other site has displaced}
+    MirrorDemotion:
+      type: object
+      required: [rolls_back, unsent]
+      additionalProperties: false
+      properties:
+        rolls_back: {type: boolean, description: "the bucket would return to the last common point, because it or its target was promoted"}
+        target_error: {type: string, description: "why the target could not be asked; if it was promoted, the bucket is rolled back"}
+        unsent: {type: boolean, description: "a rollback would move changes out of the bucket, into a snapshot"}
     MirrorList:
       type: object
       required: [mirrors]

@@ -35,6 +35,7 @@ type Disk struct {
 	latency atomic.Int64
 	full    atomic.Bool
 	tight   atomic.Bool
+	free    atomic.Uint64
 }
 
 // NewDisk returns an empty disk.
@@ -56,6 +57,9 @@ func (d *Disk) must(err error) {
 		d.t.Fatal(err)
 	}
 }
+
+// SetFree makes the disk report so many free bytes whatever it holds, or with 0 the true number.
+func (d *Disk) SetFree(bytes uint64) { d.free.Store(bytes) }
 
 func (d *Disk) badgerDir() string { return filepath.Join(d.Dir, "badger") }
 
@@ -142,6 +146,9 @@ func (f *diskFS) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 	u, err := f.memory.Usage(op, f.disk.Dir)
 	if f.disk.tight.Load() {
 		u.TotalBytes = u.FreeBytes / 3 * 100
+	}
+	if free := f.disk.free.Load(); free > 0 {
+		u.FreeBytes = free
 	}
 	if f.disk.full.Load() {
 		u.FreeBytes = 0

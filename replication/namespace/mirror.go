@@ -75,7 +75,7 @@ type MirrorTransfer struct {
 	// Done, at a target, is where the transfer resumes. Encrypted says that its data must be.
 	Done      MirrorPosition `cbor:"2,keyasint,omitzero"`
 	Encrypted bool           `cbor:"3,keyasint,omitempty"`
-	// Usage, at a source, is the bucket's at the snapshot, once the target has run out of space.
+	// Usage is what a source of 0.3.0 stores once its target has run out of space.
 	Usage int64 `cbor:"4,keyasint,omitempty"`
 }
 
@@ -90,7 +90,8 @@ type Mirror struct {
 	// Then is the state that follows MirrorPromoting and MirrorOpening; 0 drops the record.
 	Then MirrorState `cbor:"6,keyasint,omitempty"`
 
-	// Remote and RemoteBucket are a source's target.
+	// Remote and RemoteBucket are a source's target. A demoted source keeps them until it gets a Source.
+	// At any other target, AllowUnencrypted says that its source does not require encryption.
 	Remote           string        `cbor:"10,keyasint,omitempty"`
 	RemoteBucket     string        `cbor:"11,keyasint,omitempty"`
 	Every            time.Duration `cbor:"12,keyasint,omitempty"`

@@ -66,7 +66,7 @@ type Mirror struct {
 	// than two intervals and half a minute.
 	LagSeconds float64 `json:"lag_seconds"`
 	Behind     bool    `json:"behind,omitempty"`
-	// SourceDemoted says that a target has everything, and waits to be promoted.
+	// SourceDemoted says that a target has everything, and waits to be promoted. Its lag grows meanwhile.
 	SourceDemoted bool      `json:"source_demoted,omitempty"`
 	LastSuccess   time.Time `json:"last_success,omitzero"`
 	LastError     string    `json:"last_error,omitempty"`
@@ -77,6 +77,20 @@ type Mirror struct {
 	LeftOut   MirrorLeftOut `json:"left_out,omitzero"`
 	// Saved is the snapshot with the changes that a demoted source had not sent.
 	Saved string `json:"saved,omitempty"`
+	// CustomerKeySnapshot is the latest snapshot that keeps SSE-C objects of this site, which a point from
+	// the other site has displaced.
+	CustomerKeySnapshot string `json:"customer_key_snapshot,omitempty"`
+}
+
+// MirrorDemotion is the response to GET /buckets/BUCKET/mirror/demotion. It says what a demotion would do.
+type MirrorDemotion struct {
+	// RollsBack says that the bucket would return to the last point that both sites have, because it or its
+	// target has been promoted.
+	RollsBack bool `json:"rolls_back"`
+	// TargetError is why the target could not be asked. The bucket is rolled back if it turns out promoted.
+	TargetError string `json:"target_error,omitempty"`
+	// Unsent, with either of those, says that a rollback would move changes out of the bucket, into a snapshot.
+	Unsent bool `json:"unsent"`
 }
 
 // MirrorLeftOut counts what this side had when it last sent a point, and a mirror does not send.
@@ -181,7 +195,8 @@ func (c *Client) RemoveMirror(ctx context.Context, bucket string) error {
 	return c.doJSON(ctx, mirrorCall("remove mirror", "DELETE", bucket, ""), nil)
 }
 
-// PromoteMirror begins to make a target writable. That is complete when its state is MirrorPromoted.
+// PromoteMirror begins to make a target writable. That is complete when its state is MirrorPromoted, or
+// MirrorSending if it has called off a switch.
 func (c *Client) PromoteMirror(ctx context.Context, bucket string) (m Mirror, err error) {
 	err = c.doJSON(ctx, mirrorCall("promote mirror", "POST", bucket, "/promote"), &m)
 	return m, err
@@ -191,6 +206,15 @@ func (c *Client) PromoteMirror(ctx context.Context, bucket string) (m Mirror, er
 func (c *Client) DemoteMirror(ctx context.Context, bucket string) (m Mirror, err error) {
 	err = c.doJSON(ctx, mirrorCall("demote mirror", "POST", bucket, "/demote"), &m)
 	return m, err
+}
+
+// PreviewMirrorDemotion says what DemoteMirror would do now, and changes nothing. A cluster of 0.3.0 fails
+// with KindNotSupported.
+func (c *Client) PreviewMirrorDemotion(ctx context.Context, bucket string) (d MirrorDemotion, err error) {
+	k := mirrorCall("demote mirror", "GET", bucket, "/demotion")
+	k.slow = true
+	err = c.doJSON(ctx, k, &d)
+	return d, err
 }
 
 // VerifyMirror compares a source's last complete point with its target's, by reading both. It calls each,

@@ -11,6 +11,9 @@
 //     such a majority they are needed for reads and deletes, and accept entries until 64 MiB
 //     remain.
 //
+// The steps of a mirror that store no new data pass rule 1 until 64 MiB remain, so that a full site
+// can be promoted or demoted.
+//
 // A node stays full until its free space is an eighth above the reserve, so that leadership does
 // not flap with each compaction.
 package admission
@@ -36,15 +39,22 @@ type Control struct {
 
 	MetadataPath    string
 	MetadataReserve int64
+	// MayUseReserve reports whether the entries of a mirror's generation pass although the disks are
+	// at their reserve.
+	MayUseReserve func(ctx context.Context, generation uint64) bool
 }
 
 // AdmitProposal applies CheckGrowth at the leader to a proposed entry that grows the state.
-func (ctl *Control) AdmitProposal(_ context.Context, id object.PartitionID, entry []byte) error {
+func (ctl *Control) AdmitProposal(ctx context.Context, id object.PartitionID, entry []byte) error {
 	refusal := ctl.CheckGrowth(id)
 	if refusal == nil {
 		return nil
 	}
-	if cmd, err := namespace.DecodeCommand(entry); err != nil || !cmd.Grows() || changesRootXattr(cmd) {
+	cmd, err := namespace.DecodeCommand(entry)
+	if err != nil || !cmd.Grows() || changesRootXattr(cmd) {
+		return nil
+	}
+	if cmd.Generation != 0 && object.IsKind(refusal, object.KindNoSpace) && !ctl.Disks.Exhausted.Load() && ctl.MayUseReserve(ctx, cmd.Generation) {
 		return nil
 	}
 	return refusal

@@ -109,7 +109,8 @@ func (svc *Service) change(ctx context.Context, bucket string, change func(*reco
 	})
 }
 
-// Promote begins to make a target writable, at its last complete point. It also ends a demotion.
+// Promote begins to make a target writable, at its last complete point. It also calls off a demotion, after
+// which the bucket sends again, unless the mirror has been reversed.
 func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, error) {
 	m, err := svc.change(ctx, bucket, func(m *record) error {
 		switch {
@@ -123,6 +124,8 @@ func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, err
 		case m.Base.ID.IsZero():
 			return object.Errorf(object.KindInvalid,
 				"bucket %s has not received a complete point: \"bucketdb mirror rm\" makes it writable, with the part that has arrived", m.Name)
+		case m.Remote != "" && m.Source == "":
+			m.State, m.Then = namespace.MirrorPromoting, namespace.MirrorSending
 		default:
 			m.State, m.Then = namespace.MirrorPromoting, namespace.MirrorPromoted
 		}
@@ -137,6 +140,9 @@ func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, err
 // Demote begins to make a source, or a promoted bucket, a target.
 func (svc *Service) Demote(ctx context.Context, bucket string) (api.Mirror, error) {
 	m, err := svc.change(ctx, bucket, func(m *record) error {
+		if err := svc.mayDemote(ctx, m); err != nil {
+			return err
+		}
 		switch m.State {
 		case namespace.MirrorSending, namespace.MirrorPromoted:
 			m.State, m.Saved = namespace.MirrorDemoting, ""

@@ -20,11 +20,12 @@ import (
 )
 
 // This file applies a target's operations on names. They keep no versions and have no webhook events.
+// settle.go keeps what they displace.
 
 const (
 	// applyWorkers is how many operations of a request run at once.
 	applyWorkers = 16
-	// purgeFor is how long one request deletes.
+	// purgeFor is how long one request deletes, or settles.
 	purgeFor = 5 * time.Second
 	// removedPrefix begins the names of removed directories in the stash.
 	removedPrefix = "removed-"
@@ -52,8 +53,8 @@ func (svc *Service) newApplier(m *record) *applier {
 		dirs: map[string]*knownDir{}}
 }
 
-// errMore ends a purge that has used up its time.
-var errMore = errors.New("there is more to delete")
+// errMore ends an operation that has used up its time.
+var errMore = errors.New("there is more to do")
 
 // run applies operations, and reports whether they have to be sent again to be complete.
 func (a *applier) run(ctx context.Context, phase uint8, ops []op) (more bool, _ error) {
@@ -130,7 +131,6 @@ func (a *applier) dir(ctx context.Context, key string) (object.InodeID, error) {
 		if known.id, err = a.Paths.Subdir(ctx, parent, name); known.id != 0 || err != nil {
 			return nil, err
 		}
-		mut.Prepaid = key == a.stash+"/"
 		made, err := a.Dentries.MakeDir(ctx, mut, parent, name, node, a.Coord.RandomPartition(), coord.Resolution{}, false)
 		if object.IsKind(err, object.KindExists) { // another request was first
 			known.id, err = a.Paths.Subdir(ctx, parent, name)
@@ -154,7 +154,10 @@ func (a *applier) hold(ctx context.Context, o *op) error {
 	if _, name := splitKey(o.Key); n.IsDir() {
 		return a.moveDir(ctx, dir, name, stash, o.Stashed.String())
 	}
-	return a.link(ctx, n.ID, stash, o.Stashed.String())
+	if err = a.link(ctx, n.ID, stash, o.Stashed.String()); object.IsKind(err, object.KindTooManyLinks) {
+		return a.refer(ctx, stash, o.Stashed, n.ID)
+	}
+	return err
 }
 
 func (a *applier) remove(ctx context.Context, o *op) error {
@@ -234,6 +237,10 @@ func (a *applier) finish(ctx context.Context, o *op) error {
 	stash, err := a.Paths.Subdir(ctx, a.m.Bucket, a.stash)
 	if stash != 0 {
 		err = a.deleteTree(ctx, a.m.Bucket, a.stash, stash, time.Now().Add(purgeFor))
+	}
+	if err == nil {
+		m := *a.m // the operations of a request run in parallel
+		err = a.settle(ctx, &m, purgeFor)
 	}
 	if err != nil {
 		return err

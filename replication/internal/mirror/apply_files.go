@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -70,9 +69,7 @@ func (a *applier) openFile(ctx context.Context, dir object.InodeID, name string,
 	case openCopy:
 		file, err = a.put(ctx, dir, name, o, nil)
 	default:
-		if file, err = a.stashed(ctx, o); err == nil {
-			err = a.link(ctx, file, dir, name)
-		}
+		file, err = a.linkStashed(ctx, o, dir, name)
 	}
 	if err != nil || o.Attr.Type != object.TypeRegular {
 		return file, err
@@ -93,22 +90,6 @@ func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (
 		return 0, err
 	}
 	return e.Inode, nil
-}
-
-// stashed returns an operation's file in the stash.
-func (a *applier) stashed(ctx context.Context, o *op) (object.InodeID, error) {
-	stash, err := a.dir(ctx, a.stash+"/")
-	if err != nil {
-		return 0, err
-	}
-	file, err := a.lookup(ctx, stash, o.Stashed.String())
-	if o.Open != openLinked || !object.IsKind(err, object.KindCorrupt) {
-		return file, err
-	}
-	if file, err = a.put(ctx, stash, o.Stashed.String(), o, nil); object.IsKind(err, object.KindExists) { // for another of its names
-		return a.lookup(ctx, stash, o.Stashed.String())
-	}
-	return file, err
 }
 
 // put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
@@ -134,25 +115,19 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 		}
 	}
 	r, err := a.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (r *namespace.Result, err error) {
-		at, put, size := a.locate(dir, name), put, int64(0)
+		at, put := a.locate(dir, name), put
 		switch put.Dir = at.Dir; {
 		case rc != nil:
 			err = a.Content.Adopt(ctx, rc, at.Dir.Partition())
-			put.Body, size = rc.Body, rc.Body.Size
+			put.Body = rc.Body
 		case o.Open == openCopy:
-			if put.Body, size, err = a.share(ctx, o.Shared, at.Dir, cipher); err == nil {
+			if put.Body, err = a.share(ctx, o.Shared, at.Dir, cipher); err == nil {
 				defer func() { a.Content.FinishStaged(at.Dir.Partition(), put.Body, r, err) }()
 			}
 		}
 		if err != nil {
 			return nil, err
 		}
-		mut, done, err := a.Quota.Spend(ctx, mut,
-			quota.Growth{In: at.Dir, Usage: namespace.Usage{Bytes: size, Inodes: 1}, Freed: a.Quota.FreedByReplacing(at.Dir, name)})
-		if err != nil {
-			return nil, err
-		}
-		defer done()
 		return a.Dentries.Put(ctx, mut, at, &put)
 	})
 	if rc != nil {
@@ -175,26 +150,24 @@ func (a *applier) cipher(ctx context.Context, attr *attributes) (*content.Cipher
 	return nil, nil
 }
 
-// share stages the content of a file of the base for a new one in dir, and returns the bytes that it takes.
-func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *content.Cipher) (body namespace.Body, size int64, _ error) {
+// share stages the content of a file of the base for a new one in dir.
+func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *content.Cipher) (body namespace.Body, _ error) {
 	n, _, err := a.base.Find(ctx, key)
 	if err != nil {
-		return body, 0, err
+		return body, err
 	}
 	if n.Type != object.TypeRegular || n.SSE.Customer() {
-		return body, 0, badMessage("%q has no content to share", key)
+		return body, badMessage("%q has no content to share", key)
 	}
 	r, err := a.base.OpenInode(ctx, n)
 	if err != nil {
-		return body, 0, err
+		return body, err
 	}
 	defer r.Close()
 	if c != nil && n.SSE == nil {
-		body, err = a.Content.Reencrypt(ctx, r, dir, c)
-	} else {
-		body, err = a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
+		return a.Content.Reencrypt(ctx, r, dir, c)
 	}
-	return body, n.Blocks, err
+	return a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
 }
 
 // write writes pieces, which do not overlap, in place.

@@ -156,14 +156,14 @@ func (p *pipeline) run(ctx context.Context, j *job) error {
 	for i, it := range j.items {
 		var err error
 		if req.Ops[i], err = p.load(ctx, it); err != nil {
-			return object.Errorf(object.KindOf(err), "cannot read %q: %w", it.Key, err)
+			return &fileError{it.Key, object.Errorf(object.KindOf(err), "cannot read %q: %w", it.Key, err)}
 		}
 	}
 	j.items, j.after, req.Done = nil, nil, p.done()
 	for more := true; more; {
 		resp, err := p.peer.call(ctx, request{Apply: req})
 		if err != nil {
-			return err
+			return blame(err, req.Ops)
 		}
 		more = resp.More
 	}

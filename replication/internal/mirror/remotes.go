@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,8 +112,26 @@ func (svc *Service) RemoveRemote(ctx context.Context, mut coord.Mutation, name s
 			return err
 		}
 	}
+	if err := svc.forgetRemote(ctx, name); err != nil {
+		return err
+	}
 	_, err := svc.commit(ctx, mut, &namespace.Command{Mirror: &namespace.MirrorOp{DropRemote: name}})
 	return err
+}
+
+// forgetRemote takes a remote out of the records of demoted sources, unless a mirror uses it.
+func (svc *Service) forgetRemote(ctx context.Context, name string) error {
+	list, err := svc.records(ctx)
+	list = slices.DeleteFunc(list, func(m record) bool { return m.Remote != name })
+	if err != nil || slices.ContainsFunc(list, func(m record) bool { return !isTarget(&m) }) {
+		return err
+	}
+	for i := range list {
+		if err := svc.update(ctx, &list[i], whileIn(&list[i], forgetTarget)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (svc *Service) remote(ctx context.Context, name string) (r namespace.Remote, err error) {

@@ -2,12 +2,10 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -80,10 +78,13 @@ func (svc *Service) rollBack(ctx context.Context, m *record) error {
 	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
 		return err
 	}
-	if err := svc.Snapshots.RollBack(coord.WithGeneration(ctx, m.Generation), svc.base(m)); err != nil {
-		return err
+	ctx = coord.WithGeneration(ctx, m.Generation)
+	err := svc.Snapshots.RollBack(ctx, svc.base(m))
+	if err == nil {
+		err = svc.rebase(ctx, m, next)
 	}
-	return svc.rebase(ctx, m, next)
+	svc.freeSpace(ctx, m, err)
+	return err
 }
 
 // admitClients makes a bucket writable, and ends the last generation of its mirror.
@@ -95,81 +96,14 @@ func (svc *Service) admitClients(ctx context.Context, m *record) error {
 	defer cancel()
 	err := svc.update(ctx, m, whileIn(m, func(m *record) {
 		m.State, m.Then, m.Source, m.SourceDemoted, m.Failing = m.Then, 0, "", false, false
+		if m.State == namespace.MirrorSending {
+			m.Since = svc.now() // a round is due, because the target may take its point for the last
+		} else {
+			forgetTarget(m)
+		}
 	}))
 	if err == nil && m.State == 0 {
 		svc.Background.LogFailure("deleting the snapshots of a mirror", svc.deleteSnapshots(ctx, m))
 	}
 	return err
-}
-
-// demote makes a source a target. If its own target has not been promoted, that gets everything first.
-func (svc *Service) demote(ctx context.Context, m *record) error {
-	if err := svc.refuseClients(ctx, m); err != nil {
-		return err
-	}
-	if m.Remote == "" {
-		return svc.followPromoted(ctx, m)
-	}
-	p, err := svc.dial(ctx, m, retryFor)
-	if err != nil {
-		return err
-	}
-	defer p.close()
-	for current := false; !current; {
-		if current, err = svc.round(ctx, m, p); errors.Is(err, errPromoted) {
-			return svc.followPromoted(ctx, m)
-		} else if err != nil {
-			return err
-		}
-	}
-	if _, err := p.call(ctx, request{Commit: &commitRequest{Point: m.Base.ID, Every: m.Every, Demoted: true}}); err != nil {
-		return err
-	}
-	return svc.update(ctx, m, whileIn(m, func(m *record) { stopSending(m, namespace.MirrorReceiving) }))
-}
-
-func stopSending(m *record, next namespace.MirrorState) {
-	m.State, m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted, m.Sent = next, "", "", 0, false, 0
-	m.Next, m.Abandoned, m.Failing = nil, namespace.MirrorPoint{}, false
-}
-
-// followPromoted has a bucket return to its base, from which the other side has gone on. What it has
-// changed since stays in a snapshot.
-func (svc *Service) followPromoted(ctx context.Context, m *record) error {
-	if m.Base.Snapshot == "" {
-		return object.Errorf(object.KindConflict, "the target is writable, and never had a complete point: \"bucketdb mirror rm\" ends this mirror")
-	}
-	unsent, err := svc.Snapshots.CreateForMirror(ctx, m, "unsent-")
-	if err != nil {
-		return err
-	}
-	differs, err := svc.differs(ctx, svc.base(m), svc.Snapshots.OpenPoint(m, namespace.MirrorPoint{Snapshot: unsent.Name, SnapshotID: unsent.ID}))
-	if err == nil && !differs {
-		err, unsent.Name = svc.Snapshots.Delete(ctx, coord.Mutation{}, m.Name, unsent.Name), ""
-	}
-	if err != nil {
-		return err
-	}
-	return svc.update(ctx, m, whileIn(m, func(m *record) {
-		stopSending(m, namespace.MirrorReverting)
-		m.Next, m.Saved = &namespace.MirrorTransfer{}, unsent.Name // there is something to roll back
-	}))
-}
-
-var errDiffers = errors.New("the snapshots differ")
-
-func (svc *Service) differs(ctx context.Context, old, now *snapshots.Tree) (bool, error) {
-	c, err := svc.Snapshots.Compare(ctx, old, now)
-	if err == nil {
-		err = c.Walk(ctx, "", func(p snapshots.Pair) error {
-			if snapshots.Identical(p.Old, p.New) {
-				return nil
-			}
-			return errDiffers
-		})
-	}
-	if errors.Is(err, errDiffers) {
-		return true, nil
-	}
-	return false, err
 }

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// upkeepEvery is how often a mirror that has nothing to do looks for snapshots to delete.
+	// upkeepEvery is how often a mirror that has nothing to do looks for snapshots to delete, and a
+	// source checks on its target.
 	upkeepEvery = time.Minute
 	// The pause after a failure doubles within these bounds.
 	minPause, maxPause = 250 * time.Millisecond, 30 * time.Second
@@ -73,13 +74,20 @@ func (svc *Service) ledRecords(ctx context.Context) (list []record) {
 	return list
 }
 
+// worker does the work of one task, on one goroutine. What it remembers only saves work.
+type worker struct {
+	*Service
+	contacted time.Time // when a source last reached its target
+	setback   setback
+}
+
 // work repeats the step of a record's state until ctx ends.
 func (svc *Service) work(ctx context.Context, m *record) {
-	own := taskOf(m)
+	own, w := taskOf(m), &worker{Service: svc}
 	for pause := minPause; ctx.Err() == nil; {
 		next, err := minPause, svc.reload(ctx, m)
 		if err == nil && taskOf(m) == own {
-			next, err = svc.step(ctx, m)
+			next, err = w.step(ctx, m)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -96,24 +104,20 @@ func (svc *Service) work(ctx context.Context, m *record) {
 }
 
 // step does the work of a state, and returns the time until it is due again.
-func (svc *Service) step(ctx context.Context, m *record) (time.Duration, error) {
+func (w *worker) step(ctx context.Context, m *record) (time.Duration, error) {
 	switch m.State {
 	case namespace.MirrorSending:
-		return svc.send(ctx, m)
+		return w.send(ctx, m)
 	case namespace.MirrorDemoting:
-		return minPause, svc.demote(ctx, m)
+		return minPause, w.demote(ctx, m)
 	case namespace.MirrorAttaching:
-		return minPause, svc.becomeTarget(ctx, m)
+		return minPause, w.becomeTarget(ctx, m)
 	case namespace.MirrorReverting, namespace.MirrorPromoting:
-		return minPause, svc.rollBack(ctx, m)
+		return minPause, w.rollBack(ctx, m)
 	case namespace.MirrorOpening:
-		return minPause, svc.admitClients(ctx, m)
+		return minPause, w.admitClients(ctx, m)
 	}
-	return upkeepEvery, svc.Snapshots.PruneMirrored(ctx, m, earlierPoints, earlierPointsFor)
-}
-
-func isFull(err error) bool {
-	return object.IsKind(err, object.KindQuota) || object.IsKind(err, object.KindNoSpace)
+	return upkeepEvery, w.Snapshots.PruneMirrored(ctx, m, earlierPoints, earlierPointsFor)
 }
 
 func (svc *Service) recordFailure(ctx context.Context, m *record, own task, failure error) {

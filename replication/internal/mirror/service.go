@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -40,6 +41,7 @@ type Deps struct {
 	Rename     *rename.Service
 	Buckets    *buckets.Service
 	Files      *files.Service
+	Versions   *versions.Store
 	Snapshots  *snapshots.Service
 	Log        *slog.Logger
 }
@@ -72,6 +74,15 @@ func (svc *Service) open(ctx context.Context, bucket string) (*record, error) {
 	}
 	m := &record{Bucket: root, Name: bucket}
 	return m, svc.reload(ctx, m)
+}
+
+// records returns the records of all buckets.
+func (svc *Service) records(ctx context.Context) (list []record, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		list, err = v.Mirrors()
+		return err
+	})
+	return list, err
 }
 
 func (svc *Service) reload(ctx context.Context, m *record) error {

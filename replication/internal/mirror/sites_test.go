@@ -60,7 +60,12 @@ type site struct {
 func newSite(t *testing.T, o simcluster.Options) *site {
 	keys := filepath.Join(t.TempDir(), "keys")
 	must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
-	o.Server, o.Configure = server.Options{RequireAuth: true}, func(c *replication.Config) { c.EncryptionKeyFile = keys }
+	configure := o.Configure
+	o.Server, o.Configure = server.Options{RequireAuth: true}, func(c *replication.Config) {
+		if c.EncryptionKeyFile = keys; configure != nil {
+			configure(c)
+		}
+	}
 	s := &site{Cluster: simcluster.Start(t, o), t: t, mirrors: api.NewCredentials()}
 	s.admin = s.clientAs(s.RootCredentials())
 	ctx, n := t.Context(), s.node()

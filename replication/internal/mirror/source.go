@@ -2,7 +2,7 @@ package mirror
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -10,53 +10,86 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// send runs a round if one is due, and returns the time until the next.
-func (svc *Service) send(ctx context.Context, m *record) (time.Duration, error) {
-	if age := time.Duration(svc.now() - m.Base.At); m.Next == nil && !m.Failing && m.Succeeded > m.Since && age >= 0 && age < m.Every {
-		return min(m.Every-age, upkeepEvery), svc.Snapshots.PruneMirrored(ctx, m, 0, 0)
+// send runs a round if one is due, and returns the time until the next step.
+func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
+	age := time.Duration(w.now() - m.Base.At)
+	due := m.Next != nil || m.Failing || m.Succeeded <= m.Since || age < 0 || age >= m.Every
+	if !due && time.Since(w.contacted) < upkeepEvery {
+		return min(m.Every-age, upkeepEvery-time.Since(w.contacted)), w.Snapshots.PruneMirrored(ctx, m, 0, 0)
 	}
-	p, err := svc.dial(ctx, m, retryFor)
+	p, err := w.dial(ctx, m, retryFor)
 	if err != nil {
 		return 0, err
 	}
 	defer p.close()
-	_, err = svc.round(ctx, m, p)
+	if due {
+		_, err = w.round(ctx, m, p)
+	} else {
+		err = w.checkOnTarget(ctx, m, p)
+	}
+	if err == nil {
+		w.contacted = time.Now()
+	}
 	return 0, err
 }
 
-var errPromoted = errors.New(`the target has been promoted: "bucketdb mirror demote" makes this bucket follow it`)
+// checkOnTarget fails between two rounds if the target would take no point. The first check also tells it
+// the settings, which may be new.
+func (w *worker) checkOnTarget(ctx context.Context, m *record, p *peer) error {
+	target, err := p.call(ctx, request{})
+	if err == nil {
+		err = w.agreeOnBase(ctx, m, target)
+	}
+	if err == nil && w.contacted.IsZero() {
+		_, err = p.call(ctx, request{Commit: w.commitOf(m, m.Base.ID, w.since(m.Base.At))})
+	}
+	return err
+}
+
+// commitOf returns the request that completes or confirms a point of some age.
+func (svc *Service) commitOf(m *record, point object.TxID, age time.Duration) *commitRequest {
+	return &commitRequest{Point: point, Age: age, Every: m.Every, Encrypted: new(svc.Cluster.Encrypts(m.Bucket) && !m.AllowUnencrypted)}
+}
+
+// promotedError is the failure of a source whose target has been promoted.
+type promotedError struct{ bucket, target string }
+
+func (e promotedError) Error() string {
+	return fmt.Sprintf("the target has been promoted, and takes no more points. To end a drill, run \"bucketdb mirror demote %s\" "+
+		"at the target's site, and this mirror continues. If that site has taken over, \"bucketdb mirror demote %s\" here "+
+		"moves all changes since the last point out of this bucket, into a snapshot, and makes the bucket read-only", e.target, e.bucket)
+}
 
 // round brings the target to a new point. current says that it began the point itself, and did not
 // resume an earlier one.
-func (svc *Service) round(ctx context.Context, m *record, p *peer) (current bool, _ error) {
+func (w *worker) round(ctx context.Context, m *record, p *peer) (current bool, _ error) {
 	target, err := p.call(ctx, request{})
 	if err == nil {
-		err = svc.agreeOnBase(ctx, m, target)
+		err = w.agreeOnBase(ctx, m, target)
 	}
 	if err != nil {
 		return false, err
 	}
 	if current = m.Next == nil; current {
-		if confirmed, err := svc.confirmBase(ctx, m, p); confirmed || err != nil {
+		if confirmed, err := w.confirmBase(ctx, m, p); confirmed || err != nil {
 			return true, err
 		}
-		if err := svc.takePoint(ctx, m); err != nil {
+		if err := w.takePoint(ctx, m); err != nil {
 			return false, err
 		}
 	}
 	p.sent.Store(m.Sent)
 	point := m.Next.MirrorPoint
-	if err := svc.transfer(ctx, m, p); isFull(err) {
-		return false, errors.Join(err, svc.noteUsage(ctx, m))
-	} else if err != nil {
+	if err := w.transfer(ctx, m, p); err != nil {
+		w.noteSetback(m, p.sent.Load(), err)
 		return false, err
 	}
-	err = svc.updateNext(ctx, m, point.ID, func(m *record) {
+	err = w.updateNext(ctx, m, point.ID, func(m *record) {
 		m.Base, m.Next, m.Abandoned, m.Sent = m.Next.MirrorPoint, nil, namespace.MirrorPoint{}, p.sent.Load()
-		m.Succeeded, m.Failing = svc.now(), false
+		m.Succeeded, m.Failing = w.now(), false
 	})
 	if err == nil {
-		err = svc.Snapshots.PruneMirrored(ctx, m, 0, 0)
+		err = w.Snapshots.PruneMirrored(ctx, m, 0, 0)
 	}
 	return current, err
 }
@@ -80,7 +113,7 @@ func nextOf(m *record) (point object.TxID) {
 }
 
 // agreeOnBase adopts the target's base, and abandons a transfer that is not worth resuming.
-func (svc *Service) agreeOnBase(ctx context.Context, m *record, target *response) error {
+func (w *worker) agreeOnBase(ctx context.Context, m *record, target *response) error {
 	base := m.Base
 	for _, point := range m.Points() {
 		if point.ID == target.Base {
@@ -92,47 +125,29 @@ func (svc *Service) agreeOnBase(ctx context.Context, m *record, target *response
 			"the target has a state that this bucket never sent: remove the mirror, and add one to an empty bucket")
 	}
 	resume := m.Next != nil && target.Next == m.Next.ID && base.ID == m.Base.ID
-	if resume && m.Next.Usage != 0 {
-		now, err := svc.usage(ctx, m)
-		if resume = now >= m.Next.Usage; err != nil {
-			return err
-		}
+	if resume {
+		yields, err := w.givesWay(ctx, m)
+		w.Background.LogFailure("comparing a mirror's point with its bucket", err) // the point is tried again
+		resume = !yields
 	}
 	if dropped := m.Abandoned; !resume && (m.Next != nil || base.ID != m.Base.ID) {
-		err := svc.updateNext(ctx, m, nextOf(m), func(m *record) {
+		err := w.updateNext(ctx, m, nextOf(m), func(m *record) {
 			if m.Abandoned = (namespace.MirrorPoint{}); m.Next != nil && m.Next.ID != base.ID {
 				m.Abandoned = m.Next.MirrorPoint
 			}
 			m.Base, m.Next = base, nil
 		})
 		if err == nil && dropped.Snapshot != "" && dropped.ID != base.ID {
-			err = svc.Snapshots.DeleteMirrored(ctx, m.Bucket, dropped)
+			err = w.Snapshots.DeleteMirrored(ctx, m.Bucket, dropped)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if target.Promoted {
-		return errPromoted
+		return promotedError{m.Name, m.RemoteBucket}
 	}
 	return nil
-}
-
-func (svc *Service) usage(ctx context.Context, m *record) (int64, error) {
-	u, err := svc.Quota.BucketUsage(ctx, types.Bucket{Name: m.Name, Root: m.Bucket})
-	return u.Bytes + u.Inodes, err
-}
-
-// noteUsage records how large the bucket is when its target turns out to be full.
-func (svc *Service) noteUsage(ctx context.Context, m *record) error {
-	if m.Next == nil || m.Next.Usage != 0 {
-		return nil
-	}
-	usage, err := svc.usage(ctx, m)
-	if err != nil {
-		return err
-	}
-	return svc.updateNext(ctx, m, m.Next.ID, func(m *record) { m.Next.Usage = usage })
 }
 
 // confirmBase tells the target if the bucket has not changed since the base, and reports whether it did.
@@ -144,7 +159,7 @@ func (svc *Service) confirmBase(ctx context.Context, m *record, p *peer) (bool, 
 	if unchanged, err := svc.Snapshots.Unchanged(ctx, svc.base(m)); !unchanged || err != nil {
 		return false, err
 	}
-	if _, err := p.call(ctx, request{Commit: &commitRequest{Point: m.Base.ID, Age: svc.since(at), Every: m.Every}}); err != nil {
+	if _, err := p.call(ctx, request{Commit: svc.commitOf(m, m.Base.ID, svc.since(at))}); err != nil {
 		return false, err
 	}
 	return true, svc.updateNext(ctx, m, object.TxID{}, func(m *record) {
@@ -196,6 +211,8 @@ func (svc *Service) transfer(ctx context.Context, m *record, p *peer) error {
 	if err := t.sendPhases(ctx, target.Generation, target.Done); err != nil {
 		return err
 	}
-	_, err = p.call(ctx, request{Commit: &commitRequest{Point: t.point.ID, Generation: target.Generation, Age: svc.since(t.point.At), Every: m.Every}})
+	commit := svc.commitOf(m, t.point.ID, svc.since(t.point.At))
+	commit.Generation = target.Generation
+	_, err = p.call(ctx, request{Commit: commit})
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -34,14 +35,16 @@ func (svc *Service) describe(m *record) api.Mirror {
 		return time.Unix(0, unixNano).UTC()
 	}
 	out := api.Mirror{Bucket: m.Name, State: stateNames[m.State], Transferring: m.Next != nil, SourceDemoted: m.SourceDemoted,
-		MirrorSettings: api.MirrorSettings{Remote: m.Remote, RemoteBucket: m.RemoteBucket, EverySeconds: m.Every.Seconds(),
-			Rate: m.Rate, AllowUnencrypted: m.AllowUnencrypted},
-		LastSuccess: at(m.Succeeded), LastError: m.Error, LastErrorAt: at(m.Failed), Failing: m.Failing, Saved: m.Saved}
+		MirrorSettings: api.MirrorSettings{EverySeconds: m.Every.Seconds()},
+		LastSuccess:    at(m.Succeeded), LastError: m.Error, LastErrorAt: at(m.Failed), Failing: m.Failing, Saved: m.Saved}
+	if m.Remote != "" && !m.State.ShowsBase() { // a target only remembers these
+		out.Remote, out.RemoteBucket, out.Rate, out.AllowUnencrypted = m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted
+	}
 	if !m.Base.ID.IsZero() {
 		out.Snapshot = m.Base.Snapshot
 	}
 	out.SentBytes, out.LeftOut = m.Sent, api.MirrorLeftOut{CustomerKeyObjects: m.Base.LeftOut.CustomerKeys, NoncurrentVersions: m.Base.LeftOut.Versions}
-	if m.State != namespace.MirrorPromoted && !m.SourceDemoted {
+	if m.State != namespace.MirrorPromoted { // also after its source's demotion, since the switch may never be completed
 		lag := svc.since(cmp.Or(m.Base.At, m.Since))
 		out.LagSeconds, out.Behind = lag.Round(time.Millisecond).Seconds(), lag > 2*m.Every+lagSlack
 	}
@@ -57,7 +60,23 @@ func (svc *Service) Status(ctx context.Context, bucket string) (api.Mirror, erro
 	if err != nil {
 		return api.Mirror{}, err
 	}
-	return svc.describe(m), nil
+	out := svc.describe(m)
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		out.CustomerKeySnapshot, err = customerKeySnapshot(v, m)
+		return err
+	})
+	return out, err
+}
+
+// customerKeySnapshot returns the latest snapshot that keeps displaced SSE-C objects, or "".
+func customerKeySnapshot(v *namespace.View, m *record) (string, error) {
+	list, err := v.Snapshots(m.Bucket)
+	for _, rec := range slices.Backward(list) {
+		if strings.HasPrefix(rec.Name, customerKeyPrefix) {
+			return rec.Name, err
+		}
+	}
+	return "", err
 }
 
 func errNoMirror(m *record) error {
@@ -86,8 +105,10 @@ func (svc *Service) ListLocal(ctx context.Context) (list []api.Mirror) {
 
 func (svc *Service) describeAll(v *namespace.View) (list []api.Mirror, _ error) {
 	records, err := v.Mirrors()
-	for i := range records {
-		list = append(list, svc.describe(&records[i]))
+	for i := 0; i < len(records) && err == nil; i++ {
+		out := svc.describe(&records[i])
+		out.CustomerKeySnapshot, err = customerKeySnapshot(v, &records[i])
+		list = append(list, out)
 	}
 	slices.SortFunc(list, func(a, b api.Mirror) int { return cmp.Compare(a.Bucket, b.Bucket) })
 	return list, err

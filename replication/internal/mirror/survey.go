@@ -84,7 +84,7 @@ func (t *transfer) holdFiles(ctx context.Context, moved map[object.InodeID]*name
 	for _, was := range moved {
 		files = append(files, was)
 		if was.Names() > 0 { // it was counted as new, and may have kept its old name
-			t.growth = t.growth.Minus(namespace.Usage{Bytes: was.Blocks, Inodes: 1})
+			t.growth = t.growth.Minus(usageOf(was.Inode))
 		}
 	}
 	keys, err := t.diff.OldKeys(ctx, files)
@@ -112,11 +112,9 @@ func (t *transfer) countLeftOut(key string, n *object.Inode, sign int64) {
 // countGrowth adds at most what a change adds to the target. linked has the files with several names that
 // it has counted.
 func (t *transfer) countGrowth(p snapshots.Pair, linked map[object.InodeID]bool) {
-	if p.Old != nil {
-		t.growth = t.growth.Minus(namespace.Usage{Bytes: p.Old.Blocks, Inodes: 1})
-	}
+	t.growth = t.growth.Minus(usageOf(p.Old))
 	if n := p.New; n != nil && !linked[n.ID] && len(linked) < maxHeldFiles {
-		t.growth, t.hasEncrypted = t.growth.Plus(namespace.Usage{Bytes: n.Blocks, Inodes: 1}), t.hasEncrypted || n.SSE != nil
+		t.growth, t.hasEncrypted = t.growth.Plus(usageOf(n)), t.hasEncrypted || n.SSE != nil
 		if !n.IsDir() && n.Names() > 1 {
 			linked[n.ID] = true
 		}

@@ -33,6 +33,9 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 	}
 	resp := &response{}
 	if err := svc.handle(ctx, m, req, resp); err != nil {
+		if req.Attach == nil && req.Verify == nil && isRefusal(err) && ctx.Err() == nil && accepts(m, req.Source) == nil {
+			svc.noteRefusal(ctx, m, err)
+		}
 		return nil, err
 	}
 	resp.Promoted, resp.Base, resp.Generation = !isTarget(m), m.Base.ID, m.Generation
@@ -40,6 +43,21 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 		resp.Next, resp.Done = m.Next.ID, m.Next.Done
 	}
 	return encode(svc.codec, resp)
+}
+
+// noteRefusal shows in a target's status why it refuses a transfer, whose requests fail many at a time.
+func (svc *Service) noteRefusal(ctx context.Context, m *record, refusal error) {
+	if !m.Failing || svc.since(m.Failed) > maxPause {
+		svc.freeSpace(ctx, m, refusal)
+		svc.recordFailure(ctx, m, taskOf(m), refusal)
+	}
+}
+
+// follow records a target's source. From then on a promotion does not resume the mirror that it had itself.
+func follow(m *record, source string) {
+	if m.Source = source; m.Remote != "" {
+		forgetTarget(m)
+	}
 }
 
 func isTarget(m *record) bool {
@@ -102,13 +120,15 @@ func (svc *Service) attach(ctx context.Context, m *record, source string, req *a
 			m.State, m.Since = namespace.MirrorAttaching, svc.now()
 		case !isTarget(m):
 			return object.Errorf(object.KindExists,
-				"bucket %s is writable, and has a mirror of its own: to reverse that, run \"bucketdb mirror demote %[1]s\" there first", m.Name)
+				"bucket %s is writable, and has a mirror of its own: \"bucketdb mirror demote %[1]s\" at its site makes it a target, "+
+					"and moves the changes that it has not sent out of the bucket, into a snapshot", m.Name)
 		case m.Source != "" && m.Source != source:
 			return errOtherSource(m)
 		case m.Base.ID != req.Base:
 			return object.Errorf(object.KindNotEmpty, "bucket %s is not empty, and has no point in common with the source", m.Name)
 		}
-		m.Source, m.Every, m.SourceDemoted = source, req.Every, false
+		follow(m, source)
+		m.Every, m.SourceDemoted, m.AllowUnencrypted = req.Every, false, !req.Encrypted
 		return nil
 	})
 	for start := time.Now(); err == nil && m.State == namespace.MirrorAttaching; {
@@ -148,20 +168,6 @@ func (svc *Service) checkTarget(ctx context.Context, m *record, source string, r
 	return err
 }
 
-// checkTargetSettings refuses a target whose settings rule a transfer out.
-func (svc *Service) checkTargetSettings(ctx context.Context, m *record, mustEncrypt bool) error {
-	err := svc.Coord.ConfirmSettings(ctx)
-	switch locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); {
-	case err != nil:
-	case locks:
-		return object.Errorf(object.KindInvalid, "bucket %s has object lock, but a mirror has to replace and delete its files", m.Name)
-	case mustEncrypt && !svc.Cluster.Encrypts(m.Bucket):
-		return object.Errorf(object.KindInvalid,
-			"the source is encrypted, but its target %s is not: turn the target's encryption on, or pass --allow-unencrypted", m.Name)
-	}
-	return err
-}
-
 // begin starts an attempt at a transfer.
 func (svc *Service) begin(ctx context.Context, m *record, source string, req *beginRequest) error {
 	check := func(m *record) error {
@@ -180,7 +186,7 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 		return err
 	}
 	if m.Next == nil {
-		if err := svc.checkFit(ctx, m, req.Growth); err != nil {
+		if err := svc.admit(ctx, m, req.Growth); err != nil {
 			return err
 		}
 	}
@@ -193,35 +199,11 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 		case m.Next.ID != req.Point:
 			m.State = namespace.MirrorReverting
 		}
-		m.Next.Encrypted, m.Source, m.SourceDemoted = req.Encrypted, source, false
+		follow(m, source)
+		m.Next.Encrypted, m.AllowUnencrypted, m.SourceDemoted = req.Encrypted, !req.Encrypted, false
 		return nil
 	})
 	return cmp.Or(err, accepts(m, source))
-}
-
-// checkFit fails if a bucket cannot grow by so much.
-func (svc *Service) checkFit(ctx context.Context, m *record, growth namespace.Usage) error {
-	b, err := svc.Paths.Bucket(ctx, m.Name)
-	if err == nil && growth.Bytes > 0 {
-		if err = svc.Quota.CheckDisks(ctx, b.Scheme, growth.Bytes); err != nil {
-			return object.Errorf(object.KindOf(err), "the target is full: %w", err)
-		}
-	}
-	if err != nil || !b.Quota.Limits() {
-		return err
-	}
-	used, err := svc.Quota.BucketUsage(ctx, b)
-	exceeds := func(what string, would, quota int64) error {
-		return object.Errorf(object.KindQuota, "the target is full: bucket %s would have %d %s, and its quota is %d", m.Name, would, what, quota)
-	}
-	switch q, final := b.Quota, used.Plus(growth); {
-	case err != nil:
-	case q.Bytes > 0 && growth.Bytes > 0 && final.Bytes > q.Bytes:
-		return exceeds("bytes", final.Bytes, q.Bytes)
-	case q.Inodes > 0 && growth.Inodes > 0 && final.Inodes > q.Inodes:
-		return exceeds("files and directories", final.Inodes, q.Inodes)
-	}
-	return err
 }
 
 // apply stores how far a transfer is, and then applies a request's operations.
@@ -239,6 +221,14 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 	}
 	if err := svc.checkTargetSettings(ctx, m, m.Next.Encrypted); err != nil {
 		return err
+	}
+	switch req.Done.Phase {
+	case phaseAttach, phaseFiles, phaseDirs:
+		if err := svc.checkInTransit(ctx, m); err != nil {
+			return err
+		}
+	case phaseFinish:
+		req.Done = position{Phase: phaseFinish} // the rest says how far the target has settled
 	}
 	if isBefore(m.Next.Done, req.Done) {
 		err := svc.update(ctx, m, whileIn(m, func(m *record) {
@@ -268,6 +258,13 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		if m.Next == nil || m.Next.ID != req.Point || m.Generation != req.Generation || m.Next.Done.Phase != phaseFinish {
 			return namespace.Superseded().Err()
 		}
+		ctx := coord.WithGeneration(ctx, m.Generation)
+		if err := svc.settle(ctx, m, 0); err != nil {
+			return err
+		}
+		if m.Next.Done.Offset == settled {
+			point.LeftOut = m.Next.LeftOut
+		}
 		rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
 		if err != nil {
 			return err
@@ -280,7 +277,10 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		}
 		if m.Base.ID == req.Point {
 			m.Base.At, m.Succeeded, m.Every, m.Failing = at, svc.now(), req.Every, false
-			m.Source, m.SourceDemoted = source, req.Demoted
+			m.SourceDemoted = req.Demoted
+			if follow(m, source); req.Encrypted != nil {
+				m.AllowUnencrypted = !*req.Encrypted
+			}
 		}
 	}))
 	if err == nil {

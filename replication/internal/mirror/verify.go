@@ -27,7 +27,7 @@ func (svc *Service) Verify(ctx context.Context, bucket string, report func(api.M
 	case err != nil:
 	case m.State == 0:
 		err = errNoMirror(m)
-	case m.Remote == "":
+	case m.Remote == "" || m.State.ShowsBase():
 		err = object.Errorf(object.KindInvalid, "bucket %s is not the source of its mirror: verify it at the source", bucket)
 	case m.Base.ID.IsZero():
 		err = object.Errorf(object.KindInvalid, "the first copy of bucket %s is not complete yet", bucket)

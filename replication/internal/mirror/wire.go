@@ -88,6 +88,7 @@ type commitRequest struct {
 	Age        time.Duration `cbor:"3,keyasint,omitempty"` // since the source had that state
 	Every      time.Duration `cbor:"4,keyasint"`
 	Demoted    bool          `cbor:"5,keyasint,omitempty"`
+	Encrypted  *bool         `cbor:"6,keyasint,omitempty"` // the target must be; nil from 0.3.0
 }
 
 // op is one operation. Its phase says what it does.

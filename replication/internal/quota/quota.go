@@ -64,7 +64,7 @@ func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.
 
 // quotaFor returns the quota that limits a growth, if any does.
 func (enf *Enforcer) quotaFor(ctx context.Context, g Growth) (q control.Quota, ok bool, err error) {
-	if g.Exempt {
+	if g.Exempt || coord.IsMirror(ctx) { // a mirror's target checks whole points
 		return q, false, nil
 	}
 	q, ok, err = enf.QuotaAt(ctx, g.In)
@@ -145,6 +145,15 @@ func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (sum Bucke
 		}
 	})
 	return sum, object.WithOp(failed, "usage", b.Name, "")
+}
+
+// RecentUsage is BucketUsage by a tally that may be a second old, and so usually takes no request.
+func (enf *Enforcer) RecentUsage(ctx context.Context, bucket object.InodeID) (namespace.Usage, error) {
+	t, err := enf.tally(ctx, bucket, recently())
+	if err != nil {
+		return namespace.Usage{}, err
+	}
+	return t.used, nil
 }
 
 // usageTimeout bounds BucketUsage.

@@ -38,6 +38,12 @@ func (svc *Service) Compare(ctx context.Context, old, new *Tree) (*Comparison, e
 	return svc.compare(ctx, old, new, scope{renames: true, whole: true})
 }
 
+// CompareLive prepares a comparison of a snapshot with its bucket as it is. It follows no renames, and
+// leaves out the noncurrent versions, so all its keys are in order.
+func (svc *Service) CompareLive(ctx context.Context, old *Tree) (*Comparison, error) {
+	return svc.compare(ctx, old, live{svc}, scope{})
+}
+
 func (svc *Service) newLocator(s state, root object.InodeID) *locator {
 	return &locator{svc: svc, state: s, root: &place{inode: root}}
 }

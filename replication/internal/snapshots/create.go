@@ -78,9 +78,9 @@ func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.Snaps
 		if err := c.checkQuota(ctx); err != nil {
 			return nil, err
 		}
-		if shows, err := c.showsBase(ctx); err != nil {
+		if shows, err := c.checkMirror(ctx); err != nil {
 			return nil, notCreated(err)
-		} else if shows && !c.forMirror {
+		} else if shows && (!c.forMirror || c.prefix != "") {
 			return c.alias(ctx, mut)
 		}
 		rec, err := c.cutWithRetries(ctx)

@@ -14,7 +14,8 @@ import (
 // This file has what package mirror needs of snapshots.
 
 // CreateForMirror takes a snapshot of a mirror's bucket. Without a prefix it is the mirror's own, which
-// the mirror deletes; with one, a user's, whose name begins so.
+// the mirror deletes; with one, a user's, whose name begins so. At a target, a user's is another name
+// for the base.
 func (svc *Service) CreateForMirror(ctx context.Context, m *namespace.Mirror, prefix string) (namespace.SnapshotRec, error) {
 	c := &creation{Service: svc, bucket: m.Name, root: m.Bucket, prefix: prefix, forMirror: true}
 	return c.run(ctx, coord.Mutation{})
@@ -65,15 +66,26 @@ func (svc *Service) DeleteMirrored(ctx context.Context, root object.InodeID, p n
 	return err
 }
 
-// showsBase reports whether the bucket is a mirror's target, whose snapshots are names for the last
-// complete point.
-func (c *creation) showsBase(ctx context.Context) (shows bool, err error) {
-	err = c.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+// mirrorSlots is how many of its snapshots a bucket in a mirror leaves to that.
+const mirrorSlots = 16
+
+// checkMirror refuses a snapshot that would take a slot of the bucket's mirror. It reports whether the
+// bucket is a target, whose snapshots are names for the last complete point.
+func (c *creation) checkMirror(ctx context.Context) (showsBase bool, _ error) {
+	users := 0
+	err := c.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
 		m, err := v.Mirror(c.root)
-		shows = m.State.ShowsBase()
+		if showsBase = m.State.ShowsBase(); err != nil || m.State == 0 || c.forMirror {
+			return err
+		}
+		list, err := v.Snapshots(c.root)
+		users = len(slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Mirror }))
 		return err
 	})
-	return shows, err
+	if err == nil && users >= namespace.MaxSnapshots-mirrorSlots && !c.displaceUndo(ctx) {
+		err = object.Errorf(object.KindQuota, "%w, of which its mirror needs %d: delete one first", ErrLimit, mirrorSlots)
+	}
+	return showsBase, err
 }
 
 func (c *creation) alias(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {

@@ -34,7 +34,7 @@ type restorer struct {
 	o    types.RestoreOptions
 	src  *object.Inode // the snapshot's root
 	keys []string      // of the path, in order
-	// rollsBack marks a mirror's restore, which no quota refuses.
+	// rollsBack marks a mirror's restore, which no quota refuses, and which stores no data.
 	rollsBack bool
 	compared  *Comparison // of the snapshot with the target
 
@@ -73,9 +73,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
-	if r.rollsBack {
-		r.mut.Prepaid = true
-	} else if limited := r.target.Quota.Limits(); limited || r.cipher != nil {
+	if limited := r.target.Quota.Limits(); !r.rollsBack && (limited || r.cipher != nil) {
 		p := r.newPass(newPlan(), types.RestoreOptions{})
 		if err = p.walk(ctx); err == nil {
 			err = r.checkFit(ctx, p.plan)
@@ -117,8 +115,10 @@ func (r *restorer) prepare(ctx context.Context) (err error) {
 	if r.target, err = r.Paths.Bucket(ctx, r.from.info.Bucket); err != nil {
 		return err
 	}
-	if r.cipher, err = r.Encryption.ForObject(ctx, r.from.info.Bucket, nil); err != nil {
-		return err
+	if !r.rollsBack {
+		if r.cipher, err = r.Encryption.ForObject(ctx, r.from.info.Bucket, nil); err != nil {
+			return err
+		}
 	}
 	r.compared = r.compareAll(r.from, live{r.Service}, scope{})
 	switch last := r.keys[len(r.keys)-1]; {

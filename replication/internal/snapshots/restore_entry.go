@@ -138,10 +138,11 @@ func (r *pass) write(ctx context.Context, at *paths.Location, src *object.Inode,
 }
 
 // cipherFor returns the cipher that a restored file must be under, or nil if it stays as it is. A
-// file that was encrypted gets the present key in any bucket. No node has a customer's key.
+// file that was encrypted gets the present key in any bucket, except in a rollback. No node has a
+// customer's key.
 func (r *restorer) cipherFor(src *object.Inode) (*content.Cipher, error) {
 	switch {
-	case src.Type != object.TypeRegular || src.SSE.Customer():
+	case src.Type != object.TypeRegular || src.SSE.Customer() || r.rollsBack:
 		return nil, nil
 	case src.SSE != nil && r.cipher == nil:
 		return r.Content.ClusterCipher()

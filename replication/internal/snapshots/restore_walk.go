@@ -17,7 +17,8 @@ import (
 // restoreWorkers is how many files of a directory are restored at once.
 const restoreWorkers = 16
 
-// pass walks the snapshot and the target side by side: once to write, and then once to delete.
+// pass walks the snapshot and the target side by side: once to write, and then once to delete. A
+// rollback deletes first, because it may need that space, and nobody reads the bucket meanwhile.
 type pass struct {
 	*restorer
 	plan     *plan                // if not nil, the pass changes nothing and only adds to it
@@ -43,6 +44,12 @@ func (r *pass) walk(ctx context.Context) error {
 		if err := r.deleteTree(ctx, &d.at, &d.entry); err != nil {
 			return err
 		}
+	}
+	if r.deleting = r.rollsBack; r.deleting {
+		if err := r.restoreDir(ctx, "", r.src, r.target.Root, false); err != nil {
+			return err
+		}
+		r.deleting = false
 	}
 	err := r.restoreDir(ctx, "", r.src, r.target.Root, r.o.As != "")
 	if err != nil || !r.surplus || r.missing {
@@ -74,7 +81,7 @@ func (r *pass) restoreDir(ctx context.Context, base string, src *object.Inode, d
 		start, _ = listing.StartIn(base, r.o.Path)
 	}
 	err := r.eachPair(ctx, base, src.ID, dst, start)
-	if err != nil || dst == 0 || !created && !r.selects(base) || r.deleting && r.plan != nil {
+	if err != nil || dst == 0 || !created && !r.selects(base) || r.deleting && (r.plan != nil || r.rollsBack && !r.surplus) {
 		return err
 	}
 	want := r.edited(src)

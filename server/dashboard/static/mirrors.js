@@ -21,8 +21,8 @@ export function mirrorsSection() {
 
 /** @param {Mirror} m @returns {string[]} */
 function rowOf(m) {
-  const follows = m.state !== "promoted" && !m.source_demoted;
-  const state = [m.state, m.remote && `target ${m.remote}/${m.remote_bucket}`, m.source_demoted && "complete", follows && !m.snapshot && "first copy"];
+  const follows = m.state !== "promoted" && (!m.source_demoted || m.behind);
+  const state = [m.state, m.remote && `target ${m.remote}/${m.remote_bucket}`, m.source_demoted && (m.behind ? "stopped by an unfinished switch" : "complete"), follows && !m.snapshot && "first copy"];
   return [m.bucket, state.filter(Boolean).join(", "), follows ? duration(m.lag_seconds) + (m.behind ? ", behind" : "") : "–",
     m.last_success ? when(m.last_success) : "never", m.last_error ? `${m.failing ? "Failing, " : ""}${when(m.last_error_at)}: ${m.last_error}` : "–"];
 }

@@ -24,6 +24,7 @@ type Node interface {
 	DemoteMirror(ctx context.Context, bucket string) (api.Mirror, error)
 	Mirror(ctx context.Context, bucket string) (api.Mirror, error)
 	Mirrors(ctx context.Context) ([]api.Mirror, error)
+	PreviewMirrorDemotion(ctx context.Context, bucket string) (api.MirrorDemotion, error)
 	PromoteMirror(ctx context.Context, bucket string) (api.Mirror, error)
 	ReceiveMirrorMessage(ctx context.Context, bucket string, message []byte) ([]byte, error)
 	Remotes(ctx context.Context) ([]api.Remote, error)
@@ -56,6 +57,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("DELETE", mirrorRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.remove))
 	handle("POST", mirrorRoute+"/promote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.promote))
 	handle("POST", mirrorRoute+"/demote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.demote))
+	handle("GET", mirrorRoute+"/demotion", rest.Counted, rest.Own, rest.With(rest.Bucket, s.previewDemotion))
 	handle("POST", mirrorRoute+"/verify", rest.Counted, rest.Own, rest.With(rest.Bucket, s.verify))
 	handle("POST", mirrorRoute+"/messages", rest.Counted, rest.Read, rest.With(rest.Bucket, s.receive))
 }
@@ -141,6 +143,15 @@ func (s *Service) promote(c *gin.Context, bucket string) error {
 // demote is POST /buckets/:bucket/mirror/demote.
 func (s *Service) demote(c *gin.Context, bucket string) error {
 	return s.describe(c, http.StatusAccepted, bucket, s.Node.DemoteMirror)
+}
+
+// previewDemotion is GET /buckets/:bucket/mirror/demotion.
+func (s *Service) previewDemotion(c *gin.Context, bucket string) error {
+	d, err := s.Node.PreviewMirrorDemotion(c.Request.Context(), bucket)
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, d)
 }
 
 // receive is POST /buckets/:bucket/mirror/messages.

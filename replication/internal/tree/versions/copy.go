@@ -169,16 +169,8 @@ func ErrChanged() error {
 func (vs *Store) putSnapshot(
 	ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader,
 ) (*namespace.Result, error) {
-	mut := coord.Mutation{InVersions: true}
 	if !vs.Coord.Unified(ctx) {
-		body, err := vs.Content.Share(ctx, []*content.Reader{r}, at.Dir.Partition())
-		if err != nil {
-			return nil, err
-		}
-		result, err := vs.Dentries.Put(ctx, mut, at,
-			&namespace.Put{Dir: at.Dir, Name: at.Name, Node: node, Body: body, Exclusive: true})
-		vs.Content.FinishStaged(at.Dir.Partition(), body, result, err)
-		return result, err
+		return vs.putShared(ctx, at, node, r)
 	}
 	src := r.Inode()
 	node.Modified, node.ETagValue = src.LastModified(), src.ETag()
@@ -186,7 +178,7 @@ func (vs *Store) putSnapshot(
 		return nil, err
 	}
 	part := src.ID.Partition()
-	mut, done, err := vs.Quota.Spend(ctx, mut, quota.Growth{In: at.Dir, Partition: part, Usage: namespace.Usage{Inodes: 1}})
+	mut, done, err := vs.Quota.Spend(ctx, coord.Mutation{InVersions: true}, quota.Growth{In: at.Dir, Partition: part, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
 		return nil, err
 	}
