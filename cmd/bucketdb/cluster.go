@@ -85,7 +85,7 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes))
+	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes)+mirrorHealthText(s.Mirrors))
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
 	if p.Adding > 0 {
 		fmt.Fprintf(w, "adding\t%s\n", addingText(s))

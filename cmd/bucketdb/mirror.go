@@ -32,25 +32,58 @@ target is read-only, and always shows the source as it was at one instant.`,
 func (a *app) mirrorAddCommand() *cobra.Command {
 	var s api.MirrorSettings
 	every := age(time.Minute)
-	c := a.adminCommand(&cobra.Command{
+	c := &cobra.Command{
 		Use:   "add BUCKET REMOTE/BUCKET",
 		Short: "Mirror a bucket to a remote, or change its mirror's settings",
 		Long: `Mirror a bucket to a bucket of a remote. That bucket must exist, and be empty or a demoted source
 of this one. The cluster sends in the background. For a bucket that has this mirror already, the
-command replaces all settings. Only an administrator may run it.`,
-	}, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+command changes the settings that it names, and keeps the others. Only an administrator may run it.`,
+	}
+	a.adminCommand(c, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		s.Remote, s.RemoteBucket, _ = strings.Cut(strings.TrimSuffix(args[1], "/"), "/")
 		if s.EverySeconds = time.Duration(every).Seconds(); s.Remote == "" || s.RemoteBucket == "" {
 			return "", cli.Usagef("the target is %q; write it as REMOTE/BUCKET", args[1])
 		}
-		m, err := client.SetMirror(ctx, remote.BucketName(args[0]), s)
-		return fmt.Sprintf("%s is mirrored to %s every %s; 'bucketdb mirror status' shows the progress.",
-			cli.Quote(m.Bucket), cli.Quote(targetOf(m)), &every), err
+		bucket := remote.BucketName(args[0])
+		m, err := client.Mirror(ctx, bucket)
+		if err != nil && !object.IsKind(err, object.KindNotFound) {
+			return "", err
+		}
+		if m.Remote != "" {
+			keepSettings(&s, m.MirrorSettings, c.Flags().Changed)
+		}
+		m, err = client.SetMirror(ctx, bucket, s)
+		return fmt.Sprintf("%s is mirrored to %s %s; 'bucketdb mirror status' shows the progress.",
+			cli.Quote(m.Bucket), cli.Quote(targetOf(m)), mirrorSettingsText(m.MirrorSettings)), err
 	})
 	c.Flags().Var(&every, "every", "send the changes at this interval")
 	c.Flags().Var((*size)(&s.Rate), "rate", "send at most this many bytes per second, after compression; 0 is unlimited")
 	c.Flags().BoolVar(&s.AllowUnencrypted, "allow-unencrypted", false, "send encrypted data without TLS, and into a bucket that does not encrypt")
 	return c
+}
+
+// keepSettings gives s the old values of the flags that were not given.
+func keepSettings(s *api.MirrorSettings, old api.MirrorSettings, given func(flag string) bool) {
+	if !given("every") {
+		s.EverySeconds = old.EverySeconds
+	}
+	if !given("rate") {
+		s.Rate = old.Rate
+	}
+	if !given("allow-unencrypted") {
+		s.AllowUnencrypted = old.AllowUnencrypted
+	}
+}
+
+func mirrorSettingsText(s api.MirrorSettings) string {
+	text := "every " + new(age(seconds(s.EverySeconds))).String()
+	if s.Rate > 0 {
+		text += ", at up to " + cli.Bytes(uint64(s.Rate)) + "/s"
+	}
+	if s.AllowUnencrypted {
+		text += ", with --allow-unencrypted"
+	}
+	return text
 }
 
 func targetOf(m api.Mirror) string { return m.Remote + "/" + m.RemoteBucket }
@@ -93,7 +126,8 @@ func (a *app) printMirrors(list api.MirrorList) error {
 
 func describeMirror(m api.Mirror) [][2]string {
 	rows := [][2]string{{"bucket", cli.Quote(m.Bucket)}, {"state", mirrorStateText(m)}, {"lag", lagText(m)},
-		{"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}, {"snapshot", m.Snapshot}, {"unsent changes", m.Saved}}
+		{"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}, {"snapshot", m.Snapshot}, {"unsent changes", m.Saved},
+		{"displaced SSE-C objects", m.CustomerKeySnapshot}}
 	if m.Remote != "" || m.LeftOut != (api.MirrorLeftOut{}) {
 		rows = append(rows, [2]string{"left out", leftOutText(m.LeftOut)})
 	}
@@ -120,6 +154,8 @@ func mirrorStateText(m api.Mirror) string {
 		text += ", target " + cli.Quote(targetOf(m))
 	}
 	switch {
+	case m.SourceDemoted && m.Behind:
+		return text + ", STOPPED: its source was demoted, and the switch is unfinished; promote this bucket, or run 'bucketdb mirror add' at the site that is writable"
 	case m.SourceDemoted:
 		return text + ", complete: its source was demoted"
 	case m.Snapshot == "" && m.State != api.MirrorPromoted:
@@ -131,7 +167,7 @@ func mirrorStateText(m api.Mirror) string {
 // lagText is "" for a bucket that follows nothing.
 func lagText(m api.Mirror) string {
 	switch lag := seconds(m.LagSeconds).Round(time.Second).String(); {
-	case m.State == api.MirrorPromoted || m.SourceDemoted:
+	case m.State == api.MirrorPromoted || m.SourceDemoted && !m.Behind:
 		return ""
 	case m.Behind:
 		return lag + ", BEHIND"
@@ -169,12 +205,46 @@ func mirrorText(m api.Mirror) string {
 	return cli.OneLine(text)
 }
 
+// mirrorHealthText returns what follows a cluster's health if any of its mirrors is not well.
+func mirrorHealthText(mirrors []api.Mirror) string {
+	failing, behind := 0, 0
+	for _, m := range mirrors {
+		if m.Failing {
+			failing++
+		} else if m.Behind {
+			behind++
+		}
+	}
+	text := ""
+	if failing > 0 {
+		text += "; " + plural(failing, "mirror") + " FAILING"
+	}
+	if behind > 0 {
+		text += "; " + plural(behind, "mirror") + " BEHIND"
+	}
+	return text
+}
+
+// warnIfStopped says that a verification is about an old point, if the mirror does not advance.
+func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket string) error {
+	m, err := client.Mirror(ctx, bucket)
+	switch lag := seconds(m.LagSeconds).Round(time.Second); {
+	case err != nil:
+	case m.Failing:
+		fmt.Fprintf(a.io.err, "warning: the mirror is failing, so the target lacks the changes of the last %s: %s\n", lag, cli.OneLine(m.LastError))
+	case m.Behind:
+		fmt.Fprintf(a.io.err, "warning: the mirror is behind, so the target lacks the changes of the last %s\n", lag)
+	}
+	return err
+}
+
 func (a *app) mirrorVerifyCommand() *cobra.Command {
 	c := a.clientCommand(&cobra.Command{
 		Use:   "verify BUCKET",
 		Short: "Compare a source with its target by checksum",
 		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
 of all content. Run it at the source. Only checksums travel, and the mirror continues meanwhile.
+If the mirror is failing or behind, that point is old, and the command warns.
 
 The exit code is 0 if both sides are equal, and 1 otherwise.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
@@ -187,6 +257,9 @@ The exit code is 0 if both sides are equal, and 1 otherwise.`,
 		if err == nil {
 			err = a.printLine(last, "Compared %d files and directories (%s) of snapshot %s: %s.", last.Files, cli.Bytes(uint64(last.Bytes)),
 				cli.Quote(last.Snapshot), plural(int(last.Differences), "difference"))
+		}
+		if statusErr := a.warnIfStopped(ctx, client, remote.BucketName(args[0])); err == nil {
+			err = statusErr
 		}
 		if err == nil && last.Differences > 0 {
 			return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -55,8 +56,10 @@ func (a *app) mirrorPromoteCommand() *cobra.Command {
 		Use:   "promote BUCKET",
 		Short: "Make a target writable, at its last complete point",
 		Long: `Make a mirror's target writable. Run it at the target's site; the source need not be reachable.
-From then on the source can no longer write here. An incomplete transfer is rolled back first. At a
-source that is being demoted, the command cancels the demotion.
+From then on the source can no longer write here. An incomplete transfer is rolled back first.
+
+At a source that is being demoted or was demoted, the command calls the switch off, and the mirror
+continues. That holds until the other site has reversed the mirror.
 
 The exit code is 0 when the bucket is writable (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{
@@ -64,32 +67,51 @@ The exit code is 0 when the bucket is writable (with --no-wait: when the change 
 		through: []api.MirrorState{api.MirrorPromoting},
 		ends:    []api.MirrorState{api.MirrorPromoted, api.MirrorSending, ""},
 		message: func(bucket string, m api.Mirror) string {
-			if m.State != api.MirrorPromoted {
-				return bucket + " is writable."
+			text := bucket + " is writable."
+			switch m.State {
+			case api.MirrorSending:
+				text = fmt.Sprintf("%s is writable, and is mirrored to %s again.", bucket, cli.Quote(targetOf(m)))
+			case api.MirrorPromoted:
+				text += fmt.Sprintf(" The snapshot %s has the point that it started from. Its changes go to no other site until you run 'bucketdb mirror add' here.",
+					cli.Quote(m.Snapshot))
 			}
-			return fmt.Sprintf("%s is writable. The snapshot %s has the point that it started from.", bucket, cli.Quote(m.Snapshot))
+			if m.CustomerKeySnapshot != "" {
+				text += fmt.Sprintf("\nThe snapshot %s has SSE-C objects that changes from the other site have displaced.", cli.Quote(m.CustomerKeySnapshot))
+			}
+			return text
 		},
 	})
 }
 
 func (a *app) mirrorDemoteCommand() *cobra.Command {
-	return a.awaitedCommand(&cobra.Command{
+	var yes, expected bool
+	c := a.awaitedCommand(&cobra.Command{
 		Use:   "demote BUCKET",
 		Short: "Make a source read-only, and send the rest",
 		Long: `Turn a mirror's source into a target. The mounts commit what they have queued, the bucket becomes
 read-only, and its target gets the rest. Then promote the target, at its site.
 
-If the target was promoted already, this bucket returns to the last point that both have. A snapshot
-keeps the changes that it had not sent. In both cases 'bucketdb mirror add' at the other site then
-reverses the mirror.
+If the target was promoted already, this bucket returns to the last point that both have. Its later
+changes leave the bucket, and a snapshot keeps them. Before that, the command asks on a terminal, and
+warns otherwise. In both cases 'bucketdb mirror add' at the other site then reverses the mirror.
+
+To end a drill, run the command at the promoted target, not at the source.
 
 The exit code is 0 when that is done (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{
-		begin:   (*api.Client).DemoteMirror,
+		begin: func(client *api.Client, ctx context.Context, bucket string) (_ api.Mirror, err error) {
+			if expected, err = a.confirmDemotion(ctx, client, bucket, yes); err != nil {
+				return api.Mirror{}, err
+			}
+			return client.DemoteMirror(ctx, bucket)
+		},
 		through: []api.MirrorState{api.MirrorDemoting, api.MirrorReverting, api.MirrorAttaching},
 		ends:    []api.MirrorState{api.MirrorReceiving},
 		message: func(bucket string, m api.Mirror) string {
 			if m.Saved != "" {
+				if !expected {
+					fmt.Fprintf(a.io.err, "warning: changes that were not sent have left %s, and are in a snapshot\n", bucket)
+				}
 				return fmt.Sprintf("%s is read-only, and back at the last point that both sites have. The snapshot %s has its unsent changes.",
 					bucket, cli.Quote(m.Saved))
 			}
@@ -99,6 +121,50 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 			return bucket + " is read-only, and the other site has all of it."
 		},
 	})
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation on a terminal")
+	return c
+}
+
+// confirmDemotion asks or warns if a demotion may move changes out of a bucket, and reports whether it may.
+func (a *app) confirmDemotion(ctx context.Context, client *api.Client, bucket string, yes bool) (bool, error) {
+	m, err := client.Mirror(ctx, bucket)
+	if err != nil {
+		return false, err
+	}
+	d, err := client.PreviewMirrorDemotion(ctx, bucket)
+	if object.IsKind(err, object.KindNotSupported) {
+		d, err = guessDemotion(m), nil
+	}
+	if err != nil || !d.Unsent {
+		return false, err
+	}
+	effect := fmt.Sprintf("moves the changes to %s since the last point out of the bucket, into a snapshot", cli.Quote(bucket))
+	var text string
+	switch {
+	case m.State == api.MirrorPromoted:
+		text = fmt.Sprintf("this bucket was promoted and has sent nothing since, so demoting it %s. That ends a drill; "+
+			"to bring the changes to the other site instead, run 'bucketdb mirror add' here first.", effect)
+	case d.RollsBack:
+		text = fmt.Sprintf("the target has been promoted, so demoting %s. To end a drill, demote the target instead, at its site.", effect)
+	default:
+		text = fmt.Sprintf("the target's state is unknown (%s). If it has been promoted, demoting %s.", cli.OneLine(d.TargetError), effect)
+	}
+	fmt.Fprintln(a.io.err, "warning:", text)
+	if yes {
+		return true, nil
+	}
+	return true, a.confirm(ctx, "Demote it?")
+}
+
+// guessDemotion stands in for the preview that a cluster of 0.3.0 lacks.
+func guessDemotion(m api.Mirror) (d api.MirrorDemotion) {
+	switch failing := m.State == api.MirrorSending && m.Failing; {
+	case m.State == api.MirrorPromoted, failing && strings.Contains(m.LastError, "has been promoted"):
+		d.RollsBack, d.Unsent = true, true
+	case failing:
+		d.TargetError, d.Unsent = m.LastError, true
+	}
+	return d
 }
 
 func (a *app) mirrorRmCommand() *cobra.Command {

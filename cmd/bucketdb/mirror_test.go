@@ -3,14 +3,17 @@ package main
 import (
 	"bytes"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func TestMirrorCommands(t *testing.T) {
@@ -53,6 +56,9 @@ func TestMirrorCommands(t *testing.T) {
 			t.Fatal(source.ok("mirror", "status"))
 		}
 	}
+	prints(source, "every 2h0m0s, at up to 1", "mirror", "add", "box", "dr/copy", "--every", "2h")
+	prints(source, "every 2h0m0s, at up to 1", "mirror", "add", "box", "dr/copy", "--allow-unencrypted")
+	prints(source, "/s, with --allow-unencrypted", "mirror", "add", "box", "dr/copy", "--every", "1h")
 	prints(source, "0 noncurrent versions and 0 SSE-C objects", "mirror", "status")
 	prints(source, `"rate":1048576`, "mirror", "status", "--json")
 	prints(source, "mirror", "snapshot", "ls", "box")
@@ -64,12 +70,68 @@ func TestMirrorCommands(t *testing.T) {
 
 	prints(target, "copy is writable", "mirror", "promote", "copy")
 	source.Put("box", "unsent")
-	prints(source, "has its unsent changes", "mirror", "demote", "box")
+	if code, out, errs := source.run("mirror", "demote", "box"); code != exitOK || !strings.Contains(out, "has its unsent changes") ||
+		!strings.Contains(errs, "warning: the target has been promoted") {
+		t.Errorf("demote exits with %d, and prints %q and %q", code, out, errs)
+	}
 	if got := source.Keys("box"); strings.Contains(got, "unsent") || got != target.Keys("copy") {
 		t.Errorf("the demoted source has %s", got)
 	}
 	prints(source, "is writable", "mirror", "rm", "box")
 	source.ok("remote", "rm", "dr")
+}
+
+// mirrored returns a session whose bucket "box" has sent a point to its bucket "copy".
+func mirrored(t *testing.T, every string) session {
+	s := newSession(t)
+	s.Put("box", "old")
+	s.ok("mb", "copy")
+	s.Check(s.Client.SetRemote(t.Context(), "here", api.NewRemote{Endpoints: []string{"http://" + s.Addr}}))
+	s.ok("mirror", "add", "box", "here/copy", "--every", every)
+	s.awaitMirror(func(m api.Mirror) bool { return m.Snapshot != "" })
+	return s
+}
+
+func (s session) awaitMirror(reached func(api.Mirror) bool) {
+	s.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		m, err := s.Client.Mirror(s.Context(), "box")
+		if err == nil && reached(m) {
+			return
+		}
+		if time.Now().After(deadline) {
+			s.Fatalf("the mirror is %+v: %v", m, err)
+		}
+	}
+}
+
+func TestVerifyAndHealthMentionAFailingMirror(t *testing.T) {
+	s := mirrored(t, "1s")
+	s.ok("bucket", "quota", "copy", "--files", "1")
+	s.Put("box", "one-too-many")
+	s.awaitMirror(func(m api.Mirror) bool { return m.Failing && strings.Contains(m.LastError, "the target is full") })
+	if code, out, errs := s.run("mirror", "verify", "box"); code != exitOK || !strings.Contains(out, "0 differences") ||
+		!strings.Contains(errs, "the mirror is failing") {
+		t.Errorf("verify exits with %d, and prints %q and %q", code, out, errs)
+	}
+	if got := s.ok("cluster", "status"); !regexp.MustCompile(`health .*mirrors? FAILING`).MatchString(got) {
+		t.Errorf("the status is %s", got)
+	}
+}
+
+func TestDemoteWarnsWithoutThePreviewOfTheCluster(t *testing.T) {
+	s := mirrored(t, "1h")
+	s.ok("mirror", "promote", "copy")
+	s.Put("copy", "drill")
+	older := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "/demotion") {
+			r.URL.Path, r.Header = "/no/such/route", http.Header{}
+		}
+		node.ServeHTTP(w, r)
+	})
+	if code, _, errs := older.run("mirror", "demote", "copy"); code != exitOK || !strings.Contains(errs, "warning: this bucket was promoted") {
+		t.Errorf("demote exits with %d, and prints %q", code, errs)
+	}
 }
 
 func TestSnapshotDiffShowsRenamesAndRanges(t *testing.T) {
