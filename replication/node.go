@@ -137,7 +137,8 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	}
 	n.chunks, err = chunk.New(chunk.Options{
 		FS: n.cfg.FS, Compression: compression, Logger: n.log,
-		OnCorrupt: func(id object.ChunkID, err error) { n.repair.OnCorrupt(id, err) },
+		OnCorrupt:     func(id object.ChunkID, err error) { n.repair.OnCorrupt(id, err) },
+		OnPackRemoved: func() { n.repair.Moves.Compare.Notify() },
 	})
 	if err != nil {
 		return false, err
@@ -145,8 +146,11 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	if n.diskSet, err = disks.Open(ctx, n.dir, n.chunks); err != nil {
 		return false, err
 	}
-	n.wal, quarantined, err = n.dir.OpenWAL(ctx, &n.meta)
-	return quarantined, err
+	if n.wal, quarantined, err = n.dir.OpenWAL(ctx, &n.meta); err != nil {
+		return quarantined, err
+	}
+	n.wal.SetGuard(n.meta.CheckManifest)
+	return quarantined, nil
 }
 
 func (n *Node) useSecrets(list []transport.Secret) error {

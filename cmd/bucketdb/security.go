@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
@@ -55,7 +54,7 @@ func (s *serverFlags) audit() (h slog.Handler, end func() error, err error) {
 	if s.auditFile == "" {
 		return nil, func() error { return nil }, nil
 	}
-	f, err := os.OpenFile(s.auditFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := openAuditFile(s.auditFile)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the audit log: %w", err)
 	}

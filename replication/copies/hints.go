@@ -163,11 +163,8 @@ func (s *Store) lacks(node string, chunks int) {
 }
 
 // Report tells of a chunk whose copy or shard here was found bad, by whoever found
-// it: Run gets it from the others. Where there are none there is nothing to do.
+// it: Run gets it from the others. Where there are none, it has the loss counted.
 func (s *Store) Report(c Chunk) {
-	if p, err := s.locate(c.ID, c.Scheme); err == nil && p.alone(s.o.Self) {
-		return
-	}
 	s.missed(c, s.o.Self, object.Errorf(object.KindCorrupt, "it failed a check and was quarantined"))
 }
 
@@ -255,6 +252,8 @@ func (s *Store) settle(ctx context.Context, h hint) {
 	unwanted, most := errors.Is(err, errUnwanted), hintTries
 	if unwanted {
 		most = commitTries
+	} else if p, err := s.locate(h.chunk.ID, h.chunk.Scheme); err == nil && p.alone(s.o.Self) {
+		most = 1 // no other node can come back with it
 	}
 	next := s.hints.failed(h, most, unwanted)
 	switch {

@@ -35,6 +35,9 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 			if gone(err) && s.moved(c, place.since) {
 				continue
 			}
+			if gone(err) {
+				s.missed(c, s.o.Self, err)
+			}
 			return n, err
 		}
 		var failures []failure

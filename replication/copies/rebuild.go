@@ -191,6 +191,9 @@ func (g *gathering) tooFew(have int, failures []failure) error {
 // whole reads a whole chunk from holders other than this node and checks its SHA-256.
 func (s *Store) whole(ctx context.Context, p place, c Chunk) (data []byte, shards [][]byte, err error) {
 	p.spots = slices.DeleteFunc(slices.Clone(p.spots), func(sp spot) bool { return sp.node == s.o.Self })
+	if len(p.spots) == 0 {
+		return nil, nil, object.Errorf(object.KindCorrupt, "this node had the chunk's only copy")
+	}
 	if c.Scheme.Coded() {
 		data, shards, err = s.wholeOfShards(ctx, p, c)
 	} else {

@@ -170,9 +170,25 @@ func (l *Log) commitBatch(batch []*request) error {
 	if err := l.active.file.Sync(opAppendSync); err != nil {
 		return l.stop(fmt.Errorf("syncing log segment %s: %w", l.active.path, err))
 	}
+	if err := l.checkFiles(); err != nil {
+		return l.stop(err)
+	}
 	l.publish(h, reqs)
 	return nil
 }
+
+// checkFiles fails if a restart would not find what has been synced to the active segment.
+func (l *Log) checkFiles() error {
+	err := l.active.identity.Check(opAppendCheck)
+	if guard := l.guard.Load(); guard != nil && err == nil {
+		return (*guard)()
+	}
+	return err
+}
+
+// SetGuard has check called before each batch is acknowledged. An error stops the log. It is for files
+// without which the entries are of no use, and must be fast.
+func (l *Log) SetGuard(check func() error) { l.guard.Store(&check) }
 
 // writeFailed decides what the failed write of a batch means, of which n bytes
 // were written. A full disk leaves the log going: the next batch overwrites
@@ -233,6 +249,9 @@ func (l *Log) makeRoom(n int64) error {
 // rotate starts a segment of the given size and seals the active one. Only the leader calls it.
 func (l *Log) rotate(size int64) error {
 	full := l.active
+	if err := l.checkFiles(); err != nil { // the next segment would follow a gap
+		return l.stop(err)
+	}
 	if retry, err := l.addSegment(size); err != nil && retry {
 		// Nothing was written: once there is space again, the log goes on.
 		return &object.Error{Op: "write log", Kind: object.KindOf(err), Err: err}

@@ -30,6 +30,7 @@ const (
 	opCreateDir    vfs.Op = "wal.segment.syncdir"
 	opOpen         vfs.Op = "wal.segment.open"
 	opAppendSync   vfs.Op = "wal.append.sync"
+	opAppendCheck  vfs.Op = "wal.append.check"
 	opMarkSync     vfs.Op = "wal.close.sync"
 	opSealSync     vfs.Op = "wal.seal.sync"
 	opSealTruncate vfs.Op = "wal.seal.truncate"
@@ -57,12 +58,13 @@ const (
 // segment is one file of the log. Its header is written once, before the file
 // gets its name, so a bad header is never a torn one.
 type segment struct {
-	id     uint64
-	salt   uint64 // random; every CRC in the file is mixed with it
-	size   int64  // the file's length while it is not sealed, in bytes
-	oldest uint64 // the oldest segment needed when this one was made
-	path   string
-	file   vfs.File
+	id       uint64
+	salt     uint64 // random; every CRC in the file is mixed with it
+	size     int64  // the file's length while it is not sealed, in bytes
+	oldest   uint64 // the oldest segment needed when this one was made
+	path     string
+	file     vfs.File
+	identity vfs.Identity // of file
 
 	mu     sync.RWMutex // held shared while file is read, exclusively to close it
 	closed bool
@@ -201,8 +203,13 @@ func createSegment(fsys vfs.FS, dir string, s *segment) (retry bool, err error) 
 	if err := fsys.SyncDir(opCreateDir, dir); err != nil {
 		return false, err
 	}
-	s.file, err = fsys.OpenFile(opOpen, s.path, os.O_RDWR, 0)
-	return false, err
+	if s.file, err = fsys.OpenFile(opOpen, s.path, os.O_RDWR, 0); err != nil {
+		return false, err
+	}
+	if s.identity, err = vfs.Identify(fsys, s.file); err != nil {
+		return false, errors.Join(err, s.file.Close())
+	}
+	return false, nil
 }
 
 func writeSegmentFile(fsys vfs.FS, temp string, s *segment) (err error) {
@@ -235,6 +242,9 @@ func openSegment(fsys vfs.FS, dir, name string) (*segment, error) {
 	}
 	if want := strings.TrimSuffix(name, Suffix); err == nil && fmt.Sprintf("%016x", s.id) != want {
 		err = s.corrupt(16, fmt.Sprintf("its header names segment %016x", s.id))
+	}
+	if err == nil {
+		s.identity, err = vfs.Identify(fsys, f)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -96,6 +96,8 @@ type Log struct {
 
 	cacheHits, diskReads atomic.Uint64
 
+	guard atomic.Pointer[func() error] // see SetGuard
+
 	failure atomic.Pointer[object.Error] // why the log stopped
 	failed  chan struct{}                // closed when failure is set
 

@@ -38,6 +38,7 @@ const (
 
 	OpPack       vfs.Op = "chunk.pack"        // creating a pack; its appends are vfs.WriteOp(OpPack)
 	OpPackSync   vfs.Op = "chunk.pack.sync"   // of appended records
+	OpPackCheck  vfs.Op = "chunk.pack.check"  // that the pack still exists
 	OpPackRemove vfs.Op = "chunk.pack.remove" // of an emptied pack
 	OpErase      vfs.Op = "chunk.erase"       // opening a pack; zeroing a marker is vfs.WriteOp(OpErase)
 	OpEraseSync  vfs.Op = "chunk.erase.sync"  //
@@ -51,6 +52,7 @@ const (
 	OpIndexRead   vfs.Op = "chunk.index.open"   // of what an earlier process wrote
 	OpNote        vfs.Op = "chunk.note"         // creating a file of deletion notes
 	OpNoteSync    vfs.Op = "chunk.note.sync"    //
+	OpNoteCheck   vfs.Op = "chunk.note.check"   // that the file still exists
 
 	OpJournalSync   vfs.Op = "chunk.journal.sync"   // of a segment, before its replay
 	OpJournalRemove vfs.Op = "chunk.journal.remove" // of a replayed segment
@@ -84,7 +86,10 @@ type Options struct {
 	// OnCorrupt, where set, is told of every chunk that fails a check, after it
 	// was quarantined. It must not block for long; no lock is held.
 	OnCorrupt func(id object.ChunkID, err error)
-	Logger    *slog.Logger
+	// OnPackRemoved, where set, is called when the pack that took appends has vanished with its chunks.
+	// It must not block.
+	OnPackRemoved func()
+	Logger        *slog.Logger
 }
 
 func (o *Options) complete() error {

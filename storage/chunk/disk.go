@@ -43,6 +43,9 @@ type disk struct {
 	writing  wait.RWMutex                 // held shared by each put, so that drain can wait for them
 	draining atomic.Bool                  // it takes no new chunks
 	failed   atomic.Pointer[object.Error] // why it takes no writes at all
+	refusal  atomic.Pointer[object.Error] // see Store.Refusal
+
+	onPackRemoved func() // may be nil
 
 	mu      wait.Mutex      // guards what follows
 	settled map[string]bool // directories below chunks/ whose names are known to be durable

@@ -30,6 +30,7 @@ func (s *Store) diskAt(dir string) *disk {
 // it is attached as failed, provided that it can be read and another disk takes the writes.
 func (s *Store) Attach(dir string, readOnly error) error {
 	d := newDisk(filepath.Clean(dir), s.opts.FS, s.log, s.limits)
+	d.onPackRemoved = s.opts.OnPackRemoved
 	err := readOnly
 	if err == nil {
 		err = d.open()
@@ -94,6 +95,29 @@ func (s *Store) Failure(dir string) error {
 		return d.failure()
 	}
 	return nil
+}
+
+// Refusal returns why the last writable disk, which Fail keeps open, has stored no chunk since a put
+// failed there, or nil. A lack of space does not count. It does not touch the disk.
+func (s *Store) Refusal(dir string) error {
+	if d := s.diskAt(dir); d != nil {
+		if err := d.refusal.Load(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// notePut records the outcome of a put for Refusal.
+func (s *Store) notePut(d *disk, err error) {
+	switch {
+	case err == nil:
+		if d.refusal.Load() != nil {
+			d.refusal.Store(nil)
+		}
+	case (IsDiskFault(err) || errors.Is(err, fs.ErrNotExist)) && !s.hasWritableBesides(d):
+		d.refusal.CompareAndSwap(nil, &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("%s refuses writes (%w): check the disk", d.dir, err)})
+	}
 }
 
 func (s *Store) hasWritableBesides(d *disk) bool {

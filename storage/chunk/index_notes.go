@@ -21,9 +21,10 @@ import (
 type notes struct {
 	disk *disk
 
-	mu   wait.Mutex // guards what follows, and the manifest's name
-	name string
-	file vfs.File // nil until the first note
+	mu       wait.Mutex // guards what follows, and the manifest's name
+	name     string
+	file     vfs.File // nil until the first note
+	identity vfs.Identity
 	// incomplete means that a note could not be written, and that the manifest was removed instead.
 	incomplete bool
 }
@@ -82,6 +83,9 @@ func (n *notes) write(list []entry) error {
 			return err
 		}
 		n.file = f
+		if n.identity, err = vfs.Identify(d.fs, f); err != nil {
+			return err
+		}
 		if err := d.sync(context.Background(), d.indexDir()); err != nil {
 			return err
 		}
@@ -94,7 +98,10 @@ func (n *notes) write(list []entry) error {
 	if _, err := n.file.Write(b); err != nil {
 		return err
 	}
-	return n.file.Sync(OpNoteSync)
+	if err := n.file.Sync(OpNoteSync); err != nil {
+		return err
+	}
+	return n.identity.Check(OpNoteCheck)
 }
 
 // ifComplete replaces the manifest, unless a deletion since rotate has no note.

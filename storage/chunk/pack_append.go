@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -17,9 +18,11 @@ import (
 // activePack is the pack that takes a disk's appends.
 type activePack struct {
 	packFile
-	direct  vfs.File // the same file, past the page cache; may be nil
-	end     int64    // the offset of the next record; guarded by packSet.appending
-	appends sync.WaitGroup
+	identity vfs.Identity
+	direct   vfs.File // the same file, past the page cache; may be nil
+	end      int64    // the offset of the next record; guarded by packSet.appending
+	appends  sync.WaitGroup
+	lost     atomic.Bool // its name does not lead to it any more
 
 	mu        sync.Mutex // guards unsettled
 	unsettled []int64    // the offsets of the appends in progress, ascending
@@ -76,7 +79,10 @@ func (ps *packSet) append(records ...newRecord) (stored bool, err error) {
 			defer old.Close()
 		}
 	}
-	if err := ps.write(x, records); err != nil {
+	if err = ps.write(x, records); errors.Is(err, vfs.ErrRemoved) {
+		err = ps.write(x, records) // to a new pack
+	}
+	if err != nil {
 		return false, err
 	}
 	if len(replaced) > 0 {
@@ -104,6 +110,14 @@ func (ps *packSet) write(x *index, records []newRecord) error {
 	if err := ps.syncs.sync(context.Background(), a.Name(), func() error { return a.Sync(OpPackSync) }); err != nil {
 		return err
 	}
+	if err := a.identity.Check(OpPackCheck); err != nil {
+		x.addPack(a.name, markers[len(markers)-1].end())
+		x.suspect(a.name.number, err) // it has these records, should it come back
+		if !a.lost.Swap(true) && ps.disk.onPackRemoved != nil {
+			ps.disk.onPackRemoved()
+		}
+		return err
+	}
 	for i, r := range records {
 		x.set(markers[i].entry, r.old)
 	}
@@ -114,7 +128,7 @@ func (ps *packSet) write(x *index, records []newRecord) error {
 func (ps *packSet) reserve(x *index, records []newRecord) (*activePack, []marker, error) {
 	ps.appending.Lock()
 	defer ps.appending.Unlock()
-	if ps.active != nil && ps.active.end >= ps.limits.packBytes {
+	if ps.active != nil && (ps.active.end >= ps.limits.packBytes || ps.active.lost.Load()) {
 		ps.sealLocked()
 	}
 	if ps.active == nil {
@@ -167,11 +181,15 @@ func (ps *packSet) create(x *index) error {
 	if err != nil {
 		return err
 	}
-	if err := d.sync(context.Background(), d.packsDir()); err != nil {
+	identity, err := vfs.Identify(d.fs, f)
+	if err == nil {
+		err = d.sync(context.Background(), d.packsDir())
+	}
+	if err != nil {
 		return errors.Join(err, f.Close())
 	}
 	pack := packFile{f, name}
-	ps.active = &activePack{packFile: pack, direct: d.openDirect(pack)}
+	ps.active = &activePack{packFile: pack, identity: identity, direct: d.openDirect(pack)}
 	return nil
 }
 

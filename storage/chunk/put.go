@@ -120,7 +120,7 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 			return Ref{}, err
 		}
 		named, err := s.putOn(ctx, d, id, enc, sum)
-		if err == nil {
+		if s.notePut(d, err); err == nil {
 			if slices.ContainsFunc(s.disks(), s.bypassed) {
 				s.files.evict(id) // which may be a damaged copy there
 			}

@@ -78,6 +78,9 @@ func (d *directory) prepare(log *slog.Logger) error {
 	if err := d.checkDamage(); err != nil {
 		return err
 	}
+	if err := d.refuseUnlistedTables(); err != nil {
+		return err
+	}
 	if err := d.unsetClean(); err != nil {
 		return fmt.Errorf("removing the clean marker: %w", err)
 	}

@@ -184,7 +184,9 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 		if werr != nil {
 			return false, false, werr
 		}
-		if live { // every replica node was tried, so moving on loses nothing more
+		// Every replica node was tried, so moving on loses nothing more. A single node looks again
+		// every minute, and logs only its first loss.
+		if live && !mgr.isAloneWithLosses() {
 			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup",
 				"chunk", c.ID.String(), "err", err)
 		}

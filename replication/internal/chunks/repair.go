@@ -24,6 +24,9 @@ const (
 	retryInterval = time.Minute
 	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
 	minRetryPause = 5 * time.Second
+	// lostIdleFactor is the pause of a single node that has lost chunks, as a multiple of the duration
+	// of its last comparison.
+	lostIdleFactor = 20
 )
 
 // onMissedChunks requests a comparison because this node missed writes (copies.Options.Compare).
@@ -33,9 +36,21 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 }
 
 // RunCompare runs CompareOnce at startup, after this node was marked gone or another restarted, and
-// hourly.
+// hourly. A single node has nowhere to fetch from, but learns what it has lost.
 func (mgr *Manager) RunCompare() {
-	mgr.repeat(mgr.Moves.Compare, "comparing chunks", mgr.CompareOnce)
+	mgr.repeat(mgr.Moves.Compare, "comparing chunks", func(ctx context.Context) (remaining bool, err error) {
+		started := time.Now()
+		remaining, err = mgr.CompareOnce(ctx)
+		if mgr.isAloneWithLosses() { // each read of a lost chunk asks again
+			mgr.Background.Sleep(lostIdleFactor * time.Since(started))
+			remaining = true // until the files are back, or the objects deleted
+		}
+		return remaining, err
+	})
+}
+
+func (mgr *Manager) isAloneWithLosses() bool {
+	return mgr.Cluster.Alone() && mgr.Moves.counts.backlog.sum().lost > 0
 }
 
 // repeat runs do at once, about hourly, and on each signal. It retries sooner if work remains.
@@ -66,7 +81,7 @@ func (mgr *Manager) repeat(wake <-chan struct{}, activity string, do func(contex
 // be fetched.
 func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error) {
 	backlog, reported := &mgr.Moves.counts.backlog, mgr.Moves.counts.reportedMissing.Load()
-	if mgr.Cluster.Alone() || !mgr.hasAnySlot() {
+	if !mgr.hasAnySlot() {
 		backlog.reset()
 		mgr.Moves.counts.reportedMissing.Add(-reported)
 		mgr.Moves.counts.compared.Store(time.Now().Unix())

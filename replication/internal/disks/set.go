@@ -257,8 +257,8 @@ func (set *Set) detach(ctx context.Context, inv *inventory, seen []*sighting, at
 			set.store.Fail(a.dir, s.err) // its chunks may still be readable
 			continue
 		case s != nil && at[r] == s:
-			if s.readOnly != nil {
-				set.store.Fail(a.dir, s.readOnly)
+			if cause := cmp.Or(s.readOnly, set.store.Refusal(a.dir)); cause != nil {
+				set.store.Fail(a.dir, cause)
 			}
 			continue
 		default:
@@ -348,7 +348,7 @@ func (set *Set) report(ctx context.Context, inv *inventory, at map[*record]*sigh
 	for _, r := range inv.Disks {
 		a, problem := set.attached[r.ID], problems[r]
 		if a != nil {
-			if problem = cmp.Or(set.store.Failure(a.dir), problem); problem == nil && at[r] != nil {
+			if problem = cmp.Or(set.store.Failure(a.dir), problem, set.store.Refusal(a.dir)); problem == nil && at[r] != nil {
 				problem = at[r].readOnly
 			}
 		}
