@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -63,6 +64,7 @@ type (
 	GroupsOfWidth   = admin.GroupsOfWidth
 	Progress        = admin.Progress
 
+	RecountStatus = recount.Status
 	UpgradeStatus = upgrade.Status
 	UpgradeState  = upgrade.State
 	UpgradeNode   = upgrade.Node

@@ -108,6 +108,7 @@ type Config struct {
 
 	adaptiveRepair bool                 // RepairRate was not given
 	movePage       int                  // chunks in one page of a move
+	recountRows    int                  // IDs that one walk of the recount measures
 	rewriteRate    int64                // bytes per second
 	reclaimEvery   time.Duration        // the shortest pause between two searches for dead space
 	opened         func(*coord.Replica) // receives each replica that was opened

@@ -160,6 +160,7 @@ func recordFixture(t *testing.T) {
 	cfg.Partitions = 2
 	n := openNode(t, cfg)
 	usePreviousFeatures(t, n)
+	useRecount(t, n)
 	useForest(t, n)
 	partitions, trimmed := logsOf(t, n)
 	if trimmed {

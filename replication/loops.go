@@ -9,6 +9,7 @@ import (
 
 // startLoops starts the background work of all subsystems.
 func (n *Node) startLoops() {
+	n.recount.Start()
 	n.adopting.Lock()
 	n.startPartitionLoops()
 	n.adopting.Unlock()
@@ -64,6 +65,16 @@ func (n *Node) startPartitionLoops() {
 		n.background.Go(func() { n.outbox.Debounce(p) })
 		n.looping++
 	}
+}
+
+// resumeReclaiming wakes the work that has waited for the recount.
+func (n *Node) resumeReclaiming() {
+	for _, p := range n.coord.Partitions() {
+		p.WakeGC()
+	}
+	n.snapshots.Wake(0)
+	n.orphans.Wake.Notify()
+	n.repair.Reconsider()
 }
 
 // watchLog fails every local replica when the WAL can no longer be written.

@@ -112,6 +112,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Mirrors = n.mirrors.ListLocal(ctx)
 	s.Upgrade = n.upgrade.LocalState(ctx)
 	n.clusterStatus(&s)
+	s.Progress.Recount = n.recount.Status()
 	return s, nil
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/replicas"
 	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
@@ -69,6 +70,7 @@ type subsystems struct {
 	peers       *peers.Tracker
 	admission   *admission.Control
 	upgrade     *upgrade.Service
+	recount     *recount.Service
 	admin       *admin.Service
 	orphans     *orphans.Auditor
 	repair      *chunks.Manager
@@ -196,9 +198,16 @@ func (n *Node) wireServices() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Dir: n.dir,
 		Log: n.log, Hold: n.cfg.HoldUpgrade,
 	}
+	n.recount = &recount.Service{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
+		OnEnd: n.resumeReclaiming, Rows: n.cfg.recountRows,
+		DropLeftover: func(ctx context.Context, dir object.InodeID, names []object.Spot) error {
+			return n.rename.DropLeftover(ctx, dir, names)
+		},
+	}
 	n.admin = &admin.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
-		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Log: n.log,
+		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Recount: n.recount, Log: n.log,
 		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
 	n.gc = &gc.Collector{
@@ -324,6 +333,7 @@ func (n *Node) handleCalls() {
 	if formats.Revisions.In(n.cfg.versions[1]) { // a test may play an earlier release
 		n.upgrade.HandleCalls()
 		n.checker.HandleCalls()
+		n.recount.HandleCalls()
 	}
 }
 

@@ -2830,6 +2830,15 @@ components:
         seconds_left: {type: integer, description: "an estimate for `bytes_to_go`; absent if unknown"}
         adding: {type: integer, description: new partitions that take no data yet}
         suggested_partitions: {type: integer, description: "a number of data partitions that suits the nodes, if they have outgrown the present one"}
+        recount: {$ref: "#/components/schemas/Recount"}
+    Recount:
+      type: object
+      description: Present from a recovery until all link counts and chunk references have been raised. No space is freed meanwhile.
+      required: [raised, waits_for_upgrade]
+      additionalProperties: false
+      properties:
+        raised: {type: integer, description: counts raised so far}
+        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade is finished}
     Settings:
       type: object
       required: [rf, voters, gone_after, moves, moves_per_node, group_moves, groups_per_node, hold, repair_rate, rewrite_rate]

@@ -9,8 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -176,6 +178,9 @@ func stateText(n api.ClusterNode) string {
 	return text
 }
 
+// minChunkSpace is the free space that a node needs for one more chunk of the default size.
+const minChunkSpace = chunk.DefaultReserve + replication.DefaultChunkSize
+
 func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	var bad []string
 	add := func(n int64, what string) {
@@ -193,9 +198,15 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	add(int64(p.ShortGroups), "chunk groups lack replica nodes")
 	add(p.ShortChunks, "chunks lack copies")
 	add(p.ReportsToGo, "copies are being repaired")
+	if p.Recount != nil {
+		bad = append(bad, recountText(*p.Recount))
+	}
 	for _, n := range nodes {
 		if n.FailedDisks > 0 {
 			bad = append(bad, fmt.Sprintf("%s of %s failed or missing", plural(n.FailedDisks, "disk"), n.ID))
+		}
+		if n.Full || n.Usage.TotalBytes > 0 && n.Usage.FreeBytes < minChunkSpace {
+			bad = append(bad, n.ID+" is full and refuses new data")
 		}
 	}
 	for _, n := range nodes {
@@ -207,6 +218,13 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 		return "good"
 	}
 	return strings.Join(bad, ", ")
+}
+
+func recountText(r api.Recount) string {
+	if r.WaitsForUpgrade {
+		return "the recovery has left counts too low and no space is freed until 'bucketdb cluster upgrade finish' lets them be raised"
+	}
+	return fmt.Sprintf("references are being recounted after a recovery (%d raised so far) and no space is freed until then", r.Raised)
 }
 
 func leftText(p api.Progress) string {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -19,5 +20,19 @@ func TestHealthIsNotGoodBeforeNodesHaveCheckedTheirChunks(t *testing.T) {
 	nodes[1].Chunks.Compared = 1
 	if got := healthText(api.Progress{}, nodes); got != "good" {
 		t.Errorf("after the check: %s", got)
+	}
+}
+
+func TestHealthNamesARecountAndAFullNode(t *testing.T) {
+	t.Parallel()
+	for want, s := range map[string]api.Cluster{
+		"being recounted after a recovery (3 raised": {Progress: api.Progress{Recount: &api.Recount{Raised: 3}}},
+		"'bucketdb cluster upgrade finish'":          {Progress: api.Progress{Recount: &api.Recount{WaitsForUpgrade: true}}},
+		"n1 is full":                                 {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
+		"n2 is full":                                 {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
+	} {
+		if got := healthText(s.Progress, s.Nodes); !strings.Contains(got, want) {
+			t.Errorf("the health is %q, want %q in it", got, want)
+		}
 	}
 }

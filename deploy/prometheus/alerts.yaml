@@ -35,6 +35,13 @@ groups:
         annotations:
           summary: Data has been under-replicated for half an hour
           description: "'bucketdb cluster status' shows what is missing, and 'bucketdb cluster rebalance' the progress of repair."
+      - alert: BucketDBRecountStalled
+        expr: max(bucketdb_recounting) > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: The recount after a recovery has not ended, so no space is freed
+          description: "'bucketdb cluster status' says whether it waits for an upgrade. The control leader's log has any other reason."
       - alert: BucketDBDamagedCopies
         expr: increase(bucketdb_corrupt_chunks_total[1d]) > 0
         labels: {severity: warning}

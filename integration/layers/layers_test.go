@@ -78,6 +78,7 @@ var floors = map[string]int{
 	"replication/internal/locks":          64,
 	"replication/internal/openfiles":      64,
 	"replication/internal/orphans":        64,
+	"replication/internal/recount":        64,
 	"replication/internal/replicas":       64,
 	"replication/internal/upgrade":        64,
 	"replication/internal/users":          64,

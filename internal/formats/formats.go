@@ -16,7 +16,7 @@ const (
 	Directory = 21
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 1
+	Revision = 2
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.3.0"
@@ -51,6 +51,7 @@ const (
 	SplitDelegations
 	Mirrors
 	Revisions
+	Recounts
 
 	featureCount
 )
@@ -90,6 +91,7 @@ var table = [featureCount]row{
 	Mirrors:          {"0.3.0", 22, 20, "mirrors and path hints"},
 
 	Revisions: {"0.4.0", 23, 21, "format revisions"},
+	Recounts:  {"0.4.0", 23, 21, "raising counts after a recovery"},
 }
 
 // Features returns all features, oldest first.

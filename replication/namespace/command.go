@@ -81,6 +81,7 @@ type Command struct {
 	Batch   *Batch   `cbor:"91,keyasint,omitempty"`
 
 	RaiseSettings *RaiseSettings `cbor:"140,keyasint,omitempty"`
+	RaiseCounts   *RaiseCounts   `cbor:"210,keyasint,omitempty"`
 
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`

@@ -232,7 +232,11 @@ func (s *state) unlinked(e *dentryRec) {
 // lower takes a link off a local inode; without links it is garbage. in is as in Entry.
 func (s *state) lower(id, in object.InodeID) {
 	r := s.inode(id)
-	if r == nil || r.I.Nlink == 0 {
+	if r == nil {
+		return
+	}
+	if r.I.Nlink == 0 {
+		s.noteCountsChanged()
 		return
 	}
 	r.uncountLink(in)

@@ -82,6 +82,7 @@ func (s *state) unrefLocal(id object.ChunkID) {
 	var rec chunkRec
 	key := chunkTail(keyChunk, id)
 	if !s.load(key, &rec) {
+		s.noteCountsChanged()
 		return
 	}
 	if rec.Refs > 1 {
@@ -298,7 +299,7 @@ func (s *state) reclaimInode(key []byte, g *garbageRec) {
 	if r == nil {
 		return
 	}
-	if r.I.Nlink > 0 { // it was made without a name and got one
+	if r.I.Nlink > 0 { // it was made without a name and got one, or a recount has found one
 		g.Content = object.ContentID{}
 		return
 	}

@@ -28,6 +28,10 @@ func (c *Command) Footprint() []object.InodeID {
 		inos.add(c.Paths.Renaming)
 	case c.Split != nil:
 		inos.add(c.Split.Dir)
+	case c.RaiseCounts != nil:
+		for _, d := range c.RaiseCounts.Links {
+			inos.add(d.Inode)
+		}
 	case c.Unclaim != nil:
 		for _, ref := range c.Unclaim.Claims {
 			inos.add(ref.Dir)

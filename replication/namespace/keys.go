@@ -39,6 +39,7 @@ const (
 	keyUsage   = 'U' // bucket's root directory(8) → Usage: of its inodes here
 
 	keySettings = 'V' // data partitions only: → settings epoch(8)
+	keyCounts   = 'I' // → index(8) of the last entry that changed a deficit
 
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec
 	keyNotice    = 'p' // bucket's root directory(8) index(8) ordinal(2) → Notice

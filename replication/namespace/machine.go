@@ -338,6 +338,8 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.raiseEpoch(c.RaiseEpoch)
 	case c.RaiseSettings != nil:
 		return s.raiseSettings(c.RaiseSettings)
+	case c.RaiseCounts != nil:
+		return s.raiseCounts(c.RaiseCounts)
 	case c.BeginRename != nil:
 		return s.beginRename(c.BeginRename)
 	case c.EndRename != nil:

@@ -101,7 +101,8 @@ func (s *state) bucketsChangedBy(c *Command) (buckets []object.InodeID) {
 		inodes = []object.InodeID{c.Tmpfile.Dir}
 	case c.Draft != nil:
 		inodes = []object.InodeID{c.Draft.Inode}
-	case c.Labels != nil, c.Paths != nil, c.Split != nil, c.Unclaim != nil, c.SetScheme != nil, c.Publish != nil && c.Publish.Discard:
+	case c.Labels != nil, c.Paths != nil, c.Split != nil, c.Unclaim != nil, c.SetScheme != nil, c.RaiseCounts != nil,
+		c.Publish != nil && c.Publish.Discard:
 	case a != nil && (a.Parent != 0 || a.Renamed || a.Moving): // they follow a rename
 	case x != nil && strings.HasPrefix(x.Name, SettingsXattr) && s.isBucketRoot(x.Inode):
 	case d != nil && (d.Lower != nil || d.SetScheme != nil || d.Split != nil || d.Explicit != 0):

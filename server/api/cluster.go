@@ -186,6 +186,17 @@ type Progress struct {
 	ReportsToGo int64 `json:"reports_to_go"`          // of missing or bad copies
 	Speed       int64 `json:"speed,omitempty"`        // bytes per second that repairs and moves have lately fetched
 	SecondsLeft int64 `json:"seconds_left,omitempty"` // an estimate for BytesToGo; 0: unknown
+
+	// Recount is set from a recovery until all counts have been raised. Nothing is reclaimed meanwhile.
+	Recount *Recount `json:"recount,omitempty"`
+}
+
+// Recount describes the pass that raises the link counts and chunk references which a recovery has
+// left too low.
+type Recount struct {
+	Raised int64 `json:"raised"` // counts so far
+	// WaitsForUpgrade means that the remaining counts can be raised only once the upgrade is finished.
+	WaitsForUpgrade bool `json:"waits_for_upgrade"`
 }
 
 // Settings are the cluster's.

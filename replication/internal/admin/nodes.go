@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -29,6 +30,7 @@ type Service struct {
 	Peers      *peers.Tracker
 	Admission  *admission.Control
 	Upgrade    *upgrade.Service
+	Recount    *recount.Service
 	Log        *slog.Logger
 
 	// KeepLead tells the reconciler to leave a partition's leadership at this node for a time.

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -115,6 +116,8 @@ type Progress struct {
 	Adding          int // partitions that take no data yet
 	// Suggested is a number of data partitions that suits the nodes, if they have outgrown the present one.
 	Suggested int
+	// Recount is set from a recovery until all counts have been raised.
+	Recount *recount.Status
 
 	// These are sums over the responding nodes, and zero in a Status.
 	BytesToGo   int64 // of missing chunks, plus an estimate of those yet to move
@@ -152,7 +155,7 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	all := svc.Peers.QueryMembers(ctx, s)
 	responds := func(id control.NodeID) bool { resp, queried := all[string(id)]; return queried && resp.Err == nil }
 	o := OverviewOf(s, responds)
-	o.Old = old
+	o.Old, o.Progress.Recount = old, svc.Recount.Status()
 	o.addNodeInfo(all)
 	o.Upgrade = svc.Upgrade.StatusOf(ctx, s, !old, all)
 	o.Tolerance = toleranceOf(s, responds, func(id control.NodeID) bool {

@@ -71,5 +71,11 @@ func (mgr *Manager) BeginServing() { mgr.Placement.starting.Store(false) }
 // ScrubSoon starts a scrub, because a disk has shown damage.
 func (mgr *Manager) ScrubSoon() { mgr.suspect.Notify() }
 
+// Reconsider compares the chunks and drops the moved ones soon, because records have been restored.
+func (mgr *Manager) Reconsider() {
+	mgr.Moves.Compare.Notify()
+	mgr.Moves.drop.Notify()
+}
+
 // VerifiedGroups returns the moving chunk groups of which this node has every chunk.
 func (mgr *Manager) VerifiedGroups() []control.GroupKey { return mgr.Moves.list() }

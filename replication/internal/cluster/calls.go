@@ -46,6 +46,8 @@ const (
 	MethodSeal    uint16 = 0xc0 // upgrade: make the previous release refuse the node's directories
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
 	MethodDigest  uint16 = 0xc2 // check: hash that state
+
+	MethodPauseCrossings uint16 = 0xd8 // recount: delay the entries that decide across partitions
 )
 
 // MethodNames names the methods in traces. It also turns a duplicate number into a compile error;
@@ -58,6 +60,7 @@ var MethodNames = map[uint16]string{
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
 	MethodFind: "Find", MethodInodes: "Inodes",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
+	MethodPauseCrossings: "PauseCrossings",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

@@ -36,6 +36,7 @@ type Member struct {
 
 	state     atomic.Pointer[control.State]
 	hasOthers atomic.Bool
+	recounted atomic.Bool
 }
 
 // State returns the newest control state that this node has adopted, or nil before the first.
@@ -78,12 +79,19 @@ func (m *Member) Uptime() time.Duration {
 	return pins.Clock()()
 }
 
-// GCPaused reports whether deleting chunks is forbidden, by the cluster's settings or because there
-// is no state yet.
+// GCPaused reports whether deleting chunks is forbidden, by the cluster's settings, because there
+// is no state yet, or until Recounted.
 func (m *Member) GCPaused() bool {
 	s := m.State()
-	return s == nil || s.Settings.Hold
+	return s == nil || s.Settings.Hold || !m.Recounted()
 }
+
+// Recounted reports whether this node knows that no recovery has left a count too low. Until then,
+// what looks like garbage may be in use, and nothing may be reclaimed.
+func (m *Member) Recounted() bool { return m.recounted.Load() }
+
+// SetRecounted makes Recounted true, for the life of the process.
+func (m *Member) SetRecounted() { m.recounted.Store(true) }
 
 // Others returns the members other than this node.
 func (m *Member) Others() (nodes []string) {

@@ -61,6 +61,8 @@ type Coordinator struct {
 	floor    floorRaiser
 	settings settingsLease
 	splits   splitCache
+
+	crossings crossingPause
 }
 
 // Restager handles a change that would replace more extents than one entry may. If they are

@@ -22,6 +22,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
+	co.crossings.await(ctx, cmd)
 	co.setProtocol(ctx, cmd)
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder = co.Holder(ctx)

@@ -2,7 +2,8 @@
 // without names, released chunks, abandoned staging and idle sessions. It also frees the disk
 // space of deleted metadata.
 //
-// Nothing is reclaimed that a reader or an open file has pinned (package pins).
+// Nothing is reclaimed that a reader or an open file has pinned (package pins), and nothing at all
+// while a recovery may have left counts too low (package recount).
 package gc
 
 import (
@@ -86,6 +87,9 @@ func (gc *Collector) Collect(part *coord.Partition) {
 		if r == nil {
 			clear(p.drafts)
 			continue // only the leader collects
+		}
+		if !gc.Cluster.Recounted() {
+			continue // the end of the recount wakes the collector
 		}
 		if wait := p.Pins.Wait(); wait > 0 {
 			retry.Reset(wait)

@@ -192,19 +192,21 @@ func (au *Auditor) Unrecorded(
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	err = au.Coord.InView(ctx, owner, func(v *namespace.View) error {
-		for _, id := range ids {
-			live, releasing, err := v.Knows(id)
-			if err != nil {
-				return err
-			}
-			if !live && !releasing {
-				list = append(list, id)
-			}
+	v, err := au.Coord.ScanView(ctx, owner) // a remote view takes two round trips for each chunk
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	for _, id := range ids {
+		live, releasing, err := v.Knows(id)
+		if err != nil {
+			return nil, err
 		}
-		return nil
-	})
-	return list, err
+		if !live && !releasing {
+			list = append(list, id)
+		}
+	}
+	return list, nil
 }
 
 // DropUnrecorded passes to drop those chunks of one upload that their owner has no record of. The

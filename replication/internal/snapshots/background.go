@@ -201,6 +201,9 @@ func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, 
 const pruneTurn = time.Second
 
 func (svc *Service) prune(ctx context.Context, p *coord.Partition) error {
+	if !svc.Cluster.Recounted() {
+		return nil // the end of the recount calls Wake
+	}
 	for start := time.Now(); time.Since(start) < pruneTurn; {
 		var dropped []namespace.SnapshotRef
 		err := inLeaderView(ctx, p, func(v *namespace.View) (err error) {

@@ -150,7 +150,8 @@ func progressOf(p replication.Progress) api.Progress {
 	return api.Progress{Done: p.Done(), Planned: p.Planned, Partitions: p.Partitions, PartitionsLeft: p.PartitionsLeft, UnderReplicated: p.UnderReplicated,
 		Leaderless: p.Leaderless, Groups: p.Groups, GroupsLeft: p.GroupsLeft, ShortGroups: p.ShortGroups,
 		BytesToGo: p.BytesToGo, ShortChunks: p.ShortChunks, LostChunks: p.LostChunks, ReportsToGo: p.ReportsToGo,
-		Adding: p.Adding, Suggested: p.Suggested, Speed: p.Speed, SecondsLeft: int64(p.TimeLeft / time.Second)}
+		Adding: p.Adding, Suggested: p.Suggested, Speed: p.Speed, SecondsLeft: int64(p.TimeLeft / time.Second),
+		Recount: (*api.Recount)(p.Recount)}
 }
 
 func settingsOf(s replication.Settings) api.Settings {

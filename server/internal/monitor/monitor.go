@@ -227,6 +227,11 @@ func emitStatus(e emitter, st replication.Status) {
 	e.gauge("under_replicated_chunks", st.Chunks.UnderReplicated, "Live chunks missing from this node at its last comparison, minus those fetched since.")
 	e.counter("corrupt_chunks_total", st.Chunks.Corrupt, "Damaged copies and shards found on this node since it started.")
 	e.gauge("lost_chunks", st.Chunks.Lost, "Live chunks for which this node found no intact copy on any node.")
+	recounting := int64(0)
+	if st.Progress.Recount != nil {
+		recounting = 1
+	}
+	e.gauge("recounting", recounting, "1 from a recovery until all link counts and chunk references have been raised; no space is freed meanwhile.")
 	e.counter("repaired_chunks_total", st.Chunks.Repaired, "Copies and shards that this node has fetched for repairs and moves since it started.")
 	e.counter("repairs_failed_total", st.Chunks.Failed, "Repairs on this node that failed repeatedly since it started; later comparisons retry them.")
 	e.counter("repaired_bytes_total", st.Chunks.RepairedBytes, "Bytes received over the network for repairs since this node started.")

@@ -1,0 +1,131 @@
+package recount
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// deficits are the counts of one partition that are too low.
+type deficits struct {
+	since  uint64 // as in namespace.RaiseCounts
+	links  []namespace.LinkDeficit
+	counts map[object.InodeID]uint32 // what those files had
+	chunks []namespace.ChunkDeficit
+	// directories are those with more than one name.
+	directories map[object.InodeID][]object.Spot
+}
+
+type inodeRow struct {
+	exists     bool
+	count      uint32
+	references int
+	in         object.InodeID
+	dirNames   []object.Spot
+}
+
+type chunkRow struct {
+	ref        *namespace.ChunkRef // nil if neither a record nor an extent describes it
+	count      uint32
+	references int
+}
+
+// measure returns each partition's deficits in some buckets.
+func (svc *Service) measure(ctx context.Context, slice []int) ([]deficits, error) {
+	c, err := svc.takeCut(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.close()
+	t := &table{wanted: make([]bool, buckets), inodes: map[object.InodeID]*inodeRow{}, chunks: map[object.ChunkID]*chunkRow{}}
+	for _, bucket := range slice {
+		t.wanted[bucket] = true
+	}
+	if err := c.takeCensus(ctx, t.census()); err != nil {
+		return nil, err
+	}
+	found := make([]deficits, len(c.views))
+	for id := range found {
+		found[id] = deficits{since: c.changed[id], counts: map[object.InodeID]uint32{}, directories: map[object.InodeID][]object.Spot{}}
+	}
+	for id, row := range t.inodes { // a name whose inode was lost leaves nothing to raise
+		lack := row.references - int(row.count)
+		if lack <= 0 || !row.exists {
+			continue
+		}
+		if d := &found[id.Partition()]; row.dirNames != nil {
+			d.directories[id] = row.dirNames
+		} else {
+			d.links, d.counts[id] = append(d.links, namespace.LinkDeficit{Inode: id, Links: uint32(lack), In: row.in}), row.count
+		}
+	}
+	for id, row := range t.chunks {
+		if lack := row.references - int(row.count); lack > 0 && row.ref != nil && int(id.Owner) < len(found) {
+			d := &found[id.Owner]
+			d.chunks = append(d.chunks, namespace.ChunkDeficit{Chunk: *row.ref, Refs: uint32(lack)})
+		}
+	}
+	return found, nil
+}
+
+// table has a row for each ID in the wanted buckets.
+type table struct {
+	wanted []bool
+	inodes map[object.InodeID]*inodeRow
+	chunks map[object.ChunkID]*chunkRow
+}
+
+// rowOf returns the row of an ID, or nil if its bucket is not wanted.
+func rowOf[ID comparable, Row any](rows map[ID]*Row, id ID, wanted bool) *Row {
+	if !wanted {
+		return nil
+	}
+	if rows[id] == nil {
+		rows[id] = new(Row)
+	}
+	return rows[id]
+}
+
+func (t *table) inode(id object.InodeID) *inodeRow {
+	return rowOf(t.inodes, id, t.wanted[bucketOfInode(id)])
+}
+
+func (t *table) chunk(id object.ChunkID) *chunkRow {
+	return rowOf(t.chunks, id, t.wanted[bucketOfChunk(id)])
+}
+
+func (t *table) census() namespace.Census {
+	return namespace.Census{
+		Inode: func(id object.InodeID, links uint32) {
+			if row := t.inode(id); row != nil {
+				row.exists, row.count = true, links
+			}
+		},
+		Link: func(id object.InodeID, n int, in object.InodeID) {
+			if row := t.inode(id); row != nil {
+				row.references, row.in = row.references+n, max(row.in, in)
+			}
+		},
+		DirName: func(id object.InodeID, at object.Spot) {
+			if row := t.inode(id); row != nil {
+				row.dirNames = append(row.dirNames, at)
+			}
+		},
+		Chunk: func(c namespace.ChunkRef, refs uint32) {
+			if row := t.chunk(c.ID); row != nil {
+				row.ref, row.count = &c, refs
+			}
+		},
+		Reference: func(id object.ChunkID, n int) {
+			if row := t.chunk(id); row != nil {
+				row.references += n
+			}
+		},
+		Extent: func(c namespace.ChunkRef) {
+			if row := t.chunk(c.ID); row != nil && row.ref == nil {
+				row.ref = &c
+			}
+		},
+	}
+}

@@ -1,0 +1,144 @@
+// Package recount raises the link counts and chunk references that a recovery has left too low, and
+// keeps reclaiming paused until then. See DESIGN.md.
+package recount
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Service follows the recount on one node, and runs it while that leads the control group. It is safe
+// for concurrent use.
+type Service struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Log        *slog.Logger
+
+	// DropLeftover removes one of a directory's names, and keeps another.
+	DropLeftover func(ctx context.Context, dir object.InodeID, names []object.Spot) error
+	// OnEnd is called when reclaiming resumes, unless that is during Start.
+	OnEnd func()
+	// Rows replaces defaultRows in tests.
+	Rows int
+}
+
+const (
+	pollInterval = 100 * time.Millisecond
+	// After a failure the leader waits between these bounds, twice as long each time.
+	minRetry, maxRetry = 100 * time.Millisecond, 10 * time.Second
+)
+
+// Start lets the node reclaim if no recount is due. Otherwise it follows the recount to its end in the
+// background.
+func (svc *Service) Start() {
+	if s, known := svc.localState(); known && !s.due {
+		svc.Cluster.SetRecounted()
+		return
+	}
+	svc.Background.Go(svc.follow)
+}
+
+func (svc *Service) follow() {
+	retry := minRetry
+	for svc.Background.Sleep(pollInterval) {
+		s, known := svc.localState()
+		switch {
+		case !known:
+		case !s.due:
+			svc.Cluster.SetRecounted()
+			svc.OnEnd()
+			return
+		case svc.leads() && !svc.waits(s):
+			if err := svc.run(svc.Background.Context(), s.Era); err != nil {
+				svc.Background.LogFailure("recounting references after a recovery", err)
+				svc.Background.Sleep(retry)
+				retry = min(2*retry, maxRetry)
+			}
+		}
+	}
+}
+
+func (svc *Service) leads() bool {
+	return svc.Coord.Partitions()[object.Control].LeaderReplica() != nil
+}
+
+// waits reports whether the recount can do no more until the upgrade is finished.
+func (svc *Service) waits(s state) bool { return s.Waiting && !svc.Cluster.Uses(formats.Recounts) }
+
+// Status describes a recount that has not ended.
+type Status struct {
+	Raised int64 // counts so far
+	// WaitsForUpgrade means that the remaining counts can be raised only once the upgrade is finished.
+	WaitsForUpgrade bool
+}
+
+// Status returns nil unless this node's replica of the control group shows a recount.
+func (svc *Service) Status() *Status {
+	if svc.Cluster.Recounted() {
+		return nil
+	}
+	s, known := svc.localState()
+	if !known || !s.due {
+		return nil
+	}
+	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s)}
+}
+
+// run continues the recount of an era until it ends or must wait, or this node no longer leads.
+func (svc *Service) run(ctx context.Context, era uint64) error {
+	root, err := svc.Coord.GetAttr(ctx, object.RootInode)
+	if err != nil {
+		return err
+	}
+	s := stateOf(root, era)
+	if !s.due || svc.waits(s) {
+		return nil
+	}
+	svc.Log.Info("recounting references after a recovery; nothing is reclaimed until that has ended")
+	if err := svc.Coord.InEvery(ctx, parallel, svc.resolveOpen); err != nil {
+		return err
+	}
+	suspects, err := svc.Survey(ctx)
+	if err != nil {
+		return err
+	}
+	p := s.progress
+	p.Waiting = false
+	complete := true
+	for _, slice := range suspects.slices(p.Next, svc.rows()) {
+		if !svc.leads() {
+			return nil
+		}
+		raised, left, err := svc.repair(ctx, slice)
+		if p.Raised += raised; err == nil && complete && left == 0 {
+			p.Next = slice[len(slice)-1] + 1
+		}
+		if err != nil && raised == 0 {
+			return err
+		}
+		if saveErr := svc.saveProgress(ctx, p); err != nil || saveErr != nil {
+			return cmp.Or(err, saveErr)
+		}
+		complete = complete && left == 0
+	}
+	if !complete {
+		svc.Log.Error("the recovery has left counts that can be raised only with the formats of this release, and nothing is " +
+			"reclaimed until then: run 'bucketdb cluster upgrade finish'")
+		p.Waiting = true
+		return svc.saveProgress(ctx, p)
+	}
+	if err := svc.saveEnd(ctx, era); err != nil {
+		return err
+	}
+	svc.Log.Info("the recount has ended", "raised", p.Raised)
+	return nil
+}

@@ -1,0 +1,92 @@
+package recount
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The attributes of the root directory. They are two, so that a former leader's late progress cannot
+// undo the end.
+const (
+	progressAttr = "bucketdb.recount"
+	endedAttr    = "bucketdb.recounted" // the last era whose recount has ended, in decimal
+)
+
+// attrName pads a name beyond the length that any release accepts from clients.
+func attrName(attr string) string { return attr + strings.Repeat(".", object.MaxName+1-len(attr)) }
+
+// progress is stored as JSON.
+type progress struct {
+	Era     uint64 `json:"era"`
+	Next    int    `json:"next"` // the buckets before it have no deficit
+	Raised  int64  `json:"raised"`
+	Waiting bool   `json:"waiting,omitempty"`
+}
+
+type state struct {
+	progress
+	due bool
+}
+
+// stateOf takes an attribute that is missing or unreadable for a recount that has yet to begin.
+func stateOf(root *object.Inode, era uint64) (s state) {
+	if json.Unmarshal(root.Xattrs[attrName(progressAttr)], &s.progress) != nil || s.Era != era {
+		s.progress = progress{Era: era}
+	}
+	ended, err := strconv.ParseUint(string(root.Xattrs[attrName(endedAttr)]), 10, 64)
+	s.due = era > 0 && (err != nil || ended < era)
+	return s
+}
+
+// localState reads this node's replica of the control group. Until that has the registration of this
+// process, it may be from before a recovery, and the state is not known.
+func (svc *Service) localState() (s state, known bool) {
+	r := svc.Coord.Partitions()[object.Control].Local()
+	if r == nil {
+		return s, false
+	}
+	err := coord.InLocalView(svc.Background.Context(), r, func(v *namespace.View) error {
+		cluster, err := v.Control()
+		if err != nil {
+			return err
+		}
+		self := cluster.Node(control.NodeID(svc.Cluster.NodeID))
+		if self == nil || object.IncarnationID(self.Incarnation) != svc.Cluster.Incarnation {
+			return nil
+		}
+		root, err := v.Inode(object.RootInode)
+		if err != nil {
+			return err
+		}
+		applied := r.Machine.Applied()
+		s, known = stateOf(root, applied/recovery.Jump), applied > 0 // 0: the replica is being replaced
+		return nil
+	})
+	return s, known && err == nil
+}
+
+func (svc *Service) saveProgress(ctx context.Context, p progress) error {
+	value, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	return svc.setAttr(ctx, progressAttr, value)
+}
+
+func (svc *Service) saveEnd(ctx context.Context, era uint64) error {
+	return svc.setAttr(ctx, endedAttr, strconv.AppendUint(nil, era, 10))
+}
+
+func (svc *Service) setAttr(ctx context.Context, attr string, value []byte) error {
+	_, err := svc.Coord.Apply(ctx, object.Control,
+		&namespace.Command{SetXattr: &namespace.SetXattr{Inode: object.RootInode, Name: attrName(attr), Value: value}})
+	return err
+}

@@ -1,0 +1,105 @@
+package rename
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// DropLeftover removes one name of a directory to which a recovery has left several. The spots may be
+// in fragments. It keeps one that can be reached from a bucket, and of those prefers the one in the
+// directory's parent. It fails with KindCorrupt if there is none, and with KindConflict if the names
+// have changed.
+func (svc *Service) DropLeftover(ctx context.Context, id object.InodeID, spots []object.Spot) error {
+	dir, err := svc.Coord.GetAttr(ctx, id)
+	if err != nil {
+		return err
+	}
+	var names []object.Spot
+	for _, at := range spots {
+		parent, err := svc.Coord.GetAttr(ctx, at.Dir)
+		if err != nil {
+			return err
+		}
+		if at.Dir = parent.Directory(); at.Dir == dir.Parent {
+			names = slices.Insert(names, 0, at)
+		} else {
+			names = append(names, at)
+		}
+	}
+	if len(names) < 2 {
+		return errNamesChanged()
+	}
+	for i, keep := range names {
+		switch ok, err := svc.isReachable(ctx, keep.Dir, id); {
+		case err != nil:
+			return err
+		case ok:
+			return svc.dropName(ctx, id, names[(i+1)%len(names)], keep)
+		}
+	}
+	return object.Errorf(object.KindCorrupt, "no name of directory %s can be reached from a bucket", id)
+}
+
+func errNamesChanged() error {
+	return object.Errorf(object.KindConflict, "the directory was renamed concurrently")
+}
+
+// isReachable reports whether names lead from the root to a directory, other than through avoid. No
+// client can change that, because a directory with an entry cannot be removed.
+func (svc *Service) isReachable(ctx context.Context, id, avoid object.InodeID) (bool, error) {
+	for range object.MaxPath {
+		if id == object.RootInode || id == avoid {
+			return id != avoid, nil
+		}
+		dir, err := svc.Coord.DirAtRest(ctx, id, nil)
+		if err != nil {
+			return false, types.IgnoreStale(err)
+		}
+		if _, err := svc.Paths.DirName(ctx, dir.Parent, id); types.IsTransient(err) || ctx.Err() != nil {
+			return false, cmp.Or(err, ctx.Err())
+		} else if err != nil {
+			return false, svc.failIfMoved(ctx, dir)
+		}
+		id = dir.Parent
+	}
+	return false, nil
+}
+
+// failIfMoved tells a directory whose name was lost from one that was renamed since it was read.
+func (svc *Service) failIfMoved(ctx context.Context, before *object.Inode) error {
+	now, err := svc.Coord.DirAtRest(ctx, before.ID, nil)
+	if err == nil && (now.Parent != before.Parent || now.Moved != before.Moved) {
+		return errNamesChanged()
+	}
+	return err
+}
+
+// dropName is a rename from one name to the other, which exists already and has an intent meanwhile.
+func (svc *Service) dropName(ctx context.Context, id object.InodeID, drop, keep object.Spot) error {
+	_, e, err := svc.Paths.Entries(ctx, drop.Dir, drop.Name)
+	if err != nil {
+		return err
+	}
+	if e == nil || e.Inode != id {
+		return errNamesChanged()
+	}
+	rn := Request{Dir: drop.Dir, Name: drop.Name, NewDir: keep.Dir, NewName: keep.Name}
+	svc.route(&rn)
+	_, err = svc.moveDirs(ctx, coord.Mutation{}, &dirRename{Request: rn, entry: e, plan: func() (coord.Transaction, error) {
+		stay := namespace.Half{Stay: &namespace.Named{Dir: rn.target, Name: keep.Name + "/", Inode: id}}
+		return coord.Transaction{
+			Operations: []coord.Operation{rn.SourceIntent(e), {Partition: rn.target.Partition(), Do: stay}},
+			Decider:    rn.target.Partition(),
+			Decide: func([]*namespace.Result) *namespace.Decide {
+				return &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op: only the outcome matters
+			},
+		}, nil
+	}})
+	return err
+}

@@ -1,0 +1,109 @@
+package replication
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
+)
+
+func removeMatching(t *testing.T, pattern ...string) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(pattern...))
+	if must(t, err); len(paths) == 0 {
+		t.Fatalf("nothing matches %q", pattern)
+	}
+	for _, path := range paths {
+		must(t, os.RemoveAll(path))
+	}
+}
+
+func TestLoneNodeCountsLostChunks(t *testing.T) {
+	data := randomBytes(1, 100_000) // two chunks
+	for name, discover := range map[string]func(*testing.T, *Node) *Node{
+		"at its start": func(t *testing.T, n *Node) *Node {
+			must(t, n.Close())
+			return openNode(t, n.cfg)
+		},
+		"by a read": func(t *testing.T, n *Node) *Node {
+			r, err := n.OpenObject(t.Context(), "box", "lost")
+			must(t, err)
+			defer r.Close()
+			if r.WriteRange(t.Context(), io.Discard, 0, int64(len(data))) == nil {
+				t.Error("the object can be read")
+			}
+			return n
+		},
+		"by a write": func(t *testing.T, n *Node) *Node {
+			mustPut(t, n, "later", data)
+			wantContent(t, n, "later", data)
+			return n
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				mustPut(t, n, "lost", data)
+				time.Sleep(time.Second) // for the first comparison
+				removeMatching(t, n.cfg.StoragePaths[0], "packs", "*")
+				n = discover(t, n)
+				lost := func() int64 {
+					o, err := n.View(ctx)
+					must(t, err)
+					return o.Progress.LostChunks
+				}
+				time.Sleep(time.Second)
+				if got := lost(); got != 2 {
+					t.Errorf("%d chunks count as lost, want 2", got)
+				}
+				must(t, n.Delete(ctx, "box", "lost", Conditions{}))
+				waitFor(t, "the deleted chunks not to count", func() bool { return lost() == 0 })
+			})
+		})
+	}
+}
+
+func TestLoneNodeReportsADiskThatRefusesWrites(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg := testConfig(t)
+		faulty, data := vfs.NewFaulty(cfg.FS), randomBytes(1, 50_000)
+		cfg.FS = faulty
+		n := openNode(t, cfg)
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, err)
+		faulty.Set(vfs.WriteOp(chunk.OpPack), vfs.Rule{Err: syscall.EIO})
+		if _, err := n.Put(t.Context(), "box", "k", bytes.NewReader(data), PutOptions{Size: int64(len(data))}); err == nil {
+			t.Fatal("the put succeeds")
+		}
+		waitFor(t, "the disk to count as failed", func() bool { return n.FailedDisks() == 1 })
+		faulty.Set(vfs.WriteOp(chunk.OpPack), vfs.Rule{})
+		mustPut(t, n, "k", data)
+		waitFor(t, "the disk to count as sound", func() bool { return n.FailedDisks() == 0 })
+	})
+}
+
+func TestLoneNodeAcknowledgesNothingWithoutItsFiles(t *testing.T) {
+	for name, pattern := range map[string]string{"log": "wal/*", "manifest": "badger/badger/MANIFEST"} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				mustPut(t, n, "before", []byte("kept"))
+				removeMatching(t, n.cfg.MetadataPath, pattern)
+				if _, err := n.Put(ctx, "box", "after", bytes.NewReader(nil), PutOptions{}); err == nil {
+					t.Error("a put is acknowledged")
+				}
+				waitFor(t, "the node not to be ready", func() bool { return n.Ready() != nil })
+				if _ = n.Close(); name == "log" { // its error is the log's
+					wantContent(t, openNode(t, n.cfg), "before", []byte("kept"))
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,200 @@
+package namespace
+
+import (
+	"encoding/binary"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Census gets the counts of inodes and chunks, and the references to them. Over all partitions at one
+// instant, each count equals the sum of its references. All functions must be set.
+type Census struct {
+	// Inode and Chunk get the stored counts. A directory counts as having one link, its name.
+	Inode func(id object.InodeID, links uint32)
+	Chunk func(c ChunkRef, refs uint32)
+	// Link and Reference get references. A negative number takes back one that is going away. in is as
+	// in Entry.
+	Link      func(id object.InodeID, n int, in object.InodeID)
+	Reference func(id object.ChunkID, n int)
+	// DirName gets each entry that Link gets for a directory.
+	DirName func(id object.InodeID, at object.Spot)
+	// Extent gets the chunk of each extent, whichever partition owns it.
+	Extent func(ChunkRef)
+	// Step is called before each record. An error ends the census.
+	Step func() error
+}
+
+// TakeCensus shows the partition's counts and references, as they will be once the open transactions
+// have finished. Those that have not committed count as undone.
+func (v *View) TakeCensus(all AllCrossings, to Census) error {
+	c := &census{Census: to, view: v, all: all}
+	for _, kind := range []struct {
+		letter byte
+		count  func(k, b []byte) error
+	}{
+		{keyChunk, c.countChunk}, {keyDentry, c.countDentry}, {keyExtent, c.countExtent}, {keyForeign, c.countForeign},
+		{keyHistory, c.countHistory}, {keyInode, c.countInode}, {keyTx, c.countTx}, {keyRetired, c.countExtent},
+	} {
+		err := v.snap.Ascend([]byte{kind.letter}, []byte{kind.letter + 1}, func(k, b []byte) (bool, error) {
+			if err := to.Step(); err != nil {
+				return false, err
+			}
+			return true, kind.count(k, b)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type census struct {
+	Census
+	view *View
+	all  AllCrossings
+}
+
+func (c *census) countChunk(k, b []byte) error {
+	var r chunkRec
+	if err := codec.dec.Unmarshal(b, &r); err != nil {
+		return errUnreadable(k, err)
+	}
+	c.Chunk(ChunkRef{ID: c.view.chunkID(k), Length: r.Length, SHA256: r.SHA256, Scheme: r.Scheme}, r.Refs)
+	return nil
+}
+
+func (c *census) countDentry(k, b []byte) error {
+	e, err := decodeDentry(b)
+	if err != nil {
+		return errUnreadable(k, err)
+	}
+	dir := object.InodeID(binary.BigEndian.Uint64(k[1:]))
+	name, isDir := plainName(string(k[dirPrefixSize:]))
+	if c.all.isCopy(dir, name, &e) {
+		return nil
+	}
+	if c.Link(e.Inode, 1, e.In); isDir {
+		c.DirName(e.Inode, object.Spot{Dir: dir, Name: name})
+	}
+	return nil
+}
+
+func (c *census) countExtent(k, b []byte) error {
+	var e object.Extent
+	if err := codec.dec.Unmarshal(b, &e); err != nil || e.Data != nil {
+		return wrapUnreadable(k, err)
+	}
+	if c.Extent(RefOf(&e)); e.Chunk.Owner == c.view.part { // countForeign has the others
+		c.Reference(e.Chunk, 1)
+	}
+	return nil
+}
+
+func (c *census) countForeign(k, b []byte) error {
+	var r foreignRec
+	id, err := object.ChunkIDFromBinary(k[1:])
+	if err == nil {
+		err = codec.dec.Unmarshal(b, &r)
+	}
+	if err != nil {
+		return errUnreadable(k, err)
+	}
+	c.Reference(id, int(r.Held))
+	return nil
+}
+
+func (c *census) countHistory(k, b []byte) error {
+	if k[bucketPrefixSize] != keyExtent {
+		return nil
+	}
+	var h historyRec
+	if err := codec.dec.Unmarshal(b, &h); err != nil {
+		return errUnreadable(k, err)
+	}
+	return c.countExtent(k, h.Value)
+}
+
+func (c *census) countInode(k, b []byte) error {
+	n, err := decodeInode(b)
+	switch {
+	case err != nil:
+		return errUnreadable(k, err)
+	case !n.IsDir():
+		c.Inode(n.ID, n.Nlink)
+	case n.ID != object.RootInode && n.Fragment == nil: // those have no name
+		var r inodeRec
+		if err := codec.dec.Unmarshal(b, &r); err != nil {
+			return errUnreadable(k, err)
+		}
+		if r.Dead != nil {
+			if _, removed := c.all.outcome(*r.Dead); removed {
+				return nil
+			}
+		}
+		c.Inode(n.ID, 1)
+	}
+	return nil
+}
+
+func (c *census) countTx(k, b []byte) error {
+	var rec txRec
+	if err := codec.dec.Unmarshal(b, &rec); err != nil {
+		return errUnreadable(k, err)
+	}
+	steps, committed := c.all.outcome(rec.Ref)
+	if d := rec.Owed; d != nil && !committed {
+		if d.Lower != nil {
+			c.Link(d.Lower.Inode, 1, 0)
+		}
+		if d.DropRefs != nil {
+			for _, id := range d.DropRefs.Chunks {
+				c.Reference(id, 1)
+			}
+		}
+	}
+	for i := range rec.Halves {
+		h := &rec.Halves[i]
+		c.countHalf(h, committed && int64(h.Step) <= steps)
+	}
+	return nil
+}
+
+// countHalf counts what finishHalf will do. Lowering a count is a reference until then, and so is a
+// name to come. A name that will go is none.
+func (c *census) countHalf(h *Half, committed bool) {
+	switch {
+	case h.Birth != nil && !committed && h.Birth.Node.Fragment == nil:
+		c.Link(h.Birth.Node.ID, 1, 0)
+	case h.Raise != nil && !committed:
+		c.Link(h.Raise.Inode, 1, 0)
+	case h.Hold != nil && committed:
+		c.Link(h.Hold.Inode, 1, 0)
+	case h.Recount != nil && !h.Recount.Dangling:
+		c.Link(h.Recount.Inode, 1, 0)
+	case h.Moving != nil:
+		if committed {
+			c.Link(h.Moving.Inode, -1, 0)
+		}
+		if w := h.Moving.Whiteout; w != nil && h.Moving.Type != object.TypeDirectory { // else it has its name already
+			c.Link(w.ID, 1, 0)
+		}
+	case h.Swap != nil:
+		from, to := h.Swap.names()
+		if committed {
+			c.Link(h.Swap.Inode, -1, 0)
+		}
+		if committed && from == to {
+			c.Link(h.Swap.To, 1, 0)
+		} else if !committed && from != to {
+			c.Link(h.Swap.To, -1, 0)
+		}
+	case h.Naming != nil && !committed:
+		c.Link(h.Naming.Inode, -1, 0)
+	case h.Queued != nil && h.Queued.Change != NameUnmarked && committed != (h.Queued.Change == NameAdded):
+		c.Link(h.Queued.Inode, -1, 0)
+	case h.Refs != nil && !committed:
+		for _, chunk := range h.Refs.Chunks {
+			c.Reference(chunk.ID, 1)
+		}
+	}
+}
