@@ -60,8 +60,8 @@ func TestRefusedAppendIsSentAgain(t *testing.T) {
 	}
 }
 
-// An indeterminate append is not repeated. The next durability call reports it once; stat does not
-// consume the error.
+// An append whose token the cluster may have forgotten is not repeated. The next durability call
+// reports it once; stat does not consume the error.
 func TestLostAppendIsReported(t *testing.T) {
 	for name, report := range map[string]func(*os.File, *fs.Server) error{
 		"fsync": func(f *os.File, _ *fs.Server) error { return f.Sync() },
@@ -69,7 +69,7 @@ func TestLostAppendIsReported(t *testing.T) {
 		"Sync":  func(_ *os.File, s *fs.Server) error { return s.Sync(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, func(o *fs.Options) { o.WritebackDelay = 20 * time.Millisecond })
+			dir, fake, s := mount(t, losesAppends)
 			fake.SetBefore(failing("write", object.KindUnavailable))
 			fake.Calls()
 			f := appendTo(t, dir, "line\n")

@@ -117,3 +117,9 @@ func EvictAll(s *Server) { s.fuse.PruneNotify(s.fs.client.Inodes.Excess(0, prune
 
 // PauseReplay keeps the changes of other clients queued.
 func PauseReplay(s *Server) (resume func()) { return s.replayer.Pause() }
+
+// WithExpiredTokens treats every outage as so long that the cluster may have forgotten an append.
+func WithExpiredTokens(o *Options) { o.tokenLife = time.Nanosecond }
+
+// OpenFiles counts the files that are open or have unsent changes.
+func OpenFiles(s *Server) int { return len(s.fs.client.Files.All()) }

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -102,7 +103,9 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 	ok(t, flockNow(free, unix.LOCK_EX))
 	readsEIO(t, locked)
 	_, writes := locked.WriteString("x")
+	_, goesOn := data.WriteString(", and what follows")
 	for what, err := range map[string]error{
+		"write behind lost data": goesOn, "truncate behind lost data": data.Truncate(100),
 		"write": writes, "fsync": locked.Sync(),
 		"truncate": locked.Truncate(0), "lock": flockNow(locked, unix.LOCK_SH), "unlock": flockNow(locked, unix.LOCK_UN),
 		"fsync of what the lock guarded": data.Sync(), "close": locked.Close(),
@@ -125,22 +128,61 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 	ok(t, flockNow(again, unix.LOCK_EX))
 }
 
-func TestPartitionedMountExpiresItsLocks(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	f := openFile(t, filepath.Join(dir, "f"))
-	_, err := f.WriteString("x")
-	ok(t, err)
-	ok(t, f.Sync())
-	fake.SetLockLease(time.Second)
-	ok(t, flockNow(f, unix.LOCK_EX))
-	fake.SetBefore(failing("renew lease", object.KindUnavailable))
-	readsEIO(t, f)
-	fake.SetBefore(nil)
-	fake.SetLockLease(time.Hour)
-	for _, l := range fake.Locks(inode(t, f)) {
-		fake.EndSession(l.Session) // which takes the cluster longer
+// A mount that cannot renew its session drops the pages of its locked files. What a read then returns
+// depends on the next renewal.
+func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
+	for name, ends := range map[string]bool{"the session lives": false, "the session has ended": true} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour; slowWriteback(o) })
+			ino := fake.PutRaw(root(t, fake), "f", []byte("x"))
+			f := openFile(t, filepath.Join(dir, "f"))
+			fake.SetLockLease(time.Second)
+			ok(t, flockNow(f, unix.LOCK_EX))
+			session := fake.Locks(ino)[0].Session
+			_, err := f.ReadAt(make([]byte, 1), 0)
+			ok(t, err)
+			page, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ, unix.MAP_SHARED) // never touched
+			ok(t, err)
+			defer unix.Munmap(page)
+			fake.SetBefore(failing("renew lease", object.KindUnavailable))
+			eventually(t, "the page is dropped", func() bool {
+				var resident byte
+				_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
+				return errno == 0 && resident&1 == 0
+			})
+			read := make(chan error, 1)
+			go func() { _, err := f.ReadAt(make([]byte, 1), 0); read <- err }()
+			var want error
+			if ends {
+				want = syscall.EIO
+				fake.EndSession(session)
+			}
+			fake.SetBefore(nil)
+			if err := <-read; !errors.Is(err, want) || (fake.Session() != session) != ends {
+				t.Errorf("read: %v, want %v; the session was %s and is %s", err, want, session, fake.Session())
+			}
+			if ends {
+				ok(t, flockNow(openFile(t, filepath.Join(dir, "f")), unix.LOCK_EX))
+			}
+		})
 	}
-	ok(t, flockNow(openFile(t, filepath.Join(dir, "f")), unix.LOCK_EX))
+}
+
+// The kernel's dirty pages are unsent changes too.
+func TestEndedSessionDropsDirtyMappings(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	fake.PutRaw(root(t, fake), "data", []byte("old"))
+	locked := openFile(t, filepath.Join(dir, "lock"))
+	ok(t, flockNow(locked, unix.LOCK_EX))
+	exit := withMappings(t, filepath.Join(dir, "data"), `ctypes.memmove(a, b"new", 3)`)
+	fake.EndSession(fake.Session())
+	ok(t, flockNow(openFile(t, filepath.Join(dir, "free")), unix.LOCK_EX))
+	exit()
+	_ = s.Sync(t.Context()) // reports the loss
+	if got := content(t, fake, "data"); got != "old" {
+		t.Errorf("the file has %q, which was written under the lost lock", got)
+	}
+	eventually(t, "every loss is reported", func() bool { return fs.OpenFiles(s) == 2 && s.Sync(t.Context()) == nil })
 }
 
 // A lock that was granted although both the request and its cancellation failed is released.

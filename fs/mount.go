@@ -127,8 +127,8 @@ type Options struct {
 	exitTimeout time.Duration
 	// withoutExpiry treats the kernel as one that cannot expire names.
 	withoutExpiry bool
-	// responseWait is client.Options.ResponseWait.
-	responseWait time.Duration
+	// responseWait and tokenLife are those of client.Options.
+	responseWait, tokenLife time.Duration
 }
 
 // complete fills in defaults and validates the options.

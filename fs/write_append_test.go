@@ -54,10 +54,16 @@ func TestSettingAppendFlagKeepsRemoteAppends(t *testing.T) {
 	}
 }
 
+// losesAppends has a mount flush soon, and give up an append whose outcome it does not learn at once.
+func losesAppends(o *fs.Options) {
+	o.WritebackDelay = 20 * time.Millisecond
+	fs.WithExpiredTokens(o)
+}
+
 func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 	for name, ends := range map[string]func(*os.File) error{"fsync": (*os.File).Sync, "close": (*os.File).Close} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = 20 * time.Millisecond })
+			dir, fake, _ := mount(t, losesAppends)
 			fake.SetBefore(failing("write", object.KindUnavailable))
 			fake.Calls()
 			f := appendTo(t, dir, "line\n")
@@ -74,7 +80,7 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 }
 
 func TestOtherCloseDoesNotConsumeAppendError(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = 20 * time.Millisecond })
+	dir, fake, _ := mount(t, losesAppends)
 	fake.SetBefore(failing("write", object.KindUnavailable))
 	fake.Calls()
 	f := appendTo(t, dir, "line\n")

@@ -29,6 +29,11 @@ const piece = 4 << 20
 
 func slowWriteback(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 30*time.Minute }
 
+func slowWithExpiredTokens(o *fs.Options) {
+	slowWriteback(o)
+	fs.WithExpiredTokens(o)
+}
+
 // appendElsewhere appends as another mount does.
 func appendElsewhere(t testing.TB, fake *fstest.Fake, ino object.InodeID, s string) {
 	ctx := context.WithValue(context.Background(), elsewhere{}, true)
@@ -187,7 +192,7 @@ func TestPositionalChangeFlushesAppendsFirst(t *testing.T) {
 func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 	for kind, want := range map[object.Kind]string{object.KindNoSpace: positional["pwrite"].want, object.KindUnavailable: "0123456789other\n"} {
 		t.Run(kind.String(), func(t *testing.T) {
-			dir, fake, s := mount(t, slowWriteback)
+			dir, fake, s := mount(t, slowWithExpiredTokens)
 			f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 			g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 			ok(t, err)
@@ -235,7 +240,7 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 			"extend": func(g *os.File) error { return g.Truncate(23) },
 		} {
 			t.Run(name+" "+kind.String(), func(t *testing.T) {
-				dir, fake, s := mount(t, slowWriteback)
+				dir, fake, s := mount(t, slowWithExpiredTokens)
 				f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 				// An open may stat the file, and that sends what it has.
 				g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
@@ -383,7 +388,7 @@ func TestAppendersAndPositionalWriterMakeProgress(t *testing.T) {
 }
 
 func TestUnreportedLossReachesLaterOpen(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, fake, s := mount(t, slowWithExpiredTokens)
 	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
 	fake.SetBefore(failing("write", object.KindUnavailable))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -179,12 +180,31 @@ func TestAppendRefusedAfterLostResponseIsNotRetried(t *testing.T) {
 		t.Fatalf("Sync: %v", err)
 	}
 	fake.SetAfter(nil)
-	if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("fsync of what may be lost: %v", err)
-	}
+	ok(t, f.Sync())
 	ok(t, s.Sync(t.Context()))
 	if got := content(t, fake, "log"); got != "0123456789mine\n" {
 		t.Fatalf("%q", got)
+	}
+}
+
+// An append is stored once, whether its request or its response was lost.
+func TestIndeterminateAppendIsResolved(t *testing.T) {
+	for name, lose := range map[string]func(*fstest.Fake, func(context.Context, string) error){
+		"request": (*fstest.Fake).SetBefore, "response": (*fstest.Fake).SetAfter,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake, s := mount(t, slowWriteback)
+			f, ino := openLog(t, dir, fake, []byte("old\n"), os.O_APPEND)
+			line(t, f, "one\n")
+			lose(fake, failing("write", object.KindUnavailable))
+			fs.Flush(s, ino)
+			lose(fake, nil)
+			line(t, f, "two\n")
+			ok(t, f.Sync())
+			if got := content(t, fake, "log"); got != "old\none\ntwo\n" || fake.Tokens() != 0 {
+				t.Errorf("the file has %q, and %d tokens remain", got, fake.Tokens())
+			}
+		})
 	}
 }
 

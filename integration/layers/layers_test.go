@@ -32,6 +32,7 @@ var floors = map[string]int{
 	"internal/strictjson":     0,
 	"internal/testrand":       0,
 	"internal/textfile":       0,
+	"internal/sendgate":       0,
 	"internal/wait":           0,
 	"internal/warmup":         0,
 	"internal/lifecycle":      80,

@@ -52,6 +52,16 @@ func (p *Partition) lead(term uint64) {
 	}
 }
 
+// restartWait gives the sessions of a node without peers a whole period from now to renew their
+// references. They could not reach it while it replayed its log.
+func (t *Table) restartWait() {
+	for _, p := range *t.parts.Load() {
+		p.contacts.mu.Lock()
+		p.contacts.start = t.o.Clock()
+		p.contacts.mu.Unlock()
+	}
+}
+
 // Wait is how long, from now, nothing may be reclaimed: this node has not led,
 // or lived, for long enough.
 func (p *Partition) Wait() time.Duration {

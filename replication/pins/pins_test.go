@@ -76,6 +76,18 @@ func TestVersions(t *testing.T) {
 }
 
 // TestAlone: nothing is sent, no lease runs out, and nothing goes that is pinned or held.
+// Sessions can renew their references only once the node serves, however long it took to start.
+func TestLoneNodeWaitsForSessionsAfterASlowStart(t *testing.T) {
+	now := time.Hour
+	table, err := New(Options{Node: "a", Period: time.Second, Partitions: 2, Clock: func() time.Duration { return now }})
+	must(t, err)
+	table.Partition(1).Lead(2)
+	now += time.Minute
+	table.Run(t.Context())
+	_, err = table.Partition(1).Free(t.Context(), []Item{{Inode: 7, Whole: true}})
+	wantKind(t, err, object.KindUnavailable)
+}
+
 func TestAlone(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		now := time.Hour

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -38,6 +39,9 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 	}
 	defer c.leaders.noteAffinity(k)
+	if err := k.passGate(ctx); err != nil {
+		return nil, err
+	}
 	if leader, ok := c.hintedEndpoint(k, p); ok {
 		k.node = leader
 		if resp, done, err := c.tryHinted(ctx, k, p, kept); done {
@@ -47,6 +51,9 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 	var spent time.Duration // in which nothing got on
 	k.node = c.nodes.first()
 	for attempt := 0; ; attempt++ {
+		if err := k.passGate(ctx); err != nil {
+			return nil, err
+		}
 		start := time.Now()
 		resp, err := c.attemptWithToken(ctx, k, p, kept)
 		if err == nil {
@@ -87,6 +94,14 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 		k.node = c.nextNode(k)
 	}
+}
+
+// passGate waits until the caller lets an attempt of a mutation go.
+func (k *call) passGate(ctx context.Context) error {
+	if !k.mutation {
+		return nil
+	}
+	return k.fail(sendgate.Pass(ctx))
 }
 
 func (c *Client) mayReauthorize(err error) bool {

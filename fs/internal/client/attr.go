@@ -85,7 +85,7 @@ func (c *Client) SetAttr(caller context.Context, who op.Caller, ino object.Inode
 	case a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize):
 		err = syscall.EFBIG
 	case h != nil:
-		err = c.Writer.Check(h)
+		err = c.Writer.CheckChange(h)
 	case a.Size != nil: // truncate(2) by name is synchronous
 		err = c.flush(caller, ino)
 	}

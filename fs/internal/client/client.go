@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -51,7 +52,10 @@ type Frontend interface {
 // Options configure a Client. fs.Options documents those that it shares; here none has a default.
 type Options struct {
 	Frontend Frontend
-	Log      *slog.Logger
+	// DropPages returns once the frontend has written back and dropped what it caches of an open file's
+	// content, or ctx has ended. It is nil if the frontend caches none.
+	DropPages func(ctx context.Context, ino object.InodeID)
+	Log       *slog.Logger
 	// Dir is where programs see the root, for the log.
 	Dir string
 
@@ -63,14 +67,17 @@ type Options struct {
 
 	CacheTTL, OpTimeout, WritebackDelay, OverwriteDelay, HoldRenew time.Duration
 
-	// Only tests set these. Clock replaces session.SinceBoot, and ResponseWait the default of that
-	// option of package events.
-	Clock        func() time.Duration
-	ResponseWait time.Duration
+	// Only tests set these. Clock replaces session.SinceBoot, and the others the defaults of those
+	// options of packages events and content.
+	Clock                   func() time.Duration
+	ResponseWait, TokenLife time.Duration
 }
 
 // responseWait is the default of Options.ResponseWait.
 const responseWait = 300 * time.Millisecond
+
+// tokenLife is the default of Options.TokenLife. The cluster forgets a session after 24 idle hours.
+const tokenLife = 12 * time.Hour
 
 // Client is one client of a cluster. It is safe for concurrent use.
 //
@@ -125,9 +132,11 @@ func New(t Target, o Options) *Client {
 		ctx = api.WithTickets(api.WithWays(ctx, c.Inodes.Hints), c.ticketOf)
 	}
 	c.quit, c.Metrics = quit, newMetrics()
-	c.session = session.New(b, o.Log, clock, c.revokeAll, c.afterRevoke)
-	// A stale lease expires first, for example after the machine was suspended.
+	c.session = session.New(session.Options{Backend: b, Log: o.Log, Now: clock,
+		Locked: func() []object.InodeID { return c.locks.Locked() }, Unsure: c.hideLocked, Revoke: c.revoke})
+	// A lease that is too old is noticed first, for example after the machine was suspended.
 	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Before: func() { c.session.Current() }, After: c.Metrics.observe}
+	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	c.Cache = metacache.New(metacache.Options{
 		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
@@ -135,7 +144,7 @@ func New(t Target, o Options) *Client {
 		Writeback: o.Writeback && !lacksLabels(t.User), Losses: &queue.Losses{}, ReserveFile: c.space.ReserveFile,
 		PathOf: c.pathOf, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
 		Keep: func(ctx context.Context) (context.Context, func()) {
-			ctx, token := b.Keep(api.WithGrant(ctx, secret))
+			ctx, token := b.Keep(sendgate.With(api.WithGrant(ctx, secret), c.session.Gate()))
 			return ctx, token.Done
 		},
 	})
@@ -145,7 +154,8 @@ func New(t Target, o Options) *Client {
 	c.references = session.NewReferences(referenceBackend{b, c.pipeline, t.User, c.openFile}, o.Log)
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
-		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay})
+		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
+		TokenLife: cmp.Or(o.TokenLife, tokenLife)})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

@@ -29,6 +29,9 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct, r.Loan)
+	if err == nil {
+		err = c.locks.ConfirmRead(ctx, h)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -41,23 +41,49 @@ func (c *Client) revalidate(caller context.Context, fl *content.File) error {
 	return c.opts.Frontend.Revalidate(ctx, n)
 }
 
-// revokeAll handles the loss of a session. If that had locks, it discards all unsent changes: a lock
-// often guards other files (a .lock file, a journal), and a change sent under the next session could
-// overwrite the next owner's work. The caller holds Session.Fence.
-func (c *Client) revokeAll() (count int, changed []object.InodeID) {
-	if count, changed = c.locks.RevokeAll(); count == 0 {
-		return 0, nil
+// hideLocked makes reads of locked files reach the client, which holds them back while it is unsure.
+func (c *Client) hideLocked(locked []object.InodeID) {
+	for _, ino := range locked {
+		c.Events.DistrustPages(ino)
+		c.dropPages(ino, func() {})
 	}
-	c.pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
-	changed = append(changed, c.Files.DiscardAll(session.ErrLocksLost)...)
-	slices.Sort(changed)
-	return count, slices.Compact(changed)
 }
 
-// afterRevoke invalidates the files that revokeAll returned, once the new session has begun.
-func (c *Client) afterRevoke(files []object.InodeID) {
-	c.references.Resend()
-	for _, ino := range files {
-		c.Events.DistrustPages(ino)
+// dropPages calls Options.DropPages and then done, in the background.
+func (c *Client) dropPages(ino object.InodeID, done func()) {
+	if c.opts.DropPages == nil {
+		done()
+		return
+	}
+	go func() {
+		defer done()
+		c.opts.DropPages(c.Ops.Context, ino)
+	}()
+}
+
+// revoke is that of session.Options. After a loss it discards all unsent changes: a lock often guards
+// other files (a .lock file, a journal), and a change sent under the next session could overwrite
+// the next owner's work.
+func (c *Client) revoke(lost bool) (then func()) {
+	locked := c.locks.RevokeAll()
+	if !lost {
+		return func() {
+			c.references.Resend()
+			c.opts.Log.Info("the mount continues under a new session; it held no locks, so nothing is lost")
+		}
+	}
+	queued := c.pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
+	changed, writable := c.Files.DiscardAll(session.ErrLocksLost, queued)
+	c.Ops.SetGate(c.session.Gate())
+	return func() {
+		c.references.Resend()
+		for _, ino := range slices.Concat(locked, changed) {
+			c.Events.DistrustPages(ino)
+		}
+		for _, fl := range writable {
+			c.dropPages(fl.ID, fl.AcceptMapped)
+		}
+		c.opts.Log.Error("the mount's session expired: its locks are lost and unsent changes were dropped; programs get EIO until they reopen their files",
+			"locked", len(locked), "changed", len(changed))
 	}
 }

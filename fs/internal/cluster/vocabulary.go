@@ -43,8 +43,9 @@ func OutcomeUnknown(err error) bool {
 	return true
 }
 
-// ErrNotSent is in the error of a change that had to follow a queued call, and so was never sent.
-var ErrNotSent = errors.New("an earlier call is not committed")
+// ErrNotSent is in the error of a change that was never sent, because it had to follow a queued call
+// or a renewal of the session.
+var ErrNotSent = errors.New("the change was not sent")
 
 // IsLegalName reports whether name can be a path component. Keys may have components that cannot ("",
 // ".", over 255 bytes). Nodes list those under aliases; the client hides any that an older node

@@ -76,6 +76,8 @@ type File struct {
 	losses       uint64 // counts such losses; each handle tracks how many it has reported
 	lossesAtOpen uint64 // the initial lossesSeen of a new handle
 	lossesSeen   uint64 // losses that a program, Sync or an unmount is known to have seen
+	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
+	staleMappings int
 
 	suidKiller suidKiller
 }
@@ -86,10 +88,9 @@ type Handle struct {
 	Writable bool
 	// CallsSeen is for queue.Losses.Report.
 	CallsSeen atomic.Uint64
-	// Locked says that a lock was taken through it at some time.
-	Locked atomic.Bool
 
 	lost       atomic.Bool // a lock or written data was lost, so every further operation fails
+	lostData   atomic.Bool // its file lost unsent data, so every further change fails
 	unclosed   bool        // counted in File.unclosed; guarded by File.mu
 	lossesSeen uint64      // losses that fsync has reported on this handle; guarded by File.mu
 	prefetch   *readahead.Reader

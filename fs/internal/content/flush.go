@@ -2,6 +2,7 @@ package content
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ type WriterOptions struct {
 	Log    *slog.Logger
 	// AppendDelay is how long added data may stay unflushed, and OverwriteDelay other changes.
 	AppendDelay, OverwriteDelay time.Duration
+	// TokenLife is how long the cluster is trusted to know an idempotency token.
+	TokenLife time.Duration
 }
 
 // Writer buffers changes to files and flushes them. It is safe for concurrent use.
@@ -76,7 +79,16 @@ type flushJob struct {
 func (w *Writer) Flush(ctx context.Context, fl *File) error {
 	fl.flushWaiters.Add(1)
 	defer fl.flushWaiters.Add(-1)
-	for since, renewed := time.Now(), false; ; {
+	before, _ := fl.lastLoss()
+	err := w.flush(ctx, fl)
+	if after, why := fl.lastLoss(); err == nil && after != before {
+		return why // the file is clean because its changes were dropped
+	}
+	return err
+}
+
+func (w *Writer) flush(ctx context.Context, fl *File) error {
+	for since, renewed, resent := time.Now(), false, false; ; {
 		job, ours := w.begin(fl)
 		if job == nil {
 			return nil
@@ -85,6 +97,11 @@ func (w *Writer) Flush(ctx context.Context, fl *File) error {
 			return err
 		}
 		if ours && object.IsKind(job.err, object.KindNoSpace) && w.Space.AwaitReclaim(ctx, since) {
+			continue
+		}
+		// Unless the session had locks, the next one sends the changes.
+		if ours && object.IsKind(job.err, object.KindSessionEnded) && !resent {
+			resent = true
 			continue
 		}
 		// Otherwise they were dropped, and a second flush would report success.
@@ -194,6 +211,9 @@ func (s *sender) flush() {
 	end := w.Events.BeginWrite(fl.ID)
 	job.err = s.run()
 	end()
+	if object.IsKind(job.err, object.KindSessionEnded) && !errors.Is(job.err, session.ErrLocksLost) {
+		w.Session.Suspect()
+	}
 	if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
 		// The draft is gone, and the rest of the change is meaningless without it.
 		w.DropChanges(fl, job.err, isWritable)
@@ -234,8 +254,7 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 		}
 	}
 	if s.lost != nil {
-		fl.lost = s.lost
-		fl.losses++
+		fl.recordLoss(s.lost)
 	}
 	fl.mu.Unlock()
 	w.Files.memory.Release(freed)

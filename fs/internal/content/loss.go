@@ -2,11 +2,14 @@ package content
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+var errLostData = object.Errorf(object.KindIncomplete, "earlier writes to the file were lost; reopen it and write them again")
 
 // discard drops all unsent changes, because their locks or their draft are gone, and records the
 // loss. It returns the memory freed. The caller holds Session.Fence and fl.mu.
@@ -23,9 +26,30 @@ func (fl *File) discard(why error) (freed int64) {
 		fl.unresolved.pending.token.Done()
 		fl.flushing, fl.unresolved = nil, nil
 	}
+	fl.recordLoss(why)
+	return freed
+}
+
+// recordLoss has fsync report a loss, and stops the file's writers, which would otherwise leave a gap
+// behind. The caller holds fl.mu.
+func (fl *File) recordLoss(why error) {
 	fl.lost = why
 	fl.losses++
-	return freed
+	fl.stopWriters()
+}
+
+// stopWriters fails all further changes through the handles that are open. The caller holds fl.mu.
+func (fl *File) stopWriters() {
+	for _, h := range fl.handles {
+		h.lostData.Store(true)
+	}
+}
+
+// lastLoss returns the number of losses so far, and the cause of the latest.
+func (fl *File) lastLoss() (uint64, error) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.losses, fl.lost
 }
 
 func isWritable(h *Handle) bool { return h.Writable }
@@ -47,18 +71,33 @@ func (w *Writer) DropChanges(fl *File, why error, counted func(*Handle) bool) {
 	w.Log.Error("changes since the last flush could not be stored and were dropped; reopen the file and write them again", "inode", fl.ID, "error", why)
 }
 
-// DiscardAll discards the unsent changes of all files, and returns those that had any. The caller
-// holds Session.Fence.
-func (t *Table) DiscardAll(why error) (changed []object.InodeID) {
+// DiscardAll discards the unsent changes of all files, and returns those that had any. queued are the
+// files whose queued content is being discarded too. The caller holds Session.Fence.
+//
+// The frontend may have more, in mappings of the writable files. Those refuse mapped pages until
+// AcceptMapped.
+func (t *Table) DiscardAll(why error, queued []object.InodeID) (changed []object.InodeID, writable []*File) {
 	for _, fl := range t.All() {
 		fl.mu.Lock()
-		if fl.isDirty() {
+		if fl.isDirty() || slices.Contains(queued, fl.ID) {
 			changed = append(changed, fl.ID)
+			fl.stopWriters()
+		}
+		if fl.writers > 0 {
+			writable = append(writable, fl)
+			fl.staleMappings++
 		}
 		t.memory.Release(fl.discard(why))
 		fl.mu.Unlock()
 	}
-	return changed
+	return changed, writable
+}
+
+// AcceptMapped says that the frontend has dropped the pages that it had at DiscardAll.
+func (fl *File) AcceptMapped() {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.staleMappings--
 }
 
 // FailCreate fails an open file whose queued create is lost.

@@ -69,11 +69,7 @@ func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, dir
 			}
 		}
 	}
-	n, err := r.read(ctx, h, off, buf, loan)
-	if err != nil {
-		return 0, err
-	}
-	return n, r.writer.Check(h) // afterwards, to prove that a lock was valid during the read
+	return r.read(ctx, h, off, buf, loan)
 }
 
 // readDraft fills spans of buf, which starts at file offset off, from a draft. over reports that

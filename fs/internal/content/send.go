@@ -29,18 +29,24 @@ type sender struct {
 	grown   bool  // the cluster has extended the file to the layer's Grow
 	all     bool  // the cluster has everything
 	split   bool  // the layer is one extent, but too large for one request
-	lost    error // the error of an append with an unknown outcome
+	lost    error // why the outcome of an append will never be known
 	pending *indeterminate
 	// The latest publication only ends the draft. Parallel requests clear this.
 	discarding atomic.Bool
 }
 
-// indeterminate is a request that sets the size and may or may not have happened. Repeating it
-// could truncate what other clients have appended since.
+// indeterminate is a request that appends or sets the size, and may or may not have happened.
+// Repeating it could append twice, or truncate what other clients have appended since.
 type indeterminate struct {
 	token cluster.Kept
-	done  *bool // the sender's flag to set if it happened
+	done  *bool     // the sender's flag to set if it happened
+	since time.Time // by the wall clock, which counts suspension
+	// An append has this part of an extent, in offsets of the layer. Otherwise part is empty.
+	extent int
+	part   dirty.Span
 }
+
+var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append")
 
 // sendDirect sends the layer without a draft: the cut, the positional extents in parallel, then the
 // appended extents in order. The last request carries the attributes.
@@ -177,7 +183,7 @@ func (s *sender) sendOnce(done *bool, send func(ctx context.Context) error) erro
 	// Evaluated at apply time, so it covers earlier attempts too.
 	refused := object.IsKind(err, object.KindPrecondition)
 	if err != nil && !refused && (cluster.OutcomeUnknown(err) || token.Unheard()) {
-		s.pending = &indeterminate{token: token, done: done}
+		s.pending = &indeterminate{token: token, done: done, since: time.Now().Round(0)}
 		return err
 	}
 	token.Done()
@@ -194,12 +200,29 @@ func (s *sender) resolve() error {
 	if err != nil {
 		return err
 	}
-	s.pending.token.Done()
-	*s.pending.done, s.pending = happened, nil
+	p := s.pending
+	p.token.Done()
+	*p.done, s.pending = happened, nil
 	if happened {
 		s.applyResult(n, 0)
 	}
+	switch {
+	case p.part.Empty():
+	case happened:
+		s.noteAppended(p.extent, int(p.part.To-s.layer.Extents[p.extent].Off))
+		s.w.Events.DistrustPages(s.fl.ID) // another client may have appended first
+	case time.Since(p.since) > s.w.TokenLife:
+		s.sent[p.extent], s.lost = true, errAppendForgotten
+	}
 	return nil
+}
+
+// noteAppended records that the cluster has the first bytes of an appended extent.
+func (s *sender) noteAppended(extent, bytes int) {
+	if s.sent[extent] = bytes == len(s.layer.Extents[extent].Data); s.sent[extent] {
+		bytes = 0
+	}
+	s.partial.extent, s.partial.bytes = extent, bytes
 }
 
 // withSlot calls send once the client has fewer than maxSending requests in flight.
@@ -241,16 +264,15 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	if alone {
 		from = s.expectPages(&o.Cond)
 	}
-	n, at, sent, unanswered, err := s.put(e, o, &from)
+	n, at, sent, err := s.put(e, o, &from)
+	if o.Append && s.pending != nil {
+		s.pending.extent = i
+	}
 	switch {
 	case err == nil:
 		s.sent[i] = true
-	case o.Append && (cluster.OutcomeUnknown(err) || unanswered):
-		// A retry could append the data twice, so report the loss instead.
-		s.sent[i], s.lost = true, err
-		return err
 	case o.Append && sent > 0:
-		s.partial.extent, s.partial.bytes = i, sent
+		s.noteAppended(i, sent)
 	default:
 		return err
 	}
@@ -294,10 +316,9 @@ func (s *sender) joinCreate() bool {
 }
 
 // put sends an extent, in parts if it is too large; the last part carries the options. n is the
-// inode after the last successful part, and sent counts the bytes up to there. unanswered means
-// that the failed part may have been written. at is -1 if appended parts did not land where
-// expected. from is cleared if the condition in o fails.
-func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, unanswered bool, err error) {
+// inode after the last successful part, and sent counts the bytes up to there. at is -1 if appended
+// parts did not land where expected. from is cleared if the condition in o fails.
+func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, err error) {
 	at = e.Off
 	sent, err = s.w.sendInParts(e, func(part dirty.Extent, last bool) (repeatable bool, err error) {
 		po := o
@@ -305,9 +326,7 @@ func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *objec
 			// The mode may clear setuid.
 			po = api.WriteOptions{Append: o.Append, Cond: o.Cond, Attr: api.SetAttr{Mode: o.Attr.Mode}}
 		}
-		var after *object.Inode
-		var partAt int64
-		after, partAt, unanswered, err = s.putPart(part, po)
+		after, partAt, unanswered, err := s.putPart(part, po)
 		if *from != 0 && s.pending == nil && object.IsKind(err, object.KindPrecondition) {
 			// Another client wrote too; the last writer wins.
 			*from, o.Cond.IfMatch, po.Cond.IfMatch = 0, nil, nil
@@ -327,7 +346,7 @@ func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *objec
 		// A layer that must apply atomically is retried through a draft instead; see run.
 		return !unanswered && s.pending == nil && !s.oneRequest(), err
 	})
-	return n, at, sent, unanswered, err
+	return n, at, sent, err
 }
 
 // oneRequest reports whether the layer is sent as one request, and so needs no draft.
@@ -344,6 +363,12 @@ func (s *sender) putPart(e dirty.Extent, o api.WriteOptions) (n *object.Inode, a
 	}
 	if o.Truncate {
 		err = s.sendOnce(&s.all, send)
+		return n, at, false, err
+	}
+	if o.Append {
+		if err = s.sendOnce(new(bool), send); s.pending != nil {
+			s.pending.part = dirty.Span{From: e.Off, To: e.End()}
+		}
 		return n, at, false, err
 	}
 	ctx, end := s.w.Ops.Background()

@@ -17,13 +17,19 @@ import (
 
 // Check fails if a lock taken through the handle, or data written through it, was lost.
 func (w *Writer) Check(h *Handle) error {
-	if h.Locked.Load() {
-		w.Session.Current() // expires the lease if it is too old
-	}
 	if h.lost.Load() {
 		return session.ErrLocksLost
 	}
 	return nil
+}
+
+// CheckChange is Check for a change of the file. It also fails once the file has lost unsent data
+// while the handle was open.
+func (w *Writer) CheckChange(h *Handle) error {
+	if err := w.Check(h); err != nil || !h.lostData.Load() {
+		return err
+	}
+	return errLostData
 }
 
 // Close flushes a file when a descriptor of the handle is closed. With the cache's Writeback its

@@ -41,7 +41,7 @@ type Written struct {
 // appends that are in its way.
 func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written, err error) {
 	fl, length := h.File, int64(len(in.Data))
-	if err := w.Check(h); err != nil {
+	if err := w.CheckChange(h); err != nil {
 		return out, err
 	}
 	if in.Off < 0 || in.Off > object.MaxFileSize-length {
@@ -72,6 +72,11 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	switch {
 	case h.lost.Load(): // lost while waiting: do not add to changes that were discarded
 		return out, session.ErrLocksLost
+	case h.lostData.Load():
+		return out, errLostData
+	case in.Mapped && fl.staleMappings > 0:
+		fl.recordLoss(session.ErrLocksLost)
+		return out, errLostData
 	case out.Off > object.MaxFileSize-length:
 		return out, syscall.EFBIG
 	}

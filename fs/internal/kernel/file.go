@@ -151,3 +151,11 @@ func (k *Kernel) AfterWrite(caller context.Context, ops *op.Runner, w *Write) er
 func (k *Kernel) CollectMappedPages(ctx context.Context, fl *File) error {
 	return awaitKernel(ctx, fl, func() { k.send(invalidation{ino: fl.ID, pages: true}) })
 }
+
+// DropPagesNow is CollectMappedPages for an inode that may not be open. It does not wait for the
+// queue of invalidations, which a read of any file can hold up during an outage.
+func (k *Kernel) DropPagesNow(ctx context.Context, ino object.InodeID) {
+	if fl := k.table.file(ino); fl != nil {
+		_ = k.CollectMappedPages(ctx, fl) // the caller knows when ctx has ended
+	}
+}

@@ -270,6 +270,6 @@ func (m *Manager) unlockCached(ctx context.Context, fl *file, l object.Lock) (bo
 		if err := m.Pipeline.Drain(ctx); err != nil {
 			return false, err
 		}
-		return m.Session.While(c.lease, func() { fl.forgetLock(l) }), nil
+		return m.Session.Current() == c.lease && m.Session.While(c.lease, func() { fl.forgetLock(l) }), nil
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -111,7 +112,7 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 	case !granted:
 		return syscall.EAGAIN
 	}
-	err := m.Revalidate(by, ch.File)
+	err := m.confirmGrant(by, ch)
 	switch {
 	case err != nil && had: // it has merged with a lock that the program relies on
 		ch.MarkLost()
@@ -119,6 +120,34 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 		releaseAsync(h.file, l, m.release)
 	}
 	return err
+}
+
+// confirmGrant makes a lock usable that has just been granted. The response may have taken long.
+func (m *Manager) confirmGrant(by context.Context, ch *content.Handle) error {
+	if err := m.Revalidate(by, ch.File); err != nil {
+		return err
+	}
+	if m.Session.Current() == nil {
+		ctx, done := m.Ops.Begin(by)
+		defer done()
+		if err := sendgate.Pass(ctx); err != nil {
+			return err
+		}
+	}
+	return m.Writer.Check(ch)
+}
+
+// ConfirmRead returns nil once the locks of a handle's file, if it has any, are known to have been in
+// force until now. Call it after a read, with the context of that.
+func (m *Manager) ConfirmRead(ctx context.Context, ch *content.Handle) error {
+	if m.Session.Current() == nil && m.Session.Peek() != nil {
+		if fl := m.fileOf(ch.File, false); fl != nil && fl.isLocked() {
+			if err := sendgate.Pass(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return m.Writer.Check(ch)
 }
 
 // lock takes a lock. granted is false if the request does not block and another lock conflicts.
@@ -185,6 +214,10 @@ func (m *Manager) requestLock(ctx context.Context, h *handle, l object.Lock, blo
 	if err != nil {
 		return false, nil, err
 	}
+	if err := m.Writer.Check(h.content); err != nil { // its other locks were lost during the wait
+		return false, nil, err
+	}
+	ctx = sendgate.With(ctx, m.Session.Gate()) // the call may have begun under an earlier session
 	request := m.beginLocking(ls, m.Pipeline, h.file.ino, l)
 	if request == nil {
 		return false, nil, session.ErrLocksLost

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -31,7 +32,8 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 	if cached, _ := m.unlockCached(ctx, fl, l); cached { // otherwise release goes on trying
 		return nil
 	}
-	return awaitUnlock(ctx, releaseAsync(fl, l, m.release))
+	err = awaitUnlock(ctx, releaseAsync(fl, l, m.release))
+	return cmp.Or(err, m.Writer.Check(h)) // the session may have ended first
 }
 
 func awaitUnlock(ctx context.Context, result <-chan error) error {
@@ -60,13 +62,12 @@ func releaseAsync(fl *file, l object.Lock, release func(*file, object.Lock) erro
 // It fails with KindNoLocks if it would split a lock on a file that is at the limit.
 func (m *Manager) release(fl *file, l object.Lock) error {
 	fl.returnCache(l.Owner)
-	if !fl.forgetLock(l) {
-		return nil
-	}
+	var done func()
 	ls := m.Session.Peek()
-	if ls == nil {
+	if ls == nil || !m.Session.While(ls, func() { done = fl.beginUnlock(l) }) || done == nil {
 		return nil
 	}
+	defer done()
 	err := m.send(ls, m.Pipeline, fl.ino, l, sendUnlock)
 	if err != nil {
 		fl.restoreLock(l)
@@ -104,7 +105,9 @@ func (m *Manager) sendOnce(ls *session.Lease, b requester, ino object.InodeID, l
 	}
 	ctx, done := m.Ops.Background()
 	err = do(ctx, request)
-	done()
+	if done(); object.IsKind(err, object.KindSessionEnded) {
+		m.Session.Expire(ls)
+	}
 	return err == nil || !isRefusal(err) && m.resolve(ls, request), err
 }
 

@@ -21,6 +21,9 @@ type file struct {
 	mu      sync.Mutex                  // guards the fields below
 	handles map[*content.Handle]*handle // those that have asked for a lock
 	held    []object.Lock               // with Session unset
+	// unlocking has what has left held, until the cluster has released it. Queued calls that it guards
+	// may still be unsent.
+	unlocking []object.Lock
 	// pending has, per owner, a channel that is closed when the owner's last background lock
 	// operation ends.
 	pending map[uint64]chan struct{}
@@ -84,7 +87,6 @@ func (h *handle) addLock(l object.Lock) {
 		h.owners = map[uint64]struct{}{}
 	}
 	h.owners[l.Owner] = struct{}{}
-	h.content.Locked.Store(true)
 }
 
 // addLateLock records a lock that was granted after its program got an error. The lock stays if it
@@ -129,6 +131,32 @@ func (fl *file) forgetLock(l object.Lock) (had bool) {
 	defer fl.mu.Unlock()
 	fl.held, had = object.WithoutLock(fl.held, &l)
 	return had
+}
+
+// beginUnlock is forgetLock, but the lock counts as relied on until done. done is nil if the owner held
+// nothing.
+func (fl *file) beginUnlock(l object.Lock) (done func()) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	var had bool
+	if fl.held, had = object.WithoutLock(fl.held, &l); !had {
+		return nil
+	}
+	fl.unlocking = append(fl.unlocking, l)
+	return func() {
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		if i := slices.Index(fl.unlocking, l); i >= 0 {
+			fl.unlocking = slices.Delete(fl.unlocking, i, i+1)
+		}
+	}
+}
+
+// isLocked reports whether a program relies on a lock of the file.
+func (fl *file) isLocked() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return len(fl.held)+len(fl.unlocking) > 0
 }
 
 // restoreLock undoes forgetLock.
@@ -200,14 +228,27 @@ func (fl *file) lockedBy(owner uint64) *handle {
 	return nil
 }
 
-// RevokeAll handles the loss of the session. It fails every handle that held a lock, and returns how
-// many locks there were, and their files. The caller holds Session.Fence.
-func (m *Manager) RevokeAll() (locks int, files []object.InodeID) {
+// Locked returns the files with a lock that a program relies on.
+func (m *Manager) Locked() (files []object.InodeID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, fl := range m.files {
+		if fl.isLocked() {
+			files = append(files, fl.ino)
+		}
+	}
+	return files
+}
+
+// RevokeAll handles the end of the session. It fails every handle that held a lock, and returns their
+// files. The caller holds Session.Fence.
+func (m *Manager) RevokeAll() (files []object.InodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, fl := range m.files {
 		fl.mu.Lock()
-		if locks += len(fl.held) + len(fl.pending); len(fl.held) > 0 {
+		lost := slices.Concat(fl.held, fl.unlocking)
+		if len(lost) > 0 {
 			files = append(files, fl.ino)
 		}
 		if c := fl.cache; c != nil { // no program relies on it
@@ -215,12 +256,12 @@ func (m *Manager) RevokeAll() (locks int, files []object.InodeID) {
 			c.end()
 		}
 		for ch, h := range fl.handles {
-			if slices.ContainsFunc(fl.held, func(l object.Lock) bool { _, ok := h.owners[l.Owner]; return ok }) {
+			if slices.ContainsFunc(lost, func(l object.Lock) bool { _, ok := h.owners[l.Owner]; return ok }) {
 				ch.MarkLost()
 			}
 		}
-		fl.held = nil
+		fl.held, fl.unlocking = nil, nil
 		fl.mu.Unlock()
 	}
-	return locks, files
+	return files
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -45,6 +46,19 @@ type Runner struct {
 	// Before and After, if not nil, are called around each operation with a deadline.
 	Before func()
 	After  func(ctx context.Context, start time.Time)
+
+	gated atomic.Pointer[context.Context] // Context with the latest gate
+}
+
+// SetGate has the mutations of the operations that begin from now on wait at g.
+func (r *Runner) SetGate(g sendgate.Gate) { r.gated.Store(new(sendgate.With(r.Context, g))) }
+
+// parent returns the context from which an operation that begins now derives.
+func (r *Runner) parent() context.Context {
+	if ctx := r.gated.Load(); ctx != nil {
+		return *ctx
+	}
+	return r.Context
 }
 
 // Begin returns the context of one operation, and the function that ends it. The context expires at
@@ -69,7 +83,7 @@ func (r *Runner) Shutdown() (context.Context, func()) {
 
 // Wait is Begin without a deadline, for waiting on requests that have their own.
 func (r *Runner) Wait(caller context.Context) (context.Context, func()) {
-	o := &operation{parent: r.Context, caller: caller}
+	o := &operation{parent: r.parent(), caller: caller}
 	return o, o.end
 }
 
@@ -79,7 +93,7 @@ func (r *Runner) begin(caller context.Context) (context.Context, func()) {
 		r.Before()
 	}
 	var span tracing.Span
-	o.parent, span = trace(r.Context)
+	o.parent, span = trace(r.parent())
 	return o, func() {
 		if r.After != nil {
 			r.After(o, o.start)

@@ -120,6 +120,9 @@ func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.Renam
 		moved = append(moved, to)
 	}
 	refusal, err := p.awaitNames(ctx, moved...)
+	if err == nil {
+		err = pass(ctx)
+	}
 	if err != nil {
 		return false, err
 	}

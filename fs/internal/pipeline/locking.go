@@ -36,5 +36,8 @@ func (l orderedLocking) Unlock(ctx context.Context) error {
 	if err := l.pipeline.Drain(ctx); err != nil {
 		return err
 	}
+	if err := pass(ctx); err != nil {
+		return err
+	}
 	return l.Locking.Unlock(ctx)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -54,6 +55,9 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 			return err
 		}
 	}
+	if err := pass(ctx); err != nil {
+		return err
+	}
 	ctx, change, err := p.cache.BeginChange(ctx, o.Inode, o.Names...)
 	if err != nil {
 		return err
@@ -61,6 +65,15 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 	err = send(ctx, change)
 	change.End(err)
 	return err
+}
+
+// pass waits while the client is unsure of its session. The REST client waits again before each
+// attempt, but its error does not say that nothing was sent.
+func pass(ctx context.Context) error {
+	if err := sendgate.Pass(ctx); err != nil {
+		return queue.NotSent(err)
+	}
+	return nil
 }
 
 // Drain returns once every queued call is durable or lost.
@@ -88,9 +101,10 @@ func (p *Pipeline) AwaitSuccess(ctx context.Context) error {
 	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitSuccess(ctx) })
 }
 
-// Discard makes the queued calls fail with cause, unless they are committed.
-func (p *Pipeline) Discard(cause error) {
-	_ = p.cache.WithQueue(func(q *queue.Queue) error { q.Discard(cause); return nil })
+// Discard is that of queue.Queue.
+func (p *Pipeline) Discard(cause error) (files []object.InodeID) {
+	_ = p.cache.WithQueue(func(q *queue.Queue) error { files = q.Discard(cause); return nil })
+	return files
 }
 
 // Keep is that of cluster.Backend.

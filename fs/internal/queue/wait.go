@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// NotSent returns the error of a change that had to follow a queued call, and so was never sent.
+// NotSent returns the error of a change that was never sent, because what it had to follow failed.
 func NotSent(cause error) error { return fmt.Errorf("%w: %w", cluster.ErrNotSent, cause) }
 
 // ErrAfterRefusal is in the error of a change that would destroy data after a queued call has failed.
@@ -117,12 +117,19 @@ func (q *Queue) AwaitSuccess(ctx context.Context) error {
 	return nil
 }
 
-// Discard makes the queued calls fail with cause, unless they are committed.
-func (q *Queue) Discard(cause error) {
+// Discard makes the queued calls fail with cause, unless they are committed. It returns the files
+// that they create or fill.
+func (q *Queue) Discard(cause error) (files []object.InodeID) {
 	q.Seal()
 	for _, b := range q.batches {
 		b.discarded = cause
 	}
+	for k := range q.All() {
+		if k.Op == api.BatchCreate || k.Op == api.BatchFill {
+			files = append(files, object.InodeID(k.Inode))
+		}
+	}
+	return files
 }
 
 // MayDestroy reports whether a call that destroys data may be queued: no refusal is unreported.

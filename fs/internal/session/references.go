@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -116,7 +117,7 @@ func (r *References) hold(ctx context.Context, inos []object.InodeID) error {
 // request sends one batch. The cluster stops at the first missing file, so this bisects to find it,
 // registers the rest, and does not request that file again.
 func (r *References) request(ctx context.Context, inos []object.InodeID) error {
-	err := r.backend.Hold(ctx, inos)
+	err := r.backend.Hold(ungated(ctx), inos)
 	switch half := len(inos) / 2; {
 	case err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindStale):
 		return err
@@ -130,6 +131,10 @@ func (r *References) request(ctx context.Context, inos []object.InodeID) error {
 	}
 	return nil
 }
+
+// ungated lets a request pass while the client is unsure of its locks. References change no file, and
+// would expire meanwhile.
+func ungated(ctx context.Context) context.Context { return sendgate.With(ctx, nil) }
 
 // renew sends all references again. They expire after one client lease, and a restarted or
 // different node has none.
@@ -211,7 +216,7 @@ func (r *References) release(ctx context.Context) error {
 		delete(r.held, ino) // a file reopened from now on is registered again afterwards
 	}
 	r.mu.Unlock()
-	return r.backend.Release(ctx, inos)
+	return r.backend.Release(ungated(ctx), inos)
 }
 
 // ReleaseAll drops every reference at the end of the client.

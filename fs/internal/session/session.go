@@ -21,15 +21,32 @@ var ErrLocksLost = object.Errorf(object.KindSessionEnded,
 
 // Lease is the client lease of one session. The session's file locks last as long as it does.
 type Lease struct {
-	period    time.Duration // after this long without a renewal, the cluster frees the locks
-	renewedAt atomic.Int64  // when the last successful renewal was sent, by Session.now
+	session   object.ClientID
+	period    time.Duration // after this long without a renewal, the cluster may free the locks
+	renewedAt atomic.Int64  // when the last successful renewal was sent, by Options.Now
 	over      atomic.Bool   // the locks are lost or released
+	// unsure is set while the lease is too old and has locks, and closed when that ends. Changes need
+	// Session.Fence.
+	unsure atomic.Pointer[chan struct{}]
 }
 
-// valid reports whether the locks can be relied on. The last third of the period is the margin for
-// clock drift and for invalidating the kernel's pages.
-func (l *Lease) valid(now time.Duration) bool {
-	return !l.over.Load() && int64(now)-l.renewedAt.Load() < int64(l.period*2/3)
+// fresh reports whether the cluster is sure to have the locks. The last third of the period is the
+// margin for clock drift and for invalidating the kernel's pages.
+func (l *Lease) fresh(now time.Duration) bool {
+	return int64(now)-l.renewedAt.Load() < int64(l.period*2/3)
+}
+
+// Over reports whether the session has ended, or was given up.
+func (l *Lease) Over() bool { return l.over.Load() }
+
+// wake ends the state of being unsure, and reports whether the lease was in it. The caller holds
+// Session.Fence.
+func (l *Lease) wake() bool {
+	waiters := l.unsure.Swap(nil)
+	if waiters != nil {
+		close(*waiters)
+	}
+	return waiters != nil
 }
 
 // SinceBoot reads a clock that counts suspension.
@@ -39,26 +56,39 @@ func SinceBoot() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// Session registers the client's session with the cluster and renews its lease. It is safe for
-// concurrent use.
+// Options configure a Session. All are required.
+type Options struct {
+	Backend Backend
+	Log     *slog.Logger
+	Now     func() time.Duration // SinceBoot, or a simulated clock
+
+	// Locked returns the files with locks that programs rely on. It is called with Fence held.
+	Locked func() []object.InodeID
+	// Unsure is called with those files when the client becomes unsure of their locks.
+	Unsure func(locked []object.InodeID)
+	// Revoke is called with Fence held when the session has ended, to discard what depended on it. lost
+	// says that it had locks. The result is called without Fence, once the next session has begun.
+	Revoke func(lost bool) (then func())
+}
+
+// Session registers the client's session with the cluster and renews its lease. "The session" in
+// fs/DESIGN.md has its states. It is safe for concurrent use.
 type Session struct {
-	backend Backend
-	log     *slog.Logger
-	now     func() time.Duration // SinceBoot, or a simulated clock
-	revoke  func() (locks int, files []object.InodeID)
-	revoked func(files []object.InodeID)
+	Options
 
 	lease   atomic.Pointer[Lease] // nil while the session is not registered
+	losses  atomic.Uint64         // sessions that have ended with locks
 	opening chan struct{}         // semaphore: held during registration
 	opened  wait.Signal           // there is a new lease
 
 	// Fence is read-locked while a request binds to the session, and write-locked while the session
-	// is replaced or changes are discarded.
+	// changes its state or changes are discarded.
 	Fence sync.RWMutex
 }
 
 // Backend is the part of the cluster that Session uses.
 type Backend interface {
+	Session() object.ClientID
 	NewSession() error
 	OpenLease(ctx context.Context) (time.Duration, error)
 	RenewLease(ctx context.Context) (time.Duration, error)
@@ -68,30 +98,30 @@ type Backend interface {
 // BeginFunc returns the context of one request and the function that ends it.
 type BeginFunc func() (context.Context, func())
 
-// New returns an unregistered session. When a lease expires, it calls revoke with Fence held
-// to discard what depended on the lease, and then revoked without it.
-func New(b Backend, log *slog.Logger, now func() time.Duration, revoke func() (int, []object.InodeID), revoked func([]object.InodeID)) *Session {
-	return &Session{backend: b, log: log, now: now, revoke: revoke, revoked: revoked,
-		opening: make(chan struct{}, 1), opened: wait.NewSignal()}
+// New returns an unregistered session.
+func New(o Options) *Session {
+	return &Session{Options: o, opening: make(chan struct{}, 1), opened: wait.NewSignal()}
 }
 
 // Peek returns the latest lease, or nil, without checking its age.
 func (s *Session) Peek() *Lease { return s.lease.Load() }
 
-// Over reports whether the lease has expired or was closed.
-func (l *Lease) Over() bool { return l.over.Load() }
-
-// Current returns the valid lease, or nil. It expires a lease that is too old.
+// Current returns the lease if the client is sure of it, and otherwise nil. It notices a lease that
+// has become too old.
 func (s *Session) Current() *Lease {
 	l := s.lease.Load()
-	if l == nil || l.valid(s.now()) {
+	switch {
+	case l == nil || l.unsure.Load() != nil:
+		return nil
+	case l.fresh(s.Now()) && !l.Over():
 		return l
 	}
-	s.Expire(l)
+	s.lapse(l)
 	return nil
 }
 
-// Acquire is Current, but registers the session if there is no lease.
+// Acquire returns a lease that the client is sure of. It waits while the client is unsure, and
+// registers the session only if there is no lease.
 func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 	if l := s.Current(); l != nil {
 		return l, nil
@@ -103,14 +133,14 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 		return nil, context.Cause(ctx)
 	}
 	for {
-		if l := s.Current(); l != nil {
-			return l, nil
+		if l, err := s.await(ctx); l != nil || err != nil {
+			return l, err
 		}
-		l := &Lease{}
-		l.renewedAt.Store(int64(s.now()))
+		l := &Lease{session: s.Backend.Session()}
+		l.renewedAt.Store(int64(s.Now()))
 		var err error
-		if l.period, err = s.backend.OpenLease(ctx); object.IsKind(err, object.KindSessionEnded) {
-			err = s.backend.NewSession()
+		if l.period, err = s.Backend.OpenLease(ctx); object.IsKind(err, object.KindSessionEnded) {
+			err = s.Backend.NewSession()
 		} else if err == nil {
 			s.lease.Store(l)
 			s.opened.Notify()
@@ -132,7 +162,7 @@ func (s *Session) While(l *Lease, do func()) bool {
 	return true
 }
 
-// Run renews each lease until ctx ends, and expires it if renewals fail for too long.
+// Run renews each lease until ctx ends, or the cluster says that its session has ended.
 func (s *Session) Run(ctx context.Context) {
 	for {
 		select {
@@ -152,13 +182,13 @@ func (s *Session) keepAlive(ctx context.Context, l *Lease) {
 	tick := time.NewTicker(max(l.period/30, time.Millisecond))
 	defer tick.Stop()
 	renewing := make(chan struct{}, 1)
-	for s.Current() == l {
+	for !l.Over() {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		if int64(s.now())-l.renewedAt.Load() < int64(l.period/6) {
+		if s.Current(); l.Over() || int64(s.Now())-l.renewedAt.Load() < int64(l.period/6) {
 			continue
 		}
 		select {
@@ -176,34 +206,52 @@ func (s *Session) keepAlive(ctx context.Context, l *Lease) {
 func (s *Session) renew(ctx context.Context, l *Lease) {
 	ctx, done := context.WithTimeout(ctx, l.period/3)
 	defer done()
-	sent := int64(s.now())
-	_, err := s.backend.RenewLease(ctx)
+	sent := int64(s.Now())
+	_, err := s.Backend.RenewLease(ctx)
 	switch {
+	case l.Over():
+	// Another user of the backend may have replaced the session. Nobody renews this one then.
+	case s.Backend.Session() != l.session, object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindPrecondition):
+		s.Expire(l)
 	case err == nil:
 		l.renewedAt.Store(sent)
-	case object.IsKind(err, object.KindSessionEnded), object.IsKind(err, object.KindPrecondition):
-		s.Expire(l)
+		s.confirm(l)
 	default:
-		s.log.Warn("cannot renew the mount's session; its locks will be lost if this persists", "error", err)
+		s.Log.Warn("cannot renew the mount's session", "error", err)
 	}
 }
 
-// Expire ends a lease whose locks other clients may hold by now, and continues under a new session.
-// Only the first call for a lease has an effect.
+// Expire ends a lease whose session the cluster has ended, and continues under a new session. Only
+// the first call for a lease has an effect.
 func (s *Session) Expire(l *Lease) {
 	s.Fence.Lock()
-	if s.lease.Load() != l {
-		s.Fence.Unlock()
-		return
+	then := func() {}
+	if s.lease.Load() == l {
+		then = s.replace(l, len(s.Locked()) > 0)
 	}
-	l.over.Store(true)
-	locks, files := s.revoke()
-	err := s.backend.NewSession()
-	s.lease.Store(nil)
 	s.Fence.Unlock()
-	s.revoked(files)
-	s.log.Error("the mount's session expired: its locks are lost and unflushed changes were dropped; programs get EIO until they reopen their files",
-		"locks", locks, "files", len(files), "error", err)
+	then()
+}
+
+// replace begins the next session. lost says that l had locks. The caller holds Fence, and calls the
+// result without it.
+func (s *Session) replace(l *Lease, lost bool) (then func()) {
+	l.over.Store(true)
+	if lost {
+		s.losses.Add(1)
+	}
+	revoked := s.Revoke(lost)
+	var err error
+	if s.Backend.Session() == l.session {
+		err = s.Backend.NewSession()
+	}
+	s.lease.Store(nil)
+	l.wake()
+	return func() {
+		if revoked(); err != nil {
+			s.Log.Error("cannot start a new client session", "error", err)
+		}
+	}
 }
 
 // Close ends the session at unmount, so that its locks are freed before the lease expires. No
@@ -213,6 +261,7 @@ func (s *Session) Close(begin BeginFunc) {
 	l := s.lease.Swap(nil)
 	if l != nil {
 		l.over.Store(true)
+		l.wake()
 	}
 	s.Fence.Unlock()
 	if l == nil {
@@ -220,10 +269,10 @@ func (s *Session) Close(begin BeginFunc) {
 	}
 	ctx, done := begin()
 	defer done()
-	if err := s.backend.CloseLease(ctx); err != nil {
-		s.log.Warn("cannot close the mount's session; its locks will be released when the client lease expires", "error", err)
+	if err := s.Backend.CloseLease(ctx); err != nil {
+		s.Log.Warn("cannot close the mount's session; its locks will be released when the client lease expires", "error", err)
 	}
-	if err := s.backend.NewSession(); err != nil { // the backend may outlive the client
-		s.log.Warn("cannot start a new client session", "error", err)
+	if err := s.Backend.NewSession(); err != nil { // the backend may outlive the client
+		s.Log.Warn("cannot start a new client session", "error", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,8 @@ type mount struct {
 	crashed  atomic.Bool
 	changes  atomic.Int64 // requests that are not reads, or sent by the clock
 	requests atomic.Int64 // those, and reads
+	unheard  atomic.Bool  // the renewals of its session fail
+	refusing atomic.Bool  // its requests for a file's content fail
 	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
 
 	// moving is held by a rename, which flushes its file, and from an O_TRUNC until the write. The
@@ -66,6 +69,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	}
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", name), user.Authorize()
 	logAndSign := func(r *http.Request) error {
+		if m.unheard.Load() && r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/fs/sessions/") {
+			return object.Errorf(object.KindUnavailable, "the renewal is lost")
+		}
 		if log.Info(r.Method, "url", r.URL); !slices.Contains(periodic, path.Base(r.URL.Path)) {
 			if m.requests.Add(1); r.Method != http.MethodGet {
 				m.changes.Add(1)
@@ -73,6 +79,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		}
 		if m.spoiling.Load() && path.Base(r.URL.Path) == "batch" {
 			r.URL.RawQuery = "json=spoiled"
+		}
+		if m.refusing.Load() && path.Base(r.URL.Path) == "content" {
+			return object.Errorf(object.KindUnavailable, "the request is lost")
 		}
 		return sign(r)
 	}

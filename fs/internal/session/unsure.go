@@ -1,0 +1,84 @@
+package session
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A client whose lease is too old cannot know whether it still has its locks. It is unsure, and
+// waits until a renewal tells it.
+
+// lapse handles a lease that is too old. Without locks nothing depends on it, so it is given up.
+func (s *Session) lapse(l *Lease) {
+	s.Fence.Lock()
+	if s.lease.Load() != l || l.unsure.Load() != nil || l.fresh(s.Now()) {
+		s.Fence.Unlock()
+		return
+	}
+	locked := s.Locked()
+	if len(locked) == 0 {
+		then := s.replace(l, false)
+		s.Fence.Unlock()
+		then()
+		return
+	}
+	l.unsure.Store(new(make(chan struct{})))
+	s.Fence.Unlock()
+	s.Unsure(locked)
+	s.Log.Warn("the mount cannot confirm its locks; changes, and reads of locked files, wait until the cluster responds", "files", len(locked))
+}
+
+// confirm lets the client continue after a renewal, unless that is too old as well.
+func (s *Session) confirm(l *Lease) {
+	s.Fence.Lock()
+	was := l.fresh(s.Now()) && l.wake()
+	s.Fence.Unlock()
+	if was {
+		s.Log.Info("the cluster has confirmed the mount's locks; nothing was lost")
+	}
+}
+
+// Suspect ages the lease, after the cluster has refused a change because its session has ended. That
+// may have been an earlier session, so a renewal decides.
+func (s *Session) Suspect() {
+	if l := s.lease.Load(); l != nil {
+		l.renewedAt.Store(int64(s.Now() - l.period))
+		s.Current()
+	}
+}
+
+// await waits while the client is unsure. It returns the lease, or nil if there is none.
+func (s *Session) await(ctx context.Context) (*Lease, error) {
+	for {
+		if l := s.Current(); l != nil {
+			return l, nil
+		}
+		l := s.lease.Load()
+		if l == nil {
+			return nil, nil
+		}
+		if waiters := l.unsure.Load(); waiters != nil {
+			select {
+			case <-*waiters:
+			case <-ctx.Done():
+				cause := context.Cause(ctx)
+				return nil, object.Errorf(object.KindOf(cause), "the cluster has not confirmed the mount's locks: %w", cause)
+			}
+		}
+	}
+}
+
+// Gate returns the gate for work that begins now. It waits while the client is unsure, and fails with
+// ErrLocksLost once locks have been lost since this call.
+func (s *Session) Gate() sendgate.Gate {
+	before := s.losses.Load()
+	return func(ctx context.Context) error {
+		_, err := s.await(ctx)
+		if s.losses.Load() != before {
+			return ErrLocksLost
+		}
+		return err
+	}
+}
