@@ -120,6 +120,7 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
 	change := client.AttrChange{SetAttr: a, KillSuid: in.Valid&fuse.FATTR_KILL_SUIDGID != 0}
+	change.KeepPrivileges = f.grants.noteSetAttr(f.inodeID(in.NodeId), in.Pid, a)
 	if fh, ok := in.GetFh(); ok {
 		if h := f.handles.file(fh); h != nil && h.Writable {
 			change.Handle = h.Handle

@@ -31,6 +31,7 @@ type filesystem struct {
 	handles       handleTable
 	retries       openRetries
 	exits         exits
+	grants        grants
 	snapshotNodes *nodeTable[snapshotPath, *history.Node]
 }
 

@@ -19,6 +19,9 @@ func (f *filesystem) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name st
 	if in.NodeId == statsNode || client.CheckXattrName(name) != nil {
 		return f.opts.replyValue(nil, name, dest)
 	}
+	if name == object.XattrCapability {
+		f.grants.take(f.inodeID(in.NodeId), in.Pid)
+	}
 	r := f.request(cancel, in)
 	defer r.end()
 	all, err := f.client.XattrsFor(r, f.inodeID(in.NodeId), name)
@@ -131,6 +134,9 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
 	n, err := f.client.SetXattr(r, f.inodeID(in.NodeId), x)
+	if err == nil && name == object.XattrCapability {
+		f.grants.add(f.inodeID(in.NodeId), in.Pid)
+	}
 	return f.afterXattr(r, name, n, err)
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"syscall"
 	"time"
@@ -75,11 +76,44 @@ type AttrChange struct {
 	// KillSuid says that the caller may not keep the setuid and setgid bits of a file that it
 	// changes.
 	KillSuid bool
+	// KeepPrivileges says that a new owner, or the size that the file has, leaves those bits and the
+	// file's capabilities, whatever KillSuid says.
+	KeepPrivileges bool
 }
 
 // SetAttr changes attributes. An ftruncate, and any change to a file with unflushed writes, is sent
 // with the next flush.
-func (c *Client) SetAttr(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (n *object.Inode, err error) {
+func (c *Client) SetAttr(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (*object.Inode, error) {
+	if change.KeepPrivileges {
+		return c.changeKeepingPrivileges(caller, who, ino, change)
+	}
+	return c.changeAttr(caller, who, ino, change)
+}
+
+// changeKeepingPrivileges sets the capabilities again, which the cluster drops with every change of
+// owner or size.
+func (c *Client) changeKeepingPrivileges(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (*object.Inode, error) {
+	if err := c.flush(caller, ino); err != nil {
+		return nil, err
+	}
+	ctx, done := c.Ops.Begin(caller)
+	defer done()
+	before, err := c.pipeline.GetAttr(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	if change.Size != nil && *change.Size != before.Size {
+		return c.changeAttr(ctx, who, ino, change)
+	}
+	change.Mode, change.KillSuid = cmp.Or(change.Mode, &before.Mode), false
+	n, err := c.changeAttr(ctx, who, ino, change)
+	if capabilities := before.Xattrs[object.XattrCapability]; err == nil && capabilities != nil {
+		_, err = c.SetXattr(ctx, ino, Xattr{Name: object.XattrCapability, Value: capabilities})
+	}
+	return n, err
+}
+
+func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (n *object.Inode, err error) {
 	a, h := change.SetAttr, change.Handle
 	switch {
 	case a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize):
@@ -155,25 +189,24 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 
 // modeAfter returns a file's mode after a change of owner or size, or nil if it stays. The kernel
 // sends an empty change (idle) before a write, and for chown(path, -1, -1) without checking
-// permission.
+// permission. So only the owner's clears anything; a write does that by itself.
 func (c *Client) modeAfter(ctx context.Context, ino object.InodeID, who op.Caller, idle bool) (_ *uint32, err error) {
 	var n *object.Inode
+	hasWriters := false
 	if fl := c.Files.Get(ino); fl != nil {
-		n, idle = fl.View(), idle && fl.State().Writers == 0
+		n, hasWriters = fl.View(), fl.State().Writers > 0
 	} else if n, err = c.pipeline.GetAttr(ctx, ino); err != nil {
 		return nil, err
 	}
-	if n.IsDir() {
-		return nil, nil
-	}
 	switch mode := content.ModeWithoutSuid(n, who); {
-	case mode == n.Mode:
+	case n.IsDir() || mode == n.Mode:
 		return nil, nil
-	case idle && !who.IsRoot() && !who.Owns(n):
-		return nil, syscall.EPERM
-	default:
+	case !idle || who.IsRoot() || who.Owns(n):
 		return &mode, nil
+	case hasWriters:
+		return nil, nil
 	}
+	return nil, syscall.EPERM
 }
 
 // VersionAttr returns the attributes of a path in .versions, whose inode is ino. A version has its

@@ -1,0 +1,79 @@
+package fs_test
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// netRaw is the attribute of cap_net_raw=ep.
+var netRaw = append([]byte{1, 0, 0, 2, 0, 0x20, 0, 0}, make([]byte, 12)...)
+
+// privileges returns a file's mode, and whether it has the capabilities netRaw.
+func privileges(t *testing.T, path string) (mode uint32, capable bool) {
+	t.Helper()
+	var st unix.Stat_t
+	ok(t, unix.Stat(path, &st))
+	value := make([]byte, 64)
+	size, err := unix.Getxattr(path, object.XattrCapability, value)
+	if errors.Is(err, unix.ENODATA) {
+		return st.Mode & 0o7777, false
+	}
+	ok(t, err)
+	return st.Mode & 0o7777, bytes.Equal(value[:size], netRaw)
+}
+
+// The calls are those of a copy-up, but come from a program.
+func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
+	need.Root(t)
+	dir, _, _ := mount(t, nil)
+	f := openFile(t, dir+"/f")
+	ok(t, errors.Join(unix.Fsetxattr(int(f.Fd()), object.XattrCapability, netRaw, 0), unix.Fchmod(int(f.Fd()), 0o6755), f.Chown(0, 0)))
+	if mode, capable := privileges(t, f.Name()); mode != 0o755 || capable {
+		t.Errorf("the mode is %o; it has capabilities: %v", mode, capable)
+	}
+}
+
+// sharedMount is a mount that other users can reach.
+func sharedMount(t *testing.T) string {
+	need.Root(t)
+	dir, _, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	ok(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777)))
+	return dir
+}
+
+// asNobody runs a command as an unprivileged user.
+func asNobody(name string, args ...string) ([]byte, error) {
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	return cmd.CombinedOutput()
+}
+
+func TestOnlyAWriteOfAnotherUserClearsSetuid(t *testing.T) {
+	path := sharedMount(t) + "/f"
+	f := openFile(t, path)
+	ok(t, unix.Fchmod(int(f.Fd()), 0o4777))
+	_, _ = asNobody("chown", ":", path) // Linux refuses it
+	if mode, _ := privileges(t, path); mode != 0o4777 {
+		t.Fatalf("after another user's chown the mode is %o", mode)
+	}
+	for _, redirection := range []string{">>", "1<>", ">"} {
+		ok(t, unix.Fchmod(int(f.Fd()), 0o4777))
+		if out, err := asNobody("sh", "-c", "echo x "+redirection+path); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		if mode, _ := privileges(t, path); mode != 0o777 {
+			t.Errorf("after another user's %s the mode is %o", redirection, mode)
+		}
+	}
+}
