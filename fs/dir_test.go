@@ -3,6 +3,7 @@ package fs_test
 import (
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -99,4 +100,32 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 		calls := fake.Calls()
 		return calls["readdir"] == 3 && calls["lookup"] == 3 // the probe, and the last name of two pages
 	})
+}
+
+func TestListingOmitsTheNamesThatItsMountAdds(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	const files = 1100 // two pages
+	for i := range files {
+		fake.PutRaw(root(t, fake), fmt.Sprintf("f%04d", i), nil)
+	}
+	d, err := os.Open(dir)
+	ok(t, err)
+	defer d.Close()
+	names, err := d.Readdirnames(1)
+	ok(t, err)
+	ok(t, os.WriteFile(dir+"/new", nil, 0o600))
+	ok(t, os.Mkdir(dir+"/newdir", 0o700))
+	ok(t, os.Link(dir+"/f0000", dir+"/linked"))
+	ok(t, os.Rename(dir+"/f0001", dir+"/moved"))
+	ok(t, os.Rename(dir+"/f0002", dir+"/f1099"))
+	rest, err := d.Readdirnames(0)
+	ok(t, err)
+	if names = append(names, rest...); len(names) != files || names[len(names)-1] != "f1099" {
+		t.Errorf("the listing has %d names, want %d; it ends with %q", len(names), files, names[len(names)-5:])
+	}
+	_, err = d.Seek(0, 0)
+	ok(t, err)
+	if names, err = d.Readdirnames(0); err != nil || len(names) != files+2 {
+		t.Errorf("after a rewind it has %d names, want %d: %v", len(names), files+2, err)
+	}
 }

@@ -165,7 +165,7 @@ func New(t Target, o Options) *Client {
 	}
 	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
 		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
-	c.dirs = &dirLister{source: c.pipeline, cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
+	c.dirs = &dirLister{source: c.pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
 	c.Versions = &history.Versions{Backend: b, Drain: c.pipeline.Drain}
 	if source, ok := b.(history.Source); ok {
 		c.Snapshots = &history.Snapshots{Source: source, Live: c.pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,

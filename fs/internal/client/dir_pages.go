@@ -14,10 +14,11 @@ import (
 
 // dirLister serves directory listings.
 type dirLister struct {
-	source metacache.Source
-	cache  *metacache.Cache
-	memory *membuf.Limiter // for cached pages
-	hidden atomic.Int64    // entries dropped by filterVisible
+	source    metacache.Source
+	cache     *metacache.Cache
+	memory    *membuf.Limiter // for cached pages
+	additions *additions
+	hidden    atomic.Int64 // entries dropped by filterVisible
 
 	lookups [64]atomic.Uint32 // see lookupsIn
 }
@@ -68,6 +69,8 @@ type Dir struct {
 	// fetches a page of a synthetic directory; nil for a real one
 	fetch PageFunc
 
+	added map[uint64]struct{} // hashes of the names that it omits; guarded by additions.mu
+
 	mu      wait.Mutex // guards the fields below; held during this handle's requests
 	cursors []string   // cursors[p] fetches page p
 	short   []bool     // short[p] fixes page p's length, so that positions are stable
@@ -89,6 +92,7 @@ func (dl *dirLister) rewind(d *Dir) {
 	for _, p := range d.pages {
 		dl.memory.Release(p.memory)
 	}
+	dl.additions.end(d, true)
 	d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{}
 	d.lookups = dl.lookupsIn(d.ino).Load()
 }
@@ -128,6 +132,11 @@ func (dl *dirLister) page(ctx context.Context, d *Dir, number int, plus bool) (*
 	}
 	if err != nil {
 		return nil, err
+	}
+	if p.entries = dl.additions.omit(d, p.entries); next == "" {
+		dl.additions.end(d, false)
+	} else if d.fetch == nil {
+		dl.additions.begin(d)
 	}
 	if number == 0 && next != "" && len(p.entries) > 0 {
 		p.probe = &p.entries[0]

@@ -44,6 +44,7 @@ func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, m
 		undo()
 		return nil, stamp, err
 	}
+	c.dirs.additions.add(at)
 	c.cacheParent(made.Parent, stamp)
 	c.Events.NoteOwn(made.Inode)
 	return made.Inode, stamp, nil
@@ -65,6 +66,7 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 		undo()
 		return Entry{}, err
 	}
+	c.dirs.additions.add(at)
 	c.Events.NoteOwn(n)
 	return c.reference(at, n, stamp, false), nil
 }
@@ -115,6 +117,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
 		return err
 	}
+	adds := c.addsToListing(ctx, to)
 	undoFrom, undoTo := c.Events.Announce(from, !f.Exchange && !f.Whiteout), c.Events.Announce(to, false)
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
@@ -128,7 +131,9 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 		c.Inodes.InvalidateParents()
 	}
 	if err == nil {
-		c.Inodes.Rename(from, to, f.Exchange)
+		if c.Inodes.Rename(from, to, f.Exchange); adds {
+			c.dirs.additions.add(to)
+		}
 		return nil
 	}
 	undoFrom()
