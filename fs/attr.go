@@ -132,7 +132,7 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	}
 	f.kernel.BeforeSetAttr(n, a.Size != nil)
 	f.opts.convertAttr(&out.Attr, n)
-	out.SetTimeout(f.client.Cache.TTL())
+	out.SetTimeout(f.client.AttrTTL(n.ID, f.client.Cache.TTL()))
 	return fuse.OK
 }
 

@@ -55,7 +55,7 @@ type BatchCall struct {
 	// Unfilled marks a new file's name until its BatchFill. It needs Delegation.Trees.
 	Unfilled bool `json:"unfilled,omitempty"`
 	// Seen, if set, makes an unlink, rename, fill or setattr conditional on that state of its inode. It
-	// needs Delegation.Conditional.
+	// needs Delegation.Conditional. A create may set Ctime alone, to propose the new inode's ctime.
 	Seen SeenState `json:"seen,omitzero"`
 	// Part is set if Dir is split, to one of its DelegatedPage.Parts. The call counts as one in that
 	// partition, which has its Inode unless it unlinks that.

@@ -26,12 +26,15 @@ func (c *Client) show(n *object.Inode) *object.Inode {
 // GetAttr implements stat(2), and says for how long the frontend may cache the result. A directory or
 // FIFO that is gone at the cluster, but still in use here, has its last attributes and no links.
 func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
-	if n, left := c.cachedAttr(ino); n != nil {
+	if n, left := c.cachedAttr(ino); n != nil && !c.Cache.LacksCtime(ino) {
 		return c.show(c.atimes.overlay(n)), left, nil
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, err := c.rootOr(ctx, ino, c.getattr)
+	if err == nil && c.Cache.LacksCtime(ino) && c.pipeline.Drain(ctx) == nil { // in an outage, stat has the provisional one
+		n, err = c.getattr(ctx, ino)
+	}
 	if err == nil {
 		return c.show(n), c.Cache.TTL(), nil
 	}
@@ -41,6 +44,14 @@ func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.In
 		return n, c.Cache.TTL(), nil
 	}
 	return nil, 0, err
+}
+
+// AttrTTL limits for how long the frontend may cache attributes that do not come from GetAttr.
+func (c *Client) AttrTTL(ino object.InodeID, most time.Duration) time.Duration {
+	if c.Cache.LacksCtime(ino) {
+		return 0
+	}
+	return most
 }
 
 // cachedAttr returns the cached attributes of a directory or a clean open file, and their remaining

@@ -97,7 +97,7 @@ func (c *Client) reference(at object.Spot, n *object.Inode, stamp metacache.Stam
 		c.Inodes.SetDentry(n.ID, at)
 	}
 	c.Cache.PutXattrs(n, stamp, open)
-	return Entry{At: at, Inode: c.show(c.view(n)), Sent: stamp.Sent, NameTTL: nameTTL, AttrTTL: ttl}
+	return Entry{At: at, Inode: c.show(c.view(n)), Sent: stamp.Sent, NameTTL: nameTTL, AttrTTL: c.AttrTTL(n.ID, ttl)}
 }
 
 // trackName records a name given to the frontend, if it will be needed, and returns its TTL.

@@ -27,13 +27,36 @@ func (o outcomes) Committing(commit queue.Commit) {
 		results[i].Filled = n.Version == commit.Entry && slices.ContainsFunc(commit.Done, func(k *queue.Call) bool {
 			return k.Op == api.BatchFill && object.InodeID(k.Inode) == n.ID
 		})
-		if shown := c.cachedAttr(n.ID); shown != nil && c.queue.Pending()[n.ID] == commit.Changed[n.ID] {
+		if shown := c.cachedAttr(n.ID); shown != nil && c.queue.Pending()[n.ID] == commit.Changed[n.ID] && !c.lacksCtime(n.ID) {
 			results[i].ShownCtime = shown.Ctime
 		}
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	c.OnApplied(results)
+}
+
+// LacksCtime reports whether the cluster has yet to choose a file's ctime, so that no program may see
+// the provisional one. A create carries its ctime; a fill or a rename cannot.
+func (c *Cache) LacksCtime(ino object.InodeID) bool {
+	if !c.Writeback {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lacksCtime(ino)
+}
+
+func (c *Cache) lacksCtime(ino object.InodeID) bool {
+	if c.queue.Pending()[ino] == 0 {
+		return false
+	}
+	for k := range c.queue.All() {
+		if object.InodeID(k.Inode) == ino && (k.Op == api.BatchFill || k.Op == api.BatchRename) {
+			return true
+		}
+	}
+	return false
 }
 
 // Committed replaces the provisional inodes.

@@ -141,9 +141,12 @@ func (c *Cache) neverFill(ino object.InodeID) {
 	}
 }
 
-// Sealing has a file marked that a program may still write.
+// Sealing gives a file the ctime that stat has shown, and has it marked if a program may still write it.
 func (o outcomes) Sealing(k *queue.Call) {
 	c, ino := o.cache, object.InodeID(k.Inode)
+	if n := c.cachedAttr(ino); n != nil && !n.IsDir() {
+		k.Seen.Ctime = n.Ctime
+	}
 	if k.Unfilled = c.unfilled(ino) != nil && c.IsOpen(ino); !k.Unfilled {
 		c.neverFill(ino)
 	}

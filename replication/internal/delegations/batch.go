@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -51,7 +52,8 @@ type Call struct {
 	Content        []byte
 	Unfilled       bool // of a new file: its name is marked until an OpFill
 	// SeenChange and SeenCtime, unless 0, make the call conditional on that state of the inode that
-	// it unlinks, renames, fills or sets attributes of.
+	// it unlinks, renames, fills or sets attributes of. In a create, SeenCtime alone is the new inode's
+	// ctime, which programs may have seen.
 	SeenChange uint64
 	SeenCtime  int64
 }
@@ -317,6 +319,10 @@ func (svc *Service) ciphersFor(
 	return ciphers, nil
 }
 
+// maxCtimeSkew is how far from the node's clock the ctime of a queued create may be. A backup that
+// selects files by ctime must still find one that was queued throughout an outage.
+const maxCtimeSkew = 30 * time.Second
+
 // step returns the call's step, without a new file's content or a Fill.
 func (c Call) step() namespace.Step {
 	step, a := namespace.Step{At: c.At}, c.Attr
@@ -336,6 +342,9 @@ func (c Call) step() namespace.Step {
 		step.Put = &namespace.Put{Dir: c.Dir, Name: c.Name, Node: dentries.NewInode(c.Node.Type, c.Node), Umasked: c.Node.Umasked,
 			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Batched: true, Unfilled: c.Unfilled,
 				Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}}
+		if node := &step.Put.Node; c.SeenCtime > node.Ctime-int64(maxCtimeSkew) && c.SeenCtime < node.Ctime+int64(maxCtimeSkew) {
+			node.Ctime = c.SeenCtime
+		}
 	case OpUnlink:
 		step.Unlink = &namespace.Unlink{Dir: c.Dir, Name: c.Name, Mount: true}
 	case OpRename:
