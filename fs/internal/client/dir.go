@@ -90,10 +90,11 @@ func (c *Client) ReadDir(caller context.Context, d *Dir, l Listing, add func(Lis
 // Reference is Lookup for an entry that ReadDir is adding, if that needs no request. Listings omit
 // extended attributes, including ACLs, so entries that have any are left to a lookup.
 func (c *Client) Reference(d *Dir, l Listed) (_ Entry, ok bool) {
-	if l.Attr == nil || !l.Plain || l.DirEntry == l.page.probe || !c.Cache.Fresh(l.page.stamp) {
+	at := object.Spot{Dir: d.ino, Name: l.Name}
+	if l.Attr == nil || !l.Plain || l.DirEntry == l.page.probe || !c.Cache.Fresh(at, l.Attr, l.page.stamp) {
 		return Entry{}, false
 	}
-	return c.reference(object.Spot{Dir: d.ino, Name: l.Name}, l.Attr, l.page.stamp, false), true
+	return c.reference(at, l.Attr, l.page.stamp, false), true
 }
 
 // parentOf returns the inode of "..". The root is its own parent, as on other filesystems. So is a

@@ -193,7 +193,7 @@ func (f *Follower) Handle(e api.Event) {
 	case e.Kind == api.EventEntry && !f.Inodes.Has(dir):
 		f.Cache.Drop(dir)
 	case e.Kind == api.EventEntry:
-		f.Cache.Drop(dir, metacache.Listings)
+		f.Cache.NoteNameChange(at)
 		if cluster.IsLegalName(string(e.Name)) && !found {
 			f.dropEntry(at, object.InodeID(e.Removed), object.InodeID(e.Unlinked))
 		}
@@ -210,9 +210,8 @@ func (f *Follower) Handle(e api.Event) {
 	case e.Kind == api.EventInode:
 		f.Cache.NoteChange(ino, e.Index) // the inode's first response may be in flight
 		if !f.Inodes.NoteEvent(ino, e.Index) {
-			return // the listings of a walk survive changes elsewhere
+			return
 		}
-		f.Cache.Invalidate(metacache.Listings)
 		if survive {
 			f.Frontend.InvalidateInode(ino, false, e.Index) // attributes only
 			return

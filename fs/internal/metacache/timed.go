@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -50,9 +51,9 @@ const (
 type changeLog struct {
 	gen   uint64        // the generation: counts changes
 	stale [kinds]uint64 // entries that were requested before these generations are invalid
-	// latest and earlier have the changed inodes. The changes up to lostGen are in neither, and
-	// those up to earlierGen not in latest.
-	latest, earlier     map[object.InodeID]lastChange
+	// latest and earlier have the changed names, and the changed inodes as a Dir without a Name. The
+	// changes up to lostGen are in neither, and those up to earlierGen not in latest.
+	latest, earlier     map[object.Spot]lastChange
 	earlierGen, lostGen uint64
 }
 
@@ -84,12 +85,19 @@ func (c *Cache) Left(s Stamp) time.Duration { return max(0, min(s.ttl-time.Since
 // valid reports whether an entry may be served. The caller holds the lock.
 func (c *Cache) valid(s Stamp, k Kind) bool { return s.gen >= c.stale[k] && c.Left(s) > 0 }
 
-// Fresh reports whether the attributes in a listing may be served. One that was fetched before an
-// unlink must not bring the name back.
-func (c *Cache) Fresh(s Stamp) bool {
+// Fresh reports whether an entry of a listing, with its attributes n, may be served. One that was
+// fetched before an unlink must not bring the name back.
+func (c *Cache) Fresh(at object.Spot, n *object.Inode, s Stamp) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.valid(s, Listings)
+	return c.fresh(at, n, s)
+}
+
+func (c *Cache) fresh(at object.Spot, n *object.Inode, s Stamp) bool {
+	if _, _, isAlias := escape.AliasStem(at.Name); isAlias { // events have the real name
+		at.Name = ""
+	}
+	return c.valid(s, Listings) && !c.outdated(n, s) && c.lastChange(at).gen <= s.gen
 }
 
 // Invalidate invalidates all entries of some kinds, including responses in flight. It follows a
@@ -124,22 +132,38 @@ func (c *Cache) Drop(ino object.InodeID, some ...Kind) {
 func (c *Cache) NoteChange(ino object.InodeID, index uint64, some ...Kind) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.latest == nil || len(c.latest) >= maxChanges {
-		c.earlier, c.latest, c.lostGen, c.earlierGen = c.latest, map[object.InodeID]lastChange{}, max(c.lostGen, c.earlierGen), c.gen
-	}
-	c.invalidate(some...)
-	last := c.lastChange(ino)
-	if last.index = max(last.index, index); index == 0 {
-		last.gen = c.gen
-	}
-	c.latest[ino] = last
+	c.logChange(object.Spot{Dir: ino}, index, some...)
 	if d := c.timed[ino]; d != nil {
 		d.attr, d.noXattrs = nil, Stamp{}
 	}
 }
 
-func (l *changeLog) lastChange(ino object.InodeID) lastChange {
-	return cmp.Or(l.latest[ino], l.earlier[ino])
+// NoteNameChange invalidates a name and its directory's attributes, including responses in flight.
+// The other entries of the directory's listings stay valid.
+func (c *Cache) NoteNameChange(at object.Spot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.logChange(at, 0)
+	c.logChange(object.Spot{Dir: at.Dir}, 0)
+	if d := c.timed[at.Dir]; d != nil {
+		d.attr = nil
+	}
+}
+
+func (c *Cache) logChange(of object.Spot, index uint64, some ...Kind) {
+	if c.latest == nil || len(c.latest) >= maxChanges {
+		c.earlier, c.latest, c.lostGen, c.earlierGen = c.latest, map[object.Spot]lastChange{}, max(c.lostGen, c.earlierGen), c.gen
+	}
+	c.invalidate(some...)
+	last := c.lastChange(of)
+	if last.index = max(last.index, index); index == 0 {
+		last.gen = c.gen
+	}
+	c.latest[of] = last
+}
+
+func (l *changeLog) lastChange(of object.Spot) lastChange {
+	return cmp.Or(l.latest[of], l.earlier[of])
 }
 
 // InvalidateAll drops every record with a deadline, and the responses in flight, after events were
@@ -162,7 +186,7 @@ func (c *Cache) Outdated(n *object.Inode, s Stamp) bool {
 }
 
 func (c *Cache) outdated(n *object.Inode, s Stamp) bool {
-	last := c.lastChange(n.ID)
+	last := c.lastChange(object.Spot{Dir: n.ID})
 	return s.gen < max(c.lostGen, last.gen) || n.Change < last.index
 }
 

@@ -81,7 +81,7 @@ func (c *Cache) find(at object.Spot) (n *object.Inode, s Stamp, ok bool) {
 		return nil, s, false
 	}
 	n, p := d.entries[at.Name].attr, d.scan.page
-	if !c.valid(p.Stamp, Listings) || c.outdated(n, p.Stamp) {
+	if !c.fresh(at, n, p.Stamp) {
 		return nil, s, false
 	}
 	c.markUsed(d)
