@@ -149,19 +149,49 @@ func (m *Manager) Close(by context.Context, ch *content.Handle, owner uint64) er
 	}
 	ctx, stop := m.Ops.Wait(by)
 	defer stop()
-	return awaitUnlock(ctx, releaseAsync(fl, wholeFile(object.LockPOSIX, owner), m.releaseAtClose))
+	return m.awaitRelease(ctx, releaseAsync(fl, wholeFile(object.LockPOSIX, owner), m.releaseAtClose))
+}
+
+// awaitRelease is awaitUnlock for a close. A release lasts as long as an outage, so this leaves it to
+// the background once the cluster has accepted no data for an operation's timeout.
+func (m *Manager) awaitRelease(ctx context.Context, result <-chan error) error {
+	for since := time.Now(); ; {
+		left := m.Ops.Timeout - m.Writer.Stalled(since)
+		if left <= 0 {
+			return nil
+		}
+		select {
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(left):
+		}
+	}
 }
 
 // Release ends a handle: it flushes the file, and then releases the handle's flock and OFD locks. A
 // frontend does not name OFD owners then, so the handle remembers them. Meanwhile local requests see
 // the locks as being released.
 func (m *Manager) Release(ch *content.Handle) {
-	defer m.forgetIfClosed(ch.File)
 	h := m.handleOf(ch, false)
 	if h == nil {
 		m.Writer.Release(ch, func() {})
+		m.forgetIfClosed(ch.File)
 		return
 	}
+	result := make(chan error)
+	go func() {
+		defer close(result)
+		m.releaseHandle(h)
+		m.forgetIfClosed(ch.File)
+	}()
+	_ = m.awaitRelease(m.Ops.Context, result) // fails only when the client ends
+}
+
+// releaseHandle is Release for a handle that has asked for a lock.
+func (m *Manager) releaseHandle(h *handle) {
+	ch := h.content
 	fl, owners := h.file, h.lockOwners()
 	waits, dones := make([]func(), len(owners)), make([]func(), len(owners))
 	for i, o := range owners {

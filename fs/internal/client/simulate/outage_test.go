@@ -267,3 +267,22 @@ func TestSessionWithoutLocksEndsWithoutLoss(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseOfALockedFileDoesNotOutlastAnOutage(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		posix := wholeLock
+		posix.Class = object.LockPOSIX
+		must(t, r.holder.core.Lock(t.Context(), r.lock, posix, nil))
+		must(t, r.holder.core.SyncAll(t.Context()))
+		r.cutHolderOff()
+		closed := background(func() error {
+			defer r.holder.core.Release(r.lock)
+			return r.holder.core.Close(t.Context(), r.holder, r.lock, owner)
+		})
+		if time.Sleep(2*opTimeout + time.Second); len(closed) == 0 {
+			t.Error("close still waits")
+		}
+		sim.Net(t).Heal()
+		must(t, <-closed)
+	})
+}
