@@ -99,7 +99,11 @@ func (k *Kernel) dropUnverified(files []*File) {
 	}
 	mapped := procfs.MappedInodes()
 	for _, fl := range files {
-		if !mapped[fl.ID] {
+		switch {
+		case mapped[fl.ID]:
+		case k.table.quietFor(fl.ID) > 0: // it would void the reply that has the file's size
+			k.dropPages(fl.ID)
+		default:
 			fl.pages.noteDropped()
 			k.noteDropped(fl)
 			ctx, cancel := context.WithTimeout(k.ctx, pollInterval)
