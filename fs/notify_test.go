@@ -339,6 +339,40 @@ func TestNotifyReportsLostEvents(t *testing.T) {
 	w.Until("ATTRIB /")
 }
 
+func TestNotifyReportsWritesThatItCannotName(t *testing.T) {
+	fake := fstest.NewFake("b")
+	m := &notified{T: t, fake: fake, root: root(t, fake)}
+	var last object.InodeID
+	for i := range 2100 { // the index takes 2,048
+		last = fake.PutRaw(m.root, fmt.Sprintf("%04d", i), nil)
+	}
+	m.dir, m.server = mountOn(t, fake, func(o *fs.Options) { o.Notify, o.MemoryBytes = true, 16<<20 })
+	w := inotify.Watch(t, m.dir)
+	m.write(last, "text")
+	if w.Until("ATTRIB /"); m.missed("unnamed") == 0 {
+		t.Error("the missed write is not counted")
+	}
+}
+
+func TestNotifyReportsRemovalsInARemovedTree(t *testing.T) {
+	fake := fstest.NewFake("b")
+	m := &notified{T: t, fake: fake, root: root(t, fake)}
+	a := m.make(m.root, "a", object.TypeDirectory)
+	b := m.make(a, "b", object.TypeDirectory)
+	m.make(b, "f", object.TypeRegular)
+	m.dir, m.server = mountOn(t, fake, func(o *fs.Options) { o.Notify = true })
+	w := inotify.Watch(t, m.dir)
+	w.Add(m.dir+"/a", "a/")
+	w.Add(m.dir+"/a/b", "b/")
+	m.late(func() {
+		m.remove(b, "f")
+		ok(t, errors.Join(fake.Rmdir(t.Context(), a, "b"), fake.Rmdir(t.Context(), m.root, "a")))
+	})
+	if w.Until("ATTRIB /"); m.missed("removed") == 0 {
+		t.Error("the missed removals are not counted")
+	}
+}
+
 func TestUnmountEndsAReplayThatWaitsForTheCluster(t *testing.T) {
 	m := mountNotified(t, func(o *fs.Options) { o.OpTimeout = fs.Forever })
 	var waiting atomic.Bool

@@ -15,8 +15,10 @@ type index struct {
 	dirs   map[object.InodeID]map[string]dentry
 	links  map[object.InodeID][]object.Spot
 	listed map[object.InodeID]bool
-	size   int
-	limit  int
+	// partial has the directories of which it lacks names, for want of room or after an error.
+	partial map[object.InodeID]bool
+	size    int
+	limit   int
 }
 
 type dentry struct {
@@ -27,7 +29,8 @@ type dentry struct {
 }
 
 func newIndex(limit int) index {
-	return index{dirs: map[object.InodeID]map[string]dentry{}, links: map[object.InodeID][]object.Spot{}, listed: map[object.InodeID]bool{}, limit: limit}
+	return index{dirs: map[object.InodeID]map[string]dentry{}, links: map[object.InodeID][]object.Spot{}, listed: map[object.InodeID]bool{},
+		partial: map[object.InodeID]bool{}, limit: limit}
 }
 
 func (x *index) get(at object.Spot) dentry { return x.dirs[at.Dir][at.Name] }
@@ -40,6 +43,7 @@ func (x *index) put(at object.Spot, d dentry) {
 	}
 	if x.size >= x.limit {
 		for _, links := range x.links {
+			x.partial[links[0].Dir] = true
 			x.remove(links[0])
 			break
 		}
@@ -70,4 +74,5 @@ func (x *index) dropDir(dir object.InodeID) {
 		x.remove(object.Spot{Dir: dir, Name: name})
 	}
 	delete(x.listed, dir)
+	delete(x.partial, dir)
 }

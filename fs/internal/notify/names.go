@@ -50,7 +50,7 @@ func (r *Replayer) pathOf(ctx context.Context, dir object.InodeID, fresh bool) (
 func (r *Replayer) locate(ctx context.Context, dir object.InodeID) (at object.Spot, err error) {
 	n, err := r.Cluster.GetAttr(ctx, dir)
 	if err == nil && n.Parent != 0 {
-		err = r.list(ctx, n.Parent, func(e object.DirEntry) bool {
+		_, err = r.list(ctx, n.Parent, func(e object.DirEntry) bool {
 			if e.Inode == dir {
 				at = object.Spot{Dir: n.Parent, Name: e.Name}
 				r.index.put(at, dentry{ino: dir, isDir: true})
@@ -65,7 +65,8 @@ func (r *Replayer) locate(ctx context.Context, dir object.InodeID) (at object.Sp
 }
 
 // list calls visit, with the lock held, for the first entries of a directory until it returns false.
-func (r *Replayer) list(ctx context.Context, dir object.InodeID, visit func(object.DirEntry) bool) error {
+// whole says that it has reached the end.
+func (r *Replayer) list(ctx context.Context, dir object.InodeID, visit func(object.DirEntry) bool) (whole bool, _ error) {
 	for page, cursor := 0, ""; page < maxPages; page++ {
 		entries, next, err := r.Cluster.ReadDir(ctx, dir, cursor, pageSize, false)
 		stopped := false
@@ -73,10 +74,10 @@ func (r *Replayer) list(ctx context.Context, dir object.InodeID, visit func(obje
 			stopped = slices.ContainsFunc(entries, func(e object.DirEntry) bool { return cluster.IsLegalName(e.Name) && !visit(e) })
 		})
 		if cursor = next; err != nil || stopped || next == "" {
-			return err
+			return err == nil && !stopped, err
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // listDirs lists the kernel's directories into the index, unless that was done since a given time.
@@ -88,12 +89,17 @@ func (r *Replayer) listDirs(ctx context.Context, since time.Time) {
 	r.listedAt = time.Now()
 	dirs := r.Mount.Dirs()
 	r.locked(func() {
-		for dir := range r.index.listed {
-			if !r.Mount.Has(dir) {
-				r.index.dropDir(dir)
+		for _, known := range []map[object.InodeID]bool{r.index.listed, r.index.partial} {
+			for dir := range known {
+				if !r.Mount.Has(dir) {
+					r.index.dropDir(dir)
+				}
 			}
 		}
 		dirs = slices.DeleteFunc(dirs, func(dir object.InodeID) bool { return r.index.listed[dir] })
+		for _, dir := range dirs {
+			r.index.partial[dir] = true
+		}
 	})
 	r.nextList = time.Now().Add(9 * time.Since(r.listedAt))
 	for _, dir := range dirs {
@@ -101,7 +107,7 @@ func (r *Replayer) listDirs(ctx context.Context, since time.Time) {
 		if r.locked(func() { fits = r.index.size < r.MaxNames/2 && len(r.index.listed) < maxListed }); !fits {
 			return
 		}
-		_ = r.list(ctx, dir, func(e object.DirEntry) bool { // a directory that refuses is not asked again
+		whole, err := r.list(ctx, dir, func(e object.DirEntry) bool { // a directory that refuses is not asked again
 			if at := (object.Spot{Dir: dir, Name: e.Name}); r.index.get(at).ino == 0 {
 				r.index.put(at, dentry{ino: e.Inode, isDir: e.Type == object.TypeDirectory})
 			}
@@ -110,6 +116,10 @@ func (r *Replayer) listDirs(ctx context.Context, since time.Time) {
 		if ctx.Err() != nil {
 			return
 		}
-		r.locked(func() { r.index.listed[dir] = true })
+		r.locked(func() {
+			if r.index.listed[dir] = true; whole || cluster.IsGone(err) || object.IsKind(err, object.KindPermission) {
+				delete(r.index.partial, dir)
+			}
+		})
 	}
 }

@@ -90,7 +90,7 @@ type Replayer struct {
 	mu       sync.Mutex // guards the fields below; taken before the locks of Mount
 	queue    queue
 	index    index
-	lost     bool                   // changes were lost, and the directories have not been told yet
+	rescans  rescans
 	changing map[object.InodeID]int // local requests in flight
 	ownAttrs *simplelru.LRU[logEntry, struct{}]
 	call     *call // the system call in progress
@@ -104,10 +104,10 @@ func New(o Options) *Replayer {
 		replayed: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_notify_calls_total",
 			Help: "System calls that reported another client's change to inotify."}),
 		missed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_mount_notify_missed_total",
-			Help: "Times that inotify missed changes: events were lost (gap), too many were waiting (overflow), or one could not be replayed (error)."}, []string{"reason"})}
+			Help: "Times that inotify missed changes: events were lost (gap), too many were waiting (overflow), a file had no known name (unnamed), its directory was gone (removed), or one could not be replayed (error)."}, []string{"reason"})}
 	r.ownAttrs, _ = simplelru.NewLRU[logEntry, struct{}](maxOwnAttrs, nil) // the size is valid
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	for _, reason := range []string{"gap", "overflow", "error"} {
+	for _, reason := range []string{"gap", "overflow", "unnamed", "removed", "error"} {
 		r.missed.WithLabelValues(reason) // start at 0, so that the first is an increase
 	}
 	o.Metrics.MustRegister(r.replayed, r.missed)

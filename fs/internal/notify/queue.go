@@ -32,7 +32,8 @@ type change struct {
 	retried bool
 	ino     object.InodeID // 0 if the name was removed
 
-	at     object.Spot // zero for an inode
+	at     object.Spot    // zero for an inode
+	above  object.InodeID // the parent of at.Dir, which the kernel may forget when that is removed
 	entry  logEntry
 	old    object.InodeID // what the name led to, if the event says that it has lost a link
 	isDir  bool           // of ino, or else of old, as far as the kernel knew
@@ -123,8 +124,8 @@ func (r *Replayer) Observe(e api.Event, own bool) {
 
 // lose discards what depends on a complete series of events. The caller holds the lock.
 func (r *Replayer) lose(reason string) {
-	r.missed.WithLabelValues(reason).Inc()
-	r.queue, r.index, r.lost = newQueue(), newIndex(r.MaxNames), true
+	r.miss(reason)
+	r.queue, r.index = newQueue(), newIndex(r.MaxNames)
 }
 
 func (r *Replayer) observeName(e api.Event, own bool) {
@@ -135,7 +136,7 @@ func (r *Replayer) observeName(e api.Event, own bool) {
 	case !r.Mount.Has(c.at.Dir): // so nobody watches it
 		r.index.dropDir(c.at.Dir)
 	case cluster.IsLegalName(c.at.Name):
-		c.isDir = r.Mount.HasDir(cmp.Or(c.ino, c.old))
+		c.isDir, c.above = r.Mount.HasDir(cmp.Or(c.ino, c.old)), r.parentOf(c.at.Dir)
 		r.queue.push(c)
 	}
 }
@@ -150,6 +151,8 @@ func (r *Replayer) observeInode(e api.Event) {
 		}
 	case len(r.queue.items) < maxQueued/2 || len(r.namesOf(ino)) > 0:
 		r.queue.push(&change{arrived: time.Now(), ino: ino, edits: []edit{next}})
+	default:
+		r.miss("overflow")
 	}
 }
 

@@ -33,30 +33,18 @@ var (
 // run replays changes until Stop.
 func (r *Replayer) run() {
 	for r.ctx.Err() == nil {
+		idle := r.rescan()
 		var c *change
-		lost := false
 		r.locked(func() {
-			if lost, r.lost = r.lost, false; !lost && len(r.queue.items) > 0 {
+			if len(r.queue.items) > 0 {
 				c = r.queue.items[0]
 			}
 		})
-		switch {
-		case lost:
-			r.reportLoss()
-		case c == nil:
-			_ = r.wake.Sleep(r.ctx, time.Hour) // the loop checks ctx
-		default:
-			if c = r.takeWhenReady(c); c != nil {
-				r.replay(c)
-			}
+		if c == nil {
+			_ = r.wake.Sleep(r.ctx, max(idle, poll)) // the loop checks ctx
+		} else if c = r.takeWhenReady(c); c != nil {
+			r.replay(c)
 		}
-	}
-}
-
-// reportLoss raises IN_ATTRIB on each directory that the kernel has.
-func (r *Replayer) reportLoss() {
-	for _, dir := range r.Mount.Dirs() {
-		_ = r.attempt(func(ctx context.Context) error { return r.touchDir(ctx, dir) }) // the loss is counted
 	}
 }
 
@@ -124,11 +112,28 @@ func (r *Replayer) replay(c *change) {
 	case errors.Is(err, errUnreachable) && !c.retried:
 		c.retried = true
 		r.locked(func() { r.queue.push(c) })
+	case errors.Is(err, errUnreachable) && c.isName() && (c.ino == 0 || c.source != nil):
+		r.locked(func() { r.miss("removed", cmp.Or(c.source, c).above, c.at.Dir) })
 	case err == nil, errors.Is(err, errOutdated), errors.Is(err, errUnreachable), r.ctx.Err() != nil:
 	default:
-		r.missed.WithLabelValues("error").Inc()
+		r.locked(func() { r.miss("error", r.dirsOf(c)...) })
 		r.Log.Debug("cannot report a change to inotify", "inode", c.ino, "name", c.at.Name, "error", err)
 	}
+}
+
+// dirsOf returns the directories in which a change shows, as far as they are known. The caller holds the
+// lock.
+func (r *Replayer) dirsOf(c *change) (dirs []object.InodeID) {
+	switch {
+	case c.source != nil:
+		return []object.InodeID{c.at.Dir, c.source.at.Dir}
+	case c.isName():
+		return []object.InodeID{c.at.Dir}
+	}
+	for _, at := range r.namesOf(c.ino) {
+		dirs = append(dirs, at.Dir)
+	}
+	return dirs
 }
 
 // attempt calls f while the replay is not paused, and again if a pause has made it fail.
@@ -247,7 +252,11 @@ func (r *Replayer) edited(ctx context.Context, c *change) error {
 	var names []object.Spot
 	if r.locked(func() { names = r.namesOf(c.ino) }); len(names) == 0 {
 		r.listDirs(ctx, c.arrived)
-		r.locked(func() { names = r.namesOf(c.ino) })
+		r.locked(func() {
+			if names = r.namesOf(c.ino); len(names) == 0 {
+				r.missUnnamed()
+			}
+		})
 	}
 	var failure error
 	for _, at := range names {
