@@ -46,7 +46,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 // noteWalkStatus records the status of a request that the kernel may send while it walks a path.
 func (f *filesystem) noteWalkStatus(in *fuse.InHeader, st *fuse.Status) {
 	f.kernel.Paths.NoteStatus(in, st)
-	f.retries.noteStatus(in.Pid, st)
+	f.retries.noteStatus(in.Pid, st, f.retryWindow())
 }
 
 // fillEntry replies with an entry, which gives the kernel its reference.
@@ -122,7 +122,7 @@ func (f *filesystem) readlink(cancel <-chan struct{}, in *fuse.InHeader, atime b
 	path := f.kernel.Paths.Begin(ctx, f.inodeID(in.NodeId))
 	target, err := f.client.Readlink(ctx, f.inodeID(in.NodeId), atime)
 	if err := f.kernel.Paths.Finish(in.Pid, path, false); err != nil {
-		f.retries.begin(in.Pid, f.opts.CacheTTL) // the second walk may open what it finds
+		f.retries.begin(in.Pid, f.retryWindow()) // the second walk may open what it finds
 		return nil, status(err)
 	}
 	return []byte(target), statusOfInode(err)

@@ -64,7 +64,7 @@ func (f *filesystem) setLock(cancel <-chan struct{}, in *fuse.LkIn, block bool) 
 		defer stop()
 		waiting = ctx
 	}
-	f.retries.noteLookup(in.Pid, nil)
+	f.retries.end(in.Pid)
 	f.kernel.Paths.NoteLocked(in.Pid)
 	return statusOfInode(f.client.Lock(r, h.Handle, lockOf(in), waiting))
 }

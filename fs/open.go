@@ -27,7 +27,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	ino := f.inodeID(in.NodeId)
 	try := openAttempt{ino: ino, flags: in.Flags, killSuid: r.killsSuid(in.Mode & fuse.OPEN_KILL_SUIDGID),
 		linked: f.retries.found(in.Pid, ino), canRetry: f.retries.canRetry(in.Pid), path: f.kernel.Paths.Begin(ctx, ino)}
-	f.retries.noteLookup(in.Pid, nil)
+	f.retries.end(in.Pid)
 	return f.open(ctx, in.Pid, try, out)
 }
 
@@ -51,7 +51,7 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 	}
 	n := o.Inode
 	if outdated != nil || cluster.IsGone(err) || err == nil && (f.client.IsUnlinked(n) && !try.linked || try.canRetry && f.kernel.NeedsLookup(ctx, n, try.flags)) {
-		f.retries.begin(thread, f.opts.CacheTTL)
+		f.retries.begin(thread, f.retryWindow())
 		return statusStale
 	}
 	if err != nil {
@@ -130,7 +130,7 @@ func (h *handle) countAppender(delta int32) {
 
 // Create creates and opens a regular file. The name is visible to all clients when it returns.
 func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) (st fuse.Status) {
-	defer f.retries.noteStatus(in.Pid, &st)
+	defer f.retries.noteStatus(in.Pid, &st, f.retryWindow())
 	defer f.kernel.Paths.NoteOpened(&in.InHeader, &st)
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
@@ -141,12 +141,12 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 		return status(err)
 	}
 	at := f.dentry(&in.InHeader, name)
-	f.retries.noteLookup(in.Pid, nil)
+	last := f.retries.end(in.Pid)
 	if err := f.kernel.Paths.VerifyCreate(ctx, in.Pid, at.Dir); err != nil {
-		f.retries.begin(in.Pid, f.opts.CacheTTL)
+		f.retries.begin(in.Pid, f.retryWindow())
 		return status(err)
 	}
-	for range createTries {
+	for ctx.Err() == nil { // while other clients create the name and remove it again
 		h, e, err := f.client.Create(ctx, at, node, in.Flags)
 		if err == nil {
 			f.fillCreated(in, out, h, e)
@@ -154,11 +154,11 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 		if st = status(err); st != fuse.Status(syscall.EEXIST) || in.Flags&syscall.O_EXCL != 0 {
 			return st
 		}
-		if st = f.openExisting(ctx, in, at, out); st != fuse.ENOENT {
+		if st = f.openExisting(ctx, r, in, at, last, out); st != fuse.ENOENT {
 			return st
 		}
 	}
-	return statusStale
+	return status(context.Cause(ctx))
 }
 
 // Tmpfile creates and opens an unnamed regular file.

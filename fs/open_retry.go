@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,12 +18,8 @@ import (
 // that other mounts create and remove continuously. So the mount tracks which threads are on their
 // second attempt, and opens what that lookup found even if it has been unlinked since.
 
-const (
-	// createTries bounds how often Create finds a name taken and then gone.
-	createTries = 16
-	// maxRetries bounds the size of openRetries.
-	maxRetries = 1 << 10
-)
+// maxRetries bounds the size of openRetries.
+const maxRetries = 1 << 10
 
 // openRetries tracks the threads whose open got ESTALE. It is safe for concurrent use.
 type openRetries struct {
@@ -31,6 +30,8 @@ type openRetries struct {
 type openRetry struct {
 	until time.Time
 	found object.InodeID // by the thread's latest lookup
+	// missed says that this lookup found nothing, which ends the open unless it creates the name.
+	missed bool
 }
 
 // begin records that a thread's open will be retried.
@@ -46,31 +47,51 @@ func (r *openRetries) begin(thread uint32, ttl time.Duration) {
 }
 
 // noteStatus records the status of a request that may belong to an open: ESTALE uses up the
-// kernel's retry.
-func (r *openRetries) noteStatus(thread uint32, st *fuse.Status) {
-	if *st == statusStale && r.canRetry(thread) {
-		r.begin(thread, 0)
+// kernel's retry. What the second walk of another call finds must not be opened later.
+func (r *openRetries) noteStatus(thread uint32, st *fuse.Status, ttl time.Duration) {
+	if *st != statusStale || !r.canRetry(thread) {
+		return
 	}
+	if call := procfs.CurrentCall(thread); call == "" || !call.MayOpen() {
+		ttl = 0
+	}
+	r.begin(thread, ttl)
 }
 
 // canRetry reports whether the kernel is certain to retry a thread's open on ESTALE.
 func (r *openRetries) canRetry(thread uint32) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, used := r.m[thread]
-	return !used && thread != 0
+	again, used := r.m[thread]
+	return (!used || again.missed) && thread != 0
 }
 
-// noteLookup records what a thread looked up. nil means that its open has ended.
+// noteLookup records what a thread looked up, or with nil that it found nothing.
 func (r *openRetries) noteLookup(thread uint32, n *object.Inode) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if again, ok := r.m[thread]; ok && n != nil {
-		r.m[thread] = openRetry{again.until, n.ID}
-	} else {
+	switch again, ok := r.m[thread]; {
+	case !ok:
+	case n == nil:
+		r.m[thread] = openRetry{missed: true}
+	case again.missed:
 		delete(r.m, thread)
+	default:
+		r.m[thread] = openRetry{until: again.until, found: n.ID}
 	}
 }
+
+// end records that a thread's walk has ended, and reports whether that may have been its second.
+func (r *openRetries) end(thread uint32) (second bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, second = r.m[thread]
+	delete(r.m, thread)
+	return second || thread == 0
+}
+
+// retryWindow is how long after ESTALE an open may use what its second walk has found.
+func (f *filesystem) retryWindow() time.Duration { return max(f.opts.CacheTTL, metacache.ShortTTL) }
 
 // found reports whether the inode had its name during the thread's retried open.
 func (r *openRetries) found(thread uint32, ino object.InodeID) bool {
@@ -81,22 +102,74 @@ func (r *openRetries) found(thread uint32, ino object.InodeID) bool {
 
 // openExisting opens, for Create, a file that another client created after the kernel's lookup. It
 // returns ENOENT if the name is gone again. The kernel assumes that the file is new and checks no
-// permissions, so it must be a plain file owned by the caller, to whom no ACL applies. Any other
-// file gets ESTALE, which makes the kernel look it up and check.
-func (f *filesystem) openExisting(ctx context.Context, in *fuse.CreateIn, at object.Spot, out *fuse.CreateOut) fuse.Status {
+// permissions. While it has a retry left, it gets ESTALE for all but a plain file of the caller, and
+// then looks the file up and checks. On its last attempt the mount checks instead.
+func (f *filesystem) openExisting(ctx context.Context, r *request, in *fuse.CreateIn, at object.Spot, last bool, out *fuse.CreateOut) fuse.Status {
 	n, usable, reference, err := f.client.Existing(ctx, at)
 	if err != nil {
 		return status(err)
 	}
 	// A security module would refuse the open only after the truncation.
 	cuts := in.Flags&syscall.O_TRUNC != 0 && n.Size > 0
-	if cuts || n.Type != object.TypeRegular || f.opts.owner(n) != in.Uid || n.Mode&0o7711 != 0o600 || !usable {
-		f.retries.begin(in.Pid, f.opts.CacheTTL)
+	st := statusStale
+	switch {
+	case n.IsDir():
+		return fuse.Status(syscall.EISDIR)
+	case n.Type != object.TypeRegular: // only the kernel can follow a link, or open a FIFO or a device
+	case !cuts && f.opts.owner(n) == in.Uid && n.Mode&0o7711 == 0o600 && usable:
+		st = fuse.OK
+	case last:
+		st = f.checkOpen(ctx, in, at.Dir, n)
+	}
+	if st == statusStale {
+		f.retries.begin(in.Pid, f.retryWindow())
+	}
+	if st != fuse.OK {
+		return st
+	}
+	e := reference() // first, so that the open knows the name under which it saves a version
+	try := openAttempt{ino: n.ID, flags: in.Flags, linked: true}
+	if !r.IsRoot() {
+		try.killSuid = r
+	}
+	if st = f.open(ctx, in.Pid, try, &out.OpenOut); st != fuse.OK {
+		f.client.Forget(n.ID, 1)
+		if st == statusStale { // it is gone again
+			return fuse.ENOENT
+		}
+		return st
+	}
+	if in.Flags&syscall.O_TRUNC != 0 {
+		e.Inode = f.client.Files.Overlay(n)
+	}
+	f.fillEntry(&out.EntryOut, e)
+	return fuse.OK
+}
+
+// checkOpen checks the permissions for an open of an existing file. It returns ESTALE where only the
+// kernel can decide.
+func (f *filesystem) checkOpen(ctx context.Context, in *fuse.CreateIn, dir object.InodeID, n *object.Inode) fuse.Status {
+	var want uint32
+	if in.Flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		want |= unix.R_OK
+	}
+	if in.Flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != syscall.O_RDONLY {
+		want |= unix.W_OK
+	}
+	// After the truncation the kernel could still find the file being executed.
+	if in.Flags&syscall.O_TRUNC != 0 && n.Mode&0o111 != 0 && f.client.Inodes.IsOpen(n.ID) {
 		return statusStale
 	}
-	st := f.open(ctx, in.Pid, openAttempt{ino: n.ID, flags: in.Flags, linked: true}, &out.OpenOut)
-	if st == fuse.OK {
-		f.fillEntry(&out.EntryOut, reference())
+	ids, visible := procfs.IDsOf(in.Pid)
+	if f.opts.owner(n) != in.Uid {
+		// A sticky directory may protect other users' files, and the IDs in /proc may not be this mount's.
+		parent, _, err := f.client.GetAttr(ctx, dir)
+		if err != nil || parent.Mode&syscall.S_ISVTX != 0 || !visible || ids.UID != in.Uid || in.Flags&syscall.O_NOATIME != 0 {
+			return statusStale
+		}
 	}
-	return st
+	if !f.opts.permits(n, in.Uid, ids.Groups, want) && !procfs.OverridesPermissions(in.Pid) {
+		return fuse.EACCES
+	}
+	return fuse.OK
 }

@@ -6,12 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,6 +39,8 @@ func privileges(t *testing.T, path string) (mode uint32, capable bool) {
 func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
 	need.Root(t)
 	dir, _, _ := mount(t, nil)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	f := openFile(t, dir+"/f")
 	ok(t, errors.Join(unix.Fsetxattr(int(f.Fd()), object.XattrCapability, netRaw, 0), unix.Fchmod(int(f.Fd()), 0o6755), f.Chown(0, 0)))
 	if mode, capable := privileges(t, f.Name()); mode != 0o755 || capable {
@@ -45,11 +49,11 @@ func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
 }
 
 // sharedMount is a mount that other users can reach.
-func sharedMount(t *testing.T) string {
+func sharedMount(t *testing.T) (string, *fstest.Fake) {
 	need.Root(t)
-	dir, _, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	dir, fake, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
 	ok(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777)))
-	return dir
+	return dir, fake
 }
 
 // asNobody runs a command as an unprivileged user.
@@ -60,7 +64,8 @@ func asNobody(name string, args ...string) ([]byte, error) {
 }
 
 func TestOnlyAWriteOfAnotherUserClearsSetuid(t *testing.T) {
-	path := sharedMount(t) + "/f"
+	dir, _ := sharedMount(t)
+	path := dir + "/f"
 	f := openFile(t, path)
 	ok(t, unix.Fchmod(int(f.Fd()), 0o4777))
 	_, _ = asNobody("chown", ":", path) // Linux refuses it

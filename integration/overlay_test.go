@@ -92,6 +92,33 @@ func TestMountIsTheUpperDirectoryOfAnOverlay(t *testing.T) {
 	cli(t, n, "cluster", "check")
 }
 
+// A copy-up keeps setuid, setgid and capabilities. A chown through the overlay clears them.
+func TestOverlayCopyUpKeepsPrivileges(t *testing.T) {
+	t.Parallel()
+	need.Root(t)
+	need.FUSE(t)
+	n, lower := startNode(t), t.TempDir()
+	sh(t, lower, "for f in touched renamed chowned later; do echo $f > $f; chown 7:8 $f; chmod 6755 $f; done")
+	netRaw := append([]byte{1, 0, 0, 2, 0, 0x20, 0, 0}, make([]byte, 12)...)
+	for _, name := range []string{"touched", "renamed", "chowned", "later"} {
+		check(t, unix.Setxattr(filepath.Join(lower, name), "security.capability", netRaw, 0))
+	}
+	for bucket, flags := range map[string][]string{"default": nil, "writeback": {"--writeback"}} {
+		cli(t, n, "mb", bucket)
+		merged, unmount := mountOverlay(t, lower, mount(t, n, bucket, flags...).Dir, "redirect_dir=off")
+		sh(t, merged, "touch -c touched; mv renamed moved; chown 7:8 chowned; chmod 6755 later; chown 7:8 later")
+		for name, want := range map[string]uint32{"touched": 0o6755, "moved": 0o6755, "chowned": 0o755, "later": 0o755} {
+			var st unix.Stat_t
+			check(t, unix.Stat(filepath.Join(merged, name), &st))
+			_, err := unix.Getxattr(filepath.Join(merged, name), "security.capability", nil)
+			if st.Mode&0o7777 != want || st.Uid != 7 || (err == nil) != (want == 0o6755) {
+				t.Errorf("%s: %s has mode %o, want %o, and owner %d; reading its capabilities: %v", bucket, name, st.Mode&0o7777, want, st.Uid, err)
+			}
+		}
+		unmount()
+	}
+}
+
 // Both mounts have the directory cached, and the file's create may still be queued.
 func TestEveryMountSeesAWhiteout(t *testing.T) {
 	t.Parallel()

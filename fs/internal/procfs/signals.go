@@ -71,6 +71,15 @@ func IDsOf(thread uint32) (_ IDs, ok bool) {
 	return IDs{ids[0], ids[1:]}, true
 }
 
+// OverridesPermissions reports whether a thread has CAP_DAC_OVERRIDE in this process's user namespace.
+func OverridesPermissions(thread uint32) bool {
+	const dacOverride = 1 << 1
+	effective, _ := strconv.ParseUint(status(thread)["CapEff"], 16, 64) // 0 if it is not visible
+	theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/user", thread))
+	ours, _ := os.Readlink("/proc/self/ns/user")
+	return effective&dacOverride != 0 && err == nil && theirs == ours
+}
+
 // status returns the fields of proc_pid_status(5), or none if the thread is not visible.
 func status(thread uint32) map[string]string {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))

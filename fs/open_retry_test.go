@@ -1,0 +1,66 @@
+package fs_test
+
+import (
+	"context"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// contest has another client create the name "f" just before each create of the mount, and remove it
+// before each lookup but the one that follows.
+func contest(t *testing.T, fake *fstest.Fake, attr api.SetAttr) {
+	top, other := root(t, fake), context.WithValue(t.Context(), elsewhere{}, true)
+	var created atomic.Bool
+	fake.SetBefore(func(ctx context.Context, op string) (err error) {
+		switch {
+		case ctx.Value(elsewhere{}) != nil:
+		case op == "create":
+			created.Store(true)
+			_, _ = fake.Remove(other, top, "f")
+			_, err = fake.SetAttr(other, fake.PutRaw(top, "f", []byte("theirs")), attr)
+		case op == "lookup" && !created.Swap(false):
+			_, _ = fake.Remove(other, top, "f")
+		}
+		return err
+	})
+}
+
+func TestCreateOpensANameThatIsTakenTwice(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	contest(t, fake, api.SetAttr{Mode: new(uint32(0o755)), UID: new(uint32(os.Getuid()))})
+	f, err := os.Create(dir + "/f")
+	fake.SetBefore(nil)
+	ok(t, err)
+	line(t, f, "mine")
+	ok(t, f.Close())
+	if got := content(t, fake, "f"); got != "mine" {
+		t.Errorf("the file has %q", got)
+	}
+}
+
+func TestCreateChecksThePermissionsOfANameThatIsTakenTwice(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode, gid uint32
+		want      string
+	}{
+		"others may write":      {0o606, 0, "mine\n"},
+		"the group may write":   {0o660, 65534, "mine\n"},
+		"only the owner may":    {0o644, 0, "theirs"},
+		"all but the group may": {0o646, 65534, "theirs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, fake := sharedMount(t)
+			contest(t, fake, api.SetAttr{Mode: &c.mode, UID: new(uint32(0)), GID: &c.gid})
+			out, _ := asNobody("sh", "-c", "echo mine >"+dir+"/f")
+			fake.SetBefore(nil)
+			if got := content(t, fake, "f"); got != c.want || strings.Contains(string(out), "denied") != (got == "theirs") {
+				t.Errorf("the file has %q, want %q; the shell says %q", got, c.want, out)
+			}
+		})
+	}
+}
