@@ -43,6 +43,9 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 
 // Write buffers data. Close, Sync or a timer flushes it.
 func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (content.Written, error) {
+	if !w.Mapped { // those must not hold up the drop of their pages
+		c.locks.BeforeWrite(caller, h)
+	}
 	out, err := c.Writer.Write(caller, h, w)
 	if err == nil {
 		c.Metrics.written.Add(float64(len(w.Data)))

@@ -140,14 +140,28 @@ func (m *Manager) confirmGrant(by context.Context, ch *content.Handle) error {
 // ConfirmRead returns nil once the locks of a handle's file, if it has any, are known to have been in
 // force until now. Call it after a read, with the context of that.
 func (m *Manager) ConfirmRead(ctx context.Context, ch *content.Handle) error {
-	if m.Session.Current() == nil && m.Session.Peek() != nil {
-		if fl := m.fileOf(ch.File, false); fl != nil && fl.isLocked() {
-			if err := sendgate.Pass(ctx); err != nil {
-				return err
-			}
+	if m.isUnsureOf(ch.File) {
+		if err := sendgate.Pass(ctx); err != nil {
+			return err
 		}
 	}
 	return m.Writer.Check(ch)
+}
+
+// BeforeWrite gives a write to a locked file the chance to fail, rather than be buffered and dropped.
+func (m *Manager) BeforeWrite(by context.Context, ch *content.Handle) {
+	if m.isUnsureOf(ch.File) {
+		m.Session.AwaitBriefly(by)
+	}
+}
+
+// isUnsureOf reports whether a file has locks that the client is unsure of.
+func (m *Manager) isUnsureOf(cf *content.File) bool {
+	if m.Session.Current() != nil || m.Session.Peek() == nil {
+		return false
+	}
+	fl := m.fileOf(cf, false)
+	return fl != nil && fl.isLocked()
 }
 
 // lock takes a lock. granted is false if the request does not block and another lock conflicts.

@@ -27,7 +27,8 @@ type Lease struct {
 	over      atomic.Bool   // the locks are lost or released
 	// unsure is set while the lease is too old and has locks, and closed when that ends. Changes need
 	// Session.Fence.
-	unsure atomic.Pointer[chan struct{}]
+	unsure   atomic.Pointer[chan struct{}]
+	unsureAt atomic.Int64 // when that was last set, by Options.Now
 }
 
 // fresh reports whether the cluster is sure to have the locks. The last third of the period is the

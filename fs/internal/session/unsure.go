@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -9,6 +10,9 @@ import (
 
 // A client whose lease is too old cannot know whether it still has its locks. It is unsure, and
 // waits until a renewal tells it.
+
+// briefWait is for how long after becoming unsure the client expects a response to its renewal.
+const briefWait = 5 * time.Second
 
 // lapse handles a lease that is too old. Without locks nothing depends on it, so it is given up.
 func (s *Session) lapse(l *Lease) {
@@ -24,6 +28,7 @@ func (s *Session) lapse(l *Lease) {
 		then()
 		return
 	}
+	l.unsureAt.Store(int64(s.Now()))
 	l.unsure.Store(new(make(chan struct{})))
 	s.Fence.Unlock()
 	s.Unsure(locked)
@@ -66,6 +71,18 @@ func (s *Session) await(ctx context.Context) (*Lease, error) {
 				cause := context.Cause(ctx)
 				return nil, object.Errorf(object.KindOf(cause), "the cluster has not confirmed the mount's locks: %w", cause)
 			}
+		}
+	}
+}
+
+// AwaitBriefly waits while the client has only just become unsure. After a suspension it learns within
+// a round trip whether its session has ended.
+func (s *Session) AwaitBriefly(ctx context.Context) {
+	if l := s.lease.Load(); l != nil {
+		if left := time.Duration(l.unsureAt.Load()) + briefWait - s.Now(); left > 0 {
+			ctx, cancel := context.WithTimeout(ctx, left)
+			defer cancel()
+			_, _ = s.await(ctx) // the caller goes on either way
 		}
 	}
 }
