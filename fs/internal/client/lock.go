@@ -69,7 +69,7 @@ func (c *Client) revoke(lost bool) (then func()) {
 	if !lost {
 		return func() {
 			c.references.Resend()
-			c.opts.Log.Info("the mount continues under a new session; it held no locks, so nothing is lost")
+			c.opts.Log.Info("the mount's session expired; it held no locks, so nothing is lost")
 		}
 	}
 	queued := c.pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
