@@ -73,8 +73,8 @@ func (r *openRetries) noteLookup(thread uint32, n *object.Inode) {
 	switch again, ok := r.m[thread]; {
 	case !ok:
 	case n == nil:
-		r.m[thread] = openRetry{missed: true}
-	case again.missed:
+		r.m[thread] = openRetry{until: again.until, missed: true}
+	case again.missed && time.Now().After(again.until): // otherwise the first was a revalidation
 		delete(r.m, thread)
 	default:
 		r.m[thread] = openRetry{until: again.until, found: n.ID}
@@ -157,8 +157,10 @@ func (f *filesystem) checkOpen(ctx context.Context, in *fuse.CreateIn, dir objec
 		want |= unix.W_OK
 	}
 	// After the truncation the kernel could still find the file being executed.
-	if in.Flags&syscall.O_TRUNC != 0 && n.Mode&0o111 != 0 && f.client.Inodes.IsOpen(n.ID) {
-		return statusStale
+	if fl := f.client.Files.Get(n.ID); fl != nil && in.Flags&syscall.O_TRUNC != 0 && n.Mode&0o111 != 0 {
+		if open := fl.State(); open.Handles > open.Writers {
+			return statusStale
+		}
 	}
 	ids, visible := procfs.IDsOf(in.Pid)
 	if f.opts.owner(n) != in.Uid {

@@ -112,7 +112,7 @@ func (p *Paths) disregard(l link) {
 // NoteFound records a successful lookup. A second walk that cannot be recognized must not be refused
 // for the former name of what it finds.
 func (p *Paths) NoteFound(thread uint32, ino object.InodeID, at object.Spot) {
-	if !p.walks.noteFound(thread, ino) || !p.core.checksNames() {
+	if !p.walks.noteFound(thread, ino, at.Dir) || !p.core.checksNames() {
 		return
 	}
 	for _, other := range p.table.issuedNames(ino) {

@@ -74,14 +74,19 @@ func (w *walkTable) isRepeat(thread uint32, ino object.InodeID, isDir bool) bool
 
 // noteFound records a successful lookup. It reports whether that may be part of a second walk that
 // isRepeat cannot recognize.
-func (w *walkTable) noteFound(thread uint32, ino object.InodeID) (blind bool) {
+func (w *walkTable) noteFound(thread uint32, ino, dir object.InodeID) (blind bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r, ok := w.repeats[thread]; ok && r.ended {
-		delete(w.repeats, thread)
-	} else if ok {
+	switch r, ok := w.repeats[thread]; {
+	case !ok:
+	case !r.ended:
 		r.found = ino
 		w.repeats[thread] = r
+	// An open with O_CREAT looks a missing name up once more, and another client may have made it by then.
+	case r.found == dir && r.call.Creates() && time.Since(r.until) < blindWait:
+		w.repeats[thread] = repeatedWalk{call: r.call, until: time.Now().Add(blindWait), found: ino}
+	default:
+		delete(w.repeats, thread)
 	}
 	return thread == 0 && time.Since(w.blindAt) < blindWait
 }

@@ -14,6 +14,8 @@ import (
 // A thread that has sent a request may not be asleep yet, and Linux then shows no system call.
 const sleepPoll, sleepWait = 50 * time.Microsecond, 20 * time.Millisecond
 
+const amd64Open = 2 // other architectures have only openat
+
 // Call is a thread's system call with its arguments and addresses, as in proc_pid_syscall(5). It is
 // "" if that is unknown.
 type Call string
@@ -42,7 +44,23 @@ func (c Call) number() int {
 
 // MayOpen reports whether the call opens a file, or is unknown.
 func (c Call) MayOpen() bool {
-	const amd64Open = 2 // other architectures have only openat
 	number := c.number()
 	return c == "" || number == unix.SYS_OPENAT || number == unix.SYS_OPENAT2 || runtime.GOARCH == "amd64" && number == amd64Open
+}
+
+// Creates reports whether the call is known to be an open with O_CREAT.
+func (c Call) Creates() bool {
+	var argument int
+	switch number := c.number(); {
+	case number == unix.SYS_OPENAT:
+		argument = 3
+	case number == amd64Open && runtime.GOARCH == "amd64":
+		argument = 2
+	}
+	fields := strings.Fields(string(c))
+	if argument == 0 || argument >= len(fields) {
+		return false
+	}
+	flags, _ := strconv.ParseUint(fields[argument], 0, 64) // 0 after an error
+	return flags&unix.O_CREAT != 0
 }
