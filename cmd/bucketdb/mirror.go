@@ -46,7 +46,7 @@ command changes the settings that it names, and keeps the others. Only an admini
 		}
 		bucket := remote.BucketName(args[0])
 		m, err := client.Mirror(ctx, bucket)
-		if err != nil && !object.IsKind(err, object.KindNotFound) {
+		if err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindBucketNotFound) {
 			return "", err
 		}
 		if m.Remote != "" {

@@ -125,20 +125,22 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 	return c
 }
 
-// confirmDemotion asks or warns if a demotion may move changes out of a bucket, and reports whether it may.
+// confirmDemotion asks or warns if a demotion may move changes out of a bucket, and reports whether that is
+// to be expected.
 func (a *app) confirmDemotion(ctx context.Context, client *api.Client, bucket string, yes bool) (bool, error) {
-	m, err := client.Mirror(ctx, bucket)
-	if err != nil {
+	d, err := client.PreviewMirrorDemotion(ctx, bucket)
+	older := object.IsKind(err, object.KindNotSupported)
+	if err != nil && !older {
 		return false, err
 	}
-	d, err := client.PreviewMirrorDemotion(ctx, bucket)
-	if object.IsKind(err, object.KindNotSupported) {
-		d, err = guessDemotion(m), nil
+	m, err := client.Mirror(ctx, bucket)
+	if older {
+		d = guessDemotion(m)
 	}
 	if err != nil || !d.Unsent {
-		return false, err
+		return m.State == api.MirrorReceiving, err // an earlier demotion has done what this one reports
 	}
-	effect := fmt.Sprintf("moves the changes to %s since the last point out of the bucket, into a snapshot", cli.Quote(bucket))
+	effect := fmt.Sprintf("moves all changes since the last point out of bucket %s, into a snapshot", cli.Quote(bucket))
 	var text string
 	switch {
 	case m.State == api.MirrorPromoted:

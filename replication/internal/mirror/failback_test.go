@@ -318,7 +318,9 @@ func TestDemotionIsPreviewedAndADrillIsReportedBetweenRounds(t *testing.T) {
 		if target.demote().Saved == "" {
 			t.Error("no snapshot has the attribute of the root")
 		}
-		source.await("the end of the failure", func(m api.Mirror) bool { return !m.Failing })
+		if m := source.await("the end of the failure", func(m api.Mirror) bool { return !m.Failing }); strings.Contains(m.LastError, "demote") {
+			t.Errorf("the status still advises a demotion: %s", m.LastError)
+		}
 		source.put("more", nil)
 		previews(source, api.MirrorDemotion{})
 		target.link.whileClosed(func() { previews(source, api.MirrorDemotion{TargetError: "any", Unsent: true}) })

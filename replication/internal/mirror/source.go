@@ -51,11 +51,14 @@ func (svc *Service) commitOf(m *record, point object.TxID, age time.Duration) *c
 	return &commitRequest{Point: point, Age: age, Every: m.Every, Encrypted: new(svc.Cluster.Encrypts(m.Bucket) && !m.AllowUnencrypted)}
 }
 
+// promotedText begins the text of a promotedError. The rest is advice.
+const promotedText = "the target has been promoted"
+
 // promotedError is the failure of a source whose target has been promoted.
 type promotedError struct{ bucket, target string }
 
 func (e promotedError) Error() string {
-	return fmt.Sprintf("the target has been promoted, and takes no more points. To end a drill, run \"bucketdb mirror demote %s\" "+
+	return fmt.Sprintf(promotedText+", and takes no more points. To end a drill, run \"bucketdb mirror demote %s\" "+
 		"at the target's site, and this mirror continues. If that site has taken over, \"bucketdb mirror demote %s\" here "+
 		"moves all changes since the last point out of this bucket, into a snapshot, and makes the bucket read-only", e.target, e.bucket)
 }

@@ -40,6 +40,9 @@ func (svc *Service) describe(m *record) api.Mirror {
 	if m.Remote != "" && !m.State.ShowsBase() { // a target only remembers these
 		out.Remote, out.RemoteBucket, out.Rate, out.AllowUnencrypted = m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted
 	}
+	if !m.Failing && strings.HasPrefix(m.Error, promotedText) { // following its advice would do harm now
+		out.LastError = "the target had been promoted"
+	}
 	if !m.Base.ID.IsZero() {
 		out.Snapshot = m.Base.Snapshot
 	}
