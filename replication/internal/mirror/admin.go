@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -88,10 +89,45 @@ func (svc *Service) attachTarget(ctx context.Context, m *record) error {
 	if attach.Encrypted, err = p.mustEncrypt(svc.Cluster.Encrypts(m.Bucket)); err != nil {
 		return err
 	}
-	if _, err := p.call(ctx, request{Attach: attach}); err != nil {
+	if !m.Base.ID.IsZero() {
+		err = checkOlderTarget(ctx, p)
+	}
+	if err == nil {
+		_, err = p.call(ctx, request{Attach: attach})
+	}
+	if err != nil {
 		return refusedBy(m.Remote, err)
 	}
 	return nil
+}
+
+// checkOlderTarget refuses a demoted source that would lose its versions or SSE-C objects to a transfer,
+// unless a user's snapshot has them.
+func checkOlderTarget(ctx context.Context, p *peer) error {
+	target, err := p.call(ctx, request{})
+	switch {
+	case err != nil && !isRefusal(err):
+		return err
+	case err != nil, target.Promoted: // the attachment is refused too, and says why
+		return nil
+	case target.Settles:
+		return nil
+	}
+	status, err := p.client.Mirror(ctx, p.bucket)
+	if err != nil {
+		return err
+	}
+	b, err := p.client.Bucket(ctx, p.bucket)
+	if err != nil || status.LeftOut.CustomerKeyObjects == 0 && b.Versioning == "" {
+		return err
+	}
+	list, err := p.client.Snapshots(ctx, p.bucket, false)
+	base := slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Name == status.Snapshot })
+	if err != nil || base >= 0 && slices.ContainsFunc(list, func(s api.Snapshot) bool { return s.ID == list[base].ID && !s.Mirror && !s.Scheduled }) {
+		return err
+	}
+	return object.Errorf(object.KindVersion, "bucket %s has versions or SSE-C objects, and its cluster runs 0.3.0, which would destroy those that a point displaces: "+
+		"upgrade that cluster, or first keep them there with \"bucketdb snapshot create %[1]s\"", p.bucket)
 }
 
 // change applies a change to the record of a bucket that has a mirror.

@@ -31,7 +31,7 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 	if err != nil {
 		return nil, err
 	}
-	resp := &response{}
+	resp := &response{Settles: true}
 	if err := svc.handle(ctx, m, req, resp); err != nil {
 		if req.Attach == nil && req.Verify == nil && isRefusal(err) && ctx.Err() == nil && accepts(m, req.Source) == nil {
 			svc.noteRefusal(ctx, m, err)

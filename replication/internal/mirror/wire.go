@@ -46,6 +46,8 @@ type response struct {
 	More    bool           `cbor:"6,keyasint,omitempty"`
 	Entries []listedEntry  `cbor:"7,keyasint,omitempty"`
 	Sums    []windowResult `cbor:"8,keyasint,omitempty"`
+	// Settles means that the target keeps what a point displaces. One of 0.3.0 does not.
+	Settles bool `cbor:"9,keyasint,omitempty"`
 }
 
 type position = namespace.MirrorPosition
