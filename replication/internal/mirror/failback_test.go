@@ -11,10 +11,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // switchTo makes a planned switch from a source to its target, and reverses the mirror.
@@ -102,11 +105,14 @@ func (s *site) versions() map[string][]version {
 	must(s.t, err)
 	all := map[string][]version{}
 	for _, v := range page.Versions {
-		if v.Marker || v.Inode.IsDir() {
+		if v.Marker || v.Inode.Type != object.TypeRegular {
 			continue
 		}
 		r, err := s.node().OpenVersion(s.t.Context(), bucket, v.Key, v.ID)
 		must(s.t, err)
+		if v.Inode.SSE.Customer() {
+			must(s.t, r.Unlock(customerKey().Key))
+		}
 		var content bytes.Buffer
 		err = r.WriteRange(s.t.Context(), &content, 0, v.Inode.Size)
 		r.Close()
@@ -174,6 +180,47 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The second site makes random changes, and the first is promoted in the middle of a transfer.
+func TestSearchForLostVersions(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		c := changer{testrand.New(t)}
+		first, second := newPair(t, simcluster.Options{Nodes: 1, LargeDirectory: 4 * c.IntN(2)})
+		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		c.run(first, 80)
+		for range 5 {
+			first.putSecret(c.dir() + c.pick("g", "secret"))
+		}
+		first.addMirror()
+		first.awaitSent()
+		before := first.versions()
+		first.switchTo(second)
+		time.Sleep(time.Minute)
+		for left := need.Size(4, 20); left > 0; left-- {
+			second.awaitSent()
+			var stop *trap
+			first.link.whileClosed(func() { c.run(second, 1+c.IntN(60)); stop = first.link.stopAt(1 + c.Int64N(9)) })
+			stop.await(t, time.Duration(c.Int64N(int64(30*time.Millisecond))))
+			first.link.closed.Store(left == 1)
+			first.crash()
+			close(stop.release)
+		}
+		first.promote()
+		kept := map[string]bool{}
+		for _, list := range first.versions() {
+			for _, v := range list {
+				kept[v.content] = true
+			}
+		}
+		for key, list := range before {
+			for _, v := range list {
+				if !kept[v.content] {
+					t.Errorf("version %s of %s is lost", v.id, key)
+				}
+			}
+		}
+	})
 }
 
 func TestSettlingSurvivesCrashes(t *testing.T) {

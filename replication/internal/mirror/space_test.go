@@ -64,6 +64,16 @@ func TestPointsThatFitArriveUnderEqualQuotas(t *testing.T) {
 	})
 }
 
+// wantPromptly fails unless a change arrives before a source's patience with a refused point has ended.
+func (s *site) wantPromptly(change func()) {
+	s.t.Helper()
+	start := time.Now()
+	change()
+	if s.awaitSent(); time.Since(start) > 5*every {
+		s.t.Errorf("the refused point has given way only after %v", time.Since(start))
+	}
+}
+
 func TestPointBeyondTheQuotaIsNotCommittedAndGivesWay(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
@@ -92,6 +102,13 @@ func TestPointBeyondTheQuotaIsNotCommittedAndGivesWay(t *testing.T) {
 		source.awaitSent()
 		target.shows(source.tree())
 		target.await("no failure", func(m api.Mirror) bool { return !m.Failing })
+
+		must(t, source.node().LinkObject(t.Context(), bucket, "a", bucket, "link"))
+		source.awaitSent()
+		source.put("a", testrand.Bytes(3, 250_000))
+		source.awaitFailure("the target is full")
+		source.wantPromptly(func() { source.remove("a") })
+		target.shows(source.tree())
 	})
 }
 
@@ -115,13 +132,18 @@ func TestTargetBeyondItsQuotaTakesPointsThatDoNotGrow(t *testing.T) {
 func TestPointWithARefusedFileGivesWay(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
-		source.addMirror()
-		source.awaitSent()
+		source.put("large", testrand.Bytes(1, 500_000))
 		_, err := source.node().Put(t.Context(), bucket, "odd", bytes.NewReader(nil), replication.PutOptions{ETag: strings.Repeat("e", 70_000)})
 		must(t, err)
+		slow := settings()
+		slow.Rate = 16 << 10
+		_, err = source.admin.SetMirror(t.Context(), bucket, slow)
+		must(t, err)
 		source.awaitFailure(`"odd"`)
-		source.put("odd", []byte("larger, and ordinary"))
-		source.awaitSent()
+		source.wantPromptly(func() {
+			source.remove("large")
+			source.put("odd", []byte("ordinary"))
+		})
 		target.shows(source.tree())
 	})
 }
