@@ -92,8 +92,8 @@ func (a *app) mirrorDemoteCommand() *cobra.Command {
 read-only, and its target gets the rest. Then promote the target, at its site.
 
 If the target was promoted already, this bucket returns to the last point that both have. Its later
-changes leave the bucket, and a snapshot keeps them. Before that, the command asks on a terminal, and
-warns otherwise. In both cases 'bucketdb mirror add' at the other site then reverses the mirror.
+changes leave the bucket, and a snapshot keeps them. Before that, the command asks on a terminal,
+and warns otherwise. In both cases 'bucketdb mirror add' at the other site then reverses the mirror.
 
 To end a drill, run the command at the promoted target, not at the source.
 
