@@ -33,6 +33,7 @@ const (
 	codeTooSmall             code = "EntityTooSmall"
 	codeIncompleteBody       code = "IncompleteBody"
 	codeInsufficientStorage  code = "InsufficientStorage"
+	codeQuotaExceeded        code = "QuotaExceeded"
 	codeInternal             code = "InternalError"
 	codeInvalidArgument      code = "InvalidArgument"
 	codeInvalidBucketName    code = "InvalidBucketName"
@@ -114,6 +115,8 @@ func verdictOf(c code) verdict {
 		return verdict{400, "You did not provide the number of bytes specified by the Content-Length HTTP header"}
 	case codeInsufficientStorage:
 		return verdict{507, "No space left on device."}
+	case codeQuotaExceeded:
+		return verdict{507, "The bucket's quota does not allow this request."}
 	case codeInternal:
 		return verdict{500, "We encountered an internal error, please try again."}
 	case codeInvalidBucketName:
@@ -240,8 +243,10 @@ func codeOf(k object.Kind) code {
 		return codeKeyTooLong
 	case object.KindTooLarge:
 		return codeTooLarge
-	case object.KindNoSpace, object.KindQuota:
+	case object.KindNoSpace:
 		return codeInsufficientStorage
+	case object.KindQuota:
+		return codeQuotaExceeded
 	case object.KindPermission, object.KindUnauthenticated, object.KindReadOnly:
 		return codeAccessDenied
 	case object.KindPrecondition:
