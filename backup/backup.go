@@ -31,6 +31,8 @@ type Report struct {
 	Problems []Problem
 	// NoSnapshot is why a backup could not use a snapshot, and so read the bucket file by file.
 	NoSnapshot error
+	// AlreadyRestored means that a restore found every name in its bucket, and changed nothing.
+	AlreadyRestored bool
 }
 
 // Problem is a name that did not make it.

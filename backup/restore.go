@@ -19,12 +19,13 @@ const attrRestoring = "user.bucketdb.restoring"
 
 // restoring is one restore of one snapshot.
 type restoring struct {
-	dir     *Dir
-	client  *api.Client
-	o       Options
-	bucket  string
-	root    object.InodeID
-	resumed bool // some of it may be there
+	dir      *Dir
+	client   *api.Client
+	o        Options
+	bucket   string
+	root     object.InodeID
+	resumed  bool // some of it may be there
+	occupied bool // the bucket has names, and no restore in progress
 
 	mu     sync.Mutex // guards what follows
 	report Report
@@ -46,7 +47,8 @@ type link struct {
 }
 
 // Restore makes a bucket of a snapshot. It replaces nothing: the bucket must be new, empty, or what this restore left of it
-// when it was broken off. Files appear whole, with all that belongs to them, or not at all.
+// when it was broken off. Files appear whole, with all that belongs to them, or not at all. A bucket into which
+// the snapshot has been restored already is left alone, and reported as such.
 func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucket string, o Options) (Report, error) {
 	in, err := openSnapshot(s.path)
 	if err != nil {
@@ -56,6 +58,10 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 	t := &restoring{dir: d, client: client, o: o, bucket: bucket, linked: map[api.Name]object.InodeID{}}
 	if err := t.begin(ctx, s, in.Header.Bucket); err != nil {
 		return Report{}, err
+	}
+	if t.occupied {
+		err := t.confirm(ctx, in)
+		return t.report, err
 	}
 	dirs, links, err := t.files(ctx, in)
 	if err == nil {
@@ -108,7 +114,11 @@ func (t *restoring) resume(ctx context.Context, mark string) error {
 		return err
 	}
 	if len(list) > 0 {
-		return object.Errorf(object.KindBucketExists, "bucket %s exists and is not empty, and a restore never overwrites", t.bucket)
+		if root.Xattrs[attrRestoring] != nil { // another snapshot's restore is unfinished
+			return t.errOccupied()
+		}
+		t.occupied = true
+		return nil
 	}
 	return t.client.SetXattr(ctx, t.root, attrRestoring, []byte(mark), false, false)
 }

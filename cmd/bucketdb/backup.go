@@ -217,7 +217,11 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	if err != nil {
 		return 0, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))
 	}
-	a.printReport(report, "%s: %d names, %s, as of %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name))
+	already := ""
+	if report.AlreadyRestored {
+		already = ", already restored"
+	}
+	a.printReport(report, "%s: %d names, %s, as of %s%s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name), already)
 	return report.Missing, nil
 }
 
