@@ -37,15 +37,51 @@ only once. The user can create and own buckets, and use other buckets as granted
   bucketdb user add ana > ana.credentials
   bucketdb grant ana photos read`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
-		if err := client.AddUser(ctx, args[0]); err != nil {
+		name := args[0]
+		if err := client.AddUser(ctx, name); err != nil {
 			return err
 		}
-		made, err := client.AddKey(ctx, args[0], "")
-		if err != nil {
-			return cli.Advise(err, "The user was created without a key; add one with 'bucketdb key add %s'", args[0])
+		made, err := client.AddKey(ctx, name, "")
+		if err == nil {
+			err = a.printCredentials(made)
 		}
-		return a.printCredentials(made)
+		if err != nil {
+			return undoUserAdd(ctx, client, name, err)
+		}
+		a.warnOfOwnedBuckets(ctx, client, name)
+		return nil
 	})
+}
+
+// undoTimeout bounds the removal of a user whose creation has failed or was interrupted.
+const undoTimeout = 10 * time.Second
+
+// undoUserAdd removes a new user whose key nobody has got, so that the command can be repeated.
+func undoUserAdd(ctx context.Context, client *api.Client, name string, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	if err := client.RemoveUser(ctx, name); err != nil {
+		return cli.Advise(cause, "The user was created and could not be removed again (%v); run 'bucketdb user rm %s' before you retry", err, name)
+	}
+	return cause
+}
+
+// warnOfOwnedBuckets names the buckets that a new user gets, because a bucket records its owner by name.
+func (a *app) warnOfOwnedBuckets(ctx context.Context, client *api.Client, name string) {
+	buckets, err := client.Buckets(ctx)
+	if err != nil {
+		fmt.Fprintf(a.io.err, "warning: cannot check whether the name %s already owns buckets: %v\n", cli.Quote(name), err)
+	}
+	var owned []string
+	for _, b := range buckets {
+		if b.Owner == name {
+			owned = append(owned, cli.Quote(string(b.Name)))
+		}
+	}
+	if len(owned) > 0 {
+		fmt.Fprintf(a.io.err, "warning: the name %s already owns %s, to which the new user has full access: %s\n",
+			cli.Quote(name), plural(len(owned), "bucket"), strings.Join(owned, ", "))
+	}
 }
 
 func (a *app) printCredentials(c api.Credentials) error {

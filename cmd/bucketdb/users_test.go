@@ -36,3 +36,29 @@ func TestARotatedKeyIsNotLost(t *testing.T) {
 		t.Errorf("%d, %+v: %s", code, k, errs)
 	}
 }
+
+func TestFailedUserAddLeavesNoUser(t *testing.T) {
+	s := newSession(t)
+	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "/keys") {
+			r.Header.Set("Via", "1.1 proxy") // a node without credentials refuses that
+		}
+		node.ServeHTTP(w, r)
+	})
+	if code, _, _ := refusing.run("user", "add", "ana"); code == 0 {
+		t.Fatal("the user is added without a key")
+	}
+	s.ok("user", "add", "ana")
+}
+
+func TestUserAddWarnsOfBucketsThatTheNameOwns(t *testing.T) {
+	s := newSession(t)
+	_, err := s.Client.CreateBucket(t.Context(), "left-behind", "ana")
+	s.Check(err)
+	for name, warned := range map[string]bool{"ana": true, "ben": false} {
+		code, out, errs := s.run("user", "add", name)
+		if code != 0 || strings.Contains(errs, "left-behind") != warned || strings.Contains(out, "left-behind") {
+			t.Errorf("adding %s exits with %d: %s", name, code, errs)
+		}
+	}
+}
