@@ -26,6 +26,7 @@ func TestEcosystemViews(t *testing.T) {
 	p := open(t, "")
 	p.begin()
 	p.given(map[string]string{"trip/a.txt": "22", "trip/b <i>.txt": "333", "trip/c.txt": "1", "trip/raw/d.txt": "4444"})
+	p.do(show("files"), says(".card", "one copy (3 with more nodes)"), show("admin"), says("td", "one copy (3 with more nodes)"))
 	p.sizes()
 	p.sorting()
 	p.zip()

@@ -1,6 +1,6 @@
 // Buckets, users and their keys, and what they may do.
 import { get, send } from "./api.js";
-import { changeCompression, changeEncryption, changeQuota, changeStorage, changeVersioning, createBucket, deleteBucket, storageOf, usageLabels } from "./buckets.js";
+import { changeCompression, changeEncryption, changeQuota, changeStorage, changeVersioning, createBucket, deleteBucket, storageLabels, usageLabels } from "./buckets.js";
 import { ask, complain, field, h, menu, say, table } from "./dom.js";
 import { address } from "./files.js";
 import { bytes, count, when } from "./format.js";
@@ -19,17 +19,19 @@ export function accessView() {
 }
 
 async function showBuckets(place, usage, load) {
+  const stored = storageLabels(true);
   const { buckets } = await get("/buckets");
   place.replaceChildren(buckets.length ? table(["Name", "Owner", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
-    h("a", { href: address(b.name) }, b.name), b.owner || "–", usage.label(b.name), keptText(b), quotaText(b.quota), when(b.created),
+    h("a", { href: address(b.name) }, b.name), b.owner || "–", usage.label(b.name), h("span", {}, stored(b.storage), keptText(b)), quotaText(b.quota), when(b.created),
     menu(`Actions for ${b.name}`, () => [["Change storage…", () => changeStorage(b, load)], ["Compression…", () => changeCompression(b, load)], ["Quota…", () => changeQuota(b.name, load).catch(complain)],
       ["Versions…", () => changeVersioning(b, load)], ["Encryption…", () => changeEncryption(b, load)], ["Lifecycle…", () => changeLifecycle(b.name, load).catch(complain)],
       ["Policy…", () => editPolicy(b.name).catch(complain)], ["Delete…", () => deleteBucket(b.name, load), true]]),
   ])) : h("p", { class: "note" }, "No buckets yet. Create one to begin."));
 }
 
-function keptText({ storage, compression, encryption }) {
-  return [storageOf(storage), compression === "none" ? "not compressed" : compression, encryption && "encrypted"].filter(Boolean).join(", ");
+// keptText continues a storage label.
+function keptText({ compression, encryption }) {
+  return [compression === "none" ? "not compressed" : compression, encryption && "encrypted"].filter(Boolean).map((text) => `, ${text}`).join("");
 }
 
 function quotaText({ bytes: size, files } = {}) {

@@ -8,6 +8,28 @@ export function storageOf({ type, copies, data, parity }) {
   return type === "rs" ? `${data}+${parity} shards` : copies === 1 ? "one copy" : `${copies} copies`;
 }
 
+/**
+ * storageLabels makes elements that say how a bucket is stored. A cluster keeps at most one copy on
+ * each node, so they are corrected once the number of nodes is known.
+ * @param {boolean} seesCluster whether the user may list the nodes
+ * @returns {(storage: object) => HTMLElement}
+ */
+export function storageLabels(seesCluster) {
+  const members = seesCluster
+    ? get("/cluster/nodes").then(({ nodes }) => nodes.filter((n) => n.state !== "removed").length, () => null)
+    : Promise.resolve(null);
+  return (storage) => {
+    const several = storage.type !== "rs" && storage.copies > 1;
+    const element = h("span", {}, `${several ? "up to " : ""}${storageOf(storage)}`);
+    if (several) {
+      members.then((nodes) => {
+        if (nodes) element.textContent = nodes < storage.copies ? `${storageOf({ copies: nodes })} (${storage.copies} with more nodes)` : storageOf(storage);
+      });
+    }
+    return element;
+  };
+}
+
 // held is what a bucket has, and how much it may have.
 export function held({ bytes: size, files }, quota = {}) {
   const of = (now, most) => (most ? `${now} of ${most}` : now);

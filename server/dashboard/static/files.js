@@ -1,6 +1,6 @@
 // Buckets, and what is in them.
 import { get, located, objectPath, Problem, request, send } from "./api.js";
-import { createBucket, held, storageOf, usageLabels } from "./buckets.js";
+import { createBucket, held, storageLabels, usageLabels } from "./buckets.js";
 import { deletedSource, undelete } from "./deleted.js";
 import { describe, share, versions } from "./details.js";
 import { ask, complain, field, h, icon, menu, say, sentence } from "./dom.js";
@@ -29,14 +29,14 @@ export function filesView([bucket, ...path], login) {
   return bucket ? folderView(bucket, path.join("/").replace(/([^/])$/, "$1/"), login) : bucketsView(login);
 }
 
-function bucketsView() {
+function bucketsView(login) {
   const list = h("div", {}, h("p", { class: "note" }, "…"));
-  const usage = usageLabels();
+  const usage = usageLabels(), stored = storageLabels(Boolean(login.role));
   const create = () => createBucket((name) => { location.hash = address(name); });
   const element = h("div", {}, h("div", { class: "bar" }, h("h1", {}, "Files"), h("button", { class: "primary", onclick: create }, "New bucket")), list);
   get("/buckets").then(({ buckets }) => list.replaceChildren(buckets.length
     ? h("ul", { class: "buckets" }, buckets.map((b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name), usage.label(b.name),
-        h("span", { class: "note" }, [b.owner && `of ${b.owner}`, storageOf(b.storage)].filter(Boolean).join(" · "))))))
+        h("span", { class: "note" }, b.owner ? `of ${b.owner} · ` : "", stored(b.storage))))))
     : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"), h("p", {}, "Objects and files live in buckets. Create one to begin."),
         h("button", { class: "primary", onclick: create }, "Create a bucket")))).catch(complain);
   return { element, close: usage.close };
