@@ -47,19 +47,28 @@ func (x Exclusions) match(rel string) bool {
 	return false
 }
 
-// AddFile adds the patterns in the text of a file of --exclude-from.
+// AddFile adds the patterns in the text of a file of --exclude-from. Its lines end in LF, CRLF or CR.
 func (x *Exclusions) AddFile(name, text string) (err error) {
-	for i, line := range strings.Split(text, "\n") {
-		switch line = strings.TrimSuffix(line, "\r"); {
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), "\n") {
+		switch {
 		case strings.TrimSpace(line) == "" || line[0] == '#' || line[0] == ';':
-		case strings.HasPrefix(line, "+ ") || line == "!":
+		case strings.HasPrefix(line, "+ ") || strings.TrimSpace(line) == "!":
 			err = fmt.Errorf("%q is a rule of rsync that includes files, which sync does not support", line)
 		default:
-			err = x.Set(strings.TrimPrefix(line, "- "))
+			err = x.Set(trimBlanks(strings.TrimPrefix(line, "- ")))
 		}
 		if err != nil {
 			return cli.Usagef("%s, line %d: %v", name, i+1, err)
 		}
 	}
 	return nil
+}
+
+// trimBlanks removes trailing spaces and tabs, except one that a backslash quotes.
+func trimBlanks(pattern string) string {
+	trimmed := strings.TrimRight(pattern, " \t")
+	if backslashes := len(trimmed) - len(strings.TrimRight(trimmed, `\`)); backslashes%2 == 1 && trimmed != pattern {
+		return pattern[:len(trimmed)+1]
+	}
+	return trimmed
 }
