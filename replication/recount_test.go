@@ -51,6 +51,18 @@ func newTornNode(t *testing.T) *tornStore {
 	return newTornStore(t, openNode(t, cfg))
 }
 
+// otherBucket creates the bucket "other" with a directory, both in the partition that loses nothing.
+func (s *tornStore) otherBucket(dir string) Bucket {
+	for t, n := s.t, s.nodes[0]; ; {
+		b, err := n.CreateBucket(t.Context(), "other", "me")
+		if must(t, err); b.Root.Partition() == s.fresh.Partition() {
+			dirIn(t, n, b.Root, dir, s.fresh.Partition())
+			return b
+		}
+		must(t, n.DeleteBucket(t.Context(), "other"))
+	}
+}
+
 // mark chooses the present state of the stale partition as the one to continue from.
 func (s *tornStore) mark() {
 	level(s.t, s.nodes...)
@@ -280,11 +292,9 @@ func TestRecountCountsSnapshotsAndVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		s := newTornNode(t)
 		n, ctx, snapped, versioned := s.nodes[0], t.Context(), randomBytes(1, 100_000), randomBytes(2, 100_000)
-		other, err := n.CreateBucket(ctx, "other", "me")
-		must(t, err)
-		dirIn(t, n, other.Root, "dir", s.fresh.Partition())
+		other := s.otherBucket("dir")
 		mustPut(t, n, "stale/snapped", snapped)
-		_, err = n.CreateSnapshot(ctx, "other", "empty") // so that the next one needs no survey
+		_, err := n.CreateSnapshot(ctx, "other", "empty") // so that the next one needs no survey
 		must(t, err)
 		file := mustPut(t, n, "stale/versioned", versioned).Inode
 		s.mark()
@@ -355,12 +365,7 @@ func TestRecountLeavesAMovedDirectoryOneName(t *testing.T) {
 				if c.inodeIsStale {
 					home = s.stale.Partition()
 				}
-				other, err := n.CreateBucket(ctx, "other", "me")
-				for ; err == nil && other.Root.Partition() != s.fresh.Partition(); other, err = n.CreateBucket(ctx, "other", "me") {
-					must(t, n.DeleteBucket(ctx, "other"))
-				}
-				must(t, err)
-				dirIn(t, n, other.Root, "fresh", s.fresh.Partition())
+				s.otherBucket("fresh")
 				dirIn(t, n, s.stale, "d", home)
 				mustPut(t, n, "stale/d/f", []byte("text"))
 				s.mark()
