@@ -64,6 +64,7 @@ type conn struct {
 	owner         *Process
 	local, remote netip.AddrPort
 	in, out       *stream
+	dialed        link
 
 	reading, writing wait.Mutex // held during a call, so that concurrent calls do not interleave
 
@@ -76,8 +77,8 @@ type conn struct {
 func (n *Network) newConnPair(a, b *Process, atA, atB netip.AddrPort) (near, far *conn) {
 	newStream := func(l link) *stream { return &stream{link: l, readable: wait.NewSignal(), writable: wait.NewSignal()} }
 	there, back := newStream(link{a.host, b.host}), newStream(link{b.host, a.host})
-	near = &conn{net: n, owner: a, local: atA, remote: atB, in: back, out: there}
-	far = &conn{net: n, owner: b, local: atB, remote: atA, in: there, out: back}
+	near = &conn{net: n, owner: a, local: atA, remote: atB, in: back, out: there, dialed: there.link}
+	far = &conn{net: n, owner: b, local: atB, remote: atA, in: there, out: back, dialed: there.link}
 	n.conns[near], n.conns[far] = struct{}{}, struct{}{}
 	return near, far
 }
@@ -120,7 +121,7 @@ func (c *conn) usable(op string, deadline time.Time) error {
 // nextArrival returns when a Read has something to return, or zero if that is not foreseeable.
 func (c *conn) nextArrival() time.Time {
 	switch s := c.in; {
-	case !c.net.reaches(s.link) || s.link.from.paused || s.link.to.paused:
+	case !c.net.reaches(s.link) || c.net.links[c.dialed].firewalled || s.link.from.paused || s.link.to.paused:
 		return time.Time{}
 	case len(s.segments) > 0:
 		return s.segments[0].arrivesAt

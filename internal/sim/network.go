@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -28,6 +29,7 @@ type Network struct {
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]struct{}
 	links     map[link]linkState
+	luck      *rand.Rand    // decides which packets are lost
 	changed   chan struct{} // closed and replaced when a link or a host changes
 }
 
@@ -35,13 +37,15 @@ type Network struct {
 type link struct{ from, to *Host }
 
 type linkState struct {
-	cut   bool
-	delay time.Duration
+	cut        bool
+	firewalled bool // connections that are dialed over the link carry nothing
+	delay      time.Duration
+	loss       float64
 }
 
 func newNetwork() *Network {
 	n := &Network{
-		lastPort: 10000, changed: make(chan struct{}),
+		lastPort: 10000, changed: make(chan struct{}), luck: rand.New(rand.NewPCG(1, 1)),
 		listeners: map[netip.AddrPort]*listener{}, conns: map[*conn]struct{}{}, links: map[link]linkState{},
 	}
 	n.Local = n.NewHost()
@@ -74,12 +78,32 @@ func (n *Network) Cut(a *Host, others ...*Host) {
 
 // CutOneWay is Cut for one direction.
 func (n *Network) CutOneWay(from, to *Host) {
-	n.change(func() { n.links[link{from, to}] = linkState{true, n.links[link{from, to}].delay} })
+	n.changeLink(from, to, func(s *linkState) { s.cut = true })
+}
+
+// Firewall stops the connections that one host dials to another, open ones too. Those that the
+// other dials go on.
+func (n *Network) Firewall(from, to *Host) {
+	n.changeLink(from, to, func(s *linkState) { s.firewalled = true })
 }
 
 // Delay adds d to the latency of what one host sends to another from now on.
 func (n *Network) Delay(from, to *Host, d time.Duration) {
-	n.change(func() { n.links[link{from, to}] = linkState{n.links[link{from, to}].cut, d} })
+	n.changeLink(from, to, func(s *linkState) { s.delay = d })
+}
+
+// Lose drops a share of the packets that one host sends to another, which must be below 1. A lost
+// write is sent again after a time that doubles, and holds up the writes behind it.
+func (n *Network) Lose(from, to *Host, share float64) {
+	n.changeLink(from, to, func(s *linkState) { s.loss = share })
+}
+
+func (n *Network) changeLink(from, to *Host, apply func(*linkState)) {
+	n.change(func() {
+		s := n.links[link{from, to}]
+		apply(&s)
+		n.links[link{from, to}] = s
+	})
 }
 
 // Drop resets the connections between two hosts. The bytes in flight are lost.
@@ -94,10 +118,10 @@ func (n *Network) Drop(a, b *Host) {
 	})
 }
 
-// Heal ends every cut and delay.
+// Heal ends the faults of all links.
 func (n *Network) Heal() { n.change(func() { clear(n.links) }) }
 
-// HealBetween ends the cuts and delays between a and each of the others.
+// HealBetween ends the faults of the links between a and each of the others.
 func (n *Network) HealBetween(a *Host, others ...*Host) {
 	n.change(func() {
 		for _, b := range others {
@@ -123,7 +147,23 @@ func (n *Network) change(apply func()) {
 // reaches reports whether packets pass over a link. The caller holds n.mu.
 func (n *Network) reaches(l link) bool { return !n.links[l].cut && !l.from.off && !l.to.off }
 
-func (n *Network) latency(l link) time.Duration { return Latency + n.links[l].delay }
+// retransmitAfter is how long TCP waits before it first sends a lost packet again.
+const retransmitAfter = 200 * time.Millisecond
+
+// latency returns how long the next write takes over a link. The caller holds n.mu.
+func (n *Network) latency(l link) time.Duration {
+	s := n.links[l]
+	d := Latency + s.delay
+	for pause := retransmitAfter; s.loss > 0 && pause < time.Minute && n.luck.Float64() < s.loss; pause *= 2 {
+		d += pause
+	}
+	return d
+}
+
+// connects reports whether a connection can be dialed over a link. The caller holds n.mu.
+func (n *Network) connects(l link) bool {
+	return n.reaches(l) && n.reaches(link{l.to, l.from}) && !n.links[l].firewalled
+}
 
 // parseAddress takes an IP address or localhost, and a port.
 func parseAddress(address string) (netip.AddrPort, error) {
@@ -173,7 +213,7 @@ func (n *Network) connect(from *Process, at netip.AddrPort) (net.Conn, <-chan st
 	switch {
 	case from.killed:
 		return nil, nil, opError("dial", at, syscall.ENETDOWN)
-	case l != nil && !(n.reaches(link{from.host, l.owner.host}) && n.reaches(link{l.owner.host, from.host})):
+	case l != nil && !n.connects(link{from.host, l.owner.host}):
 		return nil, n.changed, nil
 	case l == nil || l.closed:
 		return nil, nil, opError("dial", at, syscall.ECONNREFUSED)

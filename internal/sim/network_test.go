@@ -110,6 +110,38 @@ func TestCutHoldsBytesAndDialsUntilHealed(t *testing.T) {
 	})
 }
 
+func TestFirewallStopsOnlyWhatOneHostDials(t *testing.T) {
+	Run(t, func(t *testing.T) {
+		p := newPair(t)
+		p.Firewall(p.server.host, p.Local)
+		p.send("passes")
+		p.wantText("passes")
+		p.Firewall(p.Local, p.server.host)
+		p.send("held")
+		p.wantReadError(os.ErrDeadlineExceeded)
+		wantError(t, p.dial(), context.DeadlineExceeded)
+		p.Heal()
+		p.wantText("held")
+	})
+}
+
+func TestLostWritesArriveLate(t *testing.T) {
+	Run(t, func(t *testing.T) {
+		p, late := newPair(t), 0
+		p.Lose(p.server.host, p.Local, 0.2)
+		for range 100 {
+			start := time.Now()
+			p.send("x")
+			if p.wantText("x"); time.Since(start) > retransmitAfter {
+				late++
+			}
+		}
+		if late < 10 || late > 30 {
+			t.Errorf("%d of 100 writes were late", late)
+		}
+	})
+}
+
 func TestPausedHostAcceptsButIsSilent(t *testing.T) {
 	Run(t, func(t *testing.T) {
 		p := newPair(t)
