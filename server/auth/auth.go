@@ -104,13 +104,12 @@ func (a *Authority) Allow(ctx context.Context, who Identity, what Action, bucket
 	if who.Root {
 		return nil
 	}
-	allowed, err := a.allowed(ctx, who, what, bucket, false)
-	if err == nil && !allowed {
-		// What is remembered may lack a grant that was given a moment ago.
-		allowed, err = a.allowed(ctx, who, what, bucket, true)
+	if allowed, err := a.allowed(ctx, who, what, bucket); err != nil || allowed {
+		return err
 	}
-	if err == nil && !allowed {
-		return refused(who, what, bucket)
+	s, err := a.standing(ctx, who, bucket, true) // the cache may lack a grant that was given a moment ago
+	if err == nil && s.role < control.Role(what) {
+		return s.confirm(refused(who, what, bucket))
 	}
 	return err
 }
@@ -130,7 +129,7 @@ func (a *Authority) Everywhere(ctx context.Context, who Identity, what Action) (
 	if who.limits() != nil { // each bucket must be checked against them
 		return false, nil
 	}
-	return a.allowed(ctx, who, what, Everything, false)
+	return a.allowed(ctx, who, what, Everything)
 }
 
 // Somewhere reports whether somebody is known to have been given a role in a bucket that is there. Owners of buckets may have none.
@@ -172,9 +171,9 @@ func roleIn(u *control.User, b replication.Bucket) control.Role {
 	return max(u.Role(object.RootInode), u.Role(b.Root))
 }
 
-// allowed asks for the role alone.
-func (a *Authority) allowed(ctx context.Context, who Identity, what Action, bucket string, now bool) (bool, error) {
-	s, err := a.standing(ctx, who, bucket, now)
+// allowed decides by the cached role alone.
+func (a *Authority) allowed(ctx context.Context, who Identity, what Action, bucket string) (bool, error) {
+	s, err := a.standing(ctx, who, bucket, false)
 	return err == nil && s.role >= control.Role(what), err
 }
 
@@ -183,6 +182,17 @@ type standing struct {
 	who    Identity
 	role   control.Role
 	bucket *knownBucket // nil: there is none, or Everything was asked for
+	// unconfirmed means that this node may have missed a grant, and cannot find out.
+	unconfirmed bool
+}
+
+// confirm returns the result of a decision. A client takes a refusal as final, so one that rests on
+// unconfirmed grants becomes KindUnavailable, and the client tries another node.
+func (s *standing) confirm(result error) error {
+	if s.unconfirmed && object.IsKind(result, object.KindPermission) {
+		return object.Errorf(object.KindUnavailable, "this node knows of no permission for this, and cannot reach the control group: try again")
+	}
+	return result
 }
 
 // standing is for a decision by role alone, so it refuses a caller who has a session policy.
@@ -204,6 +214,7 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 	if err != nil {
 		return s, err
 	}
+	s.unconfirmed = now && users.Unconfirmed || who.User == "" && a.node.Ready() != nil
 	u, err := userOf(users, who)
 	if err != nil {
 		return s, err
@@ -270,6 +281,9 @@ func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r 
 			one := r
 			fill(i, &one)
 			refused[i] = a.judgeObject(ctx, &s, what, &one)
+			if err := s.confirm(refused[i]); s.unconfirmed && err != nil {
+				return nil, err
+			}
 			good = good && refused[i] == nil
 		}
 		if good || who.User == "" { // strangers cause no questions: a new policy lets them in within 5 s

@@ -46,7 +46,7 @@ func (a *Authority) AllowInode(ctx context.Context, who Identity, r InodeRequest
 		default:
 			return true, limited
 		}
-		if r.Cached {
+		if err = s.confirm(err); r.Cached {
 			break
 		}
 	}

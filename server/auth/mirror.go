@@ -12,6 +12,7 @@ func (a *Authority) AllowMirror(ctx context.Context, who Identity, bucket string
 	if who.limits() != nil {
 		return a.Allow(ctx, who, Own, bucket) // which says why no session policy allows it
 	}
+	refusal := error(object.Errorf(object.KindPermission, "user %q may not mirror into bucket %s: it requires the mirror role", who.User, bucket))
 	for _, now := range []bool{false, true} { // what is cached may lack a new grant
 		s, err := a.standing(ctx, who, bucket, now)
 		if err != nil || s.role == control.RoleOwner {
@@ -28,6 +29,7 @@ func (a *Authority) AllowMirror(ctx context.Context, who Identity, bucket string
 		if u != nil && s.bucket != nil && s.role >= control.RoleRead && u.MayMirror(s.bucket.Root) {
 			return nil
 		}
+		refusal = s.confirm(refusal)
 	}
-	return object.Errorf(object.KindPermission, "user %q may not mirror into bucket %s: it requires the mirror role", who.User, bucket)
+	return refusal
 }

@@ -317,6 +317,9 @@ func (x *call) checkGrants(grants []policy.Grant, owner string) error {
 		if err != nil {
 			return err
 		}
+		if users.ByName[g.To] == nil && users.Unconfirmed {
+			return object.Errorf(object.KindUnavailable, "this node does not know user %q, and cannot reach the control group: try again", g.To)
+		}
 		if users.ByName[g.To] == nil {
 			return argument("CanonicalUser/ID", g.To, "Invalid id")
 		}

@@ -58,7 +58,15 @@ func (s *Service) begin(c *gin.Context, name string) (provider, error) {
 	if err != nil {
 		return provider{}, err
 	}
+	if users.Unconfirmed && users.Providers[name] == nil {
+		return provider{}, errUnconfirmed()
+	}
 	return s.providerIn(users, name)
+}
+
+// errUnconfirmed is the error of a node that may have missed a new provider.
+func errUnconfirmed() error {
+	return object.Errorf(object.KindUnavailable, "this node knows no such provider, and cannot reach the control group: try again")
 }
 
 // resume opens a client's state.

@@ -113,6 +113,9 @@ func (s *Service) Verify(ctx context.Context, raw string) (v Verified, _ error) 
 			return v, err
 		}
 	}
+	if users.Unconfirmed {
+		return v, errUnconfirmed()
+	}
 	return v, object.Errorf(object.KindUnauthenticated, "%w: its issuer %.200q is not a provider of this cluster", openid.ErrInvalid, issuer)
 }
 
