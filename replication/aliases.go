@@ -41,6 +41,7 @@ type (
 	PartOptions   = types.PartOptions
 	Upload        = types.Upload
 	Usage         = types.Usage
+	Fault         = types.Fault
 	ChunkStatus   = types.ChunkStatus
 	Encryption    = types.Encryption
 	CopyOptions   = types.CopyOptions

@@ -21,6 +21,9 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 			if garbage {
 				p.WakeGC()
 			}
+			if n.cfg.applied != nil {
+				n.cfg.applied(p.ID)
+			}
 		},
 		OnStray: p.WakeRewriter, OnUnlock: n.locks.OnUnlock, OnNotice: p.NoticeAdded.Notify}
 	p.WakeRewriter() // work may be left from the last run

@@ -106,14 +106,15 @@ type Config struct {
 
 	Env inject.Env
 
-	adaptiveRepair bool                 // RepairRate was not given
-	movePage       int                  // chunks in one page of a move
-	recountRows    int                  // IDs that one walk of the recount measures
-	rewriteRate    int64                // bytes per second
-	reclaimEvery   time.Duration        // the shortest pause between two searches for dead space
-	opened         func(*coord.Replica) // receives each replica that was opened
-	net            *chunks.Network      // replaces the cluster's
-	versions       [2]uint64            // the oldest and the newest node protocol
+	adaptiveRepair bool                     // RepairRate was not given
+	movePage       int                      // chunks in one page of a move
+	recountRows    int                      // IDs that one walk of the recount measures
+	rewriteRate    int64                    // bytes per second
+	reclaimEvery   time.Duration            // the shortest pause between two searches for dead space
+	opened         func(*coord.Replica)     // receives each replica that was opened
+	applied        func(object.PartitionID) // runs after each batch of entries
+	net            *chunks.Network          // replaces the cluster's
+	versions       [2]uint64                // the oldest and the newest node protocol
 }
 
 // complete fills in the defaults, and validates the result.

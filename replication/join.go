@@ -93,6 +93,7 @@ func (n *Node) openSteward() error {
 		Propose: n.coord.ProposeControl, State: n.coord.ControlState,
 		Adopted: n.repair.AdoptedEpoch, Copy: n.repair.CopyGroups, Verified: n.repair.VerifiedGroups,
 		Full:     func(id control.NodeID) bool { return n.peers.IsFull(string(id)) },
+		Rank:     func(id control.NodeID) uint8 { return uint8(n.faults.Rank(string(id))) },
 		NearFull: n.disks.NearlyFull.Load, NearlyEmpty: n.nearlyEmpty, Inherit: n.growth.Inherit,
 		Space:   func() (uint8, bool) { return n.disks.FreePercent(), n.repair.Steady() && n.gc.Steady() },
 		Waiting: n.reportWaiting, Logger: n.log,

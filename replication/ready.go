@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -8,23 +9,33 @@ import (
 
 // A node is cut off once it has found no leader of the control group in cutOffAfter consecutive
 // checks. That outlasts an election, which would otherwise take every node out of service at once.
+// A node that also reaches no majority need not wait that long.
 const (
 	leaderCheckEvery = 500 * time.Millisecond
 	cutOffAfter      = 10
 )
 
-// Ready is nil when the node serves requests: it has started, is not stopping, and is in contact
-// with a majority of the control group.
+// Ready is nil when the node serves requests: it has started, is not stopping, is not faulty, and is
+// in contact with a majority of the control group.
 func (n *Node) Ready() error {
 	if !n.ready.Load() || n.closing.Load() {
 		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
 	}
-	if n.leaderless.Load() >= cutOffAfter && !n.knowsControlLeader() {
+	if (n.leaderless.Load() >= cutOffAfter || n.faults.Isolated()) && !n.knowsControlLeader() {
 		return object.Errorf(object.KindUnavailable, "the node is cut off from the majority of the cluster: "+
 			"check that the other nodes are running and that it can reach them")
 	}
+	if f := n.faults.Own(); f != nil {
+		return object.Errorf(object.KindUnavailable, "%s", f)
+	}
 	return nil
 }
+
+// Faulty reports whether this node half works while a majority is well. Its clients should move.
+func (n *Node) Faulty() bool { return n.faults.Own() != nil }
+
+// Faults returns the faulty nodes and links, as this node sees them.
+func (n *Node) Faults() []Fault { return slices.Clone(n.faults.Faults()) }
 
 // knowsControlLeader reports whether the control group has a leader that this node hears from. A
 // leader that loses its majority steps down, and a follower forgets a silent leader.

@@ -30,6 +30,9 @@ type Status struct {
 	// the partitions that this node leads.
 	DeadChunkBytes int64
 
+	// Faults are the nodes that half work and the links that fail.
+	Faults []Fault
+
 	Locks LockStatus
 	// Webhooks counts the events that this node has delivered, or has yet to.
 	Webhooks WebhookStatus
@@ -106,6 +109,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Stored, s.Disks = n.disks.Stored(), slices.Clone(n.diskSet.List())
 	s.Chunks = n.repair.Status()
 	s.DeadChunkBytes = n.rewriter.DeadBytes.Load()
+	s.Faults = n.Faults()
 	s.Locks = n.locks.Status()
 	s.Webhooks = n.outbox.Status()
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())

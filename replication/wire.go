@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/events"
+	"github.com/skshohagmiah/bucketdb/replication/internal/faults"
 	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
 	"github.com/skshohagmiah/bucketdb/replication/internal/growth"
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
@@ -67,6 +68,7 @@ type subsystems struct {
 	users       *users.Service
 	openFiles   *openfiles.Service
 	locks       *locks.Manager
+	faults      *faults.Detector
 	peers       *peers.Tracker
 	admission   *admission.Control
 	upgrade     *upgrade.Service
@@ -116,7 +118,7 @@ func (n *Node) wire() error {
 		FS:         n.cfg.FS,
 		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.opened,
 		OnMembers: func() { n.steward.Wake() },
-		Leases:    n.usesLeases, BeforeTransfer: n.delegations.RecallPartition,
+		Leases:    n.usesLeases, BeforeTransfer: n.delegations.RecallPartition, Faulty: n.Faulty,
 	})
 	return nil
 }
@@ -185,9 +187,10 @@ func (n *Node) wireServices() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
 		LeasePeriod: n.cfg.LeasePeriod,
 	})
+	n.faults = &faults.Detector{Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log, WAL: n.wal}
 	n.peers = &peers.Tracker{
 		Background: n.background, Cluster: n.cluster, Disks: n.disks, Keys: n.keys, Log: n.log,
-		Describe: n.describe, Busy: n.load.Busy,
+		Describe: n.describe, Busy: n.load.Busy, Faulty: n.faults.IsFaulty,
 	}
 	n.admission = &admission.Control{
 		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,
@@ -334,6 +337,7 @@ func (n *Node) handleCalls() {
 		n.upgrade.HandleCalls()
 		n.checker.HandleCalls()
 		n.recount.HandleCalls()
+		n.faults.HandleCalls()
 	}
 }
 

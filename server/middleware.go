@@ -40,6 +40,9 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		header["Server"] = s.header
 		if s.attached.Load() {
 			header[api.HeaderCluster] = s.clusterID
+			if s.node.Faulty() {
+				header.Set(api.HeaderFaulty, "true")
+			}
 			if slices.Contains(c.Request.Header["Prefer"], api.PreferLeads) {
 				header[api.HeaderLeads] = []string{api.FormatLeads(s.node.LedPartitions())}
 				header[chunkhint.HeaderNode] = s.nodeTag

@@ -20,6 +20,8 @@ info:
     Bucketdb-Cluster. A response with neither comes from a proxy and says nothing about an object. Repeat the request's path in the header
     Bucketdb-Path to have it refused (400) if a proxy rewrites the path.
 
+    A node that half works while most others are well adds the header Bucketdb-Faulty. Send further requests to another node.
+
     Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header
     Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P. Bucketdb-Node is its tag.
     With `Prefer: bucketdb-fragments`, a request for an object in a split directory gets Bucketdb-Fragments: INDEX/WAYS=PARTITION,... That
@@ -1959,6 +1961,14 @@ components:
         snapshots: {type: array, items: {$ref: "#/components/schemas/Snapshot"}}
         schedule: {$ref: "#/components/schemas/SnapshotSchedule"}
         failure: {$ref: "#/components/schemas/ScheduleFailure"}
+    Fault:
+      type: object
+      required: [node, message]
+      additionalProperties: false
+      properties:
+        node: {type: string, description: "a node that half works, or one end of a link that fails"}
+        peer: {type: string, description: the other end of the link}
+        message: {type: string}
     ScheduleFailure:
       type: object
       required: [bucket, since, error]
@@ -2634,6 +2644,7 @@ components:
         labels: {$ref: "#/components/schemas/LabelProgress"}
         upgrade: {$ref: "#/components/schemas/Upgrade"}
         mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
+        faults: {type: array, items: {$ref: "#/components/schemas/Fault"}}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
         started: {type: string, format: date-time}
@@ -2935,4 +2946,4 @@ components:
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.
         `replicas`: the replicas of a partition differ.
       enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots, replicas]
-    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}}}
+    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}}}

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -123,6 +124,11 @@ func (s *Server) healthz(c *gin.Context) error {
 	h := api.Health{Status: "ok"}
 	if s.attached.Load() {
 		h.FailedDisks = s.node.FailedDisks()
+		var faults []string
+		for _, f := range s.node.Faults() {
+			faults = append(faults, f.String())
+		}
+		h.Faults = strings.Join(faults, "; ")
 	}
 	return s.io.WriteJSON(c, http.StatusOK, h)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,7 +88,10 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes)+mirrorHealthText(s.Mirrors))
+	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes, s.Faults...)+mirrorHealthText(s.Mirrors))
+	for _, f := range s.Faults {
+		fmt.Fprintf(w, "fault\t%s\n", f.Message)
+	}
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
 	if p.Adding > 0 {
 		fmt.Fprintf(w, "adding\t%s\n", addingText(s))
@@ -181,7 +185,7 @@ func stateText(n api.ClusterNode) string {
 // minChunkSpace is the free space that a node needs for one more chunk of the default size.
 const minChunkSpace = chunk.DefaultReserve + replication.DefaultChunkSize
 
-func healthText(p api.Progress, nodes []api.ClusterNode) string {
+func healthText(p api.Progress, nodes []api.ClusterNode, faults ...api.Fault) string {
 	var bad []string
 	add := func(n int64, what string) {
 		if n > 0 {
@@ -200,6 +204,13 @@ func healthText(p api.Progress, nodes []api.ClusterNode) string {
 	add(p.ReportsToGo, "copies are being repaired")
 	if p.Recount != nil {
 		bad = append(bad, recountText(*p.Recount))
+	}
+	for _, f := range faults {
+		if f.Peer != "" {
+			bad = append(bad, fmt.Sprintf("the link between %s and %s is faulty", f.Node, f.Peer))
+		} else if !slices.Contains(unreachable(nodes), f.Node) { // that shows as a lack of replicas
+			bad = append(bad, f.Node+" is faulty")
+		}
 	}
 	for _, n := range nodes {
 		if n.FailedDisks > 0 {

@@ -96,6 +96,9 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		if report.FailedDisks > 0 {
 			note = fmt.Sprintf(", with %s failed or missing: see 'bucketdb disk list'", plural(report.FailedDisks, "disk"))
 		}
+		if report.Faults != "" {
+			note += ", but " + report.Faults
+		}
 		if _, err := fmt.Fprintf(a.io.out, "%s is ready%s\n", e, note); err != nil {
 			return err
 		}
@@ -127,7 +130,7 @@ func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
 			ready++
 		}
 	}
-	switch health := healthText(s.Progress, s.Nodes); {
+	switch health := healthText(s.Progress, s.Nodes, s.Faults...); {
 	case s.Old:
 		return fmt.Errorf("the control group is not responding to node %s", s.Node)
 	case ready < nodes:

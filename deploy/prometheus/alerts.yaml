@@ -15,6 +15,13 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is not serving
           description: "'bucketdb health' and the node's log show what it is waiting for. Losing another node may stop writes."
+      - alert: BucketDBFault
+        expr: max by (node, peer) (max_over_time(bucketdb_fault[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ if $labels.peer }}The link between {{ $labels.node }} and {{ $labels.peer }}{{ else }}Node {{ $labels.node }}{{ end }} is faulty"
+          description: "Other nodes have taken the leaderships over. 'bucketdb cluster status' says what to check."
       - alert: BucketDBDiskFailed
         expr: bucketdb_disks{state=~"failed|missing"} > 0
         for: 1m

@@ -7,6 +7,7 @@ tests:
       - {series: 'bucketdb_lost_chunks{instance="n1"}', values: "0x10 3x50"}
       - {series: 'bucketdb_ready{instance="n1"}', values: "1x60"}
       - {series: 'bucketdb_ready{instance="n2"}', values: "1x10 0x50"}
+      - {series: 'bucketdb_fault{instance="n2", node="n1", peer="n3"}', values: "_x20 1x40"}
       - {series: 'bucketdb_disks{instance="n1", state="failed"}', values: "0x20 1x40"}
       - {series: 'bucketdb_nodes{instance="n1", state="gone"}', values: "0x60"}
       - {series: 'bucketdb_under_replicated_partitions{instance="n1"}', values: "2x20 0x40"} # mended in time
@@ -29,6 +30,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="BucketDBDataLost", severity="critical"}', value: 1}
           - {labels: '{alertname="BucketDBNodeNotReady", severity="critical"}', value: 1}
+          - {labels: '{alertname="BucketDBFault", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBDiskFailed", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBDamagedCopies", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBDiskNearlyFull", severity="warning"}', value: 1}

@@ -75,6 +75,7 @@ var floors = map[string]int{
 	"replication/internal/secrets":        63,
 	"replication/internal/admission":      64,
 	"replication/internal/events":         64,
+	"replication/internal/faults":         64,
 	"replication/internal/gc":             64,
 	"replication/internal/locks":          64,
 	"replication/internal/openfiles":      64,

@@ -64,6 +64,24 @@ var faults = []fault{
 		}
 		return func() { sim.Net(s.t).HealBetween(n.Host, s.nodeHosts()...) }
 	}},
+	{"close the peer port of", func(s *scenario, n *simcluster.Node) func() {
+		for _, from := range s.nodeHosts() {
+			sim.Net(s.t).Firewall(from, n.Host)
+		}
+		return func() { sim.Net(s.t).HealBetween(n.Host, s.nodeHosts()...) }
+	}},
+	{"lose the packets of", func(s *scenario, n *simcluster.Node) func() {
+		for _, other := range s.nodeHosts() {
+			sim.Net(s.t).Lose(n.Host, other, 0.4)
+			sim.Net(s.t).Lose(other, n.Host, 0.4)
+		}
+		return func() { sim.Net(s.t).HealBetween(n.Host, s.nodeHosts()...) }
+	}},
+	{"stall the disk of", func(s *scenario, n *simcluster.Node) func() {
+		n.Disk.SetSyncLatency(time.Second + s.upTo(5*time.Second))
+		time.Sleep(3 * time.Second) // long enough for the node to resign, as a rule
+		return func() { n.Disk.SetSyncLatency(sim.SyncLatency) }
+	}},
 	{"delay the outgoing links of", func(s *scenario, n *simcluster.Node) func() {
 		for _, to := range s.allHosts() {
 			sim.Net(s.t).Delay(n.Host, to, s.upTo(pick(s.rng, 20*time.Millisecond, 1500*time.Millisecond)))

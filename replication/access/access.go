@@ -99,6 +99,7 @@ type Partitions struct {
 	views      *remote.Server
 	spool      *spool
 	suspects   suspects
+	faulty     atomic.Pointer[[]string] // nodes; see Avoid
 	calls      atomic.Uint64
 	indexCalls sync.Map             // node → *indexCalls
 	process    object.IncarnationID // random: tells views of this process from those before it

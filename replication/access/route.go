@@ -41,9 +41,10 @@ func (t *tour) next() string {
 			}
 		}
 	}
-	last := ""
-	for _, node := range t.pt.nodes() {
-		if slices.Contains(t.tried, node) {
+	last, nodes := "", t.pt.nodes()
+	isWell := func(node string) bool { return !t.p.avoids(node) }
+	for _, node := range nodes {
+		if slices.Contains(t.tried, node) || t.p.avoids(node) && slices.ContainsFunc(nodes, isWell) {
 			continue
 		}
 		if !t.p.suspects.has(node) {
@@ -114,6 +115,26 @@ func (p *Partitions) call(ctx context.Context, node string, method uint16, reque
 
 // Calls returns how many calls this node has made to replicas on other nodes.
 func (p *Partitions) Calls() uint64 { return p.calls.Load() }
+
+// Avoid names the faulty nodes, until the next call. They are asked only if another replica names
+// them as the leader, or if there is no other. Calls that wait for a newly named one end.
+func (p *Partitions) Avoid(nodes []string) {
+	added := slices.DeleteFunc(slices.Clone(nodes), p.avoids)
+	p.faulty.Store(&nodes)
+	for _, node := range added {
+		p.mu.RLock()
+		for _, pt := range p.parts {
+			pt.notLed(node)
+		}
+		p.mu.RUnlock()
+		p.cfg.Transport.Interrupt(node)
+	}
+}
+
+func (p *Partitions) avoids(node string) bool {
+	nodes := p.faulty.Load()
+	return nodes != nil && slices.Contains(*nodes, node)
+}
 
 // suspects are the nodes that did not answer lately.
 type suspects struct {

@@ -234,16 +234,14 @@ func (m *members) leave(r *Replica, there, voter bool, verb Verb, to ReplicaStat
 	}
 }
 
-// preferred is the replica that shall lead: the first of the plan that is good and has room, else any that is good.
+// preferred is the replica that shall lead. Among the good ones of the lowest rank it is the first of
+// the plan that has free space, or else the first.
 func (m *members) preferred(not ReplicaID) (id ReplicaID, found bool) {
+	rank, full := m.seen.Rank, m.seen.Full
 	for _, r := range m.s.Replicas(m.p.ID) {
-		if r.ID != not && r.State == InForce && m.seen.Members[r.ID] && m.good(m.p, &r) && !m.seen.Hanging[r.ID] && m.ready(r.ID.Node) {
-			if !m.seen.Full[r.ID] {
-				return r.ID, true
-			}
-			if !found {
-				id, found = r.ID, true
-			}
+		if r.ID != not && r.State == InForce && m.seen.Members[r.ID] && m.good(m.p, &r) && !m.seen.Hanging[r.ID] && m.ready(r.ID.Node) &&
+			(!found || rank[r.ID] < rank[id] || rank[r.ID] == rank[id] && full[id] && !full[r.ID]) {
+			id, found = r.ID, true
 		}
 	}
 	return id, found
@@ -254,7 +252,7 @@ func (m *members) lead() {
 	if slices.ContainsFunc(m.p.Replicas, func(r Replica) bool { return r.moving() }) || !m.current || m.seen.Kept {
 		return
 	}
-	if id, ok := m.preferred(ReplicaID{}); ok && id != m.seen.Leader {
+	if id, ok := m.preferred(ReplicaID{}); ok && id != m.seen.Leader && m.seen.Rank[id] == 0 {
 		m.change(Transfer, id)
 	}
 }

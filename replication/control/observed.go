@@ -82,6 +82,8 @@ type GroupSeen struct {
 	Hanging map[ReplicaID]bool
 	// Full has the replicas on nodes whose disks take nothing that grows: they lead where nobody else can.
 	Full map[ReplicaID]bool
+	// Rank is above 0 for the replicas on nodes that have a fault, or had one lately. The lowest leads.
+	Rank map[ReplicaID]uint8
 	// Kept: a person gave this leader the leadership, to keep for a while. It goes to the
 	// preferred replica later; a leader that leaves the group hands it on all the same.
 	Kept bool

@@ -128,6 +128,10 @@ type Config struct {
 	Leases func() bool
 	// BeforeTransfer, if set, must return nil only once nobody relies on what LendLease returned.
 	BeforeTransfer func(ctx context.Context) error
+	// CanLead, if set, returns why a replica must not be handed the leadership now.
+	CanLead func(ctx context.Context, m Member) error
+	// Faulty, if set, reports whether this node must refuse a transfer. It must not block.
+	Faulty func() bool
 	// Clock, if set, replaces the clocks of the lease and of the promise.
 	Clock func() time.Duration
 
@@ -179,6 +183,9 @@ type Group struct {
 	lease     lease
 	rhythm    rhythm
 	promise   promise
+	resigned  resignation
+	vacancy   vacancy
+	shunned   atomic.Pointer[[]string] // replica IDs, or nil
 
 	life    wait.Mutex               // held while raft is stopped, replaced or started
 	current atomic.Pointer[instance] // raft; a stopped one while a state is restored
@@ -222,6 +229,7 @@ func Open(cfg Config) (*Group, error) {
 		keep:     trailing{several: trailingOfSeveral, lagging: trailingForLagging, image: trailingForImage},
 	}
 	g.initLease()
+	g.resigned.announce()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	if err := g.open(); err != nil {
 		g.cancel()

@@ -155,8 +155,7 @@ func (l *link) heartbeat(h heartbeater, id raft.ServerID, to raft.ServerAddress,
 }
 
 // restartTimer restarts a follower's election timer at a punctual heartbeat of an idle group. Raft would
-// let it expire every second or two, only to find that the leader is alive. It restarts the timer when
-// its timeout is lowered. Only pump calls this.
+// let it expire every second or two, only to find that the leader is alive. Only pump calls this.
 func (g *Group) restartTimer(req *raft.AppendEntriesRequest) {
 	i, now := g.now(), time.Now()
 	if !isHeartbeat(req) || req.Term != i.CurrentTerm() {
@@ -166,11 +165,17 @@ func (g *Group) restartTimer(req *raft.AppendEntriesRequest) {
 	if g.rhythm.received = now; gap < 2*idleBeat-lateBeat || gap > lateBeat {
 		return
 	}
-	usual := i.ReloadableConfig()
-	longer := usual
-	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++
-	_, _ = i.ReloadConfig(longer), i.ReloadConfig(usual) // both are valid
+	i.checkLeader()
+}
+
+// checkLeader makes a follower campaign if its leader has been silent for a timeout, and otherwise
+// restarts its timer. Raft does so when its timeout is lowered.
+func (i *instance) checkLeader() {
+	c := i.ReloadableConfig()
+	for _, timeout := range []time.Duration{heartbeatTimeout + 1, heartbeatTimeout} {
+		c.HeartbeatTimeout, c.ElectionTimeout = timeout, timeout
+		_ = i.ReloadConfig(c) // both are valid
+	}
 }
 
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {

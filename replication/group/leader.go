@@ -14,7 +14,11 @@ import (
 // Leader is the node that leads, as far as this one knows; ok is false when it
 // knows none.
 func (g *Group) Leader() (node string, ok bool) {
-	_, id := g.now().LeaderWithID()
+	r := g.now()
+	_, id := r.LeaderWithID()
+	if string(id) == g.cfg.Node && g.resigned.covers(r.CurrentTerm()) || g.shuns(string(id)) {
+		return "", false
+	}
 	return string(id), id != ""
 }
 
@@ -40,7 +44,7 @@ func (g *Group) Tenure() Tenure {
 func (g *Group) isReady() bool {
 	ready := g.ready.Load()
 	r := g.now()
-	return ready != 0 && g.failure.Load() == nil && r.State() == raft.Leader && r.CurrentTerm() == ready
+	return !g.resigned.covers(ready) && g.failure.Load() == nil && r.State() == raft.Leader && r.CurrentTerm() == ready
 }
 
 // WaitReady returns once the leader is known and, if it is this node, everything
@@ -102,7 +106,12 @@ func (g *Group) watch(i *instance, observed <-chan raft.Observation) {
 	}
 	defer tell(0)
 	for {
+		resigned := g.resigned.await()
+		if g.resigned.covers(told) {
+			tell(0)
+		}
 		select {
+		case <-resigned:
 		case leads := <-i.LeaderCh():
 			if !leads {
 				g.rhythm.stir(time.Now()) // Raft sends heartbeats until its resting pipelines return

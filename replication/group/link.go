@@ -125,6 +125,9 @@ func (l *link) probe(id raft.ServerID, to raft.ServerAddress, args *raft.AppendE
 
 func (l *link) appendEntries(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 	send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
+	if l.g.resigned.covers(args.Term) {
+		return errResigned
+	}
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, id)
 	// Taken before it is handed over: what waits for more began later.
@@ -175,6 +178,9 @@ func (l *link) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raf
 	if err := l.call(func() error { return l.Peers.RequestPreVote(id, to, &c, answer) }); err != nil {
 		return err
 	}
+	if answer.Granted && l.g.defers() {
+		return errUnfit
+	}
 	*resp = *answer
 	return nil
 }
@@ -210,6 +216,9 @@ func (l *link) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.Ti
 // InstallSnapshot is raft.Transport's. The log from the image on is kept while it
 // is on its way, and until the follower has caught up.
 func (l *link) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if l.g.resigned.covers(args.Term) {
+		return errResigned
+	}
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, id)
 	if err := l.Peers.InstallSnapshot(id, to, &c, resp, endable{data, l.ending}); err != nil {
@@ -252,6 +261,10 @@ func (g *Group) pump() {
 
 func (g *Group) incoming(rpc raft.RPC) {
 	if err := g.accept(rpc.Command); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	if err := g.screenFaults(rpc.Command.(raft.WithRPCHeader)); err != nil { // accept has seen the header
 		rpc.Respond(nil, err)
 		return
 	}

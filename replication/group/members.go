@@ -222,6 +222,11 @@ func (g *Group) TransferLeadership(ctx context.Context, to string) error {
 		}
 		return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: no replica %s has responded recently", g.cfg.ID, to)
 	}
+	if g.cfg.CanLead != nil {
+		if err := g.cfg.CanLead(ctx, m); err != nil {
+			return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: %w", g.cfg.ID, err)
+		}
+	}
 	if err := g.reclaimLease(ctx); err != nil {
 		return object.Errorf(object.KindUnavailable, "partition %d: leadership not transferred: %w", g.cfg.ID, err)
 	}

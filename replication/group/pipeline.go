@@ -49,6 +49,9 @@ type pipeline struct {
 
 // AppendEntries is raft.AppendPipeline's.
 func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.link.g.resigned.covers(args.Term) {
+		return nil, errResigned
+	}
 	c := *args
 	c.RPCHeader = toward(args.RPCHeader, p.to)
 	f, err := p.AppendPipeline.AppendEntries(&c, resp)

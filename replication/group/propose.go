@@ -48,7 +48,7 @@ func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, er
 		final()
 		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes is too large for the log of partition %d (at most %d): split it", len(data), g.cfg.ID, MaxEntry)
 	}
-	r := g.now()
+	r, resigned := g.now(), g.resigned.await()
 	if err := g.take(ctx, r); err != nil {
 		final()
 		return nil, err
@@ -73,6 +73,8 @@ func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, er
 		return g.settle(o)
 	case <-ctx.Done():
 		return nil, unknown(g, ctx.Err())
+	case <-resigned:
+		return nil, unknown(g, errResigned)
 	case <-r.done:
 		final()
 	}
@@ -119,7 +121,7 @@ func (g *Group) mayLead() error {
 	if err := g.err(); err != nil {
 		return err
 	}
-	if g.now().State() == raft.Leader {
+	if r := g.now(); r.State() == raft.Leader && !g.resigned.covers(r.CurrentTerm()) {
 		return nil
 	}
 	return g.notLeader()

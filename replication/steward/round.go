@@ -87,7 +87,7 @@ func (s *Steward) round(ctx context.Context, led *bool) (busy bool, err error) {
 		}
 		st = now
 		for p, g := range groups {
-			g.Current, g.Kept, g.Full = st.Epoch, s.keepsLead(p), s.full(st, p)
+			g.Current, g.Kept, g.Full, g.Rank = st.Epoch, s.keepsLead(p), s.full(st, p), s.ranks(st, p)
 			groups[p] = g
 		}
 	}
@@ -174,7 +174,8 @@ func (s *Steward) keepsLead(p object.PartitionID) bool {
 // preferred reports whether a partition that this node leads should be led by another.
 func (s *Steward) preferred(st *control.State, p object.PartitionID) bool {
 	for _, r := range st.Replicas(p) {
-		if r.State == control.InForce && !r.Lost && st.Node(r.ID.Node) != nil && !st.Node(r.ID.Node).Gone && !s.cfg.Full(r.ID.Node) {
+		if r.State == control.InForce && !r.Lost && st.Node(r.ID.Node) != nil && !st.Node(r.ID.Node).Gone && !s.cfg.Full(r.ID.Node) &&
+			s.cfg.Rank(r.ID.Node) == 0 {
 			return r.ID.Node != s.cfg.Self.Node
 		}
 	}
@@ -190,6 +191,15 @@ func (s *Steward) full(st *control.State, p object.PartitionID) map[control.Repl
 		}
 	}
 	return list
+}
+
+// ranks is GroupSeen.Rank.
+func (s *Steward) ranks(st *control.State, p object.PartitionID) map[control.ReplicaID]uint8 {
+	byID := map[control.ReplicaID]uint8{}
+	for _, r := range st.Replicas(p) {
+		byID[r.ID] = s.cfg.Rank(r.ID.Node)
+	}
+	return byID
 }
 
 // concerned are the nodes that have to be heard, and how often: those of partitions in which

@@ -101,6 +101,8 @@ type Config struct {
 
 	// Full tells whether a node's disk takes nothing that grows: then it shall not lead. nil: none is.
 	Full func(control.NodeID) bool
+	// Rank tells how badly a node would lead: see control.GroupSeen. nil: all are well.
+	Rank func(control.NodeID) uint8
 	// NearFull is control.NodeSeen's of this node; nil: no disk is.
 	NearFull func() bool
 	// Space is control.NodeSeen's Free and Steady of this node; nil: it never sheds or takes shed data.
@@ -180,6 +182,9 @@ func (c *Config) complete() error {
 	}
 	if c.Full == nil {
 		c.Full = func(control.NodeID) bool { return false }
+	}
+	if c.Rank == nil {
+		c.Rank = func(control.NodeID) uint8 { return 0 }
 	}
 	if c.NearFull == nil {
 		c.NearFull = func() bool { return false }

@@ -124,3 +124,38 @@ func (n *Node) Peers() []PeerStatus {
 	}
 	return out
 }
+
+// stallAfter is a silence that no working connection has, because the dialer pings each second.
+const stallAfter = 2500 * time.Millisecond
+
+// Stalls reports whether any connection that this node needs to another is down or silent.
+func (n *Node) Stalls(node string) bool {
+	n.mu.RLock()
+	p := n.peers[node]
+	n.mu.RUnlock()
+	if p == nil {
+		return false
+	}
+	lanes := p.lanes()
+	return slices.ContainsFunc(lanes[:], func(l *lane) bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.link == nil {
+			return l.err != nil
+		}
+		return n.clock()-l.link.w.heard.Load() > int64(stallAfter)
+	})
+}
+
+// Interrupt ends the calls in flight to a node, as the loss of their connection would.
+func (n *Node) Interrupt(node string) {
+	n.mu.RLock()
+	p := n.peers[node]
+	n.mu.RUnlock()
+	if p == nil {
+		return
+	}
+	if l := p.call.ready(); l != nil {
+		l.fail(unavailable("node %s is faulty", node))
+	}
+}

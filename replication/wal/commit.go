@@ -83,7 +83,9 @@ func (l *Log) enqueue(r *request) error {
 
 func (l *Log) lead() {
 	batch := l.take()
+	l.stopwatch.start()
 	err := l.commitBatch(batch)
+	l.stopwatch.stop()
 	for i, r := range batch {
 		r.err = err
 		if i > 0 { // the first is the leader's own

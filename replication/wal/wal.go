@@ -95,6 +95,7 @@ type Log struct {
 	batch []byte // the leader's buffer
 
 	cacheHits, diskReads atomic.Uint64
+	stopwatch            stopwatch
 
 	guard atomic.Pointer[func() error] // see SetGuard
 

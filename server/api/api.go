@@ -71,6 +71,9 @@ const (
 	// HeaderLeads is a hint: hexadecimal bytes in which bit P%8 of byte P/8 is set if the responding
 	// node leads partition P. A node sends it if the request's Prefer header is PreferLeads.
 	HeaderLeads = "Bucketdb-Leads"
+	// HeaderFaulty is in the responses of a node that half works while most others are well. A client
+	// that knows another node should go there.
+	HeaderFaulty = "Bucketdb-Faulty"
 )
 
 // PreferLeads is the preference (RFC 7240) that asks for HeaderLeads. Nodes ignore preferences that

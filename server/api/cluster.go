@@ -19,6 +19,8 @@ type Cluster struct {
 	Usage      Usage       `json:"usage"`
 	Partitions []Partition `json:"partitions"` // those that this node carries
 
+	// Faults are the nodes that half work and the links that fail, as this node sees them.
+	Faults []Fault `json:"faults,omitempty"`
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
 	// Mirrors are those of all buckets.
@@ -37,6 +39,13 @@ type Cluster struct {
 
 	Tolerance *Tolerance `json:"tolerance,omitempty"` // absent from older releases
 	Disks     []Disk     `json:"disks,omitempty"`     // of the nodes that responded
+}
+
+// Fault is a node that half works, or a link between two nodes that both work.
+type Fault struct {
+	Node    string `json:"node"`
+	Peer    string `json:"peer,omitempty"` // the other end of a link
+	Message string `json:"message"`        // names them, and says what to check
 }
 
 // Tolerance says how many more nodes may fail now, whichever they are.

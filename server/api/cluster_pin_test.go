@@ -47,7 +47,7 @@ func TestSlowCallsAreNotBrokenOff(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		var asked atomic.Int64
 		slow := func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/healthz" && asked.Add(1) == 1 {
+			if r.URL.Path != "/readyz" && asked.Add(1) == 1 {
 				time.Sleep(slowAnswer - time.Second)
 			}
 			_, _ = w.Write([]byte(`{}`))

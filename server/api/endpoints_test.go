@@ -255,3 +255,25 @@ func TestNodeThatHangsAfterALargeBody(t *testing.T) {
 		}
 	})
 }
+
+func TestClientLeavesANodeThatSaysItIsFaulty(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var served atomic.Int32
+		faulty := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			served.Add(1)
+			w.Header().Set(HeaderFaulty, "true")
+			w.WriteHeader(http.StatusNoContent)
+		}))
+		well := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+		c := clientAt(t, []string{faulty.URL, well.URL}, ClientOptions{})
+		for range 5 {
+			if err := c.RemoveUser(t.Context(), "user"); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+		}
+		if n := served.Load(); n != 1 {
+			t.Errorf("the faulty node has served %d of 5 calls", n)
+		}
+	})
+}

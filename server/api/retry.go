@@ -57,7 +57,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		start := time.Now()
 		resp, err := c.attemptWithToken(ctx, k, p, kept)
 		if err == nil {
-			c.nodes.answered(k.node)
+			c.noteAnswer(k.node, resp)
 			return resp, nil
 		}
 		if unanswered(err) && !errors.Is(ctx.Err(), context.Canceled) {
@@ -102,6 +102,16 @@ func (k *call) passGate(ctx context.Context) error {
 		return nil
 	}
 	return k.fail(sendgate.Pass(ctx))
+}
+
+// noteAnswer stays with an endpoint that has served a call, unless it says that it is faulty.
+func (c *Client) noteAnswer(node int, resp *http.Response) {
+	if len(c.nodes.urls) > 1 && resp != nil && resp.Header[HeaderFaulty] != nil {
+		c.nodes.failed(node)
+		c.leaders.failed(node)
+	} else {
+		c.nodes.answered(node)
+	}
 }
 
 func (c *Client) mayReauthorize(err error) bool {
@@ -164,7 +174,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		req = req.WithContext(watched)
 	}
 	if k.slow && c.opts.patient && len(c.nodes.urls) > 1 {
-		defer c.watchNode(ctx, node, cancelFor)()
+		defer c.watchNode(ctx, k, node, cancelFor)()
 	}
 	var silent *time.Timer
 	if k.hinted {

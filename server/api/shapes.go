@@ -396,6 +396,8 @@ type Health struct {
 	Status string `json:"status"` // "ok"
 	// FailedDisks counts the data disks that have failed or are missing. The node serves without them.
 	FailedDisks int `json:"failed_disks,omitempty"`
+	// Faults describes the faulty nodes and links elsewhere in the cluster. The node serves despite them.
+	Faults string `json:"faults,omitempty"`
 }
 
 // The kinds of events.

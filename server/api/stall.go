@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // watchedFrom is the size from which a body is watched: the system takes smaller ones
@@ -62,14 +63,17 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 	return ctx, func() { close(done) }
 }
 
-// watchNode ends an attempt that may take long, by cancel, when its node does not answer a short question either: else one that
-// stands still would be waited for as if it worked, while others could. stop is called when the attempt ends.
-func (c *Client) watchNode(ctx context.Context, node int, cancel func(why error)) (stop func()) {
+// watchNode ends an attempt that may take long, by cancel, when its node does not respond to a probe
+// either, or is not ready while another one is. Otherwise the client would wait for a node that is
+// stuck as for one that works. stop is called when the attempt ends.
+func (c *Client) watchNode(ctx context.Context, k *call, node int, cancel func(why error)) (stop func()) {
 	ctx, end := context.WithCancel(ctx)
-	every := c.opts.AnswerTimeout / 5
+	every, repeatable := c.opts.AnswerTimeout/5, !k.once
 	watch := time.AfterFunc(every, func() {
 		for {
-			if err := c.probe(ctx, node, "/healthz"); unanswered(err) && ctx.Err() == nil {
+			err := c.probe(ctx, node, "/readyz")
+			unready := repeatable && object.IsKind(err, object.KindUnavailable)
+			if (unanswered(err) || unready && c.anotherIsReady(ctx, node, every)) && ctx.Err() == nil {
 				cancel(fmt.Errorf("%w: %v", errSilent, err))
 			}
 			if closedWithin(ctx.Done(), every) {
@@ -78,6 +82,22 @@ func (c *Client) watchNode(ctx context.Context, node int, cancel func(why error)
 		}
 	})
 	return func() { watch.Stop(); end() }
+}
+
+// anotherIsReady reports whether an endpoint other than this one says within limit that it is ready.
+func (c *Client) anotherIsReady(ctx context.Context, than int, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ready := make(chan bool, len(c.nodes.urls))
+	for i := range c.nodes.urls {
+		go func() { ready <- i != than && c.probe(ctx, i, "/readyz") == nil }()
+	}
+	for range c.nodes.urls {
+		if <-ready {
+			return true
+		}
+	}
+	return false
 }
 
 func closedWithin(done <-chan struct{}, d time.Duration) bool {

@@ -22,6 +22,7 @@ const (
 	MethodTransfer uint16 = 0x65 // admin: ask a leader to transfer its leadership
 	MethodKeepLead uint16 = 0x66 // admin: ask the new leader to keep the leadership
 	MethodSpace    uint16 = 0x67 // quota: free space
+	MethodProbe    uint16 = 0x68 // faults: exchange reports of bad links and slow disks
 
 	MethodLease      uint16 = 0x70 // locks: register or renew a client lease
 	MethodLockWait   uint16 = 0x71 // locks: long poll for one lock
@@ -57,7 +58,7 @@ var MethodNames = map[uint16]string{
 	MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead", MethodSpace: "Room",
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
-	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load",
+	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	MethodPauseCrossings: "PauseCrossings",

@@ -147,39 +147,32 @@ func errMissingKey(node, print string) error {
 		"node %s does not have this node's encryption key %s: give the same file to all nodes (--encryption-key-file)", node, id)
 }
 
-// settingsWait bounds AwaitSettings.
-const settingsWait = 20 * time.Second
+// settingsWait is how long AwaitSettings waits for a node that responds but lags. It exceeds the lease.
+const settingsWait = 5 * time.Second
 
-// AwaitSettings waits until every responding node has this node's bucket settings (see
-// SettingsDigest). A node that lags would overwrite objects without keeping versions, or store them
-// unencrypted. For an unresponsive node it waits out types.SettingsLease; see coord.ConfirmSettings.
+// AwaitSettings waits until no node acts on older bucket settings than this one (see
+// SettingsDigest). It would overwrite objects without keeping versions, or store them unencrypted.
+// One that is silent, faulty or behind stops when its types.SettingsLease ends; see
+// coord.ConfirmSettings.
 func (tr *Tracker) AwaitSettings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settingsWait)
-	defer cancel()
-	leasesEnd := time.Now().Add(types.SettingsLease * 5 / 4) // clocks differ in rate
+	began := time.Now()
 	for attempt := 0; ; attempt++ {
-		var others []string
-		for _, o := range tr.Cluster.State().Nodes {
-			if o.Life != control.NodeRemoved && string(o.ID) != tr.Cluster.NodeID {
-				others = append(others, string(o.ID))
-			}
-		}
-		behind, silent := "", false
-		for id, resp := range tr.query(ctx, others) {
-			if resp.Err == nil && resp.SettingsDigest != tr.Cluster.SettingsDigest() {
-				behind = id
-			}
+		others := tr.Cluster.Others()
+		well := slices.DeleteFunc(slices.Clone(others), tr.Faulty)
+		behind, silent := false, len(well) < len(others)
+		for _, resp := range tr.query(ctx, well) {
+			behind = behind || resp.Err == nil && resp.SettingsDigest != tr.Cluster.SettingsDigest()
 			silent = silent || resp.Err != nil
 		}
-		if behind == "" && silent {
-			return wait.Sleep(ctx, time.Until(leasesEnd))
-		}
-		if behind == "" {
+		switch {
+		case !behind && !silent || time.Since(began) >= settingsWait:
 			return nil
+		case !behind:
+			return wait.Sleep(ctx, types.SettingsLease*5/4-time.Since(began)) // clocks differ in rate
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {
 			return object.Errorf(object.KindUnavailable,
-				"the setting is stored, but node %s has not received it yet: set it again before you rely on it", behind)
+				"the setting is stored, but a node has not received it yet: set it again before you rely on it")
 		}
 	}
 }

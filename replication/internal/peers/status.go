@@ -45,6 +45,8 @@ type Tracker struct {
 	Describe func(context.Context) Info
 	// Busy returns how many requests of clients this node serves at a time.
 	Busy func() float64
+	// Faulty reports whether a node half works.
+	Faulty func(node string) bool
 
 	table peerTable
 }

@@ -41,6 +41,7 @@ type Deps struct {
 	OnRestore      func(p *coord.Partition, applied uint64)
 	Leases         func() bool
 	BeforeTransfer func(ctx context.Context, id object.PartitionID) error
+	Faulty         func() bool
 	// Opened, if set, is called with each replica that was opened.
 	Opened func(*coord.Replica)
 }
@@ -109,8 +110,12 @@ func (h *Host) TryOpen(
 		Leases:         h.Leases,
 		Clock:          h.Cluster.Env.BootClock,
 		BeforeTransfer: func(ctx context.Context) error { return h.BeforeTransfer(ctx, id) },
-		OnMembers:      func(uint64, []group.Member) { h.OnMembers() },
-		OnRestore:      func(applied uint64) { h.OnRestore(p, applied) },
+		CanLead: func(ctx context.Context, m group.Member) error {
+			return h.Coord.Access.CheckReplica(ctx, id, m.Address)
+		},
+		Faulty:    h.Faulty,
+		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
+		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
 	}, func() error { defer func() { <-h.semaphore(p.ID) }(); return link.Close() })
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ export function clusterView(_, login) {
 }
 
 // judge says in one sentence how the cluster is, the worst first.
-function judge({ old, nodes, progress: p, tolerance, mirrors, failing_schedules: failing = [] }) {
+function judge({ old, nodes, progress: p, tolerance, mirrors, faults = [], failing_schedules: failing = [] }) {
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
   const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
   if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
@@ -67,6 +67,8 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, failing_schedules:
   if (old) return ["bad", `The cluster's control group is not responding; this is the last state that this node saw.${away}`];
   const failed = nodes.filter((n) => n.failed_disks).map((n) => `${count(n.failed_disks, "disk")} of ${n.id}`);
   if (failed.length) return [tolerance?.losses ? "warn" : "bad", `Failed or missing: ${failed.join(", ")}. Run “bucketdb disk list” to see why.${away}`];
+  const fault = faults.find((f) => f.peer || !silent.includes(f.node));
+  if (fault) return ["warn", `Everything is available, but ${fault.message}.`];
   if (p.under_replicated || p.short_groups || p.short_chunks) return ["warn", `Everything is available, but some data has too few copies. ${p.bytes_to_go ? `${bytes(p.bytes_to_go)} are still to be copied.` : ""}${away}`];
   if (away) return ["warn", away.trim()];
   const full = nodes.filter((n) => n.full).map((n) => n.id);

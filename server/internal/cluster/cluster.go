@@ -88,6 +88,9 @@ func (s *Service) cluster(c *gin.Context) error {
 	for i, p := range st.Partitions {
 		out.Partitions[i] = api.Partition{ID: p.ID, Leader: p.Leader, Term: p.Term, Applied: p.Applied, Durable: p.Durable}
 	}
+	for _, f := range st.Faults {
+		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
+	}
 	out.Mirrors = st.Mirrors
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
 	if v, err := s.Node.View(ctx); err == nil {

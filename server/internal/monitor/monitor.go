@@ -103,7 +103,8 @@ func (m *Monitor) Page() rest.Handler {
 type collector struct{ of *Monitor }
 
 var (
-	readyDesc   = newDesc("ready", "1 when the node is serving; 0 while it starts, and from 5 s after it loses contact with the majority.")
+	readyDesc   = newDesc("ready", "1 when the node is serving; 0 while it starts, is faulty, or has lost contact with the majority.")
+	faultDesc   = newDesc("fault", "1 if this node sees that a node half works or is down; with a peer, that the link between the two fails.", "node", "peer")
 	recallsDesc = newDesc("delegation_recall_seconds", "Time for which changes waited for a recall on this node.")
 )
 
@@ -182,6 +183,22 @@ func emitMirrors(e emitter, mirrors []api.Mirror) {
 	e.gauges("mirror_last_error_timestamp_seconds", "bucket", failure, "Unix time of a mirror's last failure; 0 if never.")
 }
 
+// emitFaults emits a gauge for each member, and for each link that is faulty.
+func emitFaults(e emitter, st replication.Status) {
+	faulty := map[[2]string]float64{{st.Node}: 0}
+	for _, n := range st.Nodes {
+		if n.State != "removed" {
+			faulty[[2]string{n.ID}] = 0
+		}
+	}
+	for _, f := range st.Faults {
+		faulty[[2]string{f.Node, f.Peer}] = 1
+	}
+	for at, v := range faulty {
+		e(prometheus.MustNewConstMetric(faultDesc, prometheus.GaugeValue, v, at[0], at[1]))
+	}
+}
+
 func emitStatus(e emitter, st replication.Status) {
 	ready, applied := 0.0, int64(0)
 	if st.Ready {
@@ -219,6 +236,7 @@ func emitStatus(e emitter, st replication.Status) {
 	e.gauges("upgrade_state", "state", upgrade, "1 for the state of the upgrade as this node sees it (mixed, pending, held, finishing, finished), and 0 for the others.")
 	e.gauges("moves_left", "what", map[string]uint64{"partitions": uint64(st.Progress.PartitionsLeft), "chunk_groups": uint64(st.Progress.GroupsLeft)},
 		"Items not in their planned location (partitions, chunk_groups), according to this node's map.")
+	emitFaults(e, st)
 	e.gauge("partitions", int64(len(st.Partitions)), "Raft groups on this node.")
 	e.counter("applied_index_sum", applied, "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes.")
 	e.gauge("map_epoch", int64(st.Epoch), "Epoch of this node's cluster map.")
