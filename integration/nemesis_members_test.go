@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -177,7 +178,7 @@ func (n *nemesis) reshape(ctx context.Context, t *testing.T, rng *rand.Rand) {
 
 // all kinds of faults; a node that leaves and comes back takes long, and a spare one.
 func allFaults() []fault {
-	all := append(append([]fault{}, faults...), faultsOfMembers...)
+	all := slices.Concat(faults, faultsOfMembers, faultsOfHalfWorkingNodes)
 	if need.Full() {
 		all = append(all, fault{"replace one", func(ctx context.Context, n *nemesis) error { return n.replaced(ctx) }})
 	}

@@ -214,7 +214,7 @@ func (n *nemesis) cut(ctx context.Context, cuts []harness.Cut) error {
 }
 
 // shortFaults are those of a run without a length: one for each way in which the kernel takes part.
-var shortFaults = []string{"kill a majority", "pause a leader", "split"}
+var shortFaults = []string{"kill a majority", "pause a leader", "split", "close a leader's peer port"}
 
 // requiredFaults are the kinds of fault that a run of this length must inject: all of them, unless
 // the length is too short for that.

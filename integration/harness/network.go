@@ -15,13 +15,44 @@ import (
 )
 
 // Cut drops what node From sends to node To; both count from 0.
-type Cut struct{ From, To int }
+type Cut struct {
+	From, To int
+	PeerPort bool    // only what is sent to To's peer port; the connections that To dials go on
+	Share    float64 // only this share of the packets, at random; 0 means all
+}
+
+// ToPeerPort limits cuts to the connections that their sender dials.
+func ToPeerPort(cuts []Cut) []Cut {
+	for i := range cuts {
+		cuts[i].PeerPort = true
+	}
+	return cuts
+}
+
+// Lossy limits cuts to a share of the packets.
+func Lossy(cuts []Cut, share float64) []Cut {
+	for i := range cuts {
+		cuts[i].Share = share
+	}
+	return cuts
+}
+
+// match returns the conditions of iptables for a cut, beside its source.
+func (c Cut) match() (conditions string) {
+	if c.PeerPort {
+		conditions += fmt.Sprintf(" -p tcp --dport %d", peerPort)
+	}
+	if c.Share > 0 {
+		conditions += fmt.Sprintf(" -m statistic --mode random --probability %g", c.Share)
+	}
+	return conditions
+}
 
 // Isolate cuts one of n nodes off from the others.
 func Isolate(n, node int) (cuts []Cut) {
 	for other := range n {
 		if other != node {
-			cuts = append(cuts, Cut{node, other}, Cut{other, node})
+			cuts = append(cuts, Cut{From: node, To: other}, Cut{From: other, To: node})
 		}
 	}
 	return cuts
@@ -31,7 +62,7 @@ func Isolate(n, node int) (cuts []Cut) {
 func Mute(n, node int) (cuts []Cut) {
 	for other := range n {
 		if other != node {
-			cuts = append(cuts, Cut{node, other})
+			cuts = append(cuts, Cut{From: node, To: other})
 		}
 	}
 	return cuts
@@ -41,7 +72,7 @@ func Mute(n, node int) (cuts []Cut) {
 func Deafen(n, node int) (cuts []Cut) {
 	for other := range n {
 		if other != node {
-			cuts = append(cuts, Cut{other, node})
+			cuts = append(cuts, Cut{From: other, To: node})
 		}
 	}
 	return cuts
@@ -53,7 +84,7 @@ func Split(a, b []int) (cuts []Cut) {
 	for _, x := range a {
 		for _, y := range b {
 			if x != y {
-				cuts = append(cuts, Cut{x, y}, Cut{y, x})
+				cuts = append(cuts, Cut{From: x, To: y}, Cut{From: y, To: x})
 			}
 		}
 	}
@@ -181,7 +212,7 @@ func (w *network) set(ctx context.Context, cuts []Cut) error {
 		rules.WriteString("*filter\n:INPUT ACCEPT [0:0]\n")
 		for _, c := range cuts {
 			if c.To == node {
-				fmt.Fprintf(&rules, "-A INPUT -s %s -j DROP\n", w.address(c.From))
+				fmt.Fprintf(&rules, "-A INPUT -s %s%s -j DROP\n", w.address(c.From), c.match())
 			}
 		}
 		rules.WriteString("COMMIT\n")
