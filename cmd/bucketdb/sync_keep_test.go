@@ -16,10 +16,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-func (s session) through(handle func(w http.ResponseWriter, r *http.Request, node http.Handler)) session {
-	return session{s.Through(handle)}
-}
-
 func (s session) allocated(bucket, key string) int64 {
 	s.Helper()
 	n, err := s.Client.Attributes(s.Context(), bucket, key)

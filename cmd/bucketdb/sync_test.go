@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,10 @@ import (
 type session struct{ testnode.Node }
 
 func newSession(t *testing.T) session { return session{testnode.New(t)} }
+
+func (s session) through(handle func(w http.ResponseWriter, r *http.Request, node http.Handler)) session {
+	return session{s.Through(handle)}
+}
 
 func (s session) run(args ...string) (code int, out, errs string) {
 	var o, e bytes.Buffer
