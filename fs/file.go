@@ -118,6 +118,7 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
+	defer f.showClearedBits(h, h.File.View().Mode)
 	err := f.client.Allocate(r, r, h.Handle, a)
 	if err == nil && !a.KeepSize {
 		f.kernel.NoteGrown(h.cached, a.Off+a.Length)
@@ -133,12 +134,21 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
+	defer f.showClearedBits(dst, dst.File.View().Mode)
 	from := client.Reading{Off: int64(in.OffIn), NoAtime: src.noAtime}
 	copied, err := f.client.Copy(r, r, src.Handle, from, dst.Handle, int64(in.OffOut), int64(min(in.Len, math.MaxInt64)))
 	if err == nil && copied > 0 {
 		f.kernel.BeforeCopy(dst.cached, int64(in.OffOut)+copied)
 	}
 	return uint32(copied), statusOfInode(err)
+}
+
+// showClearedBits invalidates the kernel's attributes if a file no longer has a mode, as after a change
+// that has cleared setuid. The reply to such a change has no attributes.
+func (f *filesystem) showClearedBits(h *handle, mode uint32) {
+	if h.File.View().Mode != mode {
+		f.kernel.DropAttrs(h.cached)
+	}
 }
 
 // Lseek implements SEEK_DATA and SEEK_HOLE.

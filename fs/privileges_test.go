@@ -82,3 +82,22 @@ func TestOnlyAWriteOfAnotherUserClearsSetuid(t *testing.T) {
 		}
 	}
 }
+
+// The kernel would go on running the file with the mode that it has cached.
+func TestKernelSeesSetuidClearedByAllocationsAndCopies(t *testing.T) {
+	need.Command(t, "fallocate")
+	dir, _ := sharedMount(t)
+	source, path := dir+"/source", dir+"/f"
+	ok(t, os.WriteFile(source, []byte("content"), 0o644))
+	f := openFile(t, path)
+	for _, command := range []string{"fallocate -l 9000 $1", "fallocate -p -l 100 $1", "cat $0 1<>$1"} { // cat uses copy_file_range
+		ok(t, unix.Fchmod(int(f.Fd()), 0o4777))
+		if out, err := asNobody("sh", "-c", command, source, path); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		var st unix.Statx_t // the mode alone, which the kernel takes from its cache
+		if ok(t, unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MODE, &st)); st.Mode&0o7777 != 0o777 {
+			t.Errorf("after %q the mode is %o", command, st.Mode&0o7777)
+		}
+	}
+}
