@@ -23,6 +23,7 @@ const commitOverhead = 256
 // state is a partition at one moment: changes on top of a version of the database.
 type state struct {
 	*base
+	gaps    *gaps    // in the base
 	changes *overlay // nil: none
 }
 
@@ -47,16 +48,23 @@ type buffer struct {
 
 // current returns the newest state, which the caller must release.
 func (p *Partition) current() state {
-	p.bufferMu.Lock()
-	b := p.buffer
-	if b != nil {
-		b.refs.Add(1)
+	for {
+		known := p.gaps.Load()
+		p.bufferMu.Lock()
+		b := p.buffer
+		if b != nil {
+			b.refs.Add(1)
+		}
+		p.bufferMu.Unlock()
+		if b != nil {
+			return b.state
+		}
+		base := p.db.latestBase()
+		if p.gaps.Load() == known { // else they may describe another version
+			return state{base: base, gaps: known}
+		}
+		base.release()
 	}
-	p.bufferMu.Unlock()
-	if b == nil {
-		return state{base: p.db.latestBase()}
-	}
-	return b.state
 }
 
 // setBuffer publishes b, which may be nil. The caller holds p.writing.
@@ -140,6 +148,7 @@ func (p *Partition) store(changes *overlay, since, applied uint64, finish func(w
 	defer w.Discard()
 	var written, deleted int
 	var err error
+	known := p.gaps.Load().fork()
 	changes.tree.Scan(func(e entry) bool {
 		if e.txn < since {
 			return true
@@ -149,16 +158,21 @@ func (p *Partition) store(changes *overlay, since, applied uint64, finish func(w
 			deleted++
 			err = w.Delete(key)
 		} else {
+			known.exclude(string(key))
 			err = w.Set(key, e.value)
 		}
 		return err == nil
 	})
 	if err = errors.Join(err, finish(w, written)); err == nil {
+		// Until the commit has returned, a new reader may get either version. These gaps are in both.
+		known.frozen = true
+		p.gaps.Store(known)
 		err = p.db.commit(w)
 	}
 	if err != nil {
 		return storeError("commit", err)
 	}
+	p.gaps.Store(known.fork())
 	p.stored.Store(applied)
 	p.db.writtenBytes.Add(int64(written))
 	p.db.deletedKeys.Add(int64(deleted))

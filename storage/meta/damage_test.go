@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -219,5 +220,37 @@ func TestVerifyBesideCompactions(t *testing.T) {
 			return
 		default:
 		}
+	}
+}
+
+// A bad block hides live keys among tombstones. Had the first scan taken them for a gap, the second would
+// seek past the block and succeed.
+func TestFailedScanRecordsNoGap(t *testing.T) {
+	dir := t.TempDir()
+	db := open(t, small(dir))
+	p, value := db.Partition(1), make([]byte, 5000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // never fails
+	put(t, p, 1, "00000", strings.Repeat("x", 5000), "00100 live", string(value))
+	must(t, db.Flush(t.Context()))
+	change(t, p, 0, 200, false)
+	tables, err := filepath.Glob(filepath.Join(dir, dataName, "*.sst"))
+	must(t, err)
+	for _, name := range tables {
+		data, err := os.ReadFile(name)
+		must(t, err)
+		if at := bytes.Index(data, value[100:140]); at >= 0 {
+			f, err := os.OpenFile(name, os.O_RDWR, 0)
+			must(t, err)
+			_, err = f.WriteAt([]byte{^value[100]}, int64(at))
+			must(t, errors.Join(err, f.Close()))
+		}
+	}
+	v := p.View()
+	defer v.Close()
+	if err := v.Ascend(nil, nil, func(_, _ []byte) (bool, error) { return true, nil }); !object.IsKind(err, object.KindCorrupt) {
+		t.Fatalf("the scan returned %v", err)
+	}
+	if g, ok := v.gaps.around(p.full([]byte("00100 live"))); ok {
+		t.Errorf("the live key is in the gap %q", []string{g.lo, g.hi})
 	}
 }

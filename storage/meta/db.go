@@ -87,6 +87,7 @@ type DB struct {
 	stopSpares chan struct{}
 
 	writtenBytes, deletedKeys atomic.Int64 // see Activity
+	deadSteps                 atomic.Int64
 	views                     openViews
 	latest                    sharedBase
 	flattening                wait.Mutex // held while Badger's Flatten runs

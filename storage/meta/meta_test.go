@@ -386,7 +386,7 @@ func TestScansEndAtTheirEnd(t *testing.T) {
 	defer v.Close()
 	lo, hi := p.limits([]byte("m"), []byte("n"))
 	for _, reverse := range []bool{false, true} {
-		w := v.ranger.open(lo, hi, reverse)
+		w := v.ranger.open(lo, hi, reverse, nil)
 		w.next()
 		if last := string(w.passed[len(p.prefix):]); last != "m" || w.within(lo, hi, reverse) {
 			t.Errorf("in reverse %v: it went on over %q", reverse, last)

@@ -20,7 +20,8 @@ func (e entry) size() int { return len(e.key) + len(e.value) + entryOverhead }
 // read one that no longer changes, also while one of them forks it.
 type overlay struct {
 	tree *btree.BTreeG[entry]
-	puts int // counts calls of put
+	gaps *gaps // in what the changes and their base amount to
+	puts int   // counts calls of put
 }
 
 // overlayDegree keeps nodes small, since a fork copies each node that it changes.
@@ -29,10 +30,10 @@ const overlayDegree = 4
 // fork returns a copy, in constant time.
 func (o *overlay) fork() *overlay {
 	if o != nil {
-		return &overlay{tree: o.tree.Copy()}
+		return &overlay{tree: o.tree.Copy(), gaps: o.gaps.fork()}
 	}
 	less := func(a, b entry) bool { return a.key < b.key }
-	return &overlay{tree: btree.NewBTreeGOptions(less, btree.Options{Degree: overlayDegree, NoLocks: true})}
+	return &overlay{tree: btree.NewBTreeGOptions(less, btree.Options{Degree: overlayDegree, NoLocks: true}), gaps: &gaps{}}
 }
 
 func (o *overlay) get(key string) (entry, bool) {
@@ -43,6 +44,9 @@ func (o *overlay) get(key string) (entry, bool) {
 }
 
 func (o *overlay) put(e entry) {
+	if !e.deleted {
+		o.gaps.exclude(e.key)
+	}
 	o.tree.Set(e)
 	o.puts++
 }

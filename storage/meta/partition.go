@@ -43,12 +43,16 @@ type Partition struct {
 	bufferMu sync.Mutex
 	buffer   *buffer // nil: Badger has every commit; changed under both locks
 
+	gaps atomic.Pointer[gaps] // in what Badger has of the partition, by full key; replaced under writing
+
 	trailMu sync.Mutex // guards trail; taken last
 	trail   trail
 }
 
 func newPartition(db *DB, id object.PartitionID) *Partition {
-	return &Partition{db: db, id: id, prefix: binary.BigEndian.AppendUint16(nil, uint16(id))}
+	p := &Partition{db: db, id: id, prefix: binary.BigEndian.AppendUint16(nil, uint16(id))}
+	p.gaps.Store(&gaps{})
+	return p
 }
 
 // ID is the partition's number.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -65,7 +66,7 @@ func (r ranger) get(key []byte) (value []byte, found bool, err error) {
 // Badger keeps what was overwritten and deleted until compactions drop it, and its own iterator
 // steps over all of that. A key that changes with every request has tens of thousands of values:
 // 40 ms for whoever scans past it. So this one asks Badger for everything, and seeks behind a key
-// that goes on.
+// that goes on, and behind a known gap.
 type walker struct {
 	it      *badger.Iterator
 	opts    badger.IteratorOptions
@@ -77,6 +78,7 @@ type walker struct {
 	version uint64 // of it, that was met last
 	value   []byte // in reverse: the newest one of passed
 	on      bool   // in reverse: it stands
+	dead    deadRun
 	broken  error
 }
 
@@ -101,10 +103,30 @@ func (w *walker) next() {
 func (w *walker) settle() {
 	if !w.reverse {
 		w.forward()
+		w.dead.end()
 		return
 	}
 	for w.on = false; !w.on && w.it.Valid() && w.broken == nil && bytes.Compare(w.it.Item().Key(), w.lo) >= 0; {
-		w.on = w.backward()
+		if w.on = w.backward(); !w.on && w.broken == nil {
+			w.passedDeleted()
+		}
+	}
+	w.dead.end()
+}
+
+// passedDeleted notes that the key that was passed is deleted, and leaves the gap around it if one is known.
+func (w *walker) passedDeleted() {
+	if g, ok := w.dead.pass(w.passed); ok {
+		w.leaveRange([]byte(g.lo), []byte(g.hi))
+	}
+}
+
+// skip moves on to the first key outside [lo, hi), if it stands inside.
+func (w *walker) skip(lo, hi []byte) {
+	if w.within(lo, hi, w.reverse) {
+		defer w.survive()
+		w.leaveRange(lo, hi)
+		w.settle()
 	}
 }
 
@@ -125,16 +147,17 @@ func (w *walker) forward() {
 			return
 		case order > 0:
 			older = 0
+			w.pass()
+			w.passedDeleted()
 		case order < 0 || item.Version() >= w.version:
 			w.astray(item)
 			return
 		case older == patience:
 			w.leave()
-			continue
 		default:
 			older++
+			w.pass()
 		}
-		w.pass()
 	}
 }
 
@@ -174,15 +197,27 @@ func (w *walker) astray(item *badger.Item) {
 	w.broken = fmt.Errorf("key %x follows %x", item.Key(), w.passed)
 }
 
+// intact reports whether every block so far could be read.
+func (w *walker) intact() bool {
+	if w.broken == nil {
+		w.broken = badgerProbe.failure(w.it)
+	}
+	return w.broken == nil
+}
+
 // leave seeks behind the key that was passed.
-func (w *walker) leave() {
-	if w.broken = badgerProbe.failure(w.it); w.broken != nil { // which a seek forgets
+func (w *walker) leave() { w.leaveRange(w.passed, append(slices.Clip(w.passed), 0)) }
+
+// leaveRange seeks behind [lo, hi).
+func (w *walker) leaveRange(lo, hi []byte) {
+	if !w.intact() { // a seek forgets the error
 		return
 	}
 	if !w.reverse {
-		w.it.Seek(append(w.passed[:len(w.passed):len(w.passed)], 0))
+		w.it.Seek(hi)
 		return
 	}
+	w.passed = append(w.passed[:0], lo...)
 	// A table's iterator that stands in one block, and cannot read the one that it seeks in reverse, forgets that and
 	// goes on before it (v4.9.6). A new one does not.
 	w.it.Close()
@@ -232,9 +267,7 @@ func (w *walker) survive() {
 // close ends the iterator; what it could not read goes before any other error,
 // since that may follow from it.
 func (w *walker) close(err *error) {
-	if w.broken == nil {
-		w.broken = badgerProbe.failure(w.it)
-	}
+	w.intact()
 	func() {
 		defer w.survive()
 		w.it.Close()
@@ -249,10 +282,11 @@ func (w *walker) close(err *error) {
 	}
 }
 
-// open makes an iterator that stands at the first key of [lo, hi) in its direction.
-func (r ranger) open(lo, hi []byte, reverse bool) *walker {
+// open makes an iterator that stands at the first key of [lo, hi) in its direction. known, which may
+// be nil, are the gaps of r's version.
+func (r ranger) open(lo, hi []byte, reverse bool, known *gaps) *walker {
 	w := &walker{ranger: r, reverse: reverse, lo: lo, hi: hi, lines: r.lines, opts: badger.IteratorOptions{Reverse: reverse, AllVersions: true, Prefix: commonPrefix(lo, hi)}}
-	w.it = r.txn.NewIterator(w.opts)
+	w.it, w.dead = r.txn.NewIterator(w.opts), deadRun{known: known, stored: w}
 	if !reverse {
 		w.seek(lo)
 		return w
@@ -291,7 +325,7 @@ func (w *walker) within(lo, hi []byte, reverse bool) bool {
 
 // ascend calls fn with the full keys of [lo, hi); a nil hi means no end.
 func (r ranger) ascend(lo, hi []byte, fn visit) (err error) {
-	w := r.open(lo, hi, false)
+	w := r.open(lo, hi, false, nil)
 	defer w.close(&err)
 	for ; w.within(lo, hi, false); w.next() {
 		if more, err := w.give(0, fn); err != nil || !more {

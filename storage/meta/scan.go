@@ -12,9 +12,17 @@ func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (er
 		return nil
 	}
 	lo, hi := p.limits(start, end)
-	w := s.open(lo, hi, reverse)
+	w := s.open(lo, hi, reverse, s.gaps)
 	defer w.close(&err)
-	c := newCursor(s.changes, start, end, reverse)
+	c, dead := newCursor(s.changes, start, end, reverse), deadRun{stored: w}
+	if s.changes != nil {
+		dead.known = s.changes.gaps
+	}
+	defer func() {
+		if n := w.dead.total + dead.total; n > 0 {
+			p.db.deadSteps.Add(n)
+		}
+	}()
 	for {
 		stored := w.within(lo, hi, reverse)
 		var key []byte
@@ -27,12 +35,19 @@ func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (er
 			stored = stored && string(key) == e.key // the change replaces the stored key
 			c.pop()
 			if !e.deleted {
+				dead.end()
 				more, err = fn([]byte(e.key), e.value)
+			} else if g, ok := dead.pass([]byte(e.key)); ok {
+				c.skip(g)
+				w.skip(p.full([]byte(g.lo)), p.full([]byte(g.hi)))
+				continue
 			}
 		case stored:
+			dead.end()
 			c.pass(key)
 			more, err = w.give(len(p.prefix), fn)
 		default:
+			dead.end()
 			return nil
 		}
 		if err != nil || !more {
@@ -43,6 +58,9 @@ func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (er
 		}
 	}
 }
+
+// DeadSteps counts the deleted keys that scans have stepped over since Open.
+func (db *DB) DeadSteps() int64 { return db.deadSteps.Load() }
 
 // cursor walks the changes of a scan.
 type cursor struct {
@@ -91,6 +109,15 @@ func (c *cursor) before(stored []byte, changed string) bool {
 func (c *cursor) pop() {
 	c.pass([]byte(c.next.key))
 	c.foundAt = -1
+}
+
+// skip moves the cursor past the gap around the change that it has popped.
+func (c *cursor) skip(g gap) {
+	if c.reverse {
+		c.hi = append(c.hi[:0], g.lo...)
+	} else {
+		c.lo = append(c.lo[:0], g.hi...)
+	}
 }
 
 // pass moves the cursor past key.
