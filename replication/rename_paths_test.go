@@ -192,6 +192,76 @@ func TestRenamesInDifferentParentsRunConcurrently(t *testing.T) {
 	})
 }
 
+// slowMove moves p/dir to q through the first of three nodes, and calls meanwhile with the second when
+// only the decision is missing. That follows a second later. It fails if anything aborts a transaction.
+func slowMove(t *testing.T, meanwhile func(n *Node, p, q, dir object.InodeID)) {
+	nodes, ctx := threeNodes(t), t.Context()
+	_, err := nodes[0].CreateBucket(ctx, "box", "me")
+	must(t, err)
+	settled(t, nodes[0])
+	p, q, dir := mkdirs(t, nodes[0], "p"), mkdirs(t, nodes[0], "q"), mkdirs(t, nodes[0], "p", "dir")
+	mkdirs(t, nodes[0], "p", "dir", "a")
+	mkdirs(t, nodes[0], "p", "dir", "b")
+	time.Sleep(time.Second) // lets the last mkdir finish
+	var other sync.WaitGroup
+	var once sync.Once
+	for _, n := range nodes {
+		interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+			if d := cmd.Decide; d != nil && d.PutDentry != nil && d.PutDentry.Inode == dir {
+				once.Do(func() {
+					other.Go(func() { meanwhile(nodes[1], p, q, dir) })
+					time.Sleep(time.Second)
+				})
+			} else if cmd.RefuseTx != nil {
+				t.Error("a transaction was aborted")
+			}
+			return nil
+		})
+	}
+	err = nodes[0].Rename(ctx, p, "dir", q, "dir", RenameFlags{})
+	other.Wait()
+	must(t, err)
+}
+
+func TestRenameBelowAMovingDirectoryDoesNotWait(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		slowMove(t, func(n *Node, _, _, dir object.InodeID) {
+			began := time.Now()
+			b, err := n.Lookup(t.Context(), dir, "b")
+			if err == nil {
+				err = n.Rename(t.Context(), dir, "a", b.ID, "a", RenameFlags{})
+			}
+			if took := time.Since(began); err != nil || took > 100*time.Millisecond {
+				t.Errorf("the rename took %v: %v", took, err)
+			}
+		})
+	})
+}
+
+func TestRequestsDoNotAbortASlowRename(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		slowMove(t, func(n *Node, _, _, _ object.InodeID) {
+			if err := n.RenameObject(t.Context(), "box", "p/dir/a/", "box", "a/", RenameFlags{}); !object.IsKind(err, object.KindNotFound) {
+				t.Errorf("a rename through the old path: %v", err)
+			}
+		})
+	})
+}
+
+func TestLoopThroughAnUndecidedMoveIsRefused(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		slowMove(t, func(n *Node, _, _, dir object.InodeID) {
+			b, err := n.Bucket(t.Context(), "box")
+			if err == nil {
+				err = n.Rename(t.Context(), b.Root, "q", dir, "q", RenameFlags{})
+			}
+			if !object.IsKind(err, object.KindLoop) {
+				t.Errorf("moving the destination into the directory: %v", err)
+			}
+		})
+	})
+}
+
 // Each node tries to move its directory below the next one's, while one of them fails.
 func TestCompetingMovesFormNoLoop(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

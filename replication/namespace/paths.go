@@ -216,6 +216,28 @@ func (v *View) Reparenting(dir object.InodeID) (*object.Inode, *TxRef, error) {
 	return &r.I, r.Reparenting, nil
 }
 
+// PossibleParents returns a directory's parent, and the one that a rename in progress would give it. It
+// returns nil for an intent that has lost its record.
+func (v *View) PossibleParents(dir object.InodeID) ([]object.InodeID, error) {
+	n, moving, err := v.Reparenting(dir)
+	if err != nil {
+		return nil, err
+	}
+	if moving == nil {
+		return []object.InodeID{n.Parent}, nil
+	}
+	var rec txRec
+	if _, err := v.load(txKey(keyTx, moving.ID), &rec); err != nil {
+		return nil, err
+	}
+	for _, h := range rec.Halves {
+		if h.Reparent != nil && h.Reparent.Dir == dir {
+			return []object.InodeID{n.Parent, h.Reparent.Parent}, nil
+		}
+	}
+	return nil, nil
+}
+
 // HasDependent reports whether a dependent is recorded, for its period or a later one.
 func (v *View) HasDependent(d Dependent) (bool, error) {
 	var rec dependentRec

@@ -85,9 +85,10 @@ func (co *Coordinator) DirAtRest(ctx context.Context, dir object.InodeID, ownTx 
 	}
 }
 
-// renamePatience is how many pauses, of about 250 ms in all, a request gives another node's directory
-// rename. That takes several entries, and sends all requests below it to look at its intent.
-const renamePatience = 9
+// renamePatience is how many pauses, of about 2 s in all, a request gives another node's directory
+// rename: as long as one of this node. A rename takes several entries, and sends all requests below it
+// to look at its intent. With less, those on a busy cluster abort it each time that it starts again.
+const renamePatience = 36
 
 // AwaitDirRename is AwaitTx for the intent of a directory rename.
 func (co *Coordinator) AwaitDirRename(ctx context.Context, ref namespace.TxRef, at object.PartitionID, attempt int) error {

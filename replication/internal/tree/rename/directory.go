@@ -214,68 +214,6 @@ func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
 	return err
 }
 
-// checkLoops rejects moving a directory below itself. own is the rename's transaction, once it has its intents.
-func (svc *Service) checkLoops(ctx context.Context, rn *dirRename, own *namespace.TxID) error {
-	if rn.Dir == rn.NewDir {
-		return nil
-	}
-	moves := rn.moves()
-	isMoving := func(dir object.InodeID) bool {
-		return slices.ContainsFunc(moves, func(m namespace.Reparent) bool { return m.Dir == dir })
-	}
-	for _, m := range moves {
-		if err := svc.checkLoop(ctx, isMoving, m.Parent, own); err != nil {
-			return rn.againIfStale(err)
-		}
-	}
-	return nil
-}
-
-// checkLoop follows parent pointers from newDir, and fails if it meets a moving directory. It returns
-// KindCorrupt for a cycle, which only damage can cause.
-func (svc *Service) checkLoop(ctx context.Context, isMoving func(object.InodeID) bool, newDir object.InodeID, own *namespace.TxID) error {
-	// Brent's cycle detection (BIT 20, 1980): the mark advances after twice as many steps each
-	// time.
-	mark, steps, limit := object.InodeID(0), 0, 1
-	for at := newDir; at != 0 && at != object.RootInode; steps++ {
-		switch {
-		case isMoving(at):
-			return object.Errorf(object.KindLoop, "a directory cannot be moved below itself")
-		case at == mark && steps > 0 && svc.isOwnAncestor(ctx, at, steps):
-			return object.Errorf(object.KindCorrupt,
-				"the metadata is damaged: directory %v, on the destination path, is its own ancestor; "+
-					"choose another destination, and copy this directory's contents to a new one", at)
-		case steps == limit:
-			mark, steps, limit = at, 0, 2*limit
-		}
-		ino, err := svc.Coord.DirAtRest(ctx, at, own)
-		if at != newDir && object.IsKind(err, object.KindStale) {
-			return coord.Again(err) // the directory below it has moved away since
-		} else if err != nil {
-			return err
-		}
-		at = ino.Parent
-	}
-	return nil
-}
-
-// isOwnAncestor reports whether a directory is still its ancestor so many levels up, and has not
-// changed meanwhile. Concurrent renames can lead a walk past one directory twice.
-func (svc *Service) isOwnAncestor(ctx context.Context, dir object.InodeID, levels int) bool {
-	var first *object.Inode
-	for at := dir; levels >= 0; levels-- {
-		n, err := svc.Coord.GetAttr(ctx, at)
-		if err != nil {
-			return false
-		}
-		if first = cmp.Or(first, n); levels == 0 {
-			return n.ID == dir && n.Moved == first.Moved
-		}
-		at = n.Parent
-	}
-	return false
-}
-
 // adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
 // bucket. It is idempotent.
 func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
