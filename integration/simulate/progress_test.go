@@ -126,7 +126,7 @@ func chores(root object.InodeID) map[string]chore {
 	}
 }
 
-// patient is a cluster of three, in which the leader of the control group is about to fall ill.
+// patient is a cluster in which the leader of the control group is about to fall ill.
 type patient struct {
 	*simcluster.Cluster
 	t      *testing.T
@@ -136,14 +136,14 @@ type patient struct {
 	others []*simcluster.Node
 }
 
-func newPatient(t *testing.T) *patient {
+func newPatient(t *testing.T, nodes int) *patient {
 	var log sim.Log
 	t.Cleanup(func() {
 		if t.Failed() && testing.Verbose() {
 			t.Logf("%s", log.Bytes())
 		}
 	})
-	p := &patient{t: t, Cluster: simcluster.Start(t, simcluster.Options{Log: &log, Server: server.Options{RequireAuth: true}})}
+	p := &patient{t: t, Cluster: simcluster.Start(t, simcluster.Options{Nodes: nodes, Log: &log, Server: server.Options{RequireAuth: true}})}
 	p.root = p.RootCredentials()
 	admin := p.client(p.Nodes...)
 	var err error
@@ -250,7 +250,7 @@ func TestOneSickNodeStopsNobody(t *testing.T) {
 	for _, ill := range illnesses {
 		t.Run(ill.name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
-				p := newPatient(t)
+				p := newPatient(t, 3)
 				working, stop := context.WithCancel(t.Context())
 				var clients sync.WaitGroup
 				defer clients.Wait()
@@ -282,4 +282,25 @@ func TestOneSickNodeStopsNobody(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Two of four witnesses make no node faulty, but they may be all the followers that a leader has.
+func TestLeaderThatItsFollowersCannotCallGivesWay(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		p := newPatient(t, 5)
+		planned := p.awaitPlannedLeaders()[1].Planned
+		named := func(name string) *simcluster.Node {
+			return p.Nodes[slices.IndexFunc(p.Nodes, func(n *simcluster.Node) bool { return n.Name == name })]
+		}
+		working, stop := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer stop()
+		for _, follower := range planned[1:] {
+			p.keepBusy(working, &clients, follower, p.client(named(follower)))
+			sim.Net(t).Firewall(named(follower).Host, named(planned[0]).Host)
+		}
+		defer sim.Net(t).Heal()
+		time.Sleep(sickTime)
+	})
 }

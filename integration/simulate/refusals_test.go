@@ -13,7 +13,7 @@ import (
 // A client takes a refusal as final, so a node that may have missed a grant must not refuse.
 func TestCutOffNodeRefusesNothingThatItCannotKnow(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		p, ctx := newPatient(t), t.Context()
+		p, ctx := newPatient(t, 3), t.Context()
 		admin := p.client(p.others...)
 		key := addTenant(t, admin, "reader")
 		as := func(o api.ClientOptions) map[string]func() error {

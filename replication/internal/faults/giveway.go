@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -25,14 +26,19 @@ func (d *Detector) giveWay() {
 		return
 	}
 	d.acting = len(faults) > 0
-	current := ranksOf(faults)
-	shunned = slices.DeleteFunc(shunned, func(node string) bool { return node == d.Cluster.NodeID })
+	isSelf := func(node string) bool { return node == d.Cluster.NodeID }
+	shunned = slices.DeleteFunc(shunned, isSelf)
 	for _, p := range d.Coord.Partitions() {
 		r := p.Local()
 		if r == nil {
 			continue
 		}
-		r.Group.Shun(d.dispensable(r.Group.Members(), shunned, current))
+		members, current := r.Group.Members(), ranksOf(faults)
+		apart := apartFromMajority(members, faults)
+		for _, node := range apart {
+			current[node] = Faulty
+		}
+		r.Group.Shun(d.dispensable(members, slices.Concat(shunned, slices.DeleteFunc(apart, isSelf)), current))
 		if leader, _ := r.Group.Leader(); leader != r.ID.String() || current[d.Cluster.NodeID] == Well {
 			continue
 		}
@@ -44,6 +50,28 @@ func (d *Detector) giveWay() {
 		}
 	}
 	d.Coord.Access.Avoid(shunned)
+}
+
+// apartFromMajority returns the nodes that are as good as faulty in one group: a majority of its voters
+// has a faulty link to them, and no other.
+func apartFromMajority(members []group.Member, faults []types.Fault) (nodes []string) {
+	ranks := ranksOf(faults)
+	voters := slices.DeleteFunc(slices.Clone(members), func(m group.Member) bool { return !m.Voter })
+	for _, m := range voters {
+		opposed := 0
+		for _, other := range voters {
+			joins := func(f types.Fault) bool {
+				return f.Node == m.Address && f.Peer == other.Address || f.Node == other.Address && f.Peer == m.Address
+			}
+			if ranks[other.Address] == AtBadLink && slices.ContainsFunc(faults, joins) {
+				opposed++
+			}
+		}
+		if 2*opposed > len(voters) {
+			nodes = append(nodes, m.Address)
+		}
+	}
+	return nodes
 }
 
 // dispensable returns the replicas on some nodes, if the group has a majority without the faulty ones.
@@ -75,7 +103,7 @@ func (d *Detector) giveUp(r *coord.Replica, current map[string]Rank) {
 	case len(better) == 0:
 	case own == Faulty && d.dispensable(members, []string{d.Cluster.NodeID}, current) != nil:
 		r.Group.Resign(better[0].String())
-	case own == AtBadLink:
+	case own != Faulty:
 		ctx, cancel := context.WithTimeout(d.Background.Context(), transferTimeout)
 		defer cancel()
 		if err := r.Group.TransferLeadership(ctx, better[0].String()); err != nil {

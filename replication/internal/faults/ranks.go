@@ -13,8 +13,9 @@ type Rank uint8
 
 // The ranks, the best first.
 const (
-	Well      Rank = iota
-	AtBadLink      // one end of a faulty link
+	Well       Rank = iota
+	AtBadLink       // one end of a faulty link
+	AtBadLinks      // of several, but not to most nodes
 	Faulty
 )
 
@@ -75,8 +76,10 @@ func ranksOf(faults []types.Fault) map[string]Rank {
 	for _, f := range faults {
 		if f.Peer == "" {
 			byNode[f.Node] = Faulty
-		} else {
-			byNode[f.Node], byNode[f.Peer] = AtBadLink, AtBadLink
+			continue
+		}
+		for _, end := range []string{f.Node, f.Peer} { // a faulty node has no faulty links
+			byNode[end] = min(byNode[end]+1, AtBadLinks)
 		}
 	}
 	return byNode
@@ -102,14 +105,10 @@ func (r *ranks) pardon(node string) {
 
 // current returns a node's rank by the faults that it has now.
 func (r *ranks) current(node string) Rank {
-	i := slices.IndexFunc(r.faults, func(f types.Fault) bool { return f.Node == node || f.Peer == node })
-	switch {
-	case i < 0:
+	if len(r.faults) == 0 {
 		return Well
-	case r.faults[i].Peer != "":
-		return AtBadLink
 	}
-	return Faulty
+	return ranksOf(r.faults)[node]
 }
 
 // lasting returns a node's rank including its probation.
