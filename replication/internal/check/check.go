@@ -51,6 +51,9 @@ func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, er
 	if err := svc.compareReplicas(ctx, c); err != nil {
 		return nil, err
 	}
+	if err := svc.findLostCuts(ctx, c); err != nil {
+		return nil, err
+	}
 	return c.run(ctx)
 }
 

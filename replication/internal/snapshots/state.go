@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -70,8 +71,8 @@ func (t *Tree) hinted(ctx context.Context, id object.InodeID) (n *namespace.Hint
 		n, err = cut.HintedInode(id)
 		return err
 	})
-	if object.IsKind(err, object.KindStale) && id.Partition() != t.info.Root.Partition() {
-		_, err = t.hinted(ctx, t.info.Root) // unless the snapshot was deleted, the partition is younger
+	if errors.Is(err, errNoCut) && id.Partition() != t.info.Root.Partition() {
+		return nil, nil // the partition may be younger than the snapshot
 	}
 	return n, err
 }

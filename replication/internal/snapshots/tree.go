@@ -2,6 +2,8 @@ package snapshots
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -59,7 +61,27 @@ func (t *Tree) inCut(ctx context.Context, id object.PartitionID, fn func(*namesp
 			return err
 		}
 	}
-	return t.svc.Coord.InView(ctx, id, read)
+	err := t.svc.Coord.InView(ctx, id, read)
+	if !found && object.IsKind(err, object.KindStale) {
+		return t.explainMissingCut(ctx, id, err)
+	}
+	return err
+}
+
+// errNoCut means that a partition has no cut of a listed snapshot. Unless the partition is the younger,
+// a recovery has lost the cut.
+var errNoCut = errors.New("the rest of the snapshot can be read")
+
+// explainMissingCut returns deleted, unless the snapshot is still listed.
+func (t *Tree) explainMissingCut(ctx context.Context, id object.PartitionID, deleted error) error {
+	list, _, err := t.svc.records(ctx, t.info.Root)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(list, func(rec namespace.SnapshotRec) bool { return rec.ID == t.info.ID }) {
+		return deleted
+	}
+	return object.Errorf(object.KindCorrupt, "a recovery has lost the part of snapshot %s in partition %d: %w", t.info.Name, id, errNoCut)
 }
 
 // dirKey is a directory of a snapshot. Its key is "" or ends in "/".
